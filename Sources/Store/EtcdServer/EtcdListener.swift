@@ -257,9 +257,9 @@ public final class EtcdListener: Sendable {
   private func makeGRPCHandler(
     _ channel: any Channel, _ loop: ServerLoop, _ service: Service
   ) -> HTTP2Handler {
-    loop.metrics.connections += 1
+    loop.responder.metrics.connections += 1
     let bound = NIOLoopBound(loop, eventLoop: channel.eventLoop)
-    channel.closeFuture.whenComplete { _ in bound.value.metrics.connections -= 1 }
+    channel.closeFuture.whenComplete { _ in bound.value.responder.metrics.connections -= 1 }
     let (connection, handler) = loop.makeConnection()
     if service.hasHTTP { connection.plainHTTP = HTTP2Endpoints(endpoints(loop, service)) }
     let peer = channel.remoteAddress

@@ -4,6 +4,10 @@ import MVCC
 import Replica
 
 extension GRPCStatus {
+  static let deadlineExceeded = GRPCStatus(.deadlineExceeded, "context deadline exceeded")
+  /// For a request that the generated code can't decode.
+  static let malformedRequest = GRPCStatus(.internal, "grpc: error unmarshalling request")
+
   /// The status and text with which etcd answers.
   init(_ error: EtcdError) {
     self.init(Code(rawValue: Int(error.status.rawValue)) ?? .unknown, error.text)

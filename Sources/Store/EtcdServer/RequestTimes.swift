@@ -70,7 +70,7 @@ struct RequestTimes: Sendable {
   /// The request's type as etcd calls it.
   private static func name(_ place: Int) -> String {
     guard let method = EtcdMethod(rawValue: place) else { return "ReadonlyTxn" }
-    let name = method.path.split(separator: "/").last.map(String.init) ?? ""
+    let name = method.name
     if method == .compact { return "Compaction" }
     return name.hasPrefix("User") || name.hasPrefix("Role") ? "Auth" + name : name
   }

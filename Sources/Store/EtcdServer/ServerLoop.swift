@@ -1,13 +1,11 @@
 import EtcdWire
-import Foundation
 import HTTP2
 import MVCC
 import NIOCore
 import Primitives
 import Replica
-import Synchronization
 
-/// The services on one event loop: all its connections, their calls in flight and their watches.
+/// The gRPC server of one event loop. It routes calls, and the replica's replies, to the services.
 ///
 /// # The problem
 ///
@@ -16,275 +14,114 @@ import Synchronization
 ///
 /// # The design
 ///
-/// Everything crosses threads in batches, and nothing on a loop is shared, so it needs no locks:
+/// Everything crosses threads in batches. Event loops share nothing, so they need no locks:
 ///
-///     socket reads ─▶ grpc(unary:) ─▶ commands, reads of this turn ─▶ submit / requestRead, once a turn
-///                                                                          │ writer's thread
-///     one flush per connection ◀── reply ◀── drain, one hop per batch ◀── LoopSink.deliver
+///     socket reads ─▶ ServerLoop ─▶ a service ─▶ ProposalQueue, KVReads ─▶ the replica, once a tick
+///                                                                                │ writer's thread
+///     one flush per connection ◀── Responder ◀── a service ◀── ServerLoop ◀── LoopSink, one hop per batch
 ///
-/// - A write is checked (`RequestChecks`), and its bytes are copied straight into the turn's batch, in the
-///   form that goes to the log. Unknown fields are dropped first: see `Canonical.swift`.
-/// - A serializable read is answered from the published view where it stands, in the read burst.
-/// - A linearizable read waits in a group; one `requestRead` serves the whole group (`ReadPace` says when).
-/// - A *turn* ends when the loop has taken what all its sockets had (a task queued with the first call
-///   runs behind the reads under way), so a turn's batch holds the requests of many connections.
+/// Each service has a folder and owns its state. It works with the parts in `LoopContext` and knows neither this class
+/// nor another service; locks and elections call the others as a client does. `EtcdMethod` says how to add a request.
 ///
-/// A call in flight is a slot in `pending`, named by a token with a generation in it, so that late answers
-/// for a slot that was given up meanwhile are recognised. A client that gives up only loses its
-/// stream; the answer is then written to nobody.
+/// A client that cancels a unary call only loses its stream. The request stays pending, and its response is dropped.
 final class ServerLoop {
-  /// Why the loop waits for the replica.
-  enum Purpose {
-    case free
-    /// A command in the log; the result is the response's body.
-    case command
-    /// A compaction whose client waits until what it makes unreadable is gone.
-    case physicalCompaction(Revision)
-    case readGroup(ReadGroup)
-    case keepAlive(LeaseID)
-    case leaseTimeToLive(LeaseID, wantsKeys: Bool, AuthCaller?)
-    /// The leader has told a lease's time; its keys are read here, once all that was acknowledged has arrived.
-    case leaseKeys(LeaseID, LeaseTime?, wantsKeys: Bool, AuthCaller?)
-    case leaseList
-    case memberList
-    case alarmList(Alarm.Kind?)
-    case snapshot
-    /// A change of members or alarms, and the alarms to answer with.
-    case change(ClusterCommand, [Alarm])
-    case watch(Watch)
-    case progress(WatchStream)
-    case progressTick
-    case heldCall(HeldCall)
-    case heldStream(WatchStream)
-    case authQuestion(AuthQuestion)
-    /// A login whose password is to be checked against the newest users.
-    case passwordCheck(Login)
-    /// A login that goes through the log.
-    case login(Login)
-    /// The alarm that the quota is reached.
-    case quotaAlarm
-  }
-
-  struct Pending {
-    var purpose = Purpose.free
-    var generation: UInt32 = 0
-    /// Where the answer goes; unused by purposes that know themselves.
-    var connection: GRPCServerConnection?
-    var stream = StreamID.connection
-    var method = EtcdMethod.range
-    var deadline: Instant?
-    /// When the call's bytes came.
-    var begun = Instant.origin
-  }
-
   let eventLoop: any EventLoop
-  let front: any ReplicaFront
   let settings: EtcdServerSettings
   let sink: LoopSink
-  let passwords: PasswordWorker
+  let responder: Responder
+  let backgroundJobs: BackgroundJobs
+
+  private let front: any ReplicaFront
+  private let proposals: ProposalQueue
+  private let replica: ReplicaRequests
+  private let authenticator: Authenticator
+  private let longWork: LongWork
+  private let restrictionCheck: RestrictionCheck
+
+  private let kv: KVService
+  private let watches: WatchService
+  private let leases: LeaseService
+  private let cluster: ClusterService
+  private let maintenance: MaintenanceService
+  private let auth: AuthService
+  private let health: HealthService
+  private let coordination: CoordinationService
+
+  private var requireLeaderStreams = RequireLeaderStreams()
+  /// New streams are refused: a client reopens at once each stream that the shutdown ends.
+  private var isStopping = false
   private var housekeeping: RepeatedTask?
-
-  // MARK: Who calls
-
-  let credentials = CredentialTable()
-  /// Whether the call at hand must be authorised.
-  var isAuthOn = false
-  /// Who makes it; nil for nobody.
-  var caller: AuthCaller?
-  /// What he showed; 0 for nothing.
-  var credential: UInt32 = 0
-
-  // MARK: This turn
-
-  var commands: [UInt8] = []
-  var tokens: [UInt64] = []
-  /// Linearizable reads that nobody has asked for yet.
-  var group = ReadGroup()
-  var readPace = ReadPace()
-  var isReadTurnScheduled = false
-  private var isTurnScheduled = false
-  /// The view that serializable reads of this turn are answered from.
-  private var turnView: StoreView?
-  /// When the first of them came.
-  private var turnReadsBegun = Instant.origin
-  /// Reads that were answered and are still to be timed.
-  var answeredReads = ReadTally()
-  /// When the replies came that are being worked on.
-  var repliesCame = Instant.origin
-
-  // MARK: In flight
-
-  var pending: [Pending] = []
-  private var freePending: [Int] = []
-  /// Connections that were answered outside of their own read burst.
-  var unflushed: [GRPCServerConnection] = []
-  var isFlushScheduled = false
-
-  /// Writes that the quota refuses, until the cluster knows of it.
-  var refusals: [(connection: GRPCServerConnection, stream: StreamID, method: EtcdMethod)] = []
-
-  /// What is done in steps, beside everything else.
-  var longWork = StepQueue()
-  /// Watchers that wait to read a step of their past; together they have one place in `longWork`.
-  var latecomers = StepQueue()
-  /// Answers that wait to be made on another thread, where one at a time is.
-  var waitingJobs: [BackgroundJob] = []
-  var isJobRunning = false
-
-  // MARK: Streams
-
-  var watchStreams: [StreamKey: WatchStream] = [:]
-  var liveWatches = LiveWatches()
-  var keepAliveStreams: [StreamKey: KeepAliveStream] = [:]
-  /// Calls of the lock and election services, by their clients' streams.
-  var coordinationCalls: [StreamKey: CoordinationCall] = [:]
-  /// Those whose clients left, until they have cleaned up.
-  var abandonedCalls: [ObjectIdentifier: CoordinationCall] = [:]
-  /// Large ranges on their way to their clients.
-  var rangeStreams: [StreamKey: RangeTransfer] = [:]
-  /// Streams that asked to end when the member has no leader.
-  var leaderStreams: [StreamKey: GRPCServerConnection] = [:]
-  /// No call that doesn't end by itself is taken any more: a client opens at once what the end of the member has ended.
-  var isStopping = false
-  var turnsWithoutLeader = 0
-  var nextProgressTick = Instant.origin
-
-  // MARK: Scratch
-
-  /// Cluster and member id as they stand in every header.
-  let headerPrefix: [UInt8]
-  var header: [UInt8] = []
-  /// What `header` was last made for, and how long it was then.
-  var headerMoment: HeaderMoment?
-  struct HeaderMoment: Equatable {
-    var revision: Revision
-    var term: Term
-    var count: Int
-  }
-  var body: [UInt8] = []
-  /// What the connections write their answers into.
+  /// The output buffer that this loop's connections share.
   private let answerSpace = ByteSink.Spare()
-  var metrics = LoopMetrics()
-  /// Nil where calls are not timed.
-  var callClock: CallClock?
-  private var leaseIDs = LeaseIDs()
 
-  init(
-    eventLoop: any EventLoop, front: any ReplicaFront, settings: EtcdServerSettings,
-    passwords: PasswordWorker
-  ) {
-    self.passwords = passwords
+  init(eventLoop: any EventLoop, front: any ReplicaFront, settings: EtcdServerSettings, passwords: PasswordWorker) {
+    let context = LoopContext(eventLoop: eventLoop, front: front, settings: settings)
     self.eventLoop = eventLoop
     self.front = front
     self.settings = settings
-    sink = LoopSink(eventLoop: eventLoop)
-    var prefix: [UInt8] = []
-    prefix.append(field: 1, varint: front.identity.cluster)
-    prefix.append(field: 2, varint: front.identity.member.rawValue)
-    headerPrefix = prefix
-    callClock = settings.timesCalls ? CallClock() : nil
+    sink = context.sink
+    responder = context.responder
+    backgroundJobs = context.backgroundJobs
+    proposals = context.proposals
+    replica = context.replica
+    authenticator = context.authenticator
+    longWork = context.longWork
+    restrictionCheck = RestrictionCheck(settings)
+
+    kv = KVService(context)
+    watches = WatchService(context)
+    leases = LeaseService(context)
+    cluster = ClusterService(context)
+    maintenance = MaintenanceService(context)
+    auth = AuthService(context, passwords: passwords)
+    health = HealthService(responder: context.responder)
+    coordination = CoordinationService(context)
+
+    context.tick.onEnd = { [weak self] in self?.endTick() }
+    responder.onStreamEnd = { [weak self] in self?.removeStream($0) }
     sink.attach(NIOLoopBound(self, eventLoop: eventLoop))
   }
 
-  /// Starts the loop's clockwork. On the loop.
+  // MARK: Starting and stopping
+
+  /// Starts the timers, once however many ports there are. On the event loop.
   func start() {
-    // Once, however many ports there are.
     guard housekeeping == nil else { return }
-    let interval = TimeAmount.nanoseconds(
-      Int64(EtcdServerLimits.housekeepingInterval.wholeNanoseconds))
+    let interval = TimeAmount.nanoseconds(Int64(EtcdServerLimits.housekeepingInterval.wholeNanoseconds))
     let bound = NIOLoopBound(self, eventLoop: eventLoop)
-    nextProgressTick = Self.now().advanced(by: settings.watchProgressInterval)
+    watches.scheduleProgressNotifications(from: .now)
     housekeeping = eventLoop.scheduleRepeatedTask(initialDelay: interval, delay: interval) { _ in
       bound.value.keepHouse()
     }
   }
 
-  func currentMetrics() -> LoopMetrics {
-    metrics.watchStreams = watchStreams.count
-    metrics.slowWatchers = metrics.watchers - liveWatches.count
-    if let callClock { metrics.durations = callClock.durations }
-    return metrics
+  /// Ends the calls that never end by themselves, when the member stops. Their clients move to another member at once,
+  /// and the shutdown waits only for the other calls.
+  func endStreams() {
+    isStopping = true
+    let stopped = GRPCStatus(EtcdError.stopped)
+    watches.failStreams(stopped)
+    leases.failStreams(stopped)
+    coordination.failCalls(stopped)
+    kv.largeReads.failStreams(stopped)
   }
 
+  /// Stops the timers. All connections are closed by now.
   func stop() {
     housekeeping?.cancel()
     housekeeping = nil
+    longWork.removeAll()
   }
 
-  /// Ends the calls that never end by themselves, when the member stops: their clients go on at another
-  /// member at once, and the rest of the shutdown waits only for calls with an end.
-  func endStreams() {
-    isStopping = true
-    for (key, stream) in watchStreams { fail(stream.connection, key.stream, .watch, EtcdError.stopped) }
-    for (key, stream) in keepAliveStreams {
-      fail(stream.connection, key.stream, .leaseKeepAlive, EtcdError.stopped)
-    }
-    for call in coordinationCalls.values { call.fail(GRPCStatus(EtcdError.stopped)) }
-    for (key, transfer) in rangeStreams where transfer.method == .rangeStream {
-      fail(transfer.connection, transfer.stream, .rangeStream, EtcdError.stopped)
-      rangeStreams[key] = nil
-    }
-  }
-
-  static func now() -> Instant { Instant(nanoseconds: NIODeadline.now().uptimeNanoseconds) }
-
-  // MARK: Turns
-
-  /// Makes sure that what this turn collects is handed over at its end.
-  @inline(__always)
-  func scheduleTurnEnd() {
-    if isTurnScheduled { return }
-    isTurnScheduled = true
-    let bound = NIOLoopBound(self, eventLoop: eventLoop)
-    eventLoop.execute { bound.value.endTurn() }
-  }
-
-  private func endTurn() {
-    isTurnScheduled = false
-    turnView = nil
-    finishTurnReads()
-    submit()
-    askForReads()
-  }
-
-  /// Hands the collected commands to the writer.
-  func submit() {
-    if tokens.isEmpty { return }
-    let batch = ProposalBatch(commands: commands, tokens: tokens, sink: sink)
-    commands = []
-    tokens = []
-    // What a turn holds changes little from one to the next.
-    commands.reserveCapacity(min(batch.commands.count, EtcdServerLimits.batchBytes))
-    tokens.reserveCapacity(batch.tokens.count)
-    front.submit(batch)
-  }
-
-  /// The published view, the same for all reads of a turn; `connection` brings one of them.
-  func currentView(for connection: GRPCServerConnection) -> StoreView {
-    if let turnView { return turnView }
-    let view = front.view
-    turnView = view
-    turnReadsBegun = connection.receivedAt
-    scheduleTurnEnd()
-    return view
-  }
-
-  /// Times the serializable reads of this turn.
-  func finishTurnReads() {
-    if answeredReads.count > 0 { timeReads(since: turnReadsBegun, readSince: turnReadsBegun) }
-  }
-
-  /// Notes how long the reads took that have been answered since the last time: all as long as the first.
-  func timeReads(since begun: Instant, readSince start: Instant) {
-    let now = Self.now()
-    metrics.requestTimes.record(
-      answeredReads, waiting: now.nanoseconds(since: begun), reading: now.nanoseconds(since: start))
-    answeredReads = ReadTally()
+  func currentMetrics() -> LoopMetrics {
+    var metrics = responder.currentMetrics()
+    watches.report(to: &metrics)
+    return metrics
   }
 
   // MARK: Connections
 
-  /// What serves a connection of this loop, and its handler for the channel.
+  /// A new gRPC connection of this loop, and its handler for the channel.
   func makeConnection() -> (connection: GRPCServerConnection, handler: HTTP2Handler) {
     let connection = GRPCServerConnection(
       router: EtcdMethod.router, delegate: self,
@@ -307,49 +144,184 @@ final class ServerLoop {
     return limits
   }
 
-  // MARK: Tokens
+  // MARK: Routing
 
-  func reserve(
-    _ purpose: Purpose, _ connection: GRPCServerConnection? = nil,
-    _ stream: StreamID = .connection, _ method: EtcdMethod = .range
-  ) -> UInt64 {
-    let slot: Int
-    if let free = freePending.popLast() {
-      slot = free
-    } else {
-      slot = pending.count
-      pending.append(Pending())
+  private func dispatch(_ call: Call, _ message: UnsafeRawBufferPointer, _ caller: Caller) {
+    do {
+      switch call.method.service {
+      case .kv: kv.handle(call, message, caller)
+      case .lease: leases.handle(call, message, caller)
+      case .cluster: try cluster.handle(call, message)
+      case .maintenance: try maintenance.handle(call, message, caller)
+      case .auth: try auth.handle(call, message, caller)
+      case .health: try health.handle(call, message)
+      case .lock, .election: try coordination.handle(call, message, server: self)
+      case .watch: responder.failUnimplemented(call)
+      }
+    } catch let error as ApplyError {
+      responder.fail(call, GRPCStatus(error))
+    } catch {
+      responder.fail(call, .malformedRequest)
     }
-    pending[slot].purpose = purpose
-    pending[slot].connection = connection
-    pending[slot].stream = stream
-    pending[slot].method = method
-    pending[slot].deadline = connection?.deadline(of: stream)
-    if let connection { pending[slot].begun = connection.receivedAt }
-    return UInt64(pending[slot].generation) << 32 | UInt64(slot)
   }
 
-  /// What waits for the token's answer, which it stops doing; nil if it was given up.
-  @inline(__always)
-  func take(_ token: UInt64) -> Pending? {
-    let slot = Int(token & 0xFFFF_FFFF)
-    guard slot < pending.count, pending[slot].generation == UInt32(token >> 32) else { return nil }
-    if case .free = pending[slot].purpose { return nil }
-    let taken = pending[slot]
-    release(slot)
-    return taken
+  private func authenticateAndDispatch(_ call: Call, _ message: UnsafeRawBufferPointer) {
+    if case .nothing = call.method.requirement { return dispatch(call, message, .unchecked) }
+    let credential = call.connection.eventCredential
+    let identity = authenticator.identify(call.connection, credential)
+    guard case .unknownYet = identity else { return dispatch(call, message, as: identity, credential) }
+    authenticator.awaitLogin(call, credential, message) { [unowned self] message, identity in
+      dispatch(call, message, as: identity, credential)
+    }
   }
 
-  func release(_ slot: Int) {
-    pending[slot].purpose = .free
-    pending[slot].connection = nil
-    pending[slot].generation &+= 1
-    freePending.append(slot)
+  private func dispatch(_ call: Call, _ message: UnsafeRawBufferPointer, as identity: Identity, _ credential: UInt32) {
+    if let caller = authenticator.admit(call, as: identity, credential) { dispatch(call, message, caller) }
   }
 
-  /// An id for a lease whose client left the choice to us.
-  func chooseLeaseID() -> LeaseID { leaseIDs.next(now: Date()) }
+  /// Takes the replies that the writer delivered. The sink calls it on the event loop, once per hop.
+  func received(_ replies: [Reply]) {
+    let now = Instant.now
+    for reply in replies {
+      switch ReplyRecipient(token: reply.token) {
+      case .watches: watches.received(reply)
+      case .proposals: proposals.received(reply, at: now)
+      case .reads: kv.reads.received(reply, at: now)
+      case .keepAlives: leases.received(reply)
+      case .replicaRequests: replica.received(reply)
+      case nil: break
+      }
+    }
+    responder.flush()
+  }
 
-  /// An id for a new member: random, so as good as unique, and never zero.
-  func chooseMemberID() -> NodeID { NodeID(UInt64.random(in: 1...UInt64.max)) }
+  /// Drops the state of a streaming call that has ended.
+  private func removeStream(_ call: Call) {
+    switch call.method.service {
+    case .watch: watches.removeStream(call)
+    case .lease: leases.removeStream(call)
+    default: break
+    }
+    requireLeaderStreams.remove(call)
+  }
+
+  // MARK: Timers
+
+  private func endTick() {
+    kv.reads.endTick()
+    proposals.submit()
+    kv.reads.requestReadIndex()
+  }
+
+  private func keepHouse() {
+    let now = Instant.now
+    proposals.expire(at: now)
+    coordination.expire(at: now)
+    kv.largeReads.expire(at: now)
+    for call in requireLeaderStreams.takeExpired(hasLeader: front.status.leader != nil) {
+      responder.fail(call, EtcdError.noLeader)
+    }
+    kv.reads.requestReadIndex()
+    watches.notifyProgressIfDue(at: now)
+    responder.flush()
+  }
+}
+
+// MARK: - Events of connections
+
+extension ServerLoop: GRPCServerDelegate {
+  func grpc(_ connection: GRPCServerConnection, credential: UnsafeRawBufferPointer) -> UInt32 {
+    authenticator.number(of: credential)
+  }
+
+  func grpc(_ connection: GRPCServerConnection, clientVersion: UnsafeRawBufferPointer) -> Int {
+    responder.metrics.clientRequests.number(of: clientVersion)
+  }
+
+  func grpc(_ connection: GRPCServerConnection, unary method: Int, stream: StreamID, message: UnsafeRawBufferPointer) {
+    guard let call = Call(connection, stream, methodNumber: method) else { return }
+    let version = connection.eventClientVersion
+    responder.countStart(call)
+    responder.metrics.clientRequests.unary[version] &+= 1
+    responder.metrics.receivedBytes &+= UInt64(message.count)
+    if connection.eventRequiresLeader, front.status.leader == nil { return responder.fail(call, EtcdError.noLeader) }
+    let restrictions = front.restrictions
+    if !restrictions.isEmpty || message.count > settings.maxRequestBytes {
+      if restrictions.contains(.learner), !restrictionCheck.isServedByLearners(call.method, message) {
+        return refuseAsLearner(call, clientVersion: version)
+      }
+      if let error = restrictionCheck.refusal(of: call.method, message, restrictions) {
+        return responder.fail(call, error)
+      }
+    }
+    if front.isAuthEnabled { authenticateAndDispatch(call, message) } else { dispatch(call, message, .unchecked) }
+  }
+
+  func grpc(_ connection: GRPCServerConnection, opened method: Int, stream: StreamID, headers: HeaderBlock) {
+    guard let call = Call(connection, stream, methodNumber: method) else { return }
+    let version = headers.first(.clientAPIVersion).map { grpc(connection, clientVersion: $0) } ?? 0
+    responder.countStart(call)
+    responder.metrics.clientRequests.streams[version] &+= 1
+    if isStopping { return responder.fail(call, EtcdError.stopped) }
+    if front.restrictions.contains(.learner) { return refuseAsLearner(call, clientVersion: version) }
+    if let value = headers.first(.hasleader), value.elementsEqual("true".utf8) {
+      if front.status.leader == nil { return responder.fail(call, EtcdError.noLeader) }
+      requireLeaderStreams.insert(call)
+    }
+    switch call.method.service {
+    case .watch: watches.addStream(call)
+    case .lease: leases.addStream(call)
+    default: break
+    }
+  }
+
+  private func refuseAsLearner(_ call: Call, clientVersion: Int) {
+    let isSince36 = responder.metrics.clientRequests.isSince36(clientVersion)
+    responder.fail(call, GRPCStatus.notSupportedForLearner(isSince36: isSince36))
+  }
+
+  func grpc(
+    _ connection: GRPCServerConnection, received message: UnsafeRawBufferPointer, method: Int, stream: StreamID
+  ) {
+    guard let call = Call(connection, stream, methodNumber: method) else { return }
+    responder.metrics.receivedBytes &+= UInt64(message.count)
+    responder.metrics.streamedIn[method] &+= 1
+    switch call.method.service {
+    case .watch: watches.received(message, on: call)
+    case .lease: leases.received(message, on: call)
+    case .health: health.received(message, on: call)
+    default: break
+    }
+  }
+
+  func grpc(_ connection: GRPCServerConnection, halfClosed stream: StreamID, method: Int) {
+    guard let call = Call(connection, stream, methodNumber: method) else { return }
+    // Watches, of keys or of health, go on until the client cancels them.
+    if call.method.service == .lease { leases.halfClosed(call) }
+  }
+
+  func grpc(_ connection: GRPCServerConnection, cancelled stream: StreamID, method: Int) {
+    guard let call = Call(connection, stream, methodNumber: method) else { return }
+    responder.countEnd(call, .cancelled)
+    if call.method.isStreaming { return removeStream(call) }
+    switch call.method.service {
+    case .kv: kv.largeReads.cancelled(call)
+    case .lock, .election: coordination.cancelled(call)
+    default: break
+    }
+  }
+
+  func grpc(_ connection: GRPCServerConnection, writable stream: StreamID, method: Int) {
+    guard let call = Call(connection, stream, methodNumber: method) else { return }
+    switch call.method.service {
+    case .kv: kv.largeReads.writable(call)
+    case .watch: watches.writable(call)
+    case .lock, .election: coordination.writable(call)
+    default: break
+    }
+  }
+
+  func grpcReadComplete(_ connection: GRPCServerConnection) {}
+
+  func grpcClosed(_ connection: GRPCServerConnection) { connection.isFlushPending = false }
 }

@@ -8,59 +8,46 @@ import Primitives
 import Replica
 import SwiftProtobuf
 
-// The Auth service. Changes go through the log with passwords hashed already; questions wait for a
-// linearizable view; logins are checked here and announced through the log.
+/// The Auth service: users, roles and logins.
+///
+/// Changes go through the log, with passwords already hashed. Queries are answered from a linearizable view.
+final class AuthService {
+  private let context: LoopContext
+  private let passwords: PasswordWorker
+  private let logins: Logins
+  private var responder: Responder { context.responder }
 
-extension ServerLoop {
-  /// A question about users and roles, for a linearizable view.
-  struct AuthQuestion {
-    /// Of a user or a role; empty where the question names none.
-    var name: [UInt8] = []
-    var caller: AuthCaller?
+  init(_ context: LoopContext, passwords: PasswordWorker) {
+    self.context = context
+    self.passwords = passwords
+    logins = Logins(context, passwords: passwords)
   }
 
-  /// A login on its way through the log.
-  struct Login {
-    var name: [UInt8]
-    var password: [UInt8]
-    var attemptsLeft: Int
-  }
-
-  func administerAuth(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ method: EtcdMethod,
-    _ message: UnsafeRawBufferPointer
-  ) throws {
-    func change(_ command: AuthCommand) { propose(command, connection, stream, method) }
-    func ask(_ name: String = "") {
-      let question = AuthQuestion(name: Array(name.utf8), caller: caller)
-      front.requestRead(
-        token: reserve(.authQuestion(question), connection, stream, method), sink: sink)
-    }
+  func handle(_ call: Call, _ message: UnsafeRawBufferPointer, _ caller: Caller) throws {
+    func change(_ command: AuthCommand) { propose(command, call, caller) }
+    func query(_ name: String = "") { answerQuery(about: Array(name.utf8), call, caller) }
     let bytes = Array(message)
-    switch method {
+    switch call.method {
     case .authEnable: change(.enable)
     case .authDisable: change(.disable)
-    case .authStatus: ask()
+    case .authStatus: query()
     case .authenticate:
       let request = try Etcdserverpb_AuthenticateRequest(serializedBytes: bytes)
-      let login = Login(
-        name: Array(request.name.utf8), password: Array(request.password.utf8),
-        attemptsLeft: EtcdServerLimits.loginAttempts)
-      front.requestRead(token: reserve(.passwordCheck(login), connection, stream, method), sink: sink)
+      logins.authenticate(call, name: request.name, password: request.password)
     case .userAdd:
       let request = try Etcdserverpb_AuthUserAddRequest(serializedBytes: bytes)
       let name = Array(request.name.utf8)
       if request.options.noPassword {
         change(.addUser(name: name, passwordHash: [], hasNoPassword: true))
       } else {
-        hash(request.password, request.hashedPassword, connection, stream, method) {
+        proposeWithHash(of: request.password, or: request.hashedPassword, call, caller) {
           .addUser(name: name, passwordHash: $0, hasNoPassword: false)
         }
       }
     case .userChangePassword:
       let request = try Etcdserverpb_AuthUserChangePasswordRequest(serializedBytes: bytes)
       let name = Array(request.name.utf8)
-      hash(request.password, request.hashedPassword, connection, stream, method) {
+      proposeWithHash(of: request.password, or: request.hashedPassword, call, caller) {
         .changePassword(name: name, passwordHash: $0)
       }
     case .userDelete:
@@ -72,24 +59,24 @@ extension ServerLoop {
     case .userRevokeRole:
       let request = try Etcdserverpb_AuthUserRevokeRoleRequest(serializedBytes: bytes)
       change(.revokeRole(user: Array(request.name.utf8), role: Array(request.role.utf8)))
-    case .userGet: ask(try Etcdserverpb_AuthUserGetRequest(serializedBytes: bytes).name)
-    case .userList, .roleList: ask()
+    case .userGet: query(try Etcdserverpb_AuthUserGetRequest(serializedBytes: bytes).name)
+    case .userList, .roleList: query()
     case .roleAdd:
       let request = try Etcdserverpb_AuthRoleAddRequest(serializedBytes: bytes)
       change(.addRole(name: Array(request.name.utf8)))
-    case .roleGet: ask(try Etcdserverpb_AuthRoleGetRequest(serializedBytes: bytes).role)
+    case .roleGet: query(try Etcdserverpb_AuthRoleGetRequest(serializedBytes: bytes).role)
     case .roleDelete:
       let request = try Etcdserverpb_AuthRoleDeleteRequest(serializedBytes: bytes)
       change(.deleteRole(name: Array(request.role.utf8)))
     case .roleGrantPermission:
       let request = try Etcdserverpb_AuthRoleGrantPermissionRequest(serializedBytes: bytes)
       guard request.hasPerm else {
-        fail(connection, stream, method, EtcdError.permissionNotGiven)
+        responder.fail(call, EtcdError.permissionNotGiven)
         return
       }
       let kind = UInt8(exactly: request.perm.permType.rawValue).flatMap { AuthPermission.Kind(rawValue: $0) }
       guard let kind else {
-        fail(connection, stream, method, EtcdError.invalidAuthManagement)
+        responder.fail(call, EtcdError.invalidAuthManagement)
         return
       }
       change(
@@ -103,70 +90,52 @@ extension ServerLoop {
         .revokePermission(
           role: Array(request.role.utf8), key: Array(request.key),
           rangeEnd: Array(request.rangeEnd)))
-    default: break
+    default: responder.failUnimplemented(call)
     }
   }
+
+  // MARK: Changes
 
   /// Calls that make users and roles larger.
   private static let growing: Set<EtcdMethod> = [
     .userAdd, .userChangePassword, .userGrantRole, .roleAdd, .roleGrantPermission,
   ]
 
-  private func propose(
-    _ command: AuthCommand, _ connection: GRPCServerConnection, _ stream: StreamID,
-    _ method: EtcdMethod
-  ) {
-    if Self.growing.contains(method), front.view.auth.allocatedBytes >= settings.maximumAuthBytes {
-      return fail(connection, stream, method, EtcdError.noSpace)
+  private func propose(_ command: AuthCommand, _ call: Call, _ caller: Caller) {
+    if Self.growing.contains(call.method), context.front.view.auth.allocatedBytes >= context.settings.maximumAuthBytes {
+      return responder.fail(call, EtcdError.noSpace)
     }
-    command.encoded().withUnsafeBytes { body in
-      if isAuthOn {
-        proposeIdentified(.auth, connection, stream, method, body)
-      } else {
-        CommandBatch.append(.auth, body: body, to: &commands)
-        tokens.append(reserve(.command, connection, stream, method))
-        scheduleTurnEnd()
-      }
-    }
+    command.encoded().withUnsafeBytes { context.proposals.propose(.auth, body: $0, for: call, caller) }
   }
 
-  // MARK: Passwords
-
-  /// Hashes a password, then proposes what `command` makes of the hash. A hash that the client brings
-  /// along counts where it sends no password, so that users can be copied between clusters.
-  private func hash(
-    _ password: String, _ given: String, _ connection: GRPCServerConnection, _ stream: StreamID,
-    _ method: EtcdMethod, _ command: @escaping @Sendable ([UInt8]) -> AuthCommand
+  /// Hashes a password, then proposes the command with the hash. A client may send a hash instead of a password, to copy
+  /// users between clusters.
+  private func proposeWithHash(
+    of password: String, or givenHash: String, _ call: Call, _ caller: Caller,
+    _ command: @escaping @Sendable ([UInt8]) -> AuthCommand
   ) {
-    // Nobody who may not change users makes us work.
-    if isAuthOn {
-      do throws(ApplyError) { try front.view.authorizeRoot(caller) } catch {
-        fail(connection, stream, method, GRPCStatus(error))
-        return
+    // Hashing is expensive, so the permission is checked first.
+    if caller.isChecked {
+      do throws(ApplyError) { try context.front.view.authorizeRoot(caller.user) } catch {
+        return responder.fail(call, GRPCStatus(error))
       }
     }
-    if password.isEmpty, !given.isEmpty {
-      guard let decoded = Data(base64Encoded: given), PasswordHash.isHash(Array(decoded)) else {
-        fail(
-          connection, stream, method,
-          GRPCStatus(.invalidArgument, "etcdserver: hashedPassword is no bcrypt hash in base 64"))
-        return
+    if password.isEmpty, !givenHash.isEmpty {
+      guard let decoded = Data(base64Encoded: givenHash), PasswordHash.isHash(Array(decoded)) else {
+        return responder.fail(
+          call, GRPCStatus(.invalidArgument, "etcdserver: hashedPassword is no bcrypt hash in base 64"))
       }
-      propose(command(Array(decoded)), connection, stream, method)
-      return
+      return propose(command(Array(decoded)), call, caller)
     }
-    let context = NIOLoopBound((self, connection, caller, isAuthOn), eventLoop: eventLoop)
-    let (bytes, cost) = (Array(password.utf8), settings.bcryptCost)
-    let isTaken = passwords.run(on: eventLoop) {
+    let bound = NIOLoopBound((self, call), eventLoop: context.eventLoop)
+    let (bytes, cost) = (Array(password.utf8), context.settings.bcryptCost)
+    let isTaken = passwords.run(on: context.eventLoop) {
       Result { () throws(PasswordHash.Refusal) in try PasswordHash.make(bytes, cost: cost) }
     } done: { result in
-      let (loop, connection, caller, isAuthOn) = context.value
-      guard connection.isOpen(stream) else { return }
+      let (service, call) = bound.value
+      guard call.isOpen else { return }
       switch result {
-      case .success(let hash):
-        (loop.caller, loop.isAuthOn) = (caller, isAuthOn)
-        loop.propose(command(hash), connection, stream, method)
-        (loop.caller, loop.isAuthOn) = (nil, false)
+      case .success(let hash): service.propose(command(hash), call, caller)
       case .failure(let refusal):
         let text =
           switch refusal {
@@ -174,150 +143,73 @@ extension ServerLoop {
           case .zeroByte: "bcrypt: password contains a zero byte"
           case .unsupported: "bcrypt: not supported by this system"
           }
-        loop.fail(connection, stream, method, GRPCStatus(.unknown, text))
+        service.responder.fail(call, GRPCStatus(.unknown, text))
       }
-      loop.flush()
+      service.responder.flush()
     }
-    if !isTaken { fail(connection, stream, method, EtcdError.tooManyRequests) }
+    if !isTaken { responder.fail(call, EtcdError.tooManyRequests) }
   }
 
-  // MARK: Logging in
+  // MARK: Queries
 
-  func logIn(
-    _ login: Login, _ connection: GRPCServerConnection, _ stream: StreamID, by auth: AuthState
-  ) {
-    guard auth.isEnabled else {
-      fail(connection, stream, .authenticate, EtcdError.authNotEnabled)
-      return
-    }
-    guard let user = auth.user(login.name) else {
-      fail(connection, stream, .authenticate, EtcdError.authenticationFailed)
-      return
-    }
-    if user.hasNoPassword {
-      fail(
-        connection, stream, .authenticate,
-        GRPCStatus(
-          .unknown, "auth: authentication failed, password was given for no password user"))
-      return
-    }
-    let context = NIOLoopBound((self, connection), eventLoop: eventLoop)
-    let isTaken = passwords.run(on: eventLoop) {
-      PasswordHash.matches(login.password, user.passwordHash)
-    } done: { matches in
-      let (loop, connection) = context.value
-      guard connection.isOpen(stream) else { return }
-      if matches {
-        loop.announce(login, checkedAt: auth.revision, connection, stream)
-      } else {
-        loop.fail(connection, stream, .authenticate, EtcdError.authenticationFailed)
+  /// - Parameter name: a user's or a role's; empty if the request names none.
+  private func answerQuery(about name: [UInt8], _ call: Call, _ caller: Caller) {
+    context.replica.linearizableRead(for: call) { [responder] view, term in
+      do throws(ApplyError) {
+        try Self.authorizeQuery(call.method, about: name, caller.user, view)
+        let body = try Self.encodeResponse(call.method, about: name, view.auth)
+        responder.respond(call, view.revision, term, body: body)
+      } catch {
+        responder.fail(call, GRPCStatus(error))
       }
-      loop.flush()
-    }
-    if !isTaken { fail(connection, stream, .authenticate, EtcdError.tooManyRequests) }
-  }
-
-  /// Makes a token for somebody whose password was right.
-  private func announce(
-    _ login: Login, checkedAt revision: UInt64, _ connection: GRPCServerConnection,
-    _ stream: StreamID
-  ) {
-    if case .jwt(let tokens) = settings.authTokens {
-      guard let token = tokens.sign(user: login.name, revision: revision, now: Date()) else {
-        fail(
-          connection, stream, .authenticate,
-          GRPCStatus(.unknown, "auth: this member has no key to sign tokens with"))
-        return
-      }
-      setHeader(front.view.revision, front.term)
-      body.removeAll(keepingCapacity: true)
-      token.withUnsafeBytes { body.append(field: 2, bytes: $0) }
-      respond(connection, stream, .authenticate, body)
-      return
-    }
-    let command = AuthCommand.authenticate(
-      user: login.name, tokenPrefix: Self.tokenPrefix(), revision: revision)
-    command.encoded().withUnsafeBytes { CommandBatch.append(.auth, body: $0, to: &commands) }
-    var again = login
-    again.attemptsLeft -= 1
-    tokens.append(reserve(.login(again), connection, stream, .authenticate))
-    scheduleTurnEnd()
-  }
-
-  /// Somebody changed the users between the check and the login: the check is made once more.
-  func logInAgain(
-    _ login: Login, _ connection: GRPCServerConnection, _ stream: StreamID
-  ) {
-    if login.attemptsLeft > 0 {
-      logIn(login, connection, stream, by: front.view.auth)
-    } else {
-      fail(connection, stream, .authenticate, EtcdError.oldAuthRevision)
     }
   }
 
-  /// Sixteen letters that nobody guesses, 95 bits; etcd's tokens begin so too.
-  private static func tokenPrefix() -> [UInt8] {
-    let letters = Array("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789".utf8)
-    var random = SystemRandomNumberGenerator()
-    return (0..<16).map { _ in letters.randomElement(using: &random) ?? 0 }
-  }
-
-  // MARK: Questions
-
-  func answer(
-    _ question: AuthQuestion, _ connection: GRPCServerConnection, _ stream: StreamID,
-    _ method: EtcdMethod, from view: StoreView, _ term: Term
-  ) {
-    do throws(ApplyError) {
-      try authorize(question, method, view)
-      let auth = view.auth
-      setHeader(view.revision, term)
-      body.removeAll(keepingCapacity: true)
-      switch method {
-      case .authStatus:
-        body.append(field: 2, bool: auth.isEnabled)
-        body.append(field: 3, varint: auth.revision)
-      case .userList: append(auth.users.map(\.name))
-      case .roleList: append(auth.roles.map(\.name))
-      case .userGet:
-        guard let user = auth.user(question.name) else { throw .userNotFound }
-        append(user.roles)
-      case .roleGet:
-        guard let role = auth.role(question.name) else { throw .roleNotFound }
-        for permission in role.permissions { append(permission) }
-      default: break
-      }
-      respond(connection, stream, method, body)
-    } catch {
-      fail(connection, stream, method, GRPCStatus(error))
-    }
-  }
-
-  /// Users may ask about themselves and about their roles, and anybody whether one has to log in; everything else is
-  /// root's.
-  private func authorize(
-    _ question: AuthQuestion, _ method: EtcdMethod, _ view: StoreView
+  /// Anybody may ask whether authentication is on, and users may ask about themselves and their roles. All other queries
+  /// are root's.
+  private static func authorizeQuery(
+    _ method: EtcdMethod, about name: [UInt8], _ caller: AuthCaller?, _ view: StoreView
   ) throws(ApplyError) {
     guard view.isAuthEnabled, method != .authStatus else { return }
-    do throws(ApplyError) { try view.authorizeRoot(question.caller) } catch {
-      guard let caller = question.caller else { throw error }
+    do throws(ApplyError) { try view.authorizeRoot(caller) } catch {
+      guard let caller else { throw error }
       switch method {
-      case .userGet where question.name == caller.user: break
-      case .roleGet where view.auth.user(caller.user)?.roles.contains(question.name) == true: break
+      case .userGet where name == caller.user: break
+      case .roleGet where view.auth.user(caller.user)?.roles.contains(name) == true: break
       default: throw error
       }
     }
   }
 
-  private func append(_ names: [[UInt8]]) {
-    for name in names { name.withUnsafeBytes { body.append(field: 2, encoded: $0) } }
+  private static func encodeResponse(
+    _ method: EtcdMethod, about name: [UInt8], _ auth: AuthState
+  ) throws(ApplyError) -> [UInt8] {
+    var body: [UInt8] = []
+    func append(_ items: [[UInt8]]) {
+      for item in items { item.withUnsafeBytes { body.append(field: 2, encoded: $0) } }
+    }
+    switch method {
+    case .authStatus:
+      body.append(field: 2, bool: auth.isEnabled)
+      body.append(field: 3, varint: auth.revision)
+    case .userList: append(auth.users.map(\.name))
+    case .roleList: append(auth.roles.map(\.name))
+    case .userGet:
+      guard let user = auth.user(name) else { throw .userNotFound }
+      append(user.roles)
+    case .roleGet:
+      guard let role = auth.role(name) else { throw .roleNotFound }
+      append(role.permissions.map { encode($0) })
+    default: break
+    }
+    return body
   }
 
-  private func append(_ permission: AuthPermission) {
-    var inner: [UInt8] = []
-    inner.append(field: 1, int64: Int64(permission.kind.rawValue))
-    permission.key.withUnsafeBytes { inner.append(field: 2, bytes: $0) }
-    permission.rangeEnd.withUnsafeBytes { inner.append(field: 3, bytes: $0) }
-    inner.withUnsafeBytes { body.append(field: 2, encoded: $0) }
+  private static func encode(_ permission: AuthPermission) -> [UInt8] {
+    var bytes: [UInt8] = []
+    bytes.append(field: 1, int64: Int64(permission.kind.rawValue))
+    permission.key.withUnsafeBytes { bytes.append(field: 2, bytes: $0) }
+    permission.rangeEnd.withUnsafeBytes { bytes.append(field: 3, bytes: $0) }
+    return bytes
   }
 }

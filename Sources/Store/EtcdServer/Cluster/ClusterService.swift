@@ -1,90 +1,96 @@
 import EtcdProto
 import EtcdWire
 import HTTP2
+import MVCC
 import Primitives
 import Replica
+import SwiftProtobuf
 
-// The Cluster service: who takes part.
+/// The Cluster service: lists and changes the members.
+final class ClusterService {
+  private let context: LoopContext
+  private var front: any ReplicaFront { context.front }
+  private var responder: Responder { context.responder }
 
-extension ServerLoop {
-  /// The members as clients are told of them.
-  ///
-  /// Clients are served before this member could publish its own attributes. They are known here, and a client that
-  /// takes its endpoints from the answer needs them.
-  func members(_ status: ReplicaStatus) -> [Etcdserverpb_Member] {
-    status.members.map { member in
+  init(_ context: LoopContext) { self.context = context }
+
+  func handle(_ call: Call, _ message: UnsafeRawBufferPointer) throws {
+    let bytes = Array(message)
+    switch call.method {
+    case .memberList: list(call, try Etcdserverpb_MemberListRequest(serializedBytes: bytes))
+    case .memberAdd: add(call, try Etcdserverpb_MemberAddRequest(serializedBytes: bytes))
+    case .memberUpdate: update(call, try Etcdserverpb_MemberUpdateRequest(serializedBytes: bytes))
+    case .memberRemove:
+      let request = try Etcdserverpb_MemberRemoveRequest(serializedBytes: bytes)
+      change(.removeMember(NodeID(request.id)), call, Etcdserverpb_MemberRemoveResponse())
+    case .memberPromote:
+      let request = try Etcdserverpb_MemberPromoteRequest(serializedBytes: bytes)
+      change(.promoteMember(NodeID(request.id)), call, Etcdserverpb_MemberPromoteResponse())
+    default: responder.failUnimplemented(call)
+    }
+  }
+
+  private func list(_ call: Call, _ request: Etcdserverpb_MemberListRequest) {
+    guard request.linearizable else { return respond(call, Etcdserverpb_MemberListResponse(), front.term) }
+    context.replica.linearizableRead(for: call) { [unowned self] _, term in
+      respond(call, Etcdserverpb_MemberListResponse(), term)
+    }
+  }
+
+  private func add(_ call: Call, _ request: Etcdserverpb_MemberAddRequest) {
+    guard PeerURL.areValid(request.peerUrls) else { return responder.fail(call, EtcdError.badMemberURLs) }
+    // A random id is as good as unique. Zero means no member.
+    let member = ClusterMember(
+      id: NodeID(UInt64.random(in: 1...UInt64.max)), name: "", peerURLs: request.peerUrls.sorted(), clientURLs: [],
+      isLearner: request.isLearner)
+    var response = Etcdserverpb_MemberAddResponse()
+    response.member = Etcdserverpb_Member(member)
+    change(.addMember(member), call, response)
+  }
+
+  private func update(_ call: Call, _ request: Etcdserverpb_MemberUpdateRequest) {
+    let id = NodeID(request.id)
+    guard PeerURL.areValid(request.peerUrls) else {
+      let exists = front.status.members.contains { $0.id == id }
+      return responder.fail(call, exists ? EtcdError.badMemberURLs : EtcdError.memberNotFound)
+    }
+    change(.updateMember(id: id, peerURLs: request.peerUrls.sorted()), call, Etcdserverpb_MemberUpdateResponse())
+  }
+
+  /// Proposes a change, and responds when this member has applied it.
+  private func change(_ command: ClusterCommand, _ call: Call, _ response: some MembersResponse) {
+    context.replica.change(command, for: call) { [unowned self] in respond(call, response, front.status.term) }
+  }
+
+  /// Fills in the header and the current members, and responds.
+  private func respond(_ call: Call, _ response: some MembersResponse, _ term: Term) {
+    var response = response
+    // etcd's member lists carry no revision.
+    response.header = responder.header(.zero, term)
+    response.members = front.status.members.map { member in
       var member = member
+      // This member serves clients before it has published its attributes. Clients that sync their endpoints need them.
       if member.id == front.identity.member, member.name.isEmpty, member.clientURLs.isEmpty {
-        member.name = settings.name
-        member.clientURLs = settings.clientURLs
+        member.name = context.settings.name
+        member.clientURLs = context.settings.clientURLs
       }
       return Etcdserverpb_Member(member)
     }
-  }
-
-  func addMember(
-    _ connection: GRPCServerConnection, _ stream: StreamID,
-    _ request: Etcdserverpb_MemberAddRequest
-  ) {
-    guard PeerURL.areValid(request.peerUrls) else {
-      return fail(connection, stream, .memberAdd, EtcdError.badMemberURLs)
-    }
-    change(
-      .addMember(
-        ClusterMember(
-          id: chooseMemberID(), name: "", peerURLs: request.peerUrls.sorted(), clientURLs: [],
-          isLearner: request.isLearner)), connection, stream, .memberAdd)
-  }
-
-  func updateMember(
-    _ connection: GRPCServerConnection, _ stream: StreamID,
-    _ request: Etcdserverpb_MemberUpdateRequest
-  ) {
-    guard PeerURL.areValid(request.peerUrls) else {
-      let exists = front.status.members.contains { $0.id == NodeID(request.id) }
-      return fail(connection, stream, .memberUpdate, exists ? EtcdError.badMemberURLs : .memberNotFound)
-    }
-    change(
-      .updateMember(id: NodeID(request.id), peerURLs: request.peerUrls.sorted()), connection,
-      stream, .memberUpdate)
-  }
-
-  func sendMemberAdded(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ member: ClusterMember
-  ) {
-    let status = front.status
-    var response = Etcdserverpb_MemberAddResponse()
-    response.header = header(revision: .zero, status.term)
-    response.member = Etcdserverpb_Member(member)
-    response.members = members(status)
-    respond(connection, stream, .memberAdd, response)
-  }
-
-  func sendMembersChanged(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ method: EtcdMethod
-  ) {
-    let status = front.status
-    let members = members(status)
-    let header = header(revision: .zero, status.term)
-    switch method {
-    case .memberRemove:
-      var response = Etcdserverpb_MemberRemoveResponse()
-      response.header = header
-      response.members = members
-      respond(connection, stream, method, response)
-    case .memberUpdate:
-      var response = Etcdserverpb_MemberUpdateResponse()
-      response.header = header
-      response.members = members
-      respond(connection, stream, method, response)
-    default:
-      var response = Etcdserverpb_MemberPromoteResponse()
-      response.header = header
-      response.members = members
-      respond(connection, stream, method, response)
-    }
+    responder.respond(call, response)
   }
 }
+
+/// What all responses of the Cluster service have.
+private protocol MembersResponse: Message {
+  var header: Etcdserverpb_ResponseHeader { get set }
+  var members: [Etcdserverpb_Member] { get set }
+}
+
+extension Etcdserverpb_MemberListResponse: MembersResponse {}
+extension Etcdserverpb_MemberAddResponse: MembersResponse {}
+extension Etcdserverpb_MemberUpdateResponse: MembersResponse {}
+extension Etcdserverpb_MemberRemoveResponse: MembersResponse {}
+extension Etcdserverpb_MemberPromoteResponse: MembersResponse {}
 
 extension Etcdserverpb_Member {
   init(_ member: ClusterMember) {
@@ -94,22 +100,5 @@ extension Etcdserverpb_Member {
     peerUrls = member.peerURLs
     clientUrls = member.clientURLs
     isLearner = member.isLearner
-  }
-}
-
-/// What may stand for a member's address: a scheme, a host and a port, and nothing behind them.
-enum PeerURL {
-  static func areValid(_ urls: [String]) -> Bool { !urls.isEmpty && urls.allSatisfy(isValid) }
-
-  static func isValid(_ url: String) -> Bool {
-    guard
-      let scheme = ["http://", "https://", "unix://", "unixs://"].first(where: url.hasPrefix)
-    else { return false }
-    let rest = url.dropFirst(scheme.count)
-    if scheme.hasPrefix("unix") { return !rest.isEmpty }
-    guard let colon = rest.lastIndex(of: ":"), colon != rest.startIndex,
-      let port = UInt16(rest[rest.index(after: colon)...]), port > 0
-    else { return false }
-    return !rest.contains { "/?#@ ".contains($0) }
   }
 }

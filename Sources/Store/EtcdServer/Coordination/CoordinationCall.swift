@@ -21,12 +21,22 @@ import SwiftProtobuf
 ///                                                  ▲ ─── at most one watch stream ──────▶     │
 ///                                                  └──────── received, finished ◀─────────────┘
 ///
-/// A call that its client gave up may have to clean up after itself; until it has, the loop keeps it.
+/// A call that its client gave up may have to clean up after itself; until it has, `CoordinationService` keeps it.
 class CoordinationCall: LocalCallSink {
-  unowned let loop: ServerLoop
-  let connection: GRPCServerConnection
-  let stream: StreamID
-  let method: EtcdMethod
+  /// What `CoordinationService` gives a call to work with.
+  struct Context {
+    let client: Call
+    let credential: CredentialTable.Hold
+    /// Takes the KV, Lease and Watch calls.
+    unowned let server: any GRPCServerDelegate
+    let eventLoop: any EventLoop
+    let responder: Responder
+    /// Told when the call has ended and may be released.
+    let onEnd: (CoordinationCall) -> Void
+  }
+
+  private let context: Context
+  var client: Call { context.client }
   /// When the client will have given up, if it said so.
   let deadline: Instant?
   /// The client has its answer, or wants none any more.
@@ -36,7 +46,6 @@ class CoordinationCall: LocalCallSink {
   /// Nothing is under way any more.
   private(set) var isOver = false
 
-  private let credential: CredentialTable.Hold
   /// What the services take for the client's connection.
   private var services: GRPCServerConnection!
   private var lastStream = StreamID(1)
@@ -55,19 +64,13 @@ class CoordinationCall: LocalCallSink {
 
   struct CallFailure: Error { var status: GRPCStatus }
 
-  init(
-    _ loop: ServerLoop, _ connection: GRPCServerConnection, _ stream: StreamID, _ method: EtcdMethod
-  ) {
-    self.loop = loop
-    self.connection = connection
-    self.stream = stream
-    self.method = method
-    deadline = connection.deadline(of: stream)
-    credential = loop.credentials.hold(connection.credential(of: stream))
+  init(_ context: Context) {
+    self.context = context
+    let connection = context.client.connection
+    deadline = connection.deadline(of: context.client.stream)
     services = GRPCServerConnection(
-      local: self, router: EtcdMethod.router, delegate: loop,
-      maxMessageSize: connection.maxMessageSize)
-    services.localCredential = credential.number
+      local: self, router: EtcdMethod.router, delegate: context.server, maxMessageSize: connection.maxMessageSize)
+    services.localCredential = context.credential.number
     services.peerName = connection.peerName
   }
 
@@ -103,7 +106,7 @@ class CoordinationCall: LocalCallSink {
       callStream = stream
       callMethod = method
       bytes.withUnsafeBytes {
-        loop.grpc(services, unary: method.rawValue, stream: stream, message: $0)
+        context.server.grpc(services, unary: method.rawValue, stream: stream, message: $0)
       }
     } catch {
       finishCall(.failure(CallFailure(status: GRPCStatus(.internal, "\(error)"))))
@@ -120,13 +123,13 @@ class CoordinationCall: LocalCallSink {
     watchStream = stream
     onWatch = then
     let method = EtcdMethod.watch.rawValue
-    loop.grpc(services, opened: method, stream: stream, headers: HeaderBlock.empty)
+    context.server.grpc(services, opened: method, stream: stream, headers: HeaderBlock.empty)
     for request in requests where watchStream == stream {
       var create = Etcdserverpb_WatchRequest()
       create.createRequest = request
       guard let bytes: [UInt8] = try? create.serializedBytes() else { continue }
       bytes.withUnsafeBytes {
-        loop.grpc(services, received: $0, method: method, stream: stream)
+        context.server.grpc(services, received: $0, method: method, stream: stream)
       }
     }
   }
@@ -135,14 +138,14 @@ class CoordinationCall: LocalCallSink {
     guard let stream = watchStream else { return }
     watchStream = nil
     onWatch = nil
-    loop.grpc(services, cancelled: stream, method: EtcdMethod.watch.rawValue)
+    context.server.grpc(services, cancelled: stream, method: EtcdMethod.watch.rawValue)
   }
 
   /// Answers, and ends.
   func succeed(_ response: some Message) {
     if !isAnswered {
       isAnswered = true
-      loop.respond(connection, stream, method, response)
+      context.responder.respond(client, response)
     }
     end()
   }
@@ -151,7 +154,7 @@ class CoordinationCall: LocalCallSink {
   func fail(_ status: GRPCStatus) {
     if !isAnswered {
       isAnswered = true
-      loop.fail(connection, stream, method, status)
+      context.responder.fail(client, status)
     }
     end()
   }
@@ -159,10 +162,7 @@ class CoordinationCall: LocalCallSink {
   /// A message of a call that has several answers.
   func send(_ response: some Message) {
     guard !isAnswered, let bytes: [UInt8] = try? response.serializedBytes() else { return }
-    bytes.withUnsafeBytes { _ = connection.send(stream, $0) }
-    loop.metrics.sentBytes &+= UInt64(bytes.count)
-    loop.metrics.streamedOut[method.rawValue] &+= 1
-    loop.noteUnflushed(connection)
+    context.responder.send(client, head: bytes)
   }
 
   func end() {
@@ -171,13 +171,13 @@ class CoordinationCall: LocalCallSink {
     // What is still under way is answered to nobody.
     if let stream = callStream {
       callStream = nil
-      loop.grpc(services, cancelled: stream, method: callMethod.rawValue)
+      context.server.grpc(services, cancelled: stream, method: callMethod.rawValue)
     }
     isOver = true
-    loop.forget(self)
+    context.onEnd(self)
   }
 
-  // MARK: For the loop
+  // MARK: For the service
 
   /// The client has left, or its time is up.
   func clientLeft() {
@@ -190,7 +190,7 @@ class CoordinationCall: LocalCallSink {
   /// The client has read what was sent to it.
   func clientCaughtUp() {
     guard let watchStream else { return }
-    loop.grpc(services, writable: watchStream, method: EtcdMethod.watch.rawValue)
+    context.server.grpc(services, writable: watchStream, method: EtcdMethod.watch.rawValue)
   }
 
   var isCalling: Bool { callStream != nil }
@@ -206,7 +206,7 @@ class CoordinationCall: LocalCallSink {
 
   /// A watch goes at the pace of the client that gets what it finds.
   func queuedBytes(on stream: StreamID) -> Int {
-    isAnswered ? 0 : connection.queuedBytes(on: self.stream)
+    isAnswered ? 0 : client.queuedBytes
   }
 
   func received(_ message: [UInt8], on stream: StreamID) {
@@ -252,8 +252,8 @@ class CoordinationCall: LocalCallSink {
 
   /// The services are in the middle of something when they answer.
   private func later(_ step: @escaping (CoordinationCall) -> Void) {
-    let bound = NIOLoopBound((self, step), eventLoop: loop.eventLoop)
-    loop.eventLoop.execute {
+    let bound = NIOLoopBound((self, step), eventLoop: context.eventLoop)
+    context.eventLoop.execute {
       let (call, step) = bound.value
       if !call.isOver { step(call) }
     }

@@ -19,12 +19,9 @@ extension GRPCStatus {
 final class UnlockCall: CoordinationCall {
   private let request: V3lockpb_UnlockRequest
 
-  init(
-    _ loop: ServerLoop, _ connection: GRPCServerConnection, _ stream: StreamID,
-    _ request: V3lockpb_UnlockRequest
-  ) {
+  init(_ context: Context, _ request: V3lockpb_UnlockRequest) {
     self.request = request
-    super.init(loop, connection, stream, .unlock)
+    super.init(context)
   }
 
   override func start() {
@@ -42,12 +39,9 @@ final class UnlockCall: CoordinationCall {
 final class ProclaimCall: CoordinationCall {
   private let request: V3electionpb_ProclaimRequest
 
-  init(
-    _ loop: ServerLoop, _ connection: GRPCServerConnection, _ stream: StreamID,
-    _ request: V3electionpb_ProclaimRequest
-  ) {
+  init(_ context: Context, _ request: V3electionpb_ProclaimRequest) {
     self.request = request
-    super.init(loop, connection, stream, .proclaim)
+    super.init(context)
   }
 
   override func start() {
@@ -73,12 +67,9 @@ final class ProclaimCall: CoordinationCall {
 final class ResignCall: CoordinationCall {
   private let request: V3electionpb_ResignRequest
 
-  init(
-    _ loop: ServerLoop, _ connection: GRPCServerConnection, _ stream: StreamID,
-    _ request: V3electionpb_ResignRequest
-  ) {
+  init(_ context: Context, _ request: V3electionpb_ResignRequest) {
     self.request = request
-    super.init(loop, connection, stream, .resign)
+    super.init(context)
   }
 
   override func start() {
@@ -98,12 +89,9 @@ final class ResignCall: CoordinationCall {
 final class LeaderCall: CoordinationCall {
   private let prefix: [UInt8]
 
-  init(
-    _ loop: ServerLoop, _ connection: GRPCServerConnection, _ stream: StreamID,
-    _ request: V3electionpb_LeaderRequest
-  ) {
+  init(_ context: Context, _ request: V3electionpb_LeaderRequest) {
     prefix = Array(request.name) + [UInt8(ascii: "/")]
-    super.init(loop, connection, stream, .leader)
+    super.init(context)
   }
 
   override func start() {
@@ -126,12 +114,9 @@ final class LeaderCall: CoordinationCall {
 final class ObserveCall: CoordinationCall {
   private let prefix: [UInt8]
 
-  init(
-    _ loop: ServerLoop, _ connection: GRPCServerConnection, _ stream: StreamID,
-    _ request: V3electionpb_LeaderRequest
-  ) {
+  init(_ context: Context, _ request: V3electionpb_LeaderRequest) {
     prefix = Array(request.name) + [UInt8(ascii: "/")]
-    super.init(loop, connection, stream, .observe)
+    super.init(context)
   }
 
   override func start() { look() }

@@ -28,14 +28,11 @@ class QueueCall: CoordinationCall {
   /// The header of the answer that told the place.
   private(set) var joined = Etcdserverpb_ResponseHeader()
 
-  init(
-    _ loop: ServerLoop, _ connection: GRPCServerConnection, _ stream: StreamID,
-    _ method: EtcdMethod, name: [UInt8], value: [UInt8], lease: Int64
-  ) {
+  init(_ context: Context, name: [UInt8], value: [UInt8], lease: Int64) {
     prefix = name + [UInt8(ascii: "/")]
     self.value = value
     self.lease = lease
-    super.init(loop, connection, stream, method)
+    super.init(context)
   }
 
   /// The key is the first of the line as of `header`.

@@ -169,7 +169,8 @@ struct Endpoints {
   }
 
   private func health(_ exchange: any EndpointExchange, _ problem: String?) {
-    if problem == nil { loop.metrics.healthyAnswers &+= 1 } else { loop.metrics.unhealthyAnswers &+= 1 }
+    let responder = loop.responder
+    if problem == nil { responder.metrics.healthyAnswers &+= 1 } else { responder.metrics.unhealthyAnswers &+= 1 }
     // The line's end comes with errors alone, as in etcd.
     reply(
       exchange, problem == nil ? .ok : .serviceUnavailable,
@@ -180,8 +181,10 @@ struct Endpoints {
     _ exchange: any EndpointExchange, _ query: String, _ checks: [(name: String, problem: String?)]
   ) {
     let type = exchange.request.uri.hasPrefix("/livez") ? "livez" : "readyz"
-    let now = ServerLoop.now()
-    for check in checks { loop.metrics.healthChecks.record(type, check.name, isOK: check.problem == nil, at: now) }
+    let now = Instant.now
+    for check in checks {
+      loop.responder.metrics.healthChecks.record(type, check.name, isOK: check.problem == nil, at: now)
+    }
     let details = checks.map { check in
       check.problem.map { "[-]\(check.name) failed: \($0)\n" } ?? "[+]\(check.name) ok\n"
     }.joined()

@@ -58,7 +58,7 @@ final class GatewayCall: LocalCallSink {
       }
       // As in etcd's gateway, zero is no limit.
       if nanoseconds > 0 {
-        connection.localDeadline = ServerLoop.now().advanced(byNanoseconds: nanoseconds)
+        connection.localDeadline = Instant.now.advanced(byNanoseconds: nanoseconds)
       }
     }
     // etcd's gateway hands `grpc-metadata-` headers on to gRPC, where `token` counts first.
@@ -70,7 +70,7 @@ final class GatewayCall: LocalCallSink {
         Array(credential.utf8).withUnsafeBytes { loop.grpc(connection, credential: $0) }
     }
     if route.method.isStreaming { startStream(body) } else { startCall(body) }
-    loop.flush()
+    loop.responder.flush()
   }
 
   /// Takes more requests of a stream. What is none is left alone.
@@ -79,7 +79,7 @@ final class GatewayCall: LocalCallSink {
       guard let request = try? route.request(Data(body[value])) else { break }
       deliver(request)
     }
-    loop.flush()
+    loop.responder.flush()
   }
 
   /// The client left.
@@ -165,7 +165,7 @@ final class GatewayCall: LocalCallSink {
       return answer(Result { try route.response(message) })
     }
     isServed = true
-    loop.runInBackground(
+    loop.backgroundJobs.run(
       BackgroundJob(
         isWanted: { self.isBusy }, make: { [route] in try route.response(message) }, done: { self.answer($0) }))
   }

@@ -2,47 +2,39 @@ import EtcdProto
 import HTTP2
 import SwiftProtobuf
 
-// grpc.health.v1. As in etcd there is one entry, without a name, for the whole server.
+/// grpc.health.v1. As in etcd there is one entry, without a name, for the whole server.
+struct HealthService {
+  let responder: Responder
 
-extension ServerLoop {
   private static let serving = {
     var response = Grpc_Health_V1_HealthCheckResponse()
     response.status = .serving
     return response
   }()
 
-  func health(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ method: EtcdMethod,
-    _ message: UnsafeRawBufferPointer
-  ) throws {
-    if method == .healthList {
+  func handle(_ call: Call, _ message: UnsafeRawBufferPointer) throws {
+    switch call.method {
+    case .healthCheck:
+      let request = try Grpc_Health_V1_HealthCheckRequest(serializedBytes: Array(message))
+      guard request.service.isEmpty else { return responder.fail(call, GRPCStatus(.notFound, "unknown service")) }
+      responder.respond(call, Self.serving)
+    case .healthList:
       var response = Grpc_Health_V1_HealthListResponse()
       response.statuses[""] = Self.serving
-      return respond(connection, stream, method, response)
+      responder.respond(call, response)
+    default: responder.failUnimplemented(call)
     }
-    let request = try Grpc_Health_V1_HealthCheckRequest(serializedBytes: Array(message))
-    guard request.service.isEmpty else {
-      return fail(connection, stream, method, GRPCStatus(.notFound, "unknown service"))
-    }
-    respond(connection, stream, method, Self.serving)
   }
 
-  /// Answers a health watch: its first answer is the only one, since what serves goes on to.
-  func watchHealth(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ message: UnsafeRawBufferPointer
-  ) {
+  /// Answers a health watch. The status never changes, so the first response is the only one.
+  func received(_ message: UnsafeRawBufferPointer, on call: Call) {
     do {
       let request = try Grpc_Health_V1_HealthCheckRequest(serializedBytes: Array(message))
       var response = Self.serving
       if !request.service.isEmpty { response.status = .serviceUnknown }
-      let bytes: [UInt8] = try response.serializedBytes()
-      bytes.withUnsafeBytes { _ = connection.send(stream, $0) }
-      metrics.streamedOut[EtcdMethod.healthWatch.rawValue] &+= 1
-      noteUnflushed(connection)
+      responder.sendControl(call, try response.serializedBytes())
     } catch {
-      fail(
-        connection, stream, .healthWatch,
-        GRPCStatus(.internal, "grpc: error unmarshalling request"))
+      responder.fail(call, .malformedRequest)
     }
   }
 }

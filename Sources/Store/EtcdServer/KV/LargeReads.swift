@@ -1,225 +1,235 @@
 import EtcdWire
 import HTTP2
 import MVCC
-import NIOCore
 import Primitives
-import Replica
 
-// Large ranges, all of one revision: KV.RangeStream as a series of messages, KV.Range as one in parts.
-//
-// A piece is cut from the view, sent, and the next follows in a later turn of the loop, as long as the client
-// reads; so neither memory nor the loop's other clients pay for a large range. What a client that stops reading
-// costs is the view: the records that were changed since stay in memory for it. It gets a minute.
-//
-// A message begins with its length. So the one of a Range is measured before, also in steps.
+/// Sends large reads, each from one revision: a RangeStream as a series of messages, a Range as one message in parts.
+///
+/// It encodes one piece per step of `LongWork`, and only while the client reads. So a large range costs little memory
+/// and doesn't delay other clients. A client that stops reading pins the view, and with it all records changed since;
+/// its call ends after a minute.
+///
+/// A gRPC message begins with its length, so a Range is measured first, also in steps. Sorted ranges and transactions
+/// can't be cut into pieces and go to `BackgroundJobs`.
+///
+/// Every request has been authorized before it comes here.
+final class LargeReads {
+  /// A range on its way to a client.
+  private final class Transfer {
+    let call: Call
+    let view: StoreView
+    let term: Term
+    var pager: RangePager
+    let begun = Instant.now
+    /// When the last piece was taken.
+    var lastProgress = Instant.now
+    /// The next step waits in `LongWork`.
+    var isScheduled = false
+    /// The message of a Range has begun.
+    var hasBegun = false
 
-/// A range on its way to a client.
-final class RangeTransfer {
-  let connection: GRPCServerConnection
-  let stream: StreamID
-  /// `.rangeStream` or `.range`.
-  let method: EtcdMethod
-  let view: StoreView
-  let term: Term
-  fileprivate var pager: RangePager
-  /// When the last piece was taken.
-  fileprivate var lastProgress: Instant
-  fileprivate let begun: Instant
-  /// The next piece is due in the loop's next turn.
-  fileprivate var isScheduled = false
-  /// The message of a Range has begun.
-  fileprivate var hasBegun = false
-
-  fileprivate init(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ method: EtcdMethod, _ view: StoreView,
-    _ term: Term, _ pager: RangePager, now: Instant
-  ) {
-    self.connection = connection
-    self.stream = stream
-    self.method = method
-    self.view = view
-    self.term = term
-    self.pager = pager
-    lastProgress = now
-    begun = now
-  }
-}
-
-extension ServerLoop {
-  func rangeStream(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ message: UnsafeRawBufferPointer
-  ) {
-    do throws(WireError) {
-      let request = try RangeRequest(message)
-      if let error = request.checkForStream() {
-        fail(connection, stream, .rangeStream, error)
-      } else if request.serializable {
-        startRange(request, connection, stream, from: currentView(for: connection), front.term, caller)
-      } else {
-        group.append(connection, stream, .rangeStream, message, caller, credential: credential)
-        scheduleTurnEnd()
-      }
-    } catch {
-      fail(connection, stream, .rangeStream, GRPCStatus(error))
+    init(_ call: Call, _ view: StoreView, _ term: Term, _ pager: RangePager) {
+      self.call = call
+      self.view = view
+      self.term = term
+      self.pager = pager
     }
   }
 
-  /// Begins to send what a request asks for as of `view`.
-  func startRange(
-    _ request: RangeRequest, _ connection: GRPCServerConnection, _ stream: StreamID,
-    from view: StoreView, _ term: Term, _ caller: AuthCaller?
-  ) {
-    do throws(ApplyError) {
-      if view.isAuthEnabled { try view.authorize(request, caller) }
-      // Who names no order, but what to sort by, gets it ascending, as from Range. That can't be cut into pieces.
-      if request.countOnly || request.sortTarget != .key {
-        body.removeAll(keepingCapacity: true)
-        let limit = request.countOnly ? Int.max : EtcdServerLimits.rangePartBytes
-        guard try view.range(request, into: &body, byteLimit: limit) else {
-          return answerInBackground(request, connection, stream, .rangeStream, from: view, term)
-        }
-        send(piece: body, isLast: true, connection, stream, view, term)
-        return finish(connection, stream, .rangeStream, .ok)
-      }
-      start(
-        RangeTransfer(
-          connection, stream, .rangeStream, view, term, try view.pager(request), now: Self.now()))
-    } catch {
-      fail(connection, stream, .rangeStream, GRPCStatus(error))
+  private let responder: Responder
+  private let longWork: LongWork
+  private let backgroundJobs: BackgroundJobs
+  /// A transfer goes on only while it is in here.
+  private var transfers: [StreamKey: Transfer] = [:]
+  /// The buffer that parts of a Range are encoded into.
+  private var part: [UInt8] = []
+
+  init(_ context: LoopContext) {
+    responder = context.responder
+    longWork = context.longWork
+    backgroundJobs = context.backgroundJobs
+  }
+
+  // MARK: Starting
+
+  /// Answers a RangeStream.
+  func stream(_ request: RangeRequest, for call: Call, from view: StoreView, _ term: Term) throws(ApplyError) {
+    // A sort target without a sort order means ascending, as for Range.
+    guard request.countOnly || request.sortTarget != .key else {
+      return start(Transfer(call, view, term, try view.pager(request)))
     }
+    var whole: [UInt8] = []
+    let limit = request.countOnly ? Int.max : EtcdServerLimits.rangePartBytes
+    guard try view.range(request, into: &whole, byteLimit: limit) else {
+      return answerInBackground(request, for: call, from: view, term)
+    }
+    send(piece: whole, isLast: true, call, view, term)
+    responder.finish(call)
   }
 
-  /// Begins to answer a Range that is too large for one turn. The caller was authorized.
-  func startParts(
-    _ request: RangeRequest, _ connection: GRPCServerConnection, _ stream: StreamID,
-    from view: StoreView, _ term: Term
-  ) throws(ApplyError) {
-    start(
-      RangeTransfer(
-        connection, stream, .range, view, term, try view.pager(request), now: Self.now()))
+  /// Answers a Range that is too large for one step.
+  func answer(_ request: RangeRequest, for call: Call, from view: StoreView, _ term: Term) throws(ApplyError) {
+    guard call.connection.takesParts, request.isPageable else {
+      return answerInBackground(request, for: call, from: view, term)
+    }
+    start(Transfer(call, view, term, try view.pager(request)))
   }
 
-  private func start(_ transfer: RangeTransfer) {
-    rangeStreams[StreamKey(transfer.connection, transfer.stream)] = transfer
+  /// Answers a Range, a RangeStream or a read-only Txn with one message, which another thread encodes.
+  func answerInBackground(_ request: some WireMessage, for call: Call, from view: StoreView, _ term: Term) {
+    let (request, method) = (request.encoded(), call.method)
+    backgroundJobs.run(
+      BackgroundJob(
+        isWanted: { call.isOpen }, make: { try view.answer(method, request) },
+        done: { self.send($0, to: call, view.revision, term) }))
+  }
+
+  private func start(_ transfer: Transfer) {
+    transfers[transfer.call.key] = transfer
     sendNext(of: transfer)
   }
 
+  // MARK: Events
+
   /// The client has read what was sent to it.
-  func resume(_ transfer: RangeTransfer) {
+  func writable(_ call: Call) {
+    guard let transfer = transfers[call.key] else { return }
     if !transfer.isScheduled { sendNext(of: transfer) }
-    flush()
+    responder.flush()
   }
 
-  private func sendNext(of transfer: RangeTransfer) {
-    let (connection, stream) = (transfer.connection, transfer.stream)
-    let key = StreamKey(connection, stream)
-    guard rangeStreams[key] === transfer else { return }
-    guard connection.isOpen(stream) else {
-      rangeStreams[key] = nil
+  func cancelled(_ call: Call) {
+    if !transfers.isEmpty { transfers[call.key] = nil }
+  }
+
+  /// Ends every RangeStream. A Range is in the middle of its message, and goes on.
+  func failStreams(_ status: GRPCStatus) {
+    for (key, transfer) in transfers where transfer.call.method == .rangeStream {
+      responder.fail(transfer.call, status)
+      transfers[key] = nil
+    }
+  }
+
+  /// Ends the transfers whose clients have stopped reading.
+  func expire(at now: Instant) {
+    for (key, transfer) in transfers
+    where transfer.lastProgress.advanced(by: EtcdServerLimits.rangeStallTimeout) <= now {
+      transfers[key] = nil
+      let call = transfer.call
+      if call.method == .range {
+        call.connection.abort(call.stream)
+        responder.countEnd(call, .aborted)
+      } else {
+        responder.fail(
+          call, GRPCStatus(.aborted, "etcdserver: the client did not read for a minute; its revision is not kept"))
+      }
+    }
+  }
+
+  // MARK: Sending
+
+  private func sendNext(of transfer: Transfer) {
+    let call = transfer.call
+    guard transfers[call.key] === transfer else { return }
+    guard call.isOpen else {
+      transfers[call.key] = nil
       return
     }
-    if connection.queuedBytes(on: stream) >= EtcdServerLimits.rangeQueueBytes { return }
-    transfer.lastProgress = Self.now()
-    let isMore =
-      transfer.method == .range ? sendPart(of: transfer) : sendMessage(of: transfer)
+    if call.queuedBytes >= EtcdServerLimits.rangeQueueBytes { return }
+    transfer.lastProgress = .now
+    let isMore = call.method == .range ? sendPart(of: transfer) : sendMessage(of: transfer)
     guard isMore else {
-      rangeStreams[key] = nil
-      metrics.requestTimes.recordRange(nanoseconds: Self.now().nanoseconds(since: transfer.begun))
-      return finish(connection, stream, transfer.method, .ok)
+      transfers[call.key] = nil
+      responder.metrics.requestTimes.recordRange(nanoseconds: Instant.now.nanoseconds(since: transfer.begun))
+      return responder.finish(call)
     }
     transfer.isScheduled = true
-    later { [unowned self] in
+    longWork.enqueue {
       transfer.isScheduled = false
-      sendNext(of: transfer)
+      self.sendNext(of: transfer)
     }
   }
 
-  private func sendMessage(of transfer: RangeTransfer) -> Bool {
+  /// Counts more keys, or sends the next message of a RangeStream. False after the last.
+  private func sendMessage(of transfer: Transfer) -> Bool {
     guard transfer.pager.countKeys(lookingAt: EtcdServerLimits.rangeMeasuredKeys) else { return true }
     var piece: [UInt8] = []
     let isMore = transfer.pager.next(byteLimit: EtcdServerLimits.rangePieceBytes, into: &piece)
-    send(
-      piece: piece, isLast: !isMore, transfer.connection, transfer.stream, transfer.view,
-      transfer.term)
+    send(piece: piece, isLast: !isMore, transfer.call, transfer.view, transfer.term)
     return isMore
   }
 
-  /// Measures on, or sends the next part of a Range's message. False after the last.
-  private func sendPart(of transfer: RangeTransfer) -> Bool {
-    let (connection, stream) = (transfer.connection, transfer.stream)
-    body.removeAll(keepingCapacity: true)
+  /// Measures more records, or sends the next part of a Range's message. False after the last.
+  private func sendPart(of transfer: Transfer) -> Bool {
+    let call = transfer.call
     if !transfer.hasBegun {
-      guard let size = transfer.pager.measure(records: EtcdServerLimits.rangeMeasuredKeys) else {
-        return true
-      }
-      setHeader(transfer.view.revision, transfer.term)
-      guard begin(connection, stream, .range, size: size) else {
-        rangeStreams[StreamKey(connection, stream)] = nil
+      guard let size = transfer.pager.measure(records: EtcdServerLimits.rangeMeasuredKeys) else { return true }
+      let header = responder.encodedHeader(transfer.view.revision, transfer.term)
+      guard responder.beginResponse(call, head: header, bodySize: size) else {
+        transfers[call.key] = nil
         return true
       }
       transfer.hasBegun = true
     }
-    let isMore = transfer.pager.next(byteLimit: EtcdServerLimits.rangePartBytes, into: &body)
-    body.withUnsafeBytes { connection.send(stream, part: $0) }
-    noteUnflushed(connection)
+    let isMore = transfer.pager.next(byteLimit: EtcdServerLimits.rangePartBytes, into: &part)
+    part.withUnsafeBytes { call.connection.send(call.stream, part: $0) }
+    part.removeAll(keepingCapacity: isMore || part.capacity <= 1 << 20)
+    responder.flushLater(call.connection)
     return isMore
   }
 
-  /// Begins the message that answers a call, with the header set before and `size` bytes to come. False if it would be
-  /// larger than etcd's may be, which ends the call.
-  func begin(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ method: EtcdMethod, size: Int
-  ) -> Bool {
-    let whole = header.count + size
-    if whole > EtcdServerLimits.largestMessage {
-      let message =
-        "grpc: trying to send message larger than max (\(whole) vs. \(EtcdServerLimits.largestMessage))"
-      fail(connection, stream, method, GRPCStatus(.resourceExhausted, message))
-      return false
-    }
-    connection.begin(stream, size: whole)
-    header.withUnsafeBytes { connection.send(stream, part: $0) }
-    metrics.sentBytes &+= UInt64(whole)
-    return true
+  /// Sends records of a `RangeResponse` in a `RangeStreamResponse`. Only the last message has a header.
+  private func send(piece: [UInt8], isLast: Bool, _ call: Call, _ view: StoreView, _ term: Term) {
+    let header = isLast ? responder.encodedHeader(view.revision, term) : []
+    let head = Self.streamHead(header: header, bodySize: piece.count)
+    piece.withUnsafeBytes { responder.send(call, head: head, body: $0) }
   }
 
-  /// Sends a message: `RangeResponse` records in a `RangeStreamResponse`, of which the last one has the header.
-  private func send(
-    piece: [UInt8], isLast: Bool, _ connection: GRPCServerConnection, _ stream: StreamID,
-    _ view: StoreView, _ term: Term
-  ) {
-    setHeader(view.revision, term)
-    let first = Self.opening(of: piece.count, header: isLast ? header : [])
-    first.withUnsafeBytes { first in
-      piece.withUnsafeBytes { _ = connection.send(stream, first, $0) }
+  /// Sends the result of a background job.
+  private func send(_ result: Result<[UInt8], any Error>, to call: Call, _ revision: Revision, _ term: Term) {
+    do {
+      let body = try result.get()
+      var head = responder.encodedHeader(revision, term)
+      if call.method == .rangeStream {
+        head = Self.streamHead(header: head, bodySize: body.count)
+        responder.metrics.streamedOut[call.method.rawValue] &+= 1
+      }
+      guard call.connection.takesParts else { return responder.respond(call, head: head, body: body) }
+      guard responder.beginResponse(call, head: head, bodySize: body.count) else { return }
+      call.connection.send(call.stream, part: body)
+      responder.finish(call)
+    } catch let error as ApplyError {
+      responder.fail(call, GRPCStatus(error))
+    } catch {
+      responder.fail(call, GRPCStatus(.internal, "\(error)"))
     }
-    metrics.sentBytes &+= UInt64(first.count &+ piece.count)
-    metrics.streamedOut[EtcdMethod.rangeStream.rawValue] &+= 1
-    noteUnflushed(connection)
   }
 
-  /// What a `RangeStreamResponse` begins with: the length of the `RangeResponse` in it, and that one's header.
-  static func opening(of pieceBytes: Int, header: [UInt8]) -> [UInt8] {
+  /// The start of a `RangeStreamResponse`: the length of the `RangeResponse` in it, and that one's header.
+  private static func streamHead(header: [UInt8], bodySize: Int) -> [UInt8] {
     var bytes: [UInt8] = []
     bytes.append(tag: 1 << 3 | 2)
-    bytes.append(varint: UInt64(pieceBytes + header.count))
+    bytes.append(varint: UInt64(bodySize + header.count))
     return bytes + header
   }
+}
 
-  /// Ends the transfers whose clients have stopped to read.
-  func expireRangeStreams(at now: Instant) {
-    for (key, transfer) in rangeStreams
-    where transfer.lastProgress.advanced(by: EtcdServerLimits.rangeStallTimeout) <= now {
-      rangeStreams[key] = nil
-      if transfer.method == .range {
-        transfer.connection.abort(transfer.stream)
-        ended(transfer.connection, transfer.stream, .range, .aborted)
-        continue
+extension RangeRequest {
+  /// Whether the response is all records up to the limit, in key order.
+  fileprivate var isPageable: Bool { !countOnly && sortTarget == .key && checkForStream() == nil }
+}
+
+extension StoreView {
+  /// The response to an encoded request of KV that only reads, without its header.
+  fileprivate func answer(_ method: EtcdMethod, _ request: [UInt8]) throws -> [UInt8] {
+    var answer: [UInt8] = []
+    try request.withUnsafeBytes { request in
+      if method == .txn {
+        _ = try transaction(TxnRequest(request), into: &answer)
+      } else {
+        _ = try range(RangeRequest(request), into: &answer)
       }
-      fail(
-        transfer.connection, transfer.stream, .rangeStream,
-        GRPCStatus(
-          .aborted, "etcdserver: the client did not read for a minute; its revision is not kept"))
     }
+    return answer
   }
 }

@@ -1,224 +1,215 @@
 import EtcdWire
+import Foundation
 import HTTP2
 import MVCC
 import Primitives
 import Replica
 
-// The Lease service. Grants and revocations go through the log; time is the leader's.
+/// The Lease service. Grants and revocations go through the log; only the leader knows the remaining time.
+final class LeaseService {
+  /// A LeaseKeepAlive call.
+  private final class KeepAliveStream {
+    let call: Call
+    private let credential: CredentialTable.Hold
+    /// Requests that have no response yet.
+    var unanswered = 0
+    /// The client sends no more requests, so the call ends with its last response.
+    var isHalfClosed = false
 
-extension ServerLoop {
-  func leaseGrant(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ message: UnsafeRawBufferPointer
-  ) {
-    do throws(WireError) {
-      let request = try LeaseGrantRequest(message)
-      if let error = request.check() {
-        fail(connection, stream, .leaseGrant, error)
-        return
-      }
-      let id = request.id == 0 ? chooseLeaseID() : LeaseID(request.id)
-      let seconds = settings.minimumLeaseSeconds
-      if isAuthOn {
-        var extra: [UInt8] = []
-        extra.append(littleEndian: id.rawValue)
-        extra.append(littleEndian: seconds)
-        request.encoded().withUnsafeBytes {
-          proposeIdentified(.leaseGrant, connection, stream, .leaseGrant, extra: extra, $0)
-        }
-        return
-      }
-      if request.hasUnknownFields {
-        request.encoded().withUnsafeBytes {
-          CommandBatch.appendLeaseGrant(id: id, minimumSeconds: seconds, body: $0, to: &commands)
-        }
-      } else {
-        CommandBatch.appendLeaseGrant(
-          id: id, minimumSeconds: seconds, body: message, to: &commands)
-      }
-      tokens.append(reserve(.command, connection, stream, .leaseGrant))
-      scheduleTurnEnd()
-    } catch {
-      fail(connection, stream, .leaseGrant, GRPCStatus(error))
+    init(_ call: Call, credential: CredentialTable.Hold) {
+      self.call = call
+      self.credential = credential
     }
   }
 
-  func leaseRevoke(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ message: UnsafeRawBufferPointer
-  ) {
+  private let front: any ReplicaFront
+  private let sink: LoopSink
+  private let responder: Responder
+  private let proposals: ProposalQueue
+  private let replica: ReplicaRequests
+  private let authenticator: Authenticator
+  private let minimumSeconds: Int64
+
+  private var ids = LeaseIDs()
+  private var streams: [StreamKey: KeepAliveStream] = [:]
+  private var renewals = PendingReplies<(call: Call, id: LeaseID)>(for: .keepAlives)
+
+  init(_ context: LoopContext) {
+    minimumSeconds = context.settings.minimumLeaseSeconds
+    front = context.front
+    sink = context.sink
+    responder = context.responder
+    proposals = context.proposals
+    replica = context.replica
+    authenticator = context.authenticator
+  }
+
+  // MARK: Unary calls
+
+  func handle(_ call: Call, _ message: UnsafeRawBufferPointer, _ caller: Caller) {
     do throws(WireError) {
-      let request = try LeaseRevokeRequest(message)
-      propose(.leaseRevoke, connection, stream, .leaseRevoke, message, request)
+      switch call.method {
+      case .leaseGrant: grant(try LeaseGrantRequest(message), message, call, caller)
+      case .leaseRevoke: proposals.propose(.leaseRevoke, try LeaseRevokeRequest(message), message, for: call, caller)
+      case .leaseTimeToLive: timeToLive(try LeaseTimeToLiveRequest(message), call, caller)
+      case .leaseLeases: list(call, caller)
+      default: responder.failUnimplemented(call)
+      }
     } catch {
-      fail(connection, stream, .leaseRevoke, GRPCStatus(error))
+      responder.fail(call, GRPCStatus(error))
     }
   }
 
-  func leaseTimeToLive(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ message: UnsafeRawBufferPointer
-  ) {
-    do throws(WireError) {
-      let request = try LeaseTimeToLiveRequest(message)
-      let id = LeaseID(request.id)
-      if isAuthOn, request.wantsKeys {
-        do throws(ApplyError) { try front.view.authorizeKeys(of: id, caller) } catch {
-          fail(connection, stream, .leaseTimeToLive, GRPCStatus(error))
-          return
-        }
-      }
-      let token = reserve(
-        .leaseTimeToLive(id, wantsKeys: request.wantsKeys, caller), connection, stream, .leaseTimeToLive)
+  private func grant(_ request: LeaseGrantRequest, _ message: UnsafeRawBufferPointer, _ call: Call, _ caller: Caller) {
+    if let error = request.check() { return responder.fail(call, error) }
+    let id = request.id == 0 ? ids.next(now: Date()) : LeaseID(request.id)
+    func propose(_ body: UnsafeRawBufferPointer) {
+      proposals.proposeLeaseGrant(id: id, minimumSeconds: minimumSeconds, body: body, for: call, caller)
+    }
+    if request.hasUnknownFields { request.encoded().withUnsafeBytes { propose($0) } } else { propose(message) }
+  }
+
+  private func timeToLive(_ request: LeaseTimeToLiveRequest, _ call: Call, _ caller: Caller) {
+    let (id, wantsKeys) = (LeaseID(request.id), request.wantsKeys)
+    if caller.isChecked, wantsKeys, !authorizeKeys(of: id, in: front.view, call, caller) { return }
+    replica.request { token, sink in
       front.leaseTime(lease: id, token: token, sink: sink)
-    } catch {
-      fail(connection, stream, .leaseTimeToLive, GRPCStatus(error))
-    }
-  }
-
-  /// The leader knows the time, but answers for no other member's keys: this one may lag behind.
-  func readLeaseKeys(_ connection: GRPCServerConnection, _ stream: StreamID, _ purpose: Purpose) {
-    front.requestRead(token: reserve(purpose, connection, stream, .leaseTimeToLive), sink: sink)
-  }
-
-  func sendTimeToLive(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ id: LeaseID, _ time: LeaseTime?,
-    wantsKeys: Bool, _ caller: AuthCaller?, from view: StoreView, _ term: Term
-  ) {
-    if wantsKeys, view.isAuthEnabled {
-      // Other keys may have been attached since the question came.
-      do throws(ApplyError) { try view.authorizeKeys(of: id, caller) } catch {
-        fail(connection, stream, .leaseTimeToLive, GRPCStatus(error))
-        return
+    } then: { [unowned self] outcome in
+      withLeaseTime(outcome, for: call) { time in
+        // The leader told the time, but the keys come from this member, which may lag behind.
+        replica.linearizableRead(for: call) { [unowned self] view, term in
+          // Other keys may have been attached since the request came.
+          if wantsKeys, view.isAuthEnabled, !authorizeKeys(of: id, in: view, call, caller) { return }
+          let body = Self.encodeTimeToLive(id, time, keysFrom: wantsKeys ? view : nil)
+          responder.respond(call, view.revision, term, body: body)
+        }
       }
     }
-    setHeader(view.revision, term)
-    body.removeAll(keepingCapacity: true)
+  }
+
+  /// Whether the caller may read all keys of a lease. If not, the call fails.
+  private func authorizeKeys(of id: LeaseID, in view: StoreView, _ call: Call, _ caller: Caller) -> Bool {
+    do throws(ApplyError) {
+      try view.authorizeKeys(of: id, caller.user)
+      return true
+    } catch {
+      responder.fail(call, GRPCStatus(error))
+      return false
+    }
+  }
+
+  private static func encodeTimeToLive(_ id: LeaseID, _ time: LeaseTime?, keysFrom view: StoreView?) -> [UInt8] {
+    var body: [UInt8] = []
     body.append(field: 2, int64: id.rawValue)
     body.append(field: 3, int64: time?.remaining ?? -1)
-    if let time {
-      body.append(field: 4, int64: time.granted)
-      if wantsKeys {
-        for key in view.keys(of: id) {
-          key.withUnsafeBytes { LeaseTimeToLiveResponse.append(key: $0, to: &body) }
-        }
-      }
-    }
-    respond(connection, stream, .leaseTimeToLive, body)
+    guard let time else { return body }
+    body.append(field: 4, int64: time.granted)
+    guard let view else { return body }
+    for key in view.keys(of: id) { key.withUnsafeBytes { LeaseTimeToLiveResponse.append(key: $0, to: &body) } }
+    return body
   }
 
-  func leaseLeases(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ message: UnsafeRawBufferPointer
-  ) {
-    let view = currentView(for: connection)
-    if view.isAuthEnabled {
-      do throws(ApplyError) { try view.authorizeLeaseList(caller) } catch {
-        fail(connection, stream, .leaseLeases, GRPCStatus(error))
-        return
-      }
-    }
-    front.listLeases(token: reserve(.leaseList, connection, stream, .leaseLeases), sink: sink)
-  }
-
-  /// The leases, as etcd has them: what ends first comes first. Only the leader knows that; from others they come in
-  /// the order of their ids.
-  func sendLeases(
-    _ connection: GRPCServerConnection, _ stream: StreamID,
-    _ deadlines: [(id: LeaseID, deadline: Instant)]
-  ) {
+  /// Lists leases by expiry, as etcd does. Only the leader knows expiries; other members list by id.
+  private func list(_ call: Call, _ caller: Caller) {
     let view = front.view
-    let leases =
-      deadlines.isEmpty
-      ? view.leases().map(\.id)
-      : deadlines.sorted { ($0.deadline, $0.id) < ($1.deadline, $1.id) }.map { $0.id }
-    setHeader(view.revision, front.term)
-    body.removeAll(keepingCapacity: true)
-    for lease in leases { body.append(field: 2, message: EtcdWire.LeaseStatus(id: lease.rawValue)) }
-    respond(connection, stream, .leaseLeases, body)
+    if view.isAuthEnabled {
+      do throws(ApplyError) { try view.authorizeLeaseList(caller.user) } catch {
+        return responder.fail(call, GRPCStatus(error))
+      }
+    }
+    replica.request(for: call, front.listLeases) { [unowned self] outcome in
+      guard case .leaseDeadlines(let deadlines) = outcome else { return }
+      let view = front.view
+      let leases: [LeaseID] =
+        deadlines.isEmpty
+        ? view.leases().map(\.id)
+        : deadlines.sorted { ($0.deadline, $0.id) < ($1.deadline, $1.id) }.map { $0.id }
+      var body: [UInt8] = []
+      for lease in leases { body.append(field: 2, message: EtcdWire.LeaseStatus(id: lease.rawValue)) }
+      responder.respond(call, view.revision, front.term, body: body)
+    }
+  }
+
+  /// Passes on the time that the leader told, nil for an unknown lease; or fails the call.
+  @inline(__always)
+  private func withLeaseTime(_ outcome: Reply.Outcome, for call: Call, _ body: (LeaseTime?) -> Void) {
+    switch outcome {
+    case .leaseTime(let time): body(time)
+    case .failed(.leaseNotFound): body(nil)
+    // As in etcd, a client that waited in vain for a leader is told so.
+    case .failed(.timedOut) where front.status.leader == nil: responder.fail(call, EtcdError.noLeader)
+    case .failed(let error): responder.fail(call, GRPCStatus(error))
+    default: break
+    }
   }
 
   // MARK: LeaseKeepAlive
 
-  func keepAlive(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ message: UnsafeRawBufferPointer
-  ) {
+  func addStream(_ call: Call) {
+    streams[call.key] = KeepAliveStream(call, credential: authenticator.holdCredential(of: call))
+  }
+
+  func removeStream(_ call: Call) { streams[call.key] = nil }
+
+  func failStreams(_ status: GRPCStatus) {
+    for stream in streams.values { responder.fail(stream.call, status) }
+  }
+
+  /// Ends the call once its requests are answered.
+  func halfClosed(_ call: Call) {
+    guard let stream = streams[call.key], stream.unanswered > 0 else { return responder.finish(call) }
+    stream.isHalfClosed = true
+  }
+
+  func received(_ message: UnsafeRawBufferPointer, on call: Call) {
+    streams[call.key]?.unanswered += 1
+    guard front.isAuthEnabled else { return renew(message, call, as: nil) }
+    let credential = call.connection.eventCredential
+    let identity = authenticator.identify(call.connection, credential)
+    guard case .unknownYet = identity else { return renew(message, call, as: identity) }
+    authenticator.awaitLogin(call, credential, message) { [unowned self] message, identity in
+      renew(message, call, as: identity)
+    }
+  }
+
+  /// - Parameter identity: nil while authentication is off.
+  private func renew(_ message: UnsafeRawBufferPointer, _ call: Call, as identity: Identity?) {
     do throws(WireError) {
       let id = LeaseID(try LeaseKeepAliveRequest(message).id)
-      let token = reserve(.keepAlive(id), connection, stream, .leaseKeepAlive)
-      front.keepAlive(lease: id, token: token, sink: sink)
+      if let identity, let status = refusal(toRenew: id, as: identity) { return responder.fail(call, status) }
+      front.keepAlive(lease: id, token: renewals.add((call, id)), sink: sink)
     } catch {
-      fail(connection, stream, .leaseKeepAlive, GRPCStatus(error))
+      responder.fail(call, GRPCStatus(error))
     }
   }
 
-  /// Renews a lease while authentication is on: whoever may write all of its keys.
-  func keepAliveIdentified(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ message: UnsafeRawBufferPointer
-  ) {
-    let credential = connection.eventCredential
-    let identity = identify(connection, credential)
-    if case .unknownYet = identity {
-      let held = HeldCall(
-        method: .leaseKeepAlive, credential: credential, message: Array(message))
-      front.requestRead(
-        token: reserve(.heldCall(held), connection, stream, .leaseKeepAlive), sink: sink)
-    } else {
-      keepAlive(connection, stream, message, as: identity)
-    }
-  }
-
-  func keepAlive(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ message: UnsafeRawBufferPointer,
-    as identity: Identity
-  ) {
-    var caller: AuthCaller?
-    if case .user(let user) = identity { caller = user }
-    do throws(WireError) {
-      let id = LeaseID(try LeaseKeepAliveRequest(message).id)
-      var status: GRPCStatus?
-      switch identity {
-      case .invalid, .unknownYet: status = GRPCStatus(EtcdError.invalidAuthToken)
-      case .nobody, .user:
-        do throws(ApplyError) { try front.view.authorizeRenewal(of: id, caller) } catch {
-          status = GRPCStatus(error)
-        }
-      }
-      guard let status else { return keepAlive(connection, stream, message) }
-      fail(connection, stream, .leaseKeepAlive, status)
+  /// A user may renew a lease if they may write all of its keys.
+  private func refusal(toRenew id: LeaseID, as identity: Identity) -> GRPCStatus? {
+    guard identity.isValid else { return GRPCStatus(EtcdError.invalidAuthToken) }
+    do throws(ApplyError) {
+      try front.view.authorizeRenewal(of: id, identity.user)
+      return nil
     } catch {
-      fail(connection, stream, .leaseKeepAlive, GRPCStatus(error))
+      return GRPCStatus(error)
     }
   }
 
-  /// A renewed lease has its whole time again; none is left of one that is gone.
-  func sendKeepAlive(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ id: LeaseID, _ time: LeaseTime?
-  ) {
-    if time != nil { metrics.renewals &+= 1 }
-    setHeader(front.view.revision, front.term)
-    header.append(field: 2, int64: id.rawValue)
-    header.append(field: 3, int64: time?.granted ?? 0)
-    header.withUnsafeBytes { _ = connection.send(stream, $0) }
-    metrics.streamedOut[EtcdMethod.leaseKeepAlive.rawValue] &+= 1
-    noteUnflushed(connection)
-    guard let keepAlives = keepAliveStreams[StreamKey(connection, stream)] else { return }
-    keepAlives.unanswered -= 1
-    if keepAlives.isHalfClosed, keepAlives.unanswered == 0 {
-      forget(connection, stream)
-      finish(connection, stream, .leaseKeepAlive, .ok)
-    }
+  /// Takes the leader's reply to a renewal.
+  func received(_ reply: Reply) {
+    guard let (call, id) = renewals.take(reply.token) else { return }
+    withLeaseTime(reply.outcome, for: call) { sendRenewal(of: id, $0, on: call) }
   }
-}
 
-/// A LeaseKeepAlive call.
-final class KeepAliveStream {
-  let connection: GRPCServerConnection
-  /// Renewals on their way.
-  var unanswered = 0
-  /// The client asks no more; the call ends with its last answer.
-  var isHalfClosed = false
-
-  private let credential: CredentialTable.Hold
-
-  init(_ connection: GRPCServerConnection, credential: CredentialTable.Hold) {
-    self.connection = connection
-    self.credential = credential
+  /// A renewed lease has its full TTL again. An unknown lease has a TTL of zero.
+  private func sendRenewal(of id: LeaseID, _ time: LeaseTime?, on call: Call) {
+    if time != nil { responder.metrics.renewals &+= 1 }
+    let response = responder.encodedHeader(front.view.revision, front.term) { fields in
+      fields.append(field: 2, int64: id.rawValue)
+      fields.append(field: 3, int64: time?.granted ?? 0)
+    }
+    responder.sendControl(call, response)
+    guard let stream = streams[call.key] else { return }
+    stream.unanswered -= 1
+    if stream.isHalfClosed, stream.unanswered == 0 { responder.finish(call) }
   }
 }

@@ -1,63 +1,44 @@
 import NIOCore
-import Primitives
 
-// Work that takes longer than a turn of the event loop may last: large ranges, what watchers have missed, hashes. It is
-// done in steps of up to a millisecond.
-//
-// NIO looks at its sockets only when no task is left to do, and a task that queues the next one never leaves none: a
-// chain of `execute` lets other tasks in, but shuts every other client's requests out to its end. So all steps of a loop
-// wait in one line, whose next slice is due a moment later, behind the sockets.
+/// Runs work that would block the event loop in steps of up to a millisecond: large ranges, watchers that catch up, hashes.
+///
+/// NIO reads its sockets only when no task is left. A chain of `execute` always leaves one, so it would shut out all
+/// other clients until it ends. Instead all steps wait in one queue, which pauses between slices so that NIO reads.
+final class LongWork {
+  private let eventLoop: any EventLoop
+  private var steps = CircularBuffer<() -> Void>()
+  /// A slice is scheduled or running.
+  private var isScheduled = false
 
-/// Steps of long work, in the order of their turns.
-struct StepQueue {
-  private var steps: [(() -> Void)?] = []
-  private var first = 0
-  /// The next slice is on its way.
-  var isScheduled = false
+  init(eventLoop: any EventLoop) { self.eventLoop = eventLoop }
 
-  var isEmpty: Bool { first == steps.count }
-
-  mutating func append(_ step: @escaping () -> Void) { steps.append(step) }
-
-  mutating func takeFirst() -> (() -> Void)? {
-    guard !isEmpty else { return nil }
-    defer {
-      steps[first] = nil
-      first += 1
-      if 2 * first >= steps.count {
-        steps.removeFirst(first)
-        first = 0
-      }
-    }
-    return steps[first]
-  }
-}
-
-extension ServerLoop {
-  /// Does a step of long work when the sockets have been looked at, and behind the steps that wait already.
-  func later(_ step: @escaping () -> Void) {
-    longWork.append(step)
-    scheduleLongWork()
+  /// Runs `step` after the sockets have been read, behind the steps that wait already.
+  func enqueue(_ step: @escaping () -> Void) {
+    steps.append(step)
+    scheduleSlice()
   }
 
-  private func scheduleLongWork() {
-    if longWork.isScheduled || longWork.isEmpty { return }
-    longWork.isScheduled = true
+  /// Drops the waiting steps, which retain their services.
+  func removeAll() { steps.removeAll() }
+
+  private func scheduleSlice() {
+    if isScheduled || steps.isEmpty { return }
+    isScheduled = true
     let bound = NIOLoopBound(self, eventLoop: eventLoop)
-    eventLoop.scheduleTask(in: EtcdServerLimits.longWorkPause) { bound.value.doLongWork() }
+    eventLoop.scheduleTask(in: EtcdServerLimits.longWorkPause) { bound.value.runSlice() }
   }
 
-  private func doLongWork() {
+  private func runSlice() {
     let end = NIODeadline.now() + EtcdServerLimits.longWorkSlice
     repeat {
-      guard let step = longWork.takeFirst() else { break }
+      guard let step = steps.popFirst() else { break }
       step()
     } while NIODeadline.now() < end
-    // The pause begins when what the steps have written is sent: a slice that is due already would come before the sockets.
+    // The pause begins after the steps' output is flushed. Otherwise the next slice could be due before NIO reads.
     let bound = NIOLoopBound(self, eventLoop: eventLoop)
     eventLoop.execute {
-      bound.value.longWork.isScheduled = false
-      bound.value.scheduleLongWork()
+      bound.value.isScheduled = false
+      bound.value.scheduleSlice()
     }
   }
 }

@@ -1,91 +1,219 @@
+import EtcdProto
 import EtcdWire
 import HTTP2
 import MVCC
 import NIOCore
 import Primitives
 import Replica
-import Synchronization
+import SwiftProtobuf
 
-// Writing answers, and sending them once a turn.
+/// Writes the responses of one event loop, counts them, and flushes each connection once per batch.
+///
+/// Every call is counted as ended exactly once, so calls started minus calls ended are the calls in flight. A response
+/// to a call that has ended is dropped.
+final class Responder {
+  /// The event loop's counters. Services add to their own.
+  var metrics = LoopMetrics()
+  /// Told when the server ends a streaming call; connections report only what clients end. Set once, by `ServerLoop`.
+  var onStreamEnd: (Call) -> Void = { _ in }
 
-extension ServerLoop {
-  /// Writes the response header's bytes for this revision to `header`, as field 1.
-  @inline(__always)
-  func setHeader(_ revision: Revision, _ term: Term) {
-    // Reads of one moment have one header; what was appended to it since makes it longer.
-    if headerMoment == HeaderMoment(revision: revision, term: term, count: header.count) { return }
-    header.removeAll(keepingCapacity: true)
-    header.append(0x0A)
-    header.append(0)
-    header.append(contentsOf: headerPrefix)
-    header.append(field: 3, int64: revision.rawValue)
-    header.append(field: 4, varint: term.rawValue)
-    // At most 42 bytes: the length takes one.
-    header[1] = UInt8(truncatingIfNeeded: header.count &- 2)
-    headerMoment = HeaderMoment(revision: revision, term: term, count: header.count)
+  private let eventLoop: any EventLoop
+  private let identity: ClusterIdentity
+  /// Nil unless calls are timed.
+  private var callClock: CallClock?
+  /// Connections with responses to send. Each has `isFlushPending` set.
+  private var unflushed: [GRPCServerConnection] = []
+  private var isFlushScheduled = false
+
+  /// The cluster id and the member id, encoded.
+  private let headerPrefix: [UInt8]
+  /// The last response header, as field 1, and any fields that were appended to it.
+  private var headerBytes: [UInt8] = []
+  /// What `headerBytes` was encoded for, and its length without appended fields.
+  private var headerKey: HeaderKey?
+
+  private struct HeaderKey: Equatable {
+    var revision: Revision
+    var term: Term
+    var count: Int
   }
 
-  /// Answers a unary call with the header set before and the rest of the response.
+  init(eventLoop: any EventLoop, identity: ClusterIdentity, timesCalls: Bool) {
+    self.eventLoop = eventLoop
+    self.identity = identity
+    callClock = timesCalls ? CallClock() : nil
+    var prefix: [UInt8] = []
+    prefix.append(field: 1, varint: identity.cluster)
+    prefix.append(field: 2, varint: identity.member.rawValue)
+    headerPrefix = prefix
+  }
+
+  // MARK: Response headers
+
+  /// The encoded `ResponseHeader`, as field 1. Don't keep it: the next header reuses its memory.
   @inline(__always)
-  func respond(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ method: EtcdMethod, _ rest: [UInt8]
-  ) {
-    let isAnswered = header.withUnsafeBytes { header in
-      rest.withUnsafeBytes { rest in connection.respond(stream, header, rest) }
+  func encodedHeader(_ revision: Revision, _ term: Term) -> [UInt8] {
+    encodeHeader(revision, term)
+    return headerBytes
+  }
+
+  /// The same with further fields behind it.
+  @inline(__always)
+  func encodedHeader(_ revision: Revision, _ term: Term, appending fields: (inout [UInt8]) -> Void) -> [UInt8] {
+    encodeHeader(revision, term)
+    fields(&headerBytes)
+    return headerBytes
+  }
+
+  @inline(__always)
+  private func encodeHeader(_ revision: Revision, _ term: Term) {
+    // Reads from one view have the same header.
+    if headerKey == HeaderKey(revision: revision, term: term, count: headerBytes.count) { return }
+    headerBytes.removeAll(keepingCapacity: true)
+    headerBytes.append(0x0A)
+    headerBytes.append(0)
+    headerBytes.append(contentsOf: headerPrefix)
+    headerBytes.append(field: 3, int64: revision.rawValue)
+    headerBytes.append(field: 4, varint: term.rawValue)
+    // At most 42 bytes: the length takes one.
+    headerBytes[1] = UInt8(truncatingIfNeeded: headerBytes.count &- 2)
+    headerKey = HeaderKey(revision: revision, term: term, count: headerBytes.count)
+  }
+
+  /// The header for a generated message.
+  func header(_ revision: Revision, _ term: Term) -> Etcdserverpb_ResponseHeader {
+    var header = Etcdserverpb_ResponseHeader()
+    header.clusterID = identity.cluster
+    header.memberID = identity.member.rawValue
+    header.revision = revision.rawValue
+    header.raftTerm = term.rawValue
+    return header
+  }
+
+  // MARK: Unary responses
+
+  /// Answers a call with a response header and `body`, the response's other fields.
+  @inline(__always)
+  func respond(_ call: Call, _ revision: Revision, _ term: Term, body: [UInt8]) {
+    respond(call, head: encodedHeader(revision, term), body: body)
+  }
+
+  /// Answers a call with `head` followed by `body`.
+  @inline(__always)
+  func respond(_ call: Call, head: [UInt8], body: [UInt8]) {
+    let isAnswered = head.withUnsafeBytes { head in
+      body.withUnsafeBytes { body in call.connection.respond(call.stream, head, body) }
     }
     guard isAnswered else { return }
-    ended(connection, stream, method, .ok)
-    metrics.sentBytes &+= UInt64(header.count &+ rest.count)
-    noteUnflushed(connection)
+    countEnd(call, .ok)
+    metrics.sentBytes &+= UInt64(head.count &+ body.count)
+    flushLater(call.connection)
   }
 
-  /// Counts a call that has got its status, or whose client has left: each once, so that what is begun and not ended is
-  /// under way.
+  /// Answers a call with a generated message.
+  func respond(_ call: Call, _ response: some Message) {
+    do {
+      let bytes: [UInt8] = try response.serializedBytes()
+      respond(call, head: bytes, body: [])
+    } catch {
+      fail(call, GRPCStatus(.internal, "\(error)"))
+    }
+  }
+
+  /// Begins a response that is sent in parts: `head` now, and `bodySize` bytes later.
+  ///
+  /// - Returns: false if it is larger than etcd allows, which fails the call.
+  func beginResponse(_ call: Call, head: [UInt8], bodySize: Int) -> Bool {
+    let size = head.count + bodySize
+    if size > EtcdServerLimits.largestMessage {
+      let message = "grpc: trying to send message larger than max (\(size) vs. \(EtcdServerLimits.largestMessage))"
+      fail(call, GRPCStatus(.resourceExhausted, message))
+      return false
+    }
+    call.connection.begin(call.stream, size: size)
+    head.withUnsafeBytes { call.connection.send(call.stream, part: $0) }
+    metrics.sentBytes &+= UInt64(size)
+    return true
+  }
+
+  // MARK: Streamed responses
+
+  /// Sends one message of a stream, `head` followed by `body`.
+  func send(_ call: Call, head: [UInt8], body: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0)) {
+    head.withUnsafeBytes { _ = call.connection.send(call.stream, $0, body) }
+    metrics.sentBytes &+= UInt64(head.count &+ body.count)
+    countMessage(call)
+  }
+
+  /// Sends a message without keys or values, such as a keep-alive response. `sentBytes` leaves these out.
   @inline(__always)
-  func ended(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ method: EtcdMethod,
-    _ code: GRPCStatus.Code
-  ) {
-    metrics.count(method, code)
-    if callClock != nil { callClock?.end(StreamKey(connection, stream), method, at: Self.now()) }
-  }
-
-  func fail(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ method: EtcdMethod,
-    _ status: GRPCStatus
-  ) {
-    finish(connection, stream, method, status)
-    // The connection reports only what the client ends.
-    if method.isStreaming { forget(connection, stream) }
-  }
-
-  /// Ends a call, unless its client has given it up.
-  func finish(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ method: EtcdMethod, _ status: GRPCStatus
-  ) {
-    guard connection.finish(stream, status) else { return }
-    ended(connection, stream, method, status.code)
-    noteUnflushed(connection)
-  }
-
-  func fail(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ method: EtcdMethod,
-    _ error: EtcdError
-  ) {
-    fail(connection, stream, method, GRPCStatus(error))
+  func sendControl(_ call: Call, _ message: [UInt8]) {
+    message.withUnsafeBytes { _ = call.connection.send(call.stream, $0) }
+    countMessage(call)
   }
 
   @inline(__always)
-  func noteUnflushed(_ connection: GRPCServerConnection) {
+  private func countMessage(_ call: Call) {
+    metrics.streamedOut[call.method.rawValue] &+= 1
+    flushLater(call.connection)
+  }
+
+  // MARK: Statuses
+
+  /// Ends a call whose messages have all been sent.
+  func finish(_ call: Call) { end(call, .ok) }
+
+  func fail(_ call: Call, _ status: GRPCStatus) { end(call, status) }
+
+  func fail(_ call: Call, _ error: EtcdError) { end(call, GRPCStatus(error)) }
+
+  /// For a method that its service has no handler for.
+  func failUnimplemented(_ call: Call) {
+    end(call, GRPCStatus(.unimplemented, "method \(call.method.name) not implemented"))
+  }
+
+  private func end(_ call: Call, _ status: GRPCStatus) {
+    if call.connection.finish(call.stream, status) {
+      countEnd(call, status.code)
+      flushLater(call.connection)
+    }
+    if call.method.isStreaming { onStreamEnd(call) }
+  }
+
+  // MARK: Metrics
+
+  @inline(__always)
+  func countStart(_ call: Call) {
+    metrics.started[call.method.rawValue] &+= 1
+    if callClock != nil { callClock?.start(call.key, at: .now) }
+  }
+
+  /// Counts a call's end. Others call it only for a call that ends without a status: cancelled or reset.
+  @inline(__always)
+  func countEnd(_ call: Call, _ code: GRPCStatus.Code) {
+    metrics.count(call.method, code)
+    if callClock != nil { callClock?.end(call.key, call.method, at: .now) }
+  }
+
+  func currentMetrics() -> LoopMetrics {
+    var current = metrics
+    if let callClock { current.durations = callClock.durations }
+    return current
+  }
+
+  // MARK: Flushing
+
+  /// Notes that a connection has output to send.
+  @inline(__always)
+  func flushLater(_ connection: GRPCServerConnection) {
     if connection.isFlushPending { return }
     connection.isFlushPending = true
     unflushed.append(connection)
-    scheduleTurnEndFlush()
+    scheduleFlush()
   }
 
-  /// Answers given in a read burst leave with it; those given elsewhere leave when that work is done,
-  /// which `flush` ends. This catches what neither does.
-  private func scheduleTurnEndFlush() {
+  /// A connection flushes after its own read, and a batch of replies ends with `flush`. This covers all other cases.
+  private func scheduleFlush() {
     if isFlushScheduled { return }
     isFlushScheduled = true
     let bound = NIOLoopBound(self, eventLoop: eventLoop)

@@ -1,39 +1,34 @@
 import EtcdWire
-import HTTP2
 import MVCC
 import Primitives
 import Replica
 
-// What a member does not answer for a while: because its quota is used up, because the data may be damaged, or
-// because it is a learner. And what it never answers, because it is too large.
+/// Decides which unary requests a member refuses: while an alarm is active, while it is a learner, or for their size.
+struct RestrictionCheck {
+  private let maxRequestBytes: Int
+  private let maxTxnOperations: Int
 
-extension ServerLoop {
-  /// Why a unary call is refused before anything is proposed; nil if it is answered. Only for calls that are large, or
-  /// where there are restrictions.
-  ///
-  /// - Parameter clientVersion: its number in `ClientRequests`.
-  func refusal(
-    of method: EtcdMethod, _ message: UnsafeRawBufferPointer, _ restrictions: Restrictions, clientVersion: Int
-  ) -> GRPCStatus? {
-    if restrictions.contains(.learner), !isServedByLearners(method, message) {
-      return .notSupportedForLearner(isSince36: metrics.clientRequests.isSince36(clientVersion))
-    }
-    // As in etcd what is wrong with the request itself is told first.
-    let error =
-      fault(in: method, message)
-      ?? (message.count > settings.maxRequestBytes && isLogged(method, message) ? .requestTooLarge : nil)
-      ?? refusal(of: method, message, restrictions)
-    return error.map { GRPCStatus($0) }
+  init(_ settings: EtcdServerSettings) {
+    maxRequestBytes = settings.maxRequestBytes
+    maxTxnOperations = settings.maxTxnOperations
   }
 
-  /// What etcd would refuse a request of KV for whatever the member's state. One that can't be read is told so later.
-  private func fault(in method: EtcdMethod, _ message: UnsafeRawBufferPointer) -> EtcdError? {
+  /// Why a request is refused before it reaches its service; nil if it is not.
+  func refusal(of method: EtcdMethod, _ message: UnsafeRawBufferPointer, _ restrictions: Restrictions) -> EtcdError? {
+    // As in etcd, an invalid request is reported first.
+    if let error = validationError(method, message) { return error }
+    if message.count > maxRequestBytes, isLogged(method, message) { return .requestTooLarge }
+    return alarmError(method, message, restrictions)
+  }
+
+  /// Why a KV request is invalid. `KVService` reports one that can't be decoded.
+  private func validationError(_ method: EtcdMethod, _ message: UnsafeRawBufferPointer) -> EtcdError? {
     switch method {
     case .range: (try? RangeRequest(message))?.check()
     case .rangeStream: (try? RangeRequest(message))?.checkForStream()
     case .put: (try? PutRequest(message))?.check()
     case .deleteRange: (try? DeleteRangeRequest(message))?.check()
-    case .txn: (try? TxnRequest(message))?.check(maximumOperations: settings.maxTxnOperations)
+    case .txn: (try? TxnRequest(message))?.check(maximumOperations: maxTxnOperations)
     default: nil
     }
   }
@@ -47,8 +42,8 @@ extension ServerLoop {
     }
   }
 
-  private func refusal(
-    of method: EtcdMethod, _ message: UnsafeRawBufferPointer, _ restrictions: Restrictions
+  private func alarmError(
+    _ method: EtcdMethod, _ message: UnsafeRawBufferPointer, _ restrictions: Restrictions
   ) -> EtcdError? {
     if restrictions.contains(.corrupt) {
       switch method {
@@ -61,16 +56,14 @@ extension ServerLoop {
     switch method {
     case .put, .leaseGrant: return .noSpace
     case .txn:
-      // One that can't be read is told so later.
+      // `KVService` reports one that can't be decoded.
       guard let request = try? TxnRequest(message) else { return nil }
       return request.hasPuts ? .noSpace : nil
     default: return nil
     }
   }
 
-  private func isServedByLearners(
-    _ method: EtcdMethod, _ message: UnsafeRawBufferPointer
-  ) -> Bool {
+  func isServedByLearners(_ method: EtcdMethod, _ message: UnsafeRawBufferPointer) -> Bool {
     switch method {
     case .status, .snapshot: return true
     case .range, .rangeStream: return (try? RangeRequest(message).serializable) ?? false

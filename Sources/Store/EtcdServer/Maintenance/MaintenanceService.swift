@@ -8,142 +8,73 @@ import Primitives
 import Replica
 import SwiftProtobuf
 
-// Cluster, Maintenance and Auth: calls that are rare, so their messages are read and
-// written by the generated code.
+/// The Maintenance service. Its calls are rare, so the generated code reads and writes their messages.
+final class MaintenanceService {
+  private let context: LoopContext
+  private var front: any ReplicaFront { context.front }
+  private var responder: Responder { context.responder }
 
-extension ServerLoop {
-  func administer(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ method: EtcdMethod,
-    _ message: UnsafeRawBufferPointer
-  ) {
-    do {
-      switch method {
-      case .memberList:
-        let request = try Etcdserverpb_MemberListRequest(serializedBytes: Array(message))
-        if request.linearizable {
-          front.requestRead(
-            token: reserve(.memberList, connection, stream, method), sink: sink)
-        } else {
-          sendMembers(connection, stream, front.view, front.term)
-        }
-      case .status: respond(connection, stream, method, statusResponse())
-      case .alarm:
-        let request = try Etcdserverpb_AlarmRequest(serializedBytes: Array(message))
-        if isAuthOn {
-          let view = front.view
-          // Who has logged in may ask about alarms; raising and clearing them is root's.
-          if request.action == .get {
-            try view.authorizeUser(caller)
-          } else {
-            try view.authorizeRoot(caller)
-          }
-        }
-        alarm(connection, stream, request)
-      case .memberAdd:
-        addMember(
-          connection, stream, try Etcdserverpb_MemberAddRequest(serializedBytes: Array(message)))
-      case .memberRemove:
-        let request = try Etcdserverpb_MemberRemoveRequest(serializedBytes: Array(message))
-        change(.removeMember(NodeID(request.id)), connection, stream, method)
-      case .memberUpdate:
-        updateMember(
-          connection, stream, try Etcdserverpb_MemberUpdateRequest(serializedBytes: Array(message)))
-      case .memberPromote:
-        let request = try Etcdserverpb_MemberPromoteRequest(serializedBytes: Array(message))
-        change(.promoteMember(NodeID(request.id)), connection, stream, method)
-      case .defragment:
-        defragment(connection, stream)
-      case .hash: hash(connection, stream, method, revision: 0)
-      case .hashKV:
-        let request = try Etcdserverpb_HashKVRequest(serializedBytes: Array(message))
-        hash(connection, stream, method, revision: request.revision)
-      case .moveLeader:
-        let request = try Etcdserverpb_MoveLeaderRequest(serializedBytes: Array(message))
-        moveLeader(connection, stream, to: NodeID(request.targetID))
-      case .authStatus, .authenticate, .authEnable, .authDisable, .userAdd, .userGet, .userList,
-        .userDelete, .userChangePassword, .userGrantRole, .userRevokeRole, .roleAdd, .roleGet,
-        .roleList, .roleDelete, .roleGrantPermission, .roleRevokePermission:
-        try administerAuth(connection, stream, method, message)
-      case .snapshot: snapshot(connection, stream)
-      case .downgrade:
-        downgrade(
-          connection, stream, try Etcdserverpb_DowngradeRequest(serializedBytes: Array(message)))
-      case .healthCheck, .healthList: try health(connection, stream, method, message)
-      default: unimplemented(connection, stream, method)
+  init(_ context: LoopContext) { self.context = context }
+
+  func handle(_ call: Call, _ message: UnsafeRawBufferPointer, _ caller: Caller) throws {
+    let bytes = Array(message)
+    switch call.method {
+    case .status: responder.respond(call, statusResponse())
+    case .alarm:
+      let request = try Etcdserverpb_AlarmRequest(serializedBytes: bytes)
+      if caller.isChecked {
+        let view = front.view
+        if request.action == .get { try view.authorizeUser(caller.user) } else { try view.authorizeRoot(caller.user) }
       }
-    } catch let error as ApplyError {
-      fail(connection, stream, method, GRPCStatus(error))
-    } catch {
-      fail(connection, stream, method, GRPCStatus(.internal, "grpc: error unmarshalling request"))
+      alarm(call, request)
+    case .defragment: defragment(call)
+    case .hash: try KeySpaceHash(context, call, revision: 0).run()
+    case .hashKV:
+      let request = try Etcdserverpb_HashKVRequest(serializedBytes: bytes)
+      try KeySpaceHash(context, call, revision: request.revision).run()
+    case .snapshot:
+      context.replica.request(for: call, front.exportSnapshot) { [unowned self] outcome in
+        if case .exported(let export) = outcome { SnapshotTransfer(context, call, export).run() }
+      }
+    case .moveLeader: moveLeader(call, to: NodeID(try Etcdserverpb_MoveLeaderRequest(serializedBytes: bytes).targetID))
+    case .downgrade: downgrade(call, try Etcdserverpb_DowngradeRequest(serializedBytes: bytes))
+    default: responder.failUnimplemented(call)
     }
   }
 
-  /// Compaction makes room for what comes next, but only to the system's eyes does that stay taken.
-  private func defragment(_ connection: GRPCServerConnection, _ stream: StreamID) {
-    let context = NIOLoopBound((self, connection), eventLoop: eventLoop)
-    NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop, settings.releaseMemory).whenComplete { _ in
-      let (loop, connection) = context.value
-      guard connection.isOpen(stream) else { return }
-      // As with etcd the answer is empty, its header too.
-      loop.respond(connection, stream, .defragment, Etcdserverpb_DefragmentResponse())
-      loop.flush()
+  /// There is no file to defragment. This returns the memory that compaction freed to the operating system.
+  private func defragment(_ call: Call) {
+    let bound = NIOLoopBound((responder, call), eventLoop: context.eventLoop)
+    let released = NIOThreadPool.singleton.runIfActive(eventLoop: context.eventLoop, context.settings.releaseMemory)
+    released.whenComplete { _ in
+      let (responder, call) = bound.value
+      guard call.isOpen else { return }
+      // As in etcd, the response has no header.
+      responder.respond(call, Etcdserverpb_DefragmentResponse())
+      responder.flush()
     }
   }
 
-  private func unimplemented(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ method: EtcdMethod
-  ) {
-    let name = method.path.split(separator: "/").last ?? ""
-    fail(connection, stream, method, GRPCStatus(.unimplemented, "method \(name) not implemented"))
-  }
-
-  func respond(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ method: EtcdMethod,
-    _ response: some Message
-  ) {
-    do {
-      let bytes: [UInt8] = try response.serializedBytes()
-      let isAnswered = bytes.withUnsafeBytes { connection.respond(stream, $0) }
-      guard isAnswered else { return }
-      ended(connection, stream, method, .ok)
-      metrics.sentBytes &+= UInt64(bytes.count)
-      noteUnflushed(connection)
-    } catch {
-      fail(connection, stream, method, GRPCStatus(.internal, "\(error)"))
+  /// No older version can read this one's files, so every target is invalid and no downgrade is ever in flight. The
+  /// errors are etcd's.
+  private func downgrade(_ call: Call, _ request: Etcdserverpb_DowngradeRequest) {
+    let error: EtcdError
+    switch request.action {
+    case .cancel: error = .noInflightDowngrade
+    default:
+      let parts = request.version.split(separator: ".", omittingEmptySubsequences: false)
+      let isVersion = (2...3).contains(parts.count) && parts.allSatisfy { UInt32($0) != nil }
+      error = isVersion ? .invalidDowngradeTargetVersion : .wrongDowngradeVersionFormat
     }
+    responder.fail(call, error)
   }
 
-  func currentHeader() -> Etcdserverpb_ResponseHeader {
-    header(revision: front.view.revision, front.term)
-  }
-
-  func header(revision: Revision, _ term: Term) -> Etcdserverpb_ResponseHeader {
-    var header = Etcdserverpb_ResponseHeader()
-    header.clusterID = front.identity.cluster
-    header.memberID = front.identity.member.rawValue
-    header.revision = revision.rawValue
-    header.raftTerm = term.rawValue
-    return header
-  }
-
-  // MARK: Cluster
-
-  func sendMembers(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ view: StoreView, _ term: Term
-  ) {
-    var response = Etcdserverpb_MemberListResponse()
-    // etcd's member lists carry no revision.
-    response.header = header(revision: .zero, term)
-    response.members = members(front.status)
-    respond(connection, stream, .memberList, response)
-  }
-
-  // MARK: Maintenance
+  // MARK: Status
 
   private func statusResponse() -> Etcdserverpb_StatusResponse {
     let status = front.status
     var response = Etcdserverpb_StatusResponse()
-    response.header = header(revision: front.view.revision, status.term)
+    response.header = responder.header(front.view.revision, status.term)
     response.version = EtcdServerSettings.reportedVersion
     response.dbSize = Int64(clamping: status.databaseBytes)
     response.dbSizeInUse = response.dbSize
@@ -164,111 +95,76 @@ extension ServerLoop {
     return response
   }
 
-  private func moveLeader(
-    _ connection: GRPCServerConnection, _ stream: StreamID, to target: NodeID
-  ) {
+  // MARK: MoveLeader
+
+  private func moveLeader(_ call: Call, to target: NodeID) {
     let status = front.status
     guard status.leader == front.identity.member else {
-      fail(connection, stream, .moveLeader, EtcdError.notLeader)
+      responder.fail(call, EtcdError.notLeader)
       return
     }
     guard status.members.contains(where: { $0.id == target && !$0.isLearner }) else {
-      fail(connection, stream, .moveLeader, EtcdError.badLeaderTransferee)
+      responder.fail(call, EtcdError.badLeaderTransferee)
       return
     }
     front.transferLeadership(to: target)
-    awaitLeader(
-      connection, stream, target, until: Self.now().advanced(by: .seconds(5)))
+    awaitLeader(call, target, until: Instant.now.advanced(by: .seconds(5)))
   }
 
   /// Answers when `target` leads, which shows in the status alone.
-  private func awaitLeader(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ target: NodeID, until end: Instant
-  ) {
+  private func awaitLeader(_ call: Call, _ target: NodeID, until end: Instant) {
     if front.status.leader == target {
       // As with etcd without a header.
-      respond(connection, stream, .moveLeader, Etcdserverpb_MoveLeaderResponse())
-    } else if Self.now() >= end {
-      fail(connection, stream, .moveLeader, EtcdError.timeoutDueToLeaderFailure)
-    } else if connection.isOpen(stream) {
-      let bound = NIOLoopBound((self, connection), eventLoop: eventLoop)
-      eventLoop.scheduleTask(in: .milliseconds(20)) {
-        bound.value.0.awaitLeader(bound.value.1, stream, target, until: end)
+      responder.respond(call, Etcdserverpb_MoveLeaderResponse())
+    } else if Instant.now >= end {
+      responder.fail(call, EtcdError.timeoutDueToLeaderFailure)
+    } else if call.isOpen {
+      context.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(20)) {
+        self.awaitLeader(call, target, until: end)
       }
     }
   }
 
-  // MARK: Hashes
+  // MARK: Alarm
 
-  /// Hashes all records as they were at a revision (zero: now), a slice a turn of the loop.
-  ///
-  /// The hash is a checksum of the records' encodings in order of their keys: equal on members whose
-  /// data is equal, however it came about. It is not etcd's number, which depends on etcd's files.
-  private func hash(
-    _ connection: GRPCServerConnection, _ stream: StreamID, _ method: EtcdMethod, revision: Int64
-  ) {
-    let view = front.view
-    let key: [UInt8] = [0]
-    do {
-      let pager = try key.withUnsafeBytes { key in
-        var request = RangeRequest()
-        request.key = key
-        request.rangeEnd = key
-        request.revision = revision
-        return try view.pager(request)
+  private func alarm(_ call: Call, _ request: Etcdserverpb_AlarmRequest) {
+    let kind = Alarm.Kind(request.alarm)
+    let member = NodeID(request.memberID)
+    switch (request.action, kind) {
+    case (.get, _):
+      context.replica.linearizableRead(for: call) { [unowned self] _, _ in
+        sendAlarms(call, front.status.alarms.filter { kind == nil || $0.kind == kind })
       }
-      let hashed = revision > 0 ? Revision(revision) : view.revision
-      let compactRevision = revision > 0 ? view.compactRevision(ofHashAt: hashed) : view.compactRevision
-      continueHash(
-        Hashing(
-          connection: connection, stream: stream, method: method, view: view, revision: hashed,
-          compactRevision: compactRevision, pager: pager))
-    } catch let error as ApplyError {
-      fail(connection, stream, method, GRPCStatus(error))
-    } catch {
-      fail(connection, stream, method, GRPCStatus(.internal, "\(error)"))
+    case (.activate, let kind?):
+      let alarm = Alarm(kind, member: member)
+      setAlarm(alarm, isActive: true, call, respondingWith: [alarm])
+    case (.deactivate, let kind?):
+      let cleared = front.status.alarms.filter {
+        $0.kind == kind && (member.rawValue == 0 || $0.member == member)
+      }
+      setAlarm(Alarm(kind, member: member), isActive: false, call, respondingWith: cleared)
+    default:
+      // No alarm of this kind can be raised, so there is none to be cleared either.
+      sendAlarms(call, [])
     }
   }
 
-  private struct Hashing {
-    var connection: GRPCServerConnection
-    var stream: StreamID
-    var method: EtcdMethod
-    var view: StoreView
-    var revision: Revision
-    var compactRevision: Revision
-    var pager: RangePager
-    var checksum: UInt32 = 0
+  private func setAlarm(_ alarm: Alarm, isActive: Bool, _ call: Call, respondingWith alarms: [Alarm]) {
+    context.replica.change(.setAlarm(alarm, isActive: isActive, isAutomatic: false), for: call) { [unowned self] in
+      sendAlarms(call, alarms)
+    }
   }
 
-  private func continueHash(_ current: Hashing) {
-    var hashing = current
-    guard hashing.connection.isOpen(hashing.stream) else { return }
-    guard hashing.pager.countKeys(lookingAt: EtcdServerLimits.rangeMeasuredKeys) else {
-      return later { [unowned self, hashing] in continueHash(hashing) }
+  private func sendAlarms(_ call: Call, _ alarms: [Alarm]) {
+    var response = Etcdserverpb_AlarmResponse()
+    response.header = responder.header(front.view.revision, front.term)
+    response.alarms = alarms.map { alarm in
+      var shown = Etcdserverpb_AlarmMember()
+      shown.memberID = alarm.member.rawValue
+      shown.alarm = Etcdserverpb_AlarmType(alarm.kind)
+      return shown
     }
-    var piece: [UInt8] = []
-    let isMore = hashing.pager.next(byteLimit: EtcdServerLimits.catchUpBytes, into: &piece)
-    hashing.checksum = CRC32C.checksum(piece, seed: hashing.checksum)
-    if isMore {
-      return later { [unowned self, hashing] in continueHash(hashing) }
-    }
-    let header = header(revision: hashing.view.revision, front.term)
-    // Clients take 0 for no hash at all; it is the checksum of an empty store.
-    hashing.checksum = max(hashing.checksum, 1)
-    if hashing.method == .hash {
-      var response = Etcdserverpb_HashResponse()
-      response.header = header
-      response.hash = hashing.checksum
-      respond(hashing.connection, hashing.stream, hashing.method, response)
-    } else {
-      var response = Etcdserverpb_HashKVResponse()
-      response.header = header
-      response.hash = hashing.checksum
-      response.compactRevision = hashing.compactRevision.rawValue
-      response.hashRevision = hashing.revision.rawValue
-      respond(hashing.connection, hashing.stream, hashing.method, response)
-    }
+    responder.respond(call, response)
   }
 }
 

@@ -17,7 +17,7 @@ final class Watch {
     case ended
   }
 
-  /// Holds this one until its call ends (`ServerLoop.end`). A write to a client that has just gone ends the call at once,
+  /// Holds this one until its call ends (`WatchService.removeStream`). A write to a client that has just gone ends the call at once,
   /// in the middle of whatever sends to it.
   let stream: WatchStream
   let id: Int64
@@ -54,10 +54,9 @@ final class Watch {
 
 /// A Watch call: its watchers, by the ids that client and server know them by.
 final class WatchStream {
-  let connection: GRPCServerConnection
-  let stream: StreamID
+  let call: Call
   var watches = WatchList()
-  var nextID: Int64 = 0
+  private var nextID: Int64 = 0
   /// The client asked how far the stream is, and the answer waits until every watcher has caught up.
   var wantsStreamProgress = false
   /// The writer has been asked for it.
@@ -69,9 +68,8 @@ final class WatchStream {
   /// Messages that wait until the member has caught up with the stream's login; nil if none need to.
   var held: [[UInt8]]?
 
-  init(_ connection: GRPCServerConnection, _ stream: StreamID, credential: CredentialTable.Hold) {
-    self.connection = connection
-    self.stream = stream
+  init(_ call: Call, credential: CredentialTable.Hold) {
+    self.call = call
     hold = credential
   }
 
@@ -93,9 +91,14 @@ final class WatchStream {
 
   func isTaken(_ id: Int64) -> Bool { watches[id] != nil || compacted.contains(id) }
 
-  var isCongested: Bool {
-    connection.queuedBytes(on: stream) > EtcdServerLimits.watchQueueBytes
+  /// An id for a watcher whose client chose none.
+  func takeFreeID() -> Int64 {
+    while isTaken(nextID) { nextID += 1 }
+    defer { nextID += 1 }
+    return nextID
   }
+
+  var isCongested: Bool { call.queuedBytes > EtcdServerLimits.watchQueueBytes }
   var isCaughtUp: Bool { watches.allSatisfy(\.isLive) }
   var wantsProgress: Bool { watches.contains(where: \.wantsProgress) }
 }
@@ -139,33 +142,5 @@ struct WatchList: Sequence {
       if watches[middle].id < id { low = middle + 1 } else { high = middle }
     }
     return low
-  }
-}
-
-/// The watches of one event loop that stand at the writer, by the writer's ids.
-struct LiveWatches {
-  // By slot: an array holds what a dictionary would hash for each event of each watcher. Which use of its slot a
-  // watch is, its state tells.
-  private var entries = ChunkedArray<Watch?>()
-  private(set) var count = 0
-
-  subscript(id: WatcherID) -> Watch? {
-    get {
-      guard id.slot < entries.count, let watch = entries[id.slot], case .live(id) = watch.state
-      else { return nil }
-      return watch
-    }
-    set {
-      while entries.count <= id.slot { entries.append(nil) }
-      count += (newValue == nil ? 0 : 1) - (entries[id.slot] == nil ? 0 : 1)
-      entries[id.slot] = newValue
-    }
-  }
-
-  var values: some Sequence<Watch> { entries.lazy.compactMap { $0 } }
-
-  mutating func removeAll() {
-    entries = ChunkedArray()
-    count = 0
   }
 }

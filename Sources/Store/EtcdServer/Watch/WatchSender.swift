@@ -1,80 +1,59 @@
 import EtcdWire
 import HTTP2
 import MVCC
-import NIOCore
 import Primitives
-import Replica
 
-// The events of watchers: those of the past, a step at a time, and those of the present, as the writer delivers
-// them. How the two join is told in `ServerLoop+Watch.swift`.
+/// Encodes and sends the responses of watch streams. Any send may end the stream, if its client has just gone.
+final class WatchSender {
+  private let front: any ReplicaFront
+  private let responder: Responder
+  /// The most event bytes in a response to a watcher that accepts fragments.
+  private let fragmentBytes: Int
 
-extension ServerLoop {
-  // MARK: The past
-
-  /// Sends one step of what `view` holds from `watch.next` on, and goes on in the next turn.
-  func catchUp(_ watch: Watch, in view: StoreView) {
-    if watch.isEnded { return }
-    watch.state = .catchingUp
-    guard watch.next <= view.revision else {
-      ask(watch)
-      return
-    }
-    if watch.stream.isCongested {
-      watch.state = .waitingForClient
-      return
-    }
-    do throws(ApplyError) {
-      let run = try view.events(
-        from: watch.next, through: view.revision, in: watch.range, filter: watch.filter,
-        wantsPrevious: watch.wantsPrevious, byteLimit: EtcdServerLimits.catchUpBytes,
-        eventLimit: EtcdServerLimits.catchUpEvents)
-      send(run, to: watch, view.revision)
-    } catch {
-      cancelCompacted(watch, view.compactRevision)
-      return
-    }
-    if watch.isEnded { return }
-    if watch.next > view.revision {
-      ask(watch)
-      return
-    }
-    goOn(watch, in: view)
+  init(_ context: LoopContext) {
+    front = context.front
+    responder = context.responder
+    fragmentBytes = context.settings.maxRequestBytes
   }
 
-  /// Reads on from `watch.next` in a later turn, so that others have theirs.
-  func goOn(_ watch: Watch, in view: StoreView) {
-    watch.state = .catchingUp
-    latecomers.append { [unowned self] in
-      if watch.isEnded { return }
-      // It may have waited for long. The newest view saves it another round, unless its past was compacted meanwhile.
-      let newest = front.view
-      catchUp(watch, in: newest.compactRevision < watch.next ? newest : view)
-    }
-    serveLatecomers()
+  // MARK: Responses without events
+
+  func send(_ response: WatchResponse, to stream: WatchStream, _ revision: Revision) {
+    responder.sendControl(stream.call, responder.encodedHeader(revision, front.term) { response.append(to: &$0) })
   }
 
-  /// Does the watchers' steps one by one, with a step of everything else that is long in between: thousands of watchers
-  /// come back at once after a restart, and a large range isn't to wait for all of them.
-  private func serveLatecomers() {
-    if latecomers.isScheduled || latecomers.isEmpty { return }
-    latecomers.isScheduled = true
-    later { [unowned self] in
-      latecomers.isScheduled = false
-      guard let step = latecomers.takeFirst() else { return }
-      step()
-      serveLatecomers()
+  /// Answers a create request that is refused.
+  func sendRefusal(_ reason: String, to stream: WatchStream) {
+    var response = WatchResponse()
+    response.watchID = -1
+    response.created = true
+    sendCanceled(response, reason: reason, to: stream)
+  }
+
+  func sendCancellation(of id: Int64, to stream: WatchStream, compactRevision: Int64 = 0, reason: String = "") {
+    var response = WatchResponse()
+    response.watchID = id
+    response.compactRevision = compactRevision
+    sendCanceled(response, reason: reason, to: stream)
+  }
+
+  private func sendCanceled(_ response: WatchResponse, reason: String, to stream: WatchStream) {
+    var (response, reason) = (response, reason)
+    response.canceled = true
+    reason.withUTF8 { text in
+      response.cancelReason = UnsafeRawBufferPointer(text)
+      send(response, to: stream, front.view.revision)
     }
   }
 
-  /// The stream's queue is sent: its watchers go on from where they stopped.
-  func resume(_ stream: WatchStream) {
-    let view = front.view
-    for watch in stream.watches {
-      if case .waitingForClient = watch.state { start(watch, in: view) }
-    }
+  /// - Parameter id: a watcher's, or -1 for the whole stream.
+  func sendProgress(of id: Int64, to stream: WatchStream, _ revision: Revision) {
+    var response = WatchResponse()
+    response.watchID = id
+    send(response, to: stream, revision)
   }
 
-  // MARK: The present
+  // MARK: Events
 
   /// Sends the events of `run` from `watch.next` on, in responses cut at revisions' ends.
   func send(_ run: EventRun, to watch: Watch, _ revision: Revision) {
@@ -104,21 +83,20 @@ extension ServerLoop {
   private func sendParts(
     _ run: EventRun, _ range: Range<Int>, _ size: Int, to watch: Watch, _ revision: Revision
   ) {
-    let limit = settings.maxRequestBytes
     watch.hasSent = true
-    guard watch.fragments, size > limit else {
+    guard watch.fragments, size > fragmentBytes else {
       let parts = run.parts[range]
-      metrics.watchEvents &+= UInt64(parts.reduce(0) { $0 &+ $1.count })
+      responder.metrics.watchEvents &+= UInt64(parts.reduce(0) { $0 &+ $1.count })
       sendEvents(run, parts.map(\.range), to: watch, revision, isFragment: false)
       return
     }
     let events = run.parts[range].flatMap { Self.eventRanges(in: $0, of: run.bytes) }
-    metrics.watchEvents &+= UInt64(events.count)
+    responder.metrics.watchEvents &+= UInt64(events.count)
     var start = 0
     while start < events.count {
       var end = start + 1
       var bytes = events[start].count
-      while end < events.count, bytes + events[end].count <= limit {
+      while end < events.count, bytes + events[end].count <= fragmentBytes {
         bytes += events[end].count
         end += 1
       }
@@ -149,36 +127,27 @@ extension ServerLoop {
     _ run: EventRun, _ ranges: some BidirectionalCollection<Range<Int>>, to watch: Watch,
     _ revision: Revision, isFragment: Bool
   ) {
-    setHeader(revision, front.term)
-    header.append(field: 2, int64: watch.id)
-    header.append(field: 7, bool: isFragment)
-    let stream = watch.stream
-    header.withUnsafeBytes { header in
-      run.bytes.withUnsafeBytes { bytes in
-        // Usually they lie one behind the other, and go out as they are.
-        var whole: Range<Int>?
-        var isContiguous = true
-        for range in ranges {
-          guard let before = whole else {
-            whole = range
-            continue
-          }
-          isContiguous = before.upperBound == range.lowerBound
-          if !isContiguous { break }
-          whole = before.lowerBound..<range.upperBound
-        }
-        if isContiguous, let whole {
-          stream.connection.send(
-            stream.stream, header, UnsafeRawBufferPointer(rebasing: bytes[whole]))
-        } else {
-          var gathered: [UInt8] = []
-          for range in ranges { gathered.append(contentsOf: bytes[range]) }
-          gathered.withUnsafeBytes { _ = stream.connection.send(stream.stream, header, $0) }
-        }
-        metrics.streamedOut[EtcdMethod.watch.rawValue] &+= 1
-        metrics.sentBytes &+= UInt64(ranges.reduce(header.count) { $0 &+ $1.count })
-      }
+    let head = responder.encodedHeader(revision, front.term) { fields in
+      fields.append(field: 2, int64: watch.id)
+      fields.append(field: 7, bool: isFragment)
     }
-    noteUnflushed(stream.connection)
+    run.bytes.withUnsafeBytes { bytes in
+      if let whole = Self.joined(ranges) {
+        return responder.send(watch.stream.call, head: head, body: UnsafeRawBufferPointer(rebasing: bytes[whole]))
+      }
+      var gathered: [UInt8] = []
+      for range in ranges { gathered.append(contentsOf: bytes[range]) }
+      gathered.withUnsafeBytes { responder.send(watch.stream.call, head: head, body: $0) }
+    }
+  }
+
+  /// The ranges as one, if they are adjacent. They usually are, and then need no copy.
+  private static func joined(_ ranges: some BidirectionalCollection<Range<Int>>) -> Range<Int>? {
+    guard var whole = ranges.first else { return nil }
+    for range in ranges.dropFirst() {
+      guard whole.upperBound == range.lowerBound else { return nil }
+      whole = whole.lowerBound..<range.upperBound
+    }
+    return whole
   }
 }

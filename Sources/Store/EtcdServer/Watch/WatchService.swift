@@ -5,34 +5,94 @@ import NIOCore
 import Primitives
 import Replica
 
-// The Watch service
-// =================
-//
-// A watcher lives in two places in turn. *Live*, it stands in the writer's registry and gets the events of
-// each applied batch, encoded once for all watchers. *Behind*, it reads the past from a published view
-// on its own loop, a bounded step at a time, and asks the writer for a place when it has reached the
-// view's end; if the writer has moved on meanwhile, the answer is a newer view. So no watcher's past,
-// however long, costs the writer anything.
-//
-//     create ──▶ asking ──▶ live ──(client too slow)──▶ waitingForClient
-//                  ▲ │                                       │ queue sent
-//                  │ └─(behind)─▶ catchingUp ◀───────────────┘
-//                  └───────────────────┘ end of the view
-//
-// `next` alone says where a watcher is: every event before it was sent or is unwanted, whichever way it
-// came. That makes the guarantees of the API easy to see: events are *ordered* (each way delivers in order,
-// and a watcher is on one at a time), *unique* (what lies before `next` is dropped), *reliable*
-// (`watching(after:)` joins the two ways without a gap), *atomic* (responses are cut at revisions'
-// ends, or marked as fragments where the client allows it).
+/// The Watch service: the watch streams of one event loop, and the state of their watchers.
+///
+/// A watcher is either live or behind. A *live* watcher is registered with the writer and gets the events of each
+/// applied batch, encoded once for all watchers (`LiveWatches`). A watcher that is *behind* reads history from a
+/// published view on its own event loop, in bounded steps. At the view's end it asks the writer to register it; if the
+/// writer has moved on, the reply is a newer view. So a watcher's history, however long, costs the writer nothing.
+///
+///     create ──▶ asking ──▶ live ──(client too slow)──▶ waitingForClient
+///                  ▲ │                                       │ queue sent
+///                  │ └─(behind)─▶ catchingUp ◀───────────────┘
+///                  └───────────────────┘ end of the view
+///
+/// `Watch.next` alone says where a watcher is: every earlier event was sent or is unwanted. The API's guarantees follow:
+/// - *ordered*: both sources deliver in order, and a watcher uses one at a time.
+/// - *unique*: events before `next` are dropped.
+/// - *reliable*: the reply `watching(after:)` joins the two sources without a gap.
+/// - *atomic*: responses are cut between revisions, or marked as fragments if the client allows it (`WatchSender`).
+final class WatchService {
+  /// What the writer was asked for.
+  private enum Request {
+    case registration(Watch)
+    /// The revision for a client's progress request.
+    case streamProgress(WatchStream)
+    /// The revision for the periodic progress notifications.
+    case periodicProgress
+  }
 
-extension ServerLoop {
-  func received(_ message: UnsafeRawBufferPointer, on stream: WatchStream) {
-    if let held = stream.held {
-      if held.count < EtcdServerLimits.heldMessages {
-        stream.held?.append(Array(message))
-      } else {
-        fail(stream.connection, stream.stream, .watch, EtcdError.tooManyRequests)
-      }
+  private let front: any ReplicaFront
+  private let sink: LoopSink
+  private let responder: Responder
+  private let replica: ReplicaRequests
+  private let authenticator: Authenticator
+  private let longWork: LongWork
+  private let sender: WatchSender
+  private let progressInterval: Duration
+
+  private var streams: [StreamKey: WatchStream] = [:]
+  /// The watchers of all streams that have not ended.
+  private var watcherCount = 0
+  private let live: LiveWatches
+  private var pending = PendingReplies<Request>(for: .watches)
+  /// Watchers that wait to read a step of history. Together they take one place in `longWork`.
+  private var catchUpQueue = CircularBuffer<(watch: Watch, view: StoreView)>()
+  private var isCatchUpScheduled = false
+  private var nextProgressNotification = Instant.origin
+
+  init(_ context: LoopContext) {
+    front = context.front
+    sink = context.sink
+    responder = context.responder
+    replica = context.replica
+    authenticator = context.authenticator
+    longWork = context.longWork
+    progressInterval = context.settings.watchProgressInterval
+    sender = WatchSender(context)
+    live = LiveWatches(context, sender: sender)
+  }
+
+  func report(to metrics: inout LoopMetrics) {
+    metrics.watchStreams = streams.count
+    metrics.watchers = watcherCount
+    metrics.slowWatchers = watcherCount - live.count
+  }
+
+  // MARK: Streams
+
+  func addStream(_ call: Call) {
+    let stream = WatchStream(call, credential: authenticator.holdCredential(of: call))
+    streams[call.key] = stream
+    holdUntilLoginIsKnown(stream)
+  }
+
+  /// The call has ended, and all its watchers end with it.
+  func removeStream(_ call: Call) {
+    guard let stream = streams.removeValue(forKey: call.key) else { return }
+    for watch in stream.watches { end(watch) }
+    stream.watches.removeAll()
+  }
+
+  func failStreams(_ status: GRPCStatus) {
+    for stream in streams.values { responder.fail(stream.call, status) }
+  }
+
+  func received(_ message: UnsafeRawBufferPointer, on call: Call) {
+    guard let stream = streams[call.key] else { return }
+    if let heldCount = stream.held?.count {
+      guard heldCount < EtcdServerLimits.heldMessages else { return responder.fail(call, EtcdError.tooManyRequests) }
+      stream.held?.append(Array(message))
       return
     }
     do throws(WireError) {
@@ -41,222 +101,266 @@ extension ServerLoop {
       case .create(let request): create(request, on: stream)
       case .cancel(let id): cancel(id, on: stream)
       case .progress:
-        // As in etcd nothing is told of a stream without watchers.
+        // As in etcd, a stream without watchers gets no response.
         stream.wantsStreamProgress = !stream.watches.isEmpty
-        askProgress(stream)
+        requestProgress(stream)
       }
     } catch {
-      fail(stream.connection, stream.stream, .watch, GRPCStatus(error))
+      responder.fail(call, GRPCStatus(error))
+    }
+  }
+
+  /// The client has read what was sent to it, so the stream's paused watchers go on.
+  func writable(_ call: Call) {
+    guard let stream = streams[call.key] else { return }
+    let view = front.view
+    for watch in stream.watches {
+      if case .waitingForClient = watch.state { start(watch, in: view) }
+    }
+  }
+
+  /// Holds back a stream's requests if its token is newer than this member's state: see `Authenticator`.
+  private func holdUntilLoginIsKnown(_ stream: WatchStream) {
+    guard stream.credential != 0, front.isAuthEnabled,
+      case .unknownYet = authenticator.identify(stream.call.connection, stream.credential)
+    else { return }
+    stream.held = []
+    replica.request(front.requestRead) { [unowned self] _ in
+      for message in stream.held.take() ?? [] { message.withUnsafeBytes { received($0, on: stream.call) } }
     }
   }
 
   // MARK: Creating and cancelling
 
   private func create(_ request: WatchCreateRequest, on stream: WatchStream) {
-    if front.isAuthEnabled {
-      let key: [UInt8] = request.key.isEmpty ? [0] : Array(request.key)
-      let reason = key.withUnsafeBytes {
-        refusal(KeyRange(key: $0, rangeEnd: request.rangeEnd), on: stream)
-      }
-      if let reason {
-        refuse(stream, id: -1, reason)
-        return
-      }
-    }
-    if request.startRevision < 0 {
-      refuse(stream, id: -1, EtcdError.compacted.text)
-      return
-    }
-    let range = request.range
-    if !range.isSingleKey, !range.isUnbounded, !range.key.precedes(range.rangeEnd) {
-      refuse(stream, id: -1, "mvcc: watcher range is empty")
-      return
-    }
-    if stream.watches.count >= EtcdServerLimits.watchersPerStream {
-      refuse(stream, id: -1, EtcdError.tooManyRequests.text)
-      return
-    }
-    let id: Int64
-    if request.watchID != 0 {
-      if stream.isTaken(request.watchID) {
-        refuse(stream, id: -1, "mvcc: duplicate watch ID provided on the WatchStream")
-        return
-      }
-      id = request.watchID
-    } else {
-      while stream.isTaken(stream.nextID) { stream.nextID += 1 }
-      id = stream.nextID
-      stream.nextID += 1
-    }
-    let watch = Watch(stream, id: id, request)
+    if let reason = refusal(of: request, on: stream) { return sender.sendRefusal(reason, to: stream) }
+    let watch = Watch(stream, id: request.watchID != 0 ? request.watchID : stream.takeFreeID(), request)
     stream.watches.insert(watch)
-    metrics.watchers += 1
-    // Answered before anything else is looked at: a refusal names no watcher, so clients tell by the order of their
-    // requests whom an answer is for.
+    watcherCount += 1
+    // Respond before the next request is read. A refusal has no watch id, so clients match responses by their order.
     let view = front.view
     var response = WatchResponse()
-    response.watchID = id
+    response.watchID = watch.id
     response.created = true
-    send(response, to: stream, view.revision)
+    sender.send(response, to: stream, view.revision)
     if watch.next == .zero { watch.position.advance(to: view.revision.next) }
     start(watch, in: view)
   }
 
-  /// Announces a watch that doesn't come to stand.
-  private func refuse(_ stream: WatchStream, id: Int64, _ reason: String) {
-    var response = WatchResponse()
-    response.watchID = id
-    response.created = true
-    response.canceled = true
-    var reason = reason
-    reason.withUTF8 { text in
-      response.cancelReason = UnsafeRawBufferPointer(text)
-      send(response, to: stream, front.view.revision)
+  /// The `cancel_reason` for a watcher that can't be created; nil if it can.
+  private func refusal(of request: WatchCreateRequest, on stream: WatchStream) -> String? {
+    if front.isAuthEnabled, let status = authorizationFailure(of: request, on: stream) { return status.goErrorText }
+    if request.startRevision < 0 { return EtcdError.compacted.text }
+    let range = request.range
+    if !range.isSingleKey, !range.isUnbounded, !range.key.precedes(range.rangeEnd) {
+      return "mvcc: watcher range is empty"
+    }
+    if stream.watches.count >= EtcdServerLimits.watchersPerStream { return EtcdError.tooManyRequests.text }
+    if request.watchID != 0, stream.isTaken(request.watchID) {
+      return "mvcc: duplicate watch ID provided on the WatchStream"
+    }
+    return nil
+  }
+
+  private func authorizationFailure(of request: WatchCreateRequest, on stream: WatchStream) -> GRPCStatus? {
+    switch authenticator.identify(stream.call.connection, stream.credential) {
+    case .invalid, .unknownYet: return GRPCStatus(EtcdError.invalidAuthToken)
+    case .nobody: return GRPCStatus(EtcdError.userEmpty)
+    case .user(let user):
+      let key: [UInt8] = request.key.isEmpty ? [0] : Array(request.key)
+      return key.withUnsafeBytes { key -> GRPCStatus? in
+        do throws(ApplyError) {
+          try front.view.authorizeReading(KeyRange(key: key, rangeEnd: request.rangeEnd), user)
+          return nil
+        } catch {
+          return GRPCStatus(error)
+        }
+      }
     }
   }
 
   private func cancel(_ id: Int64, on stream: WatchStream) {
-    if let watch = stream.watches.remove(id) { leave(watch) } else if !stream.forgetCompacted(id) { return }
-    var response = WatchResponse()
-    response.watchID = id
-    response.canceled = true
-    send(response, to: stream, front.view.revision)
-    askProgress(stream)
+    if let watch = stream.watches.remove(id) { end(watch) } else if !stream.forgetCompacted(id) { return }
+    sender.sendCancellation(of: id, to: stream)
+    requestProgress(stream)
   }
 
-  /// Takes all watchers of a stream away.
-  func end(_ stream: WatchStream) {
-    for watch in stream.watches { leave(watch) }
-    stream.watches.removeAll()
+  private func cancelCompacted(_ watch: Watch, _ revision: Revision) {
+    sender.sendCancellation(of: watch.id, to: watch.stream, compactRevision: max(revision.rawValue, 1))
+    watch.stream.watches.remove(watch.id)
+    watch.stream.rememberCompacted(watch.id)
+    end(watch)
+    requestProgress(watch.stream)
   }
 
-  private func leave(_ watch: Watch) {
+  private func cancelFailed(_ watch: Watch, _ error: ReplicaError) {
+    sender.sendCancellation(of: watch.id, to: watch.stream, reason: GRPCStatus(error).message)
+    watch.stream.watches.remove(watch.id)
+    end(watch)
+  }
+
+  private func end(_ watch: Watch) {
     if watch.isEnded { return }
-    if case .live(let id) = watch.state {
-      liveWatches[id] = nil
-      front.cancelWatch(id)
-    }
-    watch.state = .ended
-    metrics.watchers -= 1
+    live.remove(watch, as: .ended)
+    watcherCount -= 1
   }
 
-  /// Begins at `watch.next`, of which `view` may hold the past.
-  func start(_ watch: Watch, in view: StoreView) {
-    if watch.next <= view.revision { goOn(watch, in: view) } else { ask(watch) }
+  // MARK: Registering with the writer
+
+  /// Begins at `watch.next`, with history if `view` holds that revision.
+  private func start(_ watch: Watch, in view: StoreView) {
+    if watch.next <= view.revision { catchUpLater(watch, in: view) } else { register(watch) }
   }
 
-  // MARK: The way to the writer
-
-  func ask(_ watch: Watch) {
+  private func register(_ watch: Watch) {
     if watch.isEnded { return }
     watch.state = .asking
     let request = Replica.WatchRequest(
-      range: watch.range, startRevision: watch.next, filter: watch.filter,
-      wantsPrevious: watch.wantsPrevious)
-    front.watch(request, token: reserve(.watch(watch)), sink: sink)
+      range: watch.range, startRevision: watch.next, filter: watch.filter, wantsPrevious: watch.wantsPrevious)
+    front.watch(request, token: pending.add(.registration(watch)), sink: sink)
   }
 
-  func watching(_ token: UInt64, _ id: WatcherID, after: Revision) {
-    guard let watch = takeWatch(token), !watch.isEnded else {
-      front.cancelWatch(id)
+  func received(_ reply: Reply) {
+    switch reply.outcome {
+    case .events(let deliveries):
+      for delivery in deliveries { live.deliver(delivery) }
+    case .watchesInterrupted(let revision, let view):
+      // The leader's snapshot replaced the state, and the writer dropped its watchers.
+      for watch in live.takeAll() {
+        watch.position.advance(to: revision.next)
+        catchUpLater(watch, in: view)
+      }
+    default:
+      switch pending.take(reply.token) {
+      case .registration(let watch): registered(watch, reply.outcome)
+      case .streamProgress(let stream):
+        stream.isProgressAsked = false
+        if case .progress(let revision) = reply.outcome { sendProgress(revision, to: stream) }
+      case .periodicProgress:
+        if case .progress(let revision) = reply.outcome { notifyProgress(revision) }
+      case nil: break
+      }
+    }
+  }
+
+  private func registered(_ watch: Watch, _ outcome: Reply.Outcome) {
+    if watch.isEnded {
+      if case .watching(let id, _) = outcome { front.cancelWatch(id) }
       return
     }
-    watch.position.advance(to: after.next)
-    watch.state = .live(id)
-    liveWatches[id] = watch
-    askProgress(watch.stream)
-  }
-
-  func watchBehind(_ token: UInt64, _ view: StoreView) {
-    guard let watch = takeWatch(token), !watch.isEnded else { return }
-    // Only what came while the writer was asked: a watcher that waited for others first would come too late each time.
-    catchUp(watch, in: view)
-  }
-
-  func watchCompacted(_ token: UInt64, _ revision: Revision) {
-    guard let watch = takeWatch(token), !watch.isEnded else { return }
-    cancelCompacted(watch, revision)
-  }
-
-  func watchFailed(_ watch: Watch, _ error: ReplicaError) {
-    guard !watch.isEnded else { return }
-    var response = WatchResponse()
-    response.watchID = watch.id
-    response.canceled = true
-    var reason = GRPCStatus(error).message
-    reason.withUTF8 { text in
-      response.cancelReason = UnsafeRawBufferPointer(text)
-      send(response, to: watch.stream, front.view.revision)
-    }
-    watch.stream.watches.remove(watch.id)
-    leave(watch)
-  }
-
-  /// The state was replaced by the leader's: every live watcher goes on from `view`, at its client's pace.
-  func interruptWatches(after revision: Revision, _ view: StoreView) {
-    let interrupted = Array(liveWatches.values)
-    liveWatches.removeAll()
-    for watch in interrupted {
-      watch.position.advance(to: revision.next)
-      goOn(watch, in: view)
+    switch outcome {
+    case .watching(let id, let after):
+      watch.position.advance(to: after.next)
+      live.insert(watch, id: id)
+      requestProgress(watch.stream)
+    // Only the events since the request are missing. If it queued behind others, the watcher would be late every time.
+    case .watchBehind(let view): catchUp(watch, in: view)
+    case .watchCompacted(let revision): cancelCompacted(watch, revision)
+    case .failed(let error): cancelFailed(watch, error)
+    default: break
     }
   }
 
-  func cancelCompacted(_ watch: Watch, _ revision: Revision) {
-    var response = WatchResponse()
-    response.watchID = watch.id
-    response.canceled = true
-    response.compactRevision = max(revision.rawValue, 1)
-    send(response, to: watch.stream, front.view.revision)
-    watch.stream.watches.remove(watch.id)
-    watch.stream.rememberCompacted(watch.id)
-    leave(watch)
-    askProgress(watch.stream)
+  // MARK: Catching up
+
+  /// Sends one step of the history that `view` holds from `watch.next` on.
+  private func catchUp(_ watch: Watch, in view: StoreView) {
+    watch.state = .catchingUp
+    guard watch.next <= view.revision else { return register(watch) }
+    if watch.stream.isCongested {
+      watch.state = .waitingForClient
+      return
+    }
+    do throws(ApplyError) {
+      let run = try view.events(
+        from: watch.next, through: view.revision, in: watch.range, filter: watch.filter,
+        wantsPrevious: watch.wantsPrevious, byteLimit: EtcdServerLimits.catchUpBytes,
+        eventLimit: EtcdServerLimits.catchUpEvents)
+      sender.send(run, to: watch, view.revision)
+    } catch {
+      return cancelCompacted(watch, view.compactRevision)
+    }
+    if !watch.isEnded { start(watch, in: view) }
   }
 
-  func send(_ response: WatchResponse, to stream: WatchStream, _ revision: Revision) {
-    setHeader(revision, front.term)
-    response.append(to: &header)
-    header.withUnsafeBytes { _ = stream.connection.send(stream.stream, $0) }
-    metrics.streamedOut[EtcdMethod.watch.rawValue] &+= 1
-    noteUnflushed(stream.connection)
+  private func catchUpLater(_ watch: Watch, in view: StoreView) {
+    // Sending the response to a create request may have ended the stream.
+    if watch.isEnded { return }
+    watch.state = .catchingUp
+    catchUpQueue.append((watch, view))
+    scheduleCatchUp()
+  }
+
+  /// Runs the watchers' steps one by one, alternating with other long work. Thousands of watchers return at once after
+  /// a restart, and a large range must not wait for all of them.
+  private func scheduleCatchUp() {
+    if isCatchUpScheduled || catchUpQueue.isEmpty { return }
+    isCatchUpScheduled = true
+    longWork.enqueue { [self] in
+      isCatchUpScheduled = false
+      if let (watch, view) = catchUpQueue.popFirst(), !watch.isEnded {
+        // It may have waited long. The newest view saves it another round, unless its history was compacted meanwhile.
+        let newest = front.view
+        catchUp(watch, in: newest.compactRevision < watch.next ? newest : view)
+      }
+      scheduleCatchUp()
+    }
   }
 
   // MARK: Progress
 
-  /// Asks the writer how far the stream is, once all its watchers stand there: only then does the answer
-  /// come behind every event that it vouches for.
-  func askProgress(_ stream: WatchStream) {
+  /// Asks the writer for its revision once all watchers of the stream are live. Only then does the reply come after
+  /// every event up to that revision.
+  private func requestProgress(_ stream: WatchStream) {
     if stream.watches.isEmpty { stream.wantsStreamProgress = false }
     guard stream.wantsStreamProgress, !stream.isProgressAsked, stream.isCaughtUp else { return }
     stream.isProgressAsked = true
-    front.requestProgress(token: reserve(.progress(stream)), sink: sink)
+    front.requestProgress(token: pending.add(.streamProgress(stream)), sink: sink)
   }
 
-  func progressed(_ token: UInt64, _ revision: Revision) {
-    switch takePurpose(token) {
-    case .progress(let stream):
-      stream.isProgressAsked = false
-      // A watcher may have fallen behind since, or been created.
-      guard stream.wantsStreamProgress, stream.isCaughtUp,
-        stream.watches.allSatisfy({ $0.position.hasReached(revision) })
-      else { return }
-      stream.wantsStreamProgress = false
-      var response = WatchResponse()
-      response.watchID = -1
-      send(response, to: stream, revision)
-    case .progressTick:
-      for stream in watchStreams.values {
-        for watch in stream.watches where watch.wantsProgress {
-          if watch.isLive, !watch.hasSent, watch.position.hasReached(revision) {
-            var response = WatchResponse()
-            response.watchID = watch.id
-            send(response, to: stream, revision)
-          }
-          watch.hasSent = false
-        }
-      }
-    default: break
+  private func sendProgress(_ revision: Revision, to stream: WatchStream) {
+    // Since the request, a watcher may have been created or fallen behind.
+    guard stream.wantsStreamProgress, stream.isCaughtUp, stream.watches.allSatisfy({ $0.position.hasReached(revision) })
+    else { return }
+    stream.wantsStreamProgress = false
+    sender.sendProgress(of: -1, to: stream, revision)
+  }
+
+  func scheduleProgressNotifications(from now: Instant) {
+    nextProgressNotification = now.advanced(by: progressInterval)
+  }
+
+  func notifyProgressIfDue(at now: Instant) {
+    guard now >= nextProgressNotification else { return }
+    scheduleProgressNotifications(from: now)
+    if streams.values.contains(where: \.wantsProgress) {
+      front.requestProgress(token: pending.add(.periodicProgress), sink: sink)
     }
+  }
+
+  /// Notifies the watchers that asked for it and got no event in the last interval.
+  private func notifyProgress(_ revision: Revision) {
+    for stream in streams.values {
+      for watch in stream.watches where watch.wantsProgress {
+        if watch.isLive, !watch.hasSent, watch.position.hasReached(revision) {
+          sender.sendProgress(of: watch.id, to: stream, revision)
+        }
+        watch.hasSent = false
+      }
+    }
+  }
+}
+
+extension GRPCStatus {
+  /// The status as Go prints it, which is how etcd puts it into `cancel_reason`.
+  fileprivate var goErrorText: String {
+    let name =
+      switch code {
+      case .permissionDenied: "PermissionDenied"
+      case .unauthenticated: "Unauthenticated"
+      case .invalidArgument: "InvalidArgument"
+      default: "Unknown"
+      }
+    return "rpc error: code = \(name) desc = \(message)"
   }
 }
