@@ -129,22 +129,22 @@ struct QuotaTests {
   }
 }
 
-@Suite("Turns", .timeLimit(.minutes(1)))
-struct TurnsTests {
+@Suite("A keyed mutex", .timeLimit(.minutes(1)))
+struct KeyedMutexTests {
   private final class Counts: Sendable {
     let busy = Mutex(0)
     let done = Mutex(0)
   }
 
-  @Test("are one at a time, for each key apart")
+  @Test("has one holder at a time for each key")
   func exclusion() async {
-    let turns = Turns()
+    let mutex = KeyedMutex()
     let counts = Counts()
-    await turns.begin("a")
+    await mutex.lock("a")
     await withTaskGroup(of: Void.self) { group in
       for _ in 0..<20 {
         group.addTask {
-          await turns.begin("a")
+          await mutex.lock("a")
           let busy = counts.busy.withLock { busy in
             busy += 1
             return busy
@@ -153,13 +153,13 @@ struct TurnsTests {
           await Task.yield()
           counts.busy.withLock { $0 -= 1 }
           counts.done.withLock { $0 += 1 }
-          turns.end("a")
+          mutex.unlock("a")
         }
       }
-      await turns.begin("b")
-      turns.end("b")
+      await mutex.lock("b")
+      mutex.unlock("b")
       #expect(counts.done.withLock { $0 } == 0)
-      turns.end("a")
+      mutex.unlock("a")
     }
     #expect(counts.done.withLock { $0 } == 20)
   }

@@ -31,13 +31,12 @@ final class ServerFixture: Sendable {
     configuration.makesStandardObjects = false
     configuration.limits.drain = .milliseconds(200)
     adjust(&configuration)
-    var environment = KubeAPIServer.Environment()
+    var environment = ServerEnvironment()
     let uids = Counter()
     if isTimeless {
-      environment.service = ResourceService.Environment(
-        now: { Timestamp(secondsSinceEpoch: 1_767_225_600) },
-        uid: { uids.uid() },
-        random: { RandomSource(seed: uids.next()) })
+      environment.now = { Timestamp(secondsSinceEpoch: 1_767_225_600) }
+      environment.uid = { uids.uid() }
+      environment.random = { RandomSource(seed: uids.next()) }
     }
     var logger = Logger(label: "test")
     logger.logLevel = .critical

@@ -12,11 +12,14 @@ import KubeAPI
 /// | SelfSubjectRulesReview | what may I do at all? | `auth can-i --list` |
 struct Reviews: Sendable {
   let authenticator: Authenticator
+  let tokenAuthenticator: TokenAuthenticator
+  let tokens: ServiceAccountTokens
   let authorizer: any Authorizer
-  let service: ResourceService
+  let nodeAuthorizer: NodeAuthorizer
+  let environment: ServerEnvironment
 
-  func answer(_ call: ResourceService.Call) async throws(StatusError) -> HTTPResponse {
-    let answers = try Answers(call.request, now: service.environment.now, allowsForms: false)
+  func answer(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
+    let answers = try Answers(call.request, now: environment.now, allowsForms: false)
     let options = try WriteOptions(call.request, kind: "CreateOptions")
     let body = try RequestBody(call.request, of: call.resource)
     let warnings = try body.judge(options.fieldValidation) {
@@ -26,7 +29,7 @@ struct Reviews: Sendable {
     let spec = review["spec"]
     switch call.resource.kind.kind {
     case "SelfSubjectReview":
-      review["metadata"]["creationTimestamp"] = Value(service.environment.now())
+      review["metadata"]["creationTimestamp"] = Value(environment.now())
       review["status"] = ["userInfo": call.user.value]
     case "TokenReview":
       if spec["token"].isEmpty { throw .badRequest("token is required for TokenReview in authentication") }
@@ -57,7 +60,7 @@ struct Reviews: Sendable {
 
   /// - Throws: 422 for `problems`, and where it isn't one thing that is asked.
   private func check(
-    _ spec: Value, _ problems: [FieldError], _ call: ResourceService.Call
+    _ spec: Value, _ problems: [FieldError], _ call: ResourceCall
   ) throws(StatusError) {
     let (resource, other) = (spec["resourceAttributes"], spec["nonResourceAttributes"])
     var errors: [FieldError] = []
@@ -97,9 +100,9 @@ struct Reviews: Sendable {
   /// A service account's token tells whom it is for; any other is for this API. Source: Kubernetes, TokenReview v1.
   private func tokenStatus(_ spec: Value) async -> Value {
     let token = spec["token"].string ?? ""
-    let own = service.tokens.issuers
+    let own = tokens.issuers
     let wanted = spec["audiences"].strings.isEmpty ? own : spec["audiences"].strings
-    let claims = service.tokens.read(token, now: service.environment.now())
+    let claims = tokens.read(token, now: environment.now())
     let given = claims?.audiences ?? own
     let common = given.filter { wanted.contains($0) }
     var user: UserInfo?
@@ -109,7 +112,7 @@ struct Reviews: Sendable {
           "token audiences \(Self.list(given)) is invalid for the target audiences \(Self.list(wanted))"
         return ["user": [:], "error": Value("[invalid bearer token, \(problem)]")]
       }
-      user = await service.user(of: claims)
+      user = await tokenAuthenticator.user(of: claims)
       user?.groups.append("system:authenticated")
     } else if !common.isEmpty {
       user = await authenticator.user(ofToken: token)
@@ -130,7 +133,7 @@ struct Reviews: Sendable {
       let path = spec["nonResourceAttributes"]["path"].string ?? ""
       info = RequestInfo(path: path, verb: spec["nonResourceAttributes"]["verb"].string ?? "get")
     }
-    return ["allowed": Value(await service.refusal(of: info, by: user, authorizer) == nil)]
+    return ["allowed": Value(await nodeAuthorizer.refusal(of: info, by: user) == nil)]
   }
 
   private func rules(of user: UserInfo, in namespace: String) -> Value {

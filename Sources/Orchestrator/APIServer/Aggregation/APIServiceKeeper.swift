@@ -16,7 +16,10 @@ struct APIServiceKeeper: Sendable {
     static let timeout: Duration = .seconds(5)
   }
 
-  let service: ResourceService
+  let reader: ObjectReader
+  let pipeline: WritePipeline
+  let deleter: ObjectDeleter
+  let now: @Sendable () -> Timestamp
   let aggregation: Aggregation
   /// Whether it makes those of custom kinds.
   let makesStandardObjects: Bool
@@ -35,10 +38,10 @@ struct APIServiceKeeper: Sendable {
     var next = ContinuousClock.now
     while !Task.isCancelled {
       try? await Task.sleep(for: Limits.interval)
-      guard service.cache.isReady else { continue }
+      guard reader.cache.isReady else { continue }
       let now = (
-        definitions: service.cache.lastChange(below: SchemeSource.definitions),
-        services: service.cache.lastChange(below: Aggregation.prefix)
+        definitions: reader.cache.lastChange(below: SchemeSource.definitions),
+        services: reader.cache.lastChange(below: Aggregation.prefix)
       )
       do throws(StatusError) {
         if makesStandardObjects, now != seen { try await keepCustom() }
@@ -55,7 +58,7 @@ struct APIServiceKeeper: Sendable {
 
   private func resource() throws(StatusError) -> ResourceDefinition {
     let version = GroupVersion(group: APIServiceView.group, version: "v1")
-    guard let resource = service.scheme().resource(version, "apiservices") else {
+    guard let resource = reader.scheme().resource(version, "apiservices") else {
       throw .internalError("no resource apiservices")
     }
     return resource
@@ -67,20 +70,20 @@ struct APIServiceKeeper: Sendable {
   func keepCustom() async throws(StatusError) {
     let resource = try resource()
     let wanted = Set(
-      service.scheme().resources.filter { $0.structure != nil }.map(\.groupVersion))
-    let found = service.cache.list(prefix: Aggregation.prefix, namespace: nil).objects
+      reader.scheme().resources.filter { $0.structure != nil }.map(\.groupVersion))
+    let found = reader.cache.list(prefix: Aggregation.prefix, namespace: nil).objects
     let names = Set(found.map(\.name))
     for version in wanted.sorted(by: { $0.apiVersion < $1.apiVersion })
     where !names.contains("\(version.version).\(version.group)") {
       do throws(StatusError) {
-        _ = try await service.insert(
-          APIServiceView.local(version, isCustom: true), into: resource, namespace: "",
+        _ = try await pipeline.create(
+          APIServiceView.local(version, isCustom: true), of: resource, namespace: "",
           Self.options)
       } catch  where error.reason == .alreadyExists { continue }
     }
     for object in found where object.labels[APIServiceView.managedKey] == "true" {
       if wanted.contains(APIServiceView(object.value).groupVersion) { continue }
-      _ = try await service.delete(
+      _ = try await deleter.delete(
         key: object.key, name: object.name, of: resource, DeleteOptions(), Self.options)
     }
   }
@@ -98,15 +101,15 @@ struct APIServiceKeeper: Sendable {
       if !found.isAvailable { areAllThere = false }
       let key = resource.storageKey(
         namespace: "", name: "\(version.version).\(version.group)")
-      guard let old = service.cache.get(key: key, prefix: Aggregation.prefix) else { continue }
+      guard let old = reader.cache.get(key: key, prefix: Aggregation.prefix) else { continue }
       var object = old.value
       let hasChanged = object.setCondition(
         "Available", status: found.isAvailable ? "True" : "False", reason: found.reason,
-        message: found.message, now: service.environment.now())
+        message: found.message, now: now())
       // Where somebody else was faster, the next look finds out.
       if hasChanged {
-        _ = try await service.replace(
-          old, with: object, in: resource, subresource: "status", Self.options)
+        _ = try await pipeline.update(
+          old, to: object, of: resource, subresource: "status", Self.options)
       }
     }
     return areAllThere

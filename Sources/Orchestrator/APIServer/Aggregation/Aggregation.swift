@@ -74,8 +74,8 @@ final class Aggregation: Sendable {
     else { return nil }
     do {
       if request.fields.contains("Upgrade") {
-        return ResourceService.answer(
-          try await connections.upgrade(Self.upgrade(request, of: user), to: address, timeout: Limits.answer))
+        return try await connections.upgrade(Self.upgrade(request, of: user), to: address, timeout: Limits.answer)
+          .response
       }
       let response = try await connections.send(
         Self.forwarded(request, of: user), to: address, timeout: Limits.answer,

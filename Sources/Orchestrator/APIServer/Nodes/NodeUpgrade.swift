@@ -10,6 +10,17 @@ enum NodeUpgradeAnswer: Sendable {
   /// The head of its 101, and the connection.
   case upgraded(HTTPFields, ByteStream)
   case refused(status: Int, text: String)
+
+  /// The same answer for the client. After an upgrade the two connections are joined.
+  var response: HTTPResponse {
+    switch self {
+    case .refused(let status, let text):
+      HTTPResponse(status: status, fields: ["Content-Type": "text/plain"], body: .bytes(Array(text.utf8)))
+    case .upgraded(let fields, let backend):
+      HTTPResponse(
+        status: 101, fields: fields, body: .upgrade(.bytes) { client in await ByteStream.join(client, backend) })
+    }
+  }
 }
 
 extension NodeConnector {

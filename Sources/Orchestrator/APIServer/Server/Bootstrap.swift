@@ -20,7 +20,11 @@ struct Bootstrap: Sendable {
   private static let addressPrefix = "/registry/masterleases/"
   private static let serviceName = "kubernetes"
 
-  let service: ResourceService
+  let reader: ObjectReader
+  let pipeline: WritePipeline
+  let deleter: ObjectDeleter
+  /// The cluster IPs of Services. The first one is the API server's.
+  let serviceRange: AddressRange
   let health: HealthChecks
   /// Where this server is reached.
   let address: String
@@ -119,7 +123,7 @@ struct Bootstrap: Sendable {
           "labels": ["component": "apiserver", "provider": "kubernetes"],
         ],
         "spec": [
-          "type": "ClusterIP", "clusterIP": Value(service.allocation.addresses.address(0)),
+          "type": "ClusterIP", "clusterIP": Value(serviceRange.address(0)),
           "ports": [
             ["name": "https", "port": 443, "protocol": "TCP", "targetPort": Value(port)]
           ],
@@ -133,7 +137,7 @@ struct Bootstrap: Sendable {
       "networking.k8s.io/v1", "servicecidrs",
       [
         "kind": "ServiceCIDR", "apiVersion": "networking.k8s.io/v1", "metadata": ["name": Value(Self.serviceName)],
-        "spec": ["cidrs": [Value(service.allocation.addresses.description)]],
+        "spec": ["cidrs": [Value(serviceRange.description)]],
       ])
     for level in FlowControl.levels {
       try await ensure("\(FlowControl.group)/v1", "prioritylevelconfigurations", level)
@@ -169,8 +173,8 @@ struct Bootstrap: Sendable {
 
   private func hasStorageClass() async throws(StatusError) -> Bool {
     let prefix = try resource("storage.k8s.io/v1", "storageclasses").storageKeyPrefix()
-    return try await service.storing { () throws(StoreError) in
-      try await !service.store.read(StoreQuery(.prefix(Array(prefix.utf8)), limit: 1)).records.isEmpty
+    return try await storing { () throws(StoreError) in
+      try await !reader.store.read(StoreQuery(.prefix(Array(prefix.utf8)), limit: 1)).records.isEmpty
     }
   }
 
@@ -199,7 +203,7 @@ struct Bootstrap: Sendable {
     _ apiVersion: String, _ plural: String
   ) throws(StatusError) -> ResourceDefinition {
     guard let version = GroupVersion(apiVersion: apiVersion),
-      let resource = service.scheme().resource(version, plural)
+      let resource = reader.scheme().resource(version, plural)
     else { throw .internalError("no resource \(plural)") }
     return resource
   }
@@ -219,11 +223,11 @@ struct Bootstrap: Sendable {
     let key = resource.storageKey(
       namespace: namespace, name: object["metadata"]["name"].string ?? "")
     func found() async throws(StatusError) -> StoreRecord? {
-      try await service.storing { () throws(StoreError) in try await service.store.get(key).record }
+      try await storing { () throws(StoreError) in try await reader.store.get(key).record }
     }
     if let record = try await found() { return record }
     do throws(StatusError) {
-      _ = try await service.insert(object, into: resource, namespace: namespace, options)
+      _ = try await pipeline.create(object, of: resource, namespace: namespace, options)
       return nil
     } catch  where error.reason == .alreadyExists {
       return try await found()
@@ -239,16 +243,16 @@ struct Bootstrap: Sendable {
     let apiVersion = "\(StandardRoles.group)/v1"
     let resource = try resource(apiVersion, plural)
     do throws(StatusError) {
-      for _ in 0..<ResourceService.Limits.writeAttempts {
+      for _ in 0..<WritePipeline.Limits.attempts {
         guard let record = try await ensure(apiVersion, plural, namespace: namespace, wanted) else { return }
-        let old = try service.object(record, of: resource)
+        let old = try reader.object(record, of: resource)
         switch StandardRoles.update(of: old.value, to: wanted) {
         case .unchanged: return
         case .change(let object):
-          if try await service.replace(old, with: object, in: resource, subresource: "", options) != nil {
+          if try await pipeline.update(old, to: object, of: resource, subresource: "", options) != nil {
             return
           }
-        case .renewal: _ = try await service.remove(old, from: resource, options)
+        case .renewal: _ = try await pipeline.remove(old, of: resource, options)
         }
       }
     } catch  where error.code < 500 {
@@ -264,10 +268,10 @@ struct Bootstrap: Sendable {
 
   /// Notes this server's address for some seconds and writes all servers' into the endpoints.
   private func publish() async throws(StatusError) {
-    let (key, store) = (addressKey, service.store)
+    let (key, store) = (addressKey, reader.store)
     let note: Value = ["address": Value(address), "port": Value(port)]
     for _ in 0..<3 {
-      let outcome = try await service.storing { () throws(StoreError) -> StoreSwapOutcome in
+      let outcome = try await storing { () throws(StoreError) -> StoreSwapOutcome in
         let lease = try await store.grantLease(seconds: Limits.leaseSeconds)
         let current = try await store.get(key).record
         return try await store.swap(
@@ -282,8 +286,8 @@ struct Bootstrap: Sendable {
 
   /// Takes this server's address out: it is about to stop.
   private func withdraw() async throws(StatusError) {
-    let (key, store) = (addressKey, service.store)
-    _ = try await service.storing { () throws(StoreError) in
+    let (key, store) = (addressKey, reader.store)
+    _ = try await storing { () throws(StoreError) in
       if let current = try await store.get(key).record {
         _ = try await store.swap(
           StoreSwap(key: Array(key.utf8), expected: current.modRevision, change: .delete))
@@ -293,8 +297,8 @@ struct Bootstrap: Sendable {
   }
 
   private func writeEndpoints() async throws(StatusError) {
-    let page = try await service.storing { () throws(StoreError) in
-      try await service.store.read(StoreQuery(.prefix(Array(Self.addressPrefix.utf8))))
+    let page = try await storing { () throws(StoreError) in
+      try await reader.store.read(StoreQuery(.prefix(Array(Self.addressPrefix.utf8))))
     }
     var ports: [Int: [String]] = [:]
     for record in page.records {
@@ -349,9 +353,9 @@ struct Bootstrap: Sendable {
       name == Self.serviceName
         || name.hasPrefix(Self.serviceName + "-") && UInt16(name.dropFirst(Self.serviceName.count + 1)) != nil
     }
-    for slice in service.cache.list(prefix: resource.storageKeyPrefix(), namespace: "default").objects
+    for slice in reader.cache.list(prefix: resource.storageKeyPrefix(), namespace: "default").objects
     where isOurs(slice.name) && !current.contains(slice.name) {
-      _ = try await service.delete(key: slice.key, name: slice.name, of: resource, DeleteOptions(), options)
+      _ = try await deleter.delete(key: slice.key, name: slice.name, of: resource, DeleteOptions(), options)
     }
   }
 
@@ -363,12 +367,8 @@ struct Bootstrap: Sendable {
     try await ensure(apiVersion, plural, namespace: namespace, wanted)
     let key = resource.storageKey(
       namespace: namespace, name: wanted["metadata"]["name"].string ?? "")
-    for _ in 0..<ResourceService.Limits.writeAttempts {
-      let record = try await service.storing { () throws(StoreError) in
-        try await service.store.get(key).record
-      }
-      guard let record else { return }
-      let old = try service.object(record, of: resource)
+    for _ in 0..<WritePipeline.Limits.attempts {
+      guard let old = try await reader.stored(at: key, of: resource) else { return }
       var object = old.value
       for member in wanted.members where member.key != "metadata" {
         object[member.key] = member.value
@@ -376,7 +376,7 @@ struct Bootstrap: Sendable {
       for label in wanted["metadata"]["labels"].members {
         object["metadata"]["labels"][label.key] = label.value
       }
-      if try await service.replace(old, with: object, in: resource, subresource: "", options)
+      if try await pipeline.update(old, to: object, of: resource, subresource: "", options)
         != nil
       {
         return

@@ -11,9 +11,9 @@ import Synchronization
 /// do goes through it, and everything it knows is in an etcd-compatible store.
 ///
 /// ```
-/// HTTPListener ─▶ RequestRouter ─▶ ResourceService ─▶ StoreClient ─▶ store
-///                  who, may they?    │  list, watch ◀── WatchCache ◀── one watch
-///                                    └─ log ─▶ NodeConnector ─▶ node
+/// HTTPListener ─▶ RequestRouter ─▶ ResourceRouter ─▶ a handler ─┬▶ WritePipeline ─▶ store
+///                 authenticates,   by verb and                  ├▶ ObjectReader, ObjectLister ◀── WatchCache, store
+///                 authorizes       subresource                  └▶ NodeConnector ─▶ kubelet
 /// ```
 ///
 /// It keeps no state of its own but certificates and kubeconfig files (`ClusterPKI`), so several may run
@@ -56,8 +56,8 @@ public final class KubeAPIServer: Sendable {
     /// How long a request may take, streams apart.
     public var requestTimeout: Duration = .seconds(60)
     /// How many requests are served at a time, streams apart; zero for any number.
-    public var mostReads = RequestGate.Limits().reads
-    public var mostWrites = RequestGate.Limits().writes
+    public var mostReads = MaxInFlightLimiter.Limits().reads
+    public var mostWrites = MaxInFlightLimiter.Limits().writes
     /// How long the certificates that it makes are valid, in seconds.
     public var certificateValidity: TimeInterval = ClusterPKI.validity
     /// How often they are looked at, and renewed where they are about to end.
@@ -93,7 +93,9 @@ public final class KubeAPIServer: Sendable {
   private let configuration: Configuration
   private let listener: HTTPListener
   private let cache: WatchCache
-  private let service: ResourceService
+  private let registry: Registry
+  private let serviceRange: AddressRange
+  private let environment: ServerEnvironment
   private let health: HealthChecks
   private let pki: ClusterPKI
   private let frontProxyAuthorityPEM: String
@@ -108,15 +110,17 @@ public final class KubeAPIServer: Sendable {
   /// - Parameter store: for tests; nil connects to `configuration.storeEndpoints`.
   public init(
     _ configuration: Configuration, store: (any ObjectStore)? = nil,
-    environment: Environment = Environment(), group: MultiThreadedEventLoopGroup = .singleton,
+    environment: ServerEnvironment = ServerEnvironment(), group: MultiThreadedEventLoopGroup = .singleton,
     logger: Logger = Logger(label: "martlet.apiserver")
   ) throws {
     self.configuration = configuration
+    self.environment = environment
     self.logger = logger
     pki = try Self.pki(configuration)
     guard let serviceRange = AddressRange(configuration.serviceRange) else {
       throw PKIError("the service range \(configuration.serviceRange) is no block of addresses")
     }
+    self.serviceRange = serviceRange
     tls = Mutex(try Self.tls(pki, configuration))
     let nodeClient = try pki.ensureNodeClient()
     var tokens = [
@@ -144,16 +148,13 @@ public final class KubeAPIServer: Sendable {
     let accountTokens = try ServiceAccountTokens(
       pem: try configuration.tokenKeyFile.map(Self.text) ?? pki.ensureTokenKey(),
       issuers: configuration.tokenIssuers)
-    service = ResourceService(
-      scheme: scheme, store: store, cache: cache,
-      allocation: ServiceAllocation(
-        addresses: serviceRange, ports: configuration.servicePorts),
-      tokens: accountTokens, roles: roles,
-      environment: environment.service,
+    registry = Registry(
+      scheme: scheme, store: store, cache: cache, roles: roles,
+      allocation: ServiceAllocation(addresses: serviceRange, ports: configuration.servicePorts),
       tolerations: Admission.Tolerations(
         notReadySeconds: configuration.notReadyTolerationSeconds,
         unreachableSeconds: configuration.unreachableTolerationSeconds),
-      givesServiceAccounts: configuration.givesServiceAccounts, logger: logger)
+      givesServiceAccounts: configuration.givesServiceAccounts, environment: environment, logger: logger)
     health = HealthChecks(cache: cache)
     nodes = try NodeConnector(credential: nodeClient, authority: pki.authorityPEM, group: group)
     let frontProxy = try pki.frontProxy()
@@ -162,11 +163,18 @@ public final class KubeAPIServer: Sendable {
       cache: cache,
       connections: ExtensionConnections(
         ServiceEndpoints(cache: cache), credential: try frontProxy.ensureFrontProxyClient(),
-        random: environment.service.random))
+        random: environment.random))
+    let tokenAuthenticator = TokenAuthenticator(tokens: accountTokens, reader: registry.reader, now: environment.now)
+    let authenticator = Authenticator(tokens: tokens) { await tokenAuthenticator.user(of: $0) }
+    let nodeAuthorizer = NodeAuthorizer(authorizer: roles, reader: registry.reader)
+    let reviews = Reviews(
+      authenticator: authenticator, tokenAuthenticator: tokenAuthenticator, tokens: accountTokens, authorizer: roles,
+      nodeAuthorizer: nodeAuthorizer, environment: environment)
     let router = RequestRouter(
-      service: service,
-      authenticator: Authenticator(tokens: tokens) { [service] in await service.user(of: $0) },
-      authorizer: roles,
+      authenticator: authenticator, authorizer: roles, nodeAuthorizer: nodeAuthorizer,
+      resources: ResourceRouter(
+        registry: registry, authorizer: nodeAuthorizer, tokens: accountTokens, reviews: reviews, nodes: nodes,
+        environment: environment),
       documents: APIDocuments(
         scheme: scheme,
         serverAddress: Self.server(configuration, port: configuration.port), tokens: accountTokens,
@@ -175,9 +183,9 @@ public final class KubeAPIServer: Sendable {
         }),
       aggregation: aggregation,
       health: health,
-      nodes: nodes,
+      cache: cache,
       requestTimeout: configuration.requestTimeout,
-      gate: RequestGate(.init(reads: configuration.mostReads, writes: configuration.mostWrites)),
+      maxInFlight: MaxInFlightLimiter(.init(reads: configuration.mostReads, writes: configuration.mostWrites)),
       logger: logger)
     var policy = HTTPListener.Policy()
     policy.timeLimit = { router.timeLimit(of: $0) }
@@ -197,25 +205,6 @@ public final class KubeAPIServer: Sendable {
         cache.stopWatching()
       }
     ) { request in await router.handle(request) }
-  }
-
-  /// Time and randomness.
-  public struct Environment: Sendable {
-    var service: ResourceService.Environment
-
-    /// The machine's clock and its random numbers.
-    public init() {
-      service = ResourceService.Environment(
-        now: {
-          let time = Date().timeIntervalSince1970
-          let seconds = time.rounded(.down)
-          return Timestamp(
-            secondsSinceEpoch: Int64(seconds),
-            nanoseconds: Int64((time - seconds) * 1_000_000_000))
-        },
-        uid: { UUID().uuidString.lowercased() },
-        random: { RandomSource(seed: UInt64.random(in: .min ... .max)) })
-    }
   }
 
   private static func advertised(_ configuration: Configuration) -> String {
@@ -356,12 +345,17 @@ public final class KubeAPIServer: Sendable {
           await HistoryCompactor.run(cache, every: configuration.compactionInterval, logger: logger)
         }
       }
-      group.addTask { [self] in await CustomKindCleaner(service: service, logger: logger).run() }
+      group.addTask { [self] in
+        await CustomKindCleaner(
+          reader: registry.reader, pipeline: registry.pipeline, deleter: registry.deleter, lister: registry.lister,
+          naming: registry.admission.naming, logger: logger
+        ).run()
+      }
       group.addTask { [self] in await keepCertificates() }
       group.addTask { [self] in
         await APIServiceKeeper(
-          service: service, aggregation: aggregation,
-          makesStandardObjects: configuration.makesStandardObjects, logger: logger
+          reader: registry.reader, pipeline: registry.pipeline, deleter: registry.deleter, now: environment.now,
+          aggregation: aggregation, makesStandardObjects: configuration.makesStandardObjects, logger: logger
         ).run()
       }
     }
@@ -372,7 +366,8 @@ public final class KubeAPIServer: Sendable {
     // A pod that was sent to the loopback would find itself.
     let isReachable = IPAddress.isGlobalUnicast(address)
     return Bootstrap(
-      service: service, health: health, address: address, port: listener.boundPort ?? configuration.port,
+      reader: registry.reader, pipeline: registry.pipeline, deleter: registry.deleter, serviceRange: serviceRange,
+      health: health, address: address, port: listener.boundPort ?? configuration.port,
       publishesAddress: configuration.publishesAddress && isReachable,
       makesStandardObjects: configuration.makesStandardObjects, authorityPEM: pki.authorityPEM,
       frontProxyAuthorityPEM: frontProxyAuthorityPEM, logger: logger)
@@ -404,7 +399,7 @@ public final class KubeAPIServer: Sendable {
   private func watchStore() async {
     while !Task.isCancelled {
       do throws(StoreError) {
-        _ = try await service.revisions.read()
+        _ = try await registry.reader.revisions.read()
         health.noteStoreAnswered()
       } catch {
         health.noteStore(trouble: error.message)

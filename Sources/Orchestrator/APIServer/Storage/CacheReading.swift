@@ -48,7 +48,7 @@ final class CacheReading<Content: Sendable>: Sendable {
   func settled() async throws(StatusError) -> Content? {
     let (objects, revision) = cache.list(prefix: prefixes[0], namespace: nil)
     if objects.isEmpty, revision > .zero { return nil }
-    guard await cache.wait(for: .zero, atMost: ResourceService.Limits.revisionWait) else {
+    guard await cache.wait(for: .zero, atMost: WatchCache.Limits.revisionWait) else {
       throw .serviceUnavailable("the server is starting")
     }
     return current

@@ -49,6 +49,8 @@ final class WatchCache: Sendable {
     static let eventsPerResource = 2_048
     /// Events waiting for one watcher.
     static let eventsPerWatcher = 4_096
+    /// How long a request for a revision waits for the cache to reach it.
+    static let revisionWait: Duration = .seconds(3)
     /// How long a consistent list waits for the cache before it reads the store.
     static let consistencyWait: Duration = .milliseconds(250)
     /// Records per request while the cache is filled.

@@ -58,7 +58,7 @@ final class AdmissionWebhooks: Sendable {
   init(
     cache: WatchCache, scheme: @escaping @Sendable () -> Scheme, find: @escaping Admission.Find,
     authorizer: any Authorizer, client: WebhookClient, converter: ObjectConverter,
-    environment: ResourceService.Environment, logger: Logger
+    environment: ServerEnvironment, logger: Logger
   ) {
     func phase(_ prefix: String) -> Phase {
       CacheReading(cache, prefix) { objects in

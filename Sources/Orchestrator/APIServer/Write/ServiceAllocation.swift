@@ -31,8 +31,6 @@ struct ServiceAllocation: Sendable {
   static let addressPrefix = "/registry/ipaddresses/"
   static let portPrefix = "/registry/ranges/servicenodeports/"
 
-  static let standardPorts: ClosedRange<Int64> = 30_000...32_767
-
   static func concerns(_ resource: ResourceDefinition) -> Bool {
     resource.groupResource == GroupResource(group: "", resource: "services")
   }
@@ -89,7 +87,7 @@ struct ServiceAllocation: Sendable {
   // MARK: Assigning
 
   /// The keys that were asked for by name, and what to say where one of them is taken.
-  typealias Wishes = [String: FieldError]
+  typealias RequestedKeys = [String: FieldError]
 
   /// Fills in the addresses and ports that a Service needs and doesn't have.
   ///
@@ -102,26 +100,26 @@ struct ServiceAllocation: Sendable {
   func assign(
     _ service: inout Value, from old: Value, blocks: [AddressRange] = [], taken: Set<String>,
     random: inout RandomSource
-  ) throws(StatusError) -> Wishes {
+  ) throws(StatusError) -> RequestedKeys {
     let before = Set(Self.keys(of: old))
-    var wishes: Wishes = [:]
+    var requested: RequestedKeys = [:]
     var errors: [FieldError] = []
     if ServiceView(service).needsAddress {
       errors += setFamilies(&service)
       if errors.isEmpty {
         let blocks = blocks.filter { $0.isV6 == addresses.isV6 && $0 != addresses }
-        try setAddress(&service, blocks, before, taken, &wishes, &errors, &random)
+        try setAddress(&service, blocks, before, taken, &requested, &errors, &random)
       }
     }
     if ServiceView(service).needsNodePorts || !ServiceView(service).nodePorts.isEmpty {
-      try setPorts(&service, before, taken, &wishes, &errors, &random)
+      try setPorts(&service, before, taken, &requested, &errors, &random)
     }
     guard errors.isEmpty else {
       throw .invalid(
         GroupVersionKind(group: "", version: "v1", kind: "Service"),
         name: ServiceView(service).name, errors)
     }
-    return wishes
+    return requested
   }
 
   private var family: String { addresses.isV6 ? "IPv6" : "IPv4" }
@@ -163,7 +161,7 @@ struct ServiceAllocation: Sendable {
 
   private func setAddress(
     _ service: inout Value, _ blocks: [AddressRange], _ before: Set<String>, _ taken: Set<String>,
-    _ wishes: inout Wishes, _ errors: inout [FieldError], _ random: inout RandomSource
+    _ requested: inout RequestedKeys, _ errors: inout [FieldError], _ random: inout RandomSource
   ) throws(StatusError) {
     guard service["spec"]["clusterIP"] != "None" else { return }
     let path = FieldPath("spec").child("clusterIPs")
@@ -179,7 +177,7 @@ struct ServiceAllocation: Sendable {
             "failed to allocate IP \(wish): provided IP is not in the valid range. "
               + "The range of valid IPs is \(addresses)"))
       }
-      wishes[key] = .invalid(
+      requested[key] = .invalid(
         path, value, "failed to allocate IP \(wish): provided IP is already allocated")
       return
     }
@@ -201,7 +199,7 @@ struct ServiceAllocation: Sendable {
   }
 
   private func setPorts(
-    _ service: inout Value, _ before: Set<String>, _ taken: Set<String>, _ wishes: inout Wishes,
+    _ service: inout Value, _ before: Set<String>, _ taken: Set<String>, _ requested: inout RequestedKeys,
     _ errors: inout [FieldError], _ random: inout RandomSource
   ) throws(StatusError) {
     func wish(_ number: Int64, _ path: FieldPath) {
@@ -214,7 +212,7 @@ struct ServiceAllocation: Sendable {
             "provided port is not in the valid range. The range of valid ports is "
               + "\(ports.lowerBound)-\(ports.upperBound)"))
       }
-      wishes[key] = .invalid(path, .integer(number), "provided port is already allocated")
+      requested[key] = .invalid(path, .integer(number), "provided port is already allocated")
     }
     func free() throws(StatusError) -> Int64 {
       let own = Set(ServiceView(service).nodePorts.map { Self.portPrefix + "\($0)" })
@@ -267,59 +265,5 @@ struct ServiceAllocation: Sendable {
       if !taken.contains(guess) { return guess }
     }
     return range.lazy.map(key).first { !taken.contains($0) }
-  }
-}
-
-extension ResourceService {
-  /// All keys of addresses and ports in use.
-  func takenKeys() async throws(StatusError) -> Set<String> {
-    var keys: Set<String> = []
-    for prefix in [ServiceAllocation.addressPrefix, ServiceAllocation.portPrefix] {
-      var query = StoreQuery(.prefix(Array(prefix.utf8)))
-      query.keysOnly = true
-      let page = try await storing { () throws(StoreError) in try await store.read(query) }
-      for record in page.records { keys.insert(String(decoding: record.key, as: UTF8.self)) }
-    }
-    return keys
-  }
-
-  /// The blocks of addresses that ServiceCIDRs add.
-  var serviceBlocks: [AddressRange] {
-    cache.list(prefix: "/registry/servicecidrs/", namespace: nil).objects.flatMap { object -> [AddressRange] in
-      let block = object.value
-      return block["metadata"]["deletionTimestamp"].isNull
-        ? block["spec"]["cidrs"].strings.compactMap { AddressRange($0) } : []
-    }
-  }
-
-  /// Refuses to delete the address that a Service has: another one could get it, too.
-  func admitRelease(
-    of address: StoredObject, from resource: ResourceDefinition
-  ) async throws(StatusError) {
-    guard resource.storageKeyPrefix() == ServiceAllocation.addressPrefix else { return }
-    let parent = address.value["spec"]["parentRef"]
-    guard parent["resource"] == "services", parent["group"].isEmpty else { return }
-    let name = "\(parent["namespace"].string ?? "")/\(parent["name"].string ?? "")"
-    let record = try await storing { () throws(StoreError) in
-      try await store.get("/registry/services/specs/\(name)").record
-    }
-    guard let record, let service = try? Value(json: record.value),
-      ServiceAllocation.keys(of: service).contains(address.key)
-    else { return }
-    throw .forbidden(resource.groupResource, name: address.name, why: "the service \(name) has this address")
-  }
-
-  /// Whether what a dry run would claim is free.
-  func takenClaims(
-    _ companions: [StoreSwap.Companion]
-  ) async throws(StatusError) -> [[UInt8]] {
-    var taken: [[UInt8]] = []
-    for case .claim(let key, _) in companions {
-      let page = try await storing { () throws(StoreError) in
-        try await store.read(StoreQuery(.key(key)))
-      }
-      if !page.records.isEmpty { taken.append(key) }
-    }
-    return taken
   }
 }

@@ -28,7 +28,7 @@ struct WriteOptions: Sendable {
   init() {}
 
   /// The options of a client's write to an object.
-  init(_ call: ResourceService.Call, kind: String) throws(StatusError) {
+  init(_ call: ResourceCall, kind: String) throws(StatusError) {
     try self.init(call.request, kind: kind)
     author = call.user
     warnings = call.warnings

@@ -1,0 +1,48 @@
+import KubeAPI
+import Primitives
+
+/// Authenticates the bearer tokens that depend on objects: service account tokens and bootstrap tokens.
+struct TokenAuthenticator: Sendable {
+  let tokens: ServiceAccountTokens
+  let reader: ObjectReader
+  let now: @Sendable () -> Timestamp
+
+  /// The user of a token; nil where it is none of ours, or is not good any more.
+  func user(of token: String) async -> UserInfo? {
+    if let parts = BootstrapTokens.parse(token) {
+      let secret = try? await reader.find(
+        "", "secrets", BootstrapTokens.namespace, BootstrapTokens.prefix + parts.id)
+      return secret.flatMap { BootstrapTokens.user(parts, $0, now: now()) }
+    }
+    guard let claims = tokens.verify(token, now: now()) else { return nil }
+    return await user(of: claims)
+  }
+
+  /// The service account that a token names; nil where it, or what the token is bound to, is gone.
+  func user(of claims: ServiceAccountTokens.Claims) async -> UserInfo? {
+    do throws(StatusError) {
+      guard
+        let account = try await reader.find(
+          "", "serviceaccounts", claims.namespace, claims.account),
+        AnyObjectView(account).uid == claims.accountUID, !isLongGone(account)
+      else { return nil }
+      if let bound = claims.bound {
+        guard
+          let object = try await reader.find(
+            "", bound.kind + "s", claims.namespace, bound.name),
+          AnyObjectView(object).uid == bound.uid, !isLongGone(object)
+        else { return nil }
+      }
+      return UserInfo(claims)
+    } catch {
+      // Who can't be asked for isn't let in.
+      return nil
+    }
+  }
+
+  /// Whether an object should have been gone for a minute: what holds it keeps its tokens no longer.
+  private func isLongGone(_ object: Value) -> Bool {
+    guard let end = object["metadata"]["deletionTimestamp"].timestamp else { return false }
+    return now().since(end) > .seconds(60)
+  }
+}

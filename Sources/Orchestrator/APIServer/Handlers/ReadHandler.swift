@@ -1,0 +1,54 @@
+import HTTPServer
+import KubeAPI
+import Primitives
+
+/// The verbs get and list.
+struct ReadHandler: Sendable {
+  let reader: ObjectReader
+  let lister: ObjectLister
+  let environment: ServerEnvironment
+
+  func get(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
+    let answers = try Answers(call.request, now: environment.now)
+    let object: StoredObject?
+    switch try await revisionAsked(call) {
+    case nil:
+      object = try await reader.current(call)
+    case let revision?:
+      try await reader.waitForCache(revision)
+      let cached = reader.cache.get(key: call.key, prefix: call.resource.storageKeyPrefix())
+      guard let cached else { throw call.notFound }
+      object = try await reader.converter.served(cached, as: call.resource)
+    }
+    guard let object else { throw call.notFound }
+    return answers.object(object, of: call.resource)
+  }
+
+  private func revisionAsked(_ call: ResourceCall) async throws(StatusError) -> Revision? {
+    guard let text = call.request.target.value(of: "resourceVersion"), !text.isEmpty else {
+      return nil
+    }
+    guard let number = Int64(text), number >= 0 else {
+      throw .badRequest("Invalid value: \(quoted(text)): invalid resource version")
+    }
+    return Revision(number)
+  }
+
+  func list(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
+    let options = try ListOptions(call.request.target, resource: call.resource, isWatch: false)
+    let answers = try Answers(call.request, now: environment.now)
+    let page: ObjectLister.Page
+    do throws(StatusError) {
+      page = try await lister.page(call.resource, namespace: call.namespace, options)
+    } catch {
+      guard error.reason == .expired, var token = options.continuation else { throw error }
+      // The token that the message speaks of: from the same place on, at the newest revision.
+      token.revision = nil
+      var status = error.value
+      status["metadata"]["continue"] = Value(token.token)
+      return .json(status, status: error.code)
+    }
+    let objects = try await reader.converter.served(page.objects, as: call.resource)
+    return answers.list(objects, of: call.resource, metadata: page.metadata)
+  }
+}

@@ -1,0 +1,85 @@
+import HTTPServer
+import KubeAPI
+import Primitives
+
+/// The verbs create, update and patch. They decode the request and hand an object to the `WritePipeline`.
+struct WriteHandler: Sendable {
+  let reader: ObjectReader
+  let pipeline: WritePipeline
+  let authorizer: NodeAuthorizer
+  let environment: ServerEnvironment
+
+  func create(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
+    let options = try WriteOptions(call, kind: "CreateOptions")
+    let answers = try Answers(call.request, now: environment.now)
+    let body = try RequestBody(call.request, of: call.resource)
+    let warnings = try body.judge(options.fieldValidation) {
+      .strict(call.resource.kind, unknown: $0, duplicates: $1)
+    }
+    let object = try await pipeline.create(
+      body.value, of: call.resource, namespace: call.namespace, options)
+    return try await answers.object(object, of: call.resource, convertedBy: reader.converter, status: 201)
+      .warning(warnings)
+  }
+
+  func update(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
+    let options = try WriteOptions(call, kind: "UpdateOptions")
+    let answers = try Answers(call.request, now: environment.now)
+    let body = try RequestBody(call.request, of: call.resource)
+    let warnings = try body.judge(options.fieldValidation) {
+      .strict(call.resource.kind, unknown: $0, duplicates: $1)
+    }
+    let name = body.value["metadata"]["name"].string ?? ""
+    if name != call.info.name {
+      throw .badRequest(
+        name.isEmpty
+          ? "name must be provided"
+          : "the name of the object (\(name)) does not match the name on the URL (\(call.info.name))"
+      )
+    }
+    let namespace = body.value["metadata"]["namespace"].string ?? ""
+    if call.resource.isNamespaced && !namespace.isEmpty && namespace != call.namespace {
+      throw .badRequest(
+        "the namespace of the provided object does not match the namespace sent on the request")
+    }
+    let revision = try body.value.givenRevision()
+    do throws(StatusError) {
+      let written = try await pipeline.retryOnConflict(call, options) { old async throws(StatusError) in
+        if let revision, revision != old.revision {
+          throw .conflict(call.resource.groupResource, name: call.info.name)
+        }
+        if revision == nil, !call.resource.strategy.allowsUnconditionalUpdate {
+          throw .invalid(
+            call.resource.kind, name: call.info.name,
+            [
+              .invalid(
+                FieldPath("metadata.resourceVersion"), goText: "0x0",
+                "must be specified for an update")
+            ])
+        }
+        return try await pipeline.update(
+          old, to: body.value, of: call.resource, subresource: call.info.subresource, options)
+      }
+      return try await answers.object(written.object, of: call.resource, convertedBy: reader.converter)
+        .warning(warnings)
+    } catch  where error.reason == .notFound {
+      guard call.resource.strategy.allowsCreateOnUpdate, call.info.subresource.isEmpty,
+        revision == nil
+      else { throw error }
+      try await checkMayCreate(call)
+      let object = try await pipeline.create(
+        body.value, of: call.resource, namespace: call.namespace, options)
+      return try await answers.object(object, of: call.resource, convertedBy: reader.converter, status: 201)
+        .warning(warnings)
+    }
+  }
+
+  /// An update or apply that finds no object creates one, and needs the permission to create.
+  func checkMayCreate(_ call: ResourceCall) async throws(StatusError) {
+    if call.resource.isEnding { throw .ending(call.resource.groupResource) }
+    var info = call.info
+    info.verb = "create"
+    guard let refusal = await authorizer.refusal(of: info, by: call.user) else { return }
+    throw .forbidden(call.resource.groupResource, name: info.name, why: refusal)
+  }
+}

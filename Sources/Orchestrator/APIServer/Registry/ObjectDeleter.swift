@@ -1,0 +1,110 @@
+import KubeAPI
+import Primitives
+
+/// Graceful deletion: preconditions, grace periods, finalizers and the propagation policy.
+struct ObjectDeleter: Sendable {
+  let reader: ObjectReader
+  let writer: StoreWriter
+  let pipeline: WritePipeline
+  let dynamicAdmission: DynamicAdmission
+  let allocator: ServiceAllocator
+  let now: @Sendable () -> Timestamp
+
+  /// Deletes an object, or marks it so that it goes when its grace period and finalizers are over.
+  ///
+  /// - Returns: nil where there is no such object.
+  func delete(
+    key: String, name: String, of resource: ResourceDefinition, _ deletion: DeleteOptions,
+    _ options: WriteOptions
+  ) async throws(StatusError) -> WriteResult? {
+    for _ in 0..<WritePipeline.Limits.attempts {
+      guard let old = try await reader.stored(at: key, of: resource) else { return nil }
+      try await allocator.admitRelease(of: old, from: resource)
+      if let uid = deletion.uid, uid != old.uid {
+        throw .uidPrecondition(uid, failedBy: old, of: resource)
+      }
+      if let revision = deletion.revision, revision != old.revision {
+        throw .conflict(
+          resource.groupResource, name: name,
+          why: "Precondition failed: ResourceVersion in precondition: \(revision), "
+            + "ResourceVersion in object meta: \(old.revision)")
+      }
+      var object = old.value
+      let before = object
+      mark(&object, of: resource, deletion)
+      let isComplete = object.isDeletionComplete
+      if object == before, !isComplete { return .unchanged(old) }
+      try await dynamicAdmission.admitDelete(of: old, from: resource, deletion, options)
+      if isComplete {
+        if let removed = try await pipeline.remove(old, of: resource, options) {
+          return .deleted(removed)
+        }
+        continue
+      }
+      // The stored form is written back as it is: marking knows no versions.
+      let outcome = try await writer.put(
+        resource.storage.served(object), of: resource, key: old.key, expected: old.revision, options)
+      switch outcome {
+      case .done(let stored): return .stored(stored)
+      case .conflict, .taken: continue
+      }
+    }
+    throw .conflict(resource.groupResource, name: name)
+  }
+
+  /// Sets the deletionTimestamp, the grace period and the finalizers of the propagation policy.
+  private func mark(
+    _ object: inout Value, of resource: ResourceDefinition, _ deletion: DeleteOptions
+  ) {
+    let now = self.now()
+    let isPod = resource.groupResource == GroupResource(group: "", resource: "pods")
+    let grace = isPod ? Self.podGrace(object, deletion.gracePeriodSeconds) : 0
+    var finalizers = object["metadata"]["finalizers"].strings
+    let own = ["orphan", "foregroundDeletion"]
+    // Nobody collects what Events own: a finalizer for that would stay for ever.
+    let propagation: DeleteOptions.Propagation? =
+      resource.storagePrefix == "events"
+      ? .background : deletion.propagation ?? DeleteOptions.defaultPropagation(of: resource, finalizers: finalizers)
+    if let propagation {
+      finalizers.removeAll { own.contains($0) }
+      if propagation == .orphan { finalizers.append("orphan") }
+      if propagation == .foreground { finalizers.append("foregroundDeletion") }
+      object["metadata"]["finalizers"] = finalizers.isEmpty ? .null : Value(finalizers)
+    }
+    let isMarked = !object["metadata"]["deletionTimestamp"].isNull
+    if isMarked {
+      // A second deletion may only shorten the grace period.
+      let left = object["metadata"]["deletionGracePeriodSeconds"].integer ?? 0
+      if deletion.gracePeriodSeconds != nil && grace < left {
+        object["metadata"]["deletionTimestamp"] = Value(
+          now.adding(.seconds(grace)).description)
+        object["metadata"]["deletionGracePeriodSeconds"] = .integer(grace)
+      }
+    } else {
+      object["metadata"]["deletionTimestamp"] = Value(now.adding(.seconds(grace)).description)
+      object["metadata"]["deletionGracePeriodSeconds"] = .integer(grace)
+      if let generation = object["metadata"]["generation"].integer, generation > 0 {
+        object["metadata"]["generation"] = .integer(generation &+ 1)
+      }
+      if resource.groupResource == GroupResource(group: "", resource: "namespaces") {
+        object["status"]["phase"] = "Terminating"
+      }
+      if resource.kind.kind == "CustomResourceDefinition" {
+        object["metadata"]["finalizers"].append(Value(CustomResourceDefinitionStrategy.finalizer))
+        object.setCondition(
+          "Terminating", status: "True", reason: "InstanceDeletionPending",
+          message: "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon", now: now)
+      }
+    }
+  }
+
+  /// How long a pod may take to end. One that runs nowhere ends at once.
+  private static func podGrace(_ pod: Value, _ requested: Int64?) -> Int64 {
+    let phase = pod["status"]["phase"].string ?? ""
+    if (pod["spec"]["nodeName"].string ?? "").isEmpty { return 0 }
+    if phase == "Succeeded" || phase == "Failed" { return 0 }
+    let grace = requested ?? pod["spec"]["terminationGracePeriodSeconds"].integer ?? 30
+    // Negative ones count as 1. Bounded, so that no clock overflows.
+    return grace < 0 ? 1 : min(grace, 10 * 365 * 86_400)
+  }
+}

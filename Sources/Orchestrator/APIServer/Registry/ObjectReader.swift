@@ -1,0 +1,91 @@
+import EtcdTransport
+import KubeAPI
+import Primitives
+
+/// Reads single objects from the store or from the watch cache. `ObjectLister` reads lists.
+final class ObjectReader: Sendable {
+  /// The resources that are served at this moment, custom ones included.
+  let scheme: @Sendable () -> Scheme
+  let store: any ObjectStore
+  let cache: WatchCache
+  let revisions: RevisionReader
+  let converter: ObjectConverter
+
+  init(
+    scheme: @escaping @Sendable () -> Scheme, store: any ObjectStore, cache: WatchCache, converter: ObjectConverter
+  ) {
+    self.scheme = scheme
+    self.store = store
+    self.cache = cache
+    self.converter = converter
+    revisions = RevisionReader(store: store)
+  }
+
+  // MARK: From the store
+
+  func object(
+    _ record: StoreRecord, of resource: ResourceDefinition
+  ) throws(StatusError) -> StoredObject {
+    let key = String(decoding: record.key, as: UTF8.self)
+    guard
+      let object = StoredObject(
+        key: key, record: StoreRecordView(value: record.value, revision: record.modRevision),
+        fields: { scheme().storage.fields(of: $0, prefix: resource.storageKeyPrefix()) })
+    else { throw .internalError("the stored object \(key) can't be read") }
+    return object
+  }
+
+  /// The object at a key as the store has it now, in its storage version.
+  func stored(at key: String, of resource: ResourceDefinition) async throws(StatusError) -> StoredObject? {
+    let record = try await storing { () throws(StoreError) in try await store.get(key).record }
+    guard let record else { return nil }
+    return try object(record, of: resource)
+  }
+
+  /// The object that a request names as the store has it now, in the request's version.
+  func current(_ call: ResourceCall) async throws(StatusError) -> StoredObject? {
+    guard let object = try await stored(at: call.key, of: call.resource) else { return nil }
+    return try await converter.served(object, as: call.resource)
+  }
+
+  // MARK: From the cache
+
+  /// An object that a request refers to. On a cache miss this asks the store: the object may be only a moment old.
+  func find(
+    _ group: String, _ plural: String, _ namespace: String, _ name: String
+  ) async throws(StatusError) -> Value? {
+    guard let definition = scheme().resource(GroupResource(group: group, resource: plural)) else { return nil }
+    let key = definition.storageKey(namespace: namespace, name: name)
+    if let object = cache.get(key: key, prefix: definition.storageKeyPrefix()) {
+      return definition.storage.served(cache.readValues.value(of: object))
+    }
+    do throws(StoreError) {
+      guard let record = try await store.get(key).record else { return nil }
+      return (try? Value(json: record.value)).map { definition.storage.served($0) }
+    } catch {
+      throw StatusError(error)
+    }
+  }
+
+  func node(named name: String) -> Value? {
+    guard let resource = scheme().resource(GroupVersion(group: "", version: "v1"), "nodes") else {
+      return nil
+    }
+    return cache.get(
+      key: resource.storageKey(namespace: "", name: name), prefix: resource.storageKeyPrefix())?.value
+  }
+
+  /// Waits until the cache is filled and has reached a revision.
+  func waitForCache(_ revision: Revision) async throws(StatusError) {
+    guard await cache.wait(for: revision, atMost: WatchCache.Limits.revisionWait) else {
+      guard cache.isReady else { throw .serviceUnavailable("the server is starting") }
+      throw .resourceVersionTooLarge(
+        UInt64(clamping: revision.rawValue), current: UInt64(clamping: cache.revision.rawValue))
+    }
+  }
+
+  /// Waits until the cache has every write that ended before this call.
+  func syncCache() async throws(StatusError) {
+    try await waitForCache(storing { () throws(StoreError) in try await revisions.read() })
+  }
+}

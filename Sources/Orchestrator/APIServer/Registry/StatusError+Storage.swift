@@ -1,0 +1,35 @@
+import EtcdTransport
+import KubeAPI
+
+extension StatusError {
+  /// What a failure of the store means to a client.
+  init(_ error: StoreError) {
+    self =
+      switch error.code {
+      case .compacted:
+        .expired("The resourceVersion for the provided list is too old.")
+      case .futureRevision:
+        .timeout("the requested resource version is not there yet", retryAfterSeconds: 1)
+      case .unavailable: .serviceUnavailable("the store can't be reached: \(error.message)")
+      case .unknownOutcome:
+        .timeout("the store gave no answer: \(error.message)", retryAfterSeconds: 1)
+      case .exhausted: .internalError("the store is out of space: \(error.message)")
+      case .cancelled: .timeout("the request was cancelled")
+      case .leaseNotFound, .malformedAnswer, .refused: .internalError(error.description)
+      }
+  }
+
+  /// The 409 for a request that names a UID, where another object has the name now.
+  static func uidPrecondition(
+    _ uid: String, failedBy object: StoredObject, of resource: ResourceDefinition
+  ) -> StatusError {
+    .conflict(
+      resource.groupResource, name: object.name,
+      why: "Precondition failed: UID in precondition: \(uid), UID in object meta: \(object.uid)")
+  }
+}
+
+/// Runs a request to the store and turns its failure into a Status.
+func storing<Answer>(_ body: () async throws(StoreError) -> Answer) async throws(StatusError) -> Answer {
+  do throws(StoreError) { return try await body() } catch { throw StatusError(error) }
+}

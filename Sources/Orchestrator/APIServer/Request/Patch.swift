@@ -1,0 +1,56 @@
+import HTTPServer
+import KubeAPI
+import KubeYAML
+
+/// A patch as a client sent it.
+struct Patch: Sendable {
+  let kind: PatchKind
+  let value: Value
+  let duplicates: [String]
+
+  /// What PATCH takes.
+  static let kinds = [PatchKind.json, .merge, .strategic, .apply]
+  static let mediaTypes = kinds.map(\.rawValue)
+
+  init(_ request: HTTPRequest) throws(StatusError) {
+    let type = MediaRange.parse(request.fields.elements(of: "Content-Type")).first?.type ?? ""
+    guard let kind = PatchKind(rawValue: type) else {
+      throw .unsupportedMediaType(Self.mediaTypes)
+    }
+    self.kind = kind
+    let isJSON = request.body.first { ![0x20, 0x0A, 0x0D, 0x09].contains($0) } == UInt8(ascii: "{")
+    if kind == .apply, !isJSON {
+      do throws(YAML.Failure) { value = try YAML.parse(request.body) } catch {
+        throw .badRequest("error decoding YAML: \(error.message)")
+      }
+      duplicates = []
+      return
+    }
+    do throws(JSONError) {
+      let parsed = try Value.parse(request.body)
+      value = parsed.value
+      duplicates = parsed.duplicates
+    } catch {
+      throw .badRequest("error decoding patch: \(error.message)")
+    }
+  }
+
+  /// What a client is told whose patch makes something that its kind can't be.
+  func refusal(of result: Value, _ why: String) -> StatusError {
+    .unusable(value, kind, result: result, why)
+  }
+
+  func apply(to object: Value, schema: Schema) throws(StatusError) -> Value {
+    do throws(PatchError) {
+      switch kind {
+      case .json: return try JSONPatch.apply(value, to: object)
+      case .merge: return try MergePatch.apply(value, to: object)
+      case .strategic: return try StrategicMergePatch.apply(value, to: object, schema: schema)
+      // Merged by ownership, not by this: `ServerSideApply`.
+      case .apply: throw PatchError(fault: .malformed, message: "apply is no plain patch")
+      }
+    } catch {
+      throw error.status
+    }
+  }
+}

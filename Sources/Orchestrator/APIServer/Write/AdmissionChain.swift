@@ -1,0 +1,168 @@
+import KubeAPI
+import Primitives
+
+/// Runs the steps of a write (`WriteStep`). It stores nothing.
+///
+/// The steps are cases of one `switch`, not objects in a list. A step that has nothing to do then costs a branch, with
+/// no allocation and no async call, and all steps change the object in place.
+struct AdmissionChain: Sendable {
+  let plugins: Admission
+  let dynamicAdmission: DynamicAdmission
+  let nodeRestriction: NodeRestriction
+  let certificateSigner: CertificateSignerAdmission
+  let escalation: EscalationCheck
+  let naming: CustomResourceNaming
+  let allocator: ServiceAllocator
+  let environment: ServerEnvironment
+
+  func run(
+    _ steps: ArraySlice<WriteStep>, _ write: WriteRequest, _ state: inout WriteState
+  ) async throws(StatusError) {
+    for step in steps where step.applies(to: write) {
+      if state.isNoOp, step != .policiesAndWebhooks { continue }
+      switch step {
+      case .defaulting:
+        Self.applyDefaults(write, &state)
+      case .ownerReferenceDeduplication:
+        write.options.dropRepeatedOwners(of: &state.object)
+      case .submittedFields:
+        state.submittedFields = FieldSet.fields(of: state.object, schema: write.resource.schema)
+      case .namespaceLifecycle:
+        try await plugins.admitCreate(state.object, of: write.resource, namespace: write.namespace)
+      case .nodeRestriction:
+        guard let node = write.options.author?.nodeName else { continue }
+        if write.isCreate {
+          try await nodeRestriction.checkCreation(of: state.object, by: node, in: write.resource)
+        } else {
+          try Self.checkUpdate(by: node, write, state)
+        }
+      case .mutatingPlugins:
+        try await plugins.mutate(
+          &state.object, of: write.resource, namespace: write.namespace, random: environment.random)
+      case .mutatingWebhooks:
+        guard let changed = try await dynamicAdmission.mutate(state.object, from: state.old, write) else { continue }
+        if !write.isCreate { state.beforeWebhooks = state.object }
+        state.object = changed
+      case .prepare:
+        if write.isCreate {
+          try prepareForCreate(&state.object, write)
+        } else {
+          Self.prepareForUpdate(&state.object, from: state.old, write)
+        }
+      case .customResourceNaming:
+        state.naming = naming.decide(&state.object)
+      case .noOpDetection:
+        Self.detectNoOp(&state)
+      case .serviceAllocation:
+        try allocator.allocate(&state.object, from: state.old, &state.allocation)
+      case .managedFields:
+        Self.updateManagedFields(write, &state)
+      case .validation:
+        if write.isCreate {
+          try write.resource.validate(state.object)
+        } else {
+          try write.resource.validateUpdate(
+            state.object, from: state.old, subresource: write.subresource.isEmpty ? nil : write.subresource)
+        }
+      case .timeZoneValidation:
+        try Admission.checkTimeZone(of: state.object, write.resource)
+      case .certificateSigner:
+        try certificateSigner.check(
+          state.object, from: state.old, write.resource, subresource: write.subresource, by: write.options.author)
+      case .escalationCheck:
+        guard let author = write.options.author, escalation.concerns(write.resource, by: author) else { continue }
+        try await escalation.check(state.object, from: state.old, of: write.resource, by: author)
+      case .limitRanger:
+        try plugins.admitAmounts(state.object, from: state.old, of: write.resource, namespace: write.namespace)
+      case .priority:
+        try plugins.admitPriorityClass(state.object, isNew: write.isCreate, of: write.resource)
+      case .podSecurity:
+        try await plugins.admitSecurity(
+          state.object, from: state.old, of: write.resource, subresource: write.subresource,
+          namespace: write.namespace, write.options.warnings)
+      case .warnings:
+        Admission.advise(
+          on: state.object, from: state.old, of: write.resource, subresource: write.subresource, write.options.warnings)
+      case .policiesAndWebhooks:
+        try await dynamicAdmission.validate(state.object, from: state.old, write)
+      }
+    }
+  }
+
+  // MARK: Steps
+
+  private static func applyDefaults(_ write: WriteRequest, _ state: inout WriteState) {
+    write.resource.applyDefaults(&state.object)
+    // An earlier release may have stored other defaults. That difference is not the client's change.
+    if !write.isCreate, write.subresource.isEmpty, state.object["spec"] != state.old["spec"] {
+      state.old = write.resource.current(state.old)
+    }
+  }
+
+  private static func checkUpdate(by node: String, _ write: WriteRequest, _ state: WriteState) throws(StatusError) {
+    func check(_ object: Value) throws(StatusError) {
+      try NodeRestriction.checkChange(
+        of: object, from: state.old, by: node, in: write.resource, subresource: write.subresource)
+    }
+    do throws(StatusError) { try check(state.object) } catch {
+      // The strategy may discard the change, such as a stale spec in a status update. Only a refusal pays for the copy.
+      var prepared = state.object
+      prepareForUpdate(&prepared, from: state.old, write)
+      try check(prepared)
+    }
+  }
+
+  private func prepareForCreate(_ object: inout Value, _ write: WriteRequest) throws(StatusError) {
+    if let author = write.options.author {
+      CertificateSignerAdmission.setRequester(of: &object, write.resource, to: author)
+    }
+    try write.resource.prepareForCreate(
+      &object,
+      ResourceDefinition.Creation(
+        namespace: write.namespace, uid: environment.uid(), now: write.now, random: environment.random()))
+  }
+
+  private static func prepareForUpdate(_ object: inout Value, from old: Value, _ write: WriteRequest) {
+    if write.subresource == "finalize" {
+      // Only the namespace's finalizers may change here.
+      let finalizers = object["spec"]["finalizers"]
+      object = old
+      object["spec"]["finalizers"] = finalizers
+      object["metadata"]["resourceVersion"] = .null
+    } else {
+      object["metadata"]["resourceVersion"] = .null
+      write.resource.prepareForUpdate(
+        &object, from: old, subresource: write.subresource.isEmpty ? nil : write.subresource)
+    }
+  }
+
+  /// New timestamps in managedFields are no change, nor are managedFields that the client left out.
+  private static func detectNoOp(_ state: inout WriteState) {
+    var old = state.old
+    old["metadata"]["resourceVersion"] = .null
+    old["metadata"]["managedFields"] = .null
+    let given = state.object["metadata"]["managedFields"]
+    state.object["metadata"]["managedFields"] = .null
+    if state.object == old, given.isNull || ManagedFields.areEqual(given, state.old["metadata"]["managedFields"]) {
+      state.isNoOp = true
+      state.object = state.old
+    } else {
+      state.object["metadata"].set("managedFields", to: given)
+    }
+  }
+
+  /// The field manager gets what the client set. What webhooks and the Service allocator add has no manager.
+  private static func updateManagedFields(_ write: WriteRequest, _ state: inout WriteState) {
+    var submitted = state.submittedFields
+    if var sent = state.beforeWebhooks {
+      prepareForUpdate(&sent, from: state.old, write)
+      submitted = FieldSet.changes(from: state.old, to: sent, schema: write.resource.schema)
+    } else if !write.isCreate, let sent = state.allocation.unallocated {
+      submitted = FieldSet.changes(from: state.old, to: sent, schema: write.resource.schema)
+    }
+    ManagedFields.update(
+      &state.object, from: state.old, written: submitted, schema: write.resource.schema,
+      apiVersion: write.resource.kind.apiVersion, manager: write.options.fieldManager,
+      subresource: write.recordedSubresource, now: write.now)
+  }
+}

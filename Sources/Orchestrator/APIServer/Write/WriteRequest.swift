@@ -1,0 +1,50 @@
+import KubeAPI
+
+/// What stays the same while a write takes its steps.
+struct WriteRequest: Sendable {
+  let resource: ResourceDefinition
+  /// Empty for a cluster-scoped resource.
+  let namespace: String
+  /// The object that an update replaces; nil for a create.
+  let replaced: StoredObject?
+  /// Empty for the object itself.
+  let subresource: String
+  /// The subresource that managedFields name. A write to `scale` updates the object itself, but is recorded as `scale`.
+  let recordedSubresource: String
+  /// Server-side apply has set the managedFields already.
+  let isApplied: Bool
+  let options: WriteOptions
+  let now: Timestamp
+
+  var isCreate: Bool { replaced == nil }
+}
+
+/// What the steps of a write change, and what they leave for later steps.
+struct WriteState {
+  var object: Value
+  /// The replaced object in the request's version; null for a create.
+  var old: Value = .null
+  /// Of a create: the fields that the client set.
+  var submittedFields: FieldSet?
+  /// Of an update that a mutating webhook changed: the object before that.
+  var beforeWebhooks: Value?
+  /// The update changes nothing. `object` is `old` then.
+  var isNoOp = false
+  /// Of a CustomResourceDefinition.
+  var naming: CustomResourceNaming.Decision?
+  /// Of a Service.
+  var allocation = ServiceAllocator.Progress()
+}
+
+/// How a write ended. The object is as it is now, or as it was when it was deleted.
+enum WriteResult {
+  case stored(StoredObject)
+  case deleted(StoredObject)
+  case unchanged(StoredObject)
+
+  var object: StoredObject {
+    switch self {
+    case .stored(let object), .deleted(let object), .unchanged(let object): object
+    }
+  }
+}

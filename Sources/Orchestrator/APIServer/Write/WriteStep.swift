@@ -1,0 +1,68 @@
+import KubeAPI
+
+/// The steps of a write, in the order in which they run. Create, update, patch, apply and their dry runs all take this
+/// list. The order is kube-apiserver's: mutating admission, the kind's strategy, validating admission.
+///
+/// To add a step, add a case at its place, say in `applies` which writes take it, and run it in `AdmissionChain`.
+///
+/// ResourceQuota is no step: it runs with the store transaction (`WritePipeline`).
+enum WriteStep: CaseIterable {
+  case defaulting
+  case ownerReferenceDeduplication
+  /// Notes the fields that the client set. What admission adds has no field manager.
+  case submittedFields
+
+  // Mutating admission.
+  case namespaceLifecycle
+  /// Before the webhooks: a node answers for what it sent, not for what they add.
+  case nodeRestriction
+  /// ServiceAccount, DefaultTolerationSeconds, Priority, RuntimeClass and the others of `Admission.mutate`.
+  case mutatingPlugins
+  case mutatingWebhooks
+
+  // The kind's strategy.
+  case prepare
+  case customResourceNaming
+  /// An update that changes nothing skips to the policies and webhooks, and isn't stored.
+  case noOpDetection
+  /// A write whose cluster IP or node port turns out to be taken resumes here.
+  case serviceAllocation
+  case managedFields
+  case validation
+  case timeZoneValidation
+
+  // Validating admission.
+  /// CertificateApproval and CertificateSigning.
+  case certificateSigner
+  /// RBAC: nobody grants a permission that they don't have.
+  case escalationCheck
+  /// LimitRanger and PersistentVolumeClaimResize.
+  case limitRanger
+  case priority
+  case podSecurity
+  case warnings
+  /// ValidatingAdmissionPolicy, then ValidatingAdmissionWebhook.
+  case policiesAndWebhooks
+
+  static let all: ArraySlice<WriteStep> = allCases[...]
+  static let fromServiceAllocation: ArraySlice<WriteStep> = all.drop { $0 != .serviceAllocation }
+
+  /// Whether a write takes this step. A step may still find that the kind is none of its business.
+  func applies(to write: WriteRequest) -> Bool {
+    switch self {
+    case .defaulting, .ownerReferenceDeduplication, .prepare, .podSecurity, .warnings: true
+    case .submittedFields: write.isCreate && !write.isApplied
+    case .namespaceLifecycle: write.isCreate && write.resource.isNamespaced
+    case .mutatingPlugins: write.isCreate
+    case .nodeRestriction, .mutatingWebhooks, .certificateSigner, .escalationCheck, .policiesAndWebhooks:
+      write.options.author != nil
+    case .customResourceNaming: CustomResourceNaming.concerns(write.resource, subresource: write.subresource)
+    case .noOpDetection: !write.isCreate
+    case .serviceAllocation: write.subresource.isEmpty && ServiceAllocation.concerns(write.resource)
+    case .managedFields: !write.isApplied
+    case .validation: write.subresource != "finalize"
+    case .timeZoneValidation, .priority: write.subresource.isEmpty
+    case .limitRanger: write.subresource.isEmpty || write.subresource == "resize"
+    }
+  }
+}
