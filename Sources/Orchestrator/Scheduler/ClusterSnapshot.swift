@@ -18,10 +18,10 @@ public struct ClusterSnapshot: Sendable {
     private(set) var mostPods: Int64?
     /// Whether it is to get no more pods.
     private(set) var isCordoned = false
-    /// The taints that keep pods away.
-    private(set) var repellents: [Value] = []
-    /// The taints that pods only would rather not go near.
-    private(set) var deterrents: [Value] = []
+    /// NoSchedule and NoExecute taints: both keep new pods off the node.
+    private(set) var noScheduleTaints: [Value] = []
+    /// PreferNoSchedule taints: they only lower the node's score.
+    private(set) var preferNoScheduleTaints: [Value] = []
 
     init(_ object: NodeView) {
       self.object = object
@@ -38,8 +38,8 @@ public struct ClusterSnapshot: Sendable {
       isCordoned = object.isUnschedulable
       mostPods = object.object["status"]["allocatable"]["pods"].quantity?.value
       let taints = object.taints
-      deterrents = taints.filter { $0["effect"] == "PreferNoSchedule" }
-      repellents = taints.filter { ["NoSchedule", "NoExecute"].contains($0["effect"].string) }
+      preferNoScheduleTaints = taints.filter { $0["effect"] == "PreferNoSchedule" }
+      noScheduleTaints = taints.filter { ["NoSchedule", "NoExecute"].contains($0["effect"].string) }
     }
   }
 
@@ -50,7 +50,7 @@ public struct ClusterSnapshot: Sendable {
   /// The host and the zone that each node's labels name.
   private(set) var hosts: [String: String] = [:]
   private(set) var zones: [String: String] = [:]
-  /// Labels of namespaces, which rules about neighbours may ask for.
+  /// Labels of namespaces, which pod affinity terms may ask for.
   public internal(set) var namespaceLabels: [String: Value] = [:]
   /// The storage of the pod that is to be decided for.
   public internal(set) var storage = PodStorage()
@@ -64,7 +64,7 @@ public struct ClusterSnapshot: Sendable {
   private var strays: [String: Set<String>] = [:]
   /// How many of them have each priority.
   private var priorities: [Int64: Int] = [:]
-  /// The same pods as rules about neighbours see them.
+  /// The same pods as pod affinity terms see them.
   private(set) var groups = PodGroups()
 
   private struct Place {

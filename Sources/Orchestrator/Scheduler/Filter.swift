@@ -55,12 +55,12 @@ enum Filter: String, CaseIterable, Sendable {
     case .nodeResourcesFit: Self.resources(node, demands.requests)
     case .volumeBinding: rules.volumes.objection(to: node.object).map { [$0] } ?? []
     case .podTopologySpread: rules.spreadObjection(node.object).map { [$0] } ?? []
-    case .interPodAffinity: rules.neighbourObjection(node.object).map { [$0] } ?? []
+    case .interPodAffinity: rules.podAffinityObjection(node.object).map { [$0] } ?? []
     }
   }
 
   private static func taints(_ node: ClusterSnapshot.Node, _ pod: PodView) -> [String] {
-    for taint in node.repellents where !pod.tolerates(taint) {
+    for taint in node.noScheduleTaints where !pod.tolerates(taint) {
       let value = taint["value"].string ?? ""
       return ["node(s) had untolerated taint {\(taint["key"].string ?? ""): \(value)}"]
     }

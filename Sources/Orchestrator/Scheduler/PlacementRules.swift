@@ -1,7 +1,7 @@
 import Glibc
 import KubeAPI
 
-/// What a pod demands and wishes of its neighbours: inter-pod affinity and topology spread; and of its storage.
+/// A pod's rules beyond the node itself: pod affinity terms, topology spread constraints and volumes.
 ///
 /// Counted once a decision, over groups of pods that are alike (`PodGroups`), into numbers by topology value (a zone, a
 /// host); each node is then judged by its own labels alone. A pod without such rules, in a cluster where no pod has
@@ -40,7 +40,7 @@ struct PlacementRules {
   let volumes: VolumeRules
   private var affinity: [Term] = []
   private var antiAffinity: [Term] = []
-  private var wishes: [Term] = []
+  private var preferred: [Term] = []
   private var spreads: [Spread] = []
   /// Places where a pod stands that doesn't want this one near: topology key and values.
   private var forbidden: [String: Set<String>] = [:]
@@ -49,23 +49,25 @@ struct PlacementRules {
 
   init(_ pod: PodView, _ snapshot: ClusterSnapshot) {
     volumes = VolumeRules(pod, snapshot)
-    affinity = Self.terms(NeighbourRule.demands("podAffinity", of: pod), of: pod, snapshot, areOfOnePod: true)
-    antiAffinity = Self.terms(NeighbourRule.demands("podAntiAffinity", of: pod), of: pod, snapshot)
-    wishes = Self.terms(NeighbourRule.wishes(of: pod), of: pod, snapshot)
-    for group in snapshot.groups.sociable {
-      func concernsPod(_ rule: NeighbourRule) -> Bool {
-        rule.concerns(pod.labels, in: pod.namespace, snapshot.namespaceLabels)
+    affinity = Self.terms(PodAffinityTerm.required("podAffinity", of: pod), of: pod, snapshot, areOfOnePod: true)
+    antiAffinity = Self.terms(PodAffinityTerm.required("podAntiAffinity", of: pod), of: pod, snapshot)
+    preferred = Self.terms(PodAffinityTerm.preferred(of: pod), of: pod, snapshot)
+    for group in snapshot.groups.withAffinity {
+      func matchesPod(_ rule: PodAffinityTerm) -> Bool {
+        rule.matches(pod.labels, in: pod.namespace, snapshot.namespaceLabels)
       }
-      let (repulsions, likings) = (group.repulsions.filter(concernsPod), group.likings.filter(concernsPod))
-      if repulsions.isEmpty, likings.isEmpty { continue }
+      let (antiAffinityTerms, scoringTerms) = (
+        group.antiAffinityTerms.filter(matchesPod), group.scoringTerms.filter(matchesPod)
+      )
+      if antiAffinityTerms.isEmpty, scoringTerms.isEmpty { continue }
       for (node, count) in group.counts {
         guard let labels = snapshot.nodes[node]?.object.labels else { continue }
-        for rule in repulsions {
-          if let value = labels[rule.key].string { forbidden[rule.key, default: []].insert(value) }
+        for rule in antiAffinityTerms {
+          if let value = labels[rule.topologyKey].string { forbidden[rule.topologyKey, default: []].insert(value) }
         }
-        for rule in likings {
-          if let value = labels[rule.key].string {
-            welcome[rule.key, default: [:]][value, default: 0] += count * rule.weight
+        for rule in scoringTerms {
+          if let value = labels[rule.topologyKey].string {
+            welcome[rule.topologyKey, default: [:]][value, default: 0] += count * rule.weight
           }
         }
       }
@@ -86,17 +88,18 @@ struct PlacementRules {
 
   /// - Parameter areOfOnePod: whether only pods count that all the rules speak of, as where several are required.
   private static func terms(
-    _ rules: [NeighbourRule], of pod: PodView, _ snapshot: ClusterSnapshot, areOfOnePod: Bool = false
+    _ rules: [PodAffinityTerm], of pod: PodView, _ snapshot: ClusterSnapshot, areOfOnePod: Bool = false
   ) -> [Term] {
     let namespaces = snapshot.namespaceLabels
     return rules.map { rule in
       var term = Term(
-        key: rule.key, weight: rule.weight, matchesSelf: rule.concerns(pod.labels, in: pod.namespace, namespaces))
+        key: rule.topologyKey, weight: rule.weight, matchesSelf: rule.matches(pod.labels, in: pod.namespace, namespaces)
+      )
       let all = areOfOnePod ? rules : [rule]
       for group in snapshot.groups.all
-      where all.allSatisfy({ $0.concerns(group.labels, in: group.namespace, namespaces) }) {
+      where all.allSatisfy({ $0.matches(group.labels, in: group.namespace, namespaces) }) {
         for (node, count) in group.counts {
-          guard let value = snapshot.nodes[node]?.object.labels[rule.key].string else { continue }
+          guard let value = snapshot.nodes[node]?.object.labels[rule.topologyKey].string else { continue }
           term.counts[value, default: 0] += count
         }
       }
@@ -108,7 +111,7 @@ struct PlacementRules {
   private static func spread(
     _ rule: Value, _ pod: PodView, _ snapshot: ClusterSnapshot, keys: [String]
   ) -> Spread {
-    let subjects = NeighbourRule.subjects(of: rule, pod)
+    let subjects = PodAffinityTerm.selector(of: rule, pod)
     let key = rule["topologyKey"].string ?? ""
     var spread = Spread(
       key: key, maxSkew: rule["maxSkew"].integer ?? 1,
@@ -184,8 +187,8 @@ struct PlacementRules {
     return nil
   }
 
-  /// The reason that neighbours give against a node; nil if there is none.
-  func neighbourObjection(_ node: NodeView) -> String? {
+  /// Why required pod affinity or anti-affinity rules a node out; nil if it doesn't.
+  func podAffinityObjection(_ node: NodeView) -> String? {
     if !satisfiesAffinity(node) { return Self.lonely }
     if antiAffinity.contains(where: { count($0, node) > 0 }) {
       return "node(s) didn't match pod anti-affinity rules"
@@ -198,9 +201,9 @@ struct PlacementRules {
     return nil
   }
 
-  /// Whether the pod wishes anything about neighbours, or they about it; or about being spread.
-  var hasNeighbourWishes: Bool { !wishes.isEmpty || !welcome.isEmpty }
-  var hasSpreadWishes: Bool { spreads.contains { !$0.isRequired } }
+  /// Whether affinity terms score nodes: those of this pod, or those of placed pods that select it.
+  var hasPreferredPodAffinity: Bool { !preferred.isEmpty || !welcome.isEmpty }
+  var hasPreferredSpread: Bool { spreads.contains { !$0.isRequired } }
 
   private func count(_ term: Term, _ node: NodeView) -> Int64 {
     node.labels[term.key].string.flatMap { term.counts[$0] } ?? 0
@@ -214,9 +217,9 @@ struct PlacementRules {
     return affinity.allSatisfy { $0.matchesSelf && $0.counts.isEmpty }
   }
 
-  /// How much the wishes about neighbours speak for a node.
+  /// A node's score from pod affinity terms.
   func affinity(_ node: NodeView) -> Int64 {
-    var affinity = wishes.reduce(0) { $0 + $1.weight * count($1, node) }
+    var affinity = preferred.reduce(0) { $0 + $1.weight * count($1, node) }
     for (key, values) in welcome { affinity += node.labels[key].string.flatMap { values[$0] } ?? 0 }
     return affinity
   }
@@ -250,8 +253,8 @@ struct PlacementRules {
 }
 
 extension PodView {
-  /// Whether it matters to the pod who else is where.
-  var looksAtNeighbours: Bool {
+  /// Whether the binding of another pod can make this one fit.
+  var hasPodAffinityOrSpread: Bool {
     !object["spec"]["affinity"]["podAffinity"].isEmpty || !object["spec"]["topologySpreadConstraints"].isEmpty
   }
 }

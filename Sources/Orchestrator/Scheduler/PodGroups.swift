@@ -1,6 +1,6 @@
 import KubeAPI
 
-/// Placed pods by all that rules about neighbours can tell of them, counted by node.
+/// Placed pods in groups that pod affinity terms can't tell apart, counted by node.
 ///
 /// The replicas of one template are alike to such rules. So a decision matches rules once for each template, not once
 /// for each of its pods, and asks only those pods for rules of their own that have any.
@@ -11,10 +11,10 @@ struct PodGroups: Sendable {
     let isBeingDeleted: Bool
     /// The uid of the controller that made the pods.
     let owner: String?
-    /// Whom the pods don't bear near them.
-    let repulsions: [NeighbourRule]
-    /// Whom they like near them, or don't; what they demanded for themselves counts a little, too.
-    let likings: [NeighbourRule]
+    /// The pods' required anti-affinity terms.
+    let antiAffinityTerms: [PodAffinityTerm]
+    /// The terms that score nodes for other pods: all preferred ones, and required affinity terms with weight 1.
+    let scoringTerms: [PodAffinityTerm]
     /// How many pods there are, by node.
     fileprivate(set) var counts: [String: Int64] = [:]
 
@@ -23,8 +23,8 @@ struct PodGroups: Sendable {
       labels = pod.labels
       isBeingDeleted = pod.isBeingDeleted
       owner = pod.controllerUID
-      repulsions = NeighbourRule.demands("podAntiAffinity", of: pod)
-      likings = NeighbourRule.demands("podAffinity", of: pod) + NeighbourRule.wishes(of: pod)
+      antiAffinityTerms = PodAffinityTerm.required("podAntiAffinity", of: pod)
+      scoringTerms = PodAffinityTerm.required("podAffinity", of: pod) + PodAffinityTerm.preferred(of: pod)
     }
   }
 
@@ -32,12 +32,12 @@ struct PodGroups: Sendable {
   typealias Key = String
 
   private var groups: [Key: Group] = [:]
-  /// Those whose pods have rules about others.
-  private var sociableKeys: Set<Key> = []
+  /// The groups whose pods have affinity or anti-affinity terms.
+  private var keysWithAffinity: Set<Key> = []
   private var keysByOwner: [String: Set<Key>] = [:]
 
   var all: Dictionary<Key, Group>.Values { groups.values }
-  var sociable: [Group] { sociableKeys.compactMap { groups[$0] } }
+  var withAffinity: [Group] { keysWithAffinity.compactMap { groups[$0] } }
   /// Those that one controller made.
   func owned(by uid: String) -> [Group] { keysByOwner[uid, default: []].compactMap { groups[$0] } }
 
@@ -55,7 +55,7 @@ struct PodGroups: Sendable {
       let group = Group(pod)
       groups[key] = group
       if let owner = group.owner { keysByOwner[owner, default: []].insert(key) }
-      if !group.repulsions.isEmpty || !group.likings.isEmpty { sociableKeys.insert(key) }
+      if !group.antiAffinityTerms.isEmpty || !group.scoringTerms.isEmpty { keysWithAffinity.insert(key) }
     }
     groups[key]?.counts[node, default: 0] += 1
     return key
@@ -66,7 +66,7 @@ struct PodGroups: Sendable {
     groups[key]?.counts[node] = count > 1 ? count - 1 : nil
     guard let group = groups[key], group.counts.isEmpty else { return }
     groups[key] = nil
-    sociableKeys.remove(key)
+    keysWithAffinity.remove(key)
     guard let owner = group.owner else { return }
     keysByOwner[owner]?.remove(key)
     if keysByOwner[owner]?.isEmpty == true { keysByOwner[owner] = nil }

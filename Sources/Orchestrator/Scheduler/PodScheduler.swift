@@ -185,7 +185,7 @@ final class SchedulingLoop: Sendable {
       if case .updated(let old, _) = change, PodView(old).nodeName == pod.nodeName, PodView(old).labels == pod.labels {
         return
       }
-      retryUnschedulable(onlySociable: true)
+      retryUnschedulable(onlyWaitingForPods: true)
     } else if pod.schedulerName == PodScheduler.name, !pod.isBeingDeleted {
       // One that fits nowhere waits for others to change: what is written into its status doesn't help.
       if case .updated(let old, let new) = change, old["spec"] == new["spec"],
@@ -197,8 +197,8 @@ final class SchedulingLoop: Sendable {
     }
   }
 
-  private func retryUnschedulable(onlySociable: Bool = false) {
-    let woken = state.withLock { $0.unschedulable.wake(onlySociable: onlySociable, now: .now) }
+  private func retryUnschedulable(onlyWaitingForPods: Bool = false) {
+    let woken = state.withLock { $0.unschedulable.wake(onlyWaitingForPods: onlyWaitingForPods, now: .now) }
     for pod in woken.sorted(by: { $0.key < $1.key }) { queue.add(pod.key, after: pod.delay) }
   }
 
@@ -225,7 +225,7 @@ final class SchedulingLoop: Sendable {
         state.snapshot.promise(picks.values, to: pod)
         state.picks[pod.uid] = (picks, .now)
       // At once: a change that helps may come before the rest is done.
-      case .unschedulable: state.unschedulable.add(key, isSociable: pod.looksAtNeighbours, now: .now)
+      case .unschedulable: state.unschedulable.add(key, isWaitingForPods: pod.hasPodAffinityOrSpread, now: .now)
       }
       return decision
     }

@@ -28,10 +28,10 @@ enum Score: String, CaseIterable, Sendable {
   ) -> [Int64]? {
     switch self {
     case .taintToleration:
-      guard nodes.contains(where: { !$0.deterrents.isEmpty }) else { return nil }
+      guard nodes.contains(where: { !$0.preferNoScheduleTaints.isEmpty }) else { return nil }
       return compared(
         nodes.map { node in
-          -Int64(node.deterrents.count { !demands.pod.tolerates($0) })
+          -Int64(node.preferNoScheduleTaints.count { !demands.pod.tolerates($0) })
         })
     case .nodeAffinity:
       guard !demands.preferences.isEmpty else { return nil }
@@ -43,10 +43,10 @@ enum Score: String, CaseIterable, Sendable {
           }
         })
     case .podTopologySpread:
-      guard rules.hasSpreadWishes else { return nil }
+      guard rules.hasPreferredSpread else { return nil }
       return rules.spreadPoints(nodes.map(\.object))?.map { weight * $0 }
     case .interPodAffinity:
-      guard rules.hasNeighbourWishes else { return nil }
+      guard rules.hasPreferredPodAffinity else { return nil }
       return compared(nodes.map { rules.affinity($0.object) })
     case .nodeResourcesFit: return loads.map(\.free)
     case .balancedAllocation: return loads.map(\.balance)

@@ -11,8 +11,8 @@ struct UnschedulablePods {
   private var pauses: [ObjectKey: (attempts: Int, end: Instant)] = [:]
   /// Those that nothing has woken since their last attempt.
   private var asleep: Set<ObjectKey> = []
-  /// Those of them that want to be near others, or spread among them: one that gets its place may help.
-  private var sociable: Set<ObjectKey> = []
+  /// Those of them with pod affinity or spread constraints: the binding of another pod may make them fit.
+  private var waitingForPods: Set<ObjectKey> = []
 
   static let firstPause = Duration.milliseconds(100)
   /// Kubernetes' own default.
@@ -23,26 +23,26 @@ struct UnschedulablePods {
   func contains(_ key: ObjectKey) -> Bool { pauses[key] != nil }
 
   /// Notes an attempt that was in vain.
-  mutating func add(_ key: ObjectKey, isSociable: Bool = false, now: Instant) {
+  mutating func add(_ key: ObjectKey, isWaitingForPods: Bool = false, now: Instant) {
     let attempts = (pauses[key]?.attempts ?? 0) + 1
     let pause = min(Self.firstPause * (1 << min(attempts - 1, 16)), Self.longestPause)
     pauses[key] = (attempts, now + pause)
     asleep.insert(key)
-    if isSociable { sociable.insert(key) }
+    if isWaitingForPods { waitingForPods.insert(key) }
   }
 
   mutating func remove(_ key: ObjectKey) {
     pauses[key] = nil
     asleep.remove(key)
-    sociable.remove(key)
+    waitingForPods.remove(key)
   }
 
-  /// Wakes all, or only those that look at their neighbours, and says which are to be tried again after what time. Each
+  /// Wakes all, or only those that wait for other pods, and says which are to be tried again after what time. Each
   /// is named once after each attempt.
-  mutating func wake(onlySociable: Bool = false, now: Instant) -> [(key: ObjectKey, delay: Duration)] {
-    let woken = onlySociable ? sociable : asleep
+  mutating func wake(onlyWaitingForPods: Bool = false, now: Instant) -> [(key: ObjectKey, delay: Duration)] {
+    let woken = onlyWaitingForPods ? waitingForPods : asleep
     asleep.subtract(woken)
-    sociable = []
+    waitingForPods = []
     return woken.map { key in (key, max(.zero, (pauses[key]?.end ?? now) - now)) }
   }
 }

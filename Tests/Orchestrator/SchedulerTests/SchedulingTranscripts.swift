@@ -12,7 +12,7 @@ import Testing
 ///   `address=10.0.0.1 init-cpu=1 sidecar-cpu=1 toleration=key=value:NoSchedule` decides for a pod, prints
 ///   every node's verdict and the outcome, and counts the pod where it goes.
 ///   `owner=ReplicaSet/web` names its controller.
-///   Its labels, priority and rules about neighbours can stand as JSON in its input: `{"labels", "spec"}`.
+///   Its labels, priority and pod affinity terms can stand as JSON in its input: `{"labels", "spec"}`.
 /// - `preempt NAME ...` prints which pods would make room, and for that `budget app=web allowed=1` protects all but
 ///   one.
 /// - `nominate NAME NODE ...` keeps room on a node.

@@ -28,7 +28,7 @@ struct SnapshotTests {
     #expect(snapshot.nodes["n"]?.requested["cpu"] == Quantity(milli: 500))
   }
 
-  @Test("Pods that rules about neighbours can't tell apart are one group, for as long as there are any")
+  @Test("Pods that pod affinity terms can't tell apart are one group, for as long as there are any")
   func groups() {
     var snapshot = ClusterSnapshot()
     for (uid, node) in [("a", "n"), ("b", "n"), ("c", "m")] { snapshot.place(Self.pod(uid, cpu: 1), on: node) }
@@ -38,13 +38,13 @@ struct SnapshotTests {
     ]
     snapshot.place(PodView(hermit), on: "n")
     #expect(Set(snapshot.groups.all.map(\.counts)) == [["n": 2, "m": 1], ["n": 1]])
-    #expect(snapshot.groups.sociable.map(\.counts) == [["n": 1]])
+    #expect(snapshot.groups.withAffinity.map(\.counts) == [["n": 1]])
     // One that moves is counted once.
     snapshot.place(PodView(hermit), on: "m")
-    #expect(snapshot.groups.sociable.map(\.counts) == [["m": 1]])
+    #expect(snapshot.groups.withAffinity.map(\.counts) == [["m": 1]])
     for uid in ["c", "d"] { snapshot.remove(pod: uid) }
     #expect(snapshot.groups.all.map(\.counts) == [["n": 2]])
-    #expect(snapshot.groups.sociable.isEmpty)
+    #expect(snapshot.groups.withAffinity.isEmpty)
   }
 
   @Test("Room is kept for a pod until none can be made for it")
