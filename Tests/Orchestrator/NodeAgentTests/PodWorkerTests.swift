@@ -642,17 +642,17 @@ struct PodWorkerTests {
     #expect(adjustment("system-cluster-critical") == 1_000)
   }
 
-  @Test func `classes of service`() {
-    func quality(_ resources: Value...) -> PodQuality {
-      PodQuality(["containers": .array(resources.map { ["resources": $0] })])
+  @Test func `QoS classes`() {
+    func qosClass(_ resources: Value...) -> PodView.QoSClass {
+      PodView(["spec": ["containers": .array(resources.map { ["resources": $0] })]]).qosClass
     }
-    #expect(quality([:]) == .bestEffort)
-    #expect(quality(["requests": ["cpu": "1"]]) == .burstable)
+    #expect(qosClass([:]) == .bestEffort)
+    #expect(qosClass(["requests": ["cpu": "1"]]) == .burstable)
     let full: Value = ["limits": ["cpu": "1", "memory": "1Gi"]]
-    #expect(quality(full) == .guaranteed)
-    #expect(quality(full, [:]) == .burstable)
+    #expect(qosClass(full) == .guaranteed)
+    #expect(qosClass(full, [:]) == .burstable)
     #expect(
-      quality(["limits": ["cpu": "1", "memory": "1Gi"], "requests": ["cpu": "500m"]]) == .burstable)
+      qosClass(["limits": ["cpu": "1", "memory": "1Gi"], "requests": ["cpu": "500m"]]) == .burstable)
   }
 }
 

@@ -16,7 +16,7 @@ struct PodStrategy: ResourceStrategy {
 
   func prepareForCreate(_ pod: inout Value) {
     PodStrategy.resolveLabelKeys(&pod)
-    pod["status"] = ["phase": "Pending", "qosClass": Value(PodView(pod).qualityOfService.rawValue)]
+    pod["status"] = ["phase": "Pending", "qosClass": Value(PodView(pod).qosClass.rawValue)]
     let gates = pod["spec"]["schedulingGates"].elements
     if !gates.isEmpty {
       pod["status"]["conditions"] = [
@@ -63,7 +63,7 @@ struct PodStrategy: ResourceStrategy {
     if pod["status"]["qosClass"].isEmpty {
       pod["status"]["qosClass"] =
         old["status"]["qosClass"].isEmpty
-        ? Value(PodView(old).qualityOfService.rawValue) : old["status"]["qosClass"]
+        ? Value(PodView(old).qosClass.rawValue) : old["status"]["qosClass"]
     }
   }
 

@@ -54,8 +54,8 @@ public struct QuotaView: ObjectView {
     switch requirement["scopeName"] {
     case "Terminating": return !spec["activeDeadlineSeconds"].isNull
     case "NotTerminating": return spec["activeDeadlineSeconds"].isNull
-    case "BestEffort": return pod.qualityOfService == .bestEffort
-    case "NotBestEffort": return pod.qualityOfService != .bestEffort
+    case "BestEffort": return pod.qosClass == .bestEffort
+    case "NotBestEffort": return pod.qosClass != .bestEffort
     case "CrossNamespacePodAffinity":
       return looksAbroad(spec["affinity"]["podAffinity"]) || looksAbroad(spec["affinity"]["podAntiAffinity"])
     case "PriorityClass":

@@ -38,9 +38,9 @@ public enum PodResize {
     var validation = PodValidation()
     validation.validate(spec: spec, path, isPod: true)
     var errors = validation.errors
-    let quality = old["status"]["qosClass"].string ?? PodView(old).qualityOfService.rawValue
-    if PodView(pod).qualityOfService.rawValue != quality {
-      errors.append(.invalid(path, .string(quality), "Pod QOS Class may not change as a result of resizing"))
+    let qosClass = old["status"]["qosClass"].string ?? PodView(old).qosClass.rawValue
+    if PodView(pod).qosClass.rawValue != qosClass {
+      errors.append(.invalid(path, .string(qosClass), "Pod QOS Class may not change as a result of resizing"))
     }
     if !isSupported(old) {
       errors.append(.forbidden(path, "Pod running on node without support for resize"))

@@ -15,7 +15,8 @@ public struct PodView: ObjectView {
     case unknown = "Unknown"
   }
 
-  public enum QualityOfService: String, Sendable {
+  /// Decides which pod the kernel kills first when memory runs out.
+  public enum QoSClass: String, Sendable {
     case guaranteed = "Guaranteed"
     case burstable = "Burstable"
     case bestEffort = "BestEffort"
@@ -121,7 +122,7 @@ public struct PodView: ObjectView {
 
   /// Guaranteed if every container limits CPU and memory and requests as much; best effort if none
   /// requests or limits anything.
-  public var qualityOfService: QualityOfService {
+  public var qosClass: QoSClass {
     var isGuaranteed = true
     var isBestEffort = true
     for container in containers + initContainers {

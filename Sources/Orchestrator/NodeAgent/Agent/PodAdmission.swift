@@ -21,7 +21,7 @@ final class PodAdmission: Sendable {
     func status(of pod: PodManifest, now: Timestamp) -> Value {
       [
         "phase": "Failed", "reason": Value(reason), "message": Value("Pod was rejected: \(message)"),
-        "startTime": Value(now), "qosClass": Value(PodQuality(pod.object["spec"]).rawValue),
+        "startTime": Value(now), "qosClass": Value(PodView(pod.object).qosClass.rawValue),
       ]
     }
   }

@@ -50,7 +50,7 @@ extension PodLifecycle {
           return own
         })
     }
-    status["qosClass"] = Value(PodQuality(pod.object["spec"]).rawValue)
+    status["qosClass"] = Value(PodView(pod.object).qosClass.rawValue)
     return status
   }
 
@@ -266,31 +266,5 @@ extension PodLifecycle {
     var foreign = previous.filter { !types.contains($0["type"].string ?? "") }
     if known("PodScheduled") == nil { foreign.append(condition("PodScheduled", true)) }
     return .array(own + foreign)
-  }
-}
-
-/// A pod's class of service, which decides whom the kernel kills first when memory runs out.
-enum PodQuality: String {
-  case guaranteed = "Guaranteed"
-  case burstable = "Burstable"
-  case bestEffort = "BestEffort"
-
-  /// Guaranteed: every container has limits for CPU and memory, and requests equal to them. BestEffort:
-  /// none has any of these.
-  init(_ spec: Value) {
-    var hasAny = false
-    var isGuaranteed = true
-    for container in spec["containers"].elements + spec["initContainers"].elements {
-      let resources = container["resources"]
-      for name in ["cpu", "memory"] {
-        let limit = resources["limits"][name].quantity
-        let request = resources["requests"][name].quantity ?? limit
-        if let request, !request.isZero { hasAny = true }
-        if let limit, !limit.isZero { hasAny = true }
-        if let limit, let request, !limit.isZero, request == limit { continue }
-        isGuaranteed = false
-      }
-    }
-    self = !hasAny ? .bestEffort : isGuaranteed ? .guaranteed : .burstable
   }
 }

@@ -297,7 +297,7 @@ struct ContainerPreparation: Sendable {
     // A thousandth of a CPU is 100 µs of each 100 ms; below 1 ms the kernel refuses.
     if let cpuLimit { result.cpuQuota = max(1_000, min(cpuLimit, 1 << 40) * 100) }
     result.memoryLimitBytes = limits["memory"].quantity.flatMap { $0.isZero ? nil : $0.value }
-    switch PodQuality(pod.object["spec"]) {
+    switch PodView(pod.object).qosClass {
     case .guaranteed: result.oomScoreAdjustment = -997
     case .bestEffort: result.oomScoreAdjustment = 1_000
     case .burstable:
