@@ -59,13 +59,13 @@ struct ControllersCommand: AsyncParsableCommand {
   @OptionGroup var metrics: MetricsOptions
   @OptionGroup var monitoring: NodeMonitoringFlags
   @OptionGroup var signing: SigningFlags
-  @OptionGroup var nodeBlocks: NodeBlockFlags
+  @OptionGroup var podCIDRs: PodCIDRFlags
 
   func run() async throws {
     let election = try election.settings(ControllerManager.election)
     let monitoring = try monitoring.settings()
     let authority = try signing.authority()
-    let nodeBlocks = try nodeBlocks.blocks()
+    let podCIDRAllocator = try podCIDRs.allocator()
     let (client, log) = try component.connect(as: "controllers")
     let address = metrics.metricsBindAddress ?? "127.0.0.1:10257"
     Task { await MetricsPort.serve(address, log: log) }
@@ -75,7 +75,7 @@ struct ControllersCommand: AsyncParsableCommand {
       await ControllerManager(
         client: client, identity: ComponentOptions.identity, election: election,
         rootCertificates: certificates.map { String(decoding: $0, as: UTF8.self) },
-        monitoring: monitoring, authority: authority, nodeBlocks: nodeBlocks, log: log
+        monitoring: monitoring, authority: authority, podCIDRAllocator: podCIDRAllocator, log: log
       ).run()
     }
   }

@@ -169,9 +169,9 @@ struct NodeCommand: AsyncParsableCommand {
       root: directory + "/runtime", images: images,
       shimCommand: [NodeFiles.ownExecutable, "shim"])
     runtimeSettings.insecureRegistries = Set(insecureRegistry)
-    let nodeBlock =
-      podCidr == nil ? NodeBlock(nodeName: name, directory: directory, client: client, logger: log) : nil
-    runtimeSettings.podBlock = try await podBlock(nodeBlock)
+    let assignedPodCIDR =
+      podCidr == nil ? AssignedPodCIDR(nodeName: name, directory: directory, client: client, logger: log) : nil
+    runtimeSettings.podCIDR = try await obtainPodCIDR(assignedPodCIDR)
     runtimeSettings.serviceBlock = services
     runtimeSettings.bridge = bridge
     runtimeSettings.cgroupParent = cgroupRoot
@@ -180,7 +180,7 @@ struct NodeCommand: AsyncParsableCommand {
       address: address ?? Machine.address() ?? "127.0.0.1", port: port, tls: tls,
       version: "v\(Version.kubernetes).0")
     settings.currentTLS = { try? credentials.tls() }
-    settings.nodeBlock = nodeBlock
+    settings.assignedPodCIDR = assignedPodCIDR
     settings.stopsPodsOnExit = stopPodsOnExit
     settings.leaseSeconds = nodeLeaseDurationSeconds
     settings.imageCollection.highThreshold = Int64(imageGcHighThreshold)
@@ -219,12 +219,12 @@ struct NodeCommand: AsyncParsableCommand {
     }
   }
 
-  /// The addresses that were given by the flag, or by the controllers.
-  private func podBlock(_ given: NodeBlock?) async throws -> IPv4Block? {
-    guard let given else { return podCidr.flatMap { IPv4Block($0) } }
+  /// The pod CIDR of `--pod-cidr`, or the one that the controllers assign.
+  private func obtainPodCIDR(_ assigned: AssignedPodCIDR?) async throws -> IPv4Block? {
+    guard let assigned else { return podCidr.flatMap { IPv4Block($0) } }
     // Nothing runs yet that had to be stopped: until there is a block, a signal simply ends the process.
     do {
-      return try await given.obtain()
+      return try await assigned.obtain()
     } catch {
       throw StartFailure("no addresses for pods: \(error)")
     }

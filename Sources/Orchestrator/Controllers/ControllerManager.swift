@@ -9,7 +9,7 @@ public struct ControllerManager: Sendable {
   private let rootCertificates: String?
   private let monitoring: NodeMonitoring
   private let authority: CertificateAuthority?
-  private let nodeBlocks: NodeBlocks?
+  private let podCIDRAllocator: PodCIDRAllocator?
   private let election: LeaderElection
   private let log: Logger
 
@@ -18,18 +18,18 @@ public struct ControllerManager: Sendable {
 
   /// - Parameters:
   ///   - identity: this process, unlike any other.
-  ///   - nodeBlocks: where nodes' addresses for their pods come from; nil where they bring their own.
+  ///   - podCIDRAllocator: assigns pod CIDRs to nodes; nil where they bring their own.
   ///   - rootCertificates: what pods are to trust when they call the API server, in PEM.
   public init(
     client: APIClient, identity: String, election: LeaderElection.Settings = Self.election,
     rootCertificates: String? = nil, monitoring: NodeMonitoring = NodeMonitoring(),
-    authority: CertificateAuthority? = nil, nodeBlocks: NodeBlocks? = nil, log: Logger
+    authority: CertificateAuthority? = nil, podCIDRAllocator: PodCIDRAllocator? = nil, log: Logger
   ) {
     self.client = client
     self.rootCertificates = rootCertificates
     self.monitoring = monitoring
     self.authority = authority
-    self.nodeBlocks = nodeBlocks
+    self.podCIDRAllocator = podCIDRAllocator
     self.log = log
     self.election = LeaderElection(election, identity: identity, client: client, log: log)
   }
@@ -38,16 +38,16 @@ public struct ControllerManager: Sendable {
   public func run() async {
     while !Task.isCancelled {
       let (client, certificates, log) = (client, rootCertificates, log)
-      await election.run { [monitoring, authority, nodeBlocks] in
+      await election.run { [monitoring, authority, podCIDRAllocator] in
         await Self.work(
           ControllerContext(
             client: client, rootCertificates: certificates, monitoring: monitoring,
-            authority: authority, log: log), nodeBlocks)
+            authority: authority, log: log), podCIDRAllocator)
       }
     }
   }
 
-  private static func work(_ context: ControllerContext, _ nodeBlocks: NodeBlocks?) async {
+  private static func work(_ context: ControllerContext, _ podCIDRAllocator: PodCIDRAllocator?) async {
     // What each does is told where it is declared; all start once the caches are filled.
     let garbage = GarbageCollector(context)
     let controllers: [@Sendable () async -> Void] = [
@@ -64,7 +64,7 @@ public struct ControllerManager: Sendable {
       VolumeController(context).run, EphemeralVolumeController(context).run,
       AutoscalerController(context).run, ResourceQuotaController(context).run,
       TokenSecretController(context).run, FlowSchemaController(context).run,
-    ] + (nodeBlocks.map { [NodeBlockController(context, $0).run] } ?? [])
+    ] + (podCIDRAllocator.map { [PodCIDRController(context, $0).run] } ?? [])
     await withTaskGroup(of: Void.self) { group in
       group.addTask { await context.runInformers() }
       group.addTask { await garbage.runInformers() }

@@ -50,21 +50,21 @@ final class RuntimeFixture {
     return candidates.first { access($0, X_OK) == 0 } ?? candidates[0]
   }
 
-  init(podBlock: String? = nil) throws {
+  init(podCIDR: String? = nil) throws {
     root =
       NSTemporaryDirectory() + "martlet-runtime-\(getpid())-\(UInt32.random(in: 0...UInt32.max))"
     images = ImageStore(root: root + "/images")
     _ = try images.importLayout(Self.busyboxLayout)
     cgroupParent = "/martlet-test-\(getpid())-\(UInt32.random(in: 0...UInt32.max))"
-    runtime = try Self.makeRuntime(root, images, cgroupParent, podBlock)
+    runtime = try Self.makeRuntime(root, images, cgroupParent, podCIDR)
   }
 
   private static func makeRuntime(
-    _ root: String, _ images: ImageStore, _ cgroupParent: String, _ podBlock: String?
+    _ root: String, _ images: ImageStore, _ cgroupParent: String, _ podCIDR: String?
   ) throws -> CrunRuntime {
     var settings = CrunRuntime.Settings(
       root: root + "/runtime", images: images, shimCommand: [shimPath])
-    settings.podBlock = podBlock.flatMap(IPv4Block.init)
+    settings.podCIDR = podCIDR.flatMap(IPv4Block.init)
     settings.bridge = "mttest\(getpid() % 10_000)"
     settings.cgroupParent = cgroupParent
     return try CrunRuntime(

@@ -20,7 +20,7 @@ enum NetworkCheck {
     var settings = CrunRuntime.Settings(
       root: directory + "/runtime", images: ImageStore(root: directory + "/images"),
       shimCommand: [NodeFiles.ownExecutable])
-    settings.podBlock = IPv4Block("10.99.0.0/29")
+    settings.podCIDR = IPv4Block("10.99.0.0/29")
     settings.bridge = "mtcheck0"
     settings.cgroupParent = "/martlet-test-network-\(getpid())"
     var runtime = try CrunRuntime(
@@ -65,7 +65,7 @@ enum NetworkCheck {
     lines.append("old \(old.address ?? "")")
     for block in ["10.99.0.0/29", "10.98.0.0/29"] {
       await runtime.shutDown()
-      settings.podBlock = IPv4Block(block)
+      settings.podCIDR = IPv4Block(block)
       runtime = try CrunRuntime(
         settings, group: MultiThreadedEventLoopGroup.singleton, logger: Logger(label: "check"))
       try await runtime.recover()

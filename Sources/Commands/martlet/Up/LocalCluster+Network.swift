@@ -28,8 +28,8 @@ extension LocalCluster {
       try await wait("network of \(node.name)", "\(bridge.address(ofNode: index))") {
         NodeSpace.isConfigured(pid: space.pid)
       }
-      if let pods = IPv4Block(node.podBlock), !bridge.route(pods, toNode: index) {
-        say("\(node.podBlock) is routed elsewhere: pods of \(node.name) can't be reached from here")
+      if let pods = IPv4Block(node.podCIDR), !bridge.route(pods, toNode: index) {
+        say("\(node.podCIDR) is routed elsewhere: pods of \(node.name) can't be reached from here")
       }
     }
     if let services = IPv4Block(ClusterShape.serviceRange), !bridge.route(services, toNode: 0) {

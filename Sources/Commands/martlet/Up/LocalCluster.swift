@@ -214,7 +214,7 @@ final class LocalCluster {
         "node", "--kubeconfig", kubeconfig, "--node-name", node.name,
         "--data-dir", shape.nodeDirectory(node), "--image-dir", shape.imageDirectory,
         "--address", "\(bridge.address(ofNode: index))", "--port", "\(shape.nodePort)",
-        "--pod-cidr", node.podBlock, "--service-cidr", ClusterShape.serviceRange,
+        "--pod-cidr", node.podCIDR, "--service-cidr", ClusterShape.serviceRange,
         "--tls-cert-file", "\(pki)/node-\(node.name).crt",
         "--tls-private-key-file", "\(pki)/node-\(node.name).key",
         "--client-ca-file", "\(pki)/ca.crt", "--stop-pods-on-exit",

@@ -86,7 +86,7 @@ struct ClusterShape {
   struct Node {
     var name: String
     /// The addresses of its pods.
-    var podBlock: String
+    var podCIDR: String
     /// Its data, below the cluster's.
     var folder: String
   }
@@ -164,7 +164,7 @@ struct ClusterShape {
     nodes = (0..<count).map { index in
       Node(
         name: count == 1 ? nodeName : "\(nodeName)-\(index + 1)",
-        podBlock: "10.244.\(index).0/24", folder: count == 1 ? "node" : "node-\(index + 1)")
+        podCIDR: "10.244.\(index).0/24", folder: count == 1 ? "node" : "node-\(index + 1)")
     }
   }
 

@@ -26,7 +26,7 @@ extension Agent {
       let node = NodeObject(
         name: settings.nodeName, port: port, runtimeVersion: runtime.version,
         version: settings.version, images: images,
-        podBlock: settings.nodeBlock == nil ? runtime.network?.settings.block : nil)
+        podCIDR: settings.assignedPodCIDR == nil ? runtime.network?.settings.block : nil)
       var delay = settings.statusInterval
       do {
         if !isRegistered {
@@ -34,7 +34,7 @@ extension Agent {
           isRegistered = true
         }
         let known = try await client.get(.nodes, name: settings.nodeName)
-        try checkPodBlock(given: NodeBlock.given(to: known))
+        try checkPodCIDR(given: AssignedPodCIDR.cidr(of: known))
         if lastReport == nil {
           events.record(known, .normal, reason: "Starting", message: "Starting kubelet.")
         }
@@ -74,7 +74,7 @@ extension Agent {
   }
 
   private func register(_ node: NodeObject, _ facts: MachineFacts) async throws {
-    try checkPodBlock(given: try await settings.nodeBlock?.current())
+    try checkPodCIDR(given: try await settings.assignedPodCIDR?.current())
     // What a flag says is better refused before it stands in the API.
     try await checkOtherNodes()
     do {
@@ -83,7 +83,7 @@ extension Agent {
     } catch let error as StatusError where error.code == 409 {
       try await client.patch(
         .nodes, name: settings.nodeName, .merge, ["metadata": ["labels": node.labels(facts)]])
-      if let block = node.podBlock {
+      if let block = node.podCIDR {
         // It is written once: where another block was given before, the API server refuses.
         try await client.patch(
           .nodes, name: settings.nodeName, .merge,
@@ -91,7 +91,7 @@ extension Agent {
       }
     }
     // Again, now that others see it: of two nodes that come at once with the same block, one at least sees the other.
-    if node.podBlock != nil { try await checkOtherNodes() }
+    if node.podCIDR != nil { try await checkOtherNodes() }
     // One from the time when the block was another node's would come before the way to the bridge.
     if let network = runtime.network { network.deleteRoute(to: network.settings.block) }
   }
@@ -100,8 +100,10 @@ extension Agent {
   /// another one since, for instance after it was deleted, the old one may be another node's.
   ///
   /// - Parameter block: the node's in the API; nil while it has none.
-  private func checkPodBlock(given block: IPv4Block?) throws {
-    guard settings.nodeBlock != nil, let block, let own = runtime.network?.settings.block, block != own else { return }
+  private func checkPodCIDR(given block: IPv4Block?) throws {
+    guard settings.assignedPodCIDR != nil, let block, let own = runtime.network?.settings.block, block != own else {
+      return
+    }
     throw RuntimeError(
       .network,
       "the pods of this node are to have the addresses \(block), no longer \(own): start its agent anew")
@@ -113,11 +115,11 @@ extension Agent {
     let nodes = try await client.list(.nodes)["items"].elements
     for node in nodes {
       guard let name = node["metadata"]["name"].string, name != settings.nodeName,
-        let other = NodeBlock.given(to: node), other.contains(block.base) || block.contains(other.base)
+        let other = AssignedPodCIDR.cidr(of: node), other.contains(block.base) || block.contains(other.base)
       else { continue }
       // A block that stands in the API can't be changed there.
       let isWritten = nodes.contains {
-        $0["metadata"]["name"].string == settings.nodeName && NodeBlock.given(to: $0) != nil
+        $0["metadata"]["name"].string == settings.nodeName && AssignedPodCIDR.cidr(of: $0) != nil
       }
       let advice =
         isWritten
@@ -130,7 +132,7 @@ extension Agent {
   /// Where the pods of a node are to be found; nil while it hasn't said so.
   static func route(to node: Value) -> (block: IPv4Block, address: IPv4Address)? {
     let addresses = node["status"]["addresses"].elements
-    guard let block = NodeBlock.given(to: node),
+    guard let block = AssignedPodCIDR.cidr(of: node),
       let address = addresses.first(where: { $0["type"].string == "InternalIP" })?["address"]
         .string.flatMap({ IPv4Address($0) })
     else { return nil }
@@ -145,7 +147,9 @@ extension Agent {
       guard let network = runtime.network, node["metadata"]["name"].string != settings.nodeName else { return }
       if case .deleted = change {
         // Another node may have the block by now, and have been told of first.
-        if let block = NodeBlock.given(to: node), !nodes.list().contains(where: { NodeBlock.given(to: $0) == block }) {
+        if let block = AssignedPodCIDR.cidr(of: node),
+          !nodes.list().contains(where: { AssignedPodCIDR.cidr(of: $0) == block })
+        {
           network.deleteRoute(to: block)
         }
         return

@@ -41,8 +41,8 @@ public final class Agent: Sendable {
     public var clusterDomain = "cluster.local"
     /// Whom pods ask for names; nil for the agent itself, on the pods' gateway.
     public var clusterDNS: String?
-    /// Who gives the node the addresses for its pods; nil where a flag has chosen them.
-    public var nodeBlock: NodeBlock?
+    /// Asks the API server for the pod CIDR; nil where `--pod-cidr` sets it.
+    public var assignedPodCIDR: AssignedPodCIDR?
     /// How often the node is looked at for its status.
     public var statusInterval: Duration = .seconds(10)
     /// How often what pods use is looked at.

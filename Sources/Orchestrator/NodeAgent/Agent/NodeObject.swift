@@ -66,7 +66,7 @@ struct NodeObject: Sendable {
   let version: String
   let images: [Image]
   /// The addresses for the node's pods that a flag has chosen; nil where the controllers give them.
-  var podBlock: IPv4Block?
+  var podCIDR: IPv4Block?
 
   enum Limits {
     /// As in Kubernetes.
@@ -91,9 +91,9 @@ struct NodeObject: Sendable {
   /// The whole object, to register with.
   func object(_ facts: MachineFacts, now: Timestamp) -> Value {
     var spec: Value = [:]
-    if let podBlock {
-      spec["podCIDR"] = Value(podBlock.description)
-      spec["podCIDRs"] = [Value(podBlock.description)]
+    if let podCIDR {
+      spec["podCIDR"] = Value(podCIDR.description)
+      spec["podCIDRs"] = [Value(podCIDR.description)]
     }
     return [
       "apiVersion": "v1", "kind": "Node",

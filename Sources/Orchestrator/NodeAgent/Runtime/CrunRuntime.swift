@@ -28,7 +28,7 @@ public final class CrunRuntime: ContainerRuntime {
     /// The command that runs a shim; the sandbox's directory is appended.
     public var shimCommand: [String]
     /// The addresses for this node's pods; nil gives pods no network but their loopback.
-    public var podBlock: IPv4Block?
+    public var podCIDR: IPv4Block?
     /// The name of the bridge, at most 15 bytes.
     public var bridge = "martlet0"
     /// The addresses of services, to be routed to the bridge.
@@ -108,7 +108,7 @@ public final class CrunRuntime: ContainerRuntime {
     crunPath = crun
     cgroups = Cgroups.detect()
     version = "crun://" + (Self.crunVersion(crun) ?? "unknown")
-    network = settings.podBlock.map {
+    network = settings.podCIDR.map {
       PodNetwork(
         .init(block: $0, bridge: settings.bridge, services: settings.serviceBlock))
     }

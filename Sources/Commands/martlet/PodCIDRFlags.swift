@@ -2,8 +2,8 @@ import ArgumentParser
 import Controllers
 import KubeAPI
 
-/// The addresses that the controllers give to nodes' pods, by kube-controller-manager's flags.
-struct NodeBlockFlags: ParsableArguments {
+/// kube-controller-manager's flags for the allocation of pod CIDRs.
+struct PodCIDRFlags: ParsableArguments {
   @Option(
     help: "Whether each node without addresses for its pods is given a block of --cluster-cidr.")
   var allocateNodeCidrs = false
@@ -18,7 +18,7 @@ struct NodeBlockFlags: ParsableArguments {
   var serviceClusterIpRange: String?
 
   /// - Returns: nil where nodes bring their own.
-  func blocks() throws -> NodeBlocks? {
+  func allocator() throws -> PodCIDRAllocator? {
     guard allocateNodeCidrs else { return nil }
     guard let text = clusterCidr, let cluster = AddressRange(text) else {
       throw UsageFailure(
@@ -33,9 +33,9 @@ struct NodeBlockFlags: ParsableArguments {
       }
     }
     let length = nodeCidrMaskSize ?? (cluster.isV6 ? 64 : 24)
-    guard let blocks = NodeBlocks(cluster: cluster, prefixLength: length, services: services) else {
+    guard let allocator = PodCIDRAllocator(cluster: cluster, prefixLength: length, services: services) else {
       throw UsageFailure("--node-cidr-mask-size \(length): there are no such blocks in \(text)")
     }
-    return blocks
+    return allocator
   }
 }

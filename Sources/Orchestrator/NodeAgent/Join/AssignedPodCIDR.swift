@@ -3,35 +3,35 @@ import KubeAPI
 import KubeClient
 import Logging
 
-/// The addresses for a node's pods, where the controllers choose them.
+/// The node's pod CIDR, where the controller manager assigns it.
 ///
-/// They alone do. A node that was deleted and comes back has lost its block, which may be another node's by now; so
-/// the agent asks for it at each start. What it was told last lies in its directory, for a start while no API server
-/// answers: pods run without one, too. As soon as one answers the agent asks again, before the node takes new pods.
-public struct NodeBlock: Sendable {
+/// A node that was deleted and comes back has lost its CIDR, and another node may have it by now. So the agent asks at
+/// each start. It keeps the last answer in its directory, because pods must also start while no API server answers.
+/// As soon as one answers, the agent asks again, before the node takes new pods.
+public struct AssignedPodCIDR: Sendable {
   enum Limits {
-    /// How often is looked whether the controllers have given a block.
+    /// The pause between two polls for the CIDR.
     static let pause: Duration = .milliseconds(500)
     /// How long is waited for an answer: a little longer than the client waits before it asks the next of several API
     /// servers, or a first one that hangs would be asked for ever.
     static let answer: Duration = .seconds(12)
   }
 
-  /// The agent's own directory. `pod-cidr` is the block that the node had last.
+  /// The agent's own directory. `pod-cidr` holds the last CIDR.
   let directory: String
   /// Reads the node's object.
   let find: @Sendable () async throws -> Value
-  /// Makes one for the controllers to give a block to. The agent fills the rest in.
+  /// Makes one for the controllers to assign a CIDR to. The agent fills the rest in.
   let register: @Sendable () async throws -> Void
   let logger: Logger
 
-  /// The block that a node's object names; nil for none.
-  static func given(to node: Value) -> IPv4Block? { node["spec"]["podCIDR"].string.flatMap { IPv4Block($0) } }
+  /// A node's `spec.podCIDR`; nil for none.
+  static func cidr(of node: Value) -> IPv4Block? { node["spec"]["podCIDR"].string.flatMap { IPv4Block($0) } }
 
-  /// The block for an agent that starts: the one that the API has or, while no API server answers, the one that the
+  /// The CIDR for an agent that starts: the one that the API has or, while no API server answers, the one that the
   /// node had last.
   ///
-  /// - Throws: what keeps the block from being kept, or cancellation.
+  /// - Throws: what keeps the CIDR from being saved, or cancellation.
   public func obtain() async throws -> IPv4Block {
     while true {
       do {
@@ -50,9 +50,9 @@ public struct NodeBlock: Sendable {
     }
   }
 
-  /// Returns when the API has a block for the node.
+  /// Returns when the API has a CIDR for the node.
   ///
-  /// - Throws: what keeps the API server from answering, or the block from being kept; cancellation.
+  /// - Throws: what keeps the API server from answering, or the CIDR from being saved; cancellation.
   func current() async throws -> IPv4Block {
     var hasTold = false
     while true {
@@ -86,7 +86,7 @@ public struct NodeBlock: Sendable {
       guard let node = try await within(Limits.answer, find) else {
         throw HTTPClientError(.timedOut, "no answer in time")
       }
-      return Self.given(to: node)
+      return Self.cidr(of: node)
     } catch let error as StatusError where error.code == 404 {
       try await register()
       return nil
@@ -94,7 +94,7 @@ public struct NodeBlock: Sendable {
   }
 }
 
-extension NodeBlock {
+extension AssignedPodCIDR {
   public init(nodeName: String, directory: String, client: APIClient, logger: Logger) {
     self.directory = directory
     self.logger = logger

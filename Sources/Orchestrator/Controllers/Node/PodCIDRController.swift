@@ -2,20 +2,20 @@ import KubeAPI
 import KubeClient
 import Synchronization
 
-/// Which addresses the pods of each node get, out of those of all pods.
+/// Chooses each node's pod CIDR out of the cluster CIDR.
 ///
-/// A block is given once and never taken back; the blocks of nodes that are gone are free. A node that brings a block
-/// of its own keeps it, and nobody else gets any part of it.
+/// A node keeps its pod CIDR until it is deleted. A node that brings its own keeps it, and no other node gets any part
+/// of it.
 /// Source: Kubernetes, kube-controller-manager's `--allocate-node-cidrs`.
-public struct NodeBlocks: Sendable {
+public struct PodCIDRAllocator: Sendable {
   /// The addresses of all pods.
   public let cluster: AddressRange
-  /// The length of the blocks' prefixes.
+  /// The prefix length of a pod CIDR.
   public let prefixLength: Int
   /// The addresses of services, of which no pod may have one; nil for unknown.
   public let services: AddressRange?
 
-  /// - Returns: nil where no block of that length is in `cluster`.
+  /// - Returns: nil where no CIDR of that length fits into `cluster`.
   public init?(cluster: AddressRange, prefixLength: Int, services: AddressRange? = nil) {
     guard prefixLength >= cluster.prefixLength, prefixLength <= (cluster.isV6 ? 126 : 30) else {
       return nil
@@ -25,7 +25,7 @@ public struct NodeBlocks: Sendable {
     self.services = services
   }
 
-  /// The first block that overlaps none of `taken`; nil if there is none. O(n) for n blocks.
+  /// The first CIDR that overlaps none of `taken`; nil if there is none. O(n) for n CIDRs.
   func first(besides taken: [AddressRange]) -> AddressRange? {
     let taken = taken + (services.map { [$0] } ?? [])
     var next = cluster.firstBlock(prefixLength: prefixLength)
@@ -39,24 +39,24 @@ public struct NodeBlocks: Sendable {
   }
 }
 
-/// Gives each node that has none a block of addresses for its pods.
-struct NodeBlockController: Sendable {
+/// Assigns a pod CIDR to each node that has none.
+struct PodCIDRController: Sendable {
   private let context: ControllerContext
   private let reconciler: Reconciler<ObjectKey>
 
-  init(_ context: ControllerContext, _ blocks: NodeBlocks) {
+  init(_ context: ControllerContext, _ allocator: PodCIDRAllocator) {
     self.context = context
     let queue = WorkQueue<ObjectKey>()
-    let given = GivenBlocks()
+    let given = AssignedCIDRs()
     // One at a time: each must know what the one before got.
     reconciler = Reconciler(name: "node-blocks", queue: queue, workers: 1, log: context.log) { key in
       guard let node = context.nodes.get(key) else {
         given.forget(key.name)
-        // Its block is one more for those that wait.
+        // Its CIDR is free for the nodes that wait.
         for node in context.nodes.list() where node["spec"]["podCIDR"].isEmpty { queue.add(ObjectKey(node)) }
         return
       }
-      try await Self.reconcile(node, key, blocks, context, given)
+      try await Self.reconcile(node, key, allocator, context, given)
     }
     context.nodes.addHandler { queue.add(ObjectKey($0.object)) }
   }
@@ -64,12 +64,12 @@ struct NodeBlockController: Sendable {
   func run() async { await reconciler.run() }
 
   private static func reconcile(
-    _ node: Value, _ key: ObjectKey, _ blocks: NodeBlocks, _ context: ControllerContext, _ given: GivenBlocks
+    _ node: Value, _ key: ObjectKey, _ allocator: PodCIDRAllocator, _ context: ControllerContext, _ given: AssignedCIDRs
   ) async throws {
     guard node["spec"]["podCIDR"].isEmpty else { return }
     let taken = context.nodes.list().compactMap { $0["spec"]["podCIDR"].string }
       .compactMap { AddressRange($0) }
-    guard let block = blocks.first(besides: taken + given.all(besides: key.name)) else {
+    guard let block = allocator.first(besides: taken + given.all(besides: key.name)) else {
       context.events.record(
         node, .warning, reason: "CIDRNotAvailable",
         message: "Node \(key.name) status is now: CIDRNotAvailable")
@@ -96,8 +96,8 @@ struct NodeBlockController: Sendable {
   }
 }
 
-/// What was given and isn't in the cache yet.
-private final class GivenBlocks: Sendable {
+/// Assignments that the cache doesn't show yet.
+private final class AssignedCIDRs: Sendable {
   private let blocks = Mutex<[String: AddressRange]>([:])
 
   func note(_ block: AddressRange, _ node: String) { blocks.withLock { $0[node] = block } }

@@ -7,7 +7,7 @@ import Testing
 @testable import NodeAgent
 
 /// Where a node has the addresses for its pods from.
-@Suite("A node's block of addresses") struct NodeBlockTests {
+@Suite("A node's pod CIDR") struct AssignedPodCIDRTests {
   /// An API with one node, or none, and with controllers that give it a block as soon as it is there.
   private final class Cluster: Sendable {
     struct State {
@@ -24,7 +24,7 @@ import Testing
 
     /// What the node's agent starts with.
     func start(in directory: String) async throws -> String {
-      try await NodeBlock(
+      try await AssignedPodCIDR(
         directory: directory,
         find: { [self] in
           let (block, answers) = state.withLock { ($0.block, $0.answers) }

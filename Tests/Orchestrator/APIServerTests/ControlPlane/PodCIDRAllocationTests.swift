@@ -5,8 +5,8 @@ import Logging
 import Testing
 
 /// Which nodes get addresses for their pods while others come and go.
-@Suite("Blocks of addresses", .timeLimit(.minutes(5)))
-struct NodeBlockAllocationTests {
+@Suite("Pod CIDRs", .timeLimit(.minutes(5)))
+struct PodCIDRAllocationTests {
   @Test("are each one node's, and pass on to those that wait when it is deleted")
   func allocation() async throws {
     let server = try await ServerFixture(store: MemoryStore(), isTimeless: false)
@@ -18,9 +18,9 @@ struct NodeBlockAllocationTests {
     log.logLevel = .critical
     // Four of them.
     let cluster = try #require(AddressRange("10.244.0.0/22"))
-    let blocks = try #require(NodeBlocks(cluster: cluster, prefixLength: 24))
+    let allocator = try #require(PodCIDRAllocator(cluster: cluster, prefixLength: 24))
     let manager = ControllerManager(
-      client: try client("controller-manager.kubeconfig"), identity: "test", nodeBlocks: blocks, log: log)
+      client: try client("controller-manager.kubeconfig"), identity: "test", podCIDRAllocator: allocator, log: log)
     let work = Task { await manager.run() }
 
     func join(_ names: String...) async throws {

@@ -4,8 +4,8 @@ import Testing
 @testable import Controllers
 
 /// Which addresses a node's pods get.
-@Suite("A node's block of addresses")
-struct NodeBlockTests {
+@Suite("An allocated pod CIDR")
+struct PodCIDRAllocatorTests {
   @Test(
     "is the first that overlaps nobody's",
     arguments: [
@@ -27,23 +27,23 @@ struct NodeBlockTests {
     ] as [(String, Int, [String], String?)])
   func first(cluster: String, length: Int, taken: [String], expected: String?) throws {
     let all = try #require(AddressRange(cluster))
-    let blocks = try #require(NodeBlocks(cluster: all, prefixLength: length))
-    let found = blocks.first(besides: taken.compactMap { AddressRange($0) })
+    let allocator = try #require(PodCIDRAllocator(cluster: all, prefixLength: length))
+    let found = allocator.first(besides: taken.compactMap { AddressRange($0) })
     #expect(found?.description == expected)
   }
 
   @Test("isn't what services have")
   func services() throws {
     let all = try #require(AddressRange("10.0.0.0/8"))
-    let blocks = try #require(
-      NodeBlocks(cluster: all, prefixLength: 24, services: AddressRange("10.0.0.0/16")))
-    #expect(blocks.first(besides: [])?.description == "10.1.0.0/24")
+    let allocator = try #require(
+      PodCIDRAllocator(cluster: all, prefixLength: 24, services: AddressRange("10.0.0.0/16")))
+    #expect(allocator.first(besides: [])?.description == "10.1.0.0/24")
   }
 
   @Test("must be in the cluster's")
   func lengths() throws {
     let cluster = try #require(AddressRange("10.244.0.0/16"))
-    #expect(NodeBlocks(cluster: cluster, prefixLength: 15) == nil)
-    #expect(NodeBlocks(cluster: cluster, prefixLength: 31) == nil)
+    #expect(PodCIDRAllocator(cluster: cluster, prefixLength: 15) == nil)
+    #expect(PodCIDRAllocator(cluster: cluster, prefixLength: 31) == nil)
   }
 }
