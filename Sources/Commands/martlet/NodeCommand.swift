@@ -183,9 +183,9 @@ struct NodeCommand: AsyncParsableCommand {
     settings.assignedPodCIDR = assignedPodCIDR
     settings.stopsPodsOnExit = stopPodsOnExit
     settings.leaseSeconds = nodeLeaseDurationSeconds
-    settings.imageCollection.highThreshold = Int64(imageGcHighThreshold)
-    settings.imageCollection.lowThreshold = Int64(imageGcLowThreshold)
-    settings.imageCollection.minimumAge = try NodeMonitoringFlags.duration(
+    settings.imageGarbageCollection.highThreshold = Int64(imageGcHighThreshold)
+    settings.imageGarbageCollection.lowThreshold = Int64(imageGcLowThreshold)
+    settings.imageGarbageCollection.minimumAge = try NodeMonitoringFlags.duration(
       minimumImageTtlDuration, "--minimum-image-ttl-duration")
     settings.sysctls = sysctls
     settings.clusterDNS = clusterDns

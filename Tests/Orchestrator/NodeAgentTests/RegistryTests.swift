@@ -187,7 +187,7 @@ struct RegistryTests {
     }
     let images = [image(4), image(1), image(2, isPulled: false), image(3), image(5), image(9)]
     func removed(_ available: Int64, used: [Int] = []) -> [String] {
-      ImageCollection().decide(
+      ImageGarbageCollection().decide(
         images, used: Set(used.map { image($0).0.manifest }), total: 1_000, available: available,
         now: Timestamp(secondsSinceEpoch: 1_000)
       ).map { String($0.hex.prefix(1)) }

@@ -79,12 +79,12 @@ import Testing
   }
 
   @Test func `system calls are refused to those who lack the capability`() {
-    let usual = SystemCallFilter.refused(RuntimeBundle.defaultCapabilities)
+    let usual = SeccompProfile.refused(RuntimeBundle.defaultCapabilities)
     #expect(usual.contains("mount") && usual.contains("bpf") && usual.contains("kexec_load"))
     #expect(!usual.contains("clone") && !usual.contains("chroot"))
-    #expect(SystemCallFilter.refused(["CAP_BPF"]).contains("mount"))
-    #expect(!SystemCallFilter.refused(["CAP_BPF"]).contains("bpf"))
-    #expect(SystemCallFilter.refused(RuntimeBundle.allCapabilities).contains("kexec_load"))
+    #expect(SeccompProfile.refused(["CAP_BPF"]).contains("mount"))
+    #expect(!SeccompProfile.refused(["CAP_BPF"]).contains("bpf"))
+    #expect(SeccompProfile.refused(RuntimeBundle.allCapabilities).contains("kexec_load"))
   }
 
   @Test func `a profile of system calls may be a file of the node`() throws {

@@ -9,9 +9,9 @@ extension Agent.Settings {
       "clusterDomain": Value(clusterDomain),
       "nodeStatusUpdateFrequency": Value(PodLifecycle.text(statusInterval)),
       "nodeLeaseDurationSeconds": Value(leaseSeconds),
-      "imageMinimumGCAge": Value(PodLifecycle.text(imageCollection.minimumAge)),
-      "imageGCHighThresholdPercent": Value(imageCollection.highThreshold),
-      "imageGCLowThresholdPercent": Value(imageCollection.lowThreshold),
+      "imageMinimumGCAge": Value(PodLifecycle.text(imageGarbageCollection.minimumAge)),
+      "imageGCHighThresholdPercent": Value(imageGarbageCollection.highThreshold),
+      "imageGCLowThresholdPercent": Value(imageGarbageCollection.lowThreshold),
       "containerLogMaxSize": Value("\(ContainerLog.fileBytes >> 20)Mi"),
     ]
     if let clusterDNS { configuration["clusterDNS"] = [Value(clusterDNS)] }

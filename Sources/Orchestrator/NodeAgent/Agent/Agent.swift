@@ -51,7 +51,7 @@ public final class Agent: Sendable {
     public var manifestPath: String?
     /// How often that is read though nothing told of a change.
     public var manifestInterval: Duration = .seconds(20)
-    public var imageCollection = ImageCollection()
+    public var imageGarbageCollection = ImageGarbageCollection()
     /// The kernel parameters that pods may set.
     public var sysctls = SysctlAllowlist()
 
@@ -163,10 +163,10 @@ public final class Agent: Sendable {
     }
   }
 
-  private func collectImages() async {
-    while (try? await Task.sleep(for: ImageCollection.interval)) != nil {
+  private func garbageCollectImages() async {
+    while (try? await Task.sleep(for: ImageGarbageCollection.interval)) != nil {
       do {
-        let count = try await runtime.collectImages(settings.imageCollection)
+        let count = try await runtime.garbageCollectImages(settings.imageGarbageCollection)
         if count > 0 { logger.info("the disk is nearly full: removed \(count) images that nobody uses") }
       } catch {
         logger.warning("unused images can't be removed: \(error)")
@@ -209,7 +209,7 @@ public final class Agent: Sendable {
       group.addTask { await self.keepCertificate(of: listener) }
       group.addTask { try await self.keepNode(port: port) }
       group.addTask { await self.keepLease() }
-      group.addTask { await self.collectImages() }
+      group.addTask { await self.garbageCollectImages() }
       group.addTask { await pods.run() }
       group.addTask { await self.services.run() }
       group.addTask { await self.localVolumes.run() }

@@ -63,7 +63,7 @@ extension CrunRuntime {
     if sandbox.sharesProcesses {
       let files = SandboxFiles.processes(self.directory(sandbox.id))
       guard let pid = Disk.readLine(files + "/pid") else {
-        throw RuntimeError(.notFound, "sandbox \(sandbox.id) has no first process")
+        throw RuntimeError(.notFound, "sandbox \(sandbox.id) has no pause container")
       }
       namespaces.append(("pid", "/proc/\(pid)/ns/pid"))
     } else if let target = configuration.processNamespace, !sandbox.usesHostPID {

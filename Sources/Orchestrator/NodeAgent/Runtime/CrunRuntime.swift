@@ -230,7 +230,7 @@ public final class CrunRuntime: ContainerRuntime {
   /// Removes images that nobody uses, if the disk is nearly full.
   ///
   /// - Returns: how many went.
-  func collectImages(_ rules: ImageCollection) async throws -> Int {
+  func garbageCollectImages(_ rules: ImageGarbageCollection) async throws -> Int {
     let images = settings.images
     let used = Set(
       pods().flatMap(\.containers).compactMap { container in

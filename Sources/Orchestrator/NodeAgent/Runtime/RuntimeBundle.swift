@@ -150,7 +150,7 @@ struct RuntimeBundle {
       if let profile = security.systemCallProfile {
         linux["seccomp"] = profile
       } else if security.filtersSystemCalls {
-        linux["seccomp"] = SystemCallFilter.json(capabilities)
+        linux["seccomp"] = SeccompProfile.json(capabilities)
       }
       linux["maskedPaths"] = [
         "/proc/acpi", "/proc/asound", "/proc/kcore", "/proc/keys", "/proc/latency_stats",

@@ -300,7 +300,7 @@ extension Shim {
       let ready = Set(polls.filter { $0.revents != 0 }.map(\.fd))
       for id in Array(containers.keys) { serve(id, ready) }
     }
-    endProcesses()
+    stopPauseContainer()
     record.cgroups.remove(record.cgroupPath)
     hasEnded = true
   }

@@ -20,7 +20,7 @@ import KubeAPI
 /// - Every mount a pod needs (overlay roots, memory volumes, `/dev/shm`) is made in its mount
 ///   namespace and ends with it too. The node's mount table never sees them.
 /// - Where the pod's containers share their processes, it starts the one that holds the namespace for them
-///   (``FirstProcess``), and ends with it.
+///   (``PauseContainer``), and ends with it.
 /// - It is a subreaper: when `crun create` returns, the container's first process becomes the shim's
 ///   child. Its end is seen through a pidfd, its exit code read by wait, its cgroup's OOM counter before
 ///   the cgroup goes.
@@ -62,7 +62,7 @@ public struct Shim: ~Copyable {
   var heldLayers: Set<String> = []
   var states: [ContainerID: ContainerState] = [:]
   var connections: [Int32: Connection] = [:]
-  let processes: Processes?
+  let pauseProcess: PauseProcess?
   private let listener: Descriptor
   var hasEnded = false
   var listenerNumber: Int32 { listener.number }
@@ -158,9 +158,9 @@ public struct Shim: ~Copyable {
     let listener = Descriptor(
       owning: try SystemError.check(
         clinux_listen(directory, SandboxFiles.socketName, 16), "listen on", directory))
-    let processes = try Self.startProcesses(record, directory)
+    let pauseProcess = try Self.startPauseContainer(record, directory)
     self.listener = listener
-    self.processes = processes
+    self.pauseProcess = pauseProcess
     self.directory = directory
     self.record = record
   }
@@ -183,8 +183,8 @@ public struct Shim: ~Copyable {
           polls.append(pollfd(fd: container.input, events: Int16(POLLOUT), revents: 0))
         }
       }
-      if let processes, !hasEnded {
-        polls.append(pollfd(fd: processes.process, events: Int16(POLLIN), revents: 0))
+      if let pauseProcess, !hasEnded {
+        polls.append(pollfd(fd: pauseProcess.process, events: Int16(POLLIN), revents: 0))
       }
       let count = poll(&polls, nfds_t(polls.count), timeout())
       if count < 0, errno != EINTR { return }
@@ -197,7 +197,7 @@ public struct Shim: ~Copyable {
       if ready.contains(listener.number) { accept() }
       enforceDeadlines()
       // Nothing can start in a process namespace whose first process has ended.
-      if let processes, !hasEnded, ready.contains(processes.process) { end() }
+      if let pauseProcess, !hasEnded, ready.contains(pauseProcess.process) { end() }
       reapOrphans()
     }
   }
@@ -231,7 +231,7 @@ public struct Shim: ~Copyable {
 
   /// Descendants that lost their parents, which happens only in the node's process namespace.
   private func reapOrphans() {
-    let known = Set(containers.values.map(\.pid) + [processes?.pid ?? 0])
+    let known = Set(containers.values.map(\.pid) + [pauseProcess?.pid ?? 0])
     for pid in Self.children() where !known.contains(pid) {
       var code: Int32 = 0
       var signal: Int32 = 0

@@ -1,10 +1,10 @@
 import KubeAPI
 
-/// When images that nobody uses have to go, and which.
+/// Image garbage collection: decides when unused images are removed, and which.
 ///
 /// Nothing happens until the disk is nearly full. Then images go that came from a registry, and so can be had again: the
 /// one first that was used longest ago, until there is room. Source: Kubernetes, "Garbage Collection", unused images.
-public struct ImageCollection: Sendable, Equatable {
+public struct ImageGarbageCollection: Sendable, Equatable {
   /// Percent of the disk in use above which images go: `--image-gc-high-threshold`.
   public var highThreshold: Int64 = 85
   /// Percent to which their going is to bring it: `--image-gc-low-threshold`.

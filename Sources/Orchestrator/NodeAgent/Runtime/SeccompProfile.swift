@@ -1,11 +1,11 @@
 import KubeAPI
 
-/// Which system calls a container with the profile `RuntimeDefault` may not make.
+/// The seccomp profile `RuntimeDefault`: the system calls that a container may not make.
 ///
 /// Refused are calls that reach out of the container, or into parts of the kernel that programs in containers have no use
 /// for. Where a capability is what permits a call, whoever has it may make it.
 /// Source: Kubernetes, "Restrict a Container's Syscalls with seccomp"; capabilities(7).
-enum SystemCallFilter {
+enum SeccompProfile {
   /// Calls, and the capabilities of which one is enough.
   private static let rules: [(calls: [String], capabilities: Set<String>)] = [
     (

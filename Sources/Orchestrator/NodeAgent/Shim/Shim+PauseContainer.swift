@@ -3,18 +3,18 @@ import Glibc
 import KubeAPI
 
 extension Shim {
-  /// The process that holds the pod's process namespace; see ``FirstProcess``.
-  struct Processes {
+  /// The process that holds the pod's process namespace; see ``PauseContainer``.
+  struct PauseProcess {
     let pid: pid_t
     /// A pidfd, readable once the process has ended.
     let process: Int32
   }
 
-  /// Starts the pod's first process, if its containers share their processes. The agent finds its number in
+  /// Starts the pause container, if the pod's containers share a process namespace. The agent finds its pid in
   /// the directory, for the containers to join.
-  static func startProcesses(_ record: SandboxRecord, _ directory: String) throws -> Processes? {
+  static func startPauseContainer(_ record: SandboxRecord, _ directory: String) throws -> PauseProcess? {
     guard record.sharesProcesses else { return nil }
-    guard let program = FirstProcess.program else {
+    guard let program = PauseContainer.program else {
       throw RuntimeError(
         .unavailable, "shareProcessNamespace is not supported on \(Machine.architecture)")
     }
@@ -22,7 +22,7 @@ extension Shim {
     try Disk.makeDirectories(own + "/rootfs", mode: 0o755)
     try Disk.write(program, to: own + "/rootfs/pause", mode: 0o555)
     try Disk.write(
-      FirstProcess.bundle(record.cgroups, cgroupPath: "\(record.cgroupPath)/\(record.id)"),
+      PauseContainer.bundle(record.cgroups, cgroupPath: "\(record.cgroupPath)/\(record.id)"),
       to: own + "/config.json")
     let errors = own + "/crun.log"
     let code = Crun(record).run(
@@ -36,19 +36,19 @@ extension Shim {
     // for that, so it isn't in the bundle, where a refusal would fail the pod.
     _ = try? Descriptor(opening: "/proc/\(pid)/oom_score_adj", O_WRONLY).writeAll(
       Array("-998".utf8))
-    return Processes(
+    return PauseProcess(
       pid: pid, process: try SystemError.check(clinux_pidfd_open(pid), "watch process", "\(pid)"))
   }
 
   /// Ends the namespace, and whatever still runs in it.
-  func endProcesses() {
-    guard let processes else { return }
-    kill(processes.pid, SIGKILL)
-    var wait = pollfd(fd: processes.process, events: Int16(POLLIN), revents: 0)
+  func stopPauseContainer() {
+    guard let pauseProcess else { return }
+    kill(pauseProcess.pid, SIGKILL)
+    var wait = pollfd(fd: pauseProcess.process, events: Int16(POLLIN), revents: 0)
     _ = poll(&wait, 1, 10_000)
     var code: Int32 = 0
     var signal: Int32 = 0
-    _ = clinux_reap(processes.pid, &code, &signal)
+    _ = clinux_reap(pauseProcess.pid, &code, &signal)
     _ = Crun(record).run(["delete", "--force", record.id.rawValue])
   }
 }

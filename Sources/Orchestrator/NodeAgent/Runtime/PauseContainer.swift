@@ -1,6 +1,6 @@
 import KubeAPI
 
-/// The program and the OCI configuration of the process that owns a pod's shared process namespace
+/// The program and the OCI configuration of the pause container, which owns a pod's shared process namespace
 /// (`spec.shareProcessNamespace`).
 ///
 /// A process namespace lives and dies with its process 1, which is also who inherits its orphans. That
@@ -9,7 +9,7 @@ import KubeAPI
 /// `/proc/1/root` to the node's files. So it is a container too, with a root directory that holds nothing
 /// but a program of 152 bytes that sleeps, run as nobody and without a capability. Kubernetes' `pause`
 /// does the same, and goes by the same name in `ps`.
-enum FirstProcess {
+enum PauseContainer {
   /// An ELF executable for this machine, or nil for an architecture that was not thought of.
   static var program: [UInt8]? {
     #if arch(x86_64)
