@@ -62,28 +62,28 @@ struct FrontendTests {
   }
 
   @Test("a client stays with its target for a time after its last connection")
-  func memory() {
-    var memory = ClientMemory()
+  func sessionAffinity() {
+    var affinity = SessionAffinity()
     let start = ContinuousClock.now
-    memory.remember(targets[0], for: "10.0.0.1", now: start)
-    #expect(memory.target(of: "10.0.0.1", seconds: 10, now: start + .seconds(9)) == targets[0])
-    #expect(memory.target(of: "10.0.0.1", seconds: 10, now: start + .seconds(10)) == nil)
-    #expect(memory.target(of: "10.0.0.2", seconds: 10, now: start) == nil)
-    memory.forget("10.0.0.1")
-    #expect(memory.target(of: "10.0.0.1", seconds: 10, now: start) == nil)
+    affinity.remember(targets[0], for: "10.0.0.1", now: start)
+    #expect(affinity.target(of: "10.0.0.1", seconds: 10, now: start + .seconds(9)) == targets[0])
+    #expect(affinity.target(of: "10.0.0.1", seconds: 10, now: start + .seconds(10)) == nil)
+    #expect(affinity.target(of: "10.0.0.2", seconds: 10, now: start) == nil)
+    affinity.forget("10.0.0.1")
+    #expect(affinity.target(of: "10.0.0.1", seconds: 10, now: start) == nil)
   }
 
   @Test("however many clients come, a bounded number is remembered, the newest among them")
   func bound() {
-    var memory = ClientMemory()
+    var affinity = SessionAffinity()
     let start = ContinuousClock.now
-    let count = ClientMemory.Limits.clients
+    let count = SessionAffinity.Limits.clients
     for number in 0...count {
-      memory.remember(targets[0], for: "\(number)", now: start + .milliseconds(number))
+      affinity.remember(targets[0], for: "\(number)", now: start + .milliseconds(number))
     }
     let end = start + .milliseconds(count)
-    #expect(memory.target(of: "0", seconds: 10_800, now: end) == nil)
-    #expect(memory.target(of: "\(count - 1)", seconds: 10_800, now: end) == targets[0])
-    #expect(memory.target(of: "\(count)", seconds: 10_800, now: end) == targets[0])
+    #expect(affinity.target(of: "0", seconds: 10_800, now: end) == nil)
+    #expect(affinity.target(of: "\(count - 1)", seconds: 10_800, now: end) == targets[0])
+    #expect(affinity.target(of: "\(count)", seconds: 10_800, now: end) == targets[0])
   }
 }

@@ -3,16 +3,16 @@ import Synchronization
 /// A frontend as those who serve its clients see it: it changes under them.
 final class Route: Sendable {
   /// Shared by all places of one service port.
-  final class Memory: Sendable {
-    let clients = Mutex(ClientMemory())
+  final class SharedAffinity: Sendable {
+    let clients = Mutex(SessionAffinity())
   }
 
   private let frontend: Mutex<Frontend>
-  private let memory: Memory
+  private let affinity: SharedAffinity
 
-  init(_ frontend: Frontend, memory: Memory) {
+  init(_ frontend: Frontend, affinity: SharedAffinity) {
     self.frontend = Mutex(frontend)
-    self.memory = memory
+    self.affinity = affinity
   }
 
   func change(to new: Frontend) { frontend.withLock { $0 = new } }
@@ -22,7 +22,7 @@ final class Route: Sendable {
     let frontend = frontend.withLock { $0 }
     guard frontend.admits(client) else { return [] }
     let remembered = frontend.affinitySeconds.flatMap { seconds in
-      memory.clients.withLock { $0.target(of: client, seconds: seconds, now: .now) }
+      affinity.clients.withLock { $0.target(of: client, seconds: seconds, now: .now) }
     }
     return frontend.candidates(remembered: remembered)
   }
@@ -30,11 +30,11 @@ final class Route: Sendable {
   /// Notes that a client has a connection to a target.
   func remember(_ target: ServicePort.Target, for client: String) {
     guard frontend.withLock({ $0.affinitySeconds }) != nil else { return }
-    memory.clients.withLock { $0.remember(target, for: client, now: .now) }
+    affinity.clients.withLock { $0.remember(target, for: client, now: .now) }
   }
 
   /// Notes that a client's target takes nothing more.
-  func forget(_ client: String) { memory.clients.withLock { $0.forget(client) } }
+  func forget(_ client: String) { affinity.clients.withLock { $0.forget(client) } }
 
   func leads(to target: ServicePort.Target) -> Bool {
     frontend.withLock { $0.targets.contains(target) }

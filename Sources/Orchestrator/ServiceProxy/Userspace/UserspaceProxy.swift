@@ -35,7 +35,7 @@ public actor UserspaceProxy: RuleKeeper {
   /// Where nobody can be served, and why: each is told once.
   private var refusals: [Frontend.Place: String] = [:]
   /// By ``ServicePort/id``.
-  private var memories: [String: Route.Memory] = [:]
+  private var affinities: [String: Route.SharedAffinity] = [:]
   /// The newest change; each begins when the one before it has ended.
   private var work: Task<Void, Never>?
   private var retrying: Task<Void, Never>?
@@ -55,7 +55,7 @@ public actor UserspaceProxy: RuleKeeper {
   /// Never throws: what can't be served is told in the log.
   public func apply(_ rules: RuleSet, after old: RuleSet?) async {
     frontends = Frontend.all(rules)
-    memories = memories.filter { rules.ports[$0.key] != nil }
+    affinities = affinities.filter { rules.ports[$0.key] != nil }
     await serve()
     if retrying == nil {
       retrying = Task { [weak self] in
@@ -111,9 +111,9 @@ public actor UserspaceProxy: RuleKeeper {
 
   private func open(_ place: Frontend.Place, _ frontend: Frontend) async {
     // Also where nothing is to be remembered: that may change while the place is served.
-    let memory = memories[frontend.service] ?? Route.Memory()
-    memories[frontend.service] = memory
-    let route = Route(frontend, memory: memory)
+    let affinity = affinities[frontend.service] ?? Route.SharedAffinity()
+    affinities[frontend.service] = affinity
+    let route = Route(frontend, affinity: affinity)
     do {
       let address = try SocketAddress(ipAddress: place.address, port: place.port)
       let channel =
