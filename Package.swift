@@ -192,8 +192,8 @@ let package = Package(
     .target(
       name: "NodeAgent",
       dependencies: [
-        "Primitives", "KubeAPI", "KubeYAML", "KubeClient", "HTTP1Client", "HTTP2", "HTTPServer", "CLinux", "CZlib",
-        "Netfilter", "PKI", "DNS", certificates, asn1, crypto, nioCore, nioPosix, nioSSL, logging,
+        "Primitives", "KubeAPI", "KubeYAML", "KubeClient", "HTTP1Client", "HTTP2", "HTTPServer", "CLinux",
+        "Compression", "Netfilter", "PKI", "DNS", certificates, asn1, crypto, nioCore, nioPosix, nioSSL, logging,
       ],
       path: "Sources/Orchestrator/NodeAgent", swiftSettings: strictBesideFoundation),
     .target(
@@ -210,7 +210,7 @@ let package = Package(
         "Primitives", "Raft", "Persistence", "Replica", "PeerTransport", "EtcdServer", "TransportSecurity", "DNS",
         "HTTP1Client", "EtcdTransport", "EtcdMessages", "EtcdProto", "EtcdStorage", "HTTP2", "APIServer", "Scheduler",
         "Controllers", "NodeAgent", "ServiceProxy", "Netfilter", "PKI", "KubeAPI", "KubeClient", "HTTPServer", "CLinux",
-        "CZlib", arguments, logging, crypto, protobuf, yams, nioCore, nioPosix, nioSSL,
+        "Compression", arguments, logging, crypto, protobuf, yams, nioCore, nioPosix, nioSSL,
       ],
       path: "Sources/Commands/martlet", swiftSettings: commandLine, linkerSettings: selfContained),
     .executableTarget(
@@ -268,6 +268,9 @@ let package = Package(
       name: "martlet-fuzz", dependencies: ["FuzzTargets"], path: "Tests/Testing/Fuzzer", swiftSettings: strict),
 
     // MARK: Tests
+    .testTarget(
+      name: "CompressionTests", dependencies: ["Compression"], path: "Tests/Shared/CompressionTests",
+      swiftSettings: strict),
     .testTarget(
       name: "DNSTests", dependencies: ["Primitives", "DNS"], path: "Tests/Shared/DNSTests", swiftSettings: strict),
     .testTarget(

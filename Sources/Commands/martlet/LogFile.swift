@@ -1,4 +1,4 @@
-import CZlib
+import Compression
 import Foundation
 import Synchronization
 
@@ -141,14 +141,24 @@ final class LogFile: TextOutputStream, Sendable {
 
   /// Leaves the file as it is where that fails.
   private static func compress(_ path: String) {
-    guard let source = FileHandle(forReadingAtPath: path), let target = gzopen(path + ".gz", "wb") else { return }
+    guard let source = FileHandle(forReadingAtPath: path), let deflater = Deflater(.gzip, level: .standard) else {
+      return
+    }
+    let descriptor = Glibc.open(path + ".gz", O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o666)
+    guard descriptor >= 0 else { return }
+    let target = FileHandle(fileDescriptor: descriptor, closeOnDealloc: false)
     var isWhole = true
     do {
-      while isWhole, let piece = try source.read(upToCount: 1 << 20), !piece.isEmpty {
-        isWhole = piece.withUnsafeBytes { gzwrite(target, $0.baseAddress, UInt32($0.count)) } == piece.count
+      var isLast = false
+      while isWhole, !isLast {
+        let piece = [UInt8](try source.read(upToCount: 1 << 20) ?? Data())
+        isLast = piece.isEmpty
+        var compressed: [UInt8] = []
+        isWhole = deflater.deflate(piece[...], flush: isLast ? .finish : .asNeeded, into: &compressed)
+        if !compressed.isEmpty { try target.write(contentsOf: Data(compressed)) }
       }
     } catch { isWhole = false }
-    isWhole = gzclose(target) == Z_OK && isWhole
+    isWhole = close(descriptor) == 0 && isWhole
     unlink(isWhole ? path : path + ".gz")
   }
 }

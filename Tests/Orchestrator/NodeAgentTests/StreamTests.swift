@@ -10,7 +10,17 @@ import Testing
 @Suite("SPDY/3.1") struct SPDYTests {
   @Test func `the dictionary is the standard's`() {
     #expect(SPDYDictionary.bytes.count == 1_423)
-    #expect(SPDYDictionary.checksum == 0xE3C6_A7C2)
+    #expect(Self.adler32(SPDYDictionary.bytes) == 0xE3C6_A7C2)
+  }
+
+  /// Source: RFC 1950, section 8.2.
+  private static func adler32(_ bytes: [UInt8]) -> UInt32 {
+    var (low, high): (UInt32, UInt32) = (1, 0)
+    for byte in bytes {
+      low = (low + UInt32(byte)) % 65_521
+      high = (high + low) % 65_521
+    }
+    return high << 16 | low
   }
 
   private static let headers = [

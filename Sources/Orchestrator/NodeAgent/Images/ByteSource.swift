@@ -1,4 +1,4 @@
-import CZlib
+import Compression
 import Glibc
 
 /// Bytes that come piece by piece: a file, or the inflated content of another source.
@@ -38,8 +38,7 @@ struct FileSource: ByteSource, ~Copyable {
 struct InflatingSource: ByteSource, ~Copyable {
   private var base: FileSource
   private var mode = Mode.unknown
-  private var input: [UInt8] = []
-  private var inputOffset = 0
+  private var input: ArraySlice<UInt8> = []
   private var isInputAtEnd = false
   private var hasher = Digest.Hasher()
   /// How much has come out, in bytes.
@@ -48,20 +47,12 @@ struct InflatingSource: ByteSource, ~Copyable {
   private enum Mode {
     case unknown
     case plain
-    case gzip(UnsafeMutablePointer<z_stream>, isBetweenMembers: Bool)
+    case gzip(Inflater, isBetweenMembers: Bool)
   }
 
   static let pieceBytes = 256 << 10
 
   init(_ base: consuming FileSource) { self.base = base }
-
-  deinit {
-    if case .gzip(let stream, _) = mode {
-      inflateEnd(stream)
-      stream.deinitialize(count: 1)
-      stream.deallocate()
-    }
-  }
 
   /// The digest of the inflated content so far.
   var digest: Digest { hasher.finish() }
@@ -71,15 +62,14 @@ struct InflatingSource: ByteSource, ~Copyable {
     let piece: [UInt8]
     switch mode {
     case .unknown, .plain:
-      if inputOffset < input.count {
-        piece = Array(input[inputOffset...])
+      if !input.isEmpty {
+        piece = Array(input)
         input = []
-        inputOffset = 0
       } else {
         piece = try base.next()
       }
-    case .gzip(let stream, _):
-      piece = try inflatePiece(stream)
+    case .gzip(let inflater, _):
+      piece = try inflatePiece(inflater)
     }
     piece.withUnsafeBytes { hasher.update($0) }
     count += Int64(piece.count)
@@ -92,71 +82,36 @@ struct InflatingSource: ByteSource, ~Copyable {
       if piece.isEmpty { break }
       input += piece
     }
-    guard input.count >= 2, input[0] == 0x1F, input[1] == 0x8B else {
-      if input.count >= 4, input[0] == 0x28, input[1] == 0xB5, input[2] == 0x2F, input[3] == 0xFD {
+    guard input.starts(with: [0x1F, 0x8B]) else {
+      if input.starts(with: [0x28, 0xB5, 0x2F, 0xFD]) {
         throw ImageError(
           .corrupt, "layers compressed with zstd are not supported; recompress them with gzip")
       }
       mode = .plain
       return
     }
-    let stream = UnsafeMutablePointer<z_stream>.allocate(capacity: 1)
-    stream.initialize(to: z_stream())
-    // 15 + 16: a window of 32 KiB, and the gzip format with its checksum.
-    guard
-      inflateInit2_(stream, 31, ZLIB_VERSION, Int32(MemoryLayout<z_stream>.size)) == Z_OK
-    else {
-      stream.deinitialize(count: 1)
-      stream.deallocate()
-      throw ImageError(.system, "zlib could not be started")
-    }
-    mode = .gzip(stream, isBetweenMembers: false)
+    guard let inflater = Inflater(.gzip) else { throw ImageError(.system, "zlib could not be started") }
+    mode = .gzip(inflater, isBetweenMembers: false)
   }
 
-  private mutating func inflatePiece(_ stream: UnsafeMutablePointer<z_stream>) throws -> [UInt8] {
+  private mutating func inflatePiece(_ inflater: Inflater) throws -> [UInt8] {
     while true {
-      if inputOffset == input.count, !isInputAtEnd {
-        input = try base.next()
-        inputOffset = 0
+      if input.isEmpty, !isInputAtEnd {
+        input = try base.next()[...]
         isInputAtEnd = input.isEmpty
       }
       if case .gzip(_, let isBetweenMembers) = mode, isBetweenMembers {
         if isInputAtEnd { return [] }
         // Only zeros may follow the last member (tape padding).
-        if input[inputOffset] == 0 {
-          inputOffset += 1
-          continue
-        }
-        guard inflateReset(stream) == Z_OK else {
-          throw ImageError(.corrupt, "gzip: broken stream")
-        }
-        mode = .gzip(stream, isBetweenMembers: false)
+        input = input.drop { $0 == 0 }
+        if input.isEmpty { continue }
+        inflater.reset()
       }
       if isInputAtEnd { throw ImageError(.corrupt, "gzip: the stream ends in the middle") }
-
-      var status: Int32 = Z_OK
-      var consumed = 0
-      let available = input.count - inputOffset
-      let piece = [UInt8](unsafeUninitializedCapacity: Self.pieceBytes) { output, produced in
-        input.withUnsafeMutableBytes { bytes in
-          stream.pointee.next_in =
-            (bytes.baseAddress! + inputOffset).assumingMemoryBound(to: Bytef.self)
-          stream.pointee.avail_in = UInt32(available)
-          stream.pointee.next_out = output.baseAddress
-          stream.pointee.avail_out = UInt32(Self.pieceBytes)
-          status = inflate(stream, Z_NO_FLUSH)
-          consumed = available - Int(stream.pointee.avail_in)
-          produced = Self.pieceBytes - Int(stream.pointee.avail_out)
-          stream.pointee.next_in = nil
-        }
+      guard let (piece, isEnd) = inflater.inflate(&input, limit: Self.pieceBytes) else {
+        throw ImageError(.corrupt, "gzip: damaged data")
       }
-      inputOffset += consumed
-      switch status {
-      case Z_STREAM_END: mode = .gzip(stream, isBetweenMembers: true)
-      case Z_OK: break
-      case Z_BUF_ERROR where consumed > 0 || !piece.isEmpty: break
-      default: throw ImageError(.corrupt, "gzip: damaged data")
-      }
+      mode = .gzip(inflater, isBetweenMembers: isEnd)
       if !piece.isEmpty { return piece }
     }
   }

@@ -1,5 +1,3 @@
-import CZlib
-
 /// The text with which both sides of SPDY/3.1 prime their header compression ("SPDY Protocol - Draft 3",
 /// section 2.6.10.1): names with their lengths, then common values. zlib knows it by its Adler-32 sum,
 /// 0xE3C6A7C2, which a test checks.
@@ -33,8 +31,4 @@ enum SPDYDictionary {
     ] { bytes += entry(text) }
     return bytes + Array(values.utf8)
   }()
-
-  static var checksum: UInt {
-    adler32(adler32(0, nil, 0), bytes, UInt32(bytes.count))
-  }
 }

@@ -1,4 +1,4 @@
-import CZlib
+import Compression
 import Primitives
 
 /// What SPDY/3.1's frames say, as far as Kubernetes' streams use it.
@@ -154,18 +154,8 @@ struct SPDYWriter: ~Copyable {
 
 /// `count, (length, name, length, value)…`, all numbers of 32 bits.
 private struct HeaderInflater: ~Copyable {
-  private let stream = UnsafeMutablePointer<z_stream>.allocate(capacity: 1)
-  private var isReady: Bool
-
-  init() {
-    stream.initialize(to: z_stream())
-    isReady = inflateInit_(stream, ZLIB_VERSION, Int32(MemoryLayout<z_stream>.size)) == Z_OK
-  }
-
-  deinit {
-    inflateEnd(stream)
-    stream.deallocate()
-  }
+  /// Nil after a block that couldn't be read: each block depends on those before it.
+  private var inflater = Inflater(.zlib(dictionary: SPDYDictionary.bytes))
 
   mutating func headers(_ block: ArraySlice<UInt8>) throws(SPDYError) -> [SPDYHeader] {
     let bytes = try inflate(block)
@@ -193,50 +183,19 @@ private struct HeaderInflater: ~Copyable {
   }
 
   private mutating func inflate(_ block: ArraySlice<UInt8>) throws(SPDYError) -> [UInt8] {
-    guard isReady else { throw SPDYError(description: "zlib could not be started") }
-    var input = Array(block)
-    var output = [UInt8](repeating: 0, count: SPDYReader.Limits.headerBytes)
-    let count = input.withUnsafeMutableBufferPointer { input in
-      output.withUnsafeMutableBufferPointer { output -> Int? in
-        stream.pointee.next_in = input.baseAddress
-        stream.pointee.avail_in = UInt32(input.count)
-        stream.pointee.next_out = output.baseAddress
-        stream.pointee.avail_out = UInt32(output.count)
-        var status = CZlib.inflate(stream, Z_SYNC_FLUSH)
-        if status == Z_NEED_DICT {
-          guard
-            inflateSetDictionary(
-              stream, SPDYDictionary.bytes, UInt32(SPDYDictionary.bytes.count)) == Z_OK
-          else { return nil }
-          status = CZlib.inflate(stream, Z_SYNC_FLUSH)
-        }
-        guard status == Z_OK || status == Z_BUF_ERROR, stream.pointee.avail_in == 0 else {
-          return nil
-        }
-        return output.count - Int(stream.pointee.avail_out)
-      }
-    }
-    guard let count else {
-      isReady = false
+    guard let inflater else { throw SPDYError(description: "zlib could not be started") }
+    var input = block
+    guard let (bytes, isEnd) = inflater.inflate(&input, limit: SPDYReader.Limits.headerBytes), !isEnd, input.isEmpty
+    else {
+      self.inflater = nil
       throw SPDYError(description: "a header block that can't be inflated")
     }
-    return Array(output[..<count])
+    return bytes
   }
 }
 
 private struct HeaderDeflater: ~Copyable {
-  private let stream = UnsafeMutablePointer<z_stream>.allocate(capacity: 1)
-
-  init() {
-    stream.initialize(to: z_stream())
-    _ = deflateInit_(stream, 6, ZLIB_VERSION, Int32(MemoryLayout<z_stream>.size))
-    _ = deflateSetDictionary(stream, SPDYDictionary.bytes, UInt32(SPDYDictionary.bytes.count))
-  }
-
-  deinit {
-    deflateEnd(stream)
-    stream.deallocate()
-  }
+  private let deflater = Deflater(.zlib(dictionary: SPDYDictionary.bytes), level: .standard)
 
   mutating func block(_ headers: [SPDYHeader]) -> [UInt8] {
     func word(_ value: Int) -> [UInt8] {
@@ -246,17 +205,8 @@ private struct HeaderDeflater: ~Copyable {
     for header in headers {
       for text in [header.name, header.value] { input += word(text.utf8.count) + Array(text.utf8) }
     }
-    var output = [UInt8](repeating: 0, count: Int(deflateBound(stream, UInt(input.count))) + 64)
-    let count = input.withUnsafeMutableBufferPointer { input in
-      output.withUnsafeMutableBufferPointer { output in
-        stream.pointee.next_in = input.baseAddress
-        stream.pointee.avail_in = UInt32(input.count)
-        stream.pointee.next_out = output.baseAddress
-        stream.pointee.avail_out = UInt32(output.count)
-        _ = deflate(stream, Z_SYNC_FLUSH)
-        return output.count - Int(stream.pointee.avail_out)
-      }
-    }
-    return Array(output[..<count])
+    var output: [UInt8] = []
+    _ = deflater?.deflate(input[...], flush: .sync, into: &output)
+    return output
   }
 }
