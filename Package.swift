@@ -118,6 +118,7 @@ let package = Package(
     .target(
       name: "PKI", dependencies: [certificates, asn1, crypto], path: "Sources/Shared/PKI", swiftSettings: strict),
     .target(name: "Compression", dependencies: ["CZlib"], path: "Sources/Shared/Compression", swiftSettings: strict),
+    .target(name: "Spawn", dependencies: ["CLinux"], path: "Sources/Shared/Spawn", swiftSettings: strict),
     .target(name: "DNS", dependencies: ["CResolve"], path: "Sources/Shared/DNS", swiftSettings: strict),
     .target(name: "Primitives", dependencies: ["CProcessor"], path: "Sources/Shared/Primitives", swiftSettings: core),
     .target(name: "EtcdWire", dependencies: ["Primitives"], path: "Sources/Shared/EtcdWire", swiftSettings: core),
@@ -170,7 +171,9 @@ let package = Package(
       path: "Sources/Store/PeerTransport", swiftSettings: fastInside),
 
     // MARK: Orchestrator
-    .target(name: "Netfilter", dependencies: ["CLinux"], path: "Sources/Orchestrator/Netfilter", swiftSettings: strict),
+    .target(
+      name: "Netfilter", dependencies: ["CLinux", "Spawn"], path: "Sources/Orchestrator/Netfilter",
+      swiftSettings: strict),
     .target(name: "CEL", dependencies: ["Primitives"], path: "Sources/Orchestrator/CEL", swiftSettings: fast),
     .target(
       name: "KubeAPI", dependencies: ["Primitives", "CEL"], path: "Sources/Orchestrator/KubeAPI", swiftSettings: fast),
@@ -193,7 +196,8 @@ let package = Package(
       name: "NodeAgent",
       dependencies: [
         "Primitives", "KubeAPI", "KubeYAML", "KubeClient", "HTTP1Client", "HTTP2", "HTTPServer", "CLinux",
-        "Compression", "Netfilter", "PKI", "DNS", certificates, asn1, crypto, nioCore, nioPosix, nioSSL, logging,
+        "Compression", "Spawn", "Netfilter", "PKI", "DNS", certificates, asn1, crypto, nioCore, nioPosix, nioSSL,
+        logging,
       ],
       path: "Sources/Orchestrator/NodeAgent", swiftSettings: strictBesideFoundation),
     .target(
@@ -210,7 +214,7 @@ let package = Package(
         "Primitives", "Raft", "Persistence", "Replica", "PeerTransport", "EtcdServer", "TransportSecurity", "DNS",
         "HTTP1Client", "EtcdTransport", "EtcdMessages", "EtcdProto", "EtcdStorage", "HTTP2", "APIServer", "Scheduler",
         "Controllers", "NodeAgent", "ServiceProxy", "Netfilter", "PKI", "KubeAPI", "KubeClient", "HTTPServer", "CLinux",
-        "Compression", arguments, logging, crypto, protobuf, yams, nioCore, nioPosix, nioSSL,
+        "Compression", "Spawn", arguments, logging, crypto, protobuf, yams, nioCore, nioPosix, nioSSL,
       ],
       path: "Sources/Commands/martlet", swiftSettings: commandLine, linkerSettings: selfContained),
     .executableTarget(
@@ -357,7 +361,7 @@ let package = Package(
       name: "NodeAgentTests",
       dependencies: [
         "KubeAPI", "NodeAgent", "Netfilter", "CLinux", "HTTP1Client", "HTTPServer", "TestKit", "martlet-shim-fixture",
-        logging, nioCore, nioPosix, "DNS",
+        logging, nioCore, nioPosix, "DNS", "Spawn",
       ],
       path: "Tests/Orchestrator/NodeAgentTests", exclude: ["Golden"], swiftSettings: strictBesideFoundation),
     // Real members under faults; `Scripts/find-bugs/fault-run`, and for a minute `ConformanceTests`.

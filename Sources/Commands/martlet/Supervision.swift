@@ -23,10 +23,10 @@ enum Supervision {
   /// Starts a part.
   ///
   /// - Parameter start: gets the part's standard input. The environment is right while it runs.
-  static func start<Result>(_ start: (_ input: CInt) -> Result) -> Result {
+  static func start<Result>(_ start: (_ input: CInt) throws -> Result) rethrows -> Result {
     if lifeline >= 0 { setenv(variable, "1", 1) }
     defer { unsetenv(variable) }
-    return start(lifeline)
+    return try start(lifeline)
   }
 
   /// Lets this process, if it is a part, end as by SIGTERM when its supervisor is gone.

@@ -1,6 +1,7 @@
 import CLinux
 import Dispatch
 import Glibc
+import Spawn
 
 /// Runs `nft -f -`.
 public enum NftCommand {
@@ -43,35 +44,18 @@ public enum NftCommand {
       throw Failure(description: "no pipe")
     }
     defer { for descriptor in [input[1], output[0]] where descriptor >= 0 { close(descriptor) } }
-    let arguments: [String] = [path, "-f", "-"]
-    var words: [UnsafeMutablePointer<CChar>?] = arguments.map { strdup($0) } + [nil]
-    var none: [UnsafeMutablePointer<CChar>?] = [nil]
-    defer { for word in words { free(word) } }
-    var pid: pid_t = 0
-    let outcome = words.withUnsafeMutableBufferPointer { words in
-      none.withUnsafeMutableBufferPointer { none in
-        path.withCString { path in
-          var request = clinux_spawn_request()
-          request.path = path
-          request.arguments = UnsafePointer(words.baseAddress!)
-          request.environment = UnsafePointer(none.baseAddress!)
-          request.input = input[0]
-          request.output = -1
-          request.error = output[1]
-          request.mount_namespace = -1
-          request.network_namespace = -1
-          return clinux_spawn(&request, &pid)
-        }
-      }
-    }
-    close(input[0])
-    close(output[1])
-    guard outcome == 0 else {
-      throw Failure(description: "nft can't be started: \(String(cString: strerror(-outcome)))")
+    var nft = ChildProcess(path, ["-f", "-"])
+    nft.input = input[0]
+    nft.error = output[1]
+    let pid: pid_t
+    do {
+      defer { for descriptor in [nft.input, nft.error] { close(descriptor) } }
+      pid = try nft.spawn()
+    } catch {
+      throw Failure(description: "nft can't be started: \(error)")
     }
     let complaint = feed(Array(script.utf8), &input[1], output[0])
-    var status: Int32 = 0
-    while waitpid(pid, &status, 0) < 0, errno == EINTR {}
+    let status = ChildProcess.wait(for: pid)
     guard status == 0 else {
       throw Failure(description: complaint.isEmpty ? "nft ended with status \(status)" : complaint)
     }

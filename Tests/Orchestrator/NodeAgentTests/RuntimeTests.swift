@@ -4,6 +4,7 @@ import HTTPServer
 import KubeAPI
 import Logging
 import NIOPosix
+import Spawn
 import TestKit
 import Testing
 
@@ -12,8 +13,8 @@ import Testing
 /// Why the machine can't run containers, or nil if it can.
 let runtimeObstacle: String? = {
   if geteuid() != 0 { return "needs root" }
-  if Program.find("crun") == nil { return "needs crun" }
-  if Program.find("busybox") == nil { return "needs busybox-static" }
+  if Executable.find("crun") == nil { return "needs crun" }
+  if Executable.find("busybox") == nil { return "needs busybox-static" }
   return nil
 }()
 

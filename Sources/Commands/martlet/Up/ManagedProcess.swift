@@ -1,4 +1,5 @@
 import CLinux
+import Spawn
 
 #if canImport(Glibc)
   import Glibc
@@ -42,7 +43,6 @@ final class ManagedProcess {
     let log = open(logPath, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o644)
     guard log >= 0 else { throw StartFailure("cannot write \(logPath): \(errorText(errno))") }
     defer { close(log) }
-    let words = ["martlet"] + arguments
     var namespace: Int32 = -1
     defer { if namespace >= 0 { close(namespace) } }
     if let network {
@@ -51,29 +51,23 @@ final class ManagedProcess {
         throw StartFailure("cannot start \(name): the network of \(network.name) is gone")
       }
     }
-    let (inNamespace, newNamespaces) = (namespace, hasOwnNetwork ? CLINUX_NEW_NETWORK : 0)
-    var cArguments = words.map { strdup($0) } + [nil]
-    defer { for word in cArguments { free(word) } }
-    var started: pid_t = 0
-    let code = Supervision.start { input in
-      cArguments.withUnsafeMutableBufferPointer { pointers in
-        var request = clinux_spawn_request()
-        request.path = UnsafePointer(ManagedProcess.executable)
-        request.arguments = UnsafePointer(pointers.baseAddress!)
-        request.environment = UnsafePointer(environ)
-        request.input = input
-        request.output = log
-        request.error = log
-        request.mount_namespace = -1
-        request.network_namespace = inNamespace
-        request.new_namespaces = newNamespaces
-        // Ctrl-C is for us: the parts stop in their order.
-        request.is_apart = 1
-        return clinux_spawn(&request, &started)
+    var child = ChildProcess(Self.executable, arguments)
+    child.name = "martlet"
+    child.environment = nil
+    child.output = log
+    child.error = log
+    child.networkNamespace = namespace
+    child.namespaces = hasOwnNetwork ? CLINUX_NEW_NETWORK : 0
+    // Ctrl-C is for us: the parts stop in their order.
+    child.hasOwnProcessGroup = true
+    do {
+      pid = try Supervision.start { input in
+        child.input = input
+        return try child.spawn()
       }
+    } catch {
+      throw StartFailure("cannot start \(name): \(error)")
     }
-    guard code == 0 else { throw StartFailure("cannot start \(name): \(errorText(-code))") }
-    pid = started
     end = nil
   }
 
@@ -104,11 +98,7 @@ final class ManagedProcess {
   }
 
   /// The path of this very binary, for as long as the process lives.
-  private nonisolated(unsafe) static let executable: UnsafeMutablePointer<CChar> = {
-    var buffer = [CChar](repeating: 0, count: Int(PATH_MAX))
-    let count = readlink("/proc/self/exe", &buffer, buffer.count - 1)
-    return strdup(count > 0 ? Array(buffer[..<count] + [0]) : [0])
-  }()
+  private static let executable: String = Executable.ownPath ?? ""
 }
 
 func errorText(_ code: Int32) -> String { String(cString: strerror(code)) }

@@ -1,4 +1,5 @@
 import Glibc
+import Spawn
 
 /// The few things about files that a command line needs to hand its arguments on.
 public enum NodeFiles {
@@ -21,7 +22,7 @@ public enum NodeFiles {
   /// The path of the running program; where its file was replaced since, the way by which it can still
   /// be started.
   public static var ownExecutable: String {
-    guard let path = Program.ownPath, Disk.exists(path) else { return "/proc/self/exe" }
+    guard let path = Executable.ownPath, Disk.exists(path) else { return "/proc/self/exe" }
     return path
   }
 }

@@ -4,6 +4,7 @@ import HTTPServer
 import KubeAPI
 import NIOCore
 import NIOPosix
+import Spawn
 import Synchronization
 
 /// Programs in running containers, and connections into pods.
@@ -96,7 +97,7 @@ extension CrunRuntime {
         clinux_listen(files.container, files.socketName, 1), "listen in", files.container)
       arguments += ["--console-socket", "\(files.container)/\(files.socketName)"]
     }
-    var program = Program(sandbox.crunPath, arguments + [id.rawValue])
+    var program = ChildProcess(sandbox.crunPath, arguments + [id.rawValue])
     program.environment = ["PATH=/usr/sbin:/usr/bin:/sbin:/bin"]
     program.mountNamespace = namespace.number
     var started = StartedExec(pid: 0)

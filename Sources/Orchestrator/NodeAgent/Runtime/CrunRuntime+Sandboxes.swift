@@ -5,6 +5,7 @@ import KubeAPI
 import Logging
 import NIOCore
 import NIOPosix
+import Spawn
 import Synchronization
 
 extension CrunRuntime {
@@ -200,7 +201,7 @@ extension CrunRuntime {
     var ends: [Int32] = [-1, -1]
     try SystemError.check(clinux_pipe(&ends), "create a pipe")
     defer { close(ends[0]) }
-    var program = Program(
+    var program = ChildProcess(
       settings.shimCommand[0], settings.shimCommand.dropFirst() + [directory])
     program.environment = Self.shimEnvironment
     program.namespaces = CLINUX_NEW_MOUNT
@@ -238,13 +239,12 @@ extension CrunRuntime {
 
   /// Runs the shim's command in its cleaning mode, and waits.
   func runShim(cleaningUp id: SandboxID) {
-    var program = Program(
+    var program = ChildProcess(
       settings.shimCommand[0], settings.shimCommand.dropFirst() + ["--clean-up", directory(id)])
     program.environment = Self.shimEnvironment
     program.namespaces = CLINUX_NEW_MOUNT
     guard let pid = try? program.start() else { return }
-    var status: Int32 = 0
-    while waitpid(pid, &status, 0) < 0, errno == EINTR {}
+    ChildProcess.wait(for: pid)
   }
 
   /// What comes through a non-blocking pipe until it closes; nil if that takes too long.

@@ -4,6 +4,7 @@ import KubeAPI
 import Logging
 import NIOCore
 import NIOPosix
+import Spawn
 import Synchronization
 
 /// Runs pods as Linux containers with crun, one ``Shim`` per pod.
@@ -99,7 +100,7 @@ public final class CrunRuntime: ContainerRuntime {
       throw RuntimeError(
         .unavailable, "running containers needs root: start this as root (or with sudo)")
     }
-    guard let crun = Program.find("crun") else {
+    guard let crun = Executable.find("crun") else {
       throw RuntimeError(.unavailable, "crun is not installed: apt-get install crun")
     }
     self.settings = settings
@@ -142,13 +143,12 @@ public final class CrunRuntime: ContainerRuntime {
     var ends: [Int32] = [-1, -1]
     guard clinux_pipe(&ends) == 0 else { return nil }
     defer { close(ends[0]) }
-    var program = Program(path, ["--version"])
+    var program = ChildProcess(path, ["--version"])
     program.output = ends[1]
     let pid = try? program.start()
     close(ends[1])
     guard let pid else { return nil }
-    var status: Int32 = 0
-    waitpid(pid, &status, 0)
+    ChildProcess.wait(for: pid)
     // "crun version 1.8.1" comes first.
     let output = (try? Descriptor(owning: dup(ends[0])).read(upTo: 4_096)) ?? []
     let words = String(decoding: output, as: UTF8.self).split(whereSeparator: \.isWhitespace)

@@ -1,6 +1,7 @@
 import CLinux
 import Glibc
 import KubeAPI
+import Spawn
 
 /// The small process that is a pod's sandbox.
 ///
@@ -270,7 +271,7 @@ struct Crun {
       "--root", root, "--cgroup-manager", cgroups == .none ? "disabled" : "cgroupfs",
     ]
     if let log { all += ["--log", log] }
-    var program = Program(path, all + arguments)
+    var program = ChildProcess(path, all + arguments)
     program.environment = ["PATH=/usr/sbin:/usr/bin:/sbin:/bin"]
     program.input = input
     program.output = output
