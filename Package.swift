@@ -119,6 +119,7 @@ let package = Package(
       name: "PKI", dependencies: [certificates, asn1, crypto], path: "Sources/Shared/PKI", swiftSettings: strict),
     .target(name: "Compression", dependencies: ["CZlib"], path: "Sources/Shared/Compression", swiftSettings: strict),
     .target(name: "Spawn", dependencies: ["CLinux"], path: "Sources/Shared/Spawn", swiftSettings: strict),
+    .target(name: "Prometheus", path: "Sources/Shared/Prometheus", swiftSettings: strict),
     .target(name: "DNS", dependencies: ["CResolve"], path: "Sources/Shared/DNS", swiftSettings: strict),
     .target(name: "Primitives", dependencies: ["CProcessor"], path: "Sources/Shared/Primitives", swiftSettings: core),
     .target(name: "EtcdWire", dependencies: ["Primitives"], path: "Sources/Shared/EtcdWire", swiftSettings: core),
@@ -163,7 +164,7 @@ let package = Package(
       dependencies: [
         "Primitives", "Compression", "EtcdWire", "EtcdProto", "MVCC", "Replica", "HTTP2", "TransportSecurity",
         "CCrypt", nioCore, nioPosix, nioHTTP1, nioWebSocket, certificates, asn1, crypto, cryptoExtras, logging,
-        protobuf,
+        protobuf, "Prometheus",
       ],
       path: "Sources/Store/EtcdServer", swiftSettings: fastInside + optimized),
     .target(
@@ -178,7 +179,7 @@ let package = Package(
     .target(
       name: "KubeAPI", dependencies: ["Primitives", "CEL"], path: "Sources/Orchestrator/KubeAPI", swiftSettings: fast),
     .target(
-      name: "KubeClient", dependencies: ["KubeAPI", "HTTP1Client", nioCore, nioSSL, logging, yams],
+      name: "KubeClient", dependencies: ["KubeAPI", "HTTP1Client", "Prometheus", nioCore, nioSSL, logging, yams],
       path: "Sources/Orchestrator/KubeClient", swiftSettings: fast),
     .target(
       name: "KubeYAML", dependencies: ["KubeAPI", yams], path: "Sources/Orchestrator/KubeYAML", swiftSettings: strict),
@@ -186,7 +187,7 @@ let package = Package(
       name: "APIServer",
       dependencies: [
         "Primitives", "KubeAPI", "KubeYAML", "PKI", "HTTP1Client", "EtcdTransport", "HTTPServer", "Compression",
-        certificates, asn1, crypto, nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS, logging,
+        "Prometheus", certificates, asn1, crypto, nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS, logging,
       ],
       path: "Sources/Orchestrator/APIServer", swiftSettings: fastInside),
     .target(
@@ -196,8 +197,8 @@ let package = Package(
       name: "NodeAgent",
       dependencies: [
         "Primitives", "KubeAPI", "KubeYAML", "KubeClient", "HTTP1Client", "HTTP2", "HTTPServer", "CLinux",
-        "Compression", "Spawn", "Netfilter", "PKI", "DNS", certificates, asn1, crypto, nioCore, nioPosix, nioSSL,
-        logging,
+        "Compression", "Spawn", "Prometheus", "Netfilter", "PKI", "DNS", certificates, asn1, crypto, nioCore, nioPosix,
+        nioSSL, logging,
       ],
       path: "Sources/Orchestrator/NodeAgent", swiftSettings: strictBesideFoundation),
     .target(
@@ -214,7 +215,7 @@ let package = Package(
         "Primitives", "Raft", "Persistence", "Replica", "PeerTransport", "EtcdServer", "TransportSecurity", "DNS",
         "HTTP1Client", "EtcdTransport", "EtcdMessages", "EtcdProto", "EtcdStorage", "HTTP2", "APIServer", "Scheduler",
         "Controllers", "NodeAgent", "ServiceProxy", "Netfilter", "PKI", "KubeAPI", "KubeClient", "HTTPServer", "CLinux",
-        "Compression", "Spawn", arguments, logging, crypto, protobuf, yams, nioCore, nioPosix, nioSSL,
+        "Compression", "Spawn", "Prometheus", arguments, logging, crypto, protobuf, yams, nioCore, nioPosix, nioSSL,
       ],
       path: "Sources/Commands/martlet", swiftSettings: commandLine, linkerSettings: selfContained),
     .executableTarget(

@@ -3,6 +3,7 @@ import HTTPServer
 import KubeAPI
 import KubeClient
 import Logging
+import Prometheus
 
 /// Where a component tells its metrics. There is nothing secret in them, so the port is plain, and this machine's alone
 /// unless it is told otherwise.
@@ -45,7 +46,7 @@ enum MetricsPort {
     switch path {
     case "/metrics":
       HTTPResponse(
-        status: 200, fields: ["Content-Type": MetricsPage.contentType],
+        status: 200, fields: ["Content-Type": PrometheusText.contentType],
         body: .bytes(Array(ComponentMetrics.shared.page.text.utf8)))
     case "/healthz", "/livez", "/readyz": HTTPResponse(status: 200, body: .bytes(Array("ok".utf8)))
     default: HTTPResponse(status: 404, body: .bytes(Array("404 page not found\n".utf8)))

@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import Prometheus
 
 /// What becomes of whole answers on their way out: JSON is indented where people read it, and what is large is
 /// compressed for who takes that. Streams stay as they are.
@@ -24,7 +25,7 @@ enum AnswerEncoding {
     }
     // Metrics are read from afar, again and again.
     let isLarge =
-      bytes.count >= Limits.compressedBytes || response.fields["Content-Type"] == MetricsPage.contentType
+      bytes.count >= Limits.compressedBytes || response.fields["Content-Type"] == PrometheusText.contentType
     guard request.method == "GET", isLarge, takesGzip(request.fields),
       !response.fields.contains("Content-Encoding"), let compressed = await Gzip.compress(bytes)
     else { return response }

@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import Prometheus
 import Synchronization
 
 /// Counts requests for `/metrics`, under the names of Kubernetes' API server.
@@ -40,7 +41,7 @@ final class RequestMetrics: Sendable {
     ]
 
     fileprivate var labels: String {
-      MetricsPage.labels([
+      PrometheusText.labels([
         ("verb", verb), ("group", group), ("version", version), ("resource", resource),
         ("subresource", subresource), ("scope", scope), ("component", "apiserver"),
       ])
@@ -100,7 +101,7 @@ final class RequestMetrics: Sendable {
   /// - Parameter objects: how many objects the cache holds, by resource.
   func page(objects: [(resource: String, count: Int)]) -> HTTPResponse {
     let state = state.withLock { $0 }
-    var page = MetricsPage()
+    var page = PrometheusText()
     page.family("apiserver_request_total", "counter", "Requests by verb, resource and code.")
     for (key, codes) in state.totals.sorted(by: { $0.key.labels < $1.key.labels }) {
       for (code, count) in codes.sorted(by: { $0.key < $1.key }) {
@@ -124,11 +125,11 @@ final class RequestMetrics: Sendable {
     page.family("apiserver_storage_objects", "gauge", "Objects in the store, by resource.")
     for (resource, count) in objects.sorted(by: { $0.resource < $1.resource }) {
       page.sample(
-        "apiserver_storage_objects", MetricsPage.labels([("resource", resource)]), "\(count)")
+        "apiserver_storage_objects", PrometheusText.labels([("resource", resource)]), "\(count)")
     }
     page.process()
     return HTTPResponse(
-      status: 200, fields: ["Content-Type": MetricsPage.contentType],
+      status: 200, fields: ["Content-Type": PrometheusText.contentType],
       body: .bytes(Array(page.text.utf8)))
   }
 }

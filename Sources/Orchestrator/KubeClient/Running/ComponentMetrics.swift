@@ -1,4 +1,4 @@
-import KubeAPI
+import Prometheus
 import Synchronization
 
 /// Numbers that a component tells of itself, under the names that those of Kubernetes' components have.
@@ -37,7 +37,7 @@ public final class ComponentMetrics: Sendable {
   public init() {}
 
   private static func labels(_ labels: [(String, String)]) -> String {
-    MetricsPage.labels(labels.map { (name: $0.0, value: $0.1) })
+    PrometheusText.labels(labels.map { (name: $0.0, value: $0.1) })
   }
 
   public func count(_ family: Family, _ labels: [(String, String)] = [], by amount: Int = 1) {
@@ -64,9 +64,9 @@ public final class ComponentMetrics: Sendable {
   }
 
   /// All metrics, and the process's own.
-  public var page: MetricsPage {
+  public var page: PrometheusText {
     let state = state.withLock { $0 }
-    var page = MetricsPage()
+    var page = PrometheusText()
     for (family, values) in state.counters.sorted(by: { $0.key.name < $1.key.name }) {
       page.family(family.name, "counter", family.help)
       for (labels, value) in values.sorted(by: { $0.key < $1.key }) {

@@ -1,4 +1,5 @@
 import KubeAPI
+import Prometheus
 
 extension ResourceMetrics {
   /// `/metrics/cadvisor`: what containers use under cAdvisor's names, by which dashboards for Kubernetes look for it.
@@ -8,15 +9,15 @@ extension ResourceMetrics {
   static func containers(
     _ snapshot: ResourceSampler.Snapshot, processors: Int, memoryBytes: Int64
   ) -> String {
-    var page = MetricsPage()
+    var page = PrometheusText()
     func family(_ name: String, _ type: String, _ help: String, _ value: (ResourceUsage) -> String) {
       page.family(name, type, help)
       if let node = snapshot.node {
-        page.sample(name, MetricsPage.labels([("id", "/")]), value(node.usage))
+        page.sample(name, PrometheusText.labels([("id", "/")]), value(node.usage))
       }
       for pod in snapshot.pods {
         for container in pod.containers {
-          let labels = MetricsPage.labels([
+          let labels = PrometheusText.labels([
             ("container", container.name), ("image", container.image), ("name", container.id),
             ("namespace", pod.namespace), ("pod", pod.name),
           ])

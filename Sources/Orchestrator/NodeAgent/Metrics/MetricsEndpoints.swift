@@ -1,6 +1,7 @@
 import HTTPServer
 import KubeAPI
 import KubeClient
+import Prometheus
 
 /// The documents about what is used, made of the last sample.
 struct MetricsEndpoints: Sendable {
@@ -26,7 +27,7 @@ struct MetricsEndpoints: Sendable {
   func component(_ sandboxes: [SandboxStatus]) async -> HTTPResponse {
     var page = ComponentMetrics.shared.page
     page.family("kubelet_node_name", "gauge", "The node's name.")
-    page.sample("kubelet_node_name", MetricsPage.labels([("node", nodeName)]), "1")
+    page.sample("kubelet_node_name", PrometheusText.labels([("node", nodeName)]), "1")
     page.family("kubelet_running_pods", "gauge", "Pods with a running sandbox.")
     page.sample("kubelet_running_pods", "", "\(sandboxes.count(where: \.isReady))")
     var states: [String: Int] = ["created": 0, "exited": 0, "running": 0]
@@ -40,11 +41,11 @@ struct MetricsEndpoints: Sendable {
     page.family("kubelet_running_containers", "gauge", "Containers by their state.")
     for (state, count) in states.sorted(by: { $0.key < $1.key }) {
       page.sample(
-        "kubelet_running_containers", MetricsPage.labels([("container_state", state)]), "\(count)")
+        "kubelet_running_containers", PrometheusText.labels([("container_state", state)]), "\(count)")
     }
     await detail.addClaims(to: &page, sandboxes)
     return HTTPResponse(
-      status: 200, fields: ["Content-Type": MetricsPage.contentType],
+      status: 200, fields: ["Content-Type": PrometheusText.contentType],
       body: .bytes(Array(page.text.utf8)))
   }
 
@@ -58,7 +59,7 @@ struct MetricsEndpoints: Sendable {
 
   private func page(_ text: String) -> HTTPResponse {
     HTTPResponse(
-      status: 200, fields: ["Content-Type": ResourceMetrics.contentType],
+      status: 200, fields: ["Content-Type": PrometheusText.contentType],
       body: .bytes(Array(text.utf8)))
   }
 }

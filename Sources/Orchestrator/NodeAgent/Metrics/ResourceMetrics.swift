@@ -1,40 +1,42 @@
 import KubeAPI
+import Prometheus
 
 /// `/metrics/resource`: what the node and its pods use, for Prometheus and for metrics-server.
 ///
 /// Source: Kubernetes, "Node metrics data"; Prometheus, "Exposition formats", text version 0.0.4.
 enum ResourceMetrics {
-  static let contentType = "text/plain; version=0.0.4; charset=utf-8"
+  private struct Sample {
+    var labels = ""
+    var value: String
+    var time: Timestamp?
+  }
 
   static func text(_ snapshot: ResourceSampler.Snapshot) -> String {
-    var text = ""
-    func family(_ name: String, _ type: String, _ help: String, _ rows: [String]) {
-      guard !rows.isEmpty else { return }
-      text += "# HELP \(name) [STABLE] \(help)\n# TYPE \(name) \(type)\n"
-      for row in rows { text += "\(name)\(row)\n" }
+    var page = PrometheusText()
+    func family(_ name: String, _ type: String, _ help: String, _ samples: [Sample]) {
+      guard !samples.isEmpty else { return }
+      page.family(name, type, "[STABLE] \(help)")
+      for sample in samples { page.sample(name, sample.labels, sample.value, at: sample.time.map(milliseconds)) }
     }
-    func containers(
-      _ row: (ResourceSampler.Container) -> (value: String, time: Timestamp?)
-    ) -> [String] {
+    func containers(_ read: (ResourceSampler.Container) -> (value: String, time: Timestamp?)) -> [Sample] {
       snapshot.pods.flatMap { pod in
         pod.containers.map { container in
-          let labels = labels([
+          let labels = PrometheusText.labels([
             ("container", container.name), ("namespace", pod.namespace), ("pod", pod.name),
           ])
-          let (value, time) = row(container)
-          return "\(labels) \(value)\(stamp(time))"
+          let (value, time) = read(container)
+          return Sample(labels: labels, value: value, time: time)
         }
       }
     }
-    func pods(_ value: (ResourceUsage) -> String) -> [String] {
+    func pods(_ value: (ResourceUsage) -> String) -> [Sample] {
       snapshot.pods.compactMap { pod in
-        pod.sample.map {
-          "\(labels([("namespace", pod.namespace), ("pod", pod.name)])) \(value($0.usage))\(stamp($0.usage.time))"
-        }
+        let labels = PrometheusText.labels([("namespace", pod.namespace), ("pod", pod.name)])
+        return pod.sample.map { Sample(labels: labels, value: value($0.usage), time: $0.usage.time) }
       }
     }
-    func node(_ value: (ResourceUsage) -> String) -> [String] {
-      snapshot.node.map { [" \(value($0.usage))\(stamp($0.usage.time))"] } ?? []
+    func node(_ value: (ResourceUsage) -> String) -> [Sample] {
+      snapshot.node.map { [Sample(value: value($0.usage), time: $0.usage.time)] } ?? []
     }
     family(
       "container_cpu_usage_seconds_total", "counter",
@@ -65,17 +67,12 @@ enum ResourceMetrics {
     family(
       "resource_scrape_error", "gauge",
       "1 if there was an error while getting container metrics, 0 otherwise",
-      [" \(snapshot.node == nil ? 1 : 0)"])
-    return text
+      [Sample(value: snapshot.node == nil ? "1" : "0")])
+    return page.text
   }
 
-  private static func labels(_ labels: [(String, String)]) -> String {
-    // Names of objects have nothing in them that would need escaping.
-    "{" + labels.map { "\($0.0)=\"\($0.1)\"" }.joined(separator: ",") + "}"
-  }
-
-  private static func stamp(_ time: Timestamp?) -> String {
-    time.map { " \($0.secondsSinceEpoch * 1_000 + Int64($0.nanoseconds) / 1_000_000)" } ?? ""
+  private static func milliseconds(_ time: Timestamp) -> Int64 {
+    time.secondsSinceEpoch * 1_000 + Int64(time.nanoseconds) / 1_000_000
   }
 
   static func seconds(_ nanoseconds: UInt64) -> String {

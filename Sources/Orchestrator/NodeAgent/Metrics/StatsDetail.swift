@@ -1,4 +1,5 @@
 import KubeAPI
+import Prometheus
 import Synchronization
 
 /// What `/stats/summary` tells of files, networks and processes. It is looked up when somebody asks, because files are
@@ -112,7 +113,7 @@ struct StatsDetail: Sendable {
   }
 
   /// How full the claims' volumes are, under kubelet's names.
-  func addClaims(to page: inout MetricsPage, _ sandboxes: [SandboxStatus]) async {
+  func addClaims(to page: inout PrometheusText, _ sandboxes: [SandboxStatus]) async {
     guard let found = await look({ capacities(sandboxes) }), !found.isEmpty else { return }
     let claims = found.sorted { $0.key < $1.key }
     func family(_ name: String, _ help: String, _ numbers: [Int64]) {
@@ -139,7 +140,7 @@ struct StatsDetail: Sendable {
     for sandbox in sandboxes where sandbox.isReady {
       guard let object = manifest(sandbox.podNamespace, sandbox.podName) else { continue }
       for claim in PodView(object).claims {
-        let labels = MetricsPage.labels([
+        let labels = PrometheusText.labels([
           ("namespace", sandbox.podNamespace), ("persistentvolumeclaim", claim.claim),
         ])
         found[labels] = Disk.capacity(of: paths.volume(sandbox.podUID, claim.volume))
