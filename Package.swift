@@ -120,6 +120,7 @@ let package = Package(
     .target(name: "Compression", dependencies: ["CZlib"], path: "Sources/Shared/Compression", swiftSettings: strict),
     .target(name: "Spawn", dependencies: ["CLinux"], path: "Sources/Shared/Spawn", swiftSettings: strict),
     .target(name: "Prometheus", path: "Sources/Shared/Prometheus", swiftSettings: strict),
+    .target(name: "JWT", path: "Sources/Shared/JWT", swiftSettings: strict),
     .target(name: "DNS", dependencies: ["CResolve"], path: "Sources/Shared/DNS", swiftSettings: strict),
     .target(name: "Primitives", dependencies: ["CProcessor"], path: "Sources/Shared/Primitives", swiftSettings: core),
     .target(name: "EtcdWire", dependencies: ["Primitives"], path: "Sources/Shared/EtcdWire", swiftSettings: core),
@@ -164,7 +165,7 @@ let package = Package(
       dependencies: [
         "Primitives", "Compression", "EtcdWire", "EtcdProto", "MVCC", "Replica", "HTTP2", "TransportSecurity",
         "CCrypt", nioCore, nioPosix, nioHTTP1, nioWebSocket, certificates, asn1, crypto, cryptoExtras, logging,
-        protobuf, "Prometheus",
+        protobuf, "Prometheus", "JWT",
       ],
       path: "Sources/Store/EtcdServer", swiftSettings: fastInside + optimized),
     .target(
@@ -187,7 +188,7 @@ let package = Package(
       name: "APIServer",
       dependencies: [
         "Primitives", "KubeAPI", "KubeYAML", "PKI", "HTTP1Client", "EtcdTransport", "HTTPServer", "Compression",
-        "Prometheus", certificates, asn1, crypto, nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS, logging,
+        "Prometheus", "JWT", certificates, asn1, crypto, nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS, logging,
       ],
       path: "Sources/Orchestrator/APIServer", swiftSettings: fastInside),
     .target(

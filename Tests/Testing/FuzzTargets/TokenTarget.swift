@@ -9,8 +9,7 @@ func fuzzToken(_ bytes: [UInt8]) {
     invariant(signedUsers.contains(String(decoding: caller.user, as: UTF8.self)), "a token that nobody signed is taken")
     invariant(expires > signedAt, "a token is good that has expired")
   }
-  let claims = Array(Data(bytes).base64EncodedString().utf8)
-  if let (_, expires) = JSONWebTokens.caller(inClaims: claims, now: signedAt) {
+  if let (_, expires) = JSONWebTokens.caller(inClaims: Data(bytes), now: signedAt) {
     invariant(expires > signedAt, "claims are good that have expired")
   }
 }

@@ -1,5 +1,6 @@
 import Crypto
 import Foundation
+import JWT
 import KubeAPI
 import Synchronization
 
@@ -53,7 +54,7 @@ final class ServiceAccountTokens: Sendable {
     } catch {
       throw PKIError("the service account key is no P-256 private key in PEM: \(error)")
     }
-    keyIdentifier = Self.encode(Data(SHA256.hash(data: key.publicKey.derRepresentation)))
+    keyIdentifier = Base64URL.encode(Data(SHA256.hash(data: key.publicKey.derRepresentation)))
   }
 
   static func newKey() -> String { P256.Signing.PrivateKey().pemRepresentation }
@@ -76,9 +77,9 @@ final class ServiceAccountTokens: Sendable {
       "sub": Value("system:serviceaccount:\(claims.namespace):\(claims.account)"),
     ]
     let head: Value = ["alg": "ES256", "kid": Value(keyIdentifier), "typ": "JWT"]
-    let signed = Self.encode(Data(head.json)) + "." + Self.encode(Data(body.json))
-    let signature = try key.signature(for: Data(signed.utf8))
-    return signed + "." + Self.encode(signature.rawRepresentation)
+    return try CompactJWS.sign(header: Data(head.json), claims: Data(body.json)) {
+      try key.signature(for: $0).rawRepresentation
+    }
   }
 
   // MARK: Checking
@@ -109,14 +110,12 @@ final class ServiceAccountTokens: Sendable {
   }
 
   private func check(_ token: String) -> Claims? {
-    let parts = token.split(separator: ".", omittingEmptySubsequences: false).map(String.init)
-    guard parts.count == 3, let head = Self.decode(parts[0]), let body = Self.decode(parts[1]),
-      let raw = Self.decode(parts[2]),
-      let signature = try? P256.Signing.ECDSASignature(rawRepresentation: raw),
-      (try? Value(json: Array(head)))?["alg"] == "ES256",
-      key.publicKey.isValidSignature(
-        signature, for: Data((parts[0] + "." + parts[1]).utf8)),
-      let value = try? Value(json: Array(body)), issuers.contains(value["iss"].string ?? "")
+    let body = CompactJWS.verifiedClaims(of: Array(token.utf8)) { head, raw, signed in
+      guard let signature = try? P256.Signing.ECDSASignature(rawRepresentation: raw) else { return false }
+      return (try? Value(json: Array(head)))?["alg"] == "ES256"
+        && key.publicKey.isValidSignature(signature, for: signed)
+    }
+    guard let body, let value = try? Value(json: Array(body)), issuers.contains(value["iss"].string ?? "")
     else { return nil }
     let own = value["kubernetes.io"]
     guard let namespace = own["namespace"].string,
@@ -162,25 +161,11 @@ final class ServiceAccountTokens: Sendable {
       "keys": [
         [
           "use": "sig", "kty": "EC", "kid": Value(keyIdentifier), "crv": "P-256", "alg": "ES256",
-          "x": Value(Self.encode(point.prefix(point.count / 2))),
-          "y": Value(Self.encode(point.suffix(point.count / 2))),
+          "x": Value(Base64URL.encode(point.prefix(point.count / 2))),
+          "y": Value(Base64URL.encode(point.suffix(point.count / 2))),
         ]
       ]
     ]
-  }
-
-  // MARK: Base64url (RFC 4648, section 5), without padding
-
-  private static func encode(_ data: Data) -> String {
-    data.base64EncodedString().replacingOccurrences(of: "+", with: "-")
-      .replacingOccurrences(of: "/", with: "_").replacingOccurrences(of: "=", with: "")
-  }
-
-  private static func decode(_ text: String) -> Data? {
-    var text = text.replacingOccurrences(of: "-", with: "+")
-      .replacingOccurrences(of: "_", with: "/")
-    text += String(repeating: "=", count: (4 - text.count % 4) % 4)
-    return Data(base64Encoded: text)
   }
 }
 

@@ -1,5 +1,6 @@
 import Crypto
 import Foundation
+import JWT
 import MVCC
 import Primitives
 import SwiftASN1
@@ -120,28 +121,22 @@ public struct JSONWebTokens: Sendable {
     guard let payload = try? JSONSerialization.data(withJSONObject: claims, options: [.sortedKeys])
     else { return nil }
     let head = "{\"alg\":\"\(method.rawValue)\",\"typ\":\"JWT\"}"
-    let signed = Self.encode(Data(head.utf8)) + "." + Self.encode(payload)
-    guard let signature = try? signature(of: Data(signed.utf8)) else { return nil }
-    return Array((signed + "." + Self.encode(signature)).utf8)
+    let token = try? CompactJWS.sign(header: Data(head.utf8), claims: payload) { try signature(of: $0) }
+    return token.map { Array($0.utf8) }
   }
 
   /// Whom a token names, and until when it is good; nil for one that wasn't signed here or has expired.
   package func verify(_ token: [UInt8], now: Date) -> (caller: AuthCaller, expires: Date)? {
-    let parts = token.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
-    guard parts.count == 3, let head = Self.object(parts[0]),
+    let claims = CompactJWS.verifiedClaims(of: token) { head, signature, signed in
       // The algorithm is ours to choose, never the token's.
-      head["alg"] as? String == method.rawValue,
-      let signature = Self.decode(parts[2])
-    else { return nil }
-    let signed = Data(token[..<parts[1].endIndex])
-    return isValid(signature, for: signed) ? Self.caller(inClaims: parts[1], now: now) : nil
+      Self.object(head)?["alg"] as? String == method.rawValue && isValid(signature, for: signed)
+    }
+    return claims.flatMap { Self.caller(inClaims: $0, now: now) }
   }
 
-  /// Whom a token's middle part names, and until when; nil where it says neither, or is too old.
-  package static func caller(
-    inClaims part: some Sequence<UInt8>, now: Date
-  ) -> (caller: AuthCaller, expires: Date)? {
-    guard let claims = object(part), let user = claims["username"] as? String,
+  /// Whom a token's claims name, and until when; nil where they say neither, or are too old.
+  package static func caller(inClaims json: Data, now: Date) -> (caller: AuthCaller, expires: Date)? {
+    guard let claims = object(json), let user = claims["username"] as? String,
       let revision = claims["revision"] as? NSNumber, let expires = claims["exp"] as? NSNumber,
       user.utf8.count <= Limits.maximumUserNameBytes
     else { return nil }
@@ -223,22 +218,7 @@ public struct JSONWebTokens: Sendable {
     }
   }
 
-  // MARK: Base 64 for URLs
-
-  private static func encode(_ data: Data) -> String {
-    data.base64EncodedString().replacing("+", with: "-").replacing("/", with: "_")
-      .replacing("=", with: "")
-  }
-
-  private static func decode(_ text: some Sequence<UInt8>) -> Data? {
-    var standard = String(decoding: Array(text), as: UTF8.self)
-      .replacing("-", with: "+").replacing("_", with: "/")
-    while standard.utf8.count % 4 != 0 { standard += "=" }
-    return Data(base64Encoded: standard)
-  }
-
-  private static func object(_ part: some Sequence<UInt8>) -> [String: Any]? {
-    guard let data = decode(part) else { return nil }
-    return (try? JSONSerialization.jsonObject(with: data)) as? [String: Any]
+  private static func object(_ json: Data) -> [String: Any]? {
+    (try? JSONSerialization.jsonObject(with: json)) as? [String: Any]
   }
 }
