@@ -65,7 +65,7 @@ final class LocalCluster {
     }
     for member in shape.members {
       try await wait("store member \(member.name)", "http://127.0.0.1:\(member.clientPort)") {
-        HTTPProbe.get(port: member.clientPort, path: "/health")?.status == 200
+        await HTTPProbe.status(port: member.clientPort, path: "/health") == 200
       }
     }
     if shape.hasNode { try await makeNetwork() }
