@@ -346,7 +346,7 @@ let package = Package(
       ],
       path: "Tests/Orchestrator/APIServerTests", exclude: ["Golden", "ControlPlane/Golden"], swiftSettings: strict),
     .testTarget(
-      name: "ControllersTests", dependencies: ["KubeAPI", "KubeClient", "PKI", "Controllers", "TestKit"],
+      name: "ControllersTests", dependencies: ["KubeAPI", "KubeClient", "PKI", "Controllers", "TestKit", logging],
       path: "Tests/Orchestrator/ControllersTests", exclude: ["Golden"], swiftSettings: strict),
     // The pods' shim alone, which the tests of the runtime start.
     .executableTarget(

@@ -88,12 +88,13 @@ enum PodAdoption {
     let owner = AnyObjectView(object)
     guard !owner.isBeingDeleted else { return false }
     let strangers = strangers(
-      among: context.pods.list(index: ControllerContext.byController, owner.uid), selector, isMember: isMember)
+      among: context.informer(.pods).list(index: ControllerContext.byController, owner.uid), selector,
+      isMember: isMember)
     for pod in strangers {
       try await Adoption.release(pod, .pods, from: owner.uid, holding: finalizer, context)
     }
     let orphans = orphans(
-      among: context.pods.list(index: ControllerContext.byOrphanage, owner.namespace), selector,
+      among: context.informer(.pods).list(index: ControllerContext.byOrphanage, owner.namespace), selector,
       holding: finalizer, isMember: isMember)
     guard !orphans.isEmpty, try await Adoption.isPossible(by: object, type, context) else {
       return !strangers.isEmpty

@@ -48,11 +48,9 @@ public struct ControllerManager: Sendable {
   }
 
   private static func work(_ context: ControllerContext, _ podCIDRAllocator: PodCIDRAllocator?) async {
-    // What each does is told where it is declared; all start once the caches are filled.
-    let garbage = GarbageCollector(context)
-    let controllers: [@Sendable () async -> Void] = [
-      DeploymentController(context).run, ReplicaSetController(context, context.replicaSets).run,
-      ReplicaSetController(context, context.replicationControllers).run,
+    var controllers: [@Sendable () async -> Void] = [
+      DeploymentController(context).run, ReplicaSetController(context, context.informer(.replicaSets)).run,
+      ReplicaSetController(context, context.informer(.replicationControllers)).run,
       DaemonSetController(context).run, StatefulSetController(context).run,
       JobController(context).run, JobTTLController(context).run, CronJobController(context).run,
       EndpointsController(context).run, EndpointSliceController(context).run,
@@ -60,15 +58,18 @@ public struct ControllerManager: Sendable {
       NamespaceController(context).run, ServiceAccountController(context).run, RootCertificateController(context).run,
       CertificateController(context).run, NodeLifecycleController(context).run,
       NodeTTLController(context).run,
-      TaintEvictionController(context).run, PodGarbageController(context).run, garbage.run,
+      TaintEvictionController(context).run, PodGarbageController(context).run,
       VolumeController(context).run, EphemeralVolumeController(context).run,
       AutoscalerController(context).run, ResourceQuotaController(context).run,
       TokenSecretController(context).run, FlowSchemaController(context).run,
-    ] + (podCIDRAllocator.map { [PodCIDRController(context, $0).run] } ?? [])
-    await withTaskGroup(of: Void.self) { group in
-      group.addTask { await context.runInformers() }
+    ]
+    if let podCIDRAllocator { controllers.append(PodCIDRController(context, podCIDRAllocator).run) }
+    // Last, so that it shares the informers that the others have asked for.
+    let garbage = GarbageCollector(context)
+    controllers.append(garbage.run)
+    await withTaskGroup(of: Void.self) { [controllers] group in
       group.addTask { await garbage.runInformers() }
-      await context.waitUntilSynced()
+      await context.informers.start(in: &group)
       for run in controllers { group.addTask { await run() } }
     }
   }

@@ -11,8 +11,8 @@ struct DisruptionController: Sendable {
     reconciler = Reconciler(name: "disruption", queue: queue, workers: 2, log: context.log) {
       try await Self.reconcile($0, context, queue)
     }
-    context.budgets.addHandler { queue.add(ObjectKey($0.object)) }
-    context.pods.addHandler { change in
+    context.informer(.disruptionBudgets).addHandler { queue.add(ObjectKey($0.object)) }
+    context.informer(.pods).addHandler { change in
       var pods = [AnyObjectView(change.object)]
       if case .updated(let old, let new) = change {
         let (before, after) = (PodView(old), PodView(new))
@@ -23,23 +23,21 @@ struct DisruptionController: Sendable {
         else { return }
         pods.append(AnyObjectView(old))
       }
-      for budget in context.budgets.list(index: ControllerContext.byNamespace, pods[0].namespace)
+      for budget in context.informer(.disruptionBudgets).list(index: ControllerContext.byNamespace, pods[0].namespace)
       where pods.contains(where: { DisruptionPlan.selector(budget).matches($0.labels) }) {
         queue.add(ObjectKey(budget))
       }
     }
     // A budget in per cent follows the size of the workload.
-    for informer in [
-      context.deployments, context.replicaSets, context.replicationControllers, context.statefulSets,
-    ] {
-      informer.addHandler { change in
+    for workload: ResourceType in [.deployments, .replicaSets, .replicationControllers, .statefulSets] {
+      context.informer(workload).addHandler { change in
         if case .updated(let old, let new) = change,
           old["spec"]["replicas"] == new["spec"]["replicas"]
         {
           return
         }
         let namespace = AnyObjectView(change.object).namespace
-        for budget in context.budgets.list(index: ControllerContext.byNamespace, namespace) {
+        for budget in context.informer(.disruptionBudgets).list(index: ControllerContext.byNamespace, namespace) {
           queue.add(ObjectKey(budget))
         }
       }
@@ -51,7 +49,7 @@ struct DisruptionController: Sendable {
   private static func reconcile(
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>
   ) async throws {
-    guard let object = context.budgets.get(key), !AnyObjectView(object).isBeingDeleted else {
+    guard let object = context.informer(.disruptionBudgets).get(key), !AnyObjectView(object).isBeingDeleted else {
       return
     }
     let pods = context.pods(in: key.namespace, matching: DisruptionPlan.selector(object))
@@ -132,19 +130,19 @@ struct DisruptionController: Sendable {
     }
     switch owner.kind {
     case "ReplicaSet":
-      guard let set = found(context.replicaSets, owner) else { return nil }
+      guard let set = found(context.informer(.replicaSets), owner) else { return nil }
       if let deployment = AnyObjectView(set).controller, deployment.kind == "Deployment",
-        let object = found(context.deployments, deployment)
+        let object = found(context.informer(.deployments), deployment)
       {
         return (deployment.uid, DeploymentView(object).replicas)
       }
       return (owner.uid, ReplicaSetView(set).replicas)
     case "ReplicationController":
-      return found(context.replicationControllers, owner).map {
+      return found(context.informer(.replicationControllers), owner).map {
         (owner.uid, ReplicaSetView($0).replicas)
       }
     case "StatefulSet":
-      return found(context.statefulSets, owner).map {
+      return found(context.informer(.statefulSets), owner).map {
         (owner.uid, $0["spec"]["replicas"].integer ?? 1)
       }
     default: return nil

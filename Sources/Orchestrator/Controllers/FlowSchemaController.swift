@@ -11,19 +11,19 @@ struct FlowSchemaController: Sendable {
     reconciler = Reconciler(name: "flowschema", queue: queue, workers: 1, log: context.log) {
       try await Self.reconcile($0, context)
     }
-    context.flowSchemas.addHandler { queue.add(ObjectKey($0.object)) }
+    context.informer(.flowSchemas).addHandler { queue.add(ObjectKey($0.object)) }
     // Levels are few and seldom change.
-    context.priorityLevels.addHandler { _ in
-      for schema in context.flowSchemas.list() { queue.add(ObjectKey(schema)) }
+    context.informer(.priorityLevels).addHandler { _ in
+      for schema in context.informer(.flowSchemas).list() { queue.add(ObjectKey(schema)) }
     }
   }
 
   func run() async { await reconciler.run() }
 
   private static func reconcile(_ key: ObjectKey, _ context: ControllerContext) async throws {
-    guard var schema = context.flowSchemas.get(key) else { return }
+    guard var schema = context.informer(.flowSchemas).get(key) else { return }
     let level = schema["spec"]["priorityLevelConfiguration"]["name"].string ?? ""
-    let isThere = context.priorityLevels.get(name: level) != nil
+    let isThere = context.informer(.priorityLevels).get(name: level) != nil
     let isNews = schema.setCondition(
       "Dangling", status: isThere ? "False" : "True", reason: isThere ? "Found" : "NotFound",
       message: "This FlowSchema references the PriorityLevelConfiguration object named \(quoted(level)) "

@@ -31,8 +31,10 @@ struct GarbageCollector: Sendable {
       .filter { $0.plural != "events" }
       .filter { seen.insert($0.storagePrefix).inserted }
       .map { ResourceType($0.kind, plural: $0.plural, isNamespaced: $0.isNamespaced) }
-    // A kind that a controller watches anyway is not watched twice.
-    let shared = context.informers
+    let definitions = context.informer(.customResourceDefinitions)
+    // A kind that a controller watches anyway is not watched twice. The others get informers of the collector's own,
+    // so that no other controller waits for them.
+    let shared = context.informers.all
     let informers = types.map { type in
       shared.first { $0.type == type }
         ?? Informer(type, client: context.client, log: context.log)
@@ -88,7 +90,7 @@ struct GarbageCollector: Sendable {
       }
     }
     informers.forEach(watch)
-    context.definitions.addHandler { change in
+    definitions.addHandler { change in
       if case .deleted(let definition) = change {
         // Its objects went first, but their informer ends here and may not have heard of it.
         let type = ResourceType(CustomResourceDefinitionView(definition))
@@ -232,7 +234,7 @@ struct GarbageCollector: Sendable {
     _ owner: OwnerReference, than dependent: AnyObjectView, _ informers: [Informer], _ context: ControllerContext
   ) -> Bool {
     guard let informer = cache(of: owner, informers), informer.type.isNamespaced else { return false }
-    return context.namespaces.list().contains { namespace in
+    return context.informer(.namespaces).list().contains { namespace in
       let found = informer.get(namespace: AnyObjectView(namespace).name, name: owner.name)
       return found.map { AnyObjectView($0).uid == owner.uid } ?? false
     }

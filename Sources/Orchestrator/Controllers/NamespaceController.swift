@@ -16,7 +16,7 @@ struct NamespaceController: Sendable {
     reconciler = Reconciler(name: "namespace", queue: queue, workers: 2, log: context.log) { key in
       try await Self.reconcile(key, context, queue)
     }
-    context.namespaces.addHandler { queue.add(ObjectKey($0.object)) }
+    context.informer(.namespaces).addHandler { queue.add(ObjectKey($0.object)) }
   }
 
   func run() async { await reconciler.run() }
@@ -24,7 +24,7 @@ struct NamespaceController: Sendable {
   private static func reconcile(
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>
   ) async throws {
-    guard let object = context.namespaces.get(key) else { return }
+    guard let object = context.informer(.namespaces).get(key) else { return }
     let namespace = AnyObjectView(object)
     guard namespace.isBeingDeleted else { return }
     // The cache may still show a namespace whose name has a new bearer, and that one's objects live.
@@ -34,7 +34,7 @@ struct NamespaceController: Sendable {
     } catch let error as StatusError where error.code == 404 { return }
     var isEmpty = true
     var remains = NamespaceRemains()
-    let customTypes = context.definitions.list().map(CustomResourceDefinitionView.init)
+    let customTypes = context.informer(.customResourceDefinitions).list().map(CustomResourceDefinitionView.init)
       .filter { $0.isEstablished && $0.isNamespaced && !$0.isBeingDeleted }.map { ResourceType($0) }
     for type in namespacedTypes + customTypes {
       let objects: [Value]

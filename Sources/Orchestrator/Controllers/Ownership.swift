@@ -41,7 +41,7 @@ extension ControllerContext {
   /// The pods of a namespace that a selector matches, in order of their names. Only these are sorted: there may be
   /// thousands of others.
   func pods(in namespace: String, matching selector: LabelSelector) -> [PodView] {
-    pods.unordered(index: Self.byNamespace, namespace).map(PodView.init)
+    informer(.pods).unordered(index: Self.byNamespace, namespace).map(PodView.init)
       .filter { selector.matches($0.labels) }.sorted { $0.name < $1.name }
   }
 
@@ -51,7 +51,7 @@ extension ControllerContext {
       return ResourceType(own.kind, plural: own.plural, isNamespaced: own.isNamespaced)
     }
     let group = version.split(separator: "/").dropLast().joined()
-    return definitions.list().map(CustomResourceDefinitionView.init)
+    return informer(.customResourceDefinitions).list().map(CustomResourceDefinitionView.init)
       .first { $0.group == group && $0.kind == kind }.map { ResourceType($0) }
   }
 

@@ -90,8 +90,8 @@ enum PodCreation {
   static func isSettled(
     _ key: ObjectKey, _ context: ControllerContext, _ expectations: Expectations
   ) -> Bool {
-    expectations.areMet(key, upTo: context.pods.revision) { name in
-      guard let pod = context.pods.get(namespace: key.namespace, name: name) else { return .absent }
+    expectations.areMet(key, upTo: context.informer(.pods).revision) { name in
+      guard let pod = context.informer(.pods).get(namespace: key.namespace, name: name) else { return .absent }
       return PodView(pod).isBeingDeleted ? .ending : .alive
     }
   }

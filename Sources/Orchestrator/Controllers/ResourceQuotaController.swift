@@ -19,7 +19,7 @@ struct ResourceQuotaController: Sendable {
     reconciler = Reconciler(name: "resourcequota", queue: queue, workers: 2, log: context.log) { key in
       try await Self.reconcile(key, context, queue)
     }
-    context.quotas.addHandler { change in
+    context.informer(.resourceQuotas).addHandler { change in
       // Its status changes with every pod that comes and goes.
       if case .updated(let old, let new) = change, old["spec"] == new["spec"] { return }
       queue.add(ObjectKey(change.object))
@@ -65,7 +65,7 @@ struct ResourceQuotaController: Sendable {
     guard QuotaUsage.isCounted(resource) else { return nil }
     let own = Scheme.builtIn.resources.first { $0.groupResource == resource && $0.isStored && $0.isNamespaced }
     if let own { return ResourceType(own.kind, plural: own.plural, isNamespaced: true) }
-    return context.definitions.list().map(CustomResourceDefinitionView.init).first {
+    return context.informer(.customResourceDefinitions).list().map(CustomResourceDefinitionView.init).first {
       $0.group == resource.group && $0.plural == resource.resource && $0.isNamespaced
     }.map { ResourceType($0) }
   }

@@ -14,8 +14,8 @@ struct RootCertificateController: Sendable {
       name: "root-ca-cert-publisher", queue: queue, workers: 1, log: context.log
     ) { try await Self.reconcile($0, context) }
     guard context.rootCertificates != nil else { return }
-    context.namespaces.addHandler { queue.add(ObjectKey($0.object)) }
-    context.configMaps.addHandler { change in
+    context.informer(.namespaces).addHandler { queue.add(ObjectKey($0.object)) }
+    context.informer(.configMaps).addHandler { change in
       let map = AnyObjectView(change.object)
       if map.name == Self.name { queue.add(ObjectKey(namespace: "", name: map.namespace)) }
     }
@@ -25,10 +25,10 @@ struct RootCertificateController: Sendable {
 
   private static func reconcile(_ key: ObjectKey, _ context: ControllerContext) async throws {
     guard let certificates = context.rootCertificates,
-      let namespace = context.namespaces.get(key), !AnyObjectView(namespace).isBeingDeleted
+      let namespace = context.informer(.namespaces).get(key), !AnyObjectView(namespace).isBeingDeleted
     else { return }
     let wanted: Value = ["ca.crt": Value(certificates)]
-    let current = context.configMaps.get(namespace: key.name, name: name)
+    let current = context.informer(.configMaps).get(namespace: key.name, name: name)
     guard current?["data"] != wanted else { return }
     let map: Value = [
       "kind": "ConfigMap", "apiVersion": "v1",

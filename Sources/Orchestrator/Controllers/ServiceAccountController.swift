@@ -14,8 +14,8 @@ struct ServiceAccountController: Sendable {
     reconciler = Reconciler(name: "serviceaccount", queue: queue, workers: 1, log: context.log) {
       try await Self.reconcile($0, context)
     }
-    context.namespaces.addHandler { queue.add(ObjectKey($0.object)) }
-    context.serviceAccounts.addHandler { change in
+    context.informer(.namespaces).addHandler { queue.add(ObjectKey($0.object)) }
+    context.informer(.serviceAccounts).addHandler { change in
       guard case .deleted(let account) = change, AnyObjectView(account).name == Self.name else { return }
       queue.add(ObjectKey(namespace: "", name: AnyObjectView(account).namespace))
     }
@@ -24,8 +24,8 @@ struct ServiceAccountController: Sendable {
   func run() async { await reconciler.run() }
 
   private static func reconcile(_ key: ObjectKey, _ context: ControllerContext) async throws {
-    guard let namespace = context.namespaces.get(key), !AnyObjectView(namespace).isBeingDeleted,
-      context.serviceAccounts.get(namespace: key.name, name: name) == nil
+    guard let namespace = context.informer(.namespaces).get(key), !AnyObjectView(namespace).isBeingDeleted,
+      context.informer(.serviceAccounts).get(namespace: key.name, name: name) == nil
     else { return }
     do {
       try await context.client.create(

@@ -13,7 +13,7 @@ struct TaintEvictionController: Sendable {
     reconciler = Reconciler(name: "taint-eviction", queue: queue, workers: 8, log: context.log) {
       try await Self.reconcile($0, context, queue, pending)
     }
-    context.pods.addHandler { change in
+    context.informer(.pods).addHandler { change in
       let pod = PodView(change.object)
       switch change {
       case .deleted: return pending.forget(pod.uid)
@@ -24,11 +24,11 @@ struct TaintEvictionController: Sendable {
       default: break
       }
       guard !pod.nodeName.isEmpty, !pod.isFinished, !pod.isBeingDeleted,
-        let node = context.nodes.get(name: pod.nodeName), Self.evicts(node)
+        let node = context.informer(.nodes).get(name: pod.nodeName), Self.evicts(node)
       else { return }
       queue.add(ObjectKey(pod.object))
     }
-    context.nodes.addHandler { change in
+    context.informer(.nodes).addHandler { change in
       let isRelevant =
         switch change {
         case .updated(let old, let new): NodeView(old).taints != NodeView(new).taints
@@ -37,7 +37,7 @@ struct TaintEvictionController: Sendable {
         }
       guard isRelevant else { return }
       let name = AnyObjectView(change.object).name
-      for pod in context.pods.list(index: ControllerContext.byNode, name) {
+      for pod in context.informer(.pods).list(index: ControllerContext.byNode, name) {
         queue.add(ObjectKey(pod))
       }
     }
@@ -80,10 +80,10 @@ struct TaintEvictionController: Sendable {
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>,
     _ pending: PendingEvictions
   ) async throws {
-    guard let object = context.pods.get(key) else { return }
+    guard let object = context.informer(.pods).get(key) else { return }
     let pod = PodView(object)
     guard !pod.isFinished, !pod.isBeingDeleted,
-      let node = context.nodes.get(name: pod.nodeName).map(NodeView.init)
+      let node = context.informer(.nodes).get(name: pod.nodeName).map(NodeView.init)
     else { return }
     func tell(_ message: String) {
       context.events.record(object, .normal, reason: "TaintManagerEviction", message: message)

@@ -18,13 +18,13 @@ struct TokenSecretController: Sendable {
     reconciler = Reconciler(
       name: "serviceaccount-token", queue: queue, workers: 1, log: context.log
     ) { try await Self.reconcile($0, context) }
-    context.secrets.addHandler { change in
+    context.informer(.secrets).addHandler { change in
       if change.object["type"] == Self.secretType { queue.add(ObjectKey(change.object)) }
     }
-    context.serviceAccounts.addHandler { change in
+    context.informer(.serviceAccounts).addHandler { change in
       guard case .deleted(let account) = change else { return }
       let view = AnyObjectView(account)
-      for secret in context.secrets.list(index: ControllerContext.byNamespace, view.namespace)
+      for secret in context.informer(.secrets).list(index: ControllerContext.byNamespace, view.namespace)
       where AnyObjectView(secret).annotations[Self.accountKey].string == view.name {
         queue.add(ObjectKey(secret))
       }
@@ -34,7 +34,7 @@ struct TokenSecretController: Sendable {
   func run() async { await reconciler.run() }
 
   private static func reconcile(_ key: ObjectKey, _ context: ControllerContext) async throws {
-    guard let secret = context.secrets.get(key), secret["type"] == secretType, secret["immutable"] != true
+    guard let secret = context.informer(.secrets).get(key), secret["type"] == secretType, secret["immutable"] != true
     else { return }
     let view = AnyObjectView(secret)
     guard !view.isBeingDeleted, let name = view.annotations[accountKey].string else { return }

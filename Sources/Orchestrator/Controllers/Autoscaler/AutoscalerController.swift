@@ -21,11 +21,11 @@ struct AutoscalerController: Sendable {
     let queue = WorkQueue<ObjectKey>()
     let memory = Memory()
     reconciler = Reconciler(name: "horizontalpodautoscaler", queue: queue, workers: 5, log: context.log) { key in
-      guard let autoscaler = context.autoscalers.get(key) else { return memory.forget(key) }
+      guard let autoscaler = context.informer(.autoscalers).get(key) else { return memory.forget(key) }
       defer { queue.add(key, after: Self.period) }
       try await Self.reconcile(key, autoscaler, context, memory)
     }
-    context.autoscalers.addHandler { change in
+    context.informer(.autoscalers).addHandler { change in
       // Its own status is no reason to look again.
       if case .updated(let old, let new) = change, old["spec"] == new["spec"] { return }
       queue.add(ObjectKey(change.object))

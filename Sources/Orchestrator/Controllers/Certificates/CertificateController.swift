@@ -26,7 +26,7 @@ struct CertificateController: Sendable {
     reconciler = Reconciler(
       name: "certificates", queue: queue, workers: 1, log: context.log
     ) { try await Self.reconcile($0, context) }
-    context.certificateRequests.addHandler { queue.add(ObjectKey($0.object)) }
+    context.informer(.certificateSigningRequests).addHandler { queue.add(ObjectKey($0.object)) }
   }
 
   func run() async {
@@ -43,9 +43,9 @@ struct CertificateController: Sendable {
   }
 
   private static func reconcile(_ key: ObjectKey, _ context: ControllerContext) async throws {
-    guard let request = context.certificateRequests.get(key) else { return }
+    guard let request = context.informer(.certificateSigningRequests).get(key) else { return }
     let plan = CertificatePlan.decide(request) { node in
-      context.nodes.get(name: node).map { NodeView($0).isReady } ?? false
+      context.informer(.nodes).get(name: node).map { NodeView($0).isReady } ?? false
     }
     var updated = request
     switch plan {
@@ -85,7 +85,7 @@ struct CertificateController: Sendable {
 
   private func clean() async {
     let now = Timestamp.now
-    for request in context.certificateRequests.list() where Self.isOld(request, now: now) {
+    for request in context.informer(.certificateSigningRequests).list() where Self.isOld(request, now: now) {
       let view = AnyObjectView(request)
       do {
         try await context.client.delete(.certificateSigningRequests, name: view.name, uid: view.uid)

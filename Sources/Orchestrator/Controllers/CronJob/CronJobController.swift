@@ -12,8 +12,8 @@ struct CronJobController: Sendable {
     reconciler = Reconciler(name: "cronjob", queue: queue, workers: 5, log: context.log) { key in
       try await Self.reconcile(key, context, queue, expectations)
     }
-    context.cronJobs.addHandler { queue.add(ObjectKey($0.object)) }
-    context.jobs.addHandler { change in
+    context.informer(.cronJobs).addHandler { queue.add(ObjectKey($0.object)) }
+    context.informer(.jobs).addHandler { change in
       let job = AnyObjectView(change.object)
       guard let owner = job.controller, owner.kind == "CronJob" else { return }
       queue.add(ObjectKey(namespace: job.namespace, name: owner.name))
@@ -33,13 +33,13 @@ struct CronJobController: Sendable {
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>,
     _ expectations: Expectations
   ) async throws {
-    guard let object = context.cronJobs.get(key) else { return expectations.forget(key) }
+    guard let object = context.informer(.cronJobs).get(key) else { return expectations.forget(key) }
     let cron = AnyObjectView(object)
-    let isSettled = expectations.areMet(key, upTo: context.jobs.revision) {
-      context.jobs.get(namespace: key.namespace, name: $0) == nil ? .absent : .alive
+    let isSettled = expectations.areMet(key, upTo: context.informer(.jobs).revision) {
+      context.informer(.jobs).get(namespace: key.namespace, name: $0) == nil ? .absent : .alive
     }
     guard isSettled else { return queue.add(key, after: .seconds(1)) }
-    let jobs = context.jobs.list(index: ControllerContext.byController, cron.uid).map(JobView.init)
+    let jobs = context.informer(.jobs).list(index: ControllerContext.byController, cron.uid).map(JobView.init)
     var plan = CronJobPlan.decide(cron, jobs: jobs, now: .now, offset: offset)
     for event in plan.events { note(object, event, context) }
     for name in plan.delete + plan.replace {

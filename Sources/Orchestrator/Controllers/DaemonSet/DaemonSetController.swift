@@ -13,14 +13,15 @@ struct DaemonSetController: Sendable {
     reconciler = Reconciler(name: "daemonset", queue: queue, workers: 2, log: context.log) { key in
       try await Self.reconcile(key, context, queue, expectations, pace, failures)
     }
-    context.daemonSets.addHandler { queue.add(ObjectKey($0.object), after: pace.pause(after: $0)) }
-    context.follow(context.pods, for: context.daemonSets, selector: Self.selector) {
+    let sets = context.informer(.daemonSets)
+    sets.addHandler { queue.add(ObjectKey($0.object), after: pace.pause(after: $0)) }
+    context.follow(context.informer(.pods), for: sets, selector: Self.selector) {
       queue.add($0, after: pace.pause(of: $0))
     }
-    context.follow(context.revisions, for: context.daemonSets, selector: Self.selector) { queue.add($0) }
-    context.nodes.addHandler { change in
+    context.follow(context.informer(.controllerRevisions), for: sets, selector: Self.selector) { queue.add($0) }
+    context.informer(.nodes).addHandler { change in
       if case .updated(let old, let new) = change, !Self.isRelevant(old, new) { return }
-      for set in context.daemonSets.list() { queue.add(ObjectKey(set)) }
+      for set in sets.list() { queue.add(ObjectKey(set)) }
     }
   }
 
@@ -41,7 +42,7 @@ struct DaemonSetController: Sendable {
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>,
     _ expectations: Expectations, _ pace: Pace, _ failures: DaemonFailures
   ) async throws {
-    guard let object = context.daemonSets.get(key) else {
+    guard let object = context.informer(.daemonSets).get(key) else {
       pace.forget(key)
       failures.forget(key)
       return expectations.forget(key)
@@ -54,9 +55,9 @@ struct DaemonSetController: Sendable {
     }
     if try await RevisionPlan.adopt(into: object, .daemonSets, context) { return }
     let mayAct = PodCreation.isSettled(key, context, expectations)
-    let pods = context.pods.list(index: ControllerContext.byController, set.uid).map(PodView.init)
+    let pods = context.informer(.pods).list(index: ControllerContext.byController, set.uid).map(PodView.init)
     let history = RevisionPlan.decide(
-      set, revisions: context.revisions.list(index: ControllerContext.byController, set.uid),
+      set, revisions: context.informer(.controllerRevisions).list(index: ControllerContext.byController, set.uid),
       used: Set(
         pods.compactMap { $0.labels[RevisionPlan.hashLabel].string }.map { "\(set.name)-\($0)" }))
     if !set.isBeingDeleted, try await !history.carryOut(set, context) {
@@ -65,7 +66,7 @@ struct DaemonSetController: Sendable {
     let hash = RevisionPlan.hash(of: history.currentName, owner: set.name)
     let plan = pace.measure(key) {
       DaemonSetPlan.decide(
-        set, pods: pods, nodes: context.nodes.list().map(NodeView.init), hash: hash,
+        set, pods: pods, nodes: context.informer(.nodes).list().map(NodeView.init), hash: hash,
         patience: failures.patience(of: key, hash: hash), now: .now)
     }
     // The status tells of the pods that there are, whatever becomes of others.

@@ -12,18 +12,18 @@ struct DeploymentController: Sendable {
     reconciler = Reconciler(name: "deployment", queue: queue, workers: 4, log: context.log) { key in
       try await Self.reconcile(key, context, queue)
     }
-    context.deployments.addHandler { queue.add(ObjectKey($0.object)) }
+    context.informer(.deployments).addHandler { queue.add(ObjectKey($0.object)) }
     context.follow(
-      context.replicaSets, for: context.deployments, selector: { DeploymentView($0).selector }
+      context.informer(.replicaSets), for: context.informer(.deployments), selector: { DeploymentView($0).selector }
     ) { queue.add($0) }
     // Recreate waits for the last old pod to be gone, of which no ReplicaSet's status tells.
-    context.pods.addHandler { change in
+    context.informer(.pods).addHandler { change in
       guard case .deleted(let pod) = change, let owner = AnyObjectView(pod).controller,
         owner.kind == "ReplicaSet",
-        let set = context.replicaSets.get(
+        let set = context.informer(.replicaSets).get(
           namespace: AnyObjectView(pod).namespace, name: owner.name),
         let name = AnyObjectView(set).controller?.name,
-        let deployment = context.deployments.get(namespace: AnyObjectView(pod).namespace, name: name),
+        let deployment = context.informer(.deployments).get(namespace: AnyObjectView(pod).namespace, name: name),
         DeploymentView(deployment).isRecreate
       else { return }
       queue.add(ObjectKey(deployment))
@@ -35,16 +35,16 @@ struct DeploymentController: Sendable {
   private static func reconcile(
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>
   ) async throws {
-    guard let object = context.deployments.get(key) else { return }
+    guard let object = context.informer(.deployments).get(key) else { return }
     let deployment = DeploymentView(object)
     if try await claim(deployment, context) { return }  // Their change calls again.
-    let sets = context.replicaSets.list(
+    let sets = context.informer(.replicaSets).list(
       index: ControllerContext.byController, deployment.uid
     ).map(ReplicaSetView.init)
     let runningOldPods =
       deployment.isRecreate
       && Rollout(deployment, sets).old.contains { set in
-        context.pods.list(index: ControllerContext.byController, set.uid)
+        context.informer(.pods).list(index: ControllerContext.byController, set.uid)
           .contains { !PodView($0).isFinished }
       }
     let plan = DeploymentPlan.decide(
@@ -83,13 +83,13 @@ struct DeploymentController: Sendable {
     _ deployment: DeploymentView, _ context: ControllerContext
   ) async throws -> Bool {
     guard !deployment.isBeingDeleted else { return false }
-    let strangers = context.replicaSets.list(
+    let strangers = context.informer(.replicaSets).list(
       index: ControllerContext.byController, deployment.uid
     ).map(ReplicaSetView.init).filter { !$0.isBeingDeleted && !deployment.selector.matches($0.labels) }
     for stranger in strangers {
       try await Adoption.release(stranger.object, .replicaSets, from: deployment.uid, context)
     }
-    let orphans = context.replicaSets.list(
+    let orphans = context.informer(.replicaSets).list(
       index: ControllerContext.byNamespace, deployment.namespace
     ).map(ReplicaSetView.init).filter {
       $0.controller == nil && !$0.isBeingDeleted && deployment.selector.matches($0.labels)

@@ -16,20 +16,22 @@ struct JobController: Sendable {
       try await Self.reconcile(key, context, queue, expectations, pace)
       if let refusal { throw refusal }
     }
-    context.jobs.addHandler { queue.add(ObjectKey($0.object), after: pace.pause(after: $0)) }
-    context.namespaces.addHandler { change in
+    context.informer(.jobs).addHandler { queue.add(ObjectKey($0.object), after: pace.pause(after: $0)) }
+    context.informer(.namespaces).addHandler { change in
       let namespace = AnyObjectView(change.object)
       guard namespace.isBeingDeleted else { return }
-      for job in context.jobs.list(index: ControllerContext.byNamespace, namespace.name) { queue.add(ObjectKey(job)) }
+      for job in context.informer(.jobs).list(index: ControllerContext.byNamespace, namespace.name) {
+        queue.add(ObjectKey(job))
+      }
     }
-    context.follow(context.pods, for: context.jobs, selector: DaemonSetController.selector) {
+    context.follow(context.informer(.pods), for: context.informer(.jobs), selector: DaemonSetController.selector) {
       queue.add($0, after: pace.pause(of: $0))
     }
-    context.pods.addHandler { change in
+    context.informer(.pods).addHandler { change in
       let pod = AnyObjectView(change.object)
       // An orphan is still held, and so is the pod of a Job whose name another has got.
       if let name = Self.trackingJob(of: pod) {
-        let job = context.jobs.get(namespace: pod.namespace, name: name).map(AnyObjectView.init)
+        let job = context.informer(.jobs).get(namespace: pod.namespace, name: name).map(AnyObjectView.init)
         if let job, job.uid == pod.controllerUID { return }
         queue.add(ObjectKey(namespace: pod.namespace, name: name))
       }
@@ -49,7 +51,7 @@ struct JobController: Sendable {
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>,
     _ expectations: Expectations, _ pace: Pace
   ) async throws {
-    guard let object = context.jobs.get(key) else {
+    guard let object = context.informer(.jobs).get(key) else {
       pace.forget(key)
       expectations.forget(key)
       return
@@ -71,7 +73,7 @@ struct JobController: Sendable {
     }
     let mayAct = PodCreation.isSettled(key, context, expectations)
     let (pods, plan) = pace.measure(key) {
-      let pods = context.pods.list(index: ControllerContext.byController, job.uid).map(PodView.init)
+      let pods = context.informer(.pods).list(index: ControllerContext.byController, job.uid).map(PodView.init)
       return (pods, JobPlan.decide(job, pods: pods, now: .now))
     }
     // Counts are written before the pods that they count may go.
@@ -86,7 +88,7 @@ struct JobController: Sendable {
         message: event.message)
     }
     for name in plan.release + (mayAct ? plan.drop : []) {
-      guard let pod = context.pods.get(namespace: key.namespace, name: name) else { continue }
+      guard let pod = context.informer(.pods).get(namespace: key.namespace, name: name) else { continue }
       try await release(pod, context)
     }
     if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
@@ -119,23 +121,23 @@ struct JobController: Sendable {
   }
 
   private static func isLeaving(_ namespace: String, _ context: ControllerContext) -> Bool {
-    context.namespaces.get(name: namespace).map { AnyObjectView($0).isBeingDeleted } ?? false
+    context.informer(.namespaces).get(name: namespace).map { AnyObjectView($0).isBeingDeleted } ?? false
   }
 
   /// In a namespace that is being deleted pods go first, and no successor comes that a pod could be held for.
   private static func releaseAll(of job: Value, _ context: ControllerContext) async throws {
-    for pod in context.pods.list(index: ControllerContext.byController, AnyObjectView(job).uid) {
+    for pod in context.informer(.pods).list(index: ControllerContext.byController, AnyObjectView(job).uid) {
       try await release(pod, context)
     }
   }
 
   /// A Job that is gone counts no more: its pods are free to go, though another may have got its name.
   private static func releaseStrangers(to key: ObjectKey, _ context: ControllerContext) async throws {
-    let job = context.jobs.get(key)
+    let job = context.informer(.jobs).get(key)
     let uid = job.map { AnyObjectView($0).uid }
     // Orphans that the Job may adopt are still to be counted.
     let selector = job.flatMap { JobView($0).isFinished ? nil : DaemonSetController.selector(of: $0) }
-    for pod in context.pods.list(index: ControllerContext.byTrackingJob, "\(key.namespace)/\(key.name)")
+    for pod in context.informer(.pods).list(index: ControllerContext.byTrackingJob, "\(key.namespace)/\(key.name)")
     where uid == nil || AnyObjectView(pod).controllerUID != uid {
       let view = AnyObjectView(pod)
       if view.controllerUID == nil, !view.isBeingDeleted, selector?.matches(view.labels) == true { continue }

@@ -10,7 +10,7 @@ struct JobTTLController: Sendable {
     let queue = WorkQueue<ObjectKey>()
     reconciler = Reconciler(name: "ttl-after-finished", queue: queue, workers: 2, log: context.log)
     { key in
-      guard let object = context.jobs.get(key),
+      guard let object = context.informer(.jobs).get(key),
         let left = Self.secondsLeft(JobView(object), now: .now)
       else { return }
       if left > 0 { return queue.add(key, after: .seconds(left)) }
@@ -20,7 +20,7 @@ struct JobTTLController: Sendable {
           propagation: "Foreground")
       } catch let error as StatusError where error.code == 404 {}
     }
-    context.jobs.addHandler { change in
+    context.informer(.jobs).addHandler { change in
       if case .deleted = change { return }
       guard Self.secondsLeft(JobView(change.object), now: .now) != nil else { return }
       queue.add(ObjectKey(change.object))

@@ -21,7 +21,7 @@ struct NodeLifecycleController: Sendable {
     reconciler = Reconciler(name: "node", queue: queue, workers: 2, log: context.log) { key in
       try await Self.reconcile(key, context, heard, pace)
     }
-    context.nodes.addHandler { change in
+    context.informer(.nodes).addHandler { change in
       if case .updated(let old, let new) = change, Self.isHeartbeat(from: old, to: new) {
         heard.note(AnyObjectView(new).name)
       }
@@ -36,7 +36,7 @@ struct NodeLifecycleController: Sendable {
       case .updated: break
       }
     }
-    context.leases.addHandler { change in
+    context.informer(.leases).addHandler { change in
       let lease = AnyObjectView(change.object)
       if case .deleted = change { return }
       if lease.namespace == Self.leaseNamespace { heard.note(lease.name) }
@@ -48,7 +48,7 @@ struct NodeLifecycleController: Sendable {
       group.addTask { await reconciler.run() }
       group.addTask {
         while !Task.isCancelled {
-          for node in context.nodes.list() { queue.add(ObjectKey(node)) }
+          for node in context.informer(.nodes).list() { queue.add(ObjectKey(node)) }
           try? await Task.sleep(for: context.monitoring.period)
         }
       }
@@ -66,7 +66,7 @@ struct NodeLifecycleController: Sendable {
   private static func reconcile(
     _ key: ObjectKey, _ context: ControllerContext, _ heard: Heartbeats, _ pace: EvictionPace
   ) async throws {
-    guard let object = context.nodes.get(key) else {
+    guard let object = context.informer(.nodes).get(key) else {
       heard.forget(key.name)
       return try await removeLease(of: key.name, context)
     }
@@ -110,7 +110,7 @@ struct NodeLifecycleController: Sendable {
 
   /// A node's lease goes with the node. Not every node makes itself the owner of its own.
   private static func removeLease(of node: String, _ context: ControllerContext) async throws {
-    guard let lease = context.leases.get(namespace: leaseNamespace, name: node) else { return }
+    guard let lease = context.informer(.leases).get(namespace: leaseNamespace, name: node) else { return }
     do {
       try await context.client.delete(
         .leases, namespace: leaseNamespace, name: node, uid: AnyObjectView(lease).uid)
@@ -118,7 +118,7 @@ struct NodeLifecycleController: Sendable {
   }
 
   private static func evictionRate(_ context: ControllerContext) -> Double? {
-    let nodes = context.nodes.list().map(NodeView.init)
+    let nodes = context.informer(.nodes).list().map(NodeView.init)
     let ready = nodes.count(where: \.isReady)
     return context.monitoring.evictionRate(ready: ready, notReady: nodes.count - ready)
   }
@@ -127,7 +127,7 @@ struct NodeLifecycleController: Sendable {
   private static func markPodsUnready(
     _ node: String, _ context: ControllerContext
   ) async throws {
-    for pod in context.pods.list(index: ControllerContext.byNode, node).map(PodView.init)
+    for pod in context.informer(.pods).list(index: ControllerContext.byNode, node).map(PodView.init)
     where pod.isReady {
       do {
         try await context.client.patch(

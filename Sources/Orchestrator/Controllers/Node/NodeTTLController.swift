@@ -14,14 +14,16 @@ struct NodeTTLController: Sendable {
     let queue = WorkQueue<ObjectKey>()
     let size = ClusterSize()
     reconciler = Reconciler(name: "ttl", queue: queue, workers: 1, log: context.log) { key in
-      guard let node = context.nodes.get(key).map(AnyObjectView.init), !Self.isRight(node, size) else { return }
+      guard let node = context.informer(.nodes).get(key).map(AnyObjectView.init), !Self.isRight(node, size) else {
+        return
+      }
       do {
         try await context.client.patch(
           .nodes, name: key.name, .merge,
           ["metadata": ["annotations": [Self.annotation: Value("\(size.timeToLive)")]]])
       } catch let error as StatusError where error.code == 404 {}
     }
-    context.nodes.addHandler { change in
+    context.informer(.nodes).addHandler { change in
       switch change {
       case .added: size.change(by: 1)
       case .deleted: return size.change(by: -1)

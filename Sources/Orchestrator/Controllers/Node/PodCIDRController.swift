@@ -50,15 +50,15 @@ struct PodCIDRController: Sendable {
     let given = AssignedCIDRs()
     // One at a time: each must know what the one before got.
     reconciler = Reconciler(name: "node-blocks", queue: queue, workers: 1, log: context.log) { key in
-      guard let node = context.nodes.get(key) else {
+      guard let node = context.informer(.nodes).get(key) else {
         given.forget(key.name)
         // Its CIDR is free for the nodes that wait.
-        for node in context.nodes.list() where node["spec"]["podCIDR"].isEmpty { queue.add(ObjectKey(node)) }
+        for node in context.informer(.nodes).list() where node["spec"]["podCIDR"].isEmpty { queue.add(ObjectKey(node)) }
         return
       }
       try await Self.reconcile(node, key, allocator, context, given)
     }
-    context.nodes.addHandler { queue.add(ObjectKey($0.object)) }
+    context.informer(.nodes).addHandler { queue.add(ObjectKey($0.object)) }
   }
 
   func run() async { await reconciler.run() }
@@ -67,7 +67,7 @@ struct PodCIDRController: Sendable {
     _ node: Value, _ key: ObjectKey, _ allocator: PodCIDRAllocator, _ context: ControllerContext, _ given: AssignedCIDRs
   ) async throws {
     guard node["spec"]["podCIDR"].isEmpty else { return }
-    let taken = context.nodes.list().compactMap { $0["spec"]["podCIDR"].string }
+    let taken = context.informer(.nodes).list().compactMap { $0["spec"]["podCIDR"].string }
       .compactMap { AddressRange($0) }
     guard let block = allocator.first(besides: taken + given.all(besides: key.name)) else {
       context.events.record(

@@ -19,7 +19,7 @@ struct ReplicaSetController: Sendable {
     }
     sets.addHandler { queue.add(ObjectKey($0.object), after: pace.pause(after: $0)) }
     context.follow(
-      context.pods, for: sets, selector: { ReplicaSetView($0).selector }
+      context.informer(.pods), for: sets, selector: { ReplicaSetView($0).selector }
     ) { queue.add($0, after: expectations.arePending($0) ? pace.shortPause(of: $0) : pace.pause(of: $0)) }
   }
 
@@ -32,7 +32,7 @@ struct ReplicaSetController: Sendable {
     guard let deployment = set.controllerUID else { return [] }
     return sets.unordered(index: ControllerContext.byController, deployment)
       .map { AnyObjectView($0).uid }.filter { $0 != set.uid }
-      .flatMap { context.pods.unordered(index: ControllerContext.byController, $0) }.map(PodView.init)
+      .flatMap { context.informer(.pods).unordered(index: ControllerContext.byController, $0) }.map(PodView.init)
   }
 
   private static func reconcile(
@@ -46,8 +46,8 @@ struct ReplicaSetController: Sendable {
     let set = ReplicaSetView(object)
     let mayAct = PodCreation.isSettled(key, context, expectations)
     var plan = pace.measure(key) {
-      let orphans = context.pods.list(index: ControllerContext.byOrphanage, key.namespace)
-      let own = context.pods.unordered(index: ControllerContext.byController, set.uid)
+      let orphans = context.informer(.pods).list(index: ControllerContext.byOrphanage, key.namespace)
+      let own = context.informer(.pods).unordered(index: ControllerContext.byController, set.uid)
       return ReplicaSetPlan.decide(
         set, pods: (own + orphans).map(PodView.init), siblings: { siblings(of: set, sets, context) }, now: .now)
     }
@@ -57,12 +57,12 @@ struct ReplicaSetController: Sendable {
     var conditions = set.conditions.filter { $0["type"] != "ReplicaFailure" }
     if mayAct {
       for name in plan.release {
-        guard let pod = context.pods.get(namespace: key.namespace, name: name) else { continue }
+        guard let pod = context.informer(.pods).get(namespace: key.namespace, name: name) else { continue }
         try await Adoption.release(pod, .pods, from: set.uid, context)
       }
       if !plan.adopt.isEmpty, try await Adoption.isPossible(by: object, sets.type, context) {
         for name in plan.adopt {
-          guard let pod = context.pods.get(namespace: key.namespace, name: name) else { continue }
+          guard let pod = context.informer(.pods).get(namespace: key.namespace, name: name) else { continue }
           try await Adoption.adopt(pod, .pods, by: object, context)
         }
       }

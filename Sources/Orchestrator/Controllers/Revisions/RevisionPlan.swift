@@ -140,7 +140,8 @@ struct RevisionPlan: Equatable {
     let view = AnyObjectView(owner)
     guard !view.isBeingDeleted else { return false }
     let selector = DaemonSetController.selector(of: owner)
-    let orphans = context.revisions.list(index: ControllerContext.byNamespace, view.namespace).filter {
+    let revisions = context.informer(.controllerRevisions).list(index: ControllerContext.byNamespace, view.namespace)
+    let orphans = revisions.filter {
       let revision = AnyObjectView($0)
       return revision.controller == nil && !revision.isBeingDeleted && selector.matches(revision.labels)
     }

@@ -13,7 +13,7 @@ struct EndpointSliceController: Sendable {
     reconciler = Reconciler(name: "endpointslice", queue: queue, workers: 4, log: context.log) {
       try await Self.reconcile($0, context, queue, expectations)
     }
-    context.services.addHandler { queue.add(ObjectKey($0.object)) }
+    context.informer(.services).addHandler { queue.add(ObjectKey($0.object)) }
     context.followSlices(of: Self.manager) { queue.add($0) }
     context.followPodsOfServices(queue)
   }
@@ -24,9 +24,9 @@ struct EndpointSliceController: Sendable {
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>, _ expectations: Expectations
   ) async throws {
     // What belonged to a Service that is gone is collected as its dependents.
-    guard let object = context.services.get(key) else { return expectations.forget(key) }
+    guard let object = context.informer(.services).get(key) else { return expectations.forget(key) }
     // The slices that are missing call again when they show; but nobody tells of one that a new list doesn't have.
-    guard expectations.areMet(key, context.endpointSlices) else {
+    guard expectations.areMet(key, context.informer(.endpointSlices)) else {
       return queue.add(key, after: Expectations.patience)
     }
     let service = ServiceView(object)
@@ -34,7 +34,7 @@ struct EndpointSliceController: Sendable {
     let slices = context.slices(of: key, manager)
     let pods = context.pods(in: key.namespace, matching: LabelSelector(labels: service.selector))
     let plan = decide(service, pods: pods, slices: slices) { node in
-      context.nodes.get(name: node).map(NodeView.init)?.labels["topology.kubernetes.io/zone"].string
+      context.informer(.nodes).get(name: node).map(NodeView.init)?.labels["topology.kubernetes.io/zone"].string
     }
     try await plan.carryOut(key, context, expectations)
   }

@@ -22,8 +22,8 @@ struct EndpointSliceMirroringController: Sendable {
     reconciler = Reconciler(
       name: "endpointslice-mirroring", queue: queue, workers: 2, log: context.log
     ) { try await Self.reconcile($0, context, queue, expectations) }
-    context.services.addHandler { queue.add(ObjectKey($0.object)) }
-    context.endpoints.addHandler { queue.add(ObjectKey($0.object)) }
+    context.informer(.services).addHandler { queue.add(ObjectKey($0.object)) }
+    context.informer(.endpoints).addHandler { queue.add(ObjectKey($0.object)) }
     context.followSlices(of: Self.manager) { queue.add($0) }
   }
 
@@ -32,12 +32,12 @@ struct EndpointSliceMirroringController: Sendable {
   private static func reconcile(
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>, _ expectations: Expectations
   ) async throws {
-    guard expectations.areMet(key, context.endpointSlices) else {
+    guard expectations.areMet(key, context.informer(.endpointSlices)) else {
       return queue.add(key, after: Expectations.patience)
     }
     let slices = context.slices(of: key, manager)
-    let service = context.services.get(key).map(ServiceView.init)
-    let endpoints = context.endpoints.get(key)
+    let service = context.informer(.services).get(key).map(ServiceView.init)
+    let endpoints = context.informer(.endpoints).get(key)
     guard let service, let endpoints, service.selector.isEmpty else {
       // Nothing to mirror any more; most Services have no such slices at all.
       try await EndpointSlices(delete: slices.map { AnyObjectView($0).name })

@@ -16,12 +16,12 @@ struct EndpointsController: Sendable {
     reconciler = Reconciler(name: "endpoint", queue: queue, workers: 4, log: context.log) {
       try await Self.reconcile($0, context, deleted)
     }
-    context.services.addHandler { change in
+    context.informer(.services).addHandler { change in
       let key = ObjectKey(change.object)
       if case .deleted = change { deleted.note(key) }
       queue.add(key)
     }
-    context.endpoints.addHandler { queue.add(ObjectKey($0.object)) }
+    context.informer(.endpoints).addHandler { queue.add(ObjectKey($0.object)) }
     context.followPodsOfServices(queue)
   }
 
@@ -30,8 +30,8 @@ struct EndpointsController: Sendable {
   private static func reconcile(
     _ key: ObjectKey, _ context: ControllerContext, _ deleted: DeletedServices
   ) async throws {
-    let current = context.endpoints.get(key)
-    guard let object = context.services.get(key) else {
+    let current = context.informer(.endpoints).get(key)
+    guard let object = context.informer(.services).get(key) else {
       // Endpoints have no owner: they go with their Service. Some never had one, and stay.
       if let current, deleted.contains(key) || AnyObjectView(current).annotations[managedKey] != nil {
         do {

@@ -8,14 +8,14 @@ extension ControllerContext {
 
   /// Queues the Services that a change of a pod concerns.
   func followPodsOfServices(_ queue: WorkQueue<ObjectKey>) {
-    pods.addHandler { [self] change in
+    informer(.pods).addHandler { [self] change in
       for key in affectedServices(by: change) { queue.add(key, after: Self.batchTime) }
     }
   }
 
   /// Hands over the key of the Service whenever one of the slices that `manager` keeps for it changes.
   func followSlices(of manager: String, _ enqueue: @escaping @Sendable (ObjectKey) -> Void) {
-    endpointSlices.addHandler { change in
+    informer(.endpointSlices).addHandler { change in
       let slice = AnyObjectView(change.object)
       guard slice.labels[EndpointSlices.managerLabel].string == manager,
         let name = slice.labels[EndpointSlices.serviceLabel].string
@@ -26,7 +26,7 @@ extension ControllerContext {
 
   /// The slices that `manager` keeps for a Service.
   func slices(of service: ObjectKey, _ manager: String) -> [Value] {
-    endpointSlices.list(index: Self.byService, service.description)
+    informer(.endpointSlices).list(index: Self.byService, service.description)
       .filter { AnyObjectView($0).labels[EndpointSlices.managerLabel].string == manager }
   }
 
@@ -37,7 +37,7 @@ extension ControllerContext {
       guard Self.isRelevant(old, new) else { return [] }
       if old["metadata"]["labels"] != pod.labels { labels.append(old["metadata"]["labels"]) }
     }
-    return services.list(index: Self.byNamespace, pod.namespace)
+    return informer(.services).list(index: Self.byNamespace, pod.namespace)
       .map(ServiceView.init)
       .filter { service in
         guard !service.selector.isEmpty else { return false }

@@ -11,12 +11,13 @@ struct StatefulSetController: Sendable {
     reconciler = Reconciler(name: "statefulset", queue: queue, workers: 4, log: context.log) {
       try await Self.reconcile($0, context, queue, expectations)
     }
-    context.statefulSets.addHandler { queue.add(ObjectKey($0.object)) }
+    context.informer(.statefulSets).addHandler { queue.add(ObjectKey($0.object)) }
     context.follow(
-      context.pods, for: context.statefulSets, selector: DaemonSetController.selector
+      context.informer(.pods), for: context.informer(.statefulSets), selector: DaemonSetController.selector
     ) { queue.add($0) }
     context.follow(
-      context.revisions, for: context.statefulSets, selector: DaemonSetController.selector
+      context.informer(.controllerRevisions), for: context.informer(.statefulSets),
+      selector: DaemonSetController.selector
     ) { queue.add($0) }
   }
 
@@ -26,7 +27,7 @@ struct StatefulSetController: Sendable {
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>,
     _ expectations: Expectations
   ) async throws {
-    guard let object = context.statefulSets.get(key) else { return expectations.forget(key) }
+    guard let object = context.informer(.statefulSets).get(key) else { return expectations.forget(key) }
     let set = AnyObjectView(object)
     if try await PodAdoption.adopt(
       into: object, .statefulSets, selector: DaemonSetController.selector(of: object),
@@ -36,8 +37,8 @@ struct StatefulSetController: Sendable {
     }
     if try await RevisionPlan.adopt(into: object, .statefulSets, context) { return }
     let mayAct = PodCreation.isSettled(key, context, expectations)
-    let pods = context.pods.list(index: ControllerContext.byController, set.uid).map(PodView.init)
-    let revisions = context.revisions.list(index: ControllerContext.byController, set.uid)
+    let pods = context.informer(.pods).list(index: ControllerContext.byController, set.uid).map(PodView.init)
+    let revisions = context.informer(.controllerRevisions).list(index: ControllerContext.byController, set.uid)
     let current = object["status"]["currentRevision"].string ?? ""
     let history = RevisionPlan.decide(
       set, revisions: revisions,
@@ -134,7 +135,7 @@ struct StatefulSetController: Sendable {
     claim: Value, for pod: String, _ object: Value, _ key: ObjectKey, _ context: ControllerContext
   ) async throws {
     let name = AnyObjectView(claim).name
-    if let known = context.volumeClaims.get(namespace: key.namespace, name: name) {
+    if let known = context.informer(.volumeClaims).get(namespace: key.namespace, name: name) {
       guard ClaimOwners.isLeaving(known, before: pod) else { return }
       throw StatusError.conflict(
         GroupResource(group: "", resource: "persistentvolumeclaims"), name: name, why: "it is being deleted")
@@ -161,7 +162,7 @@ struct StatefulSetController: Sendable {
       if isWanted, pod.isBeingDeleted { continue }
       for claim in StatefulSetPlan.claims(of: set, pod: pod.name) {
         let name = AnyObjectView(claim).name
-        guard let known = context.volumeClaims.get(namespace: key.namespace, name: name) else {
+        guard let known = context.informer(.volumeClaims).get(namespace: key.namespace, name: name) else {
           if isWanted, pod.phase == .pending { try await create(claim: claim, for: pod.name, object, key, context) }
           continue
         }

@@ -10,13 +10,13 @@ struct EphemeralVolumeController: Sendable {
     reconciler = Reconciler(name: "ephemeral_volume", queue: queue, workers: 1, log: context.log) {
       try await Self.reconcile($0, context)
     }
-    context.pods.addHandler { change in
+    context.informer(.pods).addHandler { change in
       let pod = change.object
       if case .deleted = change { return }
       if pod["spec"]["volumes"].elements.contains(where: { $0.has("ephemeral") }) { queue.add(ObjectKey(pod)) }
     }
     // A pod may wait for the name that the claim of an earlier one of its name had.
-    context.volumeClaims.addHandler { change in
+    context.informer(.volumeClaims).addHandler { change in
       guard case .deleted(let claim) = change, let owner = AnyObjectView(claim).controller, owner.kind == "Pod" else {
         return
       }
@@ -27,13 +27,13 @@ struct EphemeralVolumeController: Sendable {
   func run() async { await reconciler.run() }
 
   private static func reconcile(_ key: ObjectKey, _ context: ControllerContext) async throws {
-    guard let pod = context.pods.get(key).map(PodView.init), !pod.isBeingDeleted, !pod.isFinished else {
+    guard let pod = context.informer(.pods).get(key).map(PodView.init), !pod.isBeingDeleted, !pod.isFinished else {
       return
     }
     for volume in pod.object["spec"]["volumes"].elements where volume.has("ephemeral") {
       let template = volume["ephemeral"]["volumeClaimTemplate"]
       let name = "\(pod.name)-\(volume["name"].string ?? "")"
-      if let known = context.volumeClaims.get(namespace: pod.namespace, name: name) {
+      if let known = context.informer(.volumeClaims).get(namespace: pod.namespace, name: name) {
         guard AnyObjectView(known).controller?.uid != pod.uid else { continue }
         context.events.record(
           pod.object, .warning, reason: "ExistingPVC",

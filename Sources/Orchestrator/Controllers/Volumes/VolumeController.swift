@@ -26,15 +26,15 @@ struct VolumeController: Sendable {
       try await Self.reconcile(volume: $0, context)
     }
     @Sendable func addWaiting(of className: String) {
-      for claim in context.volumeClaims.list(index: ControllerContext.byClass, className)
+      for claim in context.informer(.volumeClaims).list(index: ControllerContext.byClass, className)
       where !VolumeClaimView(claim).isBound { claims.add(ObjectKey(claim)) }
     }
-    context.volumeClaims.addHandler { change in
+    context.informer(.volumeClaims).addHandler { change in
       let claim = VolumeClaimView(change.object)
       claims.add(ObjectKey(claim.object))
       if !claim.volumeName.isEmpty { volumes.add(ObjectKey(namespace: "", name: claim.volumeName)) }
     }
-    context.volumes.addHandler { change in
+    context.informer(.volumes).addHandler { change in
       let volume = VolumeView(change.object)
       volumes.add(ObjectKey(volume.object))
       guard volume.claim.isNull else {
@@ -44,8 +44,8 @@ struct VolumeController: Sendable {
       }
       addWaiting(of: volume.className)
     }
-    context.storageClasses.addHandler { addWaiting(of: AnyObjectView($0.object).name) }
-    context.pods.addHandler { change in
+    context.informer(.storageClasses).addHandler { addWaiting(of: AnyObjectView($0.object).name) }
+    context.informer(.pods).addHandler { change in
       let pod = PodView(change.object)
       var isGone = pod.isFinished
       if case .deleted = change { isGone = true }
@@ -65,12 +65,12 @@ struct VolumeController: Sendable {
   // MARK: Claims
 
   private static func reconcile(claim key: ObjectKey, _ context: ControllerContext) async throws {
-    guard let claim = context.volumeClaims.get(key).map(VolumeClaimView.init) else { return }
+    guard let claim = context.informer(.volumeClaims).get(key).map(VolumeClaimView.init) else { return }
     if claim.isBeingDeleted { return try await release(claim, context) }
     let plan = plan(for: claim, context)
     switch plan {
     case .bind(let name):
-      if let volume = context.volumes.get(name: name) { try await bind(claim, VolumeView(volume), context) }
+      if let volume = context.informer(.volumes).get(name: name) { try await bind(claim, VolumeView(volume), context) }
     case .provision(let provisioner):
       guard claim.annotations[VolumeClaimView.provisionerKey].string != provisioner else { return }
       try await context.client.patch(
@@ -88,17 +88,18 @@ struct VolumeController: Sendable {
   private static func plan(for claim: VolumeClaimView, _ context: ControllerContext) -> ClaimPlan {
     let volumes =
       claim.volumeName.isEmpty
-      ? context.volumes.list(index: ControllerContext.byClass, claim.className)
-      : [context.volumes.get(name: claim.volumeName)].compactMap { $0 }
+      ? context.informer(.volumes).list(index: ControllerContext.byClass, claim.className)
+      : [context.informer(.volumes).get(name: claim.volumeName)].compactMap { $0 }
     return ClaimPlan.decide(
       claim, volumes: volumes.map(VolumeView.init),
-      storageClass: context.storageClasses.get(name: claim.className).map(StorageClassView.init),
-      node: claim.selectedNode.flatMap { context.nodes.get(name: $0) }.map(NodeView.init))
+      storageClass: context.informer(.storageClasses).get(name: claim.className).map(StorageClassView.init),
+      node: claim.selectedNode.flatMap { context.informer(.nodes).get(name: $0) }.map(NodeView.init))
   }
 
   private func remind() async {
     while (try? await Task.sleep(for: Self.reminder)) != nil {
-      for claim in context.volumeClaims.list().map(VolumeClaimView.init) where !claim.isBound && !claim.isBeingDeleted {
+      for claim in context.informer(.volumeClaims).list().map(VolumeClaimView.init)
+      where !claim.isBound && !claim.isBeingDeleted {
         Self.tell(Self.plan(for: claim, context).notice, claim, context)
       }
     }
@@ -147,7 +148,7 @@ struct VolumeController: Sendable {
         !pod.nodeName.isEmpty && !pod.isFinished && pod.claims.contains { $0.claim == claim.name }
       }
     }
-    if isUsed(by: context.pods.list(index: ControllerContext.byClaim, claim.key)) { return }
+    if isUsed(by: context.informer(.pods).list(index: ControllerContext.byClaim, claim.key)) { return }
     // The cache may lag, and what a volume holds can't be had again.
     if isUsed(by: try await context.client.list(.pods, namespace: claim.namespace)["items"].elements) {
       return
@@ -158,7 +159,7 @@ struct VolumeController: Sendable {
   // MARK: Volumes
 
   private static func reconcile(volume key: ObjectKey, _ context: ControllerContext) async throws {
-    guard let volume = context.volumes.get(key).map(VolumeView.init) else { return }
+    guard let volume = context.informer(.volumes).get(key).map(VolumeView.init) else { return }
     let phase = VolumePhase.decide(volume, claim: try await holder(of: volume, context))
     if volume.object["status"]["phase"].string != phase.rawValue {
       var updated = volume.object
@@ -176,7 +177,7 @@ struct VolumeController: Sendable {
   ) async throws -> VolumeClaimView? {
     if volume.claim.isNull { return nil }
     let (namespace, name) = (volume.claim["namespace"].string ?? "", volume.claim["name"].string ?? "")
-    if let known = context.volumeClaims.get(namespace: namespace, name: name).map(VolumeClaimView.init),
+    if let known = context.informer(.volumeClaims).get(namespace: namespace, name: name).map(VolumeClaimView.init),
       known.isNamed(by: volume.claim)
     {
       return known

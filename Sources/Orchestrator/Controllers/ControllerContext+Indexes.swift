@@ -1,0 +1,57 @@
+import KubeAPI
+import KubeClient
+
+/// The indexes of the shared informers.
+extension ControllerContext {
+  /// Objects of the controller with this uid.
+  static let byController = "controller"
+  static let byNamespace = "namespace"
+  /// Pods of this namespace that have no controller.
+  static let byOrphanage = "orphanage"
+  /// Pods that are held until the Job with this key has counted them.
+  static let byTrackingJob = "tracking job"
+  /// Pods of the node with this name.
+  static let byNode = "node"
+  /// EndpointSlices of the Service whose key (`namespace/name`) this is.
+  static let byService = "service"
+  /// Volumes, and claims, of the storage class with this name.
+  static let byClass = "class"
+  /// Pods that use the claim with this key.
+  static let byClaim = "claim"
+
+  /// Every kind gets `byController` and `byNamespace`; some get more.
+  static func addIndexes(to informer: Informer) {
+    informer.addIndex(byController) { AnyObjectView($0).controllerUID.map { [$0] } ?? [] }
+    informer.addIndex(byNamespace) { [AnyObjectView($0).namespace] }
+    switch informer.type {
+    case .pods: addPodIndexes(to: informer)
+    case .volumeClaims: informer.addIndex(byClass) { [VolumeClaimView($0).className] }
+    case .volumes: informer.addIndex(byClass) { [VolumeView($0).className] }
+    case .endpointSlices:
+      informer.addIndex(byService) { slice in
+        let view = AnyObjectView(slice)
+        return view.labels[EndpointSlices.serviceLabel].string.map { ["\(view.namespace)/\($0)"] } ?? []
+      }
+    default: break
+    }
+  }
+
+  private static func addPodIndexes(to pods: Informer) {
+    pods.addIndex(byOrphanage) { pod in
+      let view = AnyObjectView(pod)
+      return view.controllerUID == nil ? [view.namespace] : []
+    }
+    pods.addIndex(byClaim) { pod in
+      let view = PodView(pod)
+      return view.claims.map { "\(view.namespace)/\($0.claim)" }
+    }
+    pods.addIndex(byTrackingJob) { pod in
+      let view = AnyObjectView(pod)
+      return JobController.trackingJob(of: view).map { ["\(view.namespace)/\($0)"] } ?? []
+    }
+    pods.addIndex(byNode) { pod in
+      let node = PodView(pod).nodeName
+      return node.isEmpty ? [] : [node]
+    }
+  }
+}
