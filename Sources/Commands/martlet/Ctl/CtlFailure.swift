@@ -10,7 +10,6 @@ struct CtlFailure: Error, CustomStringConvertible {
     case invalidInput = 3
     case badFeature = 4
     case interrupted = 5
-    case inputOutput = 6
     case badArguments = 128
   }
 

@@ -1,7 +1,4 @@
 extension OpenAPIVersion2 {
-  /// The media type of the protobuf form.
-  public static let protobufType = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf"
-
   /// A document in the protobuf form that old clients ask for: gnostic's `openapi.v2.Document`.
   ///
   /// Extensions (`x-…`) and values are YAML text there; ours is JSON, which is YAML. Members that the messages below

@@ -37,7 +37,6 @@ public struct StatusError: Error, Sendable, Equatable {
     public static let notAcceptable: Reason = "NotAcceptable"
     public static let notFound: Reason = "NotFound"
     public static let requestEntityTooLarge: Reason = "RequestEntityTooLarge"
-    public static let serverTimeout: Reason = "ServerTimeout"
     public static let serviceUnavailable: Reason = "ServiceUnavailable"
     public static let timeout: Reason = "Timeout"
     public static let tooManyRequests: Reason = "TooManyRequests"
