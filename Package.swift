@@ -124,7 +124,9 @@ let package = Package(
     .target(name: "DNS", dependencies: ["CResolve"], path: "Sources/Shared/DNS", swiftSettings: strict),
     .target(name: "Primitives", dependencies: ["CProcessor"], path: "Sources/Shared/Primitives", swiftSettings: core),
     .target(name: "EtcdWire", dependencies: ["Primitives"], path: "Sources/Shared/EtcdWire", swiftSettings: core),
-    .target(name: "HTTP2", dependencies: ["Primitives", nioCore], path: "Sources/Shared/HTTP2", swiftSettings: core),
+    .target(
+      name: "HTTP2", dependencies: ["Primitives", "Compression", nioCore], path: "Sources/Shared/HTTP2",
+      swiftSettings: core),
     .target(
       name: "EtcdTransport", dependencies: ["Primitives", "EtcdWire", "HTTP2", nioCore, nioPosix, nioSSL],
       path: "Sources/Shared/EtcdTransport", swiftSettings: fast),
