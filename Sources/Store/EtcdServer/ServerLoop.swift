@@ -16,7 +16,7 @@ import Replica
 ///
 /// Everything crosses threads in batches. Event loops share nothing, so they need no locks:
 ///
-///     socket reads ─▶ ServerLoop ─▶ a service ─▶ ProposalQueue, KVReads ─▶ the replica, once a tick
+///     socket reads ─▶ ServerLoop ─▶ a service ─▶ ProposalBatcher, KVReads ─▶ the replica, once a tick
 ///                                                                                │ writer's thread
 ///     one flush per connection ◀── Responder ◀── a service ◀── ServerLoop ◀── LoopSink, one hop per batch
 ///
@@ -32,7 +32,7 @@ final class ServerLoop {
   let backgroundJobs: BackgroundJobs
 
   private let front: any ReplicaFront
-  private let proposals: ProposalQueue
+  private let proposals: ProposalBatcher
   private let replica: ReplicaRequests
   private let authenticator: Authenticator
   private let longWork: LongWork

@@ -7,7 +7,7 @@ import Replica
 
 /// The KV service: Range, RangeStream, Put, DeleteRange, Txn, Compact.
 ///
-/// It validates a request, then passes a write to `ProposalQueue` and a read to `KVReads`.
+/// It validates a request, then passes a write to `ProposalBatcher` and a read to `KVReads`.
 final class KVService {
   let reads: KVReads
   let largeReads: LargeReads
@@ -15,7 +15,7 @@ final class KVService {
   private let eventLoop: any EventLoop
   private let front: any ReplicaFront
   private let responder: Responder
-  private let proposals: ProposalQueue
+  private let proposals: ProposalBatcher
   private let replica: ReplicaRequests
   private let maxTxnOperations: Int
   /// Writes over the quota that wait for the NOSPACE alarm. While there are any, the alarm is being proposed.

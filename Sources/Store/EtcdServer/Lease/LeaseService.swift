@@ -25,7 +25,7 @@ final class LeaseService {
   private let front: any ReplicaFront
   private let sink: LoopSink
   private let responder: Responder
-  private let proposals: ProposalQueue
+  private let proposals: ProposalBatcher
   private let replica: ReplicaRequests
   private let authenticator: Authenticator
   private let minimumSeconds: Int64

@@ -15,7 +15,7 @@ struct LoopContext {
   /// Batches the work of one event-loop tick.
   let tick: EventLoopTick
   /// Writes through the Raft log.
-  let proposals: ProposalQueue
+  let proposals: ProposalBatcher
   /// Asks the replica for anything else, such as a linearizable view.
   let replica: ReplicaRequests
   /// Finds out who makes a call.
@@ -32,7 +32,7 @@ struct LoopContext {
     sink = LoopSink(eventLoop: eventLoop)
     responder = Responder(eventLoop: eventLoop, identity: front.identity, timesCalls: settings.timesCalls)
     tick = EventLoopTick(eventLoop: eventLoop)
-    proposals = ProposalQueue(front: front, sink: sink, responder: responder, tick: tick)
+    proposals = ProposalBatcher(front: front, sink: sink, responder: responder, tick: tick)
     replica = ReplicaRequests(front: front, sink: sink, responder: responder)
     authenticator = Authenticator(front: front, settings: settings, responder: responder, replica: replica)
     longWork = LongWork(eventLoop: eventLoop)

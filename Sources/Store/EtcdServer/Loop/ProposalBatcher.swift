@@ -7,7 +7,7 @@ import Replica
 /// The writes of one event loop: batches them for the Raft log, and answers each call with its command's result.
 ///
 /// A request's bytes are copied once, into the batch, in the form that goes to the log.
-final class ProposalQueue {
+final class ProposalBatcher {
   /// Sees a command's result first, and returns true if it answers the call itself.
   typealias Interceptor = (CommandResult, Term) -> Bool
 
