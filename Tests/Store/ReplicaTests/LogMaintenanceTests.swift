@@ -53,7 +53,7 @@ import Testing
     let disk = cluster.devices[0]
     disk.capacity = disk.usedBytes
     for _ in 0..<10 where !cluster.cores[0].wal.isAtLastSegment { try put(3 << 10, into: cluster) }
-    #expect(!cluster.cores[0].isDiskFull)
+    #expect(!cluster.cores[0].diskSpace.isFull)
     let outcome = offer(random(15 << 10), at: 0, to: cluster)
     guard case .failed(.tooManyRequests)? = outcome else {
       Issue.record("\(outcome as Any)")
@@ -79,7 +79,7 @@ import Testing
     let full = try #require(cluster.leader)
     let disk = cluster.devices[full]
     disk.capacity = disk.usedBytes
-    for _ in 0..<10 where !cluster.cores[full].isDiskFull {
+    for _ in 0..<10 where !cluster.cores[full].diskSpace.isFull {
       try put(3 << 10, at: full, into: cluster)
       cluster.tick(1)
     }
@@ -116,7 +116,7 @@ import Testing
       return false
     }
     cluster.devices[full].capacity = cluster.devices[full].usedBytes
-    for _ in 0..<10 where !cluster.cores[full].isDiskFull {
+    for _ in 0..<10 where !cluster.cores[full].diskSpace.isFull {
       try put(3 << 10, at: full, into: cluster)
       cluster.tick(1)
     }

@@ -45,7 +45,7 @@ import Testing
     // As the log of that life tells it.
     let alarm = ClusterCommand.setAlarm(Alarm(.noSpace, member: NodeID(1)), isActive: true, isAutomatic: true)
     cluster.act(0) { core in
-      core.bytesAtAlarm = core.settings.quotaBytes
+      core.quotaAlarm = QuotaAlarm(quota: core.settings.quotaBytes)
       core.change(alarm, token: 1, sink: RecordingSink())
     }
     cluster.tick(30)

@@ -86,7 +86,7 @@ import Testing
     let sink = RecordingSink()
     cluster.act(0) { core in
       // As installing a snapshot leaves it, until the events are delivered.
-      core.unmatchedEvents = EventBatch(after: Revision(1), through: Revision(2))
+      core.watches.applied(EventBatch(after: Revision(1), through: Revision(2)))
       core.requestProgress(token: 1, sink: sink)
     }
     guard case .progress(let revision)? = sink.replies.first?.outcome else {
@@ -138,11 +138,12 @@ import Testing
     cluster.isolated = []
     cluster.isLost = { message in if case .snapshotChunk = message { true } else { false } }
     cluster.tick(10)
-    let outgoing = try #require(cluster.cores[leader].snapshots.outgoing.first)
+    let outgoing = try #require(cluster.cores[leader].snapshots.sender.outgoing.first)
     cluster.act(leader) { core in
       for expected in [1, 1] {
-        core.receiveSnapshotProgress(
-          index: outgoing.snapshot.metadata.index, offset: 10, accepted: true, from: NodeID(UInt64(away + 1)))
+        core.receive(
+          .snapshotProgress(index: outgoing.snapshot.metadata.index, offset: 10, accepted: true),
+          from: NodeID(UInt64(away + 1)))
         #expect(core.effects.background.count == expected)
       }
     }
@@ -155,7 +156,7 @@ import Testing
     cluster.isolated = []
     cluster.isLost = { message in if case .snapshotChunk = message { true } else { false } }
     cluster.tick(10)
-    let outgoing = try #require(cluster.cores[leader].snapshots.outgoing.first)
+    let outgoing = try #require(cluster.cores[leader].snapshots.sender.outgoing.first)
     for number in 40..<80 { put(number, into: cluster, at: leader) }
     #expect(cluster.cores[leader].snapshots.newest.metadata.index > outgoing.snapshot.metadata.index)
     #expect(cluster.devices[leader].paths.contains(outgoing.snapshot.file.path))

@@ -36,6 +36,10 @@ public struct Effects: Sendable {
     deliveries.append((sink, [reply]))
   }
 
+  mutating func fail(_ token: UInt64, _ error: ReplicaError, to sink: any ReplySink) {
+    deliver(Reply(token: token, outcome: .failed(error)), to: sink)
+  }
+
   /// The position of `sink`'s delivery, made if missing, so that a batch of replies is appended in place.
   mutating func deliveryPosition(of sink: any ReplySink, expecting count: Int) -> Int {
     for position in deliveries.indices where deliveries[position].sink === sink { return position }

@@ -102,7 +102,7 @@ struct ReadQueue {
   private static func giveUpExpired(in reads: inout [Waiting], now: Instant, into effects: inout Effects) -> Int {
     let expired = reads.prefix { $0.deadline <= now }.count
     for read in reads.prefix(expired) {
-      effects.deliver(Reply(token: read.token, outcome: .failed(.timedOut)), to: read.sink)
+      effects.fail(read.token, .timedOut, to: read.sink)
     }
     reads.removeFirst(expired)
     return expired
@@ -115,7 +115,7 @@ extension ReplicaCore {
     let read = ReadQueue.Waiting(
       token: token, sink: sink, deadline: now.advanced(by: settings.requestTimeout))
     if !reads.append(read) {
-      effects.deliver(Reply(token: token, outcome: .failed(.tooManyRequests)), to: sink)
+      effects.fail(token, .tooManyRequests, to: sink)
     }
   }
 

@@ -7,10 +7,7 @@ import Raft
 extension ReplicaCore {
   mutating func apply(_ entry: Entry) {
     hasApplied = true
-    if entry.term > appliedTerm {
-      appliedTerm = entry.term
-      proposeLost(before: entry.term)
-    }
+    proposals.willApply(term: entry.term)
     switch entry.kind {
     case .membership:
       // Raft acts on it when it is appended.
@@ -19,7 +16,8 @@ extension ReplicaCore {
       if entry.payload.first == ClusterCommand.marker {
         if let command = ClusterCommand.carried(by: entry) {
           applyChange(command)
-          levelsChanged(by: command, term: entry.term)
+          announcer.applied(command, term: entry.term)
+          stopIfLevelIsUnknown()
         }
       } else if !entry.payload.isEmpty {
         applyCommands(entry)
@@ -27,29 +25,26 @@ extension ReplicaCore {
     }
     raft.applied(through: entry.index)
     noteState(at: entry.index)
-    changesApplied(at: entry.index, term: entry.term)
+    changes.applied(entry.index, term: entry.term, into: &effects)
     if role == .leader, !leadsWithAppliedTerm, entry.term == raft.term {
       leadsWithAppliedTerm = true
       // A change that it proposed in an earlier term has been applied by now, or is lost.
       lastChange = .zero
-      startLeases()
+      lessor.promote(view: store.publish(), now: now)
     }
   }
 
   private mutating func applyCommands(_ entry: Entry) {
     var waiting: PendingProposals.Entry?
     if let header = CommandBatch.header(of: entry.payload), header.proposer == identity.member {
-      waiting = pending.take(header.firstSequence)
+      waiting = proposals.take(header.firstSequence)
     }
     let applied = store.apply(
       entry.payload, at: entry.index, term: entry.term, wantsResults: waiting != nil)
     if let waiting { answer(waiting, with: applied.results) }
-    for effect in applied.leaseEffects { note(effect) }
+    for effect in applied.leaseEffects { lessor.applied(effect, now: now, counters: &counters) }
     if !applied.authEffects.isEmpty { effects.auth += applied.authEffects }
-    if !applied.events.isEmpty {
-      unmatchedEvents = EventBatch(
-        after: unmatchedEvents?.after ?? applied.events.after, through: applied.events.through)
-    }
+    if !applied.events.isEmpty { watches.applied(applied.events) }
   }
 
   private mutating func answer(_ waiting: PendingProposals.Entry, with results: [CommandResult]) {
@@ -65,28 +60,5 @@ extension ReplicaCore {
         position += 1
       }
     }
-  }
-
-  /// What this member has told of itself may have been lost with the last leader.
-  mutating func introduceAgain() {
-    publishAttributesAt = now
-    nextAnnouncement = now
-    nextRelease = now
-  }
-
-  /// Tells the cluster this member's name and client URLs, whenever it knows others. An earlier life's telling may still
-  /// be on its way when this one has begun.
-  mutating func publishAttributesIfDue() {
-    guard now >= publishAttributesAt, leader != nil else { return }
-    publishAttributesAt = now.advanced(by: settings.electionTimeout)
-    if let own = cluster.members.first(where: { $0.id == identity.member }),
-      own.name == settings.name, own.clientURLs == settings.clientURLs
-    {
-      return
-    }
-    let command = ClusterCommand.publish(
-      id: identity.member, name: settings.name, clientURLs: settings.clientURLs)
-    // Not answered for: if it is lost, the next attempt follows.
-    _ = raft.forward([command.encode()], context: 0)
   }
 }

@@ -5,7 +5,7 @@ extension ReplicaCore {
   /// Takes a message of another member.
   public mutating func receive(_ message: PeerMessage, from peer: NodeID) {
     guard failure == nil else { return }
-    noteSign(of: peer)
+    activity.heard(from: peer, at: now)
     switch message {
     case .raft(let message):
       // A connection speaks for one member; a message that claims another sender is dropped.
@@ -21,15 +21,18 @@ extension ReplicaCore {
     case .forwardInTerm(let term, let payload):
       receiveForwarded(payload, in: term, from: peer)
     case .forwardRefused(let sequence):
-      receiveForwardRefused(firstSequence: sequence)
+      proposals.forwardRefused(firstSequence: sequence, into: &effects)
     case .leaseQuery(let id, let lease, let renew):
-      receiveLeaseQuery(id: id, lease: lease, renew: renew, from: peer)
+      // A member that doesn't lead stays silent: the sender times out or learns of the new leader.
+      guard role == .leader else { return }
+      let query = UnconfirmedLeaseQueries.Query(lease: lease, renew: renew, asker: .member(peer, id: id))
+      lessor.enqueue(query, leadership, now: now, into: &effects)
     case .leaseAnswer(let id, let time):
-      if peer == leader { leaseQueries.answer(id, time, into: &effects) }
+      if peer == leader { lessor.receiveAnswer(id: id, time, into: &effects) }
     case .clusterRequest(let id, let command):
       receiveClusterRequest(id: id, command: command, from: peer)
     case .clusterAnswer(let id, let answer):
-      receiveClusterAnswer(id: id, answer)
+      changes.receive(answer, id: id, raft: raft, into: &effects)
     case .stateQuestion(let index): receiveStateQuestion(index: index, from: peer)
     case .stateAnswer(let index, let revision, let hash):
       receiveStateAnswer(index: index, revision: revision, hash: hash, from: peer)
@@ -38,7 +41,8 @@ extension ReplicaCore {
     case .snapshotChunk(let chunk):
       receiveSnapshotChunk(chunk, from: peer)
     case .snapshotProgress(let index, let offset, let accepted):
-      receiveSnapshotProgress(index: index, offset: offset, accepted: accepted, from: peer)
+      snapshots.sender.receiveProgress(
+        index: index, offset: offset, accepted: accepted, from: peer, raft: &raft, now: now, into: &effects)
     }
   }
 
@@ -50,7 +54,7 @@ extension ReplicaCore {
   @discardableResult
   mutating func handOverLeadership(after last: NodeID?) -> NodeID? {
     guard role == .leader else { return nil }
-    let best = raft.peerStatus.filter { $0.isVoter && isConnected($0.id) }
+    let best = raft.peerStatus.filter { $0.isVoter && activity.isConnected($0.id, at: now) }
       .max { ($0.id != last ? 1 : 0, $0.match) < ($1.id != last ? 1 : 0, $1.match) }
     if let best { raft.transferLeadership(to: best.id) }
     return best?.id

@@ -19,6 +19,10 @@ import Raft
 /// deliver these. There is no thread, clock, randomness or I/O inside, so the simulator runs this very code
 /// against a simulated world, and a seed replays a run to the byte.
 ///
+/// Each concern is a type with its own state: `ProposalQueue`, `ReadQueue`, `Lessor`, `WatchTable`, `ClusterChanges`,
+/// `MemberAnnouncer`, `QuotaAlarm`, `DiskSpace`, `SnapshotSender`. The core routes events to them, and lends them Raft and
+/// the effects.
+///
 /// ## A write's way
 /// `submit` puts a batch of commands into the inbox. While a log write is under way nothing is proposed:
 /// everything that arrives meanwhile becomes the next entry, so one `fdatasync` serves as many requests as
@@ -55,17 +59,8 @@ public struct ReplicaCore {
 
   // MARK: What waits
 
-  /// Batches that are not in the log yet, in order of arrival.
-  var inbox: [ProposalBatch] = []
-  var inboxBytes = 0
-  var inboxCommands = 0
-  /// Entries of other members' clients, for this leader to propose.
-  var forwarded: [ForwardedEntry] = []
-  var forwardedBytes = 0
-  var pending = PendingProposals()
-  /// The term of the newest applied entry.
-  var appliedTerm = Term.zero
-  var nextSequence: UInt64
+  var proposals = ProposalQueue()
+  var sequence: ProposalSequence
   /// What Raft wants in the log, collected while a log write is under way.
   var unwritten = UnwrittenLog()
   /// The ticket of the write under way.
@@ -73,9 +68,7 @@ public struct ReplicaCore {
   /// An entry that takes long to apply: it was met in the last turn, and is applied in the next.
   var postponed: LogIndex?
   var reads = ReadQueue()
-  var leases = LeaseClock()
-  var leaseQueries: LeaseQueries
-  var unconfirmedLeaseQueries = UnconfirmedLeaseQueries()
+  var lessor: Lessor
   var watches = WatchTable()
   var snapshots: SnapshotState
   var maintenanceDue = false
@@ -93,17 +86,6 @@ public struct ReplicaCore {
   var role = ReplicaStatus.Role.follower
   /// Whether an entry of this term has been applied while leading.
   var leadsWithAppliedTerm = false
-  var nextLeaseCheckpoint = Instant.origin
-  /// When this member looks next whether the cluster knows its name and URLs.
-  var publishAttributesAt: Instant
-  /// When this member may tell its feature levels next.
-  var nextAnnouncement = Instant.origin
-  /// When it may tell its release next.
-  var nextRelease = Instant.origin
-  /// When it may ask for its promotion next.
-  var nextPromotionRequest = Instant.origin
-  /// The term in which an entry told the levels last.
-  var announcedTerm: Term?
 
   var autoCompaction: AutoCompaction?
 
@@ -112,24 +94,13 @@ public struct ReplicaCore {
 
   // MARK: Members and alarms
 
-  var changes = ClusterChanges()
+  var changes: ClusterChanges
   /// The newest change that this member proposed as leader.
   var lastChange = LogIndex.zero
-  /// When each other member was last heard of. There are few, so a scan beats a dictionary.
-  var lastHeard: [(member: NodeID, at: Instant)] = []
-  var nextAlarmCheck = Instant.origin
-  /// When preparing log segments is tried again after it failed.
-  var logMaintenanceRetry: Instant?
-  /// Whether the log has only its reserve left.
-  var isDiskFull = false
-  /// When leadership is handed over for that the next time, at the earliest, and to whom it was the last time.
-  var nextHandOver = Instant.origin
-  var lastSuccessor: NodeID?
-  /// Until then compaction is about to make room, and no alarm is raised.
-  var spaceExpectedUntil = Instant.origin
-  /// How large the state was when this member's alarm was raised, at most the quota. Of an earlier life's alarm that isn't
-  /// known.
-  var bytesAtAlarm: UInt64?
+  var activity: PeerActivity
+  var announcer: MemberAnnouncer
+  var quotaAlarm: QuotaAlarm
+  var diskSpace = DiskSpace()
   /// When this member learned that it was removed.
   var removedAt: Instant?
 
@@ -140,10 +111,6 @@ public struct ReplicaCore {
   var statusChanged = true
   /// Whether entries were applied since the last root was published.
   var hasApplied = false
-  /// The revisions made since then, for the watchers.
-  var unmatchedEvents: EventBatch?
-  /// A snapshot from the leader has replaced the state since then: how far the watchers had come.
-  var interruptedAfter: Revision?
   #if PLANTED_BUGS
     /// For `PlantedBug.snapshotAhead`.
     var viewBeforeLast: StoreView?
@@ -164,6 +131,11 @@ public struct ReplicaCore {
   /// The cost of the log in memory, in bytes.
   public var logBytesInMemory: Int { raft.tailBytes }
 
+  @inline(__always)
+  var leadership: Leadership {
+    Leadership(leader: leader, isLeader: role == .leader, isEstablished: role == .leader && leadsWithAppliedTerm)
+  }
+
   /// The newest entry applied.
   var appliedIndex: LogIndex { raft.applied }
 
@@ -179,10 +151,12 @@ public struct ReplicaCore {
     self.settings = settings
     self.now = now
     nextTick = now.advanced(by: settings.heartbeatInterval)
-    nextSequence = sequenceBase
-    // So are numbered its questions to the leader, whose answers may come when this member has started anew.
-    changes.nextID = max(sequenceBase, 1)
-    leaseQueries = LeaseQueries(firstID: sequenceBase)
+    sequence = ProposalSequence(member: identity.member, first: sequenceBase)
+    changes = ClusterChanges(firstID: sequenceBase)
+    lessor = Lessor(firstQueryID: sequenceBase, electionTimeout: settings.electionTimeout)
+    activity = PeerActivity(own: identity.member, timeout: settings.electionTimeout)
+    announcer = MemberAnnouncer(member: identity.member, settings: settings)
+    quotaAlarm = QuotaAlarm(quota: settings.quotaBytes)
     wal = recovered.wal
     let store = recovered.store
     view = store.publish()
@@ -191,13 +165,11 @@ public struct ReplicaCore {
     store.refusals = recovered.cluster.refusals
     snapshots = SnapshotState(
       of: identity.member, newest: recovered.snapshot, isEmpty: view.stateHash == 0, logBytes: recovered.logBytes,
-      logEntries: recovered.logEntries, stretches: recovered.wal.stretches)
+      logEntries: recovered.logEntries, stretches: recovered.wal.stretches, chunkBytes: settings.snapshotChunkBytes)
     raft = RaftCore(
       id: identity.member, settings: settings.raft, start: recovered.raftStart, random: random)
-    publishAttributesAt = now
     catchUp = CatchUp(
       startedAt: now, mayServeAlone: !recovered.isNew || raft.membership.isVoter(identity.member))
-    bytesAtAlarm = settings.quotaBytes
     autoCompaction = settings.autoCompaction.map { setting in
       switch setting {
       case .period(let period): AutoCompaction(.periodic(period))
@@ -224,29 +196,28 @@ public struct ReplicaCore {
 
   private mutating func tick() {
     raft.tick()
-    giveUpExpired()
-    expireLeases()
-    checkOutgoingSnapshots()
-    publishAttributesIfDue()
-    announceLevelsIfDue()
-    raiseLevel()
-    tellReleaseIfDue()
-    askForPromotionIfDue()
+    proposals.giveUpExpired(leader: leader, now: now, into: &effects)
+    reads.giveUpExpired(now: now, into: &effects, counters: &counters)
+    lessor.giveUpExpired(now: now, into: &effects)
+    let expired = lessor.tick(leadership, raft: &raft, sequence: &sequence, now: now)
+    counters.leasesExpired += UInt64(expired)
+    snapshots.sender.tick(isLeader: role == .leader, raft: &raft, now: now, into: &effects)
+    announce()
     serveWithoutLeaderIfDue()
     compactByItself()
-    giveUpChanges()
+    changes.giveUpExpired(isLeader: role == .leader, now: now, into: &effects)
     proposeChanges()
     promoteMembersThatCaughtUp()
     stopIfRemoved()
     checkStates()
     if isOverQuota || cluster.has(.noSpace) { noteSpace() }
-    retryLogMaintenance()
+    checkDiskSpace()
     maintenanceDue = true
   }
 
   /// The connection to `peer` was reset. If it led, its death needn't wait for a time-out.
   public mutating func connectionLost(to peer: NodeID) {
-    lastHeard.removeAll { $0.member == peer }
+    activity.connectionLost(to: peer)
     raft.reportUnreachable(peer)
     if peer == leader, role == .follower { raft.campaign() }
   }
@@ -278,15 +249,15 @@ public struct ReplicaCore {
     if !changes.queued.isEmpty { proposeChanges() }
     startReadRound()
     askWhereToCatchUp()
-    askPostponedLeaseQueries()
-    startLeaseRound()
+    lessor.askPostponed(leadership, now: now, into: &effects)
+    lessor.startRound(raft: &raft, sequence: &sequence, now: now, into: &effects)
     while raft.hasReady, postponed == nil { process(raft.takeReady(), due: due) }
     startLogWrite()
     finishBatch()
     startBackgroundWork()
   }
 
-  /// What the world must do, once, in this order: publish, deliver, send, write, work in the background.
+  /// What the world must do, once; `Effects.performInOrder` holds the order.
   public mutating func takeEffects() -> Effects {
     var taken = Effects()
     swap(&taken, &effects)
@@ -312,7 +283,9 @@ public struct ReplicaCore {
       apply(entry)
     }
     for request in ready.logReads { readLog(request) }
-    for request in ready.snapshotsToSend { sendSnapshot(request) }
+    for request in ready.snapshotsToSend {
+      snapshots.sender.start(request, with: snapshots.newest, raft: &raft, now: now, into: &effects)
+    }
     for peer in ready.forgetfulPeers {
       effects.warnings.append(
         "member \(peer) has lost entries of its log that it had acknowledged, and gets them again; its votes may be lost, too: "
@@ -321,12 +294,12 @@ public struct ReplicaCore {
     for read in ready.reads {
       reads.confirmed(context: read.context, index: read.index)
       catchUp.confirmed(context: read.context, index: read.index)
-      unconfirmedLeaseQueries.roundConfirmed(context: read.context, index: read.index)
+      lessor.roundConfirmed(context: read.context, index: read.index)
     }
     for context in ready.failedReads {
       reads.roundFailed(context: context)
       catchUp.failed(context: context)
-      leaseRoundFailed(context: context)
+      lessor.roundFailed(context: context, into: &effects)
     }
     noteLeadership()
   }
@@ -336,12 +309,12 @@ public struct ReplicaCore {
       if raft.leader != nil { counters.leaderChanges += 1 }
       leader = raft.leader
       statusChanged = true
-      introduceAgain()
-      leaseQueries.postponeAll()
+      announcer.leaderChanged(at: now)
+      lessor.leaderChanged()
       #if PLANTED_BUGS
-        if PlantedBug.retriedForward.isPlanted, leader != nil { proposeLost(before: raft.term) }
+        if PlantedBug.retriedForward.isPlanted, leader != nil { proposals.requeueLost(before: raft.term) }
       #endif
-      failAskedChanges()
+      changes.leaderChanged(into: &effects)
     }
     let newRole: ReplicaStatus.Role =
       switch raft.role {
@@ -353,20 +326,11 @@ public struct ReplicaCore {
       role = newRole
       statusChanged = true
       if role != .leader {
-        stopLeases()
         leadsWithAppliedTerm = false
-        forwarded = []
-        forwardedBytes = 0
-        refuseLeaseQueries()
+        proposals.dropForwarded()
+        lessor.demote(into: &effects)
       }
     }
-  }
-
-  private mutating func stopLeases() {
-    #if PLANTED_BUGS
-      if PlantedBug.staleLeaseRevoke.isPlanted { return }
-    #endif
-    leases.stop()
   }
 
   /// After all applies of a pump: publish one root, then everything that waited for it.
@@ -386,16 +350,8 @@ public struct ReplicaCore {
       effects.published = (view, currentStatus())
     }
     reads.release(through: raft.applied, view: view, term: raft.term, into: &effects)
-    answerLeaseQueries()
-    if let revision = interruptedAfter {
-      interruptedAfter = nil
-      unmatchedEvents = nil
-      watches.interruptAll(after: revision, view, into: &effects)
-    }
-    if let events = unmatchedEvents {
-      unmatchedEvents = nil
-      watches.match(events, in: view, into: &effects)
-    }
+    if leadership.isEstablished { lessor.answerConfirmed(through: raft.applied, now: now, into: &effects) }
+    watches.deliver(from: view, into: &effects)
   }
 
   func currentStatus() -> ReplicaStatus {
@@ -412,14 +368,15 @@ public struct ReplicaCore {
     status.members = cluster.members
     status.alarms = cluster.alarms.map(\.alarm)
     status.restrictions = restrictions
-    status.isDiskFull = isDiskFull
+    status.isDiskFull = diskSpace.isFull
     status.isLoadingSnapshot = snapshots.isLoading
     status.quotaBytes = settings.quotaBytes
     status.featureLevel = cluster.level
     status.releases = cluster.releases
     status.counters = counters
     status.counters.operations = store.counts
-    status.counters.proposalsPending = UInt64(pending.commands + inboxCommands)
+    status.counters.proposalsPending = UInt64(proposals.waitingCommands)
+    status.counters.proposalsFailed = proposals.failedCommands
     return status
   }
 

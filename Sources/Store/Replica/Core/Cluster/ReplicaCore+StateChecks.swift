@@ -24,7 +24,7 @@ extension ReplicaCore {
     conclude(isLast: true)
     guard failure == nil, let own = agreement.mark(at: raft.applied) else { return }
     agreement.ask(own, leader: identity.member)
-    for member in cluster.members where member.id != identity.member && isConnected(member.id) {
+    for member in cluster.members where member.id != identity.member && activity.isConnected(member.id, at: now) {
       effects.sends.append((member.id, .stateQuestion(index: own.index)))
     }
   }

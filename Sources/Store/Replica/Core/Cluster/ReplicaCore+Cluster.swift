@@ -16,10 +16,10 @@ extension ReplicaCore {
   /// Proposes a change of members or alarms. Answered by `.done` once it was applied here, or by `.failed`.
   public mutating func change(_ command: ClusterCommand, token: UInt64, sink: any ReplySink) {
     guard failure == nil else {
-      return effects.deliver(Reply(token: token, outcome: .failed(.stopped)), to: sink)
+      return effects.fail(token, .stopped, to: sink)
     }
     guard !changes.isFull else {
-      return effects.deliver(Reply(token: token, outcome: .failed(.tooManyRequests)), to: sink)
+      return effects.fail(token, .tooManyRequests, to: sink)
     }
     let deadline = now.advanced(by: settings.requestTimeout)
     if role == .leader {
@@ -27,12 +27,9 @@ extension ReplicaCore {
         .init(command: command, origin: .client(token: token, sink: sink), deadline: deadline))
       proposeChanges()
     } else if let leader {
-      let id = changes.nextID
-      changes.nextID += 1
-      changes.asked[id] = .init(token: token, sink: sink, deadline: deadline)
-      effects.sends.append((leader, .clusterRequest(id: id, command: command.encode())))
+      changes.forward(command, to: leader, for: .init(token: token, sink: sink, deadline: deadline), into: &effects)
     } else {
-      effects.deliver(Reply(token: token, outcome: .failed(.noLeader)), to: sink)
+      effects.fail(token, .noLeader, to: sink)
     }
   }
 
@@ -53,75 +50,38 @@ extension ReplicaCore {
     proposeChanges()
   }
 
-  mutating func receiveClusterAnswer(id: UInt64, _ answer: ClusterAnswer) {
-    guard let asked = changes.asked.removeValue(forKey: id) else { return }
-    switch answer {
-    case .refused(let error):
-      effects.deliver(Reply(token: asked.token, outcome: .failed(error)), to: asked.sink)
-    case .accepted(let index, let term):
-      awaitEntry(
-        .init(
-          index: index, term: term, token: asked.token, sink: asked.sink, deadline: asked.deadline)
-      )
-    }
-  }
-
-  /// Answers a client when the entry at `index` has been applied, which may be already.
-  private mutating func awaitEntry(_ proposed: ClusterChanges.Proposed) {
-    if proposed.index > raft.applied { return changes.proposed.append(proposed) }
-    // Applied before the leader's answer came: its term can't be looked at any more, but an entry that the
-    // leader of that term accepted and that was then replaced is not committed by that leader.
-    let isSame = raft.term(at: proposed.index).map { $0 == proposed.term } ?? true
-    effects.deliver(
-      Reply(
-        token: proposed.token,
-        outcome: isSame ? .done : .failed(.timedOutLeaderFailed)), to: proposed.sink)
-  }
-
-  /// An entry was applied: whoever waited for it is answered.
-  mutating func changesApplied(at index: LogIndex, term: Term) {
-    guard !changes.proposed.isEmpty else { return }
-    changes.proposed.removeAll { proposed in
-      guard proposed.index <= index else { return false }
-      let isSame = proposed.index == index && proposed.term == term
-      effects.deliver(
-        Reply(
-          token: proposed.token,
-          outcome: isSame ? .done : .failed(.timedOutLeaderFailed)), to: proposed.sink)
-      return true
-    }
-  }
-
-  /// Answers the changes that nothing can become of any more.
-  mutating func giveUpChanges() {
-    for (id, asked) in changes.asked where asked.deadline <= now {
-      changes.asked[id] = nil
-      effects.deliver(Reply(token: asked.token, outcome: .failed(.timedOut)), to: asked.sink)
-    }
-    changes.proposed.removeAll { proposed in
-      guard proposed.deadline <= now else { return false }
-      effects.deliver(Reply(token: proposed.token, outcome: .failed(.timedOut)), to: proposed.sink)
-      return true
-    }
-    var expired: [ClusterChanges.Queued] = []
-    changes.queued.removeAll { queued in
-      guard queued.deadline <= now || role != .leader else { return false }
-      expired.append(queued)
-      return true
-    }
-    for queued in expired { refuse(queued.origin, role == .leader ? .timedOut : .notLeader) }
-  }
-
-  /// The leader is another one: what the last one was asked has an unknown outcome.
-  mutating func failAskedChanges() {
-    for asked in changes.asked.values {
-      effects.deliver(
-        Reply(token: asked.token, outcome: .failed(.timedOutLeaderFailed)), to: asked.sink)
-    }
-    changes.asked = [:]
-  }
-
   // MARK: On the leader
+
+  private enum ChangeVerdict: Equatable {
+    case allowed
+    case refused(ReplicaError)
+    /// Members have still to say that they are there.
+    case undecided
+  }
+
+  /// What becomes of the change that is next in the queue.
+  ///
+  /// The quorum that the change leaves must be there *now*. That a member was heard a moment ago says nothing of one that
+  /// was killed since: removing another would then leave a cluster that can't even take the removal back. So the leader
+  /// asks all members, and goes by who answers within an election time-out.
+  private mutating func judgeNextChange() -> ChangeVerdict {
+    let command = changes.queued[0].command
+    let check = ReconfigurationCheck(
+      cluster: cluster, settings: settings, activity: activity, peers: raft.peerStatus,
+      persistedIndex: raft.persistedIndex, now: now)
+    if settings.checksReconfiguration {
+      if !check.hasEnoughStarted(for: command) { return .refused(.notEnoughStartedMembers) }
+      if let quorum = check.quorumLeft(by: command) {
+        let ping = changes.queued[0].ping ?? (raft.pingPeers(), now)
+        changes.queued[0].ping = ping
+        let answered = raft.peersThatAnswered(ping: ping.number) + [identity.member]
+        if quorum.members.count(where: answered.contains) < quorum.size {
+          return now >= ping.sentAt.advanced(by: settings.electionTimeout) ? .refused(.unhealthy) : .undecided
+        }
+      }
+    }
+    return check.refusal(of: command).map { .refused($0) } ?? .allowed
+  }
 
   /// Proposes the changes that wait, in order, as far as it may.
   mutating func proposeChanges() {
@@ -132,7 +92,7 @@ extension ReplicaCore {
       case .undecided: return  // Again when members have answered, or at the next tick.
       case .refused(let error):
         changes.queued.removeFirst()
-        refuse(next.origin, error)
+        next.refuse(error, into: &effects)
         continue
       case .allowed: break
       }
@@ -146,15 +106,15 @@ extension ReplicaCore {
       case .accepted(let index, let term):
         changes.queued.removeFirst()
         lastChange = index
-        accept(next, index, term)
+        changes.accept(next, at: index, term: term, into: &effects)
       case .refused(.membershipChangePending), .refused(.tooMuchUncommitted):
         return  // Again at the next tick.
       case .refused(.invalidMembershipChange):
         changes.queued.removeFirst()
-        refuse(next.origin, .unhealthy)
+        next.refuse(.unhealthy, into: &effects)
       case .refused(.transferringLeadership), .notLeader, .forwarded:
         changes.queued.removeFirst()
-        refuse(next.origin, .notLeader)
+        next.refuse(.notLeader, into: &effects)
       }
     }
   }
@@ -166,27 +126,6 @@ extension ReplicaCore {
   #else
     private var mayChangeTooEarly: Bool { false }
   #endif
-
-  private mutating func accept(_ change: ClusterChanges.Queued, _ index: LogIndex, _ term: Term) {
-    switch change.origin {
-    case .client(let token, let sink):
-      changes.proposed.append(
-        .init(index: index, term: term, token: token, sink: sink, deadline: change.deadline))
-    case .peer(let peer, let id):
-      effects.sends.append((peer, .clusterAnswer(id: id, .accepted(index: index, term: term))))
-    case .nobody: break
-    }
-  }
-
-  private mutating func refuse(_ origin: ClusterChanges.Origin, _ error: ReplicaError) {
-    switch origin {
-    case .client(let token, let sink):
-      effects.deliver(Reply(token: token, outcome: .failed(error)), to: sink)
-    case .peer(let peer, let id):
-      effects.sends.append((peer, .clusterAnswer(id: id, .refused(error))))
-    case .nobody: break
-    }
-  }
 
   /// What a change means to Raft; nil where it doesn't matter who takes part.
   private func raftStep(of command: ClusterCommand) -> MembershipChange.Step? {
@@ -207,7 +146,7 @@ extension ReplicaCore {
     for member in cluster.members
     where !member.isLearner && raft.membership.learners.contains(member.id) {
       guard let peer = raft.peerStatus.first(where: { $0.id == member.id }),
-        peer.state == .replicate, isConnected(member.id),
+        peer.state == .replicate, activity.isConnected(member.id, at: now),
         raft.commit - peer.match <= ReplicaLimits.entriesBehindAtPromotion
       else { continue }
       if case .accepted(let index, _) = raft.propose(MembershipChange([.addVoter(member.id)])) {
@@ -215,17 +154,6 @@ extension ReplicaCore {
       }
       return
     }
-  }
-
-  /// Asks the leader to make this learner a voter, again and again until it is one: the leader refuses as long as
-  /// too much is missing.
-  mutating func askForPromotionIfDue() {
-    guard settings.asksForPromotion, now >= nextPromotionRequest, let leader,
-      cluster.member(identity.member)?.isLearner == true
-    else { return }
-    nextPromotionRequest = now.advanced(by: settings.electionTimeout)
-    effects.sends.append(
-      (leader, .clusterRequest(id: 0, command: ClusterCommand.promoteMember(identity.member).encode())))
   }
 
   // MARK: Applying
@@ -240,7 +168,7 @@ extension ReplicaCore {
     if cluster.members != before.members || cluster.level != before.level { membersChanged() }
     if case .promoteMember = command, role == .leader { counters.learnersPromoted += 1 }
     if case .setAlarm(let alarm, isActive: false, _) = command, alarm.kind == .noSpace {
-      nextAlarmCheck = now.advanced(by: ReplicaLimits.alarmCheckInterval)
+      quotaAlarm.pause(at: now)
     }
   }
 

@@ -16,15 +16,10 @@ struct SnapshotState {
   private var nextAttempt = Instant.origin
   /// The newest snapshot's file is damaged, and must be written again.
   var mustReplace = false
-  /// When a file that a follower could not use is looked at next, at the earliest.
-  var nextVerification = Instant.origin
   /// Earlier releases founded clusters with a state that stands before the log's first entry. Until another snapshot has
   /// taken its place, and the log's beginning is gone, a member that joins would get the log without that state.
   private var standsBeforeLog: Bool
-  /// When a follower that refused a snapshot, for lack of space say, is sent the next, at the earliest.
-  var nextTransfer: [NodeID: Instant] = [:]
-  /// Snapshots on their way to followers, one each.
-  var outgoing: [OutgoingSnapshot] = []
+  var sender: SnapshotSender
   /// The last piece of a snapshot from the leader has come, and the state is not yet the snapshot's.
   var isLoading = false
   /// A snapshot from the leader, verified and loaded, that waits for the log to be free.
@@ -48,8 +43,9 @@ struct SnapshotState {
   ///   - isEmpty: whether the newest snapshot holds nothing that the log hasn't.
   init(
     of member: NodeID, newest: SnapshotSummary, isEmpty: Bool, logBytes: UInt64, logEntries: Int,
-    stretches: [(first: LogIndex, bytes: UInt64)]
+    stretches: [(first: LogIndex, bytes: UInt64)], chunkBytes: Int
   ) {
+    sender = SnapshotSender(chunkBytes: chunkBytes)
     self.member = member
     self.newest = newest
     standsBeforeLog = newest.metadata.index == .zero && !isEmpty
@@ -102,7 +98,7 @@ struct SnapshotState {
   /// Whether a follower is being sent a snapshot before the newest. The next one would take its file away, and the log
   /// behind it: where snapshots are frequent and the state is large, the follower would begin anew for ever.
   private var isPreviousOnItsWay: Bool {
-    outgoing.contains { $0.snapshot.metadata.index < newest.metadata.index }
+    sender.outgoing.contains { $0.snapshot.metadata.index < newest.metadata.index }
   }
 
   mutating func begin() {
@@ -128,7 +124,7 @@ struct SnapshotState {
   /// was away briefly.
   mutating func taken(_ snapshot: SnapshotSummary, _ settings: ReplicaSettings) -> LogIndex {
     isTaking = false
-    nextTransfer = [:]
+    sender.snapshotRenewed()
     if standsBeforeLog {
       standsBeforeLog = false
       newest = snapshot
@@ -158,7 +154,7 @@ struct SnapshotState {
 
   /// The newest snapshot was written again: whoever refused it may have been right.
   mutating func rewritten(_ snapshot: SnapshotSummary) {
-    nextTransfer = [:]
+    sender.snapshotRenewed()
     isTaking = false
     newest = snapshot
   }
@@ -193,34 +189,6 @@ public struct SnapshotTask: Sendable {
   public var metadata: SnapshotMetadata
   public var view: StoreView
   public var cluster: [UInt8]
-}
-
-/// A snapshot on its way to a follower, piece by piece: the next leaves when the last was stored.
-struct OutgoingSnapshot {
-  let request: SnapshotRequest
-  let snapshot: SnapshotSummary
-  /// When the follower last took a piece.
-  var lastProgress: Instant
-  /// Where the piece lies that it has not taken yet, and when that was last sent on its way.
-  var offset: UInt64 = 0
-  var lastAttempt: Instant
-
-  init(request: SnapshotRequest, snapshot: SnapshotSummary, now: Instant) {
-    self.request = request
-    self.snapshot = snapshot
-    lastProgress = now
-    lastAttempt = now
-  }
-}
-
-/// A piece to be read from a snapshot file for a follower.
-public struct SnapshotPieceRequest: Sendable {
-  public var peer: NodeID
-  public var term: Term
-  public var snapshot: SnapshotSummary
-  public var offset: UInt64
-  /// The most that the piece may have, in bytes.
-  public var maximumBytes: Int
 }
 
 /// What became of a piece of a snapshot from the leader.

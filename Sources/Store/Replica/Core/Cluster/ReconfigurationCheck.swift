@@ -1,58 +1,20 @@
 import Primitives
 import Raft
 
-// What etcd checks before it changes the members, in its order.
-//
-// Sources: etcd's documentation, "Runtime reconfiguration"; its answers, compared in
-// `Tests/Commands/ConformanceTests`.
-
-extension ReplicaCore {
-  /// A message has come from `peer`.
-  mutating func noteSign(of peer: NodeID) {
-    for position in lastHeard.indices where lastHeard[position].member == peer {
-      lastHeard[position].at = now
-      return
-    }
-    lastHeard.append((peer, now))
-  }
-
-  /// Whether a member was heard of within an election time-out.
-  func isConnected(_ id: NodeID) -> Bool {
-    if id == identity.member { return true }
-    guard let heard = lastHeard.first(where: { $0.member == id }) else { return false }
-    return heard.at.advanced(by: settings.electionTimeout) > now
-  }
-
-  enum ChangeVerdict: Equatable {
-    case allowed
-    case refused(ReplicaError)
-    /// Members have still to say that they are there.
-    case undecided
-  }
-
-  /// What becomes of the change that is next in the queue.
-  ///
-  /// The quorum that the change leaves must be there *now*. That a member was heard a moment ago says nothing of one that
-  /// was killed since: removing another would then leave a cluster that can't even take the removal back. So the leader
-  /// asks all members, and goes by who answers within an election time-out.
-  mutating func judgeNextChange() -> ChangeVerdict {
-    let command = changes.queued[0].command
-    if settings.checksReconfiguration {
-      if !hasEnoughStarted(for: command) { return .refused(.notEnoughStartedMembers) }
-      if let quorum = quorumLeft(by: command) {
-        let ping = changes.queued[0].ping ?? (raft.pingPeers(), now)
-        changes.queued[0].ping = ping
-        let answered = raft.peersThatAnswered(ping: ping.number) + [identity.member]
-        if quorum.members.count(where: answered.contains) < quorum.size {
-          return now >= ping.sentAt.advanced(by: settings.electionTimeout) ? .refused(.unhealthy) : .undecided
-        }
-      }
-    }
-    return check(command).map { .refused($0) } ?? .allowed
-  }
+/// The checks of a change of members, in etcd's order, on the cluster as the leader sees it now.
+///
+/// Sources: etcd's documentation, "Runtime reconfiguration"; its answers, compared in `Tests/Commands/ConformanceTests`.
+struct ReconfigurationCheck {
+  let cluster: ClusterState
+  let settings: ReplicaSettings
+  let activity: PeerActivity
+  let peers: [PeerStatus]
+  /// The last entry on the leader's disk.
+  let persistedIndex: LogIndex
+  let now: Instant
 
   /// How many of which members must be there for a change; nil where it doesn't matter.
-  private func quorumLeft(by command: ClusterCommand) -> (size: Int, members: [NodeID])? {
+  func quorumLeft(by command: ClusterCommand) -> (size: Int, members: [NodeID])? {
     let voters = votingMembers.map(\.id)
     switch command {
     case .addMember:
@@ -68,7 +30,7 @@ extension ReplicaCore {
   }
 
   /// Whether, after a change, a majority of the voters has been started at some time.
-  private func hasEnoughStarted(for command: ClusterCommand) -> Bool {
+  func hasEnoughStarted(for command: ClusterCommand) -> Bool {
     switch command {
     case .addMember(let new):
       if new.isLearner { return true }
@@ -85,7 +47,7 @@ extension ReplicaCore {
   }
 
   /// Why a change makes no sense in this cluster; nil if it does.
-  func check(_ command: ClusterCommand) -> ReplicaError? {
+  func refusal(of command: ClusterCommand) -> ReplicaError? {
     switch command {
     case .publish, .setAlarm, .announceLevels, .tellRelease, .setLevel: return nil
     case .addMember(let new):
@@ -106,7 +68,7 @@ extension ReplicaCore {
 
   /// Whether a member has started: it has told its name, or speaks, even if the log doesn't say so yet.
   private func isStarted(_ member: ClusterMember) -> Bool {
-    !member.name.isEmpty || isConnected(member.id)
+    !member.name.isEmpty || activity.isConnected(member.id, at: now)
   }
 
   private func isTaken(_ urls: [String], by id: NodeID) -> Bool {
@@ -118,8 +80,8 @@ extension ReplicaCore {
   /// One that has caught up never harms a working quorum, whoever else is down.
   private func checkPromotion(of id: NodeID) -> ReplicaError? {
     guard let member = cluster.member(id) else { return .memberNotFound }
-    if let peer = raft.peerStatus.first(where: { $0.id == id }) {
-      let own = Double(raft.persistedIndex.rawValue)
+    if let peer = peers.first(where: { $0.id == id }) {
+      let own = Double(persistedIndex.rawValue)
       if Double(peer.match.rawValue) < own * ReplicaLimits.caughtUpShare {
         return .learnerNotReady
       }

@@ -3,7 +3,7 @@ import Persistence
 import Primitives
 import Raft
 
-// Snapshots taken, sent and received, and the rest of the work that nothing waits for.
+// Snapshots taken and received, and the rest of the work that nothing waits for.
 
 extension ReplicaCore {
   /// Whether physical compaction is left, or an entry that takes long, so that the next pump should follow at once.
@@ -39,7 +39,7 @@ extension ReplicaCore {
       snapshots.failed(now)
       effects.warnings.append("a snapshot could not be written: \(failure)")
     case .snapshotPiece(let request, let chunk):
-      snapshotPieceRead(request, chunk)
+      snapshots.sender.chunkRead(chunk, for: request, raft: &raft, now: now, into: &effects)
     case .snapshotStored(let stored, let peer):
       snapshotStored(stored, from: peer)
     case .snapshotExported(.success(let export), let token, let sink):
@@ -48,7 +48,7 @@ extension ReplicaCore {
     case .snapshotExported(.failure(let failure), let token, let sink):
       snapshots.forClients.ended(nil)
       effects.warnings.append("a snapshot for a client could not be written: \(failure)")
-      effects.deliver(Reply(token: token, outcome: .failed(.diskFailed)), to: sink)
+      effects.fail(token, .diskFailed, to: sink)
     case .snapshotVerified(let index, let damage):
       guard let damage, index == snapshots.newest.metadata.index else { return }
       effects.warnings.append("the newest snapshot was damaged and is written again: \(damage)")
@@ -99,107 +99,13 @@ extension ReplicaCore {
   /// ``ReplicaLimits/clientSnapshots``.
   public mutating func exportSnapshot(token: UInt64, sink: any ReplySink) {
     guard failure == nil, let metadata = raft.snapshotMetadata(at: raft.applied) else {
-      return effects.deliver(Reply(token: token, outcome: .failed(.stopped)), to: sink)
+      return effects.fail(token, .stopped, to: sink)
     }
     guard snapshots.forClients.begin() else {
-      return effects.deliver(Reply(token: token, outcome: .failed(.tooManyRequests)), to: sink)
+      return effects.fail(token, .tooManyRequests, to: sink)
     }
     effects.background.append(
       .exportSnapshot(view, term: metadata.term, token: token, sink: sink))
-  }
-
-  // MARK: Sending
-
-  mutating func sendSnapshot(_ request: SnapshotRequest) {
-    guard snapshots.newest.metadata.index >= request.atLeast, now >= snapshots.nextTransfer[request.peer] ?? .origin,
-      !snapshots.outgoing.contains(where: { $0.request.peer == request.peer })
-    else {
-      raft.snapshotSent(to: request.peer, through: nil)
-      return
-    }
-    snapshots.outgoing.append(
-      OutgoingSnapshot(request: request, snapshot: snapshots.newest, now: now))
-    readPiece(at: 0, of: snapshots.newest, for: request)
-  }
-
-  private mutating func readPiece(
-    at offset: UInt64, of snapshot: SnapshotSummary, for request: SnapshotRequest
-  ) {
-    effects.background.append(
-      .readSnapshot(
-        SnapshotPieceRequest(
-          peer: request.peer, term: request.term, snapshot: snapshot, offset: offset,
-          maximumBytes: settings.snapshotChunkBytes)))
-  }
-
-  private mutating func snapshotPieceRead(_ request: SnapshotPieceRequest, _ chunk: SnapshotChunk?)
-  {
-    guard let position = outgoingPosition(request.peer, request.snapshot.metadata.index) else {
-      return
-    }
-    guard let chunk else {
-      endOutgoing(position, through: nil)
-      return doubt(request.snapshot)
-    }
-    effects.sends.append((request.peer, .snapshotChunk(chunk)))
-  }
-
-  /// A follower could not use a snapshot. It may be the follower's disk, or the file was damaged here after it
-  /// had been written: then it would be refused again and again, until the log calls for the next one.
-  private mutating func doubt(_ snapshot: SnapshotSummary) {
-    guard now >= snapshots.nextVerification else { return }
-    snapshots.nextVerification = now.advanced(by: ReplicaLimits.snapshotSilence)
-    effects.background.append(.verifySnapshot(snapshot))
-  }
-
-  mutating func receiveSnapshotProgress(
-    index: LogIndex, offset: UInt64, accepted: Bool, from peer: NodeID
-  ) {
-    guard let position = outgoingPosition(peer, index) else { return }
-    let outgoing = snapshots.outgoing[position]
-    if !accepted {
-      snapshots.nextTransfer[peer] = now.advanced(by: ReplicaLimits.snapshotSilence)
-      endOutgoing(position, through: nil)
-      doubt(outgoing.snapshot)
-    } else if offset >= outgoing.snapshot.file.bytes {
-      endOutgoing(position, through: index)
-    } else if offset != outgoing.offset {
-      // Else this answers a piece that was sent twice, and what follows it is on its way already.
-      snapshots.outgoing[position].lastProgress = now
-      snapshots.outgoing[position].lastAttempt = now
-      snapshots.outgoing[position].offset = offset
-      readPiece(at: offset, of: outgoing.snapshot, for: outgoing.request)
-    }
-  }
-
-  /// Sends pieces again that got no answer; gives up transfers whose receiver stays silent, and all if this member no
-  /// longer leads. A piece that comes twice is taken once.
-  mutating func checkOutgoingSnapshots() {
-    var position = 0
-    while position < snapshots.outgoing.count {
-      let outgoing = snapshots.outgoing[position]
-      let silence = now.nanoseconds(since: outgoing.lastProgress)
-      if role != .leader || silence > ReplicaLimits.snapshotSilence.wholeNanoseconds {
-        endOutgoing(position, through: nil)
-        continue
-      }
-      if now.nanoseconds(since: outgoing.lastAttempt) > ReplicaLimits.snapshotRetry.wholeNanoseconds {
-        snapshots.outgoing[position].lastAttempt = now
-        readPiece(at: outgoing.offset, of: outgoing.snapshot, for: outgoing.request)
-      }
-      position += 1
-    }
-  }
-
-  private func outgoingPosition(_ peer: NodeID, _ index: LogIndex) -> Int? {
-    snapshots.outgoing.firstIndex {
-      $0.request.peer == peer && $0.snapshot.metadata.index == index
-    }
-  }
-
-  private mutating func endOutgoing(_ position: Int, through index: LogIndex?) {
-    let outgoing = snapshots.outgoing.remove(at: position)
-    raft.snapshotSent(to: outgoing.request.peer, through: index)
   }
 
   // MARK: Receiving
@@ -254,9 +160,7 @@ extension ReplicaCore {
     store = loaded.store
     // What was remembered is of another past.
     agreement = StateAgreement()
-    // What this member's clients proposed may be among the entries that were skipped.
-    pending.forgetTerms()
-    appliedTerm = metadata.term
+    proposals.snapshotInstalled(term: metadata.term)
     // What the skipped entries said about logins is unknown; clients log in again.
     effects.auth.append(.allInvalidated)
     cluster = loaded.cluster
@@ -279,7 +183,6 @@ extension ReplicaCore {
     }
     hasApplied = true
     effects.background.append(.purgeSnapshots(keeping: snapshots.keptFiles))
-    // What happened meanwhile may be more than a client takes at once.
-    if store.revision > before { interruptedAfter = interruptedAfter ?? unmatchedEvents?.after ?? before }
+    if store.revision > before { watches.interrupt(after: before) }
   }
 }

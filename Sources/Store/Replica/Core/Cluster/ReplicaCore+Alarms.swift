@@ -2,8 +2,7 @@ import MVCC
 import Primitives
 
 // The quota. A member whose state has grown to its quota takes no more from its own clients at once, and
-// raises an alarm through the log, which every member heeds from the same entry on. When compaction and
-// deletes have made room again, a tenth of the quota, it clears the alarm by itself.
+// raises an alarm through the log, which every member heeds from the same entry on.
 
 extension ReplicaCore {
   /// Whether this member's state has reached the quota.
@@ -18,7 +17,7 @@ extension ReplicaCore {
   /// What this member refuses to its clients now.
   var restrictions: Restrictions {
     var restrictions: Restrictions = []
-    if cluster.has(.noSpace) || isOverQuota || isDiskFull { restrictions.insert(.noSpace) }
+    if cluster.has(.noSpace) || isOverQuota || diskSpace.isFull { restrictions.insert(.noSpace) }
     if cluster.has(.corrupt) { restrictions.insert(.corrupt) }
     if cluster.member(identity.member)?.isLearner == true { restrictions.insert(.learner) }
     if !catchUp.isDone { restrictions.insert(.catchingUp) }
@@ -27,31 +26,14 @@ extension ReplicaCore {
 
   /// Raises this member's alarm, or clears what it raised. Cheap: it is asked after every batch.
   mutating func checkQuota() {
-    guard now >= nextAlarmCheck, leader != nil else { return }
+    guard quotaAlarm.isDue(at: now), leader != nil else { return }
     let alarm = Alarm(.noSpace, member: identity.member)
-    let raised = cluster.raised(alarm)
-    guard let quota = settings.quotaBytes else {
-      // It had one when it ran before.
-      if raised?.isAutomatic == true { setOwnAlarm(alarm, isActive: false) }
-      return
-    }
-    let bytes = UInt64(clamping: store.allocatedBytes)
-    if isOverQuota {
-      bytesAtAlarm = quota
-      // Who has just applied much at once, as after a start, still holds what compactions among it took out. The
-      // alarm would shut the whole cluster for that; the member's own clients are refused until it is gone.
-      if !store.isCompactionFinished { spaceExpectedUntil = now.advanced(by: ReplicaLimits.alarmCheckInterval) }
-      if raised == nil, now >= spaceExpectedUntil { setOwnAlarm(alarm, isActive: true) }
-    } else if raised?.isAutomatic == true {
-      // A write that would have crossed the quota raises it too, from wherever the state is then.
-      let reached = bytesAtAlarm ?? bytes
-      bytesAtAlarm = reached
-      if bytes <= max(reached - min(reached, quota / 10), quota / 2) {
-        setOwnAlarm(alarm, isActive: false)
-      }
-    } else {
-      bytesAtAlarm = nil
-    }
+    let isOverQuota = isOverQuota
+    let action = quotaAlarm.check(
+      bytes: UInt64(clamping: store.allocatedBytes), isOverQuota: isOverQuota,
+      isCompacting: isOverQuota && !store.isCompactionFinished, isAutomatic: cluster.raised(alarm)?.isAutomatic,
+      now: now)
+    if let action { setOwnAlarm(alarm, isActive: action == .raise) }
   }
 
   /// Something is refused: compaction, or readers that let old views go, may have made room meanwhile.
@@ -61,8 +43,7 @@ extension ReplicaCore {
   }
 
   mutating func setOwnAlarm(_ alarm: Alarm, isActive: Bool) {
-    // Lost proposals are made again.
-    nextAlarmCheck = now.advanced(by: ReplicaLimits.alarmCheckInterval)
+    quotaAlarm.pause(at: now)
     let command = ClusterCommand.setAlarm(alarm, isActive: isActive, isAutomatic: true)
     if alarm.kind == .noSpace {
       effects.warnings.append(

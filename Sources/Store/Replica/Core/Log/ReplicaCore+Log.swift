@@ -70,49 +70,19 @@ extension ReplicaCore {
     installSnapshotIfReady()
   }
 
-  /// Preparing segments failed, because the disk was full as a rule. It may have room again.
-  mutating func retryLogMaintenance() {
-    noteDiskSpace()
-    guard let failure = wal.preparationFailure else { return logMaintenanceRetry = nil }
-    if let due = logMaintenanceRetry {
-      guard now >= due else { return }
-      wal.retryMaintenance()
-    } else {
-      effects.warnings.append("no log segment could be prepared, which makes writes slower: \(failure)")
+  mutating func checkDiskSpace() {
+    if diskSpace.update(isLow: wal.isSpaceLow, into: &effects) { statusChanged = true }
+    if role == .leader, diskSpace.takeTransfer(at: now) {
+      diskSpace.lastSuccessor = handOverLeadership(after: diskSpace.lastSuccessor)
     }
-    logMaintenanceRetry = now.advanced(by: ReplicaLimits.logMaintenanceRetry)
-  }
-
-  // A full disk must not end a member: it could neither vote nor answer reads, and a cluster whose members share the
-  // cause would be gone. So the log keeps a reserve. When only that is left, the member refuses to its clients what
-  // needs space, as at its quota, and hands leadership to one that may have room. When the reserve has run down to what
-  // votes need, it takes no entries at all: to the leader it is as one whose messages get lost, and catches up later.
-
-  private mutating func noteDiskSpace() {
-    if wal.isSpaceLow != isDiskFull {
-      isDiskFull.toggle()
-      statusChanged = true
-      effects.warnings.append(
-        isDiskFull
-          ? "the disk is full: writes are refused until there is space again"
-          : "the disk has space again: writes are taken")
-    }
-    handOverForSpace()
-  }
-
-  /// Leads no longer than it must while the disk is full. Whom it hands over to may be as badly off and hand back, or not
-  /// take over at all: another one is tried then.
-  private mutating func handOverForSpace() {
-    guard isDiskFull, role == .leader, now >= nextHandOver else { return }
-    nextHandOver = now.advanced(by: ReplicaLimits.handOverRetry)
-    lastSuccessor = handOverLeadership(after: lastSuccessor)
+    diskSpace.retryPreparation(of: &wal, now: now, into: &effects)
   }
 
   /// Whether the log can take so many bytes more, behind those that wait for it. O(1) unless the disk is full.
   func hasRoom(for bytes: @autoclosure () -> Int) -> Bool {
     guard wal.isAtLastSegment else { return true }
     let unwrittenBytes = unwritten.entries.reduce(0) { $0 + $1.payload.count }
-    return wal.hasRoom(for: unwrittenBytes + inboxBytes + forwardedBytes + bytes())
+    return wal.hasRoom(for: unwrittenBytes + proposals.unproposedBytes + bytes())
   }
 
   mutating func readLog(_ request: LogRead) {

@@ -10,6 +10,10 @@ struct WatchTable {
   private var sinks: [any ReplySink] = []
   /// Whose the watcher of each slot is; of free slots, whose it was.
   private var sinkOfSlot = ChunkedArray<UInt16>()
+  /// The revisions that were applied since the last `deliver`.
+  private var unmatched: EventBatch?
+  /// Set if a snapshot has replaced the state since then: the revision that the watchers had reached.
+  private var interruptedAfter: Revision?
 
   var count: Int { registry.count }
 
@@ -30,8 +34,33 @@ struct WatchTable {
 
   mutating func remove(_ id: WatcherID) { registry.cancel(id) }
 
+  /// The revision through which all events have been delivered; nil if none wait.
+  var deliveredRevision: Revision? { interruptedAfter ?? unmatched?.after }
+
+  /// The store has made these revisions.
+  @inline(__always)
+  mutating func applied(_ events: EventBatch) {
+    unmatched = EventBatch(after: unmatched?.after ?? events.after, through: events.through)
+  }
+
+  /// A snapshot has moved the store beyond `revision`. The events in between may be more than a client takes at once, so
+  /// the watchers read them as history.
+  mutating func interrupt(after revision: Revision) { interruptedAfter = deliveredRevision ?? revision }
+
+  /// Delivers what happened since the last call. `view` must be published, and hold all of it.
+  @inline(__always)
+  mutating func deliver(from view: StoreView, into effects: inout Effects) {
+    if let revision = interruptedAfter {
+      interruptAll(after: revision, view, into: &effects)
+    } else if let events = unmatched {
+      match(events, in: view, into: &effects)
+    }
+    interruptedAfter = nil
+    unmatched = nil
+  }
+
   /// Tells every sink that its watchers are to go on from `view`, and forgets them.
-  mutating func interruptAll(after revision: Revision, _ view: StoreView, into effects: inout Effects) {
+  private mutating func interruptAll(after revision: Revision, _ view: StoreView, into effects: inout Effects) {
     for sink in sinks {
       effects.deliver(Reply(token: 0, outcome: .watchesInterrupted(after: revision, view)), to: sink)
     }
@@ -42,7 +71,7 @@ struct WatchTable {
   ///
   /// Watchers that get the same events share their encoding; each sink gets the part of the list of
   /// watchers that is its own.
-  mutating func match(_ batch: EventBatch, in view: StoreView, into effects: inout Effects) {
+  private mutating func match(_ batch: EventBatch, in view: StoreView, into effects: inout Effects) {
     guard registry.count > 0 else { return }
     var bySink = [[WatchDelivery]](repeating: [], count: sinks.count)
     for delivery in registry.match(batch, in: view) {
@@ -66,47 +95,5 @@ struct WatchTable {
     for (sink, deliveries) in zip(sinks, bySink) where !deliveries.isEmpty {
       effects.deliver(Reply(token: 0, outcome: .events(deliveries)), to: sink)
     }
-  }
-}
-
-extension ReplicaCore {
-  /// Sets up a watcher from `request.startRevision` on, or says why it can't stand here yet.
-  ///
-  /// A start in the past is only taken if nothing has happened since: the server reads the past from a
-  /// view on its own thread, and asks again from where the view ends.
-  public mutating func watch(_ request: WatchRequest, token: UInt64, sink: any ReplySink) {
-    // Later entries of this pump may be applied and not published yet; they count as the present.
-    let current = store.revision
-    var start = request.startRevision
-    #if PLANTED_BUGS
-      if PlantedBug.watchFromNow.isPlanted { start = .zero }
-    #endif
-    #if PLANTED_BUGS
-      if PlantedBug.silentCompaction.isPlanted, start > .zero, start < store.compactRevision {
-        start = store.compactRevision
-      }
-    #endif
-    if start > .zero, start < store.compactRevision {
-      effects.deliver(
-        Reply(token: token, outcome: .watchCompacted(store.compactRevision)), to: sink)
-    } else if start > .zero, start <= current {
-      effects.deliver(Reply(token: token, outcome: .watchBehind(store.publish())), to: sink)
-    } else {
-      let id = watches.insert(request, sink: sink)
-      let after = start > current ? Revision(start.rawValue - 1) : current
-      effects.deliver(Reply(token: token, outcome: .watching(id, after: after)), to: sink)
-    }
-  }
-
-  public mutating func cancelWatch(_ id: WatcherID) { watches.remove(id) }
-
-  /// Answers with the current revision, behind every event up to it.
-  public mutating func requestProgress(token: UInt64, sink: any ReplySink) {
-    // A snapshot from the leader may just have been installed, and the events that it brings not be delivered yet.
-    var revision = interruptedAfter ?? unmatchedEvents?.after ?? store.revision
-    #if PLANTED_BUGS
-      if PlantedBug.progressAhead.isPlanted { revision = revision.next }
-    #endif
-    effects.deliver(Reply(token: token, outcome: .progress(revision)), to: sink)
   }
 }

@@ -1,0 +1,49 @@
+import Primitives
+
+/// Decides when this member raises its NOSPACE alarm, and when it clears it.
+///
+/// The member raises the alarm when its state reaches the quota. It clears the alarm by itself when compaction and deletes
+/// have freed a tenth of the quota. It never clears an alarm that an operator raised.
+struct QuotaAlarm {
+  enum Action { case raise, clear }
+
+  private let quota: UInt64?
+  private var nextCheck = Instant.origin
+  /// Until then a compaction is about to free space, and no alarm is raised.
+  private var spaceExpectedUntil = Instant.origin
+  /// The size of the state when the alarm was raised, at most the quota. For an alarm of an earlier run it is the quota.
+  private var bytesAtAlarm: UInt64?
+
+  init(quota: UInt64?) {
+    self.quota = quota
+    bytesAtAlarm = quota
+  }
+
+  func isDue(at now: Instant) -> Bool { now >= nextCheck }
+
+  /// An alarm is being set or was cleared. The next check waits, and repeats a proposal that got lost.
+  mutating func pause(at now: Instant) { nextCheck = now.advanced(by: ReplicaLimits.alarmCheckInterval) }
+
+  /// - Parameter isAutomatic: whether this member's alarm was raised by itself; nil if it isn't raised.
+  mutating func check(
+    bytes: UInt64, isOverQuota: Bool, isCompacting: Bool, isAutomatic: Bool?, now: Instant
+  ) -> Action? {
+    // An earlier run had a quota.
+    guard let quota else { return isAutomatic == true ? .clear : nil }
+    if isOverQuota {
+      bytesAtAlarm = quota
+      // A member that applied much at once, as after a start, still holds what compactions removed. An alarm would stop
+      // the whole cluster for that, so the member only refuses its own clients.
+      if isCompacting { spaceExpectedUntil = now.advanced(by: ReplicaLimits.alarmCheckInterval) }
+      return isAutomatic == nil && now >= spaceExpectedUntil ? .raise : nil
+    }
+    guard isAutomatic == true else {
+      bytesAtAlarm = nil
+      return nil
+    }
+    // A write that would have crossed the quota raises the alarm too, at any size of the state.
+    let reached = bytesAtAlarm ?? bytes
+    bytesAtAlarm = reached
+    return bytes <= max(reached - min(reached, quota / 10), quota / 2) ? .clear : nil
+  }
+}

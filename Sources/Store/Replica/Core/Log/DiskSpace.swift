@@ -1,0 +1,51 @@
+import Persistence
+import Primitives
+
+/// What the member does about a full disk.
+///
+/// A full disk must not stop a member: it could neither vote nor answer reads, and a cluster whose members share the
+/// cause would be gone. So the log keeps a reserve. When only the reserve is left, the member refuses writes as at its
+/// quota, and transfers leadership. When the reserve has shrunk to what votes need, the member takes no entries at all.
+/// The leader treats that as lost messages, and the member catches up later.
+struct DiskSpace {
+  /// Whether the log has only its reserve left.
+  private(set) var isFull = false
+  /// When the log tries again to prepare a segment; nil unless that failed.
+  private var nextPreparation: Instant?
+  private var nextTransfer = Instant.origin
+  /// Who was last asked to take over. Its disk may be full too, so the next transfer prefers another member.
+  var lastSuccessor: NodeID?
+
+  /// - Returns: whether `isFull` changed.
+  mutating func update(isLow: Bool, into effects: inout Effects) -> Bool {
+    guard isLow != isFull else { return false }
+    isFull = isLow
+    effects.warnings.append(
+      isFull
+        ? "the disk is full: writes are refused until there is space again"
+        : "the disk has space again: writes are taken")
+    return true
+  }
+
+  /// Whether a leader should try to transfer leadership now.
+  mutating func takeTransfer(at now: Instant) -> Bool {
+    guard isFull, now >= nextTransfer else { return false }
+    nextTransfer = now.advanced(by: ReplicaLimits.handOverRetry)
+    return true
+  }
+
+  /// Lets the log try again to prepare segments after a failure: the disk may have space again.
+  mutating func retryPreparation(of wal: inout WriteAheadLog, now: Instant, into effects: inout Effects) {
+    guard let failure = wal.preparationFailure else {
+      nextPreparation = nil
+      return
+    }
+    if let due = nextPreparation {
+      guard now >= due else { return }
+      wal.retryMaintenance()
+    } else {
+      effects.warnings.append("no log segment could be prepared, which makes writes slower: \(failure)")
+    }
+    nextPreparation = now.advanced(by: ReplicaLimits.logMaintenanceRetry)
+  }
+}

@@ -1,0 +1,74 @@
+import EtcdWire
+import MVCC
+import Primitives
+import Raft
+
+// Decides which commands `ProposalQueue` takes, and when it proposes them.
+
+extension ReplicaCore {
+  /// Takes commands of one event loop. They are answered through the batch's sink, always.
+  public mutating func submit(_ batch: ProposalBatch) {
+    guard failure == nil else { return proposals.fail(batch, .stopped, into: &effects) }
+    guard proposals.admits(batch), hasRoom(for: batch.commands.count) else {
+      return proposals.fail(batch, .tooManyRequests, into: &effects)
+    }
+    proposals.append(batch, deadline: now.advanced(by: settings.requestTimeout))
+  }
+
+  /// Takes another member's commands, if this one leads and has room.
+  ///
+  /// - Parameter term: the only one in which they may be proposed; nil from a member of an older release.
+  mutating func receiveForwarded(_ payload: [UInt8], in term: Term?, from peer: NodeID) {
+    guard let header = CommandBatch.header(of: payload), header.proposer == peer else { return }
+    let entry = ForwardedEntry(from: peer, firstSequence: header.firstSequence, term: term, payload: payload)
+    if let term {
+      // Too late, and no answer is needed: the sender proposes it again when it sees that the term is over.
+      guard raft.role == .leader, raft.term == term else { return }
+    } else if role != .leader {
+      return entry.refuse(into: &effects)
+    }
+    guard hasRoom(for: entry.cost), proposals.append(entry) else { return entry.refuse(into: &effects) }
+  }
+
+  /// Whether the inbox can become an entry right now.
+  var canPropose: Bool {
+    // Mutating, because a read of a value as large as this one copies it.
+    mutating get {
+      guard raft.leader != nil else { return false }
+      guard raft.role == .leader else { return proposals.hasOwn }
+      // A leader that transfers leadership proposes nothing more: its inbox goes to the successor.
+      return writing == nil && raft.leadershipTransferTarget == nil && (proposals.hasOwn || proposals.hasForwarded)
+    }
+  }
+
+  mutating func proposeInbox() {
+    // Ask Raft, not `leader`: a message may just have ended a term.
+    guard canPropose, let leader = raft.leader else { return }
+    proposals.propose(
+      to: &raft, leader: leader, sequence: &sequence, namesTerm: cluster.level >= .termsOfForwards, now: now,
+      into: &effects)
+  }
+
+  /// Compacts what the operator does not want to keep.
+  mutating func compactByItself() {
+    guard
+      let revision = autoCompaction?.tick(
+        now, revision: store.revision.rawValue, isLeader: role == .leader && leadsWithAppliedTerm),
+      revision > store.compactRevision.rawValue
+    else { return }
+    var request = CompactionRequest()
+    request.revision = revision
+    let body = request.encoded()
+    sequence.propose(to: &raft) { payload in
+      // While authentication is on, whoever compacts has to be somebody. Root always is then, and the member's own wish
+      // grows no older when users are changed.
+      AuthState.root.withUnsafeBytes { root in
+        body.withUnsafeBytes { body in
+          CommandBatch.append(
+            .compact, extra: UnsafeRawBufferPointer(start: nil, count: 0),
+            authorization: CommandBatch.Authorization(revision: .max, user: root), body: body, to: &payload)
+        }
+      }
+    }
+  }
+}
