@@ -49,6 +49,12 @@ public struct HTTP2Limits: Sendable {
   /// Streams that the peer cancels before our answer ended (CVE-2023-44487, rapid reset). In an outage the
   /// deadlines of thousands of calls may pass at once; each stream that ends well returns one.
   public var prematureResets = Budget(burst: 10_000, perSecond: 1_000)
+  /// A client that cancels a stream in the same read that opened it has waited for nothing. That is an attack, or a backlog
+  /// after a partition, so the server doesn't end the connection for it. Above this many in one read, it stops reading
+  /// for `readPausePerRapidReset` each. An attacker then needs 0.2 s to spend `prematureResets`, and other connections have
+  /// the event loop meanwhile.
+  public var rapidResetsPerRead = 50
+  public var readPausePerRapidReset = Duration.microseconds(20)
   /// Streams that we reset because of the peer's mistakes.
   public var streamErrors = Budget(burst: 1_000, perSecond: 100)
   /// DATA frames without data that don't end a stream.

@@ -194,13 +194,26 @@ extension HTTP2Connection {
       return nil
     }
     let code = HTTP2ErrorCode(rawValue: loadBigEndian(payload, at: 0))
-    if role == .server, !streams.slots[slot].sendClosed, !prematureResetBudget.spend(now: now) {
-      throw HTTP2Error(.enhanceYourCalm, "too many streams reset before they ended")
+    if role == .server, !streams.slots[slot].sendClosed {
+      guard prematureResetBudget.spend(now: now) else {
+        throw HTTP2Error(.enhanceYourCalm, "too many streams reset before they ended")
+      }
+      if frame.stream > lastPeerStreamBeforeRead { rapidResets += 1 }
     }
     eventTag = streams.slots[slot].tag
     eventHalves = halves(slot)
     removeStream(slot)
     return .reset(StreamID(frame.stream), code)
+  }
+
+  /// Ends a read. Returns how long the next one must wait, if the peer has earned a pause by rapid resets.
+  @inline(__always)
+  func finishRead() -> Duration? {
+    defer {
+      lastPeerStreamBeforeRead = lastPeerStream
+      rapidResets = 0
+    }
+    return rapidResets > limits.rapidResetsPerRead ? limits.readPausePerRapidReset * rapidResets : nil
   }
 
   // MARK: SETTINGS

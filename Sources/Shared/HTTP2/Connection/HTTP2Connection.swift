@@ -113,6 +113,9 @@ public final class HTTP2Connection {
   var streams = StreamTable()
   /// The highest stream the peer has opened.
   var lastPeerStream: UInt32 = 0
+  /// What `lastPeerStream` was when the current read began, and how many later streams the peer has reset since.
+  var lastPeerStreamBeforeRead: UInt32 = 0
+  var rapidResets = 0
   /// From here on the peer has left out no stream: those up to `lastPeerStream` were all opened.
   var firstConsecutiveStream: UInt32 = 0
   /// The next stream that we would open (clients).

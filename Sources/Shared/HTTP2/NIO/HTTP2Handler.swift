@@ -59,6 +59,8 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
   private var partial = ByteBuffer()
   private var isInBurst = false
   private var readWasSuppressed = false
+  /// See `HTTP2Limits.rapidResetsPerRead`.
+  private var isReadPaused = false
   private var isClosing = false
   private var keepAliveTask: RepeatedTask?
   /// When draining must be over; nil before it begins.
@@ -282,6 +284,7 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
       delegate?.http2ReadComplete(self)
       connection.releaseLargeHeaders()
       isInBurst = false
+      if let pause = connection.finishRead() { pauseReads(for: pause, context) }
     }
     flush()
     context.fireChannelReadComplete()
@@ -290,7 +293,7 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
   /// Reads are asked for by the channel after each read. A server's wait while its client reads nothing; a client always
   /// reads: two that wait for each other would do so for ever.
   public func read(context: ChannelHandlerContext) {
-    if context.channel.isWritable || connection.role == .client {
+    if context.channel.isWritable && !isReadPaused || connection.role == .client {
       context.read()
     } else {
       readWasSuppressed = true
@@ -300,12 +303,25 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
   public func channelWritabilityChanged(context: ChannelHandlerContext) {
     if context.channel.isWritable {
       flush()
-      if readWasSuppressed, context.channel.isWritable {
-        readWasSuppressed = false
-        context.read()
-      }
+      resumeReads()
     }
     context.fireChannelWritabilityChanged()
+  }
+
+  private func pauseReads(for pause: Duration, _ context: ChannelHandlerContext) {
+    if isReadPaused { return }
+    isReadPaused = true
+    let bound = NIOLoopBound(self, eventLoop: context.eventLoop)
+    context.eventLoop.scheduleTask(in: TimeAmount(pause)) {
+      bound.value.isReadPaused = false
+      bound.value.resumeReads()
+    }
+  }
+
+  private func resumeReads() {
+    guard readWasSuppressed, !isReadPaused, let context, context.channel.isWritable else { return }
+    readWasSuppressed = false
+    context.read()
   }
 
   // MARK: Out
