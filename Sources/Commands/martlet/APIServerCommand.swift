@@ -146,6 +146,7 @@ struct APIServerCommand: AsyncParsableCommand {
         key: try etcdKeyfile.map { try Self.read($0, "--etcd-keyfile") })
     }
     _ = try configuration.storeTLS()
+    if let etcdCertfile, let etcdKeyfile { try checkKeyPair(certificate: etcdCertfile, key: etcdKeyfile) }
     guard let compactionInterval = GoDuration.parse(etcdCompactionInterval),
       compactionInterval == .zero || compactionInterval >= .seconds(1)
     else {

@@ -44,6 +44,7 @@ struct APIServerIdentityFlags: ParsableArguments {
     } else if let certDir, FileManager.default.fileExists(atPath: "\(certDir)/apiserver.crt") {
       configuration.certificateFiles = ("\(certDir)/apiserver.crt", "\(certDir)/apiserver.key")
     }
+    if let (certificate, key) = configuration.certificateFiles { try checkKeyPair(certificate: certificate, key: key) }
     configuration.clientAuthorityFile = clientCaFile
     configuration.tokenKeyFile = serviceAccountSigningKeyFile
     guard !serviceAccountIssuer.contains(where: \.isEmpty) else {

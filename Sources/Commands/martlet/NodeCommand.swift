@@ -162,6 +162,7 @@ struct NodeCommand: AsyncParsableCommand {
     let name = (nodeName ?? Machine.hostname).lowercased()
     let credentials = try await credentials(name: name, directory: directory)
     let tls = try credentials.tls()
+    try checkKeyPair(certificate: credentials.certificate, key: credentials.key)
     let (client, log) = try component.connect(as: "node", kubeconfig: credentials.kubeconfig)
 
     let images = ImageStore(root: imageDir.map(NodeFiles.absolute) ?? directory + "/images")

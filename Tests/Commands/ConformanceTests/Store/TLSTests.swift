@@ -182,6 +182,25 @@ extension StoreConformance {
       }
     }
 
+    @Test("The API server and the kubelet name a key that doesn't match, too")
+    func badFilesOfComponents() throws {
+      let certificates = try TestCertificates()
+      try certificates.issueAuthority("ca")
+      for name in ["server", "other"] { try certificates.issue(name, by: "ca") }
+      let folder = TestFolder()
+      let (own, foreign) = (certificates.path("server.crt"), certificates.path("other.key"))
+      let serving = ["--tls-cert-file", own, "--tls-private-key-file", foreign]
+      let apiServer = ["apiserver", "--etcd-servers", "https://127.0.0.1:1"]
+      for command in [
+        apiServer + serving, apiServer + ["--etcd-certfile", own, "--etcd-keyfile", foreign],
+        ["node", "--client-ca-file", certificates.path("ca.crt")] + serving,
+      ] {
+        let outcome = try Peers.martlet!.run(command + ["--data-dir", folder.path + "/data"])
+        #expect(outcome.status == 1, "\(command)")
+        #expect(outcome.errors.contains("\(foreign) does not match the certificate \(own)"), "\(outcome.errors)")
+      }
+    }
+
     @Test("Versions of TLS and cipher suites are those that the flags allow")
     func versionsAndCiphers() throws {
       let certificates = try TestCertificates()
