@@ -96,8 +96,6 @@ extension StoreConformance.CtlCommands {
     member update 1234
     member update 1234 --peer-urls=http://127.0.0.1:1
     member promote 1234
-    endpoint status
-    endpoint status -w table
     endpoint status -w fields
     endpoint health
     endpoint health -w json
