@@ -36,9 +36,13 @@ public final class RudeServer: Sendable {
       throw ProgramError("cannot listen on port \(port): \(String(cString: strerror(errno)))")
     }
     Thread.detachNewThread { [weak self, listener] in
+      // Only this thread closes the socket. Otherwise it might accept from the next one that gets the same descriptor.
+      defer { close(listener) }
       while true {
         let connection = accept(listener, nil, nil)
-        guard connection >= 0 else { return }
+        // EINVAL follows the `shutdown` in `deinit`.
+        if connection < 0, errno == EINVAL { return }
+        if connection < 0 { continue }
         self?.count.withLock { $0 += 1 }
         switch manners {
         case .closes: close(connection)
@@ -52,7 +56,6 @@ public final class RudeServer: Sendable {
 
   deinit {
     shutdown(listener, Int32(SHUT_RDWR))
-    close(listener)
     for connection in connections.withLock({ $0 }) { close(connection) }
   }
 
