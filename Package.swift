@@ -29,14 +29,19 @@ let optimized: [SwiftSetting] =
 let core = fast + optimized
 
 // A command line runs once and then waits. Nothing else is left to compile beside it, so that optimizing it would hold up
-// every build for a minute.
-let commandLine: [SwiftSetting] = strict + [.unsafeFlags(["-Onone"], .when(configuration: .release))]
+// every build for a minute. `Scripts/package` takes that minute for a smaller program.
+let isPackaged = Context.environment["ICU_DATA"] != nil
+let commandLine: [SwiftSetting] =
+  strict + [.unsafeFlags([isPackaged ? "-Osize" : "-Onone"], .when(configuration: .release))]
 
 // `struct stat` belongs to the module that the compiler happens to load first; beside Foundation that may be
 // CoreFoundation, which nobody can import.
 let strictBesideFoundation: [SwiftSetting] = [
   .swiftLanguageMode(.v6), .treatAllWarnings(as: .error), .enableUpcomingFeature("ExistentialAny"),
 ]
+
+// The program loads no plug-ins, so it exports no symbols. Packed relocations need glibc 2.36, which Debian 12 has.
+let small = ["--no-export-dynamic", "-z", "pack-relative-relocs"].flatMap { ["-Xlinker", $0] }
 
 // The product runs where no Swift is installed: the runtime and Foundation are in it. `--static-swift-stdlib` would do the
 // same, but only for who remembers to say it.
@@ -46,7 +51,7 @@ let selfContained: [LinkerSetting] = [
     [Context.environment["ICU_DATA"]].compactMap { $0 } + [
       "-static-stdlib", "-use-ld=lld", "-lFoundationInternationalization", "-l_FoundationICU", "-l_FoundationCShims",
       "-l_FoundationCollections", "-lCoreFoundation", "-lstdc++",
-    ])
+    ] + (isPackaged ? small : []))
 ]
 
 // Who depends on this package gets the client library, and neither the server nor what only that needs. SwiftPM reads a
