@@ -102,7 +102,8 @@ let package = Package(
     tested("https://github.com/apple/swift-log", "1.16.2"),
     tested("https://github.com/apple/swift-nio", "2.101.2"),
     tested("https://github.com/apple/swift-nio-ssl", "2.37.6"),
-    tested("https://github.com/apple/swift-protobuf", "1.39.0"),
+    // Nothing here uses its two default traits. SwiftPM passes them in a random order, which compiles it again.
+    .package(url: "https://github.com/apple/swift-protobuf", exact: "1.39.0", traits: []),
     tested("https://github.com/HdrHistogram/hdrhistogram-swift", "0.2.0"),
     tested("https://github.com/jpsim/Yams", "6.2.2"),
   ],
