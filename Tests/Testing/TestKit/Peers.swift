@@ -35,6 +35,11 @@ public enum Peers {
   /// A Python with grpcio and grpcio-tools, which `Scripts/prepare/fetch-peers` sets up.
   public static let python = find(["\(repository)/.cache/venv/bin/python"])
 
+  /// A program of Kubernetes 1.34, such as `kube-scheduler` or `kubeadm`, which `Scripts/prepare/fetch-peers` fetches.
+  public static func kubernetes(_ name: String) -> Program? {
+    find(["\(repository)/.cache/peers/kubernetes-1.34/bin/\(name)"])
+  }
+
   private static func find(_ candidates: [String?]) -> Program? {
     candidates.compactMap { $0 }.first { FileManager.default.isExecutableFile(atPath: $0) }
       .map { Program(path: $0) }
