@@ -41,7 +41,10 @@ let strictBesideFoundation: [SwiftSetting] = [
 ]
 
 // The program loads no plug-ins, so it exports no symbols. Packed relocations need glibc 2.36, which Debian 12 has.
-let small = ["--no-export-dynamic", "-z", "pack-relative-relocs"].flatMap { ["-Xlinker", $0] }
+let small = [
+  "--no-export-dynamic", "-z", "pack-relative-relocs", "--no-eh-frame-hdr",
+  "--script=\(Context.packageDirectory)/Scripts/prepare/no-unwind-tables.ld",
+].flatMap { ["-Xlinker", $0] }
 
 // The product runs where no Swift is installed: the runtime and Foundation are in it. `--static-swift-stdlib` would do the
 // same, but only for who remembers to say it.
