@@ -19,6 +19,7 @@ from report import HEADING, Step
 PARTS = ("store", "apiserver", "scheduler", "controllers", "node", "proxy", "dns", "ingress")
 # A part asks the next API server when its own has hung for so long.
 API_FAILOVER_SECONDS = 10
+INGRESS_RESTART_SECONDS = 2
 
 
 class Day:
@@ -58,6 +59,7 @@ class Day:
         self.kill_up()
         for part in ("node", "proxy", "dns", "apiserver", "store"):
             self.kill(part)
+        self.kill_ingress()
         for host in (a, b, c):
             self.lose_power(host)
             self.power_on(host, new_address=host is b)
@@ -179,6 +181,16 @@ class Day:
                 self.cluster.wait_until_whole()
                 self.load.wait_for_answers(10)
 
+    def kill_ingress(self) -> None:
+        """The one part that connections pass through: those end with it, and its ports are closed until it is back."""
+        host = self.cluster.hosts[0]
+        with self.step(f"kill -9 of ingress on {host}", INGRESS_RESTART_SECONDS):
+            old = host.part("ingress")
+            for pid in old:
+                host.machine.kill(pid)
+            self._wait_until_replaced(host, "ingress", old)
+            self.load.wait_for_answers(10)
+
     def drain(self) -> None:
         # The ledger can't leave its volume's machine.
         host = next(host for host in self.cluster.hosts if "ledger" not in dict(host.containers()))
@@ -217,9 +229,15 @@ class Day:
     def power_on(self, host: Host, new_address: bool = False) -> None:
         name = f"{host} returns" + (" with a new address" if new_address else "")
         with self.planned(name, may_restart=lambda where, _: where is host):
+            other = next(other for other in self.cluster.hosts if other is not host)
+            before = self.shop.addresses(other.api)
             host.machine.power_on(self.cluster.site.new_address() if new_address else None)
             host.up()
             self.serve(host)
+            self.shop.wait_until_complete(other.api)
+            # An address that passes to another pod brings it the first one's traffic and policies for a moment.
+            if (after := self.shop.addresses(other.api)) != before:
+                raise Failure(f"the pods' addresses were {before}, and are {after}")
 
     def reconnect(self, host: Host) -> None:
         with self.planned(f"{host} is connected again", may_restart=lambda *_: False):

@@ -209,6 +209,9 @@ class Shop:
     def pods(api: API) -> list[Object]:
         return [pod for pod in api.items("Pod") if pod["metadata"]["namespace"] in (NAMESPACE, "strangers")]
 
+    def addresses(self, api: API) -> dict[str, str]:
+        return {pod["metadata"]["name"]: pod["status"].get("podIP", "") for pod in self.pods(api)}
+
     def wait_until_served(self, host: Host) -> None:
         """What a load balancer's health check does before it takes a machine in."""
 

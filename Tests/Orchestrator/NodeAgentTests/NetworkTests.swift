@@ -82,13 +82,22 @@ import Testing
     let block = try #require(IPv4Block("10.0.0.0/29"))
     let network = PodNetwork(.init(block: block, bridge: "unused"))
     #expect(network.gateway.description == "10.0.0.1")
-    let all = try (0..<5).map { _ in try network.allocate().description }
+    let all = try (0..<5).map { _ in try network.allocate(for: "new").description }
     #expect(all == (2...6).map { "10.0.0.\($0)" })
-    #expect(throws: RuntimeError.self) { try network.allocate() }
+    #expect(throws: RuntimeError.self) { try network.allocate(for: "new") }
     network.release(try #require(IPv4Address("10.0.0.4")))
     network.release(try #require(IPv4Address("10.0.0.2")))
-    #expect(try network.allocate().description == "10.0.0.2")
-    #expect(try network.allocate().description == "10.0.0.4")
+    #expect(try network.allocate(for: "new").description == "10.0.0.2")
+    #expect(try network.allocate(for: "new").description == "10.0.0.4")
+  }
+
+  @Test func `after a reboot a pod gets its address again, and no other pod does while one is free`() throws {
+    let network = PodNetwork(.init(block: try #require(IPv4Block("10.0.0.0/29")), bridge: "unused"))
+    for (last, pod) in [(6, "db"), (2, "db"), (3, "web"), (4, "gone"), (9, "of-another-block")] {
+      network.remember(try #require(IPv4Address("10.0.0.\(last)")), of: pod)
+    }
+    let given = try ["of-another-block", "web", "new", "db", "late"].map { try network.allocate(for: $0).description }
+    #expect(given == [5, 3, 6, 2, 4].map { "10.0.0.\($0)" })
   }
 
   @Test(arguments: [

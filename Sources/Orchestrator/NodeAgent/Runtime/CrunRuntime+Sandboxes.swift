@@ -68,7 +68,10 @@ extension CrunRuntime {
         await abandon(record)
       }
     }
-    guard network != nil else { return }
+    guard let network else { return }
+    for record in state.withLock({ $0.sandboxes.values.map(\.record) }).sorted(by: { $0.createdAt < $1.createdAt }) {
+      if let address = record.address { network.remember(address, of: record.uid) }
+    }
     let ready = state.withLock { $0.sandboxes.values.filter(\.isReady).map(\.record) }
     try await hostPorts.restore(
       ready.compactMap { record in record.address.map { (record.id, $0, record.hostPorts) } })
@@ -172,7 +175,7 @@ extension CrunRuntime {
           + "no runtime for \"\(configuration.runtimeHandler)\" is configured")
     }
     let id = SandboxID(rawValue: Self.newID())
-    let address = configuration.network == .pod ? try network?.allocate() : nil
+    let address = configuration.network == .pod ? try network?.allocate(for: configuration.uid) : nil
     let record = SandboxRecord(
       configuration, id: id, createdAt: .wallClock(), address: address,
       gateway: address == nil ? nil : network?.gateway,

@@ -10,6 +10,9 @@ import Synchronization
 ///
 /// Which addresses are taken is not written down here: the sandboxes' records hold them, and the runtime
 /// reserves them again when it starts.
+///
+/// After a reboot the API still has each pod's old address. Given to another pod, that address would get the first
+/// one's traffic and network policies until both have told their status. So a pod gets its last address again.
 final class PodNetwork: Sendable {
   struct Settings: Sendable {
     /// The node's own block of pod addresses.
@@ -26,6 +29,8 @@ final class PodNetwork: Sendable {
 
   private struct State {
     var taken: Set<IPv4Address> = []
+    /// The uid of the pod that had each address last, in an earlier run.
+    var formerOwners: [IPv4Address: String] = [:]
     /// The offset in the block after the address given last: an address rests as long as possible
     /// before somebody else gets it.
     var next = 2
@@ -36,19 +41,39 @@ final class PodNetwork: Sendable {
 
   var gateway: IPv4Address { settings.block[1] }
 
-  /// Takes a free address.
-  func allocate() throws -> IPv4Address {
+  /// Takes a free address: the pod's own of an earlier run, else one that was nobody's, else any.
+  func allocate(for podUID: String) throws -> IPv4Address {
     try state.withLock { state in
       let last = settings.block.count - 2
       guard last >= 2 else {
         throw RuntimeError(.network, "the block \(settings.block) has no addresses for pods")
       }
-      for _ in 2...last {
-        let address = settings.block[state.next]
-        state.next = state.next >= last ? 2 : state.next + 1
-        if state.taken.insert(address).inserted { return address }
+      if let own = state.formerOwners.first(where: { $0.value == podUID && !state.taken.contains($0.key) })?.key {
+        state.formerOwners[own] = nil
+        state.taken.insert(own)
+        return own
+      }
+      for avoidsFormer in [true, false] {
+        for _ in 2...last {
+          let address = settings.block[state.next]
+          state.next = state.next >= last ? 2 : state.next + 1
+          if avoidsFormer, state.formerOwners[address] != nil { continue }
+          guard state.taken.insert(address).inserted else { continue }
+          state.formerOwners[address] = nil
+          return address
+        }
       }
       throw RuntimeError(.network, "all addresses of \(settings.block) are in use")
+    }
+  }
+
+  /// Notes the address that a pod had in an earlier run. Call it for the oldest sandbox first.
+  func remember(_ address: IPv4Address, of podUID: String) {
+    guard settings.block.count > 3, (settings.block[2]...settings.block[settings.block.count - 2]).contains(address)
+    else { return }
+    state.withLock { state in
+      state.formerOwners = state.formerOwners.filter { $0.value != podUID }
+      state.formerOwners[address] = podUID
     }
   }
 
