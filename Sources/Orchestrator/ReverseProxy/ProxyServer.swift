@@ -121,7 +121,7 @@ public final class ProxyServer: Sendable {
       }
       .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
       .childChannelOption(.socketOption(.so_keepalive), value: 1)
-      .childChannelOption(.recvAllocator, value: AdaptiveRecvByteBufferAllocator.proxy)
+      .childChannelOption(.recvAllocator, value: AdaptiveRecvByteBufferAllocator.client)
       .childChannelInitializer { channel in
         channel.eventLoop.makeCompletedFuture { try self.serve(channel, isTLS: isTLS) }
       }
@@ -144,9 +144,10 @@ public final class ProxyServer: Sendable {
       throw ChannelError.ioOnClosedChannel
     }
     let pipeline = channel.pipeline.syncOperations
-    try pipeline.addHandler(DirectWriter())
+    let writer = DirectWriter()
+    try pipeline.addHandler(writer)
     if isTLS { try pipeline.addHandler(NIOSSLServerHandler(context: tls)) }
     let origin = Origin(remote: channel.remoteAddress, local: channel.localAddress, isTLS: isTLS)
-    try pipeline.addHandler(HTTP1Client(from: origin, on: loop))
+    try pipeline.addHandler(HTTP1Client(from: origin, plain: isTLS ? nil : writer, on: loop))
   }
 }

@@ -23,7 +23,7 @@ final class DirectWriter: ChannelOutboundHandler {
     var buffer = Self.unwrapOutboundIn(data)
     if queued == 0, let socket {
       let sent = buffer.withUnsafeReadableBytes { bytes in
-        (try? socket.withUnsafeTransport { send($0, bytes.baseAddress, bytes.count, CInt(MSG_NOSIGNAL)) }) ?? -1
+        (try? socket.withUnsafeTransport { Glibc.send($0, bytes.baseAddress, bytes.count, CInt(MSG_NOSIGNAL)) }) ?? -1
       }
       if sent == buffer.readableBytes {
         promise?.succeed()
@@ -37,7 +37,24 @@ final class DirectWriter: ChannelOutboundHandler {
     context.write(Self.wrapOutboundOut(buffer), promise: promise)
   }
 
+  /// Sends `head` and `body` with one system call, past the pipeline. Only for a connection without TLS.
+  ///
+  /// - Returns: how many bytes the kernel has taken.
+  func send(_ head: Bytes, _ body: Bytes) -> Int {
+    guard queued == 0, let socket else { return 0 }
+    var vectors = (head.vector, body.vector)
+    return withUnsafeMutableBytes(of: &vectors) { vectors in
+      var message = msghdr()
+      (message.msg_iov, message.msg_iovlen) = (vectors.baseAddress?.assumingMemoryBound(to: iovec.self), 2)
+      return max(0, (try? socket.withUnsafeTransport { sendmsg($0, &message, CInt(MSG_NOSIGNAL)) }) ?? 0)
+    }
+  }
+
   func flush(context: ChannelHandlerContext) {
     if queued > 0 { context.flush() }
   }
+}
+
+extension Bytes {
+  fileprivate var vector: iovec { iovec(iov_base: UnsafeMutableRawPointer(mutating: baseAddress), iov_len: count) }
 }

@@ -18,9 +18,12 @@ final class HTTP1Client: HTTP1Socket, ClientSide {
   /// The client holds its body back until it is asked for it.
   private var awaitsContinue = false
   private var sendsChunks = false
+  /// The socket, where no TLS lies between.
+  private let plain: DirectWriter?
 
-  init(from origin: Origin, on loop: ProxyLoop) {
+  init(from origin: Origin, plain: DirectWriter?, on loop: ProxyLoop) {
     self.origin = origin
+    self.plain = plain
     super.init(on: loop)
   }
 
@@ -136,7 +139,17 @@ final class HTTP1Client: HTTP1Socket, ClientSide {
   }
 
   func sendBody(_ bytes: Bytes) {
-    if sendsChunks { output.putChunk(bytes) } else { output.put(bytes) }
+    if sendsChunks {
+      output.putChunk(bytes)
+    } else if bytes.count >= ProxyLimits.writeThroughBytes, state == .open, let plain {
+      let sent = output.withUnsafeReadableBytes { plain.send($0, bytes) }
+      let ofBody = max(0, sent - output.readableBytes)
+      output.moveReaderIndex(forwardBy: sent - ofBody)
+      if output.readableBytes == 0 { output.clear() }
+      output.put(bytes.part(ofBody, bytes.count))
+    } else {
+      output.put(bytes)
+    }
     needsFlush()
   }
 
