@@ -15,6 +15,8 @@ final class ManagedProcess {
   private let runDirectory: RunDirectory?
   private(set) var record: RunDirectory.Process?
   private var startedAt = ContinuousClock.now
+  /// The size of its log at its last start. The log outlives starts.
+  private var logStart = 0
   /// How often in a row it has died soon after its start.
   private var failures = 0
   /// How it ended, if it did: an exit code, or the signal that killed it.
@@ -65,6 +67,7 @@ final class ManagedProcess {
     let log = open(logPath, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o644)
     guard log >= 0 else { throw StartFailure("cannot write \(logPath): \(errorText(errno))") }
     defer { close(log) }
+    logStart = max(0, lseek(log, 0, SEEK_END))
     var child = ChildProcess(Self.executable, arguments)
     child.name = "martlet"
     child.environment = nil
@@ -112,12 +115,14 @@ final class ManagedProcess {
     }
   }
 
-  /// The last lines of its log, to be shown when it fails.
+  /// The last lines that it has logged since its last start.
   func logTail(lines: Int = 8) -> String {
     guard let file = fopen(logPath, "r") else { return "" }
     defer { fclose(file) }
     fseek(file, 0, SEEK_END)
-    fseek(file, max(0, ftell(file) - 8192), SEEK_SET)
+    let size = ftell(file)
+    // A log that is smaller now has been rotated.
+    fseek(file, max(size < logStart ? 0 : logStart, size - 8192), SEEK_SET)
     var bytes = [UInt8](repeating: 0, count: 8192)
     let count = fread(&bytes, 1, bytes.count, file)
     return String(decoding: bytes[..<count], as: UTF8.self).split(separator: "\n")
