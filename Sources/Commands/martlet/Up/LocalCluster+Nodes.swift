@@ -7,7 +7,7 @@ import NodeAgent
 extension LocalCluster {
   func startNodes(_ api: APIClient, since began: Timestamp) async throws {
     if shape.nodes.isEmpty { return }
-    if !shape.isWorker { try await forgetFormerNodes(api) }
+    if !shape.isWorker { await forgetFormerNodes(api) }
     if !shape.options.runsIngress {
       RunDirectory.end(runDirectory.processes().filter { $0.name.hasPrefix("ingress-") }, patience: Teardown.patience)
     }
@@ -44,14 +44,29 @@ extension LocalCluster {
     routeToIsolatedNodes(podCIDRs)
   }
 
-  /// Takes away the nodes that an earlier start made here and this one doesn't, so that their pods move at once.
-  private func forgetFormerNodes(_ api: APIClient) async throws {
+  /// Takes away the nodes that an earlier start made here and this one doesn't, so that their pods and volumes
+  /// move at once.
+  private func forgetFormerNodes(_ api: APIClient) async {
     // A store that loses its leader just now only delays this until the next start.
     for node in (try? await api.list(.nodes))?["items"].elements.map(NodeView.init) ?? []
     where !shape.nodes.contains(where: { $0.name == node.name }) {
       let files = "\(shape.directory)/pki/node-\(node.name)"
-      guard access(files + ".crt", F_OK) == 0, (try? await api.delete(.nodes, name: node.name)) != nil else { continue }
-      say("node \(node.name) of an earlier start is gone; its volumes stay here, and their pods wait until it is back")
+      guard access(files + ".crt", F_OK) == 0, let heir = shape.nodes.first else { continue }
+      do {
+        let volumes = try await LocalVolumes.move(
+          of: node.name, below: shape.directory, to: heir.name, in: heir.directory, client: api)
+        try await api.delete(.nodes, name: node.name)
+        // Their processes have ended. The pod collector can't know that, and would wait for the node to come back.
+        for pod in try await api.list(.pods, fieldSelector: "spec.nodeName=\(node.name)")["items"].elements {
+          let pod = AnyObjectView(pod)
+          _ = try? await api.delete(.pods, namespace: pod.namespace, name: pod.name, uid: pod.uid, graceSeconds: 0)
+        }
+        let whose = volumes.isEmpty ? "" : "; \(heir.name) has its volumes now: \(volumes.joined(separator: ", "))"
+        say("node \(node.name) of an earlier start is gone\(whose)")
+      } catch {
+        say("node \(node.name) of an earlier start stays until the next one, and pods with its volumes wait: \(error)")
+        continue
+      }
       for path in [files + ".crt", files + ".key", "\(shape.directory)/node-\(node.name).kubeconfig"] { unlink(path) }
     }
   }

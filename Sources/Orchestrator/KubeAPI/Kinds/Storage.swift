@@ -169,6 +169,13 @@ struct PersistentVolumeStrategy: ResourceStrategy {
   }
 
   func validateUpdate(_ volume: Value, from old: Value) -> [FieldError] {
+    // Martlet's own directories move to another node of their machine when theirs is no longer run.
+    var old = old
+    if old["metadata"]["annotations"]["pv.kubernetes.io/provisioned-by"].string == StorageClassView.localProvisioner,
+      old["spec"].has("local"), volume["spec"].has("local")
+    {
+      for field in ["local", "nodeAffinity"] { old["spec"][field] = volume["spec"][field] }
+    }
     for source in Self.sources(of: old) where volume["spec"][source] != old["spec"][source] {
       return [
         .forbidden(

@@ -9,7 +9,7 @@ import Logging
 /// chosen for its first pod, and pods that use the claim go to that node from then on. When the claim is gone, so is the
 /// directory, unless the class says `Retain`. Nothing but a released volume is ever removed: a directory whose volume
 /// isn't in the API stays.
-final class LocalVolumes: Sendable {
+public final class LocalVolumes: Sendable {
   private let nodeName: String
   private let directory: String
   private let client: APIClient
@@ -115,15 +115,50 @@ final class LocalVolumes: Sendable {
         "persistentVolumeReclaimPolicy": kind.object["reclaimPolicy"],
         "storageClassName": Value(claim.className), "claimRef": claim.reference,
         "local": ["path": Value(path)],
-        "nodeAffinity": [
-          "required": [
-            "nodeSelectorTerms": [
-              ["matchExpressions": [["key": Value(hostKey), "operator": "In", "values": [Value(node)]]]]
-            ]
-          ]
-        ],
+        "nodeAffinity": affinity(to: node),
       ],
     ]
+  }
+
+  private static func affinity(to node: String) -> Value {
+    let term: Value = ["matchExpressions": [["key": Value(hostKey), "operator": "In", "values": [Value(node)]]]]
+    return ["required": ["nodeSelectorTerms": [term]]]
+  }
+
+  // MARK: Moving
+
+  /// Gives the volumes of a node that no longer runs to another node of the same machine. A call that was interrupted
+  /// can be repeated: the directory moves first, and then its PersistentVolume.
+  ///
+  /// - Parameters:
+  ///   - machine: the directory in which both nodes have their folders.
+  ///   - folder: the data directory of the node `heir`.
+  /// - Returns: the names of the volumes.
+  public static func move(
+    of node: String, below machine: String, to heir: String, in folder: String, client: APIClient
+  ) async throws -> [String] {
+    var moved: [String] = []
+    for volume in try await client.list(.volumes, labelSelector: "\(hostKey)=\(node)")["items"].elements {
+      guard volume["metadata"]["annotations"][provisionedKey].string == StorageClassView.localProvisioner,
+        let name = volume["metadata"]["name"].string, let old = volume["spec"]["local"]["path"].string,
+        // Only what a node has made here, whatever the object says now.
+        case let parts = old.dropFirst(machine.count + 1).split(separator: "/"), parts.count == 3,
+        parts[0].hasPrefix("node"), old.hasPrefix(machine + "/"), parts[1] == "volumes", parts[2] == name
+      else { continue }
+      let new = "\(folder)/volumes/\(name)"
+      try Disk.makeDirectories(folder + "/volumes", mode: 0o777)
+      guard rename(old, new) == 0 || errno == ENOENT && Disk.exists(new) else { throw SystemError("rename", old) }
+      // The store must not name a path that a power loss takes back.
+      let descriptor = try Descriptor(opening: folder + "/volumes", O_RDONLY)
+      guard fsync(descriptor.number) == 0 else { throw SystemError("fsync", new) }
+      let patch: Value = [
+        "metadata": ["labels": [hostKey: Value(heir)]],
+        "spec": ["local": ["path": Value(new)], "nodeAffinity": affinity(to: heir)],
+      ]
+      try await client.patch(.volumes, name: name, .merge, patch)
+      moved.append(name)
+    }
+    return moved
   }
 
   // MARK: Removing
