@@ -35,8 +35,10 @@ struct ImageCommand: ParsableCommand {
     /// Empty where none was named and none is found.
     private var directories: [String] {
       if let dataDir { return [NodeFiles.absolute(dataDir)] }
-      let here = ["martlet-data", "martlet-node"].map(NodeFiles.absolute)
-      let found = [here, ["/var/lib/martlet"]].map { paths in paths.filter { access($0, F_OK) == 0 } }
+      let here = [DataDirectory.local, DataDirectory.localNode].map(NodeFiles.absolute)
+      let found = [here, [SystemService.dataDirectory ?? DataDirectory.system]].map { paths in
+        paths.filter { access($0, F_OK) == 0 }
+      }
       return found.first { !$0.isEmpty } ?? []
     }
 

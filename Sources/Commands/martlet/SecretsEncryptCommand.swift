@@ -17,8 +17,10 @@ struct SecretsEncryptCommand: ParsableCommand {
     subcommands: [Status.self, Enable.self, RotateKeys.self, Reencrypt.self])
 
   struct Place: ParsableArguments {
-    @Option(help: "The cluster's data directory on this machine.")
-    var dataDir = "./martlet-data"
+    @Option(help: ArgumentHelp(DataDirectory.controlPlaneHelp))
+    var dataDir: String?
+
+    var directory: String { DataDirectory.controlPlane(dataDir) }
   }
 
   struct NewKey: ParsableArguments {
@@ -30,7 +32,7 @@ struct SecretsEncryptCommand: ParsableCommand {
     static let configuration = CommandConfiguration(abstract: "Tell the keys, and whether all API servers have them.")
     @OptionGroup var place: Place
 
-    func run() async throws { try await SecretsEncryption(dataDirectory: place.dataDir).printStatus() }
+    func run() async throws { try await SecretsEncryption(dataDirectory: place.directory).printStatus() }
   }
 
   struct Enable: AsyncParsableCommand {
@@ -40,7 +42,7 @@ struct SecretsEncryptCommand: ParsableCommand {
     @OptionGroup var key: NewKey
 
     func run() async throws {
-      var encryption = try SecretsEncryption(dataDirectory: place.dataDir)
+      var encryption = try SecretsEncryption(dataDirectory: place.directory)
       if !encryption.file.encryptsSecrets { try await encryption.introduceKey(cipher: key.provider) }
       try await encryption.rewriteSecrets()
     }
@@ -52,7 +54,7 @@ struct SecretsEncryptCommand: ParsableCommand {
     @OptionGroup var key: NewKey
 
     func run() async throws {
-      var encryption = try SecretsEncryption(dataDirectory: place.dataDir)
+      var encryption = try SecretsEncryption(dataDirectory: place.directory)
       try await encryption.introduceKey(cipher: key.provider)
       try await encryption.rewriteSecrets()
     }
@@ -62,7 +64,7 @@ struct SecretsEncryptCommand: ParsableCommand {
     static let configuration = CommandConfiguration(abstract: "Store all Secrets anew by the file's first provider.")
     @OptionGroup var place: Place
 
-    func run() async throws { try await SecretsEncryption(dataDirectory: place.dataDir).rewriteSecrets() }
+    func run() async throws { try await SecretsEncryption(dataDirectory: place.directory).rewriteSecrets() }
   }
 }
 

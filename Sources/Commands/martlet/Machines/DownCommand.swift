@@ -21,7 +21,7 @@ struct DownCommand: AsyncParsableCommand {
     let hasPeers = (try? MachineState(directory: directory))?.store?.peers.isEmpty == false
     try await Self.stop(directory, disablesService: purge)
     guard purge else { return say("stopped; the data is in \(directory)") }
-    let left = try DataDirectory.purge(directory)
+    let left = try OwnFiles(in: directory).purge()
     say(left.isEmpty ? "removed \(directory)" : "emptied \(directory), except for \(left.joined(separator: ", "))")
     if hasPeers { say("if the cluster goes on, its store still counts this machine: run 'martlet remove NAME' there") }
   }

@@ -31,7 +31,7 @@ struct LeaveCommand: AsyncParsableCommand {
       try await StoreMembership(endpoints: store.peers, directory: directory).remove(id)
     }
     try await DownCommand.stop(directory, disablesService: true)
-    try DataDirectory.forgetCluster(directory)
+    try OwnFiles(in: directory).forgetCluster()
     say("this machine has left its cluster; its volumes and images are in \(directory)")
     guard let name = state.firstNode?.name else { return }
     guard let credentials else {

@@ -17,8 +17,6 @@ struct ClusterRestore {
   let storePorts: [Int]
   let bump: Int64
 
-  private static let machineFile = "machine.json"
-
   /// - Parameter path: absolute; an archive, or a snapshot of the store alone.
   /// - Returns: the revision at which the cluster begins, and the folder of what was replaced, if anything was.
   func run(from path: String) throws -> (revision: Int64, aside: String?) {
@@ -30,14 +28,15 @@ struct ClusterRestore {
 
     let staging = try StagingFolder(in: directory)
     defer { staging.remove() }
-    try lock()
+    // Keeps `martlet up` out until this process ends.
+    guard try Preflight.tryLock(directory) == nil else { throw isRunning }
     let revision: Int64
     do {
       let extracted = "\(staging.path)/\(SnapshotArchive.storeName)"
       try archive?.extractStore(to: extracted)
       revision = try foundMembers(from: archive == nil ? path : extracted, in: staging.path + "/store")
       try keys?.write(dataDirectory: staging.path)
-      if let machine { try SecretFiles(directory: staging.path).write(Self.machineFile, machine) }
+      if let machine { try SecretFiles(directory: staging.path).write(MachineState.fileName, machine) }
       for name in ["store", "pki", "pki/etcd", "pki/front-proxy"] where access("\(staging.path)/\(name)", F_OK) == 0 {
         try StagingFolder.sync("\(staging.path)/\(name)")
       }
@@ -45,7 +44,7 @@ struct ClusterRestore {
       throw StartFailure("cannot restore \(path): \(StagingFolder.reason(error)); nothing was changed")
     }
     // The store comes last: it never stands beside another cluster's keys.
-    let new = (keys == nil ? [] : ["pki"]) + (machine == nil ? [] : [Self.machineFile]) + ["store"]
+    let new = (keys == nil ? [] : ["pki"]) + (machine == nil ? [] : [MachineState.fileName]) + ["store"]
     let outdated = ["api-servers"] + (keys.map(foreignCredentials) ?? [])
     return (revision, try swap(in: new, from: staging.path, outdated: outdated))
   }
@@ -54,23 +53,12 @@ struct ClusterRestore {
 
   private func checkNothingRuns() throws {
     let members = (try? FileManager.default.contentsOfDirectory(atPath: directory + "/store")) ?? []
-    let locks = ["up.lock"] + members.map { "store/\($0)/LOCK" }
+    let locks = [DataDirectory.lockFile] + members.map { "store/\($0)/LOCK" }
     if locks.contains(where: { StagingFolder.isLocked("\(directory)/\($0)") }) { throw isRunning }
   }
 
   private var isRunning: StartFailure {
     StartFailure("a cluster is running in \(directory); stop it first: martlet down --data-dir \(directory)")
-  }
-
-  /// Keeps `martlet up` out until this process ends.
-  private func lock() throws {
-    let file = open(directory + "/up.lock", O_RDWR | O_CREAT | O_CLOEXEC, 0o644)
-    guard file >= 0 else { throw StartFailure("cannot open \(directory)/up.lock: \(errorText(errno))") }
-    guard flock(file, LOCK_EX | LOCK_NB) == 0 else { throw isRunning }
-    // `martlet down` signals the process that a held lock names.
-    ftruncate(file, 0)
-    let pid = Array("\(getpid())\n".utf8)
-    _ = write(file, pid, pid.count)
   }
 
   /// By the magic number of a bbolt database's first page.
@@ -97,7 +85,7 @@ struct ClusterRestore {
 
   /// The machine keeps its nodes' names and addresses, and forgets its place in the former cluster.
   private func machineWithoutStore() throws -> String? {
-    let path = "\(directory)/\(Self.machineFile)"
+    let path = "\(directory)/\(MachineState.fileName)"
     guard access(path, F_OK) == 0 else { return nil }
     guard var machine = NodeFiles.text(path).flatMap({ try? Value(json: $0) }), machine.object != nil else {
       throw StartFailure("\(path) can't be read as a JSON object; repair it or move it away")

@@ -5,7 +5,7 @@ import NodeAgent
 
 /// Where a machine's data and its snapshots are: flags of every `martlet snapshot` command.
 struct SnapshotPlace: ParsableArguments {
-  @Option(help: "The machine's data directory (default: ./martlet-data if it exists, else the service's).")
+  @Option(help: ArgumentHelp(DataDirectory.controlPlaneHelp))
   var dataDir: String?
 
   @Option(
@@ -17,13 +17,7 @@ struct SnapshotPlace: ParsableArguments {
   static let noteName = "snapshot-dir"
 
   /// Absolute. On a fresh machine it is the one that the next `martlet up` most likely takes.
-  var dataDirectory: String {
-    if let dataDir { return NodeFiles.absolute(dataDir) }
-    let local = NodeFiles.absolute("martlet-data")
-    if access(local, F_OK) == 0 { return local }
-    let system = DataDirectory.system
-    return SystemService.dataDirectory ?? (access(system, F_OK) == 0 ? system : local)
-  }
+  var dataDirectory: String { DataDirectory.controlPlane(dataDir) }
 
   var usualFolder: String { dataDirectory + "/snapshots" }
 

@@ -11,6 +11,7 @@ enum MachineNetwork {
 
   /// Its addresses but the loopback's and those of clusters' bridges.
   static var usableAddresses: [IPv4Address] {
+    let interfaces = NetworkUsage.interfaces(ofProcess: "self").map(\.name)
     let own = Set(interfaces.filter { $0.hasPrefix("mup") || $0 == podBridge }.flatMap(LocalAddresses.current(of:)))
     return addresses.filter { !$0.isLoopback && !own.contains($0.rawValue) }
   }
@@ -39,11 +40,5 @@ enum MachineNetwork {
   /// Whether a node runs in the machine's network.
   static var hasNode: Bool {
     if_nametoindex(podBridge) != 0 || NodeFiles.text("/proc/self/net/unix")?.contains("@martlet-node") == true
-  }
-
-  private static var interfaces: [String] {
-    (NodeFiles.text("/proc/self/net/dev") ?? "").split(separator: "\n").dropFirst(2).map { line in
-      String(line.prefix { $0 != ":" }.drop { $0 == " " })
-    }
   }
 }

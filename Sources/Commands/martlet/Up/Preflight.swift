@@ -21,7 +21,8 @@ enum Preflight {
 
   /// - Returns: nil where this process has the lock now, or the one that has it; 0 before that one has said so.
   static func tryLock(_ directory: String) throws -> pid_t? {
-    let path = directory + "/up.lock"
+    try OwnFiles.noteForeign(in: directory)
+    let path = "\(directory)/\(DataDirectory.lockFile)"
     let file = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o644)
     guard file >= 0 else { throw StartFailure("cannot open \(path): \(errorText(errno))") }
     if flock(file, LOCK_EX | LOCK_NB) != 0 {

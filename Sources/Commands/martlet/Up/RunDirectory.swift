@@ -32,7 +32,7 @@ struct RunDirectory: Sendable {
 
   init(_ dataDirectory: String) { path = dataDirectory + "/run" }
 
-  var exists: Bool { access(path, F_OK) == 0 }
+  var exists: Bool { access(path + "/nodes.json", F_OK) == 0 }
 
   /// The processes that still run. Forgets the others.
   func processes() -> [Process] {
@@ -67,7 +67,16 @@ struct RunDirectory: Sendable {
     } catch { throw StartFailure("\(error)") }
   }
 
-  func remove() { try? FileManager.default.removeItem(atPath: path) }
+  /// The folder may be the user's, too: other files stay.
+  func remove() {
+    for file in (try? FileManager.default.contentsOfDirectory(atPath: path)) ?? []
+    where PartName.isLasting(file) && (file.hasSuffix(".sock") || file.hasSuffix(".sock.lock")) {
+      unlink("\(path)/\(file)")
+    }
+    _ = processes()
+    unlink(path + "/nodes.json")
+    rmdir(path)
+  }
 
   /// Asks processes to stop and waits for them. Kills those that take longer than `patience`.
   static func end(_ processes: [Process], patience: Duration) {

@@ -1,14 +1,19 @@
 import CLinux
 
 /// What is mounted in the agent's own namespace. Source: proc_pid_mountinfo(5).
-enum MountTable {
+public enum MountTable {
+  /// Where something is mounted below a directory.
+  public static func places(below directory: String) -> [String] {
+    guard let real = Disk.realPath(directory), let bytes = try? Disk.read("/proc/self/mountinfo") else { return [] }
+    return places(below: real, in: String(decoding: bytes, as: UTF8.self))
+  }
+
   /// Takes away what containers have mounted below a directory: it couldn't be removed else.
   ///
   /// - Parameter isKept: asked with each path relative to the directory.
   static func unmountAll(below directory: String, except isKept: (Substring) -> Bool = { _ in false }) {
-    guard let real = Disk.realPath(directory), let bytes = try? Disk.read("/proc/self/mountinfo") else { return }
-    for place in places(below: real, in: String(decoding: bytes, as: UTF8.self))
-    where !isKept(place.dropFirst(real.count + 1)) {
+    guard let real = Disk.realPath(directory) else { return }
+    for place in places(below: real) where !isKept(place.dropFirst(real.count + 1)) {
       _ = clinux_unmount_lazily(place)
     }
   }

@@ -183,7 +183,7 @@ struct StatsDetail: Sendable {
 
 /// What went through a network interface since it came up.
 public struct NetworkUsage: Sendable, Equatable {
-  var name: String
+  public var name: String
   var receivedBytes: UInt64
   var receiveErrors: UInt64
   var sentBytes: UInt64
@@ -204,7 +204,7 @@ public struct NetworkUsage: Sendable, Equatable {
   }
 
   /// All but the loopback that a process sees.
-  static func interfaces(ofProcess pid: String) -> [NetworkUsage] {
+  public static func interfaces(ofProcess pid: String) -> [NetworkUsage] {
     guard let bytes = try? Disk.read("/proc/\(pid)/net/dev", limit: 1 << 20) else { return [] }
     return parse(String(decoding: bytes, as: UTF8.self))
   }

@@ -5,6 +5,7 @@ from typing import Callable, ClassVar
 
 import images
 import shop
+from api import manifest
 from cluster import Host, ready_nodes
 from harness import wait_until
 
@@ -27,6 +28,12 @@ class Running(Case):
         cls.cluster.found(cls.host)
         run_back(cls.host.api, "back", "solo", NODE_PORT)
 
+    def warnings(self, name: str) -> str:
+        return " ".join(
+            f"{event['reason']}: {event['message']}" for event in self.host.api.items("Event", NAMESPACE)
+            if event["involvedObject"]["name"] == name and event["type"] == "Warning"
+        )
+
     @quick
     def test_a_node_port_answers_at_the_address_and_the_loopback(self) -> None:
         self.assertEqual(ask(self.host.address, NODE_PORT), ["back"])
@@ -37,18 +44,19 @@ class Running(Case):
     @quick
     def test_an_ingress_that_names_what_is_not_there_gets_events(self) -> None:
         self.host.api.apply(shop.ingress("broken", NAMESPACE, shop.HOST_NAME, "no-service", "no-secret"))
-
-        def warnings() -> str:
-            events = self.host.api.items("Event", NAMESPACE)
-            return " ".join(
-                event["message"] for event in events
-                if event["involvedObject"]["name"] == "broken" and event["type"] == "Warning"
-            )
-
         for name in ("no-service", "no-secret"):
-            wait_until(f"a warning names {name}", lambda: name in warnings(), 60)
+            wait_until(f"a warning names {name}", lambda: name in self.warnings("broken"), 60)
         with self.assertRaisesRegex(AssertionError, "^50[23] "):
             shop.get(self.host.address, shop.HTTP)
+
+    def test_a_policy_that_names_what_is_not_there_gets_events_and_opens_nothing(self) -> None:
+        rule = {"from": [{"podSelector": {"matchLabels": {"app": "nobody"}}}], "ports": [{"port": "no-port"}]}
+        self.host.api.apply(manifest("NetworkPolicy", "odd", NAMESPACE, spec={"podSelector": {}, "ingress": [rule]}))
+        self.addCleanup(self.host.api.delete, "NetworkPolicy", "odd", NAMESPACE)
+        for reason in ("NoPeerSelected", "PortNotFound"):
+            wait_until(f"the policy has a warning {reason}", lambda: reason in self.warnings("odd"), 60)
+        with self.assertRaises(shop.REQUEST_ERRORS):
+            shop.get(self.host.address, NODE_PORT)
 
     @quick
     def test_pods_outlive_kill_9_of_up_and_the_next_start_takes_them_over(self) -> None:
@@ -96,6 +104,26 @@ class Running(Case):
             self.assertEqual(ready_nodes(self.host.api)["solo"], self.host.address)
             entries.append(f"nodes-{count}")
             self.assertEqual(ask(self.host.address, LEDGER_PORT, entries[-1]), entries)
+
+    def test_a_claim_of_a_further_node_is_found_after_going_back_to_one(self) -> None:
+        self.host.stop(signal.SIGINT)
+        self.host.up("--nodes", "2")
+        self.host.kubectl("cordon", "solo")
+        shop.make_namespace(self.host.api, "further")
+        service = shop.service("ledger", "further", "ledger", images.PORT, type="NodePort")
+        service["spec"]["ports"][0]["nodePort"] = port = LEDGER_PORT + 10
+        self.host.api.apply(shop.ledger("further"), service)
+        self.assertEqual(ask(self.host.address, port, "first"), ["first"])
+        volume = self.host.api.get("PersistentVolumeClaim", "data-ledger-0", "further")["spec"]["volumeName"]
+        self.assertTrue((self.host.data / "node-2/volumes" / volume).exists())
+        self.host.kubectl("uncordon", "solo")
+        self.host.stop(signal.SIGINT)
+        self.host.up()
+        self.assertEqual(ask(self.host.address, port, "second"), ["first", "second"])
+        moved = self.host.data / "node/volumes" / volume
+        self.assertTrue(moved.exists())
+        self.host.kubectl("delete", "namespace", "further", "--wait=false")
+        wait_until("the volume goes with its claim", lambda: not moved.exists(), 90)
 
     def test_further_nodes_keep_subnet_and_pods_after_kill_9_of_up(self) -> None:
         self.host.stop(signal.SIGTERM)
@@ -160,3 +188,23 @@ class Stopping(Case):
             self.down()
 
         self.check(end)
+
+    def test_purge_leaves_the_users_own_files(self) -> None:
+        self.host.martlet("down", "--purge", "--data-dir", self.host.data, check=False)
+        earlier = ["images/cat.png", "logs/app.log", "run/script", "prod.kubeconfig"]
+        later = ["staging.kubeconfig", "node-x.kubeconfig", "volumes/notes"]
+
+        def write(names: list[str]) -> None:
+            for name in names:
+                (self.host.data / name).parent.mkdir(parents=True, exist_ok=True)
+                (self.host.data / name).write_text(name)
+
+        write(earlier)
+        self.host.up()
+        write(later)
+        said = self.host.martlet("down", "--purge", "--data-dir", self.host.data).output
+        for name in earlier + later:
+            self.assertEqual((self.host.data / name).read_text(), name)
+        tops = sorted(name.split("/")[0] for name in earlier + later)
+        self.assertEqual(sorted(path.name for path in self.host.data.iterdir()), tops)
+        self.assertIn(", ".join(tops), said)
