@@ -59,25 +59,13 @@ struct ExplainCommand: AsyncParsableCommand {
 
   private func explain(_ name: String, _ client: APIClient) async throws -> String {
     let wanted = PodView(try await client.get(.pods, namespace: namespace, name: name))
-    let nodes = try await client.list(.nodes)["items"].elements
-    let pods = try await client.list(.pods)["items"].elements.filter {
-      AnyObjectView($0).uid != wanted.uid
+    func all(_ type: ResourceType, in namespace: String? = nil) async throws -> [Value] {
+      try await client.list(type, namespace: namespace)["items"].elements
     }
-    let namespaces = try await client.list(.namespaces)["items"].elements
-    let budgets = try await client.list(.disruptionBudgets)["items"].elements
-    let claims = try await client.list(.volumeClaims, namespace: namespace)["items"].elements
-    let volumes = try await client.list(.volumes)["items"].elements
-    let classes = try await client.list(.storageClasses)["items"].elements
-    func named(_ name: String) -> (Value) -> Bool { { AnyObjectView($0).name == name } }
-    let storage = PodStorage(
-      of: wanted, claim: { claims.first(where: named($0)) }, volume: { volumes.first(where: named($0)) },
-      volumesOfClass: { name in volumes.filter { VolumeView($0).className == name } },
-      storageClass: { classes.first(where: named($0)) })
-    var unbound = wanted.object
-    unbound["spec"]["nodeName"] = .null
-    let explanation = Explanation(
-      PodView(unbound), ClusterSnapshot(nodes: nodes, pods: pods, namespaces: namespaces, storage: storage),
-      budgets: budgets)
+    let explanation = try await Explanation(
+      anew: wanted, nodes: all(.nodes), pods: all(.pods), namespaces: all(.namespaces),
+      budgets: all(.disruptionBudgets), claims: all(.volumeClaims, in: namespace), volumes: all(.volumes),
+      classes: all(.storageClasses))
     var text = explanation.text
     if !wanted.nodeName.isEmpty { text += "\nThe pod is on \(wanted.nodeName)." }
     if wanted.isFinished { text += "\nThe pod has ended (\(wanted.phase.rawValue))." }

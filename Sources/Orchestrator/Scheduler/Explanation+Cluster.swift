@@ -1,0 +1,23 @@
+import KubeAPI
+
+extension Explanation {
+  /// The decision for a pod as if it had no node yet, from the lists of a cluster.
+  ///
+  /// - Parameter claims: those of the pod's namespace.
+  public init(
+    anew pod: PodView, nodes: [Value], pods: [Value], namespaces: [Value], budgets: [Value], claims: [Value],
+    volumes: [Value], classes: [Value]
+  ) {
+    func named(_ name: String) -> (Value) -> Bool { { AnyObjectView($0).name == name } }
+    let storage = PodStorage(
+      of: pod, claim: { claims.first(where: named($0)) }, volume: { volumes.first(where: named($0)) },
+      volumesOfClass: { name in volumes.filter { VolumeView($0).className == name } },
+      storageClass: { classes.first(where: named($0)) })
+    var unbound = pod.object
+    unbound["spec"]["nodeName"] = .null
+    let others = pods.filter { AnyObjectView($0).uid != pod.uid }
+    self.init(
+      PodView(unbound), ClusterSnapshot(nodes: nodes, pods: others, namespaces: namespaces, storage: storage),
+      budgets: budgets)
+  }
+}
