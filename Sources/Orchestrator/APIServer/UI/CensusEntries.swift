@@ -1,0 +1,79 @@
+import KubeAPI
+
+/// What the census keeps of one object. Pure.
+protocol CensusEntry: Sendable {
+  init(_ object: Value)
+}
+
+/// CPU in millicores, memory in bytes, and a number of pods.
+struct Room: Sendable {
+  var cpu: Int64 = 0
+  var memory: Int64 = 0
+  var pods: Int64 = 0
+
+  /// Users choose the numbers, so sums stop at the largest one.
+  mutating func add(_ other: Room) {
+    func sum(_ a: Int64, _ b: Int64) -> Int64 { a.addingReportingOverflow(b).overflow ? .max : a + b }
+    self = Room(cpu: sum(cpu, other.cpu), memory: sum(memory, other.memory), pods: sum(pods, other.pods))
+  }
+
+  var value: Value { ["cpu": Value(cpu), "memory": Value(memory), "pods": Value(pods)] }
+}
+
+struct PodEntry: CensusEntry {
+  /// `states.js` tells the same states of the pods that the page reads itself.
+  enum State: Int, CaseIterable {
+    case running, waiting, failing, finished
+  }
+
+  /// Why containers wait on an ordinary start.
+  private static let startReasons: Set<String> = ["", "ContainerCreating", "PodInitializing"]
+
+  let state: State
+  let node: String
+  /// Nothing where the pod has ended.
+  let requests: Room
+
+  init(_ object: Value) {
+    let pod = PodView(object)
+    node = pod.nodeName
+    let amounts = pod.requests
+    requests = pod.isFinished ? Room() : Room(cpu: amounts["cpu"].milliValue, memory: amounts["memory"].value, pods: 1)
+    let containers = object["status"]["initContainerStatuses"].elements + object["status"]["containerStatuses"].elements
+    let isStuck =
+      pod.condition("PodScheduled")?["reason"] == "Unschedulable"
+      || containers.contains { container in
+        let state = container["state"]
+        return !Self.startReasons.contains(state["waiting"]["reason"].string ?? "")
+          || (state["terminated"]["exitCode"].integer ?? 0) != 0
+      }
+    if pod.isFinished {
+      state = pod.phase == .succeeded ? .finished : .failing
+    } else if pod.isBeingDeleted {
+      state = .waiting
+    } else {
+      state = isStuck ? .failing : pod.isReady ? .running : .waiting
+    }
+  }
+}
+
+struct NodeEntry: CensusEntry {
+  /// The status of the condition Ready; empty where the node has none.
+  let ready: String
+  let isCordoned: Bool
+  /// Such as `MemoryPressure`.
+  let pressures: [String]
+  let allocatable: Room
+
+  init(_ object: Value) {
+    let node = NodeView(object)
+    ready = node.condition("Ready")?["status"].string ?? ""
+    isCordoned = node.isUnschedulable
+    pressures = node.conditions.filter { $0["status"] == "True" }.compactMap { $0["type"].string }
+      .filter { $0.hasSuffix("Pressure") }
+    let amounts = node.allocatable
+    allocatable = Room(cpu: amounts["cpu"].milliValue, memory: amounts["memory"].value, pods: amounts["pods"].value)
+  }
+
+  var hasTrouble: Bool { ready != "True" || isCordoned || !pressures.isEmpty }
+}

@@ -1,0 +1,143 @@
+import KubeAPI
+
+/// Counts pods and nodes for the page, so that no browser has to fetch 50,000 objects to show ten numbers.
+///
+/// The first question parses all of them. Later ones walk the cache beside what was kept, and parse what has changed. A
+/// minute after the last question everything is dropped: a server that nobody looks at does and keeps nothing.
+actor ClusterCensus {
+  enum Limits {
+    static let idle: Duration = .seconds(60)
+    /// Parsed before other requests get the thread.
+    static let objectsPerTurn = 256
+    static let nodesPerPage = 200
+    static let namespaces = 12
+    static let failingPods = 8
+  }
+
+  struct NodeQuery: Sendable {
+    var offset: Int
+    var limit: Int
+    /// A part of the names, or the whole name.
+    var name: String
+    var isExact: Bool
+    var isOnlyTrouble: Bool
+    /// Whether the user may know what pods request.
+    var countsPods: Bool
+  }
+
+  /// In the order of their keys, as the cache has them.
+  private typealias Entries<Entry> = [(object: StoredObject, entry: Entry)]
+
+  private let cache: WatchCache
+  private var pods: Entries<PodEntry> = []
+  private var nodes: Entries<NodeEntry> = []
+  /// Shared by all who ask while it runs.
+  private var update: Task<Void, Never>?
+  private var dropping: Task<Void, any Error>?
+
+  init(cache: WatchCache) { self.cache = cache }
+
+  /// - Parameter namespace: empty for all.
+  func pods(in namespace: String) async -> Value {
+    await refresh()
+    let none = PodEntry.State.allCases.map { _ in 0 }
+    var total = none
+    var spaces: [(name: String, counts: [Int])] = []
+    var failing: [Value] = []
+    for (object, pod) in pods where namespace.isEmpty || object.namespace == namespace {
+      if spaces.last?.name != object.namespace { spaces.append((object.namespace, none)) }
+      spaces[spaces.count - 1].counts[pod.state.rawValue] += 1
+      total[pod.state.rawValue] += 1
+      if pod.state == .failing, failing.count < Limits.failingPods { failing.append(object.valueWithoutManagers) }
+    }
+    func weight(_ counts: [Int]) -> (Int, Int) { (counts[PodEntry.State.failing.rawValue], counts.reduce(0, +)) }
+    func value(_ counts: [Int]) -> Value {
+      [
+        "running": Value(counts[0]), "waiting": Value(counts[1]), "failing": Value(counts[2]),
+        "finished": Value(counts[3]),
+      ]
+    }
+    let first = spaces.sorted { weight($0.counts) > weight($1.counts) }.prefix(Limits.namespaces)
+    return [
+      "counts": value(total), "failing": .array(failing), "namespaceCount": Value(spaces.count),
+      "namespaces": .array(first.map { ["name": Value($0.name), "counts": value($0.counts)] }),
+    ]
+  }
+
+  func nodes(_ query: NodeQuery) async -> Value {
+    await refresh()
+    var requested: [String: Room] = [:]
+    if query.countsPods { for (_, pod) in pods { requested[pod.node, default: Room()].add(pod.requests) } }
+    var (allocatable, taken) = (Room(), Room())
+    for (object, node) in nodes where node.ready == "True" {
+      allocatable.add(node.allocatable)
+      taken.add(requested[object.name] ?? Room())
+    }
+    let matches = nodes.filter {
+      (query.isExact ? $0.object.name == query.name : $0.object.name.hasPart(query.name))
+        && (!query.isOnlyTrouble || $0.entry.hasTrouble)
+    }
+    let page = matches.dropFirst(max(query.offset, 0)).prefix(min(max(query.limit, 0), Limits.nodesPerPage))
+    let items = page.map { object, node -> Value in
+      [
+        "name": Value(object.name), "ready": Value(node.ready), "cordoned": Value(node.isCordoned),
+        "pressures": Value(node.pressures), "allocatable": node.allocatable.value,
+        "requested": query.countsPods ? (requested[object.name] ?? Room()).value : .null,
+      ]
+    }
+    return [
+      "total": Value(nodes.count), "ready": Value(nodes.count { $0.entry.ready == "True" }),
+      "cordoned": Value(nodes.count { $0.entry.isCordoned }), "allocatable": allocatable.value,
+      "requested": query.countsPods ? taken.value : .null, "matches": Value(matches.count), "items": .array(items),
+    ]
+  }
+
+  private func refresh() async {
+    dropping?.cancel()
+    let running =
+      update
+      ?? Task {
+        pods = await renewed(pods, "/registry/pods/")
+        nodes = await renewed(nodes, nodePrefix)
+        update = nil
+      }
+    update = running
+    await running.value
+    dropping?.cancel()
+    dropping = Task {
+      try await Task.sleep(for: Limits.idle)
+      try Task.checkCancellation()
+      (pods, nodes) = ([], [])
+    }
+  }
+
+  private var nodePrefix: String {
+    Scheme.builtIn.resource(GroupResource(group: "", resource: "nodes"))?.storageKeyPrefix() ?? ""
+  }
+
+  private func renewed<Entry: CensusEntry>(_ old: Entries<Entry>, _ prefix: String) async -> Entries<Entry> {
+    let objects = cache.list(prefix: prefix, namespace: nil).objects
+    var entries: Entries<Entry> = []
+    entries.reserveCapacity(objects.count)
+    var (index, parsed) = (0, 0)
+    for object in objects {
+      while index < old.count, old[index].object !== object, old[index].object.key < object.key { index += 1 }
+      if index < old.count, old[index].object === object {
+        entries.append(old[index])
+        index += 1
+        continue
+      }
+      entries.append((object, Entry(object.valueWithoutManagers)))
+      parsed += 1
+      if parsed % Limits.objectsPerTurn == 0 { await Task.yield() }
+    }
+    return entries
+  }
+}
+
+extension StoredObject {
+  /// Half the work of `value`, and half the memory.
+  var valueWithoutManagers: Value {
+    json.withUnsafeBytes { try? Value(json: $0, withoutManagers: .whole) } ?? .null
+  }
+}

@@ -1,0 +1,174 @@
+import Foundation
+import HTTPServer
+import KubeAPI
+import Primitives
+import SwiftASN1
+import X509
+
+/// What the page needs and Kubernetes' API lacks. Each answer takes the rights to read all that it is made of.
+///
+/// | below `/ui/` | answers | takes |
+/// |---|---|---|
+/// | `links` (POST) | the secret of a one-time link with the caller's rights | a certificate or a token |
+/// | `session` | who the caller is | |
+/// | `data/store` | the store's members | `get` on `/metrics` |
+/// | `data/pods?namespace=` | pods counted by state, and some that have trouble | `list` on pods |
+/// | `data/nodes?offset=&limit=&name=&exact=&trouble=` | nodes, and sums | `list` on nodes; on pods, for requests |
+/// | `data/events?namespace=` | the newest events, as a list to watch from | `list` on events |
+/// | `data/search?text=&namespace=` | objects whose names contain the text | `list`, for each kind |
+/// | `data/explain?namespace=&name=` | the scheduler's decision for a pod | what `martlet explain` takes |
+struct PageEndpoints: Sendable {
+  enum Limits {
+    static let events = 100
+    static let matchesPerKind = 6
+  }
+
+  private static let searched = [
+    "deployments.apps", "statefulsets.apps", "daemonsets.apps", "cronjobs.batch", "jobs.batch", "pods", "services",
+    "ingresses.networking.k8s.io", "configmaps", "persistentvolumeclaims", "nodes", "namespaces",
+  ]
+
+  private let sessions: WebSessions
+  private let reader: ObjectReader
+  private let authorizer: any Authorizer
+  private let store: StoreSurvey
+  private let census: ClusterCensus
+  private let explainer = PlacementExplainer()
+
+  init(sessions: WebSessions, reader: ObjectReader, authorizer: any Authorizer, store: StoreSurvey) {
+    self.sessions = sessions
+    self.authorizer = authorizer
+    self.store = store
+    self.reader = reader
+    census = ClusterCensus(cache: reader.cache)
+  }
+
+  func answer(_ request: HTTPRequest, of user: UserInfo) async throws(StatusError) -> HTTPResponse {
+    guard !user.isAnonymous else { throw .unauthorized }
+    let path = request.target.segments.dropFirst().joined(separator: "/")
+    if path == "session" { return .json(user.value) }
+    guard request.method == (path == "links" ? "POST" : "GET") else { throw .methodNotAllowed }
+    if path == "links" { return .json(try await link(request, user), status: 201) }
+    try await reader.waitForCache(.zero)
+    let text = { (name: String) in request.target.value(of: name) ?? "" }
+    let namespace = text("namespace")
+    // It becomes part of a key.
+    guard !namespace.utf8.contains(UInt8(ascii: "/")) else { throw .badRequest("\(quoted(namespace)) is no namespace") }
+    switch path {
+    case "data/store":
+      if let why = authorizer.refusal(of: RequestInfo(path: "/metrics", verb: "get"), by: user) {
+        throw .forbidden(GroupResource(group: "", resource: ""), name: "", why: why)
+      }
+      return .json(await store.members())
+    case "data/pods":
+      _ = try list("pods", in: namespace, by: user)
+      return .json(await census.pods(in: namespace))
+    case "data/nodes":
+      _ = try list("nodes", by: user)
+      let query = ClusterCensus.NodeQuery(
+        offset: Int(text("offset")) ?? 0, limit: Int(text("limit")) ?? 0, name: text("name"),
+        isExact: request.target.isTrue("exact"), isOnlyTrouble: request.target.isTrue("trouble"),
+        countsPods: (try? list("pods", by: user)) != nil)
+      return .json(await census.nodes(query))
+    case "data/events": return .json(try events(in: namespace, by: user))
+    case "data/search": return .json(search(text("text").lowercased(), in: namespace, by: user))
+    case "data/explain": return .json(try await explain(text("name"), in: namespace, by: user))
+    default: throw .unknownPath
+    }
+  }
+
+  /// A link lives by the credential that made it, so a session can't prolong itself, and an impersonation makes none.
+  private func link(_ request: HTTPRequest, _ user: UserInfo) async throws(StatusError) -> Value {
+    guard WebUI.sender == nil, !request.fields.contains("Impersonate-User") else {
+      throw StatusError(
+        code: 403, reason: .forbidden, message: "only a user's own certificate or token makes a link to sign in")
+    }
+    var grant: WebSessions.Grant?
+    if let token = request.fields["Authorization"]?.split(separator: " ").last {
+      grant = try await sessions.grant(token: String(token))
+    }
+    if grant?.user != user {
+      guard let shown = request.connection.clientCertificate, let certificate = try? Certificate(derEncoded: shown)
+      else { throw .unauthorized }
+      let limit = Timestamp(secondsSinceEpoch: Int64(certificate.notValidAfter.timeIntervalSince1970))
+      grant = WebSessions.Grant(user: user, limit: limit)
+    }
+    guard let grant else { throw .unauthorized }
+    let (secret, end) = try await sessions.makeLink(grant)
+    return ["secret": Value(secret), "end": Value(end)]
+  }
+
+  // MARK: From the cache
+
+  /// - Parameters:
+  ///   - name: `PLURAL.GROUP`.
+  ///   - namespace: empty for all.
+  /// - Throws: 403 for a user who may not list them.
+  private func list(
+    _ name: String, in namespace: String = "", by user: UserInfo
+  ) throws(StatusError) -> (objects: ArraySlice<StoredObject>, revision: Revision, resource: ResourceDefinition) {
+    let parts = name.split(separator: ".", maxSplits: 1).map(String.init)
+    let named = GroupResource(group: parts.count > 1 ? parts[1] : "", resource: parts[0])
+    guard let resource = reader.scheme().resource(named) else { throw .unknownPath }
+    let scope = resource.isNamespaced ? namespace : ""
+    let attributes: Value = [
+      "verb": "list", "group": Value(named.group), "resource": Value(named.resource), "namespace": Value(scope),
+    ]
+    if let why = authorizer.refusal(of: RequestInfo(attributes: attributes), by: user) {
+      throw .forbidden(named, name: "", why: why)
+    }
+    let (objects, revision) = reader.cache.list(
+      prefix: resource.storageKeyPrefix(), namespace: scope.isEmpty ? nil : scope)
+    return (objects, revision, resource)
+  }
+
+  /// The API lists by name, so a page of it would not have the newest.
+  private func events(in namespace: String, by user: UserInfo) throws(StatusError) -> Value {
+    let (objects, revision, resource) = try list("events", in: namespace, by: user)
+    let newest = objects.sorted { $0.revision > $1.revision }.prefix(Limits.events)
+    return [
+      "metadata": ["resourceVersion": Value(String(revision.rawValue))],
+      "items": .array(newest.map { resource.storage.served($0.value) }),
+    ]
+  }
+
+  /// Looks in all namespaces, or in the given one for a user who may not.
+  private func search(_ text: String, in namespace: String, by user: UserInfo) -> Value {
+    var found: [Value] = []
+    for name in Self.searched {
+      guard let list = (try? list(name, by: user)) ?? (try? list(name, in: namespace, by: user)) else { continue }
+      var left = Limits.matchesPerKind
+      for object in list.objects where left > 0 && object.name.hasPart(text) {
+        left -= 1
+        found.append([
+          "kind": Value(list.resource.kind.kind), "apiVersion": Value(list.resource.kind.apiVersion),
+          "namespace": Value(object.namespace), "name": Value(object.name),
+        ])
+      }
+    }
+    return ["items": .array(found)]
+  }
+
+  private func explain(_ name: String, in namespace: String, by user: UserInfo) async throws(StatusError) -> Value {
+    let pods = try list("pods", by: user).objects
+    guard let pod = pods.first(where: { $0.name == name && $0.namespace == namespace }) else {
+      throw .notFound(GroupResource(group: "", resource: "pods"), name: name)
+    }
+    return try await explainer.explain(
+      pod,
+      PlacementExplainer.Objects(
+        nodes: try list("nodes", by: user).objects, pods: pods, namespaces: try list("namespaces", by: user).objects,
+        budgets: try list("poddisruptionbudgets.policy", by: user).objects,
+        claims: try list("persistentvolumeclaims", in: namespace, by: user).objects,
+        volumes: try list("persistentvolumes", by: user).objects,
+        classes: try list("storageclasses.storage.k8s.io", by: user).objects))
+  }
+}
+
+extension String {
+  /// By bytes: `contains` takes characters, which is too slow for 50,000 names at each keystroke.
+  func hasPart(_ part: String) -> Bool {
+    guard let first = part.utf8.first else { return true }
+    return utf8.indices.contains { utf8[$0] == first && utf8[$0...].starts(with: part.utf8) }
+  }
+}

@@ -1,0 +1,143 @@
+import EtcdTransport
+import EtcdWire
+import Foundation
+import KubeAPI
+import NIOPosix
+import Primitives
+
+/// Asks each member of the store how it is, as `etcdctl endpoint status --cluster` does. It works with etcd too.
+actor StoreSurvey {
+  enum Limits {
+    /// For each call; a member that takes longer is shown as silent.
+    static let patience: Duration = .seconds(1)
+    /// However many look, the store is asked this often at most.
+    static let interval: Duration = .milliseconds(500)
+  }
+
+  private let endpoints: [StoreClient.Endpoint]
+  private let connect: StoreClient.Connect
+  private var clients: [StoreClient.Endpoint: StoreClient] = [:]
+  /// The last list that a member gave.
+  private var roster: [Fields] = []
+  private var survey: (began: ContinuousClock.Instant, result: Task<Value, Never>)?
+  private var isSurveying = false
+
+  init(_ configuration: KubeAPIServer.Configuration, group: MultiThreadedEventLoopGroup) {
+    endpoints = configuration.storeEndpoints
+    connect = HTTP2Transport.connector(group: group) {
+      if configuration.storeEndpoints.contains(where: \.isSecure) { return try configuration.storeTLS() }
+      // `martlet up` has this machine's member on the loopback. The others know it by this certificate.
+      let texts = try ["ca.crt", "member.crt", "member.key"].map {
+        try String(contentsOfFile: "\(configuration.dataDirectory)/pki/etcd/\($0)", encoding: .utf8)
+      }
+      return HTTP2Transport.TLS(roots: texts[0], certificate: texts[1], key: texts[2])
+    }
+  }
+
+  func members() async -> Value {
+    if let survey, isSurveying || .now - survey.began < Limits.interval { return await survey.result.value }
+    isSurveying = true
+    let result = Task {
+      defer { isSurveying = false }
+      return await ask()
+    }
+    survey = (.now, result)
+    return await result.value
+  }
+
+  private struct Report: Sendable {
+    /// etcd's StatusResponse.
+    let status: Fields
+    /// Of a linearizable read, which takes the leader and a quorum; nil where it failed.
+    let latency: Duration?
+    /// etcd's MemberListResponse.
+    let list: Fields?
+
+    var header: Fields { status.message(1) }
+  }
+
+  private func ask() async -> Value {
+    var reports = await self.reports(of: endpoints)
+    if let list = reports.max(by: { $0.status.number(7) < $1.status.number(7) })?.list {
+      roster = list.bytes(2).map(Fields.init)
+    }
+    func report(of member: Fields) -> Report? { reports.first { $0.header.number(2) == member.number(1) } }
+    let others = roster.filter { report(of: $0) == nil }.compactMap {
+      $0.texts(4).first.flatMap(StoreClient.Endpoint.init)
+    }
+    reports += await self.reports(of: others.filter { !endpoints.contains($0) })
+    for (endpoint, client) in clients where !endpoints.contains(endpoint) && !others.contains(endpoint) {
+      client.close()
+      clients[endpoint] = nil
+    }
+    let committed = reports.map { $0.status.number(5) }.max() ?? 0
+    let members = roster.map { member -> Value in
+      var value: Value = [
+        "id": Value(String(member.number(1), radix: 16)), "name": Value(member.texts(2).first),
+        "urls": Value(member.texts(4)), "role": "silent", "learner": Value(member.number(5) != 0),
+      ]
+      guard let report = report(of: member) else { return value }
+      let (status, leader) = (report.status, report.status.number(4))
+      value["role"] = leader == member.number(1) ? "leader" : leader == 0 ? "leaderless" : "follower"
+      value["version"] = Value(status.texts(2).first)
+      value["revision"] = Value(report.header.number(3))
+      value["term"] = Value(status.number(6))
+      value["lag"] = Value(committed - min(status.number(7), committed))
+      value["size"] = Value(status.number(3))
+      value["quota"] = Value(status.number(12))
+      value["errors"] = Value(status.texts(8))
+      if let latency = report.latency { value["latency"] = .double(latency / .milliseconds(1)) }
+      return value
+    }
+    return ["members": .array(members), "time": .double(Date().timeIntervalSince1970 * 1_000)]
+  }
+
+  private func reports(of endpoints: [StoreClient.Endpoint]) async -> [Report] {
+    let asked = endpoints.map { endpoint in
+      let client = clients[endpoint] ?? StoreClient(endpoints: [endpoint], connect: connect)
+      clients[endpoint] = client
+      return Task { await Self.report(client) }
+    }
+    var reports: [Report] = []
+    for task in asked { if let report = await task.value { reports.append(report) } }
+    return reports
+  }
+
+  private static func report(_ client: StoreClient) async -> Report? {
+    func call(_ method: String, _ request: [UInt8] = []) async -> Fields? {
+      (try? await client.call("/etcdserverpb." + method, request, isSafe: true, timeout: Limits.patience))
+        .map(Fields.init)
+    }
+    guard let list = await call("Cluster/MemberList") else { return nil }
+    let start = ContinuousClock.now
+    // Of the key "\0", which nobody has.
+    let latency = await call("KV/Range", [0x0A, 1, 0]).map { _ in ContinuousClock.now - start }
+    return await call("Maintenance/Status").map { Report(status: $0, latency: latency, list: list) }
+  }
+}
+
+/// A protobuf message by the numbers of its fields: the API server links no generated messages. What can't be read is
+/// missing.
+private struct Fields: Sendable {
+  private var numbers: [UInt32: UInt64] = [:]
+  private var pieces: [UInt32: [[UInt8]]] = [:]
+
+  init(_ message: [UInt8]) {
+    try? message.withUnsafeBytes { bytes in
+      var reader = FieldReader(bytes)
+      while try reader.next() {
+        let field = reader.fieldNumber
+        switch reader.tag & 7 {
+        case 0: numbers[field] = try reader.varint()
+        case 2: pieces[field, default: []].append(Array(try reader.bytes()))
+        default: try reader.skip()
+        }
+      }
+    }
+  }
+
+  func number(_ field: UInt32) -> UInt64 { numbers[field] ?? 0 }
+  func bytes(_ field: UInt32) -> [[UInt8]] { pieces[field] ?? [] }
+  func texts(_ field: UInt32) -> [String] { bytes(field).map { String(decoding: $0, as: UTF8.self) } }
+  func message(_ field: UInt32) -> Fields { Fields(bytes(field).first ?? []) }
+}

@@ -1,0 +1,57 @@
+// What stands around every view: navigation, the user, the state of the connection.
+
+import { toast } from './dialog.js';
+import { h } from './dom.js';
+import { clock } from './format.js';
+import { Node } from './kinds.js';
+import { may, maySeeStore } from './rights.js';
+import { address } from './routes.js';
+import { openSearch } from './search.js';
+import { session, signOut } from './session.js';
+import { badge, button, hidden, icon, note } from './widgets.js';
+
+const THEME = 'martlet.theme';
+
+/** The system's, until the user chooses. */
+export function applyTheme() {
+  const theme = localStorage.getItem(THEME);
+  if (theme) document.documentElement.dataset.theme = theme;
+  else delete document.documentElement.dataset.theme;
+}
+
+function switchTheme() {
+  const system = matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light';
+  const other = system === 'dark' ? 'light' : 'dark';
+  if (localStorage.getItem(THEME) !== other) localStorage.setItem(THEME, other);
+  else localStorage.removeItem(THEME);
+  applyTheme();
+}
+
+export const brand = () => [h('img', { src: 'icon.svg', alt: '', width: 28, height: 28 }), 'Martlet'];
+
+export function shell(section, content) {
+  const entry = (name, label) => h('a', {
+    href: address([name === 'overview' ? '' : name]), 'aria-current': name === section && 'page',
+  }, icon(name), label);
+  const tool = (name, label, run) => button([icon(name), hidden(label)], run, { class: 'plain', title: label });
+  const { user, end, lost } = session;
+  return h('div.shell', null,
+    button('Skip to the content', () => document.querySelector('h1')?.focus(), { class: 'skip' }),
+    h('header.side', null,
+      h('a.brand', { href: '#/' }, brand()),
+      button([icon('search'), h('span', null, 'Find'), h('kbd', { 'aria-hidden': true }, '/')], openSearch,
+        { class: 'find' }),
+      h('nav', { 'aria-label': 'Views' },
+        entry('overview', 'Overview'), entry('workloads', 'Workloads'), may('list', Node) && entry('nodes', 'Nodes'),
+        maySeeStore() && entry('store', 'Store'), entry('events', 'Events'), entry('resources', 'Resources')),
+      h('div.account', null,
+        h('p', null, h('strong', { title: user.username }, user.username.replace(/^system:serviceaccount:/, '')),
+          h('small', null, `Signed in until ${clock(end).slice(0, 5)}`)),
+        h('span', { role: 'status' }, badge(lost ? { tone: 'bad', word: 'Offline' } : { tone: 'good', word: 'Live' })),
+        tool('theme', 'Switch between light and dark', switchTheme),
+        tool('leave', 'Sign out', () => signOut().catch((error) => toast(error.message, 'bad'))))),
+    h('main', null,
+      lost && h('div.banner', null, note('bad', h('strong', null, 'Connection lost. '),
+        `What you see is from ${clock(lost.since)}. The page keeps trying. `, h('small', null, lost.why))),
+      content));
+}

@@ -1,0 +1,139 @@
+// How things are, in plain words. A state is `{ tone, word, why }`; each tone has a shape and a colour:
+// good, busy, bad, warn, done, off. `PodEntry` on the server counts pods by the same rules.
+
+import { age, count, short } from './format.js';
+import { CronJob, DaemonSet, Deployment, Job, knownKind, Node, Pod, ReplicaSet, StatefulSet } from './kinds.js';
+
+const state = (tone, word, why = '') => ({ tone, word, why: short(why) });
+
+export const conditionOf = (object, type) => object.status?.conditions?.find((each) => each.type === type);
+
+const WAITING = new Map([
+  ['ErrImagePull', 'Image not pulled'],
+  ['ImagePullBackOff', 'Image not pulled'],
+  ['ErrImageNeverPull', 'Image missing'],
+  ['InvalidImageName', 'Bad image name'],
+  ['CreateContainerConfigError', 'Bad configuration'],
+  ['CreateContainerError', 'Cannot start'],
+  ['RunContainerError', 'Cannot start'],
+]);
+
+function ending({ reason, exitCode, message }) {
+  if (reason === 'OOMKilled') return 'ran out of memory';
+  if (reason === 'StartError') return `could not start: ${message}`;
+  return exitCode > 128 && exitCode < 160 ? `was killed by signal ${exitCode - 128}` : `exited with code ${exitCode}`;
+}
+
+export function containerState(status) {
+  const { waiting, running, terminated } = status?.state ?? {};
+  const last = status?.lastState?.terminated;
+  if (running) {
+    const past = last ? `Its last run ${ending(last)}, ${age(last.finishedAt)} ago.` : '';
+    if (status.ready) return state('good', 'Running', past);
+    return state('busy', 'Not ready', past || 'It runs, but is not ready.');
+  }
+  if (terminated) {
+    return terminated.exitCode ? state('bad', 'Failed', `It ${ending(terminated)}.`) : state('done', 'Finished');
+  }
+  if (!waiting?.reason || ['ContainerCreating', 'PodInitializing'].includes(waiting.reason)) {
+    return state('busy', 'Starting', waiting?.message);
+  }
+  if (waiting.reason === 'CrashLoopBackOff') {
+    return state('bad', 'Crashing', `It ${last ? ending(last) : 'ended'}, and starts again after a pause.`);
+  }
+  return state('bad', WAITING.get(waiting.reason) ?? short(waiting.reason, 40), waiting.message);
+}
+
+/** `{ spec, status, role }` of each container, in the order in which they start. */
+export function containersOf({ spec, status = {} }) {
+  const join = (specs = [], statuses = [], role) =>
+    specs.map((each) => ({ spec: each, status: statuses.find(({ name }) => name === each.name), role }));
+  return [
+    ...join(spec.initContainers, status.initContainerStatuses, 'Init container'),
+    ...join(spec.containers, status.containerStatuses, 'Container'),
+    ...join(spec.ephemeralContainers, status.ephemeralContainerStatuses, 'Debug container'),
+  ];
+}
+
+export const restartsOf = (pod) => containersOf(pod).reduce((sum, { status }) => sum + (status?.restartCount ?? 0), 0);
+
+export function podState(pod) {
+  const { phase, reason, message } = pod.status ?? {};
+  const containers = containersOf(pod).filter(({ role }) => role !== 'Debug container');
+  const failing = containers.map(({ spec, status }) => ({ name: spec.name, ...containerState(status) }))
+    .find(({ tone }) => tone === 'bad');
+  const blame = failing && (containers.length > 1 ? `${failing.name}: ${failing.why}` : failing.why);
+  if (pod.metadata.deletionTimestamp) return state('busy', 'Stopping');
+  if (phase === 'Succeeded') return state('done', 'Finished');
+  if (phase === 'Failed') return state('bad', reason === 'Evicted' ? 'Evicted' : 'Failed', message ?? blame);
+  const scheduled = conditionOf(pod, 'PodScheduled');
+  if (scheduled?.reason === 'Unschedulable') {
+    return state('bad', 'No node fits', scheduled.message?.split(' preemption:')[0]);
+  }
+  if (failing) return state('bad', failing.word, blame);
+  if (conditionOf(pod, 'Ready')?.status === 'True') return state('good', 'Running');
+  if (pod.spec.schedulingGates?.length) return state('busy', 'Held back', 'It has scheduling gates.');
+  if (!pod.spec.nodeName) return state('busy', 'Waiting', 'It has no node yet.');
+  return state('busy', phase === 'Running' ? 'Not ready' : 'Starting');
+}
+
+/** `{ ready, wanted }` pods of a Deployment, ReplicaSet, StatefulSet or DaemonSet. */
+export function replicasOf({ kind, spec, status = {} }) {
+  return kind === 'DaemonSet'
+    ? { ready: status.numberReady ?? 0, wanted: status.desiredNumberScheduled ?? 0 }
+    : { ready: status.readyReplicas ?? 0, wanted: spec.replicas ?? 1 };
+}
+
+function replicatedState(object) {
+  const { kind, metadata, spec, status = {} } = object;
+  const { ready, wanted } = replicasOf(object);
+  const present = status.replicas ?? status.currentNumberScheduled ?? 0;
+  const updated = kind === 'ReplicaSet' ? present : status.updatedReplicas ?? status.updatedNumberScheduled ?? 0;
+  const failure = conditionOf(object, 'ReplicaFailure');
+  if (failure?.status === 'True') return state('bad', 'Cannot make pods', failure.message);
+  if (spec.paused) return state('off', 'Paused');
+  if (conditionOf(object, 'Progressing')?.status === 'False') {
+    return state('bad', 'Stuck', 'The rollout has made no progress within its deadline.');
+  }
+  if (updated < present) return state('busy', 'Rolling out', `${updated} of ${count(wanted, 'pod')} updated.`);
+  if (present > wanted) return state('busy', 'Scaling down');
+  if ((status.observedGeneration ?? 0) < metadata.generation) return state('busy', 'Updating');
+  if (wanted === 0) return state('off', 'No pods');
+  if (ready === 0) return state('warn', 'None ready');
+  return ready >= wanted ? state('good', 'Ready') : state('busy', 'Partly ready');
+}
+
+function jobState(job) {
+  const failed = conditionOf(job, 'Failed');
+  if (failed?.status === 'True') return state('bad', 'Failed', failed.message);
+  if (conditionOf(job, 'Complete')?.status === 'True') return state('done', 'Finished');
+  return job.spec.suspend ? state('off', 'Suspended') : state('busy', 'Working');
+}
+
+/** Of a node as the server's census tells it. */
+export function nodeRowState({ ready, cordoned, pressures }) {
+  if (ready === 'False') return state('bad', 'Not ready');
+  if (ready !== 'True') return state('bad', 'Silent', 'The node does not report.');
+  if (cordoned) return state('off', 'Cordoned', 'It gets no new pods.');
+  const lacks = pressures.map((type) => type.replace('Pressure', '').toLowerCase());
+  return lacks.length ? state('warn', 'Under pressure', `It is short of ${lacks.join(', ')}.`) : state('good', 'Ready');
+}
+
+function nodeState(node) {
+  const pressures = (node.status?.conditions ?? [])
+    .filter(({ type, status }) => status === 'True' && type.endsWith('Pressure')).map(({ type }) => type);
+  return nodeRowState({ ready: conditionOf(node, 'Ready')?.status, cordoned: node.spec?.unschedulable, pressures });
+}
+
+export const REPLICATED = [Deployment, ReplicaSet, StatefulSet, DaemonSet];
+
+/** Null for kinds that have no state to tell. */
+export function stateOf(object) {
+  const kind = knownKind(object);
+  if (kind === Pod) return podState(object);
+  if (object.metadata.deletionTimestamp) return state('busy', 'Being deleted');
+  if (kind === Node) return nodeState(object);
+  if (kind === Job) return jobState(object);
+  if (kind === CronJob) return object.spec.suspend ? state('off', 'Suspended') : state('good', 'Scheduled');
+  return REPLICATED.includes(kind) ? replicatedState(object) : null;
+}

@@ -1,0 +1,31 @@
+// For somebody without a session.
+
+import { h } from '../dom.js';
+import { keep, redraw } from '../live.js';
+import { session, signIn } from '../session.js';
+import { brand } from '../shell.js';
+import { note } from '../widgets.js';
+
+export function signInView() {
+  const state = keep('sign-in', () => ({ failure: '' }));
+  const onsubmit = async (event) => {
+    event.preventDefault();
+    try {
+      await signIn({ token: event.target.elements.token.value.trim() });
+    } catch (error) {
+      state.failure = error.status === 401 ? 'The server does not know this token, or it has ended.' : error.message;
+      redraw();
+    }
+  };
+  return h('main.door', null, h('form.card', { onsubmit },
+    h('p.brand', null, brand()),
+    h('h1', { tabindex: -1 }, 'Sign in'),
+    session.lost && note('bad', session.lost.why, ' The page keeps trying.'),
+    session.notice && h('div', { role: 'alert' }, note('info', session.notice)),
+    h('p', null, 'Run this where you have a kubeconfig, and open the link that it prints:'),
+    h('pre.code', null, 'martlet ui'),
+    h('label', { for: 'token' }, 'Or paste a token, such as one from ', h('code', null, 'kubectl create token'), ':'),
+    h('input', { id: 'token', name: 'token', type: 'password', required: true, autocomplete: 'off' }),
+    state.failure && note('bad', state.failure),
+    h('button.primary', null, 'Sign in')));
+}
