@@ -14,9 +14,12 @@ export function byteUnit(value) {
 }
 
 /** For millicores. */
-export const CORES = { size: 1000, name: 'cores' };
+export const CORES = { size: 1000, name: 'cores', one: 'core' };
 
-export const amount = (value, { size, name }) => `${number(value / size)} ${name}`;
+export function amount(value, { size, name, one = name }) {
+  const text = number(value / size);
+  return `${text} ${text === '1' ? one : name}`;
+}
 
 export const bytes = (value) => amount(value, byteUnit(value));
 
