@@ -117,6 +117,7 @@ let package = Package(
     .systemLibrary(name: "CLZ4", path: "Sources/System/CLZ4", pkgConfig: "liblz4", providers: [.apt(["liblz4-dev"])]),
     .target(name: "CProcessor", path: "Sources/System/CProcessor"),
     .systemLibrary(name: "CResolve", path: "Sources/System/CResolve", providers: [.apt(["libc6-dev"])]),
+    .target(name: "CWebPage", path: "Sources/System/CWebPage"),
     .systemLibrary(name: "CZlib", path: "Sources/System/CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
     .systemLibrary(
       name: "CZstd", path: "Sources/System/CZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"])]),
@@ -202,7 +203,7 @@ let package = Package(
       dependencies: [
         "Primitives", "KubeAPI", "KubeYAML", "PKI", "HTTP1Client", "EtcdTransport", "HTTPServer", "Compression",
         "Prometheus", "JWT", certificates, asn1, crypto, cryptoExtras, nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS,
-        logging, "IngressRules",
+        logging, "IngressRules", "CWebPage", "EtcdWire", "Scheduler",
       ],
       path: "Sources/Orchestrator/APIServer", swiftSettings: fastInside),
     .target(

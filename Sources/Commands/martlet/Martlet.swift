@@ -22,7 +22,7 @@ struct Martlet: AsyncParsableCommand {
     version:
       "martlet \(Version.martlet) (etcd API \(Version.etcd), Kubernetes API \(Version.kubernetes))",
     subcommands: [
-      UpCommand.self, DownCommand.self, TokenCommand.self, LeaveCommand.self, RemoveCommand.self,
+      UpCommand.self, UICommand.self, DownCommand.self, TokenCommand.self, LeaveCommand.self, RemoveCommand.self,
       ClusterSnapshotCommand.self, SecretsEncryptCommand.self, ImageCommand.self, ExplainCommand.self,
       StoreCommand.self, CtlCommand.self, UtilCommand.self, APIServerCommand.self, SchedulerCommand.self,
       ControllersCommand.self, NodeCommand.self, ProxyCommand.self, DNSCommand.self, IngressCommand.self,

@@ -2,7 +2,7 @@ import Glibc
 
 /// What the user reads.
 extension LocalCluster {
-  func greeting(after duration: Duration) -> String {
+  func greeting(after duration: Duration) async -> String {
     let time = rounded(duration / .seconds(1))
     let ending =
       "Logs are in \(shape.directory)/logs. "
@@ -19,7 +19,7 @@ extension LocalCluster {
     }
     lines += [
       "", "  export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=\(shape.endpoints)", "  etcdctl put hello world",
-      "  etcdctl endpoint status -w table", "",
+      "  etcdctl endpoint status -w table", "", await UICommand.invitation(kubeconfig: shape.kubeconfig),
     ]
     if shape.isReachable {
       lines.append("To add a machine: martlet token create --kubeconfig \(shape.kubeconfig) --print-join-command")

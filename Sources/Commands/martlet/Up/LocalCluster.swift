@@ -42,7 +42,7 @@ final class LocalCluster {
     let began = ContinuousClock.now
     defer { stop() }
     let api = try await start()
-    print(greeting(after: .now - began))
+    print(await greeting(after: .now - began))
     fflush(nil)
     Readiness.notify("READY=1")
     let outcome = await supervise(api)

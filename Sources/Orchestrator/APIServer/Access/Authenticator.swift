@@ -58,6 +58,7 @@ final class Authenticator: Sendable {
 
   /// - Returns: nil where the request shows a token that is not known.
   func authenticate(_ request: HTTPRequest) async -> UserInfo? {
+    if let sender = WebUI.sender { return sender.user }
     if let certificate = request.connection.clientCertificate,
       let user = user(of: certificate)
     {

@@ -142,6 +142,12 @@ struct ObjectLister: Sendable {
     let whole = resource.storageKeyPrefix()
     var query = StoreQuery(.prefix(Array(scope.utf8)))
     query.revision = revision
+    // One object's past is one key's.
+    if last == nil, !namespace.isEmpty || !resource.isNamespaced,
+      let name = options.fields.exactValue(of: "metadata.name")
+    {
+      query.range = .key(Array(resource.storageKey(namespace: namespace, name: name).utf8))
+    }
     if let last {
       let start = whole + last
       // A token from another list must not open a door to other keys.

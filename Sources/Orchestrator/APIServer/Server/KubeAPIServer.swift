@@ -197,6 +197,8 @@ public final class KubeAPIServer: Sendable {
     let reviews = Reviews(
       authenticator: authenticator, tokenAuthenticator: tokenAuthenticator, tokens: accountTokens, authorizer: roles,
       nodeAuthorizer: nodeAuthorizer, environment: environment)
+    let sessions = WebSessions(
+      store: store, authenticator: authenticator, isReady: { [cache] in cache.isReady }, now: environment.now)
     let router = RequestRouter(
       authenticator: authenticator, authorizer: roles, nodeAuthorizer: nodeAuthorizer,
       resources: ResourceRouter(
@@ -210,6 +212,9 @@ public final class KubeAPIServer: Sendable {
         }),
       aggregation: aggregation,
       health: health,
+      page: PageEndpoints(
+        sessions: sessions, reader: registry.reader, authorizer: roles,
+        store: StoreSurvey(configuration, group: group)),
       cache: cache,
       requestTimeout: configuration.requestTimeout,
       maxInFlight: MaxInFlightLimiter(.init(reads: configuration.mostReads, writes: configuration.mostWrites)),
@@ -220,6 +225,7 @@ public final class KubeAPIServer: Sendable {
         KubeAPIServer.addEncryptionMetrics(of: store, cache, to: &page)
       },
       logger: logger)
+    let webUI = WebUI(sessions: sessions) { await router.handle($0) }
     var policy = HTTPListener.Policy()
     policy.timeLimit = { router.timeLimit(of: $0) }
     policy.streamsBody = { RequestRouter.streamsBody($0, $1) }
@@ -237,7 +243,7 @@ public final class KubeAPIServer: Sendable {
         health.noteStopping()
         cache.stopWatching()
       }
-    ) { request in await router.handle(request) }
+    ) { request in await webUI.handle(request) }
   }
 
   private static func makeAuditLog(

@@ -17,6 +17,7 @@ final class RequestRouter: Sendable {
   private let documents: APIDocuments
   private let aggregation: Aggregation
   private let health: HealthChecks
+  private let page: PageEndpoints
   /// For the object counts in `/metrics`.
   private let cache: WatchCache
   /// Nil where there is none.
@@ -31,6 +32,7 @@ final class RequestRouter: Sendable {
   init(
     authenticator: Authenticator, authorizer: any Authorizer, nodeAuthorizer: NodeAuthorizer,
     resources: ResourceRouter, documents: APIDocuments, aggregation: Aggregation, health: HealthChecks,
+    page: PageEndpoints,
     cache: WatchCache, requestTimeout: Duration, maxInFlight: MaxInFlightLimiter, auditLog: AuditLog?,
     addMetrics: @escaping @Sendable (inout PrometheusText) -> Void, logger: Logger
   ) {
@@ -43,6 +45,7 @@ final class RequestRouter: Sendable {
     self.documents = documents
     self.aggregation = aggregation
     self.health = health
+    self.page = page
     self.cache = cache
     self.requestTimeout = requestTimeout
     self.maxInFlight = maxInFlight
@@ -143,6 +146,7 @@ final class RequestRouter: Sendable {
       audit?.noteAuthorization(of: request, isAllowed: true, reason: "")
       return answer
     }
+    if request.target.segments.first == "ui" { return try await page.answer(request, of: user) }
     let refusal = await nodeAuthorizer.refusal(of: info, by: user)
     if let audit, audit.isRecorded {
       audit.noteAuthorization(

@@ -136,6 +136,9 @@ public final class APIClient: Sendable {
 
   // MARK: Writing
 
+  /// A POST without a body to a path that names no resource.
+  public func post(_ path: String) async throws -> Value { try await call("POST", path) }
+
   /// - Parameter answer: what is to come back of it: whoever only wants the name spares both sides the rest.
   @discardableResult
   public func create(
