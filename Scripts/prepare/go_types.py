@@ -13,10 +13,11 @@ BOOL, INTS, FLOATS, POINTER, SLICE, STRING, STRUCT = 1, range(2, 12), range(13, 
 WITH_ZERO = {BOOL, STRING, SLICE, *INTS, *FLOATS}
 # Sizes of what precedes: in the description of a type, of a struct, and of a struct's field.
 TYPE, STRUCT_TYPE, FIELD = 48, 80, 24
+RELATIVE_RELOCATION = 8
 
 
 class GoProgram:
-    """An executable in ELF's form, without relocations."""
+    """An executable in ELF's form."""
 
     def __init__(self, data):
         self.data = data
@@ -25,9 +26,19 @@ class GoProgram:
         self.sections = [struct.unpack_from("<IIQQQQ", data, headers + index * size) for index in range(count)]
         texts = self.sections[names][4]
         by_name = {data[texts + s[0]:data.index(b"\0", texts + s[0])].decode(): s for s in self.sections}
+        is_movable = ".data.rel.ro.typelink" in by_name
         # Offsets of types and names count from here.
-        self.base = by_name[".rodata"][3]
-        self.links = by_name[".typelink"][4:6]
+        self.base = by_name[".data.rel.ro" if is_movable else ".rodata"][3]
+        self.links = by_name[".data.rel.ro.typelink" if is_movable else ".typelink"][4:6]
+        if is_movable:
+            self.relocate(*by_name[".rela"][4:6])
+
+    def relocate(self, start, size):
+        """Fills in the pointers that a position-independent program leaves to its loader."""
+        table, self.data = self.data[start:start + size], bytearray(self.data)
+        for address, kind, target in struct.iter_unpack("<QQQ", table):
+            if kind == RELATIVE_RELOCATION:
+                struct.pack_into("<Q", self.data, self.place(address), target)
 
     def place(self, address):
         """Where in the file an address lies."""

@@ -10,8 +10,7 @@ private let officialSchema: Value? = {
   return (try? Value(json: Array(data)))?["$defs"]
 }()
 
-/// Our OpenAPI document beside the one that Kubernetes publishes: 1.32, and 1.33 for kinds that are
-/// younger. `Scripts/prepare/fetch-peers` fetches it.
+/// Our OpenAPI document beside the one that Kubernetes publishes for 1.34. `Scripts/prepare/fetch-peers` fetches it.
 @Suite(
   "The published schema",
   .enabled(
@@ -19,7 +18,7 @@ private let officialSchema: Value? = {
     "there is no .cache/peers/kubernetes-definitions.json; Scripts/prepare/fetch-peers fetches it"))
 struct PublishedSchemaTests {
   private static let ours = OpenAPIVersion2(.builtIn, patchKinds: [.json, .merge, .strategic, .apply])
-    .document(version: "v1.32.0")["definitions"]
+    .document(version: "v1.34.3")["definitions"]
 
   /// Scalars, which the other document describes for validators.
   private static let scalars = [

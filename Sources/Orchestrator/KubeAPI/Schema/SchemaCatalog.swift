@@ -5,7 +5,7 @@
 /// decoding, pruning, defaulting, strategic merge patches, OpenAPI. A catalog is immutable and
 /// refers to its types by `TypeID`, so types may be recursive and walking costs no reference
 /// counting. The built-in one is parsed once from a table that `Scripts/prepare/generate-schema` makes from
-/// Kubernetes' published schema (some 370 types in under a millisecond); custom resources get
+/// Kubernetes' published schema (some 570 types); custom resources get
 /// catalogs of their own.
 ///
 /// ```swift
@@ -29,10 +29,10 @@ public final class SchemaCatalog: Sendable {
     self.byKind = byKind
   }
 
-  /// The field set of Kubernetes 1.32 with the addresses of Services (1.33), and of what comes with servers of their
-  /// own there: metrics.k8s.io, apiextensions.k8s.io and apiregistration.k8s.io.
+  /// The field set of Kubernetes 1.34, and of what comes with servers of their own there:
+  /// metrics.k8s.io, apiextensions.k8s.io and apiregistration.k8s.io.
   public static let kubernetes = SchemaCatalog(
-    tables: [kubernetesTable, addressesTable, metricsTable, extensionsTable, aggregationTable])
+    tables: [kubernetesTable, metricsTable, extensionsTable, aggregationTable])
 
   public subscript(id: TypeID) -> TypeSchema { types[id.index] }
 
