@@ -6,5 +6,5 @@ enum Version {
   /// The etcd whose API the store speaks.
   static let etcd = EtcdServerSettings.reportedVersion
   /// The Kubernetes whose API the API server speaks.
-  static let kubernetes = "1.32"
+  static let kubernetes = "1.34"
 }

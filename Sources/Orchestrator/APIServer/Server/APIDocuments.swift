@@ -8,7 +8,7 @@ import Synchronization
 /// clients use as ETag and as part of the address.
 final class APIDocuments: Sendable {
   /// The version of Kubernetes' API that is served.
-  static let kubernetesVersion = "v1.32.0"
+  static let kubernetesVersion = "v1.34.0"
 
   private struct Document: Sendable {
     var bytes: [UInt8]
@@ -41,7 +41,7 @@ final class APIDocuments: Sendable {
 
   var version: HTTPResponse {
     .json([
-      "major": "1", "minor": "32", "gitVersion": Value(Self.kubernetesVersion),
+      "major": "1", "minor": "34", "gitVersion": Value(Self.kubernetesVersion),
       "gitCommit": "", "gitTreeState": "clean", "buildDate": "1970-01-01T00:00:00Z",
       "goVersion": "", "compiler": "swiftc", "platform": "linux/amd64",
     ])

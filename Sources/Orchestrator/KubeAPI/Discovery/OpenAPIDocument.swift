@@ -35,7 +35,7 @@ public struct OpenAPIDocument: Sendable {
   }
 
   /// The document of one group version, or nil if there is none.
-  public func document(_ groupVersion: GroupVersion, version: String = "v1.32.0") -> Value? {
+  public func document(_ groupVersion: GroupVersion, version: String = "v1.34.0") -> Value? {
     guard scheme.groupVersions.contains(groupVersion) else { return nil }
     var schemas = OpenAPISchemas(scheme: scheme)
     var paths = Value.Object()

@@ -7,10 +7,48 @@ enum StorageDriver {
 
   static func problems(ofName name: Value, _ path: FieldPath) -> [FieldError] {
     let text = name.string ?? ""
-    if text.isEmpty { return [.required(path)] }
-    var errors: [FieldError] = []
+    var errors: [FieldError] = text.isEmpty ? [.required(path)] : []
     if text.utf8.count > nameLength { errors.append(.tooLong(path, limit: nameLength)) }
-    return errors + Names.subdomainProblems(text.lowercased()).map { .invalid(path, name, $0) }
+    return errors + Names.subdomainProblems(text.lowercased()).map { .invalid(path, name.asText, $0) }
+  }
+}
+
+/// Settings that a driver can give a volume that exists. Source: Kubernetes, "Volume Attributes Classes".
+struct VolumeAttributesClassStrategy: ResourceStrategy {
+  let answersDeletedObject = true
+
+  func validate(_ object: Value) -> [FieldError] {
+    var validation = PodValidation()
+    validation.validate(provisioner: object["driverName"], FieldPath("driverName"))
+    validation.validate(driverParameters: object["parameters"])
+    if object["parameters"].isEmpty {
+      validation.errors.append(.required(FieldPath("parameters"), "must contain at least one key/value pair"))
+    }
+    return validation.errors
+  }
+
+  func validateUpdate(_ object: Value, from old: Value) -> [FieldError] {
+    ["driverName", "parameters"].filter { object[$0] != old[$0] }.map {
+      .forbidden(FieldPath($0), "updates to \($0) are forbidden.")
+    }
+  }
+}
+
+extension PodValidation {
+  private static let parameterLimit = 512
+  private static let parameterBytes = 256 * 1024
+
+  mutating func validate(provisioner name: Value, _ path: FieldPath) {
+    required(Value(name.string?.lowercased()), path, rule: Names.qualifiedNameProblems)
+  }
+
+  /// The `parameters` of a class, which only its driver reads.
+  mutating func validate(driverParameters parameters: Value) {
+    let (members, path) = (parameters.members, FieldPath("parameters"))
+    if members.count > Self.parameterLimit { return errors.append(.tooLong(path, limit: Self.parameterLimit)) }
+    if parameters.has("") { errors.append(.invalid(path, "", "field can not be empty.")) }
+    let size = members.reduce(0) { $0 + $1.key.utf8.count + ($1.value.string?.utf8.count ?? 0) }
+    if size > Self.parameterBytes { errors.append(.tooLong(path, limit: Self.parameterBytes)) }
   }
 }
 

@@ -108,6 +108,40 @@ extension TablePrinter {
     ]
   }
 
+  static let volumeAttributesClass = TablePrinter(columns: [
+    .name, Column("DriverName", description: "The driver that applies it."), .age,
+  ]) { object, now in
+    [Cell.name(object), Cell.text(object["driverName"]), Cell.age(object, now)]
+  }
+
+  // MARK: resource.k8s.io
+
+  static let nameAndAge = TablePrinter(columns: [.name, .age]) { [Cell.name($0), Cell.age($0, $1)] }
+
+  static let resourceClaim = TablePrinter(columns: [
+    .name, Column("State", description: "Whether it has its devices, and whether a pod uses them."), .age,
+  ]) { object, now in
+    let status = object["status"]
+    var states = object["metadata"]["deletionTimestamp"].isNull ? [] : ["deleted"]
+    if !status["allocation"].isNull {
+      states += status["reservedFor"].isEmpty ? ["allocated"] : ["allocated", "reserved"]
+    }
+    return [
+      Cell.name(object), states.isEmpty ? "pending" : .string(states.joined(separator: ",")), Cell.age(object, now),
+    ]
+  }
+
+  static let resourceSlice = TablePrinter(columns: [
+    .name, Column("Node", description: "The node that has the devices."),
+    Column("Driver", description: "The driver that offers them."), Column("Pool", description: "Their pool."), .age,
+  ]) { object, now in
+    let spec = object["spec"]
+    return [
+      Cell.name(object), Cell.text(spec["nodeName"]), Cell.text(spec["driver"]), Cell.text(spec["pool"]["name"]),
+      Cell.age(object, now),
+    ]
+  }
+
   // MARK: flowcontrol.apiserver.k8s.io
 
   static let flowSchema = TablePrinter(columns: [

@@ -1,7 +1,7 @@
 /// The documented defaults of fields that are constants, by type, wherever the type occurs.
 ///
 /// Defaults that depend on other fields or on the kind around them are in the strategies and in
-/// `dependent`. Source: the field descriptions of the Kubernetes API reference, v1.32.
+/// `dependent`. Source: the field descriptions of the Kubernetes API reference, v1.34.
 public struct SchemaDefaults: Sendable {
   private struct Rule: Sendable {
     let constants: [(field: String, value: Value)]
@@ -216,6 +216,10 @@ extension SchemaDefaults {
       ("storageCapacity", false), ("fsGroupPolicy", "ReadWriteOnceWithFSType"),
       ("requiresRepublish", false), ("seLinuxMount", false),
     ],
+    "resource.v1.ResourceClaim": [("spec", [:])],
+    "resource.v1.ResourceClaimSpec": [("devices", [:])],
+    "resource.v1.ResourceClaimTemplateSpec": [("metadata", [:]), ("spec", [:])],
+    "resource.v1.DeviceClass": [("spec", [:])],
     "flowcontrol.v1.ExemptPriorityLevelConfiguration": [
       ("nominalConcurrencyShares", 0), ("lendablePercent", 0),
     ],
@@ -237,6 +241,8 @@ extension SchemaDefaults {
   private static let dependent: [String: @Sendable (inout Value) -> Void] = [
     "core.v1.Container": defaultPullPolicy,
     "core.v1.EphemeralContainer": defaultPullPolicy,
+    "resource.v1.ExactDeviceRequest": defaultDeviceCount,
+    "resource.v1.DeviceSubRequest": defaultDeviceCount,
     "core.v1.Volume": { volume in
       // A volume that says nothing of its source is an empty directory.
       if volume.members.allSatisfy({ $0.key == "name" }) { volume["emptyDir"] = [:] }
@@ -284,6 +290,11 @@ extension SchemaDefaults {
       strategy["rollingUpdate"].setDefault("partition", to: 0)
     },
   ]
+
+  @Sendable private static func defaultDeviceCount(_ request: inout Value) {
+    request.setDefault("allocationMode", to: "ExactCount")
+    if request["allocationMode"] == "ExactCount" { request.setDefault("count", to: 1) }
+  }
 
   /// An image without a tag, or with the tag `latest`, may be another one tomorrow.
   @Sendable private static func defaultPullPolicy(_ container: inout Value) {

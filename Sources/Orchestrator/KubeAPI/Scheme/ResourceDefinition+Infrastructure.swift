@@ -25,6 +25,34 @@ extension ResourceDefinition {
       subresources: [status(kind(storageGroup, "VolumeAttachment"))],
       schema: schema("storage.v1.VolumeAttachment"),
       printer: .volumeAttachment, strategy: VolumeAttachmentStrategy()),
+    ResourceDefinition(
+      kind: kind(storageGroup, "VolumeAttributesClass"), plural: "volumeattributesclasses", shortNames: ["vac"],
+      isNamespaced: false, schema: schema("storage.v1.VolumeAttributesClass"), printer: .volumeAttributesClass,
+      strategy: VolumeAttributesClassStrategy()),
+  ]
+
+  // MARK: resource.k8s.io/v1
+
+  private static let deviceGroup = "resource.k8s.io"
+
+  /// Stored for the schedulers and drivers that allocate devices.
+  static let devices: [ResourceDefinition] = [
+    ResourceDefinition(
+      kind: kind(deviceGroup, "DeviceClass"), plural: "deviceclasses", isNamespaced: false,
+      schema: schema("resource.v1.DeviceClass"), printer: .nameAndAge, strategy: DeviceClassStrategy()),
+    ResourceDefinition(
+      kind: kind(deviceGroup, "ResourceClaim"), plural: "resourceclaims", isNamespaced: true,
+      subresources: [status(kind(deviceGroup, "ResourceClaim"))], schema: schema("resource.v1.ResourceClaim"),
+      printer: .resourceClaim, strategy: ResourceClaimStrategy()),
+    ResourceDefinition(
+      kind: kind(deviceGroup, "ResourceClaimTemplate"), plural: "resourceclaimtemplates", isNamespaced: true,
+      schema: schema("resource.v1.ResourceClaimTemplate"), printer: .nameAndAge,
+      strategy: ResourceClaimTemplateStrategy()),
+    ResourceDefinition(
+      kind: kind(deviceGroup, "ResourceSlice"), plural: "resourceslices", isNamespaced: false,
+      schema: schema("resource.v1.ResourceSlice"),
+      selectableFields: [SelectableField("spec.nodeName"), SelectableField("spec.driver")], printer: .resourceSlice,
+      strategy: ResourceSliceStrategy()),
   ]
 
   // MARK: node.k8s.io/v1

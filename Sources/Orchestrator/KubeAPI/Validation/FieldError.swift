@@ -126,10 +126,11 @@ extension FieldError {
   public static func duplicate(_ path: FieldPath, _ value: Value) -> FieldError {
     FieldError(type: .duplicate, field: path.description, shown: show(value), detail: "")
   }
+  /// - Parameter keepsOrder: name the supported values in the given order, not sorted.
   public static func notSupported(
-    _ path: FieldPath, _ value: Value, _ supported: [String]
+    _ path: FieldPath, _ value: Value, _ supported: [String], keepsOrder: Bool = false
   ) -> FieldError {
-    let list = supported.sorted().map(quoted).joined(separator: ", ")
+    let list = (keepsOrder ? supported : supported.sorted()).map(quoted).joined(separator: ", ")
     return FieldError(
       type: .notSupported, field: path.description, shown: show(value),
       detail: supported.isEmpty ? "" : "supported values: \(list)")

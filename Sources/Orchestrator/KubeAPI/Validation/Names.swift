@@ -219,6 +219,17 @@ public enum Names {
       ]
   }
 
+  /// An identifier as in C.
+  static func identifierProblems(_ name: String) -> [String] {
+    let isWord = name.utf8.allSatisfy { isAlphanumeric($0) || $0 == UInt8(ascii: "_") }
+    if isWord, let first = name.utf8.first, !isDigit(first) { return [] }
+    return [
+      regexProblem(
+        "a valid C identifier must start with alphabetic character or '_', followed by a string of alphanumeric "
+          + "characters or '_'", "[A-Za-z_][A-Za-z0-9_]*", ["my_name", "MY_NAME", "MyName"])
+    ]
+  }
+
   /// The name of a port (RFC 6335 service name).
   public static func portNameProblems(_ name: String) -> [String] {
     var problems: [String] = []

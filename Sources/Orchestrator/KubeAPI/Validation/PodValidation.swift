@@ -189,14 +189,7 @@ struct PodValidation {
     let nodePath = path.child("nodeAffinity")
     let required = "requiredDuringSchedulingIgnoredDuringExecution"
     let preferred = "preferredDuringSchedulingIgnoredDuringExecution"
-    if node.has(required) {
-      let path = nodePath.child(required, "nodeSelectorTerms")
-      let terms = node[required]["nodeSelectorTerms"].elements
-      if terms.isEmpty {
-        errors.append(.required(path, "must have at least one node selector term"))
-      }
-      for (index, term) in terms.enumerated() { validateTerm(term, path.index(index)) }
-    }
+    if node.has(required) { validate(nodeSelector: node[required], nodePath.child(required)) }
     for (index, item) in node[preferred].elements.enumerated() {
       let path = nodePath.child(preferred).index(index)
       validateWeight(item["weight"], path.child("weight"))
@@ -235,6 +228,13 @@ struct PodValidation {
     } else {
       named(term["topologyKey"], path.child("topologyKey"), rule: Names.qualifiedNameProblems)
     }
+  }
+
+  /// Nodes that meet one of several terms.
+  mutating func validate(nodeSelector: Value, _ path: FieldPath) {
+    let (terms, path) = (nodeSelector["nodeSelectorTerms"].elements, path.child("nodeSelectorTerms"))
+    if terms.isEmpty { errors.append(.required(path, "must have at least one node selector term")) }
+    for (index, term) in terms.enumerated() { validateTerm(term, path.index(index)) }
   }
 
   private mutating func validateTerm(_ term: Value, _ path: FieldPath) {
@@ -292,45 +292,6 @@ struct PodValidation {
       errors += Names.subdomainProblems(value.string ?? "").map {
         .invalid(path.child("values").index(index), value, $0)
       }
-    }
-  }
-
-  // MARK: Small rules
-
-  /// A value out of a list; the empty one is missing where `isRequired`.
-  mutating func supported(
-    _ value: Value, _ list: [String], _ path: FieldPath, isRequired: Bool = false
-  ) {
-    if value.isEmpty, isRequired {
-      errors.append(.required(path))
-    } else if !list.contains(value.string ?? "") {
-      errors.append(.notSupported(path, .string(value.string ?? ""), list))
-    }
-  }
-
-  /// A name that follows a rule, if it is there.
-  mutating func named(_ value: Value, _ path: FieldPath, rule: (String) -> [String]) {
-    guard let name = value.string, !name.isEmpty else { return }
-    errors += rule(name).map { .invalid(path, value, $0) }
-  }
-
-  mutating func identifier(_ value: Value, _ path: FieldPath) {
-    guard let number = value.integer else { return }
-    if number < 0 || number > Int64(Int32.max) {
-      errors.append(.invalid(path, value, "must be between 0 and 2147483647, inclusive"))
-    }
-  }
-
-  mutating func notNegative(_ value: Value, _ path: FieldPath) {
-    if let number = value.integer, number < 0 {
-      errors.append(.invalid(path, value, "must be greater than or equal to 0"))
-    }
-  }
-
-  mutating func port(_ value: Value, _ path: FieldPath) {
-    let number = value.integer ?? 0
-    if number < 1 || number > 65535 {
-      errors.append(.invalid(path, .integer(number), "must be between 1 and 65535, inclusive"))
     }
   }
 }

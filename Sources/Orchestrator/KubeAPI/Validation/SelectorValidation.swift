@@ -76,7 +76,7 @@ enum SelectorValidation {
 
   static func validateImmutable(_ new: Value, _ old: Value, _ path: FieldPath) -> [FieldError] {
     new == old
-      ? [] : [.invalid(path, goText: goText(new), "field is immutable")]
+      ? [] : [.invalid(path, new, "field is immutable")]
   }
 
   // MARK: As Go shows them
