@@ -80,6 +80,74 @@ struct ProtobufTests {
       ])
   }
 
+  @Test("Text that is cut within a letter is taken, as Go's JSON would have it")
+  func cutText() throws {
+    let event = try ProtobufObject.decode(Self.body("v1", "Event", Self.field(4, [0x61, 0xC3])))
+    #expect(event["message"] == "a\u{FFFD}")
+  }
+
+  // MARK: Writing
+
+  /// An object with every field.
+  private static func example(_ type: FieldType, _ name: String = "") -> Value {
+    switch type {
+    case .string: name == "window" ? "1.5s" : Value("é\n\"" + name)
+    case .bool: true
+    case .int32: -7
+    case .int64, .double: Value(Int64(1) << 40)
+    case .bytes: "AP8="
+    case .time: "1970-01-01T00:00:00Z"
+    case .microTime: "2026-01-02T03:04:05.000006Z"
+    case .quantity: "1500m"
+    case .intOrString: name.count % 2 == 0 ? 0 : "5%"
+    case .any: name == "openAPIV3Schema" ? schema : ["f:a": [1, "]"]]
+    case .array(let element): [example(element, name)]
+    case .map(let element): ["a\\": example(element), "b": example(element)]
+    case .object(let id):
+      .object(
+        Value.Object(
+          SchemaCatalog.kubernetes[id].fields.filter { !$0.numbers.isEmpty }.map {
+            ($0.name, example($0.type, $0.name))
+          }
+        ))
+    }
+  }
+
+  private static let schema: Value = [
+    "maximum": 1.5, "minimum": -3, "enum": [1, nil], "items": ["items": [["type": "string"]]], "additionalItems": false,
+    "additionalProperties": ["default": ["a": 1]], "dependencies": ["a": ["b"], "c": ["nullable": true]],
+  ]
+
+  @Test("Every field of every kind is read as it was written")
+  func roundTrip() throws {
+    for resource in Scheme.builtIn.resources {
+      var object = Self.example(.object(resource.schema.id))
+      object["kind"] = Value(resource.kind.kind)
+      object["apiVersion"] = Value(resource.kind.apiVersion)
+      let form = try #require(ProtobufForm(resource.kind), "\(resource.kind)")
+      #expect(try ProtobufObject.decode(form.body(form.message(json: object.json))) == object, "\(resource.kind)")
+    }
+  }
+
+  @Test("A body, a list and an event, byte by byte; null and unknown fields are left out")
+  func written() throws {
+    let form = try #require(ProtobufForm(GroupVersionKind(group: "", version: "v1", kind: "ConfigMap")))
+    let json = #"{"kind":"ConfigMap", "x":[{"}":1}], "metadata":{"name":"c","uid":null},"immutable":false}"#
+    let message = form.message(json: Array(json.utf8))
+    #expect(message == Self.field(1, Self.field(1, "c")) + [0x20, 0])
+    let body = Self.body("v1", "ConfigMap", message)
+    #expect(form.body(message) == body)
+    #expect(
+      form.list([message], metadata: ["resourceVersion": "7"])
+        == Self.body("v1", "ConfigMapList", Self.field(1, Self.field(2, "7")) + Self.field(2, message)))
+    var bytes: [UInt8] = []
+    form.appendEvent("ADDED", message, hasLength: true, to: &bytes)
+    let event = Self.field(1, "ADDED") + Self.field(2, Self.field(1, body))
+    #expect(bytes == [0, 0, 0, UInt8(event.count)] + event)
+    #expect(ProtobufForm.partialMetadata.message(json: Array(json.utf8)) == Self.field(1, Self.field(1, "c")))
+    for length in 0..<json.utf8.count { _ = form.message(json: Array(json.utf8.prefix(length))) }
+  }
+
   @Test("What is cut off or garbled is an error or an object, never a trap")
   func garbled() {
     for length in 0..<Self.configMap.count {
@@ -103,9 +171,6 @@ struct ProtobufTests {
     #expect(
       message(Self.body("v7", "Thing", [])) == #"no kind "Thing" is registered for version "v7""#)
     #expect(message(Self.body("v1", "Pod", [0x0A, 0x7F])).hasPrefix("unable to decode"))
-    #expect(
-      message(Self.body("v1", "Pod", Self.field(1, Self.field(1, [0xFF, 0xFE]))))
-        == "proto: a string is not valid UTF-8")
     // Messages within messages, without end: a pod's schema has none, JSON schemas have.
     #expect(message([0x6B, 0x38, 0x73, 0]) == "the object lacks apiVersion or kind")
   }

@@ -17,13 +17,14 @@ public struct ProtobufError: Error, Sendable, CustomStringConvertible {
 /// Source: Kubernetes API concepts, "Kubernetes Protobuf encoding"; apimachinery's `generated.proto`.
 public enum ProtobufObject {
   public static let mediaType = "application/vnd.kubernetes.protobuf"
-  private static let magic: [UInt8] = [0x6B, 0x38, 0x73, 0]
+  public static let magic: [UInt8] = [0x6B, 0x38, 0x73, 0]
 
   /// Decodes a body.
   ///
+  /// - Parameter readAs: the kind to read a body's own as; the two have the same messages.
   /// - Returns: the object, with `apiVersion` and `kind`.
   public static func decode(
-    _ bytes: [UInt8], catalog: SchemaCatalog = .kubernetes
+    _ bytes: [UInt8], readAs: (GroupVersionKind) -> GroupVersionKind = { $0 }
   ) throws(ProtobufError) -> Value {
     guard bytes.starts(with: magic) else {
       throw ProtobufError(
@@ -32,7 +33,7 @@ public enum ProtobufObject {
     }
     do {
       return try bytes.withUnsafeBytes { buffer throws -> Value in
-        try envelope(UnsafeRawBufferPointer(rebasing: buffer[magic.count...]), catalog)
+        try envelope(UnsafeRawBufferPointer(rebasing: buffer[magic.count...]), readAs)
       }
     } catch let error as ProtobufError {
       throw error
@@ -42,7 +43,7 @@ public enum ProtobufObject {
   }
 
   private static func envelope(
-    _ bytes: UnsafeRawBufferPointer, _ catalog: SchemaCatalog
+    _ bytes: UnsafeRawBufferPointer, _ readAs: (GroupVersionKind) -> GroupVersionKind
   ) throws -> Value {
     var apiVersion = ""
     var kind = ""
@@ -68,30 +69,28 @@ public enum ProtobufObject {
     guard let version = GroupVersion(apiVersion: apiVersion), !kind.isEmpty else {
       throw ProtobufError(message: "the object lacks apiVersion or kind")
     }
+    let catalog = SchemaCatalog.kubernetes
+    let read = readAs(GroupVersionKind(version, kind))
     let schema =
       kind == "DeleteOptions"
       ? catalog.schema(named: "meta.v1.DeleteOptions")
-      : catalog.schema(for: GroupVersionKind(version, kind))
+      : catalog.schema(for: read)
     guard let schema else {
       throw ProtobufError(
         message: "no kind \(quoted(kind)) is registered for version \(quoted(apiVersion))")
     }
-    var object = Value.Object([("kind", Value(kind)), ("apiVersion", Value(apiVersion))])
+    var object = Value.Object([("kind", Value(kind)), ("apiVersion", Value(read.apiVersion))])
     var decoder = ProtobufDecoder(catalog: catalog)
     try decoder.decode(raw, into: &object, schema.type)
     return .object(object)
   }
 
-  fileprivate static func text(_ bytes: UnsafeRawBufferPointer) throws(ProtobufError) -> String {
-    guard let text = String(validating: bytes, as: UTF8.self) else {
-      throw ProtobufError(message: "proto: a string is not valid UTF-8")
-    }
-    return text
-  }
+  /// Go's strings may be any bytes, such as a message cut within a letter. Its JSON replaces those, and so does this.
+  fileprivate static func text(_ bytes: UnsafeRawBufferPointer) -> String { String(decoding: bytes, as: UTF8.self) }
 }
 
 private struct ProtobufDecoder {
-  let catalog: SchemaCatalog
+  private var catalog: SchemaCatalog
   private var depth = 0
 
   init(catalog: SchemaCatalog) { self.catalog = catalog }
@@ -149,12 +148,19 @@ private struct ProtobufDecoder {
       while !entry.isAtEnd {
         let tag = try entry.readVarint()
         switch tag >> 3 {
-        case 1: key = try ProtobufObject.text(entry.readLengthPrefixed())
+        case 1: key = ProtobufObject.text(try entry.readLengthPrefixed())
         case 2: value = try one(element, tag, &entry)
         default: try skip(tag, &entry)
         }
       }
       object[field.name].set(key, to: value)
+    case .any where field.holdsSchema:
+      catalog = .definitionSchemas
+      defer { catalog = .kubernetes }
+      object[field.name] = try one(.object(TypeID(index: 0)), tag, &reader)
+    case .string where field.holdsDuration:
+      let nanoseconds = Int64(bitPattern: try fields(reader.readLengthPrefixed())[1].number)
+      object[field.name] = Value("\(Double(nanoseconds) / 1e9)s")
     default:
       let value = try one(field.type, tag, &reader)
       if isMeant(value, field) { object[field.name] = value }
@@ -188,20 +194,22 @@ private struct ProtobufDecoder {
       return type == .bool ? .bool(number != 0) : .integer(Int64(bitPattern: number))
     case .double:
       guard wire == 1 else { throw ProtobufError(message: "proto: wrong wireType \(wire)") }
-      return .double(Double(bitPattern: try reader.read(UInt64.self)))
+      let number = Double(bitPattern: try reader.read(UInt64.self))
+      guard number.isFinite else { throw ProtobufError(message: "proto: a number is not finite") }
+      return Int64(exactly: number).map(Value.integer) ?? .double(number)
     default:
       guard wire == 2 else { throw ProtobufError(message: "proto: wrong wireType \(wire)") }
     }
     let bytes = try reader.readLengthPrefixed()
     switch type {
-    case .string: return .string(try ProtobufObject.text(bytes))
+    case .string: return .string(ProtobufObject.text(bytes))
     case .bytes: return .string(Base64.encode(bytes))
     case .time, .microTime: return try time(bytes, isMicro: type == .microTime)
     case .quantity: return .string(try ProtobufObject.text(fields(bytes)[1].bytes))
     case .intOrString:
       let parts = try fields(bytes)
       return parts[1].number == 1
-        ? .string(try ProtobufObject.text(parts[3].bytes))
+        ? .string(ProtobufObject.text(parts[3].bytes))
         : .integer(Int64(bitPattern: parts[2].number))
     case .any:
       // Raw JSON in a message of its own.
@@ -211,7 +219,8 @@ private struct ProtobufDecoder {
     case .object(let id):
       var object = Value.Object()
       try decode(bytes, into: &object, catalog[id])
-      return .object(object)
+      guard catalog[id].isChoice else { return .object(object) }
+      return object.find("object") ?? object.find("list") ?? object["flag"]
     case .array(let element):
       // A list as an element of a map or list is a message with the items.
       var items: [Value] = []
