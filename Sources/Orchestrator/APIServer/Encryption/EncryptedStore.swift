@@ -4,8 +4,9 @@ import Primitives
 import Synchronization
 
 /// The store as the rest of the server sees it: values are encrypted on their way in, and decrypted on their way out.
+/// What kube-apiserver wrote comes out as this server would have written it (`ForeignRecord`).
 ///
-/// A value that can't be decrypted fails neither its page nor the watch, which other objects share. Its record comes
+/// A value that can't be decrypted or read fails neither its page nor the watch, which other objects share. Its record comes
 /// with the reason in the place of the value (`StoreRecord.decryptionFailure`), and fails whoever asks for it.
 final class EncryptedStore: ObjectStore {
   /// What the reason stands behind. No JSON begins so.
@@ -73,14 +74,20 @@ final class EncryptedStore: ObjectStore {
   // MARK: Values
 
   private static func mayDiffer(_ record: StoreRecord, _ configuration: EncryptionConfiguration) -> Bool {
-    !configuration.isEmpty || record.value.starts(with: EncryptionProvider.marker)
+    !configuration.isEmpty || record.value.starts(with: EncryptionProvider.marker) || ForeignRecord.isOne(record.value)
   }
 
   private static func decrypt(_ record: inout StoreRecord, _ configuration: EncryptionConfiguration) {
     guard mayDiffer(record, configuration) else { return }
     switch configuration.read(record.value, at: record.key) {
     case .value(let value, _): record.value = value
-    case .undecryptable(let why): record.value = failureMarker + Array(why.utf8)
+    case .undecryptable(let why):
+      record.value = failureMarker + Array("decrypted: \(why)".utf8)
+      return
+    }
+    guard ForeignRecord.isOne(record.value) else { return }
+    do { record.value = try ForeignRecord.json(of: record.value, at: record.key) } catch {
+      record.value = failureMarker + Array("read: \(error)".utf8)
     }
   }
 
@@ -108,11 +115,11 @@ final class EncryptedStore: ObjectStore {
 }
 
 extension StoreRecord {
-  /// What is said of a record that `EncryptedStore` could not decrypt; nil for all others.
+  /// What is said of a record that `EncryptedStore` could not decrypt or read; nil for all others.
   var decryptionFailure: String? {
     guard value.first == 0, value.starts(with: EncryptedStore.failureMarker) else { return nil }
     let why = String(decoding: value.dropFirst(EncryptedStore.failureMarker.count), as: UTF8.self)
-    return "the stored object \(String(decoding: key, as: UTF8.self)) can't be decrypted: \(why)"
+    return "the stored object \(String(decoding: key, as: UTF8.self)) can't be \(why)"
   }
 
   /// - Throws: 500 for a record that could not be decrypted.

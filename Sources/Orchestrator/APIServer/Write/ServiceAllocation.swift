@@ -11,7 +11,8 @@ import Primitives
 /// ## The design
 /// Each address and port in use is a key of its own. A Service and its keys are written, and deleted, in
 /// one transaction of the store, so a key exists exactly as long as its Service has the address: nothing can
-/// leak, and nothing must be repaired. A free one is guessed; if the store says that it is taken, the
+/// leak (`ServiceClaimRepair` is for Services that kube-apiserver wrote).
+/// A free one is guessed; if the store says that it is taken, the
 /// keys are read and one that isn't there is chosen.
 ///
 /// An address's key is an IPAddress of the API; whoever writes down one of his own keeps Services from having it.
@@ -57,7 +58,7 @@ struct ServiceAllocation: Sendable {
   }
 
   /// What is stored at a key that a Service holds. Node ports have no kind of their own in the API.
-  private static func claim(_ key: String, of service: ServiceView) -> Value {
+  static func claim(_ key: String, of service: ServiceView) -> Value {
     let spec: Value = [
       "parentRef": [
         "resource": "services", "namespace": Value(service.namespace), "name": Value(service.name),

@@ -44,7 +44,12 @@ public struct StorageLayout: Sendable {
   public var prefixes: [String] { Array(places.keys) }
 
   /// The prefix under which a key lies, the longest if there are several; nil for foreign keys.
-  public func prefix(of key: String) -> String? {
+  public func prefix(of key: String) -> String? { declaredPrefix(of: key) ?? Self.customPrefix(of: key) }
+
+  /// Whether a key is of a resource that was added.
+  public func isDeclared(_ key: String) -> Bool { declaredPrefix(of: key) != nil }
+
+  private func declaredPrefix(of key: String) -> String? {
     var found: String?
     var slashes = 0
     var index = key.utf8.startIndex
@@ -59,7 +64,7 @@ public struct StorageLayout: Sendable {
       index = key.utf8.index(after: index)
       offset += 1
     }
-    return found ?? Self.customPrefix(of: key)
+    return found
   }
 
   /// Custom kinds lie in `GROUP/PLURAL/`, and groups have a dot: their objects are known as such even where their
