@@ -13,7 +13,7 @@ struct Answers: Sendable {
   init(
     _ request: HTTPRequest, now: @escaping @Sendable () -> Timestamp, allowsForms: Bool = true
   ) throws(StatusError) {
-    format = try AnswerFormat.negotiate(request.fields, allowsForms: allowsForms)
+    format = try AnswerFormat.negotiate(request.fields, allowsForms: allowsForms, isCustom: Self.isCustom(request))
     self.now = now
     switch request.target.value(of: "includeObject") {
     case nil, "": include = .metadata
@@ -25,12 +25,29 @@ struct Answers: Sendable {
     }
   }
 
+  private static let builtInVersions = Set(Scheme.builtIn.groupVersions)
+
+  private static func isCustom(_ request: HTTPRequest) -> Bool {
+    let segments = request.target.segments
+    return segments.count > 2 && segments[0] == "apis"
+      && !builtInVersions.contains(GroupVersion(group: segments[1], version: segments[2]))
+  }
+
+  /// How a resource's objects are written as protobuf; nil where the answer is text.
+  func protobufForm(of resource: ResourceDefinition) -> ProtobufForm? {
+    guard format.encoding == .protobuf else { return nil }
+    return format.form == .partialMetadata ? .partialMetadata : ProtobufForm(resource.kind)
+  }
+
   /// One object as the store holds it.
   func object(
     _ object: StoredObject, of resource: ResourceDefinition, status: Int = 200
   ) -> HTTPResponse {
     if format == AnswerFormat(), resource.storage.isIdentity {
       return bytes(object.json, status: status)
+    }
+    if let form = protobufForm(of: resource) {
+      return bytes(form.body(object.message(in: form, servedBy: resource.storage)), status: status)
     }
     return value(resource.storage.served(object.value), of: resource, status: status)
   }
@@ -67,6 +84,10 @@ struct Answers: Sendable {
     if format == AnswerFormat(), resource.storage.isIdentity {
       return bytes(listJSON(objects, of: resource, metadata: metadata), status: 200)
     }
+    if let form = protobufForm(of: resource) {
+      let messages = objects.map { $0.message(in: form, servedBy: resource.storage) }
+      return bytes(form.list(messages, metadata: metadata), status: 200)
+    }
     return list(
       objects.map { resource.storage.served($0.value) }, of: resource, metadata: metadata)
   }
@@ -75,6 +96,9 @@ struct Answers: Sendable {
   func list(
     _ values: [Value], of resource: ResourceDefinition, metadata: Value
   ) -> HTTPResponse {
+    if let form = protobufForm(of: resource) {
+      return bytes(form.list(values.map { form.message(json: $0.json) }, metadata: metadata), status: 200)
+    }
     switch format.form {
     case .object:
       return encode(
@@ -116,7 +140,7 @@ struct Answers: Sendable {
     return bytes
   }
 
-  /// An object's bytes for a watch event.
+  /// An object's JSON for a watch event.
   func eventObject(
     _ object: StoredObject, of resource: ResourceDefinition, hasColumns: Bool
   ) -> [UInt8] {
@@ -145,6 +169,7 @@ struct Answers: Sendable {
     switch format.encoding {
     case .json: bytes(value.json, status: status)
     case .yaml: bytes(Array(YAML.text(of: value).utf8), status: status)
+    case .protobuf: .protobuf(value, status: status)
     }
   }
 
@@ -166,11 +191,28 @@ extension HTTPResponse {
     if error.code == 401 { fields["WWW-Authenticate"] = "Bearer realm=\"martlet\"" }
   }
 
+  /// The same in protobuf, where the client prefers that.
+  init(_ error: StatusError, for request: HTTPRequest) {
+    self.init(error)
+    guard (try? AnswerFormat.negotiate(request.fields, allowsForms: false))?.encoding == .protobuf else { return }
+    let encoded = HTTPResponse.protobuf(error.value, status: error.code)
+    fields["Content-Type"] = encoded.fields["Content-Type"]
+    body = encoded.body
+  }
+
   /// Adds warnings, as kubectl prints them. Source: RFC 7234, section 5.5, code 299.
   func warning(_ texts: [String]) -> HTTPResponse {
     var response = self
     for text in texts { response.fields.append("Warning", "299 - \(quoted(text))") }
     return response
+  }
+
+  /// JSON for a kind without a protobuf form: clients read an answer by its type.
+  fileprivate static func protobuf(_ value: Value, status: Int) -> HTTPResponse {
+    guard let form = ProtobufForm(of: value) else { return .json(value, status: status) }
+    return HTTPResponse(
+      status: status, fields: ["Content-Type": ProtobufObject.mediaType],
+      body: .bytes(form.body(form.message(json: value.json))))
   }
 
   static func json(_ value: Value, status: Int = 200) -> HTTPResponse {

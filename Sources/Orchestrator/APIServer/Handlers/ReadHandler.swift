@@ -50,7 +50,7 @@ struct ReadHandler: Sendable {
       token.revision = nil
       var status = error.value
       status["metadata"]["continue"] = Value(token.token)
-      return .json(status, status: error.code)
+      return answers.plain(status, status: error.code)
     }
     let objects = try await reader.converter.served(page.objects, as: call.resource)
     return answers.list(objects, of: call.resource, metadata: page.metadata)

@@ -13,13 +13,13 @@ struct WatchHandler: Sendable {
   let reader: ObjectReader
   let environment: ServerEnvironment
 
-  /// Streams the changes of a resource: one JSON object per line, `{"type":"ADDED","object":{...}}`.
+  /// Streams the changes of a resource, in the form that `WatchEvents` gives them.
   ///
   /// Where it begins is decided as for lists. Without a revision, and for revision 0, what there is
   /// comes first as ADDED events (kubectl relies on that for `get pod NAME -w`).
   func watch(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
     let options = try ListOptions(call.request.target, resource: call.resource, isWatch: true)
-    let answers = try Answers(call.request, now: environment.now)
+    let events = try WatchEvents(call, now: environment.now)
     if options.continuation != nil {
       throw .badRequest("continue is forbidden for watch")
     }
@@ -33,7 +33,8 @@ struct WatchHandler: Sendable {
       if !reader.cache.isReady { try await reader.waitForCache(.zero) }
       start = sendsInitial == false ? .after(reader.cache.revision) : .now
     case (let revision?, let sendsInitial):
-      try await reader.waitForCache(revision)
+      // Only who wants the objects at a revision needs it now. Others wait for it in their stream.
+      try await reader.waitForCache(sendsInitial == true ? revision : .zero)
       switch sendsInitial {
       case true?: start = .now
       case false? where revision == .zero: start = .after(reader.cache.revision)
@@ -51,10 +52,10 @@ struct WatchHandler: Sendable {
     }
     guard let watcher else {
       // As an event on an open stream: some clients look only there.
-      return Self.eventStream { writer in
+      return events.response(lasting: .zero) { writer in
         let error = StatusError.expired(
           "too old resource version: \(options.revision?.rawValue ?? 0) (\(reader.cache.revision))")
-        try await writer.write(WatchStream.frame("ERROR", error.value.json))
+        try await writer.write(events.failure(error))
       }
     }
     // Once the watcher is there: an object that becomes undecryptable later ends it.
@@ -66,23 +67,15 @@ struct WatchHandler: Sendable {
       throw error
     }
     let stream = WatchStream(
-      cache: reader.cache, converter: reader.converter, watcher: watcher, prefix: prefix, resource: call.resource,
-      answers: answers,
+      cache: reader.cache, converter: reader.converter, watcher: watcher, prefix: prefix, events: events,
       sendsInitialEventsEnd: options.sendsInitialEvents == true,
       allowsBookmarks: options.allowsBookmarks,
       duration: options.timeout ?? Self.defaultDuration())
-    return Self.eventStream { writer in try await stream.run(writer) }
+    return events.response(lasting: stream.duration) { writer in try await stream.run(writer) }
   }
 
   private static func defaultDuration() -> Duration {
     // Spread out, so that the watches of one moment don't all come back at another one.
     .seconds(Limits.watchSeconds + Int64.random(in: 0...Limits.watchSeconds))
-  }
-
-  private static func eventStream(
-    _ produce: @escaping @Sendable (ResponseWriter) async throws -> Void
-  ) -> HTTPResponse {
-    HTTPResponse(
-      status: 200, fields: ["Content-Type": "application/json"], body: .stream(produce))
   }
 }

@@ -9,22 +9,26 @@ struct WatchStream: Sendable {
     static let gathering: Duration = .milliseconds(4)
     /// How often a watch that allows it gets a bookmark.
     static let bookmarkInterval: Duration = .seconds(60)
+    /// How long a watch waits for the revision that it begins behind. Then its client is told to list again: the
+    /// store may have been replaced by an older copy, and the client would miss all up to that revision.
+    static let futureWait: Duration = .seconds(15)
   }
 
   let cache: WatchCache
   let converter: ObjectConverter
   let watcher: Watcher
   let prefix: String
-  let resource: ResourceDefinition
-  let answers: Answers
+  let events: WatchEvents
   let sendsInitialEventsEnd: Bool
   let allowsBookmarks: Bool
   let duration: Duration
 
   func run(_ writer: ResponseWriter) async throws {
     let timers = startTimers()
+    let patience = cache.revision < watcher.start ? Task { await giveUpWaiting() } : nil
     defer {
       timers.cancel()
+      patience?.cancel()
       cache.stop(watcher, prefix: prefix)
     }
     var isFirst = true
@@ -32,11 +36,15 @@ struct WatchStream: Sendable {
     while var notices = await watcher.next() {
       do throws(StatusError) { notices = try await served(notices) } catch {
         // The client watches again, and is told so again until there is an answer.
-        return try await writer.write(Self.frame("ERROR", error.value.json))
+        return try await writer.write(events.failure(error))
       }
       var bytes: [UInt8] = []
       for notice in notices {
         append(notice, isFirst: &isFirst, to: &bytes)
+        if events.areMessages {
+          try await writer.write(bytes)
+          bytes = []
+        }
       }
       try await writer.write(bytes)
       // A busy watch is written to in batches: each piece costs both sides a wake-up.
@@ -47,15 +55,31 @@ struct WatchStream: Sendable {
       written = .now
     }
     // The end of a watch is the end of its stream, without a word: the client watches again.
+    patience?.cancel()
+    guard await patience?.value == true else { return }
+    try await writer.write(
+      events.failure(
+        .resourceVersionTooLarge(
+          UInt64(clamping: watcher.start.rawValue), current: UInt64(clamping: cache.revision.rawValue))))
+  }
+
+  /// Ends the watch unless its first revision comes in time.
+  ///
+  /// - Returns: whether it did so.
+  private func giveUpWaiting() async -> Bool {
+    do { try await Task.sleep(for: Limits.futureWait) } catch { return false }
+    guard cache.revision < watcher.start else { return false }
+    watcher.end()
+    return true
   }
 
   /// The same with objects in the version that is watched.
   private func served(_ notices: [Watcher.Notice]) async throws(StatusError) -> [Watcher.Notice] {
-    if resource.storage.webhook == nil { return notices }
+    if events.resource.storage.webhook == nil { return notices }
     let objects = notices.compactMap { notice in
       if case .object(_, let object) = notice { object } else { nil }
     }
-    var served = try await converter.served(objects, as: resource)[...]
+    var served = try await converter.served(objects, as: events.resource)[...]
     return notices.map { notice in
       guard case .object(let kind, _) = notice, let object = served.popFirst() else {
         return notice
@@ -67,32 +91,11 @@ struct WatchStream: Sendable {
   private func append(_ notice: Watcher.Notice, isFirst: inout Bool, to bytes: inout [UInt8]) {
     switch notice {
     case .object(let kind, let object):
-      Self.append(
-        kind.rawValue, answers.eventObject(object, of: resource, hasColumns: isFirst), to: &bytes)
+      events.append(kind, object, hasColumns: isFirst, to: &bytes)
       isFirst = false
     case .bookmark(let revision, let endsInitialEvents):
       if endsInitialEvents && !sendsInitialEventsEnd { return }
-      Self.append(
-        "BOOKMARK", bookmark(revision, endsInitialEvents: endsInitialEvents).json, to: &bytes)
-    }
-  }
-
-  private func bookmark(_ revision: Revision, endsInitialEvents: Bool) -> Value {
-    var object: Value = [
-      "kind": Value(resource.kind.kind), "apiVersion": Value(resource.kind.apiVersion),
-      "metadata": ["resourceVersion": Value(String(revision.rawValue))],
-    ]
-    if endsInitialEvents {
-      object["metadata"]["annotations"] = ["k8s.io/initial-events-end": "true"]
-    }
-    switch answers.format.form {
-    case .object: return object
-    case .partialMetadata: return object.partialMetadata
-    case .table(let version):
-      return [
-        "kind": "Table", "apiVersion": Value("meta.k8s.io/\(version)"),
-        "metadata": object["metadata"], "columnDefinitions": nil, "rows": [],
-      ]
+      events.appendBookmark(revision, endsInitialEvents: endsInitialEvents, to: &bytes)
     }
   }
 
@@ -115,18 +118,5 @@ struct WatchStream: Sendable {
         if allowsBookmarks, end - ContinuousClock.now > lead { cache.bookmark(watcher) }
       }
     }
-  }
-
-  static func frame(_ type: String, _ object: [UInt8]) -> [UInt8] {
-    var bytes: [UInt8] = []
-    bytes.reserveCapacity(object.count + 40)
-    append(type, object, to: &bytes)
-    return bytes
-  }
-
-  private static func append(_ type: String, _ object: [UInt8], to bytes: inout [UInt8]) {
-    bytes.append(contentsOf: "{\"type\":\"\(type)\",\"object\":".utf8)
-    bytes.append(contentsOf: object)
-    bytes.append(contentsOf: "}\n".utf8)
   }
 }

@@ -4,8 +4,8 @@ import KubeAPI
 /// How an answer is to be written: chosen from the request's `Accept`.
 ///
 /// Clients list what they take in order of preference: kubectl asks for a Table first and plain JSON
-/// last, typed clients for protobuf first and JSON last. What we can't write is skipped; `Accept` that
-/// leaves nothing is answered 406, as Kubernetes does.
+/// last, typed clients for protobuf first and JSON last. What can't be written is skipped: tables and custom kinds
+/// have no protobuf form. `Accept` that leaves nothing is answered 406, as Kubernetes does.
 struct AnswerFormat: Sendable, Equatable {
   enum Form: Sendable, Equatable {
     case object
@@ -18,18 +18,19 @@ struct AnswerFormat: Sendable, Equatable {
   enum Encoding: Sendable, Equatable {
     case json
     case yaml
+    case protobuf
   }
 
   var form = Form.object
   var encoding = Encoding.json
 
-  static let accepted = [
-    "application/json", "application/yaml", "application/vnd.kubernetes.protobuf",
-  ]
+  static let accepted = ["application/json", "application/yaml", ProtobufObject.mediaType]
 
-  /// - Parameter allowsForms: false for what has one form only: Status, Scale, discovery.
+  /// - Parameters:
+  ///   - allowsForms: false for what has one form only: Status, Scale, discovery.
+  ///   - isCustom: whether the answer is of a custom kind.
   static func negotiate(
-    _ fields: HTTPFields, allowsForms: Bool = true
+    _ fields: HTTPFields, allowsForms: Bool = true, isCustom: @autoclosure () -> Bool = false
   ) throws(StatusError) -> AnswerFormat {
     let accept = fields.elements(of: "Accept")
     if accept.isEmpty { return AnswerFormat() }
@@ -38,9 +39,11 @@ struct AnswerFormat: Sendable, Equatable {
       switch range.type {
       case "application/json", "application/*", "*/*": encoding = .json
       case "application/yaml": encoding = .yaml
+      case ProtobufObject.mediaType: encoding = .protobuf
       default: continue
       }
       switch range.parameters["as"] {
+      case nil where encoding == .protobuf && isCustom(), "Table" where encoding == .protobuf: continue
       case nil:
         return AnswerFormat(encoding: encoding)
       case "Table" where allowsForms && range.parameters["g"] == "meta.k8s.io":
@@ -59,7 +62,13 @@ struct AnswerFormat: Sendable, Equatable {
     throw .notAcceptable(accepted)
   }
 
-  var contentType: String { encoding == .json ? "application/json" : "application/yaml" }
+  var contentType: String {
+    switch encoding {
+    case .json: "application/json"
+    case .yaml: "application/yaml"
+    case .protobuf: ProtobufObject.mediaType
+    }
+  }
 }
 
 /// One element of an `Accept` or `Content-Type` field.

@@ -28,6 +28,8 @@ public final class StoredObject: Sendable {
   let json: [UInt8]
   /// What `json` says, while `RecentValues` keeps it.
   private let parsed = Mutex<Value?>(.none)
+  /// The object as protobuf, in the forms that clients asked for, while `RecentMessages` keeps them.
+  let messages = Mutex<[RecentMessages.Message]>([])
 
   /// Takes in a record.
   ///

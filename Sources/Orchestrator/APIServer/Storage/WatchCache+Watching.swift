@@ -5,7 +5,7 @@ import Synchronization
 /// How clients watch the cache.
 extension WatchCache {
   enum WatchStart: Sendable {
-    /// Only what comes after this revision.
+    /// Only what comes after this revision, which the cache need not have reached.
     case after(Revision)
     /// First every object that there is, as ADDED; then what comes.
     case now
@@ -19,7 +19,8 @@ extension WatchCache {
     prefix: String, bucket: Bucket, from start: WatchStart,
     matches: @escaping @Sendable (StoredObject) -> Bool
   ) -> Watcher? {
-    let watcher = Watcher(bucket: bucket, matches: matches)
+    let first: Revision = if case .after(let revision) = start { revision } else { .zero }
+    let watcher = Watcher(bucket: bucket, start: first, matches: matches)
     return state.withLock { state in
       switch start {
       case .now:

@@ -11,6 +11,8 @@ final class Watcher: Sendable {
   }
 
   let bucket: WatchCache.Bucket
+  /// Nothing up to here is told. It may lie ahead of the cache.
+  let start: Revision
   private let matches: @Sendable (StoredObject) -> Bool
 
   private struct State {
@@ -20,8 +22,9 @@ final class Watcher: Sendable {
   }
   private let state = Mutex(State())
 
-  init(bucket: WatchCache.Bucket, matches: @escaping @Sendable (StoredObject) -> Bool) {
+  init(bucket: WatchCache.Bucket, start: Revision, matches: @escaping @Sendable (StoredObject) -> Bool) {
     self.bucket = bucket
+    self.start = start
     self.matches = matches
   }
 
@@ -31,6 +34,7 @@ final class Watcher: Sendable {
   ///
   /// - Returns: false where the queue is full: the watcher must be ended.
   func offer(_ event: WatchCache.Event) -> Bool {
+    if event.revision <= start { return true }
     func concerns(_ object: StoredObject) -> Bool { bucket.contains(object) && matches(object) }
     let wasSeen = event.previous.map(concerns) ?? false
     let isSeen = !event.isDeletion && concerns(event.object)
@@ -56,7 +60,7 @@ final class Watcher: Sendable {
   }
 
   func enqueueBookmark(at revision: Revision) {
-    _ = enqueue(.bookmark(revision, endsInitialEvents: false))
+    if revision >= start { _ = enqueue(.bookmark(revision, endsInitialEvents: false)) }
   }
 
   private func enqueue(_ notice: Notice) -> Bool {

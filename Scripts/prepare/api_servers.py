@@ -1,0 +1,110 @@
+"""A store and API servers on loopback, for scripts that ask them: Martlet's, and the real kube-apiserver 1.34."""
+
+import base64
+import contextlib
+import http.client
+import json
+import os
+import pathlib
+import socket
+import ssl
+import subprocess
+import sys
+import tempfile
+import time
+
+ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
+KUBERNETES = ROOT / ".cache/peers/kubernetes-1.34/bin"
+JSON, PROTOBUF = "application/json", "application/vnd.kubernetes.protobuf"
+
+
+def free_port():
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return probe.getsockname()[1]
+
+
+def wait_until(what, condition, seconds=120):
+    end = time.monotonic() + seconds
+    while time.monotonic() < end:
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            if condition():
+                return
+        time.sleep(0.1)
+    sys.exit(f"never happened: {what}")
+
+
+class Endpoint:
+    """One connection to a process."""
+
+    def __init__(self, process, port, secure=True):
+        self.process, self.port = process, port
+        self.connection = (
+            http.client.HTTPSConnection("127.0.0.1", port, context=ssl._create_unverified_context())
+            if secure else http.client.HTTPConnection("127.0.0.1", port))
+
+    def call(self, method, path, body=None, accept=JSON, content=JSON):
+        """The status and the body of an administrator's request."""
+        headers = {"Accept": accept, "Content-Type": content}
+        if isinstance(self.connection, http.client.HTTPSConnection):
+            headers["Authorization"] = "Bearer admin"
+        try:
+            self.connection.request(method, path, None if body is None else json.dumps(body), headers)
+            response = self.connection.getresponse()
+            return response.status, response.read()
+        except (OSError, http.client.HTTPException):
+            self.connection.close()
+            raise
+
+
+class Servers(contextlib.ExitStack):
+    """Starts a store. All that is started ends with the `with`."""
+
+    def __init__(self, martlet):
+        super().__init__()
+        if not (KUBERNETES / "kube-apiserver").exists():
+            sys.exit("Kubernetes 1.34 is missing: run Scripts/prepare/fetch-peers")
+        self.martlet = os.path.abspath(martlet)
+
+    def __enter__(self):
+        self.folder = pathlib.Path(self.enter_context(tempfile.TemporaryDirectory()))
+        (self.folder / "tokens").write_text('admin,admin,1,"system:masters"\n')
+        port, peer = free_port(), f"http://127.0.0.1:{free_port()}"
+        self.url = f"http://127.0.0.1:{port}"
+        self.store = Endpoint(self.start(
+            self.martlet, "store", "--data-dir=store", f"--listen-client-urls={self.url}",
+            f"--advertise-client-urls={self.url}", f"--listen-peer-urls={peer}",
+            f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=default={peer}"), port, secure=False)
+        wait_until("the store answers", lambda: self.store.call("GET", "/health")[0] == 200)
+        return self
+
+    def start(self, *command):
+        process = subprocess.Popen(command, cwd=self.folder, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.callback(process.wait)
+        self.callback(process.kill)
+        return process
+
+    def api_server(self, *command):
+        port = free_port()
+        server = Endpoint(self.start(
+            *command, f"--etcd-servers={self.url}", f"--secure-port={port}", "--token-auth-file=tokens"), port)
+        wait_until(f"{command[0]} is ready", lambda: server.call("GET", "/readyz")[0] == 200)
+        return server
+
+    def ours(self):
+        return self.api_server(self.martlet, "apiserver", "--data-dir=apiserver")
+
+    def real(self):
+        subprocess.run(["openssl", "genrsa", "-out", self.folder / "key", "2048"], check=True, capture_output=True)
+        return self.api_server(
+            KUBERNETES / "kube-apiserver", "--bind-address=127.0.0.1", "--advertise-address=192.0.2.1",
+            "--cert-dir=real", "--service-account-key-file=key", "--service-account-signing-key-file=key",
+            "--service-account-issuer=https://kubernetes.default.svc", "--service-cluster-ip-range=10.96.0.0/12")
+
+    def put(self, key, value):
+        """Writes to the store, past every API server."""
+        pair = {"key": base64.b64encode(key.encode()).decode(), "value": base64.b64encode(value).decode()}
+        assert self.store.call("POST", "/v3/kv/put", pair)[0] == 200
+
+    def remove(self, key):
+        assert self.store.call("POST", "/v3/kv/deleterange", {"key": base64.b64encode(key.encode()).decode()})[0] == 200

@@ -1,0 +1,110 @@
+import HTTPServer
+import KubeAPI
+import Primitives
+
+/// How a watch's events are written and sent.
+///
+/// | | in a response's body | on a WebSocket |
+/// |---|---|---|
+/// | JSON | a line each: `{"type":"ADDED","object":{…}}` | a text message each |
+/// | protobuf | each behind its length | a binary message each |
+struct WatchEvents: Sendable {
+  enum Limits {
+    /// How long a WebSocket may outlast its watch, for a client that is slow to read the rest.
+    static let socketGrace: Duration = .seconds(30)
+  }
+
+  let resource: ResourceDefinition
+  private let answers: Answers
+  /// Nil for JSON.
+  private let protobuf: ProtobufForm?
+  /// Nil where the client didn't ask for a WebSocket.
+  private let handshake: WebSocketHandshake?
+
+  init(_ call: ResourceCall, now: @escaping @Sendable () -> Timestamp) throws(StatusError) {
+    resource = call.resource
+    answers = try Answers(call.request, now: now)
+    protobuf = answers.protobufForm(of: call.resource)
+    do throws(WebSocketHandshake.Malformed) { handshake = try WebSocketHandshake(call.request) } catch {
+      throw .badRequest(error.description)
+    }
+  }
+
+  /// Whether each event must be written alone.
+  var areMessages: Bool { handshake != nil }
+
+  // MARK: Events
+
+  func append(_ kind: WatchCache.EventKind, _ object: StoredObject, hasColumns: Bool, to bytes: inout [UInt8]) {
+    guard let protobuf else {
+      return append(kind.rawValue, json: answers.eventObject(object, of: resource, hasColumns: hasColumns), to: &bytes)
+    }
+    let message = object.message(in: protobuf, servedBy: resource.storage)
+    protobuf.appendEvent(kind.rawValue, message, hasLength: !areMessages, to: &bytes)
+  }
+
+  func appendBookmark(_ revision: Revision, endsInitialEvents: Bool, to bytes: inout [UInt8]) {
+    var object: Value = [
+      "kind": Value(resource.kind.kind), "apiVersion": Value(resource.kind.apiVersion),
+      "metadata": ["resourceVersion": Value(String(revision.rawValue))],
+    ]
+    if endsInitialEvents {
+      object["metadata"]["annotations"] = ["k8s.io/initial-events-end": "true"]
+    }
+    switch answers.format.form {
+    case .object: break
+    case .partialMetadata: object = object.partialMetadata
+    case .table(let version):
+      object = [
+        "kind": "Table", "apiVersion": Value("meta.k8s.io/\(version)"),
+        "metadata": object["metadata"], "columnDefinitions": nil, "rows": [],
+      ]
+    }
+    append("BOOKMARK", object, to: &bytes)
+  }
+
+  /// The last event of a watch that fails.
+  func failure(_ error: StatusError) -> [UInt8] {
+    var bytes: [UInt8] = []
+    append("ERROR", error.value, to: &bytes)
+    return bytes
+  }
+
+  private func append(_ type: String, _ object: Value, to bytes: inout [UInt8]) {
+    guard protobuf != nil, let form = ProtobufForm(of: object) else {
+      return append(type, json: object.json, to: &bytes)
+    }
+    form.appendEvent(type, form.message(json: object.json), hasLength: !areMessages, to: &bytes)
+  }
+
+  private func append(_ type: String, json: [UInt8], to bytes: inout [UInt8]) {
+    bytes.append(contentsOf: "{\"type\":\"\(type)\",\"object\":".utf8)
+    bytes.append(contentsOf: json)
+    bytes.append(contentsOf: "}\n".utf8)
+  }
+
+  // MARK: The response
+
+  func response(
+    lasting duration: Duration, _ produce: @escaping @Sendable (ResponseWriter) async throws -> Void
+  ) -> HTTPResponse {
+    guard let handshake else {
+      let type = protobuf == nil ? "application/json" : ProtobufObject.mediaType + ";stream=watch"
+      return HTTPResponse(status: 200, fields: ["Content-Type": type], body: .stream(produce))
+    }
+    // No subprotocol changes the events. A browser that names any must be given one of them.
+    return handshake.response(
+      protocolName: handshake.offers.first ?? "", framing: protobuf == nil ? .textWebSocket : .webSocket
+    ) { client in
+      await withTaskGroup(of: Void.self) { group in
+        group.addTask { try? await produce(ResponseWriter { try await client.write($0) }) }
+        // Clients have nothing to say, but that they go.
+        group.addTask { while (try? await client.read()) != nil {} }
+        group.addTask { try? await Task.sleep(for: duration + Limits.socketGrace) }
+        await group.next()
+        // The cancelled read closes the connection, and that ends a write which waits.
+        group.cancelAll()
+      }
+    }
+  }
+}
