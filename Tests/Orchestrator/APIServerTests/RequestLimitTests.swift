@@ -86,6 +86,7 @@ struct RequestLimitTests {
       {
         $0.tokenFile = tokens.path + "/tokens"
         $0.mostReads = 1
+        $0.usesPriorityAndFairness = false
         $0.makesStandardObjects = true
       }
     ) { (server) async throws in

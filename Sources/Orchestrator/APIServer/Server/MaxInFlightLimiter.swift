@@ -1,7 +1,7 @@
 import HTTPServer
 import Synchronization
 
-/// Limits the number of requests in flight.
+/// Limits the number of requests in flight, where priority and fairness (`FlowController`) is off.
 ///
 /// Read-only and mutating requests have a limit each. Long-running requests (watches, logs, exec) don't count.
 /// Administrators always get in, so that they can repair an overloaded server.

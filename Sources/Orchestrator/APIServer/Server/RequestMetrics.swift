@@ -14,7 +14,7 @@ final class RequestMetrics: Sendable {
   }
 
   /// Upper bounds in seconds, a part of Kubernetes' own.
-  private static let bounds = [0.005, 0.025, 0.1, 0.25, 0.5, 1, 2, 5, 15, 60]
+  static let bounds = [0.005, 0.025, 0.1, 0.25, 0.5, 1, 2, 5, 15, 60]
 
   struct Key: Hashable, Sendable {
     /// As Kubernetes writes them: GET, LIST, WATCH, POST.
@@ -54,7 +54,7 @@ final class RequestMetrics: Sendable {
     var isMutating: Bool { !["GET", "HEAD", "LIST", "WATCH"].contains(verb) }
   }
 
-  private struct Histogram {
+  struct Histogram {
     var counts = Array(repeating: 0, count: RequestMetrics.bounds.count + 1)
     var sum = 0.0
 

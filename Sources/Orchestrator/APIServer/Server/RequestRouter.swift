@@ -6,7 +6,7 @@ import Prometheus
 
 /// Takes every request through the filters that all requests share. Every failure becomes a Status.
 ///
-///     authenticate → audit → max in flight → impersonate → authorize → aggregated APIs, discovery, or `ResourceRouter`
+///     authenticate → audit → impersonate → take a seat → authorize → aggregated APIs, discovery, or `ResourceRouter`
 ///
 /// To add a verb or a subresource, start at `ResourceRouter`. To add an admission step, start at `WriteStep`.
 final class RequestRouter: Sendable {
@@ -26,14 +26,16 @@ final class RequestRouter: Sendable {
   private let addMetrics: @Sendable (inout PrometheusText) -> Void
   private let logger: Logger
   private let metrics = RequestMetrics()
+  /// Nil where priority and fairness is off: then `maxInFlight` lets requests in.
+  private let flows: FlowController?
   private let maxInFlight: MaxInFlightLimiter
   let requestTimeout: Duration
 
   init(
     authenticator: Authenticator, authorizer: any Authorizer, nodeAuthorizer: NodeAuthorizer,
     resources: ResourceRouter, documents: APIDocuments, aggregation: Aggregation, health: HealthChecks,
-    page: PageEndpoints,
-    cache: WatchCache, requestTimeout: Duration, maxInFlight: MaxInFlightLimiter, auditLog: AuditLog?,
+    page: PageEndpoints, cache: WatchCache, requestTimeout: Duration, flows: FlowController?,
+    maxInFlight: MaxInFlightLimiter, auditLog: AuditLog?,
     addMetrics: @escaping @Sendable (inout PrometheusText) -> Void, logger: Logger
   ) {
     self.auditLog = auditLog
@@ -48,6 +50,7 @@ final class RequestRouter: Sendable {
     self.page = page
     self.cache = cache
     self.requestTimeout = requestTimeout
+    self.flows = flows
     self.maxInFlight = maxInFlight
     self.logger = logger
   }
@@ -72,7 +75,7 @@ final class RequestRouter: Sendable {
     if Task.isCancelled, response.status >= 400 {
       // By its time limit: where the client has gone, nobody hears this.
       response = HTTPResponse(
-        .timeout("request did not complete within the allotted timeout"))
+        .timeout("request did not complete within the allotted timeout"), for: request)
     }
     if let audit { response = audit.finish(response, isLongRunning: key.isLongRunning) }
     response = await AnswerEncoding.encode(response, for: request)
@@ -81,11 +84,19 @@ final class RequestRouter: Sendable {
       response.fields.append("Cache-Control", "no-cache, private")
     }
     metrics.end(key, code: response.status, after: .now - start)
-    if case .stream(let produce) = response.body {
+    switch response.body {
+    case .bytes: break
+    case .stream(let produce):
       response.body = .stream { [metrics] writer in
         metrics.beginStream(key)
         defer { metrics.endStream(key) }
         try await produce(writer)
+      }
+    case .upgrade(let framing, let serve):
+      response.body = .upgrade(framing) { [metrics] stream in
+        metrics.beginStream(key)
+        await serve(stream)
+        metrics.endStream(key)
       }
     }
     return response
@@ -98,25 +109,43 @@ final class RequestRouter: Sendable {
     do throws(StatusError) {
       // A stream's is its own, or the pod's behind a proxied request.
       if !key.isLongRunning { try Self.checkTimeout(request) }
+      let request = try WebSocketToken.moveToHeader(request)
       guard let sender = await authenticator.authenticate(request) else { throw unlessStarting(.unauthorized) }
       audit?.noteSender(sender)
+      let user = try Impersonation.user(for: sender, request, authorizer)
+      if let audit, request.fields.contains("Impersonate-User") { audit.noteImpersonated(user) }
+      // A watch has a seat while it starts, other streams have none.
+      if let flows, !key.isLongRunning || info.verb == "watch" {
+        let route = flows.route(info, by: user)
+        let patience = { (self.timeLimit(of: request) ?? self.requestTimeout) / 4 }
+        guard let seat = await route.enter(info, by: user, isCounted: flows.counts(key.isMutating), patience: patience)
+        else { return route.marking(MaxInFlightLimiter.refusal) }
+        defer { route.leave(seat) }
+        do throws(StatusError) { return route.marking(try await respond(request, info, user, warnings, audit)) } catch {
+          return route.marking(failure(error, of: request))
+        }
+      }
       if key.isLongRunning || !info.isResource || Self.isVital(info, from: sender) {
-        return try await respond(request, info, sender, warnings, audit)
+        return try await respond(request, info, user, warnings, audit)
       }
       guard maxInFlight.acquire(isMutating: key.isMutating) else { return MaxInFlightLimiter.refusal }
       defer { maxInFlight.release(isMutating: key.isMutating) }
-      return try await respond(request, info, sender, warnings, audit)
+      return try await respond(request, info, user, warnings, audit)
     } catch {
-      if error.code >= 500 {
-        logger.warning(
-          "request failed",
-          metadata: [
-            "method": "\(request.method)", "path": "\(request.target.path)",
-            "status": "\(error.code)", "message": "\(error.message)",
-          ])
-      }
-      return HTTPResponse(error)
+      return failure(error, of: request)
     }
+  }
+
+  private func failure(_ error: StatusError, of request: HTTPRequest) -> HTTPResponse {
+    if error.code >= 500 {
+      logger.warning(
+        "request failed",
+        metadata: [
+          "method": "\(request.method)", "path": "\(request.target.path)",
+          "status": "\(error.code)", "message": "\(error.message)",
+        ])
+    }
+    return HTTPResponse(error, for: request)
   }
 
   /// A server that doesn't know accounts and roles yet can't refuse anybody for good. Clients try again after a 503, at
@@ -138,10 +167,8 @@ final class RequestRouter: Sendable {
   }
 
   private func respond(
-    _ request: HTTPRequest, _ info: RequestInfo, _ sender: UserInfo, _ warnings: Warnings, _ audit: RequestAudit?
+    _ request: HTTPRequest, _ info: RequestInfo, _ user: UserInfo, _ warnings: Warnings, _ audit: RequestAudit?
   ) async throws(StatusError) -> HTTPResponse {
-    let user = try Impersonation.user(for: sender, request, authorizer)
-    if let audit, request.fields.contains("Impersonate-User") { audit.noteImpersonated(user) }
     if let answer = health.answer(request.target) ?? (info.path == "/version" ? documents.version : nil) {
       audit?.noteAuthorization(of: request, isAllowed: true, reason: "")
       return answer

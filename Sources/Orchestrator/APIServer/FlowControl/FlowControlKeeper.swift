@@ -1,0 +1,104 @@
+import KubeAPI
+import Logging
+import Primitives
+
+/// Tells the `FlowController` its objects when they change, and tells on every FlowSchema whether its level is there.
+///
+/// Every API server does it. Two that do the same at the same time do no harm.
+struct FlowControlKeeper: Sendable {
+  enum Limits {
+    /// How often seats are lent anew. Source: Kubernetes.
+    static let lendingInterval: Duration = .seconds(10)
+    /// How often the standard objects are put right.
+    static let repairInterval: Duration = .seconds(55)
+  }
+
+  let flows: FlowController
+  let reader: ObjectReader
+  let pipeline: WritePipeline
+  let now: @Sendable () -> Timestamp
+  let makesStandardObjects: Bool
+  let logger: Logger
+
+  /// Runs until the task is cancelled.
+  func run() async {
+    guard let levels = StandardFlowControl.levelResource, let schemas = StandardFlowControl.schemaResource else {
+      return
+    }
+    let (wakeUps, wakeUp) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+    await withDiscardingTaskGroup { group in
+      for resource in [levels, schemas] {
+        group.addTask { await watch(resource.storageKeyPrefix()) { wakeUp.yield() } }
+      }
+      group.addTask {
+        while (try? await Task.sleep(for: Limits.lendingInterval)) != nil { wakeUp.yield() }
+      }
+      // Apart from the writes, which may hang with the store or a webhook.
+      let (changes, change) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+      group.addTask { await write(levels, schemas, after: changes) }
+      var lent = ContinuousClock.now
+      var seen: [Revision] = []
+      for await _ in wakeUps {
+        let versions = [levels, schemas].map { reader.cache.lastChange(below: $0.storageKeyPrefix()) }
+        if versions != seen {
+          flows.configure(levels: objects(levels).map(\.value), schemas: objects(schemas).map(\.value))
+        }
+        seen = versions
+        if .now - lent > Limits.lendingInterval * 0.9 {
+          flows.lend()
+          lent = .now
+        }
+        change.yield()
+      }
+    }
+  }
+
+  private func objects(_ resource: ResourceDefinition) -> ArraySlice<StoredObject> {
+    reader.cache.list(prefix: resource.storageKeyPrefix(), namespace: nil).objects
+  }
+
+  /// Tells of every change below a prefix, until cancelled.
+  private func watch(_ prefix: String, onChange: () -> Void) async {
+    repeat {
+      // The cache ends its watches when it is filled, the first time too.
+      guard let watcher = reader.cache.watch(prefix: prefix, bucket: .everything, from: .now, matches: { _ in true })
+      else { continue }
+      while await watcher.next() != nil { onChange() }
+      reader.cache.stop(watcher, prefix: prefix)
+    } while (try? await Task.sleep(for: .milliseconds(50))) != nil
+  }
+
+  /// Keeps the conditions and the standard objects. What fails is tried again at the next wake-up.
+  private func write(_ levels: ResourceDefinition, _ schemas: ResourceDefinition, after wakeUps: AsyncStream<Void>)
+    async
+  {
+    var repaired = ContinuousClock.now
+    for await _ in wakeUps where reader.cache.isReady {
+      do throws(StatusError) {
+        try await keepConditions(of: schemas, levels: Set(objects(levels).map(\.name)))
+        guard makesStandardObjects, .now - repaired > Limits.repairInterval else { continue }
+        repaired = .now
+        try await StandardFlowControl.keep(reader: reader, pipeline: pipeline)
+      } catch {
+        if Task.isCancelled { return }
+        logger.warning("FlowSchemas and their levels can't be kept", metadata: ["error": "\(error.message)"])
+      }
+    }
+  }
+
+  private func keepConditions(of schemas: ResourceDefinition, levels: Set<String>) async throws(StatusError) {
+    for old in objects(schemas) {
+      var schema = old.value
+      let level = schema["spec"]["priorityLevelConfiguration"]["name"].string ?? ""
+      let isThere = levels.contains(level)
+      let isNews = schema.setCondition(
+        "Dangling", status: isThere ? "False" : "True", reason: isThere ? "Found" : "NotFound",
+        message: "This FlowSchema references the PriorityLevelConfiguration object named \(quoted(level)) "
+          + (isThere ? "and it exists" : "but there is no such object"),
+        now: now())
+      // Where somebody else was faster, that change brings the next look.
+      guard isNews else { continue }
+      _ = try await pipeline.update(old, to: schema, of: schemas, subresource: "status", StandardFlowControl.options)
+    }
+  }
+}

@@ -1,0 +1,76 @@
+import Synchronization
+
+/// Has tasks wait for the seats of a `PriorityLevel`.
+final class LevelGate: Sendable {
+  /// The queue in which a request waited, or why it got no seat.
+  typealias Outcome = Result<Int?, PriorityLevel.Refusal>
+
+  private struct Waiter {
+    let queue: Int
+    let continuation: CheckedContinuation<Outcome, Never>
+  }
+
+  private struct State {
+    var level = PriorityLevel()
+    var waiters: [UInt64: Waiter] = [:]
+    var lastRequest: UInt64 = 0
+  }
+
+  private let state = Mutex(State())
+
+  /// Takes a seat if one is free.
+  func takeSeat() -> Bool { state.withLock { $0.level.takeSeat() } }
+
+  /// Waits for a seat, until the time is over or the task is cancelled.
+  func wait(flow: UInt64, atMost patience: Duration) async -> Outcome {
+    let request = state.withLock { state in
+      state.lastRequest += 1
+      return state.lastRequest
+    }
+    let end = ContinuousClock.now + patience
+    let timer = Task {
+      do { try await Task.sleep(until: end) } catch { return }
+      giveUp(request, .timeOut)
+    }
+    defer { timer.cancel() }
+    return await withTaskCancellationHandler {
+      await withCheckedContinuation { continuation in
+        let outcome = state.withLock { state -> Outcome? in
+          // A seat may have come free since it was asked for.
+          if state.level.takeSeat() { return .success(nil) }
+          // The handler or the timer may have been here already, and don't come again.
+          if Task.isCancelled { return .failure(.cancelled) }
+          if ContinuousClock.now >= end { return .failure(.timeOut) }
+          do throws(PriorityLevel.Refusal) {
+            let queue = try state.level.enqueue(request, flow: flow)
+            state.waiters[request] = Waiter(queue: queue, continuation: continuation)
+            return nil
+          } catch {
+            return .failure(error)
+          }
+        }
+        if let outcome { continuation.resume(returning: outcome) }
+      }
+    } onCancel: {
+      giveUp(request, .cancelled)
+    }
+  }
+
+  private func giveUp(_ request: UInt64, _ reason: PriorityLevel.Refusal) {
+    let waiter = state.withLock { state -> Waiter? in
+      guard let waiter = state.waiters.removeValue(forKey: request) else { return nil }
+      state.level.withdraw(request, from: waiter.queue)
+      return waiter
+    }
+    waiter?.continuation.resume(returning: .failure(reason))
+  }
+
+  /// Changes the level, and wakes those who get a seat by that.
+  func change(_ change: (inout PriorityLevel) -> Void) {
+    let woken = state.withLock { state in
+      change(&state.level)
+      return state.level.dispatch().compactMap { state.waiters.removeValue(forKey: $0) }
+    }
+    for waiter in woken { waiter.continuation.resume(returning: .success(waiter.queue)) }
+  }
+}
