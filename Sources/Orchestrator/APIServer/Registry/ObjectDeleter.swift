@@ -20,14 +20,18 @@ struct ObjectDeleter: Sendable {
     for _ in 0..<WritePipeline.Limits.attempts {
       guard let old = try await reader.stored(at: key, of: resource) else { return nil }
       try await allocator.admitRelease(of: old, from: resource)
+      let kind = GroupResource(group: resource.kind.group, resource: resource.kind.kind)
       if let uid = deletion.uid, uid != old.uid {
-        throw .uidPrecondition(uid, failedBy: old, of: resource)
+        throw .conflict(
+          kind, name: name,
+          why: "the UID in the precondition (\(uid)) does not match the UID in record (\(old.uid)). "
+            + "The object might have been deleted and then recreated")
       }
       if let revision = deletion.revision, revision != old.revision {
         throw .conflict(
-          resource.groupResource, name: name,
-          why: "Precondition failed: ResourceVersion in precondition: \(revision), "
-            + "ResourceVersion in object meta: \(old.revision)")
+          kind, name: name,
+          why: "the ResourceVersion in the precondition (\(revision)) does not match the ResourceVersion in record "
+            + "(\(old.revision)). The object might have been modified")
       }
       var object = old.value
       let before = object

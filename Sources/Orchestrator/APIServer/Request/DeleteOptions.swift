@@ -16,7 +16,7 @@ struct DeleteOptions: Sendable {
   var revision: Revision?
   /// The body says so: kubectl doesn't say it in the query.
   var isDryRun = false
-  /// The client wants dependents to go, and knows that this takes time.
+  /// The client said `orphanDependents=false`: it alone is told 202 of an object that is still there.
   private(set) var expectsToWait = false
 
   init() {}
@@ -66,12 +66,12 @@ struct DeleteOptions: Sendable {
         errors.append(
           .notSupported(
             FieldPath("propagationPolicy"), .string(policy),
-            ["Background", "Foreground", "Orphan", "nil"]))
+            ["Foreground", "Background", "Orphan", "nil"]))
       }
     } else if let orphan {
       propagation = orphan ? .orphan : .background
     }
-    expectsToWait = propagation == .foreground || orphan == false
+    expectsToWait = orphan == false
     if let seconds = gracePeriodSeconds, seconds < 0 {
       // A negative period is as good as a wish for the shortest one. Source: Kubernetes' validation.
       gracePeriodSeconds = 1

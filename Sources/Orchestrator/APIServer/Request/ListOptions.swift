@@ -126,17 +126,16 @@ struct ListOptions: Sendable {
       if match == nil {
         errors.append(
           .notSupported(
-            path, .string(matchText), [Match.exact.rawValue, Match.notOlderThan.rawValue]))
+            path, .string(matchText), [Match.exact.rawValue, Match.notOlderThan.rawValue, ""]))
       }
       if match == .exact && revision == .zero {
         errors.append(
-          .forbidden(path, "resourceVersionMatch \"Exact\" is forbidden for resourceVersion \"0\""))
+          .forbidden(path, "resourceVersionMatch \"exact\" is forbidden for resourceVersion \"0\""))
       }
     }
     if sendsInitialEvents != nil {
-      let path = FieldPath("sendInitialEvents")
       if !isWatch {
-        errors.append(.forbidden(path, "sendInitialEvents is forbidden for list"))
+        errors.append(.forbidden(FieldPath("sendInitialEvents"), "sendInitialEvents is forbidden for list"))
       } else if match != .notOlderThan {
         errors.append(
           .forbidden(
