@@ -85,6 +85,9 @@ struct APIServerCommand: AsyncParsableCommand {
   @Option(help: "How many writes are served at a time; 0 for any number.")
   var maxMutatingRequestsInflight = 200
 
+  @Option(help: "Whether priority levels share the sum of these two limits, and queue what is beyond it.")
+  var enablePriorityAndFairness = true
+
   @Option(help: "How long the server serves on, saying that it isn't ready, when it is told to stop.")
   var shutdownDelayDuration = "0s"
 
@@ -190,6 +193,7 @@ struct APIServerCommand: AsyncParsableCommand {
     }
     configuration.mostReads = maxRequestsInflight
     configuration.mostWrites = maxMutatingRequestsInflight
+    configuration.usesPriorityAndFairness = enablePriorityAndFairness
     guard defaultNotReadyTolerationSeconds >= 0, defaultUnreachableTolerationSeconds >= 0 else {
       throw UsageFailure("the default toleration times must not be negative")
     }

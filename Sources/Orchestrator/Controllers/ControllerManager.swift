@@ -69,7 +69,7 @@ public struct ControllerManager: Sendable {
       TaintEvictionController(context).run, PodGarbageController(context).run,
       VolumeController(context).run, EphemeralVolumeController(context).run,
       AutoscalerController(context).run, ResourceQuotaController(context).run,
-      TokenSecretController(context).run, FlowSchemaController(context).run,
+      TokenSecretController(context).run,
       LoadBalancerController(context, loadBalancer).run, NetworkPolicyController(context).run,
       IngressController(context).run,
     ]

@@ -155,6 +155,7 @@ struct Bootstrap: Sendable {
       try await makeInfrastructure()
     }
     try await put("v1", "configmaps", namespace: "kube-public", clusterInformation)
+    try await ServiceClaimRepair(reader: reader).run()
     try await makeService()
   }
 
@@ -184,12 +185,7 @@ struct Bootstrap: Sendable {
         "kind": "ServiceCIDR", "apiVersion": "networking.k8s.io/v1", "metadata": ["name": Value(Self.serviceName)],
         "spec": ["cidrs": [Value(serviceRange.description)]],
       ])
-    for level in FlowControl.levels {
-      try await ensure("\(FlowControl.group)/v1", "prioritylevelconfigurations", level)
-    }
-    for schema in FlowControl.schemas {
-      try await ensure("\(FlowControl.group)/v1", "flowschemas", schema)
-    }
+    try await StandardFlowControl.keep(reader: reader, pipeline: pipeline)
     for version in Scheme.builtIn.groupVersions where version.group != APIServiceView.group {
       try await ensure(
         "\(APIServiceView.group)/v1", "apiservices",

@@ -67,6 +67,8 @@ public final class KubeAPIServer: Sendable {
     /// How many requests are served at a time, streams apart; zero for any number.
     public var mostReads = MaxInFlightLimiter.Limits().reads
     public var mostWrites = MaxInFlightLimiter.Limits().writes
+    /// Whether priority levels share the sum of the two.
+    public var usesPriorityAndFairness = true
     /// How long the certificates that it makes are valid, in seconds.
     public var certificateValidity: TimeInterval = ClusterPKI.validity
     /// How often they are looked at, and renewed where they are about to end.
@@ -124,6 +126,7 @@ public final class KubeAPIServer: Sendable {
   private let frontProxyAuthorityPEM: String
   private let nodes: NodeConnector
   private let aggregation: Aggregation
+  private let flows: FlowController
   /// What the port is encrypted by.
   private let tls: Mutex<TLSSettings>
   private let logger: Logger
@@ -199,6 +202,8 @@ public final class KubeAPIServer: Sendable {
       nodeAuthorizer: nodeAuthorizer, environment: environment)
     let sessions = WebSessions(
       store: store, authenticator: authenticator, isReady: { [cache] in cache.isReady }, now: environment.now)
+    let inFlight = MaxInFlightLimiter.Limits(reads: configuration.mostReads, writes: configuration.mostWrites)
+    flows = FlowController(inFlight)
     let router = RequestRouter(
       authenticator: authenticator, authorizer: roles, nodeAuthorizer: nodeAuthorizer,
       resources: ResourceRouter(
@@ -217,9 +222,10 @@ public final class KubeAPIServer: Sendable {
         store: StoreSurvey(configuration, group: group)),
       cache: cache,
       requestTimeout: configuration.requestTimeout,
-      maxInFlight: MaxInFlightLimiter(.init(reads: configuration.mostReads, writes: configuration.mostWrites)),
+      flows: configuration.usesPriorityAndFairness ? flows : nil, maxInFlight: MaxInFlightLimiter(inFlight),
       auditLog: auditLog,
-      addMetrics: { [auditLog, cache] page in
+      addMetrics: { [auditLog, cache, flows] page in
+        flows.addMetrics(to: &page)
         accountTokens.addMetrics(to: &page)
         auditLog?.addMetrics(to: &page)
         KubeAPIServer.addEncryptionMetrics(of: store, cache, to: &page)
@@ -417,6 +423,12 @@ public final class KubeAPIServer: Sendable {
         ).run()
       }
       group.addTask { [self] in await keepCertificates() }
+      group.addTask { [self] in
+        await FlowControlKeeper(
+          flows: flows, reader: registry.reader, pipeline: registry.pipeline, now: environment.now,
+          makesStandardObjects: configuration.makesStandardObjects, logger: logger
+        ).run()
+      }
       group.addTask { [self] in
         await APIServiceKeeper(
           reader: registry.reader, pipeline: registry.pipeline, deleter: registry.deleter, now: environment.now,

@@ -72,16 +72,16 @@ private struct Message: Sendable {
       for text in value.strings { field(number, Array(text.utf8), into: &bytes) }
     case .bool:
       if value == true {
-        varint(UInt64(number) << 3, into: &bytes)
+        bytes.appendVarint(UInt64(number) << 3)
         bytes.append(1)
       }
     case .integer:
       guard let number64 = value.integer, number64 != 0 else { return }
-      varint(UInt64(number) << 3, into: &bytes)
-      varint(UInt64(bitPattern: number64), into: &bytes)
+      bytes.appendVarint(UInt64(number) << 3)
+      bytes.appendVarint(UInt64(bitPattern: number64))
     case .number:
       guard let double = value.double, double != 0 else { return }
-      varint(UInt64(number) << 3 | 1, into: &bytes)
+      bytes.appendVarint(UInt64(number) << 3 | 1)
       withUnsafeBytes(of: double.bitPattern.littleEndian) { bytes += $0 }
     case .any:
       // Any { 2: yaml }
@@ -110,18 +110,8 @@ private struct Message: Sendable {
   }
 
   private static func field(_ number: UInt32, _ content: [UInt8], into bytes: inout [UInt8]) {
-    varint(UInt64(number) << 3 | 2, into: &bytes)
-    varint(UInt64(content.count), into: &bytes)
+    bytes.appendProtobufHead(UInt32(number), length: content.count)
     bytes += content
-  }
-
-  private static func varint(_ value: UInt64, into bytes: inout [UInt8]) {
-    var rest = value
-    while rest >= 0x80 {
-      bytes.append(UInt8(truncatingIfNeeded: rest) | 0x80)
-      rest >>= 7
-    }
-    bytes.append(UInt8(rest))
   }
 }
 

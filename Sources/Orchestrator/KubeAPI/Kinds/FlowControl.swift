@@ -1,5 +1,5 @@
-/// Which requests belong together, and which of them go first. This server keeps these objects for whoever writes them,
-/// and lets requests in by a rule of its own (`MaxInFlightLimiter`). Source: Kubernetes, "API Priority and Fairness".
+/// Which requests belong together, and which of them go first: the API server's `FlowController` acts on these objects.
+/// Source: Kubernetes, "API Priority and Fairness".
 public enum FlowControl {
   public static let group = "flowcontrol.apiserver.k8s.io"
   static let exempt = "exempt"

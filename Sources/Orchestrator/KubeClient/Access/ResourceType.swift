@@ -72,13 +72,6 @@ public struct ResourceType: Sendable, Hashable {
   public static let runtimeClasses = ResourceType(
     GroupVersionKind(group: "node.k8s.io", version: "v1", kind: "RuntimeClass"),
     plural: "runtimeclasses", isNamespaced: false)
-  public static let flowSchemas = ResourceType(
-    GroupVersionKind(group: "flowcontrol.apiserver.k8s.io", version: "v1", kind: "FlowSchema"),
-    plural: "flowschemas", isNamespaced: false)
-  public static let priorityLevels = ResourceType(
-    GroupVersionKind(
-      group: "flowcontrol.apiserver.k8s.io", version: "v1", kind: "PriorityLevelConfiguration"),
-    plural: "prioritylevelconfigurations", isNamespaced: false)
   public static let leases = v1("coordination.k8s.io", "Lease", "leases")
   public static let autoscalers = ResourceType(
     GroupVersionKind(group: "autoscaling", version: "v2", kind: "HorizontalPodAutoscaler"),

@@ -185,8 +185,8 @@ public final class Informer: Sendable {
     }
   }
 
-  /// How often in a row a server may say that it hasn't come to the version yet: some ten seconds in all.
-  private static let mostRefusals = 10
+  /// How often in a row a server may say that it hasn't come to the version yet. It waits 15 s each time.
+  private static let mostRefusals = 2
 
   /// A watch that lasted this long was no failure, whatever ended it.
   private static let steady = Duration.seconds(30)
