@@ -3,18 +3,14 @@ import Foundation
 import SwiftASN1
 import X509
 
-/// A private certificate authority: one P-256 key that signs the certificates of one cluster.
+/// A private certificate authority: one key that signs the certificates of one cluster. A new one has a P-256 key;
+/// one that is read may have an RSA key, as kubeadm makes them.
 ///
 /// A pure value over keys and dates; the API server keeps it on disk, and the controllers read it there to sign
 /// the certificates that nodes ask for.
 public struct CertificateAuthority: Sendable {
   public let certificate: Certificate
-  public let key: P256.Signing.PrivateKey
-
-  public init(certificate: Certificate, key: P256.Signing.PrivateKey) {
-    self.certificate = certificate
-    self.key = key
-  }
+  public let key: Certificate.PrivateKey
 
   /// Reads an authority from PEM.
   ///
@@ -22,11 +18,11 @@ public struct CertificateAuthority: Sendable {
   public init(certificatePEM: String, keyPEM: String) throws {
     do {
       certificate = try Certificate(pemEncoded: certificatePEM)
-      key = try P256.Signing.PrivateKey(pemRepresentation: keyPEM)
+      key = try Certificate.PrivateKey(pemEncoded: keyPEM)
     } catch {
       throw CertificationError("the authority's certificate or key can't be read: \(error)")
     }
-    guard certificate.publicKey == Certificate.PublicKey(key.publicKey) else {
+    guard certificate.publicKey == key.publicKey else {
       throw CertificationError("the authority's key is not that of its certificate")
     }
   }
@@ -46,7 +42,7 @@ public struct CertificateAuthority: Sendable {
         SubjectKeyIdentifier(hash: publicKey)
       },
       issuerPrivateKey: Certificate.PrivateKey(key))
-    self.key = key
+    self.key = Certificate.PrivateKey(key)
   }
 
   /// What a certificate is issued for.
@@ -94,26 +90,37 @@ public struct CertificateAuthority: Sendable {
       Self.addressBytes(host).map { GeneralName.ipAddress(ASN1OctetString(contentBytes: $0[...])) }
         ?? .dnsName(host)
     }
-    let issuerKey = try? certificate.extensions.subjectKeyIdentifier
-    return try Certificate(
-      version: .v3, serialNumber: Certificate.SerialNumber(), publicKey: publicKey,
-      notValidBefore: now - Self.clockSkew,
-      notValidAfter: min(now + validity, certificate.notValidAfter),
-      issuer: certificate.subject,
+    return try sign(
       subject: try DistinguishedName {
         for organization in request.organizations { OrganizationName(organization) }
         CommonName(request.commonName)
-      },
-      signatureAlgorithm: .ecdsaWithSHA256,
+      }, publicKey,
       extensions: try Certificate.Extensions {
-        Critical(BasicConstraints.notCertificateAuthority)
         Critical(KeyUsage(digitalSignature: true))
         try ExtendedKeyUsage(usages)
         if !names.isEmpty { SubjectAlternativeNames(names) }
+      }, now: now, validity: validity)
+  }
+
+  /// A certificate with any subject, which is no authority's.
+  ///
+  /// - Parameter extensions: usages and alternative names.
+  public func sign(
+    subject: DistinguishedName, _ publicKey: Certificate.PublicKey, extensions: Certificate.Extensions, now: Date,
+    validity: TimeInterval
+  ) throws -> Certificate {
+    let issuerKey = try? certificate.extensions.subjectKeyIdentifier
+    return try Certificate(
+      version: .v3, serialNumber: Certificate.SerialNumber(), publicKey: publicKey,
+      notValidBefore: now - Self.clockSkew, notValidAfter: min(now + validity, certificate.notValidAfter),
+      issuer: certificate.subject, subject: subject,
+      extensions: try Certificate.Extensions {
+        Critical(BasicConstraints.notCertificateAuthority)
+        for other in extensions { other }
         SubjectKeyIdentifier(hash: publicKey)
         if let issuerKey { AuthorityKeyIdentifier(keyIdentifier: issuerKey.keyIdentifier) }
       },
-      issuerPrivateKey: Certificate.PrivateKey(key))
+      issuerPrivateKey: key)
   }
 
   /// The 4 or 16 bytes of a numeric address, or nil for a name.

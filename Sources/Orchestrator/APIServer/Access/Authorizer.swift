@@ -51,8 +51,20 @@ struct ComponentAuthorizer: Authorizer {
     Scheme.builtIn.resource(GroupResource(group: info.group, resource: info.resource)) != nil
   }
 
-  /// It may what the standard cluster roles say, whatever has become of these.
   private static let scheduler = "system:kube-scheduler"
+  // These users may what standard cluster roles say, whatever has become of the objects.
+  private static let schedulerRules = StandardRoles.rules(of: "system:kube-scheduler", "system:volume-scheduler")
+  /// A real kubelet asks whether the API server's certificate may call it.
+  private static let nodeClientRules = StandardRoles.rules(of: "system:kubelet-api-admin")
+
+  private static func standardRules(of user: UserInfo) -> [AccessRule] {
+    switch user.name {
+    case scheduler: schedulerRules
+    case ClusterPKI.nodeClientName: nodeClientRules
+    default: []
+    }
+  }
+
   private static let reads: Set<String> = ["get", "list", "watch"]
   private static let writes: Set<String> = ["create", "update", "patch", "delete"]
 
@@ -74,9 +86,7 @@ struct ComponentAuthorizer: Authorizer {
     if info.verb != "impersonate", rules(for: user).contains(where: { $0.allows(info) }) {
       return nil
     }
-    if user.name == Self.scheduler, StandardRoles.schedulerRules.contains(where: { $0.allows(info) }) {
-      return nil
-    }
+    if Self.standardRules(of: user).contains(where: { $0.allows(info) }) { return nil }
     var text =
       "User \"\(user.name)\" cannot \(info.verb) resource \"\(info.resourceText)\" "
       + "in API group \"\(info.group)\""
@@ -112,7 +122,7 @@ struct ComponentAuthorizer: Authorizer {
     let rules = rules(for: user) + [Rule(["create"], Self.questions)]
     return rules.filter { $0.namespace == nil || $0.namespace == namespace }.map {
       AccessRule(verbs: $0.verbs, resources: $0.resources, names: $0.name.map { [$0] } ?? [])
-    } + (user.name == Self.scheduler ? StandardRoles.schedulerRules : []) + Self.paths(for: user)
+    } + Self.standardRules(of: user) + Self.paths(for: user)
   }
 
   /// What a machine may do that is to become a node.
@@ -138,11 +148,12 @@ struct ComponentAuthorizer: Authorizer {
     // For the proxy and the ingress of the node.
     Rule(["list", "watch"], ["networkpolicies", "ingresses", "ingressclasses"]),
     // The node's port asks who a caller is, and what it may do.
-    Rule(["create"], ["tokenreviews", "subjectaccessreviews"]),
+    Rule(["create"], ["tokenreviews", "subjectaccessreviews", "localsubjectaccessreviews"]),
     // The directories of nodes are volumes, which each makes and removes itself.
     Rule(["create", "delete"], ["persistentvolumes"]),
     Rule(["create", "update", "patch", "delete"], ["nodes"], name: ""),
     Rule(["update", "patch"], ["nodes/status"], name: ""),
+    Rule(writes.union(["get"]), ["csinodes"], name: ""),
     Rule(["create", "delete"], ["pods"]),
     Rule(["update", "patch"], ["pods/status"]),
     Rule(["create", "patch", "update"], ["events"]),

@@ -2,8 +2,16 @@ import IngressRules
 import KubeAPI
 import Primitives
 
-/// Authorizes a request by the roles, and then by Kubernetes' Node authorizer: a node may get a secret or config map
-/// that one of its pods refers to, or list and watch it by name. Whoever takes a machine over gets no others.
+/// Authorizes a request by the roles, and then by Kubernetes' Node authorizer: a node may use the objects that have to do
+/// with it. Whoever takes a machine over gets no others.
+///
+/// | resource | verbs | only |
+/// |---|---|---|
+/// | secrets, configmaps | get; list and watch by name | those that its pods, or their volumes, refer to |
+/// | serviceaccounts, resourceclaims | get | those of its pods |
+/// | persistentvolumeclaims/status | get, update, patch | those of its pods |
+/// | volumeattachments | get | its own |
+/// | resourceslices | get, delete; list, watch and deletecollection by `spec.nodeName` | its own |
 ///
 /// Every node also serves Ingresses. So it may read, by name, the TLS Secrets that those of our class name.
 ///
@@ -19,16 +27,30 @@ struct NodeAuthorizer: Sendable {
     of info: RequestInfo, by user: UserInfo
   ) async -> String? {
     guard let refusal = authorizer.refusal(of: info, by: user) else { return nil }
-    guard let node = user.nodeName, info.isResource, info.group.isEmpty, info.subresource.isEmpty,
-      ["secrets", "configmaps"].contains(info.resource), ["get", "list", "watch"].contains(info.verb)
+    guard let node = user.nodeName, info.isResource,
+      Self.verbs["\(info.group)/\(info.resourceText)"]?.contains(info.verb) == true
     else { return refusal }
     return await isNeeded(by: node, info)
       ? nil : refusal + ": no relationship found between node '\(node)' and this object"
   }
 
+  /// What a node may do with related objects, by group and resource.
+  private static let verbs: [String: Set<String>] = [
+    "/secrets": ["get", "list", "watch"], "/configmaps": ["get", "list", "watch"], "/serviceaccounts": ["get"],
+    "/persistentvolumeclaims/status": ["get", "update", "patch"], "storage.k8s.io/volumeattachments": ["get"],
+    "resource.k8s.io/resourceclaims": ["get"],
+    "resource.k8s.io/resourceslices": ["get", "delete", "list", "watch", "deletecollection"],
+  ]
+
   private func isNeeded(by node: String, _ info: RequestInfo) async -> Bool {
+    if info.resource == "resourceslices", info.name.isEmpty { return info.selectedNode == node }
     let name = info.name.isEmpty ? info.selectedName : info.name
-    guard !name.isEmpty, !info.namespace.isEmpty else { return false }
+    guard !name.isEmpty else { return false }
+    if ["resourceslices", "volumeattachments"].contains(info.resource) {
+      let object = try? await reader.find(info.group, info.resource, "", name)
+      return object?["spec"]["nodeName"].string == node
+    }
+    guard !info.namespace.isEmpty else { return false }
     if refers(to: name, info, node) { return true }
     // The pod may have been bound a moment ago, through another server.
     guard let revision = try? await reader.revisions.read() else { return false }
@@ -37,11 +59,47 @@ struct NodeAuthorizer: Sendable {
   }
 
   private func refers(to name: String, _ info: RequestInfo, _ node: String) -> Bool {
-    if info.resource == "secrets", isIngressCertificate(name, in: info.namespace) { return true }
-    return reader.cache.list(prefix: "/registry/pods/", namespace: info.namespace).objects.contains { pod in
-      guard pod.fields["spec.nodeName"] == node else { return false }
-      let references = PodReferences(pod.value["spec"])
-      return (info.resource == "secrets" ? references.secrets : references.configMaps).contains(name)
+    if isNamedByPod(on: node, info.resource, info.namespace, name) { return true }
+    return info.resource == "secrets"
+      && (isIngressCertificate(name, in: info.namespace) || isVolumeSecret(name, in: info.namespace, node))
+  }
+
+  private func isNamedByPod(on node: String, _ resource: String, _ namespace: String, _ name: String) -> Bool {
+    reader.cache.list(prefix: "/registry/pods/", namespace: namespace).objects.contains { pod in
+      pod.fields["spec.nodeName"] == node && Self.names(of: resource, in: pod.value).contains(name)
+    }
+  }
+
+  /// The objects of a resource that a pod refers to.
+  static func names(of resource: String, in pod: Value) -> Set<String> {
+    // A node makes its mirror pods itself.
+    if AnyObjectView(pod).annotations.has(ServiceAccountAdmission.mirrorAnnotation) { return [] }
+    let (spec, volumes) = (pod["spec"], pod["spec"]["volumes"].elements)
+    switch resource {
+    case "configmaps": return PodReferences(spec).configMaps
+    case "secrets":
+      let ofDrivers = volumes.flatMap(\.members).flatMap { [$0.value["nodePublishSecretRef"], $0.value["secretRef"]] }
+      return PodReferences(spec).secrets.union(ofDrivers.compactMap { $0["name"].string })
+    case "serviceaccounts": return [spec["serviceAccountName"].string ?? ""]
+    case "persistentvolumeclaims":
+      return Set(
+        volumes.compactMap { volume -> String? in
+          guard volume.has("ephemeral") else { return volume["persistentVolumeClaim"]["claimName"].string }
+          return "\(AnyObjectView(pod).name)-\(volume["name"].string ?? "")"
+        })
+    default:
+      let claims = spec["resourceClaims"].elements + pod["status"]["resourceClaimStatuses"].elements
+      return Set(claims.compactMap { $0["resourceClaimName"].string })
+    }
+  }
+
+  /// Whether a CSI driver needs a Secret to mount a volume of one of the node's pods.
+  private func isVolumeSecret(_ name: String, in namespace: String, _ node: String) -> Bool {
+    reader.cache.values(prefix: "/registry/persistentvolumes/").contains { volume in
+      let (driver, claim) = (volume["spec"]["csi"], volume["spec"]["claimRef"])
+      return ["nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef"].contains { field in
+        driver[field]["name"].string == name && driver[field]["namespace"].string == namespace
+      } && isNamedByPod(on: node, "persistentvolumeclaims", claim["namespace"].string ?? "", claim["name"].string ?? "")
     }
   }
 

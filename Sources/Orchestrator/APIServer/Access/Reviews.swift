@@ -112,7 +112,7 @@ struct Reviews: Sendable {
           "token audiences \(Self.list(given)) is invalid for the target audiences \(Self.list(wanted))"
         return ["user": [:], "error": Value("[invalid bearer token, \(problem)]")]
       }
-      user = await tokenAuthenticator.user(of: claims)
+      user = await tokenAuthenticator.user(of: claims, token: token)
       user?.groups.append("system:authenticated")
     } else if !common.isEmpty {
       user = await authenticator.user(ofToken: token)

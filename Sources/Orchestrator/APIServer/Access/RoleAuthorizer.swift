@@ -199,7 +199,8 @@ final class RoleAuthorizer: Authorizer {
     guard subject["kind"] == "ServiceAccount" else {
       return "\(subject["kind"].string ?? ""):\(name)"
     }
-    let home = subject["namespace"].string ?? namespace
+    // Without a namespace it is the binding's.
+    let home = subject["namespace"].isEmpty ? namespace : subject["namespace"].string ?? ""
     return "User:system:serviceaccount:\(home):\(name)"
   }
 
@@ -223,7 +224,9 @@ final class RoleAuthorizer: Authorizer {
         other.name != name && !seen.contains(other.name)
           && role.selectors.contains { $0.matches(other.labels) }
       }
+    // The controllers write the gathered rules into the role a little later: they count at once, and once.
     return role.rules
       + gathered.flatMap { rules(ofRole: $0.name, namespace: nil, read, seen: seen.union([name])) ?? [] }
+      .filter { !role.rules.contains($0) }
   }
 }

@@ -10,7 +10,7 @@ import Synchronization
 /// A token is a signed JSON web token that says for which account, audiences and time it is good, and to
 /// which object (a pod) its life is bound. Its signature alone proves nothing: with each request the account,
 /// and the pod, must still be the ones that it names.
-/// Source: Kubernetes, "Managing Service Accounts"; RFC 7519, RFC 7518 (ES256).
+/// Source: Kubernetes, "Managing Service Accounts"; RFC 7519.
 final class ServiceAccountTokens: Sendable {
   enum Limits {
     /// Tokens whose signature is remembered as good.
@@ -22,6 +22,8 @@ final class ServiceAccountTokens: Sendable {
   }
 
   static let usualIssuer = "https://kubernetes.default.svc.cluster.local"
+  /// Who the tokens are from that kube-controller-manager signs itself and writes into Secrets.
+  private static let legacyIssuer = "kubernetes/serviceaccount"
 
   /// What a token says.
   struct Claims: Sendable, Equatable {
@@ -38,32 +40,35 @@ final class ServiceAccountTokens: Sendable {
     var identifier: String
     /// Of an extended token: when it would have ended. A use after that is allowed, and stale.
     var warnAfter: Int64?
+    /// Of a legacy token, which never ends: the Secret that must hold it.
+    var legacySecret: String?
 
     static func == (left: Claims, right: Claims) -> Bool { left.identifier == right.identifier }
   }
 
   /// Who new tokens are from; those of the others still count, so that a cluster can go from one name to the next.
   let issuers: [String]
-  private let key: P256.Signing.PrivateKey
-  /// By which others find the key among those that are published: the hash of its DER form, as Kubernetes has it.
-  let keyIdentifier: String
+  private let signingKey: TokenKey
+  /// Whose signatures count: the signing key, and those of other servers and of earlier times.
+  private let keys: [TokenKey]
   private let verified = Mutex<[Data: Claims]>([:])
   private let extendsExpiration: Bool
   private let uses = Mutex((valid: 0, stale: 0))
 
   /// - Parameters:
   ///   - pem: the signing key; servers of one cluster share it.
+  ///   - others: more keys whose signatures count.
   ///   - issuers: none for the usual one.
   ///   - extendsExpiration: see `extend`.
-  init(pem: String, issuers: [String] = [], extendsExpiration: Bool = true) throws {
+  init(pem: String, others: [TokenKey] = [], issuers: [String] = [], extendsExpiration: Bool = true) throws {
     self.extendsExpiration = extendsExpiration
     self.issuers = issuers.isEmpty ? [Self.usualIssuer] : issuers
-    do {
-      key = try P256.Signing.PrivateKey(pemRepresentation: pem)
-    } catch {
-      throw PKIError("the service account key is no P-256 private key in PEM: \(error)")
+    guard let key = try TokenKey.all(in: pem, name: "the service account signing key").first(where: \.canSign) else {
+      throw PKIError("the service account signing key is no private key")
     }
-    keyIdentifier = Base64URL.encode(Data(SHA256.hash(data: key.publicKey.derRepresentation)))
+    signingKey = key
+    var seen: Set<String> = []
+    keys = ([key] + others).filter { seen.insert($0.identifier).inserted }
   }
 
   static func newKey() -> String { P256.Signing.PrivateKey().pemRepresentation }
@@ -97,10 +102,8 @@ final class ServiceAccountTokens: Sendable {
       "nbf": Value(claims.issued),
       "sub": Value("system:serviceaccount:\(claims.namespace):\(claims.account)"),
     ]
-    let head: Value = ["alg": "ES256", "kid": Value(keyIdentifier), "typ": "JWT"]
-    return try CompactJWS.sign(header: Data(head.json), claims: Data(body.json)) {
-      try key.signature(for: $0).rawRepresentation
-    }
+    let head: Value = ["alg": Value(signingKey.algorithm), "kid": Value(signingKey.identifier), "typ": "JWT"]
+    return try CompactJWS.sign(header: Data(head.json), claims: Data(body.json), signature: signingKey.signature)
   }
 
   // MARK: Checking
@@ -131,13 +134,13 @@ final class ServiceAccountTokens: Sendable {
   }
 
   private func check(_ token: String) -> Claims? {
-    let body = CompactJWS.verifiedClaims(of: Array(token.utf8)) { head, raw, signed in
-      guard let signature = try? P256.Signing.ECDSASignature(rawRepresentation: raw) else { return false }
-      return (try? Value(json: Array(head)))?["alg"] == "ES256"
-        && key.publicKey.isValidSignature(signature, for: signed)
+    let body = CompactJWS.verifiedClaims(of: Array(token.utf8)) { head, signature, signed in
+      let algorithm = (try? Value(json: Array(head)))?["alg"].string
+      return keys.contains { $0.algorithm == algorithm && $0.isValid(signature, for: signed) }
     }
-    guard let body, let value = try? Value(json: Array(body)), issuers.contains(value["iss"].string ?? "")
-    else { return nil }
+    guard let body, let value = try? Value(json: Array(body)) else { return nil }
+    if value["iss"].string == Self.legacyIssuer, !value.has("kubernetes.io") { return legacyClaims(value) }
+    guard issuers.contains(value["iss"].string ?? "") else { return nil }
     let own = value["kubernetes.io"]
     guard let namespace = own["namespace"].string,
       let account = own["serviceaccount"]["name"].string,
@@ -150,12 +153,25 @@ final class ServiceAccountTokens: Sendable {
     if let name = own["node"]["name"].string {
       claims.node = (name, own["node"]["uid"].string ?? "")
     }
-    for kind in ["pod", "secret"] {
+    // A pod's token names its node, too, and is bound to the pod.
+    for kind in ["node", "pod", "secret"] {
       if let name = own[kind]["name"].string {
         claims.bound = (kind, name, own[kind]["uid"].string ?? "")
       }
     }
     return claims
+  }
+
+  /// A legacy token is for this API and has no times.
+  private func legacyClaims(_ value: Value) -> Claims? {
+    func claim(_ name: String) -> String? { value["kubernetes.io/serviceaccount/\(name)"].string }
+    guard let namespace = claim("namespace"), let account = claim("service-account.name"),
+      let uid = claim("service-account.uid"), let secret = claim("secret.name"),
+      value["sub"].string == UserInfo(serviceAccount: account, in: namespace).name
+    else { return nil }
+    return Claims(
+      namespace: namespace, account: account, accountUID: uid, audiences: issuers, issued: 0, expires: .max,
+      identifier: "", legacySecret: secret)
   }
 
   /// Counts the use of a token that was found good, and tells the audit log of a stale one.
@@ -188,24 +204,12 @@ final class ServiceAccountTokens: Sendable {
     [
       "issuer": Value(issuers[0]), "jwks_uri": Value("https://\(address)\(Self.keysPath)"),
       "response_types_supported": ["id_token"], "subject_types_supported": ["public"],
-      "id_token_signing_alg_values_supported": ["ES256"],
+      "id_token_signing_alg_values_supported": Value(Set(keys.map(\.algorithm)).sorted()),
     ]
   }
 
-  /// The public key. Source: RFC 7517; RFC 7518, section 6.2.
-  var keySet: Value {
-    // Both coordinates, of equal length.
-    let point = key.publicKey.rawRepresentation
-    return [
-      "keys": [
-        [
-          "use": "sig", "kty": "EC", "kid": Value(keyIdentifier), "crv": "P-256", "alg": "ES256",
-          "x": Value(Base64URL.encode(point.prefix(point.count / 2))),
-          "y": Value(Base64URL.encode(point.suffix(point.count / 2))),
-        ]
-      ]
-    ]
-  }
+  /// The public keys. Source: RFC 7517.
+  var keySet: Value { ["keys": .array(keys.map(\.webKey))] }
 }
 
 extension UserInfo {

@@ -15,6 +15,22 @@ extension StandardRoles {
     case renewal
   }
 
+  /// The roles for people. Each gathers its rules from `system:aggregate-to-` and its name.
+  static let gathering = ["admin", "edit", "view"]
+
+  /// The role that takes over the rules which an earlier release kept in one of `gathering` itself. Aggregation replaces
+  /// those, and what people added to them or took away must last.
+  ///
+  /// - Parameter wanted: the standard role `system:aggregate-to-...`.
+  static func successor(of earlier: Value, as wanted: Value) -> Value {
+    var role = wanted
+    role["rules"] = earlier["rules"]
+    if earlier["metadata"]["annotations"][updateAnnotation] == "false" {
+      role["metadata"]["annotations"][updateAnnotation] = "false"
+    }
+    return role
+  }
+
   /// - Parameter wanted: a standard role or binding.
   static func update(of existing: Value, to wanted: Value) -> Update {
     if existing["metadata"]["annotations"][updateAnnotation] == "false" { return .unchanged }

@@ -15,11 +15,11 @@ struct TokenAuthenticator: Sendable {
       return secret.flatMap { BootstrapTokens.user(parts, $0, now: now()) }
     }
     guard let claims = tokens.verify(token, now: now()) else { return nil }
-    return await user(of: claims)
+    return await user(of: claims, token: token)
   }
 
   /// The service account that a token names; nil where it, or what the token is bound to, is gone.
-  func user(of claims: ServiceAccountTokens.Claims) async -> UserInfo? {
+  func user(of claims: ServiceAccountTokens.Claims, token: String) async -> UserInfo? {
     do throws(StatusError) {
       guard
         let account = try await reader.find(
@@ -29,8 +29,13 @@ struct TokenAuthenticator: Sendable {
       if let bound = claims.bound {
         guard
           let object = try await reader.find(
-            "", bound.kind + "s", claims.namespace, bound.name),
+            "", bound.kind + "s", bound.kind == "node" ? "" : claims.namespace, bound.name),
           AnyObjectView(object).uid == bound.uid, !isLongGone(object)
+        else { return nil }
+      }
+      if let name = claims.legacySecret {
+        guard let secret = try await reader.find("", "secrets", claims.namespace, name), Self.holds(secret, token),
+          !AnyObjectView(account).isBeingDeleted
         else { return nil }
       }
       let user = UserInfo(claims)
@@ -40,6 +45,12 @@ struct TokenAuthenticator: Sendable {
       // Who can't be asked for isn't let in.
       return nil
     }
+  }
+
+  /// Whether a Secret keeps a legacy token good. kube-controller-manager labels those that were unused for a year.
+  private static func holds(_ secret: Value, _ token: String) -> Bool {
+    !AnyObjectView(secret).isBeingDeleted && secret["data"]["token"].string == Base64.encode(token.utf8)
+      && secret["metadata"]["labels"]["kubernetes.io/legacy-token-invalid-since"].isEmpty
   }
 
   /// Whether an object should have been gone for a minute: what holds it keeps its tokens no longer.

@@ -89,15 +89,8 @@ public struct ClusterPKI: Sendable {
     let certificateText = try files.read("ca.crt")
     let keyText = try files.read("ca.key")
     if let certificateText, let keyText {
-      do {
-        authority = CertificateAuthority(
-          certificate: try Certificate(pemEncoded: certificateText),
-          key: try P256.Signing.PrivateKey(pemRepresentation: keyText))
-      } catch {
-        throw PKIError("\(folder)/ca.crt or ca.key can't be read: \(error)")
-      }
-      guard authority.certificate.publicKey == Certificate.PublicKey(authority.key.publicKey) else {
-        throw PKIError("\(folder)/ca.key is not the key of ca.crt")
+      do { authority = try CertificateAuthority(certificatePEM: certificateText, keyPEM: keyText) } catch {
+        throw PKIError("\(folder)/ca.crt and ca.key: \(error)")
       }
       guard authority.certificate.notValidAfter > now else {
         throw PKIError(
@@ -112,7 +105,7 @@ public struct ClusterPKI: Sendable {
       authority = try CertificateAuthority(
         commonName: name, now: now, validity: Self.validity)
       authorityPEM = try authority.certificate.serializeAsPEM().pemString + "\n"
-      try files.write("ca.key", authority.key.pemRepresentation + "\n")
+      try files.write("ca.key", try authority.key.serializeAsPEM().pemString + "\n")
       try files.write("ca.crt", authorityPEM)
     }
   }
@@ -265,8 +258,7 @@ public struct ClusterPKI: Sendable {
     _ certificateText: String, _ keyText: String, for request: CertificateAuthority.Request
   ) -> Bool {
     guard let certificate = try? Certificate(pemEncoded: certificateText),
-      let key = try? P256.Signing.PrivateKey(pemRepresentation: keyText),
-      certificate.publicKey == Certificate.PublicKey(key.publicKey),
+      let key = try? Certificate.PrivateKey(pemEncoded: keyText), certificate.publicKey == key.publicKey,
       authority.certificate.publicKey.isValidSignature(certificate.signature, for: certificate)
     else { return false }
     let whole = certificate.notValidAfter.timeIntervalSince(certificate.notValidBefore)

@@ -146,12 +146,7 @@ struct Bootstrap: Sendable {
       try await ensure("storage.k8s.io/v1", "storageclasses", StorageClassView.local)
     }
     if makesStandardObjects {
-      for role in StandardRoles.roles {
-        try await reconcile("clusterroles", role)
-      }
-      for binding in StandardRoles.bindings {
-        try await reconcile("clusterrolebindings", binding)
-      }
+      try await makeRoles()
       try await makeInfrastructure()
     }
     try await put("v1", "configmaps", namespace: "kube-public", clusterInformation)
@@ -191,7 +186,6 @@ struct Bootstrap: Sendable {
         "\(APIServiceView.group)/v1", "apiservices",
         APIServiceView.local(version, isCustom: false))
     }
-    try await reconcile("roles", namespace: "kube-system", StandardRoles.authenticationReader)
     try await put("v1", "configmaps", namespace: "kube-system", extensionAuthentication)
   }
 
@@ -275,12 +269,47 @@ struct Bootstrap: Sendable {
     }
   }
 
+  /// Makes the standard roles and bindings; at the same time, so that the store syncs few times.
+  private func makeRoles() async throws(StatusError) {
+    let objects = StandardRoles.objects
+    try await moveEarlierRules(to: objects)
+    let failure = await withTaskGroup(of: StatusError?.self) { group in
+      for object in objects {
+        group.addTask {
+          do throws(StatusError) { try await reconcile(object) } catch { return error }
+          return nil
+        }
+      }
+      return await group.reduce(nil) { $0 ?? $1 }
+    }
+    if let failure { throw failure }
+  }
+
+  /// See `StandardRoles.successor`. A cluster of an earlier release is known by its lack of `system:basic-user`.
+  private func moveEarlierRules(to objects: [Value]) async throws(StatusError) {
+    let apiVersion = "\(StandardRoles.group)/v1"
+    let roles = try resource(apiVersion, "clusterroles")
+    func role(_ name: String) async throws(StatusError) -> Value? {
+      try await reader.stored(at: roles.storageKey(namespace: "", name: name), of: roles)?.value
+    }
+    guard try await role("system:basic-user") == nil else { return }
+    for name in StandardRoles.gathering {
+      guard let earlier = try await role(name),
+        let wanted = objects.first(where: { AnyObjectView($0).name == "system:aggregate-to-\(name)" })
+      else { continue }
+      do throws(StatusError) {
+        try await ensure(apiVersion, "clusterroles", StandardRoles.successor(of: earlier, as: wanted))
+      } catch  where error.code < 500 {
+        logger.warning("the rules of a role can't be moved", metadata: ["name": "\(name)", "error": "\(error.message)"])
+      }
+    }
+  }
+
   /// Makes a standard role or binding, or gives the one that is there what it lacks.
   ///
   /// One that is refused stays as it is: the server must start all the same.
-  private func reconcile(
-    _ plural: String, namespace: String = "", _ wanted: Value
-  ) async throws(StatusError) {
+  private func reconcile(_ wanted: Value) async throws(StatusError) {
+    let (plural, namespace) = ((wanted["kind"].string ?? "").lowercased() + "s", AnyObjectView(wanted).namespace)
     let apiVersion = "\(StandardRoles.group)/v1"
     let resource = try resource(apiVersion, plural)
     do throws(StatusError) {
@@ -413,6 +442,8 @@ struct Bootstrap: Sendable {
       for member in wanted.members where member.key != "metadata" {
         object[member.key] = member.value
       }
+      // Others add to a ConfigMap: the bootstrap signer its signatures.
+      for entry in old.value["data"].members { object["data"].setDefault(entry.key, to: entry.value) }
       for label in wanted["metadata"]["labels"].members {
         object["metadata"]["labels"][label.key] = label.value
       }

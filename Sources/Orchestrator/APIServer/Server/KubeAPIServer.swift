@@ -59,6 +59,7 @@ public final class KubeAPIServer: Sendable {
     public var audit: Audit?
     /// Whether new pods get a service account. Where no controllers run, there is none to get.
     public var givesServiceAccounts = true
+    public var kubelets = KubeletOptions()
     /// Nodes to write credentials for.
     public var nodes: [Node] = []
     public var limits = HTTPLimits()
