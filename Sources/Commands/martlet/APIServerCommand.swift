@@ -22,6 +22,10 @@ struct APIServerCommand: AsyncParsableCommand {
       administrator, the scheduler and the controllers, and a kubeconfig file for each of them in \
       DATA-DIR. Certificates that are near their end are renewed at start. Clients identify themselves by \
       certificate or by bearer token (DATA-DIR/pki/admin.token is the administrator's).
+
+      Where --tls-cert-file, --client-ca-file, --service-account-signing-key-file and \
+      --kubelet-client-certificate are given and no directory is, as by kubeadm, it uses these files alone, \
+      writes none, and listens on all addresses.
       """)
 
   @Option(help: "URLs of the store's members, separated by commas.")
@@ -44,11 +48,12 @@ struct APIServerCommand: AsyncParsableCommand {
   var dataDir: String?
 
   @OptionGroup var identity: APIServerIdentityFlags
+  @OptionGroup var peers: APIServerPeerFlags
   @OptionGroup var encryption: APIServerEncryptionFlags
   @OptionGroup var audit: APIServerAuditFlags
 
-  @Option(help: "Address to listen on; 0.0.0.0 or :: for all.")
-  var bindAddress = "127.0.0.1"
+  @Option(help: "Address to listen on; 0.0.0.0 or :: for all (default: 127.0.0.1; with kubeadm's files, all).")
+  var bindAddress: String?
 
   @Option(help: "Port to listen on.")
   var securePort = 6443
@@ -138,12 +143,15 @@ struct APIServerCommand: AsyncParsableCommand {
     guard (0...65_535).contains(securePort) else {
       throw UsageFailure("--secure-port \(securePort) is no port")
     }
-    guard (etcdCertfile == nil) == (etcdKeyfile == nil) else {
-      throw UsageFailure("--etcd-certfile and --etcd-keyfile go together")
-    }
-    var configuration = KubeAPIServer.Configuration(
-      dataDirectory: dataDir ?? identity.certDir ?? "martlet-apiserver", storeEndpoints: endpoints)
+    _ = try keyPair(etcdCertfile, etcdKeyfile, flags: "--etcd-certfile and --etcd-keyfile")
+    let files = [
+      identity.tlsCertFile, identity.clientCaFile, identity.serviceAccountSigningKeyFile, peers.kubeletClientCertificate,
+    ]
+    let directory = dataDir ?? identity.certDir ?? (files.contains(nil) ? "martlet-apiserver" : nil)
+    var configuration = KubeAPIServer.Configuration(dataDirectory: directory, storeEndpoints: endpoints)
+    configuration.kubelets.isKubeadmPKI = directory == nil
     try identity.apply(to: &configuration)
+    try peers.apply(to: &configuration)
     configuration.storeTLS = { [etcdCafile, etcdCertfile, etcdKeyfile] in
       HTTP2Transport.TLS(
         roots: try etcdCafile.map { TrustedAuthorities.rooted(pem: try Self.read($0, "--etcd-cafile")) } ?? "",
@@ -151,7 +159,6 @@ struct APIServerCommand: AsyncParsableCommand {
         key: try etcdKeyfile.map { try Self.read($0, "--etcd-keyfile") })
     }
     _ = try configuration.storeTLS()
-    if let etcdCertfile, let etcdKeyfile { try checkKeyPair(certificate: etcdCertfile, key: etcdKeyfile) }
     guard let compactionInterval = GoDuration.parse(etcdCompactionInterval),
       compactionInterval == .zero || compactionInterval >= .seconds(1)
     else {
@@ -160,7 +167,8 @@ struct APIServerCommand: AsyncParsableCommand {
           + "'\(etcdCompactionInterval)'")
     }
     configuration.compactionInterval = compactionInterval
-    configuration.bindAddress = bindAddress
+    let everywhere = advertiseAddress?.contains(":") == true ? "::" : "0.0.0.0"
+    configuration.bindAddress = bindAddress ?? (directory == nil ? everywhere : "127.0.0.1")
     configuration.port = securePort
     configuration.advertiseAddress = advertiseAddress
     configuration.extraHosts = certificateHost

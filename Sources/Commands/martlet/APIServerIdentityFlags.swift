@@ -18,8 +18,17 @@ struct APIServerIdentityFlags: ParsableArguments {
   @Option(help: "PEM file of authorities besides the cluster's own whose clients' certificates count.")
   var clientCaFile: String?
 
-  @Option(help: "PEM file of the P-256 key that signs service accounts' tokens (default: one that it makes).")
+  @Option(help: "PEM file of the RSA or P-256 key that signs service accounts' tokens (default: one that it makes).")
   var serviceAccountSigningKeyFile: String?
+
+  @Option(help: "PEM file of more keys whose tokens count; may be repeated.")
+  var serviceAccountKeyFile: [String] = []
+
+  @Option(help: "Whether a request without credentials is the user system:anonymous; else it gets 401.")
+  var anonymousAuth = true
+
+  @Option(help: "Whether the bootstrap tokens in kube-system count, by which nodes join.")
+  var enableBootstrapTokenAuth = true
 
   @Option(
     help: ArgumentHelp(
@@ -36,18 +45,25 @@ struct APIServerIdentityFlags: ParsableArguments {
   // What is always so here.
   @Option(help: .hidden) var allowPrivileged = "true"
   @Option(help: .hidden) var authorizationMode = "RBAC"
-  @Option(help: .hidden) var serviceAccountKeyFile: String?
+  @Option(help: .hidden) var enableAdmissionPlugins = ""
+
+  /// The admission plugins that are always on.
+  private static let plugins = """
+    NamespaceLifecycle LimitRanger ServiceAccount NodeRestriction TaintNodesByCondition PodSecurity Priority \
+    DefaultTolerationSeconds DefaultStorageClass StorageObjectInUseProtection PersistentVolumeClaimResize RuntimeClass \
+    CertificateApproval CertificateSigning DefaultIngressClass MutatingAdmissionWebhook ValidatingAdmissionPolicy \
+    ValidatingAdmissionWebhook ResourceQuota
+    """.split(separator: " ")
 
   func apply(to configuration: inout KubeAPIServer.Configuration) throws {
-    guard (tlsCertFile == nil) == (tlsPrivateKeyFile == nil) else {
-      throw UsageFailure("--tls-cert-file and --tls-private-key-file go together")
+    let flags = "--tls-cert-file and --tls-private-key-file"
+    configuration.certificateFiles = try keyPair(tlsCertFile, tlsPrivateKeyFile, flags: flags)
+    if tlsCertFile == nil, let certDir, FileManager.default.fileExists(atPath: "\(certDir)/apiserver.crt") {
+      configuration.certificateFiles = try keyPair("\(certDir)/apiserver.crt", "\(certDir)/apiserver.key", flags: flags)
     }
-    if let tlsCertFile, let tlsPrivateKeyFile {
-      configuration.certificateFiles = (tlsCertFile, tlsPrivateKeyFile)
-    } else if let certDir, FileManager.default.fileExists(atPath: "\(certDir)/apiserver.crt") {
-      configuration.certificateFiles = ("\(certDir)/apiserver.crt", "\(certDir)/apiserver.key")
-    }
-    if let (certificate, key) = configuration.certificateFiles { try checkKeyPair(certificate: certificate, key: key) }
+    configuration.tokenCheckFiles = serviceAccountKeyFile
+    configuration.allowsAnonymous = anonymousAuth
+    configuration.acceptsBootstrapTokens = enableBootstrapTokenAuth
     configuration.clientAuthorityFile = clientCaFile
     configuration.tokenKeyFile = serviceAccountSigningKeyFile
     guard !serviceAccountIssuer.contains(where: \.isEmpty) else {
@@ -60,6 +76,9 @@ struct APIServerIdentityFlags: ParsableArguments {
       throw UsageFailure("--disable-admission-plugins: \(other) can't be left out, only ServiceAccount can")
     }
     configuration.givesServiceAccounts = disabled.isEmpty
+    if let other = enableAdmissionPlugins.split(separator: ",").first(where: { !Self.plugins.contains($0) }) {
+      throw UsageFailure("--enable-admission-plugins: there is no plugin \(other) here")
+    }
     guard authorizationMode.split(separator: ",").contains("RBAC") else {
       throw UsageFailure("--authorization-mode \(authorizationMode): it is always Node,RBAC")
     }

@@ -5,3 +5,11 @@ import TransportSecurity
 func checkKeyPair(certificate: String, key: String) throws {
   do { _ = try TLSFile.pair(certificate: certificate, key: key) } catch { throw StartFailure("\(error)") }
 }
+
+/// The checked files of two flags that go together; nil where neither is given.
+func keyPair(_ certificate: String?, _ key: String?, flags: String) throws -> (certificate: String, key: String)? {
+  guard (certificate == nil) == (key == nil) else { throw UsageFailure("\(flags) go together") }
+  guard let certificate, let key else { return nil }
+  try checkKeyPair(certificate: certificate, key: key)
+  return (certificate, key)
+}

@@ -7,11 +7,10 @@ import Testing
 /// What a start of the server makes of the standard roles and bindings that are there.
 @Suite("Standard roles", .timeLimit(.minutes(2)))
 struct StandardRolesTests {
-  private static let all: [Value] =
-    StandardRoles.roles + StandardRoles.bindings + [StandardRoles.authenticationReader]
+  private static let all = StandardRoles.objects
 
-  private func standard(_ name: String) throws -> Value {
-    try #require(StandardRoles.roles.first { $0["metadata"]["name"].string == name })
+  private func standard(_ name: String, kind: String = "ClusterRole") throws -> Value {
+    try #require(Self.all.first { $0["kind"].string == kind && $0["metadata"]["name"].string == name })
   }
 
   /// The object as it is to become; null where it stays, or is made anew.
@@ -71,8 +70,8 @@ struct StandardRolesTests {
   }
 
   @Test("are bound to whom they should be, and to whom others bound them")
-  func bindings() {
-    let wanted = StandardRoles.bindings[0]
+  func bindings() throws {
+    let wanted = try standard("cluster-admin", kind: "ClusterRoleBinding")
     var binding = wanted
     let own: Value = ["apiGroup": Value(StandardRoles.group), "kind": "User", "name": "ann"]
     binding["subjects"] = [own]
@@ -113,10 +112,16 @@ struct StandardRolesTests {
       await server.stop()
       try result.get()
     }
-    let view = try standard("view")
+    let (name, view) = ("system:aggregate-to-view", try standard("system:aggregate-to-view"))
+    let own: Value = ["apiGroups": ["example.org"], "resources": ["birds"], "verbs": ["get"]]
     try await withServer { (client) async throws in
-      #expect(try await client.get(roles, name: "view")["rules"] == view["rules"])
-      try await client.patch(roles, name: "view", .merge, ["rules": []])
+      #expect(try await client.get(roles, name: name)["rules"] == view["rules"])
+      try await client.patch(roles, name: name, .merge, ["rules": []])
+      // As an earlier release left them, with a rule that somebody added.
+      try await client.patch(roles, name: "admin", .merge, ["rules": [own]])
+      for name in ["system:basic-user", "system:aggregate-to-admin", "system:aggregate-to-edit"] {
+        try await client.delete(roles, name: name)
+      }
       try await client.patch(
         roles, name: "edit", .merge,
         ["metadata": ["annotations": [StandardRoles.updateAnnotation: "false"]], "rules": []])
@@ -127,8 +132,11 @@ struct StandardRolesTests {
       try await client.create(bindings, binding)
     }
     try await withServer { (client) async throws in
-      #expect(try await client.get(roles, name: "view")["rules"] == view["rules"])
+      #expect(try await client.get(roles, name: name)["rules"] == view["rules"])
       #expect(try await client.get(roles, name: "edit")["rules"].isEmpty)
+      #expect(try await client.get(roles, name: "system:aggregate-to-edit")["rules"].isEmpty)
+      let moved = try await client.get(roles, name: "system:aggregate-to-admin")["rules"].elements
+      #expect(moved == [own] + (try standard("system:aggregate-to-admin")["rules"].elements))
       #expect(try await client.get(bindings, name: "cluster-admin")["roleRef"]["name"] == "cluster-admin")
     }
   }

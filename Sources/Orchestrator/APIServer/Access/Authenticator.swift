@@ -45,9 +45,12 @@ final class Authenticator: Sendable {
 
   private let tokens: [Data: UserInfo]
   private let lookUp: Lookup
+  /// Who shows nothing; nil where nobody may.
+  private let anonymous: UserInfo?
   private let certificates = Mutex<[Data: UserInfo]>([:])
 
-  init(tokens: [String: UserInfo], lookUp: @escaping Lookup = { _ in nil }) {
+  init(tokens: [String: UserInfo], allowsAnonymous: Bool = true, lookUp: @escaping Lookup = { _ in nil }) {
+    anonymous = allowsAnonymous ? .anonymous : nil
     self.lookUp = lookUp
     var digests: [Data: UserInfo] = [:]
     for (token, user) in tokens { digests[Self.digest(token)] = user }
@@ -56,7 +59,7 @@ final class Authenticator: Sendable {
 
   private static func digest(_ token: String) -> Data { Data(SHA256.hash(data: Data(token.utf8))) }
 
-  /// - Returns: nil where the request shows a token that is not known.
+  /// - Returns: nil where the request shows a token that is not known, or nothing where it must.
   func authenticate(_ request: HTTPRequest) async -> UserInfo? {
     if let sender = WebUI.sender { return sender.user }
     if let certificate = request.connection.clientCertificate,
@@ -64,9 +67,9 @@ final class Authenticator: Sendable {
     {
       return user
     }
-    guard let header = request.fields["Authorization"] else { return .anonymous }
+    guard let header = request.fields["Authorization"] else { return anonymous }
     let parts = header.split(separator: " ", maxSplits: 1, omittingEmptySubsequences: true)
-    guard parts.count == 2, parts[0].lowercased() == "bearer" else { return .anonymous }
+    guard parts.count == 2, parts[0].lowercased() == "bearer" else { return anonymous }
     return await user(ofToken: parts[1].trimmingCharacters(in: .whitespaces))
   }
 

@@ -1,5 +1,6 @@
 extension StandardRoles {
-  /// The roles and bindings that kube-apiserver 1.34 makes. A test compares them with a real server's.
+  /// The roles and bindings that kube-apiserver 1.34 makes; a test compares them with a real server's. The first role
+  /// is Martlet's own: in Kubernetes metrics-server brings one like it, under names that must stay free.
   ///
   /// A line that isn't indented names a ClusterRole, or `namespace/name` of a Role. The lines below it say:
   ///
@@ -16,6 +17,9 @@ extension StandardRoles {
   /// The verb `read` is get, list and watch; `write` is create, delete, deletecollection, patch and update. The group
   /// `core` is the empty one, and a group that ends with a dot goes on with `k8s.io`.
   static let table = """
+    martlet:aggregate-metrics-to-view
+      joins view
+      read metrics. nodes,pods
     admin
       gathers
     cluster-admin

@@ -6,10 +6,11 @@ struct TokenAuthenticator: Sendable {
   let tokens: ServiceAccountTokens
   let reader: ObjectReader
   let now: @Sendable () -> Timestamp
+  let acceptsBootstrapTokens: Bool
 
   /// The user of a token; nil where it is none of ours, or is not good any more.
   func user(of token: String) async -> UserInfo? {
-    if let parts = BootstrapTokens.parse(token) {
+    if acceptsBootstrapTokens, let parts = BootstrapTokens.parse(token) {
       let secret = try? await reader.find(
         "", "secrets", BootstrapTokens.namespace, BootstrapTokens.prefix + parts.id)
       return secret.flatMap { BootstrapTokens.user(parts, $0, now: now()) }

@@ -8,6 +8,7 @@ struct EncryptionFile: Sendable {
     static let interval: Duration = .milliseconds(500)
   }
 
+  /// Empty where there is neither a flag nor a data directory.
   private let path: String
   /// The file in the data directory need not be there, and is always followed.
   private let isDefault: Bool
@@ -15,9 +16,9 @@ struct EncryptionFile: Sendable {
   private let logger: Logger
 
   init(_ configuration: KubeAPIServer.Configuration, logger: Logger) {
-    path = configuration.encryptionFile ?? "\(configuration.dataDirectory)/pki/\(SecretsKeyFile.name)"
+    path = configuration.encryptionFile ?? configuration.dataDirectory.map { "\($0)/pki/\(SecretsKeyFile.name)" } ?? ""
     isDefault = configuration.encryptionFile == nil
-    isFollowed = isDefault || configuration.reloadsEncryptionFile
+    isFollowed = !path.isEmpty && (isDefault || configuration.reloadsEncryptionFile)
     self.logger = logger
   }
 

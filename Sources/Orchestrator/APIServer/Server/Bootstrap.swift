@@ -34,10 +34,10 @@ struct Bootstrap: Sendable {
   /// Whether the server's address is one of the endpoints.
   let publishesAddress: Bool
   let makesStandardObjects: Bool
-  /// The authority that signs here, in PEM.
-  let authorityPEM: String
-  /// The authority by which servers of other groups know this one, in PEM.
-  let frontProxyAuthorityPEM: String
+  /// The authority that signs here, in PEM. Nil where somebody else made it, who also tells of it in `cluster-info`.
+  let authorityPEM: String?
+  /// What servers of other groups read: see `ServerCredentials`.
+  let extensionAuthentication: Value
   let logger: Logger
 
   /// Tries until everything is there, then keeps the endpoints current until cancelled.
@@ -149,7 +149,9 @@ struct Bootstrap: Sendable {
       try await makeRoles()
       try await makeInfrastructure()
     }
-    try await put("v1", "configmaps", namespace: "kube-public", clusterInformation)
+    if let authorityPEM {
+      try await put("v1", "configmaps", namespace: "kube-public", clusterInformation(authorityPEM))
+    }
     try await ServiceClaimRepair(reader: reader).run()
     try await makeService()
   }
@@ -182,28 +184,31 @@ struct Bootstrap: Sendable {
       ])
     try await StandardFlowControl.keep(reader: reader, pipeline: pipeline)
     for version in Scheme.builtIn.groupVersions where version.group != APIServiceView.group {
-      try await ensure(
-        "\(APIServiceView.group)/v1", "apiservices",
-        APIServiceView.local(version, isCustom: false))
+      let service = APIServiceView.local(version, isCustom: false)
+      if version.group == ResourceDefinition.metricsGroup {
+        try await removeEarlier(service)
+      } else {
+        try await ensure("\(APIServiceView.group)/v1", "apiservices", service)
+      }
     }
-    try await put("v1", "configmaps", namespace: "kube-system", extensionAuthentication)
+    try await put(
+      "v1", "configmaps", namespace: "kube-system",
+      [
+        "kind": "ConfigMap", "apiVersion": "v1",
+        "metadata": ["name": Value(StandardRoles.authentication), "namespace": "kube-system"],
+        "data": extensionAuthentication,
+      ])
   }
 
-  /// How a server of another group knows that a request comes from here, and whose it is.
-  /// Source: Kubernetes, "Configure the Aggregation Layer".
-  private var extensionAuthentication: Value {
-    [
-      "kind": "ConfigMap", "apiVersion": "v1",
-      "metadata": ["name": Value(StandardRoles.authentication), "namespace": "kube-system"],
-      "data": [
-        "client-ca-file": Value(authorityPEM),
-        "requestheader-allowed-names": Value("[\(quoted(ClusterPKI.frontProxyName))]"),
-        "requestheader-client-ca-file": Value(frontProxyAuthorityPEM),
-        "requestheader-extra-headers-prefix": #"["X-Remote-Extra-"]"#,
-        "requestheader-group-headers": #"["X-Remote-Group"]"#,
-        "requestheader-username-headers": #"["X-Remote-User"]"#,
-      ],
-    ]
+  /// The metrics are served without an APIService: its name belongs to metrics-server, and Helm takes over no object.
+  /// Earlier releases made one.
+  private func removeEarlier(_ service: Value) async throws(StatusError) {
+    let resource = try resource("\(APIServiceView.group)/v1", "apiservices")
+    let key = resource.storageKey(namespace: "", name: AnyObjectView(service).name)
+    guard let old = try await reader.stored(at: key, of: resource), APIServiceView(old.value).isLocal else { return }
+    do throws(StatusError) { _ = try await pipeline.remove(old, of: resource, options) } catch  where error.code < 500 {
+      logger.warning("the metrics' APIService can't be removed", metadata: ["error": "\(error.message)"])
+    }
   }
 
   private func hasStorageClass() async throws(StatusError) -> Bool {
@@ -215,7 +220,7 @@ struct Bootstrap: Sendable {
 
   /// By which a machine that joins finds the authority; it proves it by the authority's hash that it was told.
   /// Source: kubeadm, "Token-based discovery with CA pinning".
-  private var clusterInformation: Value {
+  private func clusterInformation(_ authorityPEM: String) -> Value {
     let host = address.contains(":") ? "[\(address)]" : address
     let kubeconfig = """
       apiVersion: v1

@@ -21,8 +21,8 @@ import Synchronization
 /// on one store, and one may be replaced at any time.
 public final class KubeAPIServer: Sendable {
   public struct Configuration: Sendable {
-    /// Certificates and kubeconfig files.
-    public var dataDirectory: String
+    /// Certificates and kubeconfig files. Nil: the server makes none, and all that it needs is named below.
+    public var dataDirectory: String?
     public var storeEndpoints: [StoreClient.Endpoint]
     /// For `https` endpoints of the store.
     public var storeTLS: @Sendable () throws -> HTTP2Transport.TLS = { HTTP2Transport.TLS() }
@@ -47,6 +47,8 @@ public final class KubeAPIServer: Sendable {
     public var clientAuthorityFile: String?
     /// A file in PEM with the key by which service accounts' tokens are signed. Nil: the server makes it.
     public var tokenKeyFile: String?
+    /// Files in PEM with more keys whose tokens count.
+    public var tokenCheckFiles: [String] = []
     /// Who those tokens are from, the present name first. Empty: the cluster's usual name.
     public var tokenIssuers: [String] = []
     /// Whether the tokens of pods' usual volumes are good for a year instead of an hour.
@@ -59,7 +61,13 @@ public final class KubeAPIServer: Sendable {
     public var audit: Audit?
     /// Whether new pods get a service account. Where no controllers run, there is none to get.
     public var givesServiceAccounts = true
+    /// Files in PEM: the certificate that kubelets are shown, and its key. Nil: the server makes them.
+    public var nodeClientFiles: (certificate: String, key: String)?
     public var kubelets = KubeletOptions()
+    public var frontProxy = FrontProxyOptions()
+    /// Whether a request without credentials is the user `system:anonymous`; else it gets 401.
+    public var allowsAnonymous = true
+    public var acceptsBootstrapTokens = true
     /// Nodes to write credentials for.
     public var nodes: [Node] = []
     public var limits = HTTPLimits()
@@ -82,8 +90,8 @@ public final class KubeAPIServer: Sendable {
     /// Whether the server writes its address into the endpoints of the Service `kubernetes`, unless only this machine
     /// reaches it there.
     public var publishesAddress = true
-    /// Whether the server makes what people expect to find and it doesn't need itself: the cluster roles cluster-admin,
-    /// admin, edit and view, the priority levels of requests, the APIServices, and what servers of other groups read.
+    /// Whether the server makes what people expect to find and it doesn't need itself: the standard roles and
+    /// bindings, the priority levels of requests, the APIServices, and what servers of other groups read.
     public var makesStandardObjects = true
 
     /// What the audit log records, and where.
@@ -107,7 +115,7 @@ public final class KubeAPIServer: Sendable {
       }
     }
 
-    public init(dataDirectory: String, storeEndpoints: [StoreClient.Endpoint]) {
+    public init(dataDirectory: String?, storeEndpoints: [StoreClient.Endpoint]) {
       self.dataDirectory = dataDirectory
       self.storeEndpoints = storeEndpoints
     }
@@ -123,8 +131,8 @@ public final class KubeAPIServer: Sendable {
   private let serviceRange: AddressRange
   private let environment: ServerEnvironment
   private let health: HealthChecks
-  private let pki: ClusterPKI
-  private let frontProxyAuthorityPEM: String
+  /// As they were at the start.
+  private let credentials: ServerCredentials
   private let nodes: NodeConnector
   private let aggregation: Aggregation
   private let flows: FlowController
@@ -143,19 +151,14 @@ public final class KubeAPIServer: Sendable {
     self.configuration = configuration
     self.environment = environment
     self.logger = logger
-    pki = try Self.pki(configuration)
+    let credentials = try ServerCredentials(configuration, hosts: Self.hosts(configuration))
+    self.credentials = credentials
     guard let serviceRange = AddressRange(configuration.serviceRange) else {
       throw PKIError("the service range \(configuration.serviceRange) is no block of addresses")
     }
     self.serviceRange = serviceRange
-    tls = Mutex(try Self.tls(pki, configuration))
-    let nodeClient = try pki.ensureNodeClient()
-    var tokens = [
-      try pki.ensureAdminToken(): UserInfo(name: "kubernetes-admin", groups: ["system:masters"])
-    ]
-    if let path = configuration.tokenFile {
-      tokens.merge(try Authenticator.readTokenFile(Self.text(path), path: path)) { _, new in new }
-    }
+    tls = Mutex(credentials.tls)
+    let tokens = try credentials.staticTokens(configuration)
 
     let backend: any ObjectStore =
       given
@@ -176,9 +179,7 @@ public final class KubeAPIServer: Sendable {
       logger: logger)
     source.follow(cache)
     let roles = RoleAuthorizer(cache: cache)
-    let accountTokens = try ServiceAccountTokens(
-      pem: try configuration.tokenKeyFile.map(Self.text) ?? pki.ensureTokenKey(),
-      issuers: configuration.tokenIssuers, extendsExpiration: configuration.extendsTokenExpiration)
+    let accountTokens = try credentials.accountTokens(configuration)
     registry = Registry(
       scheme: scheme, store: store, cache: cache, roles: roles,
       allocation: ServiceAllocation(addresses: serviceRange, ports: configuration.servicePorts),
@@ -187,16 +188,18 @@ public final class KubeAPIServer: Sendable {
         unreachableSeconds: configuration.unreachableTolerationSeconds),
       givesServiceAccounts: configuration.givesServiceAccounts, environment: environment, logger: logger)
     health = HealthChecks(cache: cache)
-    nodes = try NodeConnector(credential: nodeClient, authority: pki.authorityPEM, group: group)
-    let frontProxy = try pki.frontProxy()
-    frontProxyAuthorityPEM = frontProxy.authorityPEM
+    nodes = try NodeConnector(credential: credentials.nodeClient, authority: credentials.authorityPEM, group: group)
     aggregation = Aggregation(
       cache: cache,
       connections: ExtensionConnections(
-        ServiceEndpoints(cache: cache), credential: try frontProxy.ensureFrontProxyClient(),
+        ServiceEndpoints(cache: cache), credential: credentials.frontProxyClient,
         random: environment.random))
-    let tokenAuthenticator = TokenAuthenticator(tokens: accountTokens, reader: registry.reader, now: environment.now)
-    let authenticator = Authenticator(tokens: tokens) { await tokenAuthenticator.user(of: $0) }
+    let tokenAuthenticator = TokenAuthenticator(
+      tokens: accountTokens, reader: registry.reader, now: environment.now,
+      acceptsBootstrapTokens: configuration.acceptsBootstrapTokens)
+    let authenticator = Authenticator(tokens: tokens, allowsAnonymous: configuration.allowsAnonymous) {
+      await tokenAuthenticator.user(of: $0)
+    }
     let nodeAuthorizer = NodeAuthorizer(authorizer: roles, reader: registry.reader)
     let reviews = Reviews(
       authenticator: authenticator, tokenAuthenticator: tokenAuthenticator, tokens: accountTokens, authorizer: roles,
@@ -310,7 +313,7 @@ public final class KubeAPIServer: Sendable {
   @discardableResult
   public func bind() async throws -> Int {
     let port = try await listener.bind()
-    try writeKubeconfigs(pki, port: port)
+    if let pki = credentials.pki { try writeKubeconfigs(pki, port: port) }
     logger.info(
       "serving", metadata: ["address": "\(Self.advertised(configuration))", "port": "\(port)"])
     return port
@@ -333,41 +336,16 @@ public final class KubeAPIServer: Sendable {
     }
   }
 
-  private static func pki(_ configuration: Configuration) throws -> ClusterPKI {
-    try ClusterPKI(
-      directory: configuration.dataDirectory, validity: configuration.certificateValidity)
-  }
-
-  private static func tls(
-    _ pki: ClusterPKI, _ configuration: Configuration
-  ) throws -> TLSSettings {
-    let server = try pki.ensureServer(hosts: hosts(configuration))
-    let given = configuration.certificateFiles
-    return TLSSettings(
-      certificateChain: try given.map { try text($0.certificate) } ?? server.certificatePEM,
-      privateKey: try given.map { try text($0.key) } ?? server.keyPEM,
-      clientRoots: try pki.authorityPEM + (configuration.clientAuthorityFile.map(text) ?? ""),
-      clientCertificates: .optional)
-  }
-
-  private static func text(_ path: String) throws -> String {
-    guard let data = FileManager.default.contents(atPath: path),
-      let text = String(data: data, encoding: .utf8)
-    else { throw PKIError("can't read \(path)") }
-    return text
-  }
-
   /// Renews what is about to end, and takes up what was put in its place. Clients follow their kubeconfig files.
   private func keepCertificates() async {
     while true {
       do { try await Task.sleep(for: configuration.certificateInterval) } catch { return }
       do {
-        let pki = try Self.pki(configuration)
-        let found = try Self.tls(pki, configuration)
-        try nodes.replaceCredential(by: try pki.ensureNodeClient(), authority: pki.authorityPEM)
-        aggregation.connections.replaceCredential(
-          by: try pki.frontProxy().ensureFrontProxyClient())
-        try writeKubeconfigs(pki, port: listener.boundPort ?? configuration.port)
+        let credentials = try ServerCredentials(configuration, hosts: Self.hosts(configuration))
+        let found = credentials.tls
+        try nodes.replaceCredential(by: credentials.nodeClient, authority: credentials.authorityPEM)
+        if let client = credentials.frontProxyClient { aggregation.connections.replaceCredential(by: client) }
+        if let pki = credentials.pki { try writeKubeconfigs(pki, port: listener.boundPort ?? configuration.port) }
         guard tls.withLock({ $0 }) != found else { continue }
         try listener.replaceTLS(by: found)
         tls.withLock { $0 = found }
@@ -447,8 +425,8 @@ public final class KubeAPIServer: Sendable {
       reader: registry.reader, pipeline: registry.pipeline, deleter: registry.deleter, serviceRange: serviceRange,
       health: health, address: address, port: listener.boundPort ?? configuration.port,
       publishesAddress: configuration.publishesAddress && isReachable,
-      makesStandardObjects: configuration.makesStandardObjects, authorityPEM: pki.authorityPEM,
-      frontProxyAuthorityPEM: frontProxyAuthorityPEM, logger: logger)
+      makesStandardObjects: configuration.makesStandardObjects, authorityPEM: credentials.pki?.authorityPEM,
+      extensionAuthentication: credentials.extensionAuthentication, logger: logger)
   }
 
   /// Serves until cancelled; then says for a while that it is about to stop, and drains.

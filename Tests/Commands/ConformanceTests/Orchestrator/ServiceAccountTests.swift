@@ -60,7 +60,7 @@ struct ServiceAccountTests {
     let read = try inside("wget -qO- \(header) \(address)/api/v1")
     #expect(read.output.contains("\"kind\": \"APIResourceList\""), "\(read)")
     let anonymous = try inside("wget -qO- \(address)/api/v1")
-    #expect(anonymous.errors.contains("401 Unauthorized"), "\(anonymous)")
+    #expect(anonymous.errors.contains("403 Forbidden"), "\(anonymous)")
 
     // A real client, which verifies the server by ca.crt and finds the rest by itself.
     let user = try inside("/kubectl auth whoami -o yaml")

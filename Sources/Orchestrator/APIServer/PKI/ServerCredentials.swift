@@ -1,0 +1,108 @@
+import Foundation
+import HTTPServer
+import KubeAPI
+
+/// The certificates and keys that an API server works with: the files that its flags name, and for the rest those of its
+/// data directory.
+///
+/// A server without a data directory has the named files alone, as kube-apiserver: no authority of its own whose
+/// certificates would count, and no administrator's token.
+struct ServerCredentials: Sendable {
+  /// The data directory's; nil without one.
+  let pki: ClusterPKI?
+  /// The cluster's authority, in PEM.
+  let authorityPEM: String
+  /// What the port is encrypted by.
+  let tls: TLSSettings
+  /// What the server shows to kubelets.
+  let nodeClient: ClusterPKI.Credential
+  /// What it shows to servers of other groups; nil for nothing.
+  let frontProxyClient: ClusterPKI.Credential?
+  /// How these know that a request comes from here, and whose it is: the data of the ConfigMap
+  /// `extension-apiserver-authentication`. Source: Kubernetes, "Configure the Aggregation Layer".
+  let extensionAuthentication: Value
+
+  /// Reads the files, and makes or renews those of the data directory.
+  ///
+  /// - Parameter hosts: for the certificate that the server makes for itself.
+  init(_ configuration: KubeAPIServer.Configuration, hosts: [String]) throws {
+    let pki = try configuration.dataDirectory.map {
+      try ClusterPKI(directory: $0, validity: configuration.certificateValidity)
+    }
+    let clientAuthorities = try configuration.clientAuthorityFile.map(Self.text)
+    let made = try pki?.ensureServer(hosts: hosts)
+    guard let server = try Self.credential(configuration.certificateFiles) ?? made,
+      let nodeClient = try Self.credential(configuration.nodeClientFiles) ?? pki?.ensureNodeClient(),
+      let authorityPEM = pki?.authorityPEM ?? clientAuthorities
+    else { throw PKIError("without a data directory all certificates must be given") }
+    self.pki = pki
+    self.authorityPEM = authorityPEM
+    self.nodeClient = nodeClient
+    tls = TLSSettings(
+      certificateChain: server.certificatePEM, privateKey: server.keyPEM,
+      clientRoots: (pki?.authorityPEM ?? "") + (clientAuthorities ?? ""), clientCertificates: .optional)
+
+    let given = configuration.frontProxy
+    let own = given.clientFiles == nil ? try pki?.frontProxy() : nil
+    frontProxyClient = try Self.credential(given.clientFiles) ?? own?.ensureFrontProxyClient()
+    var data: Value = ["client-ca-file": Value(tls.clientRoots)]
+    if let authority = try given.authorityFile.map(Self.text) ?? own?.authorityPEM {
+      func list(_ names: [String]) -> Value { Value(String(decoding: Value(names).json, as: UTF8.self)) }
+      data["requestheader-allowed-names"] = list(own == nil ? given.allowedNames : [ClusterPKI.frontProxyName])
+      data["requestheader-client-ca-file"] = Value(authority)
+      data["requestheader-extra-headers-prefix"] = list(given.extraPrefixes)
+      data["requestheader-group-headers"] = list(given.groupHeaders)
+      data["requestheader-username-headers"] = list(given.userHeaders)
+    }
+    extensionAuthentication = data
+  }
+
+  private static func credential(_ files: (certificate: String, key: String)?) throws -> ClusterPKI.Credential? {
+    try files.map {
+      ClusterPKI.Credential(
+        certificatePath: $0.certificate, keyPath: $0.key, certificatePEM: try text($0.certificate),
+        keyPEM: try text($0.key))
+    }
+  }
+
+  /// The keys of service accounts' tokens.
+  func accountTokens(_ configuration: KubeAPIServer.Configuration) throws -> ServiceAccountTokens {
+    guard let pem = try configuration.tokenKeyFile.map(Self.text) ?? pki?.ensureTokenKey() else {
+      throw PKIError("without a data directory the service account signing key must be given")
+    }
+    return try ServiceAccountTokens(
+      pem: pem, others: try configuration.tokenCheckFiles.flatMap { try TokenKey.all(in: Self.text($0), name: $0) },
+      issuers: configuration.tokenIssuers, extendsExpiration: configuration.extendsTokenExpiration)
+  }
+
+  /// The users of the tokens that never change.
+  func staticTokens(_ configuration: KubeAPIServer.Configuration) throws -> [String: UserInfo] {
+    var tokens: [String: UserInfo] = [:]
+    if let pki { tokens[try pki.ensureAdminToken()] = UserInfo(name: "kubernetes-admin", groups: ["system:masters"]) }
+    if let path = configuration.tokenFile {
+      tokens.merge(try Authenticator.readTokenFile(Self.text(path), path: path)) { _, new in new }
+    }
+    return tokens
+  }
+
+  private static func text(_ path: String) throws -> String {
+    guard let data = FileManager.default.contents(atPath: path), let text = String(data: data, encoding: .utf8)
+    else { throw PKIError("can't read \(path)") }
+    return text
+  }
+}
+
+/// How servers of other groups know the API server, by kube-apiserver's `--proxy-client-*` and `--requestheader-*`.
+public struct FrontProxyOptions: Sendable {
+  /// Files in PEM: what the server shows to them. Nil: it makes a certificate and an authority for it.
+  public var clientFiles: (certificate: String, key: String)?
+  /// A file in PEM of that certificate's authority.
+  public var authorityFile: String?
+  /// The common names that they are to accept; empty for any.
+  public var allowedNames: [String] = []
+  public var userHeaders = ["X-Remote-User"]
+  public var groupHeaders = ["X-Remote-Group"]
+  public var extraPrefixes = ["X-Remote-Extra-"]
+
+  public init() {}
+}
