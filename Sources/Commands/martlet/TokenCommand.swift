@@ -54,8 +54,10 @@ struct TokenCommand: ParsableCommand {
       let (id, secret) = (text(6), text(16))
       var data: Value = [
         "token-id": Value(id), "token-secret": Value(secret),
-        "usage-bootstrap-authentication": "true",
-        "auth-extra-groups": "system:bootstrappers:martlet:default-node-token",
+        "usage-bootstrap-authentication": "true", "usage-bootstrap-signing": "true",
+        // kubeadm's roles are bound to the second.
+        "auth-extra-groups":
+          "system:bootstrappers:martlet:default-node-token,system:bootstrappers:kubeadm:default-node-token",
       ]
       if !description.isEmpty { data["description"] = Value(description) }
       if life > .zero {

@@ -71,7 +71,7 @@ public struct ControllerManager: Sendable {
       AutoscalerController(context).run, ResourceQuotaController(context).run,
       TokenSecretController(context).run,
       LoadBalancerController(context, loadBalancer).run, NetworkPolicyController(context).run,
-      IngressController(context).run,
+      IngressController(context).run, BootstrapSigner(context).run, TokenCleaner(context).run,
     ]
     if let podCIDRAllocator { controllers.append(PodCIDRController(context, podCIDRAllocator).run) }
     // Last, so that it shares the informers that the others have asked for.

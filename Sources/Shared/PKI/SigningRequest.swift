@@ -12,9 +12,21 @@ public struct SigningRequest: Sendable {
 
   public let commonName: String
   public let organizations: [String]
-  /// Names and addresses that the certificate is to be good for, in words.
-  public let alternativeNames: [String]
   public let publicKey: Certificate.PublicKey
+  private let subject: DistinguishedName
+  private let names: [GeneralName]
+
+  /// Names and addresses that the certificate is to be good for, in words.
+  public var alternativeNames: [String] { names.map { "\($0)" } }
+  /// Whether each of them is a host's name or address, and not a mailbox or a URI.
+  public var namesOnlyHosts: Bool {
+    names.allSatisfy { name in
+      switch name {
+      case .dnsName, .ipAddress: true
+      default: false
+      }
+    }
+  }
 
   /// Reads a request and checks that its maker has the key.
   public init(pem: String) throws {
@@ -39,58 +51,46 @@ public struct SigningRequest: Sendable {
     commonName = name
     self.organizations = organizations
     let extensions = try request.attributes.extensionRequest?.extensions
-    alternativeNames = (try extensions?.subjectAlternativeNames)?.map { "\($0)" } ?? []
+    names = (try extensions?.subjectAlternativeNames).map(Array.init) ?? []
+    subject = request.subject
+  }
+
+  /// A certificate with the request's subject and alternative names, and none of its other extensions.
+  ///
+  /// - Parameter usages: as a CertificateSigningRequest words them.
+  public func certificate(
+    by authority: CertificateAuthority, usages: Set<String>, now: Date, validity: TimeInterval
+  ) throws -> Certificate {
+    let keyUsage = KeyUsage(
+      digitalSignature: usages.contains("digital signature"), keyEncipherment: usages.contains("key encipherment"))
+    let extensions = try Certificate.Extensions {
+      if keyUsage.digitalSignature || keyUsage.keyEncipherment { Critical(keyUsage) }
+      try ExtendedKeyUsage([usages.contains("server auth") ? .serverAuth : .clientAuth])
+      if !names.isEmpty { SubjectAlternativeNames(names) }
+    }
+    return try authority.sign(subject: subject, publicKey, extensions: extensions, now: now, validity: validity)
   }
 
   /// Makes a key and a request for it.
   ///
   /// - Returns: both in PEM.
   public static func make(
-    commonName: String, organizations: [String]
+    commonName: String, organizations: [String], hosts: [String] = []
   ) throws -> (request: String, key: String) {
     let key = P256.Signing.PrivateKey()
+    var attributes = CertificateSigningRequest.Attributes()
+    if !hosts.isEmpty {
+      let extensions = try Certificate.Extensions { SubjectAlternativeNames(hosts.map(GeneralName.init(host:))) }
+      attributes.insert(try CertificateSigningRequest.Attribute(ExtensionRequest(extensions: extensions)))
+    }
     let request = try CertificateSigningRequest(
       version: .v1,
       subject: try DistinguishedName {
         for organization in organizations { OrganizationName(organization) }
         CommonName(commonName)
       },
-      privateKey: Certificate.PrivateKey(key), attributes: CertificateSigningRequest.Attributes(),
+      privateKey: Certificate.PrivateKey(key), attributes: attributes,
       signatureAlgorithm: .ecdsaWithSHA256)
     return (try request.serializeAsPEM().pemString + "\n", key.pemRepresentation + "\n")
-  }
-}
-
-/// Certificates as files name them.
-public enum CertificateText {
-  public static func pem(_ certificate: Certificate) throws -> String {
-    try certificate.serializeAsPEM().pemString + "\n"
-  }
-
-  /// `sha256:` and the digest of the public key of the first certificate in a PEM text: what
-  /// `--ca-cert-hash` compares. Source: kubeadm, "Token-based discovery with CA pinning".
-  public static func publicKeyHash(_ pem: String) throws -> String {
-    var serializer = DER.Serializer()
-    do {
-      try serializer.serialize(try Certificate(pemEncoded: pem).publicKey)
-    } catch {
-      throw CertificationError("the authority's certificate can't be read: \(error)")
-    }
-    let digest = SHA256.hash(data: Data(serializer.serializedBytes))
-    return "sha256:" + digest.map { String(format: "%02x", $0) }.joined()
-  }
-
-  /// Whether a certificate belongs to a key, and how much of its life is left, from one to zero.
-  public static func life(
-    certificatePEM: String, keyPEM: String, secondsSinceEpoch: Int64
-  ) -> Double {
-    let now = Date(timeIntervalSince1970: TimeInterval(secondsSinceEpoch))
-    guard let certificate = try? Certificate(pemEncoded: certificatePEM),
-      let key = try? P256.Signing.PrivateKey(pemRepresentation: keyPEM),
-      certificate.publicKey == Certificate.PublicKey(key.publicKey)
-    else { return 0 }
-    let whole = certificate.notValidAfter.timeIntervalSince(certificate.notValidBefore)
-    let left = certificate.notValidAfter.timeIntervalSince(now)
-    return whole > 0 ? max(0, left / whole) : 0
   }
 }

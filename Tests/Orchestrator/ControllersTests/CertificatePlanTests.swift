@@ -11,9 +11,9 @@ struct CertificatePlanTests {
     _ subject: String, _ organizations: [String] = ["system:nodes"],
     signer: String = CertificatePlan.nodeClientSigner, by user: String,
     groups: [String] = ["system:authenticated"], usages: Value = ["digital signature", "client auth"],
-    conditions: [String] = []
+    conditions: [String] = [], hosts: [String] = []
   ) throws -> Value {
-    let pem = try SigningRequest.make(commonName: subject, organizations: organizations).request
+    let pem = try SigningRequest.make(commonName: subject, organizations: organizations, hosts: hosts).request
     return [
       "spec": [
         "request": Value(Base64.encode(pem.utf8)), "signerName": Value(signer), "usages": usages,
@@ -66,12 +66,12 @@ struct CertificatePlanTests {
   func signing() throws {
     let approved = ["Approved"]
     #expect(
-      decide(try request("system:node:n", by: "x", conditions: approved)) == .sign(isServer: false))
+      decide(try request("system:node:n", by: "x", conditions: approved)) == .sign)
     #expect(
       decide(
         try request(
           "jane", ["people"], signer: CertificatePlan.clientSigner, by: "jane", conditions: approved))
-        == .sign(isServer: false))
+        == .sign)
     for wrong in [
       try request("jane", ["system:masters"], signer: CertificatePlan.clientSigner, by: "jane", conditions: approved),
       try request("jane", by: "x", conditions: approved),
@@ -84,6 +84,48 @@ struct CertificatePlanTests {
       }
     }
     #expect(decide(try request("system:node:n", by: "x", conditions: ["Denied"])) == .leave)
+  }
+
+  @Test("names are signed for people and for a kubelet's port, and never without a person's approval")
+  func alternativeNames() throws {
+    func serving(_ signer: String, _ hosts: [String], _ conditions: [String]) throws -> CertificatePlan {
+      decide(
+        try request(
+          "system:node:n", signer: signer, by: "system:node:n", usages: ["digital signature", "server auth"],
+          conditions: conditions, hosts: hosts))
+    }
+    let (kubelet, hosts) = (CertificatePlan.kubeletServingSigner, ["n", "192.0.2.1"])
+    #expect(try serving(kubelet, hosts, []) == .leave)
+    #expect(try serving(kubelet, hosts, ["Approved"]) == .sign)
+    #expect(try serving(kubelet, [], ["Approved"]) == .fail(message: "DNS or IP subjectAltName is required"))
+    #expect(try serving(CertificatePlan.nodeServingSigner, hosts, []) == .leave)
+    #expect(try serving(CertificatePlan.nodeServingSigner, hosts, ["Approved"]) != .sign)
+    #expect(decide(try request("system:node:n", by: "x", conditions: ["Approved"], hosts: hosts)) != .sign)
+    let person = try request(
+      "jane", [], signer: CertificatePlan.clientSigner, by: "x", conditions: ["Approved"], hosts: hosts)
+    #expect(decide(person) == .sign)
+  }
+
+  @Test("cluster-info has the signatures of the tokens that may sign, and no others")
+  func signatures() {
+    func token(_ id: String, _ more: [String: String]) -> Value {
+      var data: Value = [:]
+      for (key, text) in more.merging(["token-id": id, "token-secret": "0123456789abcdef"], uniquingKeysWith: { $1 }) {
+        data[key] = Value(Base64.encode(text.utf8))
+      }
+      return [
+        "metadata": ["name": Value("bootstrap-token-\(id)"), "namespace": "kube-system"],
+        "type": "bootstrap.kubernetes.io/token", "data": data,
+      ]
+    }
+    let tokens = [
+      token("abcdef", ["usage-bootstrap-signing": "true"]), token("silent", [:]),
+      token("passed", ["usage-bootstrap-signing": "true", "expiration": "1970-01-01T00:00:01Z"]),
+    ]
+    let data = BootstrapSigner.signed(
+      ["kubeconfig": "text", "jws-kubeconfig-former": "x"], by: tokens, now: Timestamp(secondsSinceEpoch: 2))
+    let signature: Value = "eyJhbGciOiJIUzI1NiIsImtpZCI6ImFiY2RlZiJ9..v28Ea_KqmHOtFWksJ_4tbV6AFRNzMkrRUG_jsuLJz-4"
+    #expect(data == ["kubeconfig": "text", "jws-kubeconfig-abcdef": signature])
   }
 
   @Test("a request that isn't one is never approved")

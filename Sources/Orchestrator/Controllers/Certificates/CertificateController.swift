@@ -4,13 +4,12 @@ import KubeAPI
 import KubeClient
 import Logging
 
-/// Approves the certificates that nodes need, signs what is approved, and takes old requests and bootstrap tokens
-/// away.
+/// Approves the certificates that nodes need, signs what is approved, and takes old requests away.
 struct CertificateController: Sendable {
   enum Limits {
     /// Source: kube-controller-manager's `--cluster-signing-duration`.
     static let validity: TimeInterval = 365 * 86_400
-    /// How often old requests and tokens are looked for.
+    /// How often old requests are looked for.
     static let cleaning: Duration = .seconds(60)
     /// How long requests stay that are done, and those that nobody judges. Source: Kubernetes' csrcleaner.
     static let doneSeconds: Int64 = 3_600
@@ -59,15 +58,13 @@ struct CertificateController: Sendable {
       updated["status"]["conditions"].append(
         condition("Failed", reason: "SignerValidationFailure", message))
       try await context.client.update(.certificateSigningRequests, updated, subresource: "status")
-    case .sign(let isServer):
+    case .sign:
       guard let authority = context.authority else { return }
       let wish = try SigningRequest(pem: CertificatePlan.text(request))
       let asked = request["spec"]["expirationSeconds"].integer.map(TimeInterval.init)
-      let certificate = try authority.sign(
-        CertificateAuthority.Request(
-          commonName: wish.commonName, organizations: wish.organizations, isServer: isServer,
-          isClient: !isServer),
-        wish.publicKey, now: Date(), validity: min(asked ?? Limits.validity, Limits.validity))
+      let certificate = try wish.certificate(
+        by: authority, usages: Set(request["spec"]["usages"].strings), now: Date(),
+        validity: min(asked ?? Limits.validity, Limits.validity))
       let text = try CertificateText.pem(certificate)
       updated["status"]["certificate"] = Value(Base64.encode(text.utf8))
       try await context.client.update(.certificateSigningRequests, updated, subresource: "status")
@@ -93,17 +90,6 @@ struct CertificateController: Sendable {
         context.log.debug("an old request stays for now", metadata: ["error": "\(error)"])
       }
     }
-    do {
-      let tokens = try await context.client.list(
-        .secrets, namespace: "kube-system", fieldSelector: "type=bootstrap.kubernetes.io/token")
-      for secret in tokens["items"].elements where Self.isExpired(secret, now: now) {
-        try await context.client.delete(
-          .secrets, namespace: "kube-system", name: AnyObjectView(secret).name,
-          uid: AnyObjectView(secret).uid)
-      }
-    } catch {
-      context.log.debug("bootstrap tokens were not cleaned", metadata: ["error": "\(error)"])
-    }
   }
 
   static func isOld(_ request: Value, now: Timestamp) -> Bool {
@@ -113,13 +99,5 @@ struct CertificateController: Sendable {
     guard isJudged else { return now.since(created) > .seconds(Limits.pendingSeconds) }
     let judged = conditions.compactMap { $0["lastUpdateTime"].timestamp }.max()
     return now.since(judged ?? created) > .seconds(Limits.doneSeconds)
-  }
-
-  static func isExpired(_ secret: Value, now: Timestamp) -> Bool {
-    guard let bytes = secret["data"]["expiration"].string.flatMap({ Base64.decode($0) }) else {
-      return false
-    }
-    guard let end = try? Timestamp(String(decoding: bytes, as: UTF8.self)) else { return true }
-    return end <= now
   }
 }

@@ -3,28 +3,30 @@ import KubeAPI
 
 /// What becomes of a request for a certificate.
 ///
-/// Three signers are known here:
+/// Four signers are known here:
 ///
 /// | signer | what for | approved by itself |
 /// |---|---|---|
 /// | `kubernetes.io/kube-apiserver-client-kubelet` | a node's requests to the API server | for a machine that joins with a bootstrap token, and for a node that renews its own |
 /// | `martlet.io/node-serving` | a node's own port | for that very node |
+/// | `kubernetes.io/kubelet-serving` | the same, with host names and addresses | never |
 /// | `kubernetes.io/kube-apiserver-client` | people | never |
 ///
-/// A certificate for a node's port has no host names in it: the API server, its only client, compares the subject.
-/// So nobody can have a certificate made by which a node passes for another server, whatever it is called.
+/// What is approved by itself has no host names in it: the API server compares the subject. So a node can't have a
+/// certificate made by which it passes for another server, unless a person approves it.
 /// Source: Kubernetes, "Certificates and Certificate Signing Requests", "TLS bootstrapping".
 enum CertificatePlan: Equatable {
   case leave
   /// Write the condition Approved.
   case approve(message: String)
   /// Sign and write the certificate.
-  case sign(isServer: Bool)
+  case sign
   /// Write the condition Failed: it can't be signed.
   case fail(message: String)
 
   static let nodeClientSigner = "kubernetes.io/kube-apiserver-client-kubelet"
   static let nodeServingSigner = "martlet.io/node-serving"
+  static let kubeletServingSigner = "kubernetes.io/kubelet-serving"
   static let clientSigner = "kubernetes.io/kube-apiserver-client"
   private static let nodePrefix = "system:node:"
 
@@ -34,7 +36,7 @@ enum CertificatePlan: Equatable {
     _ request: Value, isLiving: (_ node: String) -> Bool
   ) -> CertificatePlan {
     let signer = request["spec"]["signerName"].string ?? ""
-    guard [nodeClientSigner, nodeServingSigner, clientSigner].contains(signer),
+    guard [nodeClientSigner, nodeServingSigner, kubeletServingSigner, clientSigner].contains(signer),
       request["status"]["certificate"].isEmpty
     else { return .leave }
     let types = request["status"]["conditions"].elements.compactMap { $0["type"].string }
@@ -48,8 +50,8 @@ enum CertificatePlan: Equatable {
     if let problem = problem(wish, usages, signer) {
       return isApproved ? .fail(message: problem) : .leave
     }
-    if isApproved { return .sign(isServer: signer == nodeServingSigner) }
-    guard signer != clientSigner else { return .leave }
+    if isApproved { return .sign }
+    guard signer != clientSigner, signer != kubeletServingSigner else { return .leave }
     if request["spec"]["username"].string == wish.commonName {
       return .approve(
         message: signer == nodeServingSigner
@@ -75,11 +77,14 @@ enum CertificatePlan: Equatable {
   private static func problem(
     _ wish: SigningRequest, _ usages: Set<String>, _ signer: String
   ) -> String? {
-    let purpose = signer == nodeServingSigner ? "server auth" : "client auth"
+    let purpose = [nodeServingSigner, kubeletServingSigner].contains(signer) ? "server auth" : "client auth"
     guard usages.contains(purpose),
       usages.isSubset(of: [purpose, "digital signature", "key encipherment"])
     else { return "the usages must be \(purpose), digital signature and perhaps key encipherment" }
-    guard wish.alternativeNames.isEmpty else {
+    if signer == kubeletServingSigner {
+      if wish.alternativeNames.isEmpty { return "DNS or IP subjectAltName is required" }
+      if !wish.namesOnlyHosts { return "email and URI subjectAltNames are not allowed" }
+    } else if signer != clientSigner, !wish.alternativeNames.isEmpty {
       return "subject alternative names are not allowed: \(wish.alternativeNames.joined(separator: ", "))"
     }
     guard !wish.commonName.isEmpty else { return "the subject has no common name" }
