@@ -1,6 +1,7 @@
 import Foundation
 import HTTPServer
 import KubeAPI
+import PKI
 import Testing
 
 @testable import APIServer
@@ -27,16 +28,18 @@ struct NodeLogTests {
 
   /// Runs a node on a port that the Node's status tells, with the given certificate.
   private func withNode(
-    certificate: String = "node-1", handler: @escaping HTTPListener.Handler,
+    certificate: String = "node-1", selfSigned: (certificate: String, key: String)? = nil,
+    kubeletAuthority: String? = nil, handler: @escaping HTTPListener.Handler,
     body: (ServerFixture) async throws -> Void
   ) async throws {
-    let server = try await ServerFixture(store: MemoryStore())
+    let server = try await ServerFixture(store: MemoryStore()) { $0.kubelets.authorityPEM = kubeletAuthority }
     let pki = try ClusterPKI(directory: server.directory.path)
     let credential = try pki.ensureNode(name: certificate, addresses: ["127.0.0.1"])
     let node = HTTPListener(
       address: "127.0.0.1", port: 0,
       tls: TLSSettings(
-        certificateChain: credential.certificatePEM, privateKey: credential.keyPEM,
+        certificateChain: selfSigned?.certificate ?? credential.certificatePEM,
+        privateKey: selfSigned?.key ?? credential.keyPEM,
         clientRoots: pki.authorityPEM, clientCertificates: .required), handler: handler)
     let port = try await node.bind()
     let running = Task { try await node.run() }
@@ -181,6 +184,34 @@ struct NodeLogTests {
       #expect(outcome.code == 1)
       #expect(outcome.output.contains("is not system:node:node-1"))
       #expect(!outcome.output.contains("forged"))
+    }
+  }
+
+  @Test(
+    "are taken from a port with a self-signed certificate only as its Node and the flags allow",
+    .enabled(if: KubectlTranscripts.hasKubectl, "there is no kubectl on the PATH"), arguments: [false, true])
+  func selfSigned(hasAuthority: Bool) async throws {
+    let own = try CertificateText.selfSigned(commonName: "system:node:node-1", hosts: ["127.0.0.1"], seconds: 600)
+    let other = try CertificateText.selfSigned(commonName: "other", hosts: ["127.0.0.1"], seconds: 600).certificate
+    try await withNode(selfSigned: own, kubeletAuthority: hasAuthority ? other : nil) { _ in
+      .text(200, "written")
+    } body: { server in
+      func isTaken(after command: String) async throws -> Bool {
+        try await kubectl("\(command) && kubectl get --raw /api/v1/namespaces/default/pods/p/log", server)
+          .output.contains("written")
+      }
+      func runs(_ runtime: String) -> String {
+        "patch node node-1 --subresource=status --type=merge "
+          + #"-p '{"status":{"nodeInfo":{"containerRuntimeVersion":"\#(runtime)://1"}}}'"#
+      }
+      func announces(_ certificate: String) throws -> String {
+        "annotate --overwrite node node-1 martlet.io/serving-key=\(try CertificateText.publicKeyHash(certificate))"
+      }
+      var taken: [Bool] = []
+      for command in [runs("containerd"), runs("crun"), try announces(other), try announces(own.certificate)] {
+        taken.append(try await isTaken(after: command))
+      }
+      #expect(taken == [!hasAuthority, false, false, !hasAuthority])
     }
   }
 }

@@ -6,6 +6,7 @@ import NIOPosix
 import Testing
 
 @testable import NodeAgent
+@testable import SPDY
 
 @Suite("SPDY/3.1") struct SPDYTests {
   @Test func `the dictionary is the standard's`() {
@@ -49,7 +50,7 @@ import Testing
         .opened(
           stream: 3, headers: Self.headers + [SPDYHeader(name: "requestid", value: "0")],
           isLast: true),
-        .data(stream: 1, Array("hello".utf8), isLast: false), .ping(9),
+        .data(stream: 1, Array("hello".utf8), isLast: false), .accepted(stream: 5), .ping(9),
         .data(stream: 1, [], isLast: true), .reset(stream: 3), .goAway,
       ])
   }

@@ -9,6 +9,8 @@ import KubeAPI
 /// | pods: delete, evict, change the status | its own; no labels, by which others find pods |
 /// | nodes: create, change | itself; no taints, nor labels by which people choose where pods go |
 /// | volumes: create, delete | its own, for claims that were given to it |
+/// | leases, CSINodes: create | its own |
+/// | claims: change the status | what tells of a resize |
 ///
 /// No role lifts these limits. `NodeAuthorizer` limits what nodes read. Source: Kubernetes, `NodeRestriction` in
 /// "Admission Control in Kubernetes".
@@ -64,6 +66,9 @@ struct NodeRestriction: Sendable {
     case ("coordination.k8s.io", "leases"):
       if name == node { return }
       why = "can only access node lease with the same name as the requesting node"
+    case ("storage.k8s.io", "csinodes"):
+      if name == node { return }
+      why = "can only access CSINode with the same name as the requesting node"
     case ("", "pods"):
       if !object["metadata"]["annotations"].has(ServiceAccountAdmission.mirrorAnnotation) {
         why =
@@ -101,6 +106,8 @@ struct NodeRestriction: Sendable {
     switch (resource.kind.group, resource.plural) {
     case ("", "pods") where subresource == "status" && !keys.isEmpty:
       why = "node \(quoted(node)) cannot update labels through pod status"
+    case ("", "persistentvolumeclaims") where withoutResize(object["status"]) != withoutResize(old["status"]):
+      why = "node \(quoted(node)) is not allowed to update fields other than status.quantity and status.conditions"
     case ("", "nodes"):
       if object["spec"]["taints"] != old["spec"]["taints"] {
         why = "node \(quoted(node)) is not allowed to modify taints"
@@ -116,6 +123,12 @@ struct NodeRestriction: Sendable {
     default: return
     }
     throw .forbidden(resource.groupResource, name: old["metadata"]["name"].string ?? "", why: why)
+  }
+
+  private static func withoutResize(_ status: Value) -> Value {
+    var status = status
+    for key in ["capacity", "conditions", "allocatedResources", "allocatedResourceStatuses"] { status.remove(key) }
+    return status
   }
 
   /// What a pod refers to that a mirror pod may not; secrets and accounts are refused whoever makes it.

@@ -6,13 +6,12 @@ import NIOHTTP1
 import NIOPosix
 import NIOSSL
 import NIOTLS
+import PKI
 import Synchronization
-import X509
 
 /// Requests from the API server to a node's port: HTTPS with the API server's client certificate.
 ///
-/// The node must show a certificate of the cluster's authority that was made for that very node
-/// (`system:node:NAME`), so a node can't be mistaken for another one whatever its address is.
+/// ``NodeIdentity`` says what the node must show.
 final class NodeConnector: Sendable {
   enum Limits {
     static let connect: TimeAmount = .seconds(5)
@@ -20,37 +19,49 @@ final class NodeConnector: Sendable {
     static let answer: TimeAmount = .seconds(30)
   }
 
-  private let current: Mutex<NIOSSLContext>
-  var context: NIOSSLContext { current.withLock { $0 } }
+  /// The same client certificate, with three opinions of the server's.
+  private struct Contexts {
+    /// Trusts the cluster's authority, and that of `--kubelet-certificate-authority`.
+    let cluster: NIOSSLContext
+    /// Trusts the latter alone; nil without the flag.
+    let kubelets: NIOSSLContext?
+    let unverified: NIOSSLContext
+
+    init(_ credential: ClusterPKI.Credential, _ authority: String, _ options: KubeletOptions) throws {
+      func context(trusting authorities: String?) throws -> NIOSSLContext {
+        var configuration = TLSConfiguration.makeClientConfiguration()
+        configuration.trustRoots = .certificates(
+          try authorities.map { try NIOSSLCertificate.fromPEMBytes(Array($0.utf8)) } ?? [])
+        // `NodeIdentity` checks the name.
+        configuration.certificateVerification = authorities == nil ? .none : .noHostnameVerification
+        configuration.certificateChain = try NIOSSLCertificate.fromPEMBytes(Array(credential.certificatePEM.utf8))
+          .map { .certificate($0) }
+        configuration.privateKey = .privateKey(try NIOSSLPrivateKey(bytes: Array(credential.keyPEM.utf8), format: .pem))
+        return try NIOSSLContext(configuration: configuration)
+      }
+      cluster = try context(trusting: authority + "\n" + (options.authorityPEM ?? ""))
+      kubelets = try options.authorityPEM.map(context)
+      unverified = try context(trusting: nil)
+    }
+  }
+
+  private let contexts: Mutex<Contexts>
+  private let options: KubeletOptions
   let group: MultiThreadedEventLoopGroup
 
   init(
-    credential: ClusterPKI.Credential, authority: String, group: MultiThreadedEventLoopGroup
+    credential: ClusterPKI.Credential, authority: String, options: KubeletOptions = KubeletOptions(),
+    group: MultiThreadedEventLoopGroup
   ) throws {
-    current = Mutex(try Self.context(credential, authority))
+    contexts = Mutex(try Contexts(credential, authority, options))
+    self.options = options
     self.group = group
   }
 
   /// Shows nodes another certificate from now on.
   func replaceCredential(by credential: ClusterPKI.Credential, authority: String) throws {
-    let new = try Self.context(credential, authority)
-    current.withLock { $0 = new }
-  }
-
-  private static func context(
-    _ credential: ClusterPKI.Credential, _ authority: String
-  ) throws -> NIOSSLContext {
-    var configuration = TLSConfiguration.makeClientConfiguration()
-    configuration.trustRoots = .certificates(
-      try NIOSSLCertificate.fromPEMBytes(Array(authority.utf8)))
-    // The name is checked below, against the node's own.
-    configuration.certificateVerification = .noHostnameVerification
-    configuration.certificateChain = try NIOSSLCertificate.fromPEMBytes(
-      Array(credential.certificatePEM.utf8)
-    ).map { .certificate($0) }
-    configuration.privateKey = .privateKey(
-      try NIOSSLPrivateKey(bytes: Array(credential.keyPEM.utf8), format: .pem))
-    return try NIOSSLContext(configuration: configuration)
+    let new = try Contexts(credential, authority, options)
+    contexts.withLock { $0 = new }
   }
 
   /// Where a node listens, from its status.
@@ -58,31 +69,39 @@ final class NodeConnector: Sendable {
     var name: String
     var host: String
     var port: Int
+    /// Whether the node says that it runs another runtime than Martlet's. One that says nothing counts as ours.
+    var isKubelet: Bool
+    /// The hash of the key of a certificate that the node has signed itself.
+    var servingKey: String?
 
     /// - Returns: nil where the node hasn't told.
-    init?(node: Value) {
+    init?(node: Value, preferring types: [String] = KubeletOptions().preferredAddressTypes) {
       let addresses = node["status"]["addresses"].elements
-      func first(_ type: String) -> String? {
-        addresses.first { $0["type"].string == type }?["address"].string
-      }
-      guard let name = node["metadata"]["name"].string,
-        let host = first("InternalIP") ?? first("ExternalIP") ?? first("Hostname"),
+      let hosts = types.compactMap { type in addresses.first { $0["type"].string == type }?["address"].string }
+      guard let name = node["metadata"]["name"].string, let host = hosts.first,
         let port = node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].int,
         (1...65_535).contains(port)
       else { return nil }
       self.name = name
       self.host = host
       self.port = port
+      let runtime = node["status"]["nodeInfo"]["containerRuntimeVersion"].string ?? ""
+      isKubelet = !runtime.isEmpty && !runtime.hasPrefix("crun://")
+      servingKey = node["metadata"]["annotations"][CertificateText.servingKeyAnnotation].string
     }
   }
 
-  /// Whether the other end of a connection has shown the certificate of that very node.
-  static func isNode(_ name: String, at context: ChannelHandlerContext) -> Bool {
-    guard
-      let handler = try? context.pipeline.syncOperations.handler(type: NIOSSLClientHandler.self),
-      let bytes = try? handler.peerCertificate?.toDERBytes()
-    else { return false }
-    return Authenticator.subject(of: bytes)?.name == "system:node:\(name)"
+  func address(of node: Value) -> Address? { Address(node: node, preferring: options.preferredAddressTypes) }
+
+  /// How a node's certificate is verified, and what it must say; nil for anything.
+  func trust(in address: Address) -> (context: NIOSSLContext, identity: NodeIdentity?) {
+    let contexts = contexts.withLock { $0 }
+    if address.isKubelet {
+      guard let verifying = contexts.kubelets else { return (contexts.unverified, nil) }
+      return (verifying, .host(address.host))
+    }
+    if let key = address.servingKey, contexts.kubelets == nil { return (contexts.unverified, .key(hash: key)) }
+    return (contexts.cluster, .subject(node: address.name))
   }
 
   /// Sends a GET and waits for the head of the answer.
@@ -100,7 +119,7 @@ final class NodeConnector: Sendable {
     _ head: HTTPRequestHead, body: StreamedBody? = nil, timeout: TimeAmount = Limits.answer, to address: Address
   ) async throws -> NodeAnswer {
     let answer = NodeAnswer()
-    let context = context
+    let (context, identity) = trust(in: address)
     let channel = try await ClientBootstrap(group: group)
       .connectTimeout(Limits.connect)
       .channelOption(.socketOption(.tcp_nodelay), value: 1)
@@ -111,7 +130,7 @@ final class NodeConnector: Sendable {
             try NIOSSLClientHandler(context: context, serverHostname: nil))
           try pipeline.addHTTPClientHandlers()
           try pipeline.addHandler(
-            NodeExchange(head, body: body, node: address.name, answer: answer))
+            NodeExchange(head, body: body, node: identity, answer: answer))
         }
       }
       .connect(host: address.host, port: address.port).get()
@@ -230,10 +249,10 @@ private final class NodeExchange: ChannelInboundHandler {
 
   private let request: HTTPRequestHead
   private let body: StreamedBody?
-  private let node: String
+  private let node: NodeIdentity?
   private let answer: NodeAnswer
 
-  init(_ request: HTTPRequestHead, body: StreamedBody?, node: String, answer: NodeAnswer) {
+  init(_ request: HTTPRequestHead, body: StreamedBody?, node: NodeIdentity?, answer: NodeAnswer) {
     self.request = request
     self.body = body
     self.node = node
@@ -243,11 +262,8 @@ private final class NodeExchange: ChannelInboundHandler {
   func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
     context.fireUserInboundEventTriggered(event)
     guard case .handshakeCompleted? = event as? TLSUserEvent else { return }
-    guard NodeConnector.isNode(node, at: context) else {
-      answer.finish(
-        .failure(
-          HTTPServerError(
-            .connectionClosed, "the server at the node's address is not system:node:\(node)")))
+    if let failure = node?.failure(at: context) {
+      answer.finish(.failure(failure))
       context.close(promise: nil)
       return
     }

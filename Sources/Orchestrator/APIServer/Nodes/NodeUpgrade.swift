@@ -26,9 +26,11 @@ enum NodeUpgradeAnswer: Sendable {
 extension NodeConnector {
   /// Sends a client's upgrade request on to a node.
   ///
-  /// - Parameter uri: path and query at the node.
+  /// - Parameters:
+  ///   - fields: what is asked for instead of the client's protocols; nil for those.
+  ///   - uri: path and query at the node.
   func upgrade(
-    _ request: HTTPRequest, uri: String, to address: Address
+    _ request: HTTPRequest, fields: HTTPFields?, uri: String, to address: Address
   ) async throws -> NodeUpgradeAnswer {
     var head = HTTPRequestHead(
       version: .http1_1, method: HTTPMethod(rawValue: request.method), uri: uri)
@@ -36,7 +38,7 @@ extension NodeConnector {
     head.headers.add(name: "User-Agent", value: "martlet-apiserver")
     head.headers.add(name: "Connection", value: "Upgrade")
     // Only what the upgrade itself needs: the client's credentials are not the node's to see.
-    for field in request.fields.fields {
+    for field in (fields ?? request.fields).fields {
       let name = field.name.lowercased()
       if name == "upgrade" || name.hasPrefix("sec-websocket-")
         || name == "x-stream-protocol-version"
@@ -45,8 +47,13 @@ extension NodeConnector {
       }
     }
     if request.method == "POST" { head.headers.add(name: "Content-Length", value: "0") }
+    return try await upgrade(head, to: address)
+  }
+
+  func upgrade(_ head: HTTPRequestHead, to address: Address) async throws -> NodeUpgradeAnswer {
+    let (context, identity) = trust(in: address)
     return try await Self.upgrade(
-      head, host: address.host, port: address.port, tls: context, node: address.name, group: group)
+      head, host: address.host, port: address.port, tls: context, node: identity, group: group)
   }
 
   /// Asks a server to leave HTTP.
@@ -57,7 +64,7 @@ extension NodeConnector {
   ///   - node: whose certificate the server must show; nil for any that `tls` takes.
   static func upgrade(
     _ head: HTTPRequestHead, host: String, port: Int, tls: NIOSSLContext?, serverName: String? = nil,
-    node: String?, group: MultiThreadedEventLoopGroup
+    node: NodeIdentity?, group: MultiThreadedEventLoopGroup
   ) async throws -> NodeUpgradeAnswer {
     // An address isn't allowed as the name that SNI asks for; it is verified all the same.
     let name = serverName.flatMap { (try? SocketAddress(ipAddress: $0, port: 0)) == nil ? $0 : nil }
@@ -123,7 +130,7 @@ private final class NodeUpgrade: ChannelInboundHandler, RemovableChannelHandler 
 
   private let request: HTTPRequestHead
   private let isSecure: Bool
-  private let node: String?
+  private let node: NodeIdentity?
   private let promise: EventLoopPromise<NodeUpgradeAnswer>
   private let removeHTTP: (ChannelHandlerContext) -> Void
   private var head: HTTPResponseHead?
@@ -131,7 +138,7 @@ private final class NodeUpgrade: ChannelInboundHandler, RemovableChannelHandler 
   private var isAnswered = false
 
   init(
-    _ request: HTTPRequestHead, isSecure: Bool, node: String?, promise: EventLoopPromise<NodeUpgradeAnswer>,
+    _ request: HTTPRequestHead, isSecure: Bool, node: NodeIdentity?, promise: EventLoopPromise<NodeUpgradeAnswer>,
     removeHTTP: @escaping (ChannelHandlerContext) -> Void
   ) {
     self.request = request
@@ -149,12 +156,7 @@ private final class NodeUpgrade: ChannelInboundHandler, RemovableChannelHandler 
   func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
     context.fireUserInboundEventTriggered(event)
     guard case .handshakeCompleted? = event as? TLSUserEvent else { return }
-    if let node, !NodeConnector.isNode(node, at: context) {
-      return fail(
-        context,
-        HTTPServerError(
-          .connectionClosed, "the server at the node's address is not system:node:\(node)"))
-    }
+    if let failure = node?.failure(at: context) { return fail(context, failure) }
     send(context)
   }
 

@@ -4,20 +4,22 @@ import KubeAPI
 /// Finds the kubelet and the container that a request for a pod's log or streams goes to.
 enum PodLocation {
   /// Where the node of a pod listens.
-  static func nodeAddress(of pod: StoredObject, _ reader: ObjectReader) throws(StatusError) -> NodeConnector.Address {
+  static func nodeAddress(
+    of pod: StoredObject, _ reader: ObjectReader, _ nodes: NodeConnector
+  ) throws(StatusError) -> NodeConnector.Address {
     let nodeName = pod.value["spec"]["nodeName"].string ?? ""
     guard !nodeName.isEmpty else {
       throw .badRequest("pod \(pod.name) does not have a host assigned")
     }
     guard let node = reader.node(named: nodeName)
     else { throw .notFound(GroupResource(group: "", resource: "nodes"), name: nodeName) }
-    guard let address = NodeConnector.Address(node: node) else {
+    guard let address = nodes.address(of: node) else {
       throw .serviceUnavailable("node \(nodeName) has not told where it listens")
     }
     return address
   }
 
-  /// The container that a request names, or the only one that there is.
+  /// The container that a request names, or the only one besides init and ephemeral containers.
   static func container(
     of pod: Value, _ target: RequestTarget
   ) throws(StatusError) -> String {
@@ -31,14 +33,9 @@ enum PodLocation {
       }
       return wanted
     }
-    guard names[0].count == 1, names[1].isEmpty, names[2].isEmpty else {
-      var text =
-        "a container name must be specified for pod \(name), choose one of: "
-        + "[\(names[0].joined(separator: " "))]"
-      if !names[1].isEmpty {
-        text += " or one of the init containers: [\(names[1].joined(separator: " "))]"
-      }
-      throw .badRequest(text)
+    guard names[0].count == 1 else {
+      let all = (names[1] + names[0] + names[2]).joined(separator: " ")
+      throw .badRequest("a container name must be specified for pod \(name), choose one of: [\(all)]")
     }
     return names[0][0]
   }

@@ -16,9 +16,11 @@ struct PodLogHandler: Sendable {
   /// A container's log, passed through from the node as it comes.
   func get(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
     guard let pod = try await reader.current(call) else { throw call.notFound }
+    let query = try Self.logQuery(call.request.target, pod: pod.name)
     let container = try PodLocation.container(of: pod.value, call.request.target)
-    let address = try PodLocation.nodeAddress(of: pod, reader)
-    let query = try Self.logQuery(call.request.target)
+    // A pod without a node has written nothing yet, which is no error.
+    if PodView(pod.value).nodeName.isEmpty { return HTTPResponse(status: 204, fields: [:], body: .bytes([])) }
+    let address = try PodLocation.nodeAddress(of: pod, reader, nodes)
     let socket = try LogSocket(call.request)
     let uri = "/containerLogs/\(pod.namespace)/\(pod.name)/\(container)\(query)"
     let answer: NodeAnswer
@@ -40,7 +42,7 @@ struct PodLogHandler: Sendable {
       })
   }
 
-  private static func logQuery(_ target: RequestTarget) throws(StatusError) -> String {
+  private static func logQuery(_ target: RequestTarget, pod: String) throws(StatusError) -> String {
     var items: [String] = []
     var errors: [FieldError] = []
     for (name, isNumber) in logOptions {
@@ -70,7 +72,7 @@ struct PodLogHandler: Sendable {
     }
     if !errors.isEmpty {
       throw .invalid(
-        GroupVersionKind(group: "", version: "v1", kind: "PodLogOptions"), name: "", errors)
+        GroupVersionKind(group: "", version: "v1", kind: "PodLogOptions"), name: pod, errors)
     }
     return items.isEmpty ? "" : "?" + items.joined(separator: "&")
   }

@@ -11,7 +11,7 @@ struct PodStreamHandler: Sendable {
   /// Exec, attach and port-forward: the connection is passed through to the pod's node as it is.
   ///
   /// What flows on it (WebSocket or SPDY, and what they carry) is between the client and the node; here it
-  /// is decided who may, and where to.
+  /// is decided who may, and where to. Only what a kubelet doesn't speak is translated (``StreamTranslation``).
   func connect(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
     guard let pod = try await reader.current(call) else { throw call.notFound }
     try await dynamicAdmission.admitConnect(call)
@@ -47,13 +47,14 @@ struct PodStreamHandler: Sendable {
       throw .badRequest(
         "cannot \(call.info.subresource) a container in a completed pod; current phase is \(phase)")
     }
+    let address = try PodLocation.nodeAddress(of: pod, reader, nodes)
     guard let wanted = call.request.fields["Upgrade"], !wanted.isEmpty else {
       throw .badRequest("Upgrade request required")
     }
-    let address = try PodLocation.nodeAddress(of: pod, reader)
+    let translation = address.isKubelet ? StreamTranslation(call.request, subresource: call.info.subresource) : nil
     let answer: NodeUpgradeAnswer
     do {
-      answer = try await nodes.upgrade(call.request, uri: uri, to: address)
+      answer = try await nodes.upgrade(call.request, fields: translation?.fields, uri: uri, to: address)
     } catch {
       throw .internalError("error dialing backend: \(error)")
     }
@@ -66,7 +67,7 @@ struct PodStreamHandler: Sendable {
       case 404: throw StatusError(code: 404, reason: .notFound, message: message)
       default: throw .internalError(message)
       }
-    case .upgraded: return answer.response
+    case .upgraded(_, let node): return translation?.response(from: node) ?? answer.response
     }
   }
 }

@@ -15,7 +15,7 @@ struct NodeProxyHandler: Sendable {
       throw call.notFound
     }
     try await dynamicAdmission.admitConnect(call)
-    guard let address = NodeConnector.Address(node: node) else {
+    guard let address = nodes.address(of: node) else {
       throw .serviceUnavailable("node \(wanted.name) has not told where it listens")
     }
     guard wanted.port.isEmpty || wanted.port == "\(address.port)" else {
@@ -25,12 +25,7 @@ struct NodeProxyHandler: Sendable {
       call.request, to: ServiceEndpoints.Address(host: address.host, port: address.port),
       behind: call.request.target.segments.count - call.info.rest.count)
     do {
-      if exchange.isUpgrade {
-        return try await NodeConnector.upgrade(
-          exchange.upgrade, host: address.host, port: address.port, tls: nodes.context, node: address.name,
-          group: nodes.group
-        ).response
-      }
+      if exchange.isUpgrade { return try await nodes.upgrade(exchange.upgrade, to: address).response }
       let outgoing = exchange.outgoing
       var head = exchange.head(of: outgoing)
       if outgoing.stream != nil, !head.headers.contains(name: "content-length") {

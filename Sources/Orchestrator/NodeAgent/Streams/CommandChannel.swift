@@ -1,6 +1,6 @@
 import HTTPServer
 import KubeAPI
-import Synchronization
+import SPDY
 
 /// The protocols of "Remote command" as they differ in their last word: the newer ones tell the end as a Status, the
 /// others say only what went wrong, as text.
@@ -220,7 +220,7 @@ final class SPDYCommandChannel: CommandChannel {
         if id == streams["resize"], let resize = CommandInput(resize: bytes) { return resize }
       case .reset(let id) where id == streams["stdin"]: return .ended
       case .goAway: return nil
-      case .opened, .reset, .ping: break
+      case .opened, .accepted, .reset, .ping: break
       }
     }
     return nil
@@ -242,43 +242,4 @@ final class SPDYCommandChannel: CommandChannel {
     }
     connection.close()
   }
-}
-
-/// SPDY over a byte stream: one reader, any number of writers.
-final class SPDYConnection: Sendable {
-  private let stream: ByteStream
-  private let reader = Mutex(SPDYReader())
-  private let writer = Mutex(SPDYWriter())
-  private let putBack = Mutex<SPDYEvent?>(nil)
-
-  init(_ stream: ByteStream) { self.stream = stream }
-
-  /// The next event, pings apart, which are answered here; nil at the end.
-  func next() async throws -> SPDYEvent? {
-    let back = putBack.withLock { event in
-      defer { event = nil }
-      return event
-    }
-    if let back { return back }
-    while true {
-      let event = try reader.withLock { (reader) throws(SPDYError) in try reader.next() }
-      switch event {
-      case .ping(let id)?: try await send(SPDYWriter.ping(id))
-      case let event?: return event
-      case nil:
-        guard let bytes = try await stream.read() else { return nil }
-        reader.withLock { $0.add(bytes) }
-      }
-    }
-  }
-
-  /// Has `next` return an event once more.
-  func unread(_ event: SPDYEvent) { putBack.withLock { $0 = event } }
-
-  func reply(to id: UInt32) async throws {
-    try await send(writer.withLock { $0.reply(to: id) })
-  }
-
-  func send(_ frame: [UInt8]) async throws { try await stream.write(frame) }
-  func close() { stream.close() }
 }

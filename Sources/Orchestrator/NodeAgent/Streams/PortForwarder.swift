@@ -1,4 +1,5 @@
 import HTTPServer
+import SPDY
 import Synchronization
 
 /// Connections from a client's ports to a pod's: SPDY streams in pairs, one for data, one for errors.
@@ -65,7 +66,7 @@ struct PortForwarder: Sendable {
             target.connection.close()
           }
         case .goAway: break loop
-        case .ping: break
+        case .accepted, .ping: break
         }
       }
     } catch {

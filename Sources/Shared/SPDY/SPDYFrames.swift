@@ -1,5 +1,4 @@
 import Compression
-import Primitives
 
 /// What SPDY/3.1's frames say, as far as Kubernetes' streams use it.
 ///
@@ -7,17 +6,24 @@ import Primitives
 /// length (24)`; data frames: `0 | stream (31 bits) | flags (8) | length (24)`. Header blocks are one zlib
 /// stream for each direction, primed with a dictionary that the standard prints. Flow control windows are
 /// left out, as in the library that Kubernetes' clients use: its peers neither count nor announce them.
-enum SPDYEvent: Equatable, Sendable {
+public enum SPDYEvent: Equatable, Sendable {
   case opened(stream: UInt32, headers: [SPDYHeader], isLast: Bool)
+  /// The other side has taken a stream that this one opened. Kubernetes drops data that comes before.
+  case accepted(stream: UInt32)
   case data(stream: UInt32, [UInt8], isLast: Bool)
   case reset(stream: UInt32)
   case ping(UInt32)
   case goAway
 }
 
-struct SPDYHeader: Equatable, Sendable {
-  var name: String
-  var value: String
+public struct SPDYHeader: Equatable, Sendable {
+  public var name: String
+  public var value: String
+
+  public init(name: String, value: String) {
+    self.name = name
+    self.value = value
+  }
 }
 
 struct SPDYError: Error, Equatable, CustomStringConvertible {
@@ -97,7 +103,7 @@ struct SPDYReader: ~Copyable {
       // Their headers mean nothing to us, but the zlib stream must not lose them.
       try need(4)
       _ = try inflater.headers(payload[(start + 4)...])
-      return nil
+      return type == FrameType.reply ? .accepted(stream: word(start) & 0x7FFF_FFFF) : nil
     case FrameType.reset:
       try need(8)
       return .reset(stream: word(start) & 0x7FFF_FFFF)
@@ -117,7 +123,7 @@ struct SPDYReader: ~Copyable {
 }
 
 /// Writes frames.
-struct SPDYWriter: ~Copyable {
+public struct SPDYWriter: ~Copyable {
   private var deflater = HeaderDeflater()
 
   /// The acceptance of a stream that the other side opened, without headers.
@@ -126,18 +132,18 @@ struct SPDYWriter: ~Copyable {
     return Self.control(2, Self.word(stream) + block)
   }
 
-  /// A new stream; for clients, and for tests.
+  /// A new stream, as clients open them.
   mutating func open(_ stream: UInt32, _ headers: [SPDYHeader], isLast: Bool = false) -> [UInt8] {
     let block = deflater.block(headers)
     return Self.control(
       1, Self.word(stream) + [0, 0, 0, 0, 0, 0] + block, flags: isLast ? 1 : 0)
   }
 
-  static func data(_ stream: UInt32, _ bytes: [UInt8], isLast: Bool = false) -> [UInt8] {
+  public static func data(_ stream: UInt32, _ bytes: [UInt8], isLast: Bool = false) -> [UInt8] {
     word(stream & 0x7FFF_FFFF) + word(UInt32(bytes.count) | (isLast ? 1 << 24 : 0)) + bytes
   }
 
-  static func reset(_ stream: UInt32) -> [UInt8] { control(3, word(stream) + word(5)) }
+  public static func reset(_ stream: UInt32) -> [UInt8] { control(3, word(stream) + word(5)) }
   static func ping(_ id: UInt32) -> [UInt8] { control(6, word(id)) }
   static func goAway() -> [UInt8] { control(7, word(0) + word(0)) }
 

@@ -1,0 +1,93 @@
+import HTTPServer
+import SPDY
+
+/// Serves the WebSocket protocols that a kubelet doesn't speak, by speaking SPDY to it, as kube-apiserver does.
+///
+/// Martlet's nodes speak them themselves. Source: Kubernetes, KEP-4006, "Transition from SPDY to WebSockets".
+struct StreamTranslation: Sendable {
+  private static let command = "v5.channel.k8s.io"
+  private static let tunnel = "SPDY/3.1+portforward.k8s.io"
+  /// A stream's type, by the number of its channel in a WebSocket.
+  private static let streamTypes = ["stdin", "stdout", "stderr", "error", "resize"]
+  /// The channel on which a client says which other one it has closed.
+  private static let closing: UInt8 = 255
+
+  private let handshake: WebSocketHandshake
+  /// The channels of a command; none for forwarded ports.
+  private let channels: [UInt8]
+
+  /// - Returns: nil for a request that a kubelet understands as it is.
+  init?(_ request: HTTPRequest, subresource: String) {
+    let isTunnel = subresource == "portforward"
+    guard let handshake = try? WebSocketHandshake(request),
+      handshake.offers.contains(isTunnel ? Self.tunnel : Self.command)
+    else { return nil }
+    self.handshake = handshake
+    let target = request.target
+    let hasTerminal = target.isTrue("tty")
+    let isWanted = [
+      target.isTrue("stdin"), target.isTrue("stdout"), target.isTrue("stderr") && !hasTerminal, true, hasTerminal,
+    ]
+    channels = isTunnel ? [] : isWanted.indices.filter { isWanted[$0] }.map { UInt8($0) }
+  }
+
+  /// What the kubelet is asked for.
+  var fields: HTTPFields {
+    ["Upgrade": "SPDY/3.1", "X-Stream-Protocol-Version": channels.isEmpty ? "portforward.k8s.io" : "v4.channel.k8s.io"]
+  }
+
+  /// The answer for the client, once the kubelet has left HTTP.
+  func response(from node: ByteStream) -> HTTPResponse {
+    handshake.response(protocolName: channels.isEmpty ? Self.tunnel : Self.command) { client in
+      // In a tunnel the messages carry SPDY's own bytes.
+      if channels.isEmpty { return await ByteStream.join(client, node) }
+      try? await translate(client, SPDYConnection(node))
+      client.close()
+      node.close()
+    }
+  }
+
+  /// Clients' streams have odd numbers.
+  private static func stream(of channel: UInt8) -> UInt32 { UInt32(channel) * 2 + 1 }
+
+  private func translate(_ client: ByteStream, _ node: SPDYConnection) async throws {
+    for channel in channels {
+      try await node.open(
+        Self.stream(of: channel), [SPDYHeader(name: "streamtype", value: Self.streamTypes[Int(channel)])])
+    }
+    let (opened, open) = AsyncStream.makeStream(of: Void.self)
+    try await withThrowingTaskGroup(of: Void.self) { group in
+      group.addTask {
+        for await _ in opened {}
+        try await passInput(from: client, to: node)
+      }
+      group.addTask {
+        // An empty message on the first channel that the client reads tells it that the streams are there.
+        try await client.write([channels.first { $0 > 0 } ?? 3])
+        var unaccepted = Set(channels.map(Self.stream))
+        while let event = try await node.next(), event != .goAway {
+          if case .accepted(let id) = event, unaccepted.remove(id) != nil, unaccepted.isEmpty { open.finish() }
+          if case .data(let id, let bytes, _) = event, !bytes.isEmpty,
+            let channel = channels.first(where: { Self.stream(of: $0) == id })
+          {
+            try await client.write([channel] + bytes)
+          }
+        }
+      }
+      try await group.next()
+      group.cancelAll()
+    }
+  }
+
+  /// Returns when the client has gone. A node that reads no more is no end: its output still counts.
+  private func passInput(from client: ByteStream, to node: SPDYConnection) async throws {
+    while let message = try await client.read() {
+      guard message.count > 1 else { continue }
+      let isClosing = message[0] == Self.closing
+      let channel = message[isClosing ? 1 : 0]
+      guard channels.contains(channel), channel == 0 || channel == 4 else { continue }
+      let bytes = isClosing ? [] : Array(message.dropFirst())
+      try? await node.send(SPDYWriter.data(Self.stream(of: channel), bytes, isLast: isClosing))
+    }
+  }
+}

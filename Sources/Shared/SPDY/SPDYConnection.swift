@@ -1,0 +1,45 @@
+import HTTPServer
+import Synchronization
+
+/// SPDY over a byte stream: one reader, any number of writers.
+public final class SPDYConnection: Sendable {
+  private let stream: ByteStream
+  private let reader = Mutex(SPDYReader())
+  private let writer = Mutex(SPDYWriter())
+  private let putBack = Mutex<SPDYEvent?>(nil)
+
+  public init(_ stream: ByteStream) { self.stream = stream }
+
+  /// The next event, pings apart, which are answered here; nil at the end.
+  public func next() async throws -> SPDYEvent? {
+    let back = putBack.withLock { event in
+      defer { event = nil }
+      return event
+    }
+    if let back { return back }
+    while true {
+      let event = try reader.withLock { (reader) throws(SPDYError) in try reader.next() }
+      switch event {
+      case .ping(let id)?: try await send(SPDYWriter.ping(id))
+      case let event?: return event
+      case nil:
+        guard let bytes = try await stream.read() else { return nil }
+        reader.withLock { $0.add(bytes) }
+      }
+    }
+  }
+
+  /// Has `next` return an event once more.
+  public func unread(_ event: SPDYEvent) { putBack.withLock { $0 = event } }
+
+  public func open(_ id: UInt32, _ headers: [SPDYHeader]) async throws {
+    try await send(writer.withLock { $0.open(id, headers) })
+  }
+
+  public func reply(to id: UInt32) async throws {
+    try await send(writer.withLock { $0.reply(to: id) })
+  }
+
+  public func send(_ frame: [UInt8]) async throws { try await stream.write(frame) }
+  public func close() { stream.close() }
+}
