@@ -13,6 +13,12 @@ public final class EventRecorder: Sendable {
     case warning = "Warning"
   }
 
+  /// kube-apiserver refuses an event with a longer message, or with a longer name of who reports it.
+  private static let messageBytes = 1_024
+  private static let instanceBytes = 128
+  /// What was done, by the reason, where Kubernetes has a word for that. Otherwise the reason stands for it.
+  private static let actions = ["Scheduled": "Binding", "FailedScheduling": "Scheduling", "Preempted": "Preempting"]
+
   private let client: APIClient
   private let component: @Sendable (Value) -> String
   private let host: String
@@ -76,7 +82,7 @@ public final class EventRecorder: Sendable {
         try await client.patch(
           .events, namespace: namespace, name: name, .merge,
           [
-            "count": Value(count), "lastTimestamp": Value(now), "message": Value(message),
+            "count": Value(count), "lastTimestamp": Value(now), "message": Self.cut(message, to: Self.messageBytes),
           ])
         return correlator.withLock { $0.note(told, name: name, count: count) }
       } catch let error as StatusError where error.code == 404 {
@@ -100,12 +106,13 @@ public final class EventRecorder: Sendable {
     let event: Value = [
       "kind": "Event", "apiVersion": "v1",
       "metadata": ["name": Value(name), "namespace": Value(namespace)],
-      "involvedObject": involved, "reason": Value(reason), "message": Value(text),
+      "involvedObject": involved, "reason": Value(reason), "message": Self.cut(text, to: Self.messageBytes),
       "type": Value(kind.rawValue), "source": source, "count": 1, "firstTimestamp": Value(now),
       "lastTimestamp": Value(now),
-      // Clients of events.k8s.io insist on it.
+      // Clients of events.k8s.io insist on the time, and with it kube-apiserver insists on the other three.
       "eventTime": Value(now.microDescription), "reportingComponent": Value(component),
-      "reportingInstance": Value(host),
+      "reportingInstance": Self.cut(host.isEmpty ? "\(component)-\(Self.machine)" : host, to: Self.instanceBytes),
+      "action": Value(Self.actions[reason] ?? reason),
     ]
     do {
       try await client.create(.events, namespace: namespace, event, answer: .metadata)
@@ -113,6 +120,21 @@ public final class EventRecorder: Sendable {
     } catch {
       log.debug("an event was lost", metadata: ["error": "\(error)"])
     }
+  }
+
+  private static let machine: String = {
+    var name = [UInt8](repeating: 0, count: 256)
+    _ = name.withUnsafeMutableBytes { gethostname($0.assumingMemoryBound(to: CChar.self).baseAddress!, 255) }
+    return String(decoding: name.prefix { $0 != 0 }, as: UTF8.self)
+  }()
+
+  /// A text that ends in " ..." where it was too long.
+  static func cut(_ text: String, to bytes: Int) -> Value {
+    guard text.utf8.count > bytes else { return Value(text) }
+    let all = Array(text.utf8)
+    var end = bytes - 4
+    while end > 0, all[end] & 0xC0 == 0x80 { end -= 1 }
+    return Value(String(decoding: all[..<end], as: UTF8.self) + " ...")
   }
 }
 
