@@ -7,9 +7,12 @@ public struct DomainNameQuery: Sendable {
 
     public static let address = RecordType(rawValue: 1)
     public static let alias = RecordType(rawValue: 5)
+    public static let zone = RecordType(rawValue: 6)
     public static let pointer = RecordType(rawValue: 12)
+    public static let text = RecordType(rawValue: 16)
     public static let longAddress = RecordType(rawValue: 28)
     public static let service = RecordType(rawValue: 33)
+    static let options = RecordType(rawValue: 41)
     public static let any = RecordType(rawValue: 255)
   }
 
@@ -20,6 +23,11 @@ public struct DomainNameQuery: Sendable {
     case noSuchName = 3
   }
 
+  /// Bytes of an answer over UDP, for a client that names no size. Source: RFC 1035, section 4.2.1.
+  private static let plainDatagram = 512
+  /// And the most for one that does. Source: RFC 6891, section 6.2.5.
+  private static let largestDatagram = 4_096
+
   /// The name, in lower case, with dots between its labels and none at its end.
   public let name: String
   public let type: RecordType
@@ -28,6 +36,11 @@ public struct DomainNameQuery: Sendable {
   private let flags: UInt16
   /// As it came, in the client's own spelling.
   private let question: ArraySlice<UInt8>
+  /// What the client's OPT record says (EDNS); nil without one.
+  private let options: (datagram: Int, version: UInt16)?
+
+  /// How long an answer over UDP may be.
+  public var datagramLimit: Int { min(max(options?.datagram ?? 0, Self.plainDatagram), Self.largestDatagram) }
 
   /// - Throws: `DomainNameMessageError` for anything but one question about the Internet.
   public init(_ message: [UInt8]) throws(DomainNameMessageError) {
@@ -36,11 +49,25 @@ public struct DomainNameQuery: Sendable {
     flags = try reader.number()
     guard flags & 0xF800 == 0 else { throw reader.failure("this is no question") }
     guard try reader.number() == 1 else { throw reader.failure("there must be one question") }
-    try reader.skip(6)
+    let records = Int(try reader.number()) + Int(try reader.number()) + Int(try reader.number())
     name = try reader.name().lowercased()
     type = RecordType(rawValue: try reader.number())
     guard try reader.number() == 1 else { throw reader.failure("the question is about another net") }
     question = message[DomainNameMessage.headerBytes..<reader.position]
+    options = try? Self.options(among: records, &reader)
+  }
+
+  private static func options(
+    among records: Int, _ reader: inout DomainNameReader
+  ) throws(DomainNameMessageError) -> (datagram: Int, version: UInt16)? {
+    for _ in 0..<records {
+      _ = try reader.name()
+      let (type, size, version) = (try reader.number(), try reader.number(), try reader.number() & 0xFF)
+      try reader.skip(2)
+      try reader.skip(Int(try reader.number()))
+      if type == RecordType.options.rawValue { return (Int(size), version) }
+    }
+    return nil
   }
 
   /// The bytes of a question about a name, for another server.
@@ -57,29 +84,41 @@ public struct DomainNameQuery: Sendable {
   /// - Parameters:
   ///   - records: those that don't fit into `limit` are left out, and the answer says so: the client then asks
   ///     again over TCP.
+  ///   - authority: the zone's record, where there is nothing to tell.
+  ///   - additional: what the client would ask for next. It is left out silently where it doesn't fit.
   public func answer(
-    _ records: [DomainNameRecord], _ outcome: Outcome = .found, limit: Int = 65_535
+    _ records: [DomainNameRecord], _ outcome: Outcome = .found, authority: [DomainNameRecord] = [],
+    additional: [DomainNameRecord] = [], limit: Int = 65_535
   ) -> [UInt8] {
+    // Only version 0 of EDNS is known. The code BADVERS, 16, has its upper bits in the OPT record.
+    let isKnownVersion = options?.version ?? 0 == 0
+    var ownOptions: [UInt8] = []
+    if options != nil {
+      let numbers = [RecordType.options.rawValue, UInt16(Self.largestDatagram), isKnownVersion ? 0 : 0x0100, 0, 0]
+      ownOptions = [0] + numbers.flatMap(DomainNameRecord.number)
+    }
+    let room = limit - DomainNameMessage.headerBytes - question.count - ownOptions.count
     var body: [UInt8] = []
-    var count: UInt16 = 0
+    var counts: [UInt16] = [0, 0, options == nil ? 0 : 1]
     var isCut = false
-    for record in records {
-      let bytes = record.bytes(question: name)
-      guard DomainNameMessage.headerBytes + question.count + body.count + bytes.count <= limit else {
-        isCut = true
-        break
+    sections: for (section, records) in [records, authority, additional].enumerated() where isKnownVersion {
+      for record in records {
+        let bytes = record.bytes(question: name)
+        guard body.count + bytes.count <= room else {
+          isCut = section == 0
+          break sections
+        }
+        body += bytes
+        counts[section] += 1
       }
-      body += bytes
-      count += 1
     }
     // An answer, by who has authority here, and who also passes questions on.
-    var flags: UInt16 = 0x8480 | UInt16(outcome.rawValue)
+    var flags: UInt16 = 0x8480 | UInt16(isKnownVersion ? outcome.rawValue : 0)
     flags |= self.flags & 0x0100
     if isCut { flags |= 0x0200 }
-    var answer: [UInt8] = []
-    for number in [id, flags, 1, count, 0, 0] { answer += DomainNameRecord.number(number) }
+    var answer = ([id, flags, 1] + counts).flatMap(DomainNameRecord.number)
     answer += question
-    return answer + body
+    return answer + body + ownOptions
   }
 }
 
@@ -91,6 +130,10 @@ public struct DomainNameRecord: Sendable, Hashable {
     case alias(String)
     case pointer(String)
     case service(ServiceRecord)
+    /// At most 255 bytes.
+    case text(String)
+    /// SOA. Clients remember that a name is missing for as long as this record may be kept.
+    case zone(server: String, contact: String)
   }
 
   /// The name that it is about, without a dot at its end.
@@ -106,6 +149,7 @@ public struct DomainNameRecord: Sendable, Hashable {
   }
 
   static func number(_ number: UInt16) -> [UInt8] { [UInt8(number >> 8), UInt8(number & 0xFF)] }
+  static func longNumber(_ long: UInt32) -> [UInt8] { number(UInt16(long >> 16)) + number(UInt16(long & 0xFFFF)) }
 
   /// A name as the wire has it: each part with its length before it.
   static func labels(_ name: String) -> [UInt8] {
@@ -136,10 +180,18 @@ public struct DomainNameRecord: Sendable, Hashable {
       data =
         Self.number(record.priority) + Self.number(record.weight) + Self.number(record.port)
         + Self.labels(record.target)
+    case .text(let text):
+      type = .text
+      data = [UInt8(clamping: text.utf8.count)] + text.utf8.prefix(255)
+    case .zone(let server, let contact):
+      type = .zone
+      // Serial, refresh, retry and expiry are for secondary servers, of which there are none.
+      let times: [UInt32] = [1, 7_200, 1_800, 86_400, seconds]
+      data = Self.labels(server) + Self.labels(contact) + times.flatMap(Self.longNumber)
     }
     var bytes = name == question ? [0xC0, UInt8(DomainNameMessage.headerBytes)] : Self.labels(name)
     bytes += Self.number(type.rawValue) + [0, 1]
-    bytes += Self.number(UInt16(seconds >> 16)) + Self.number(UInt16(seconds & 0xFFFF))
+    bytes += Self.longNumber(seconds)
     return bytes + Self.number(UInt16(data.count)) + data
   }
 }

@@ -43,7 +43,7 @@ import Testing
       return records.map { record in
         switch record.content {
         case .address(let bytes): bytes.map(String.init).joined(separator: ".")
-        case .alias(let name), .pointer(let name): name
+        case .alias(let name), .pointer(let name), .text(let name), .zone(let name, _): name
         case .service(let service): "\(service.target):\(service.port)"
         }
       }.joined(separator: " ")
@@ -55,11 +55,11 @@ import Testing
     arguments: [
       ("web.shop.svc.cluster.local", "10.96.0.7"), ("db.shop.svc.cluster.local", "10.244.0.5 10.244.0.6"),
       ("db-0.db.shop.svc.cluster.local", "10.244.0.5"), ("10-244-0-6.db.shop.svc.cluster.local", "10.244.0.6"),
-      ("db-9.db.shop.svc.cluster.local", "no such name"), ("idle.shop.svc.cluster.local", ""),
+      ("db-9.db.shop.svc.cluster.local", "no such name"), ("idle.shop.svc.cluster.local", "no such name"),
       ("web.other.svc.cluster.local", "no such name"), ("shop.svc.cluster.local", ""),
       ("10-244-0-9.shop.pod.cluster.local", "10.244.0.9"), ("svc.cluster.local", ""),
       ("far.shop.svc.cluster.local", "alias(\"example.org\")"), ("example.org", "unknown"),
-      ("notcluster.local", "unknown"),
+      ("notcluster.local", "unknown"), ("shop.pod.cluster.local", ""), ("dns-version.cluster.local", ""),
     ])
   func addresses(name: String, expected: String) { #expect(answer(name) == expected) }
 
@@ -73,6 +73,25 @@ import Testing
     #expect(answer("7.0.96.10.in-addr.arpa", .pointer) == "web.shop.svc.cluster.local")
     #expect(answer("5.0.244.10.in-addr.arpa", .pointer) == "db-0.db.shop.svc.cluster.local")
     #expect(answer("1.1.1.1.in-addr.arpa", .pointer) == "unknown")
+    #expect(answer("dns-version.cluster.local", .text) == "1.1.0")
+    #expect(answer("cluster.local", .zone) == "ns.dns.cluster.local")
+    #expect(answer("db.shop.svc.cluster.local", .service) == answer("_sql._tcp.db.shop.svc.cluster.local", .service))
+  }
+
+  @Test func `answers vary in order, and empty ones name the zone`() async throws {
+    let server = NameServer(
+      Self.names, resolver: NodeResolver { _ in "" }, group: MultiThreadedEventLoopGroup.singleton,
+      logger: Logger(label: "test"))
+    func ask(_ name: String, _ type: DomainNameQuery.RecordType) async -> [UInt8] {
+      await server.answer(DomainNameQuery.question(name + ".shop.svc.cluster.local", type), isStream: false) ?? []
+    }
+    var firsts: Set<[UInt8]?> = []
+    for _ in 0..<64 { firsts.insert(try DomainNameMessage.addresses(in: await ask("db", .address)).first) }
+    #expect(firsts.count == 2)
+    // The code, and how many answers, authorities and additional records there are.
+    let answers = await [ask("web", .longAddress), ask("idle", .address), ask("db", .service)]
+    let heads = answers.map { answer -> [UInt8] in [answer[3] & 0x0F, answer[7], answer[9], answer[11]] }
+    #expect(heads == [[0, 0, 1, 0], [3, 0, 1, 0], [0, 2, 0, 2]])
   }
 
   @Test func `an answer that is too long for a datagram comes whole over TCP`() async throws {
@@ -93,12 +112,12 @@ import Testing
     let question = DomainNameQuery.question("all.shop.svc.far.test", .address)
     var found = 0
     for _ in 0..<100 where found < 60 {
-      let answer = await near.answer(question, limit: 65_535) ?? []
+      let answer = await near.answer(question, isStream: true) ?? []
       found = (try? DomainNameMessage.addresses(in: answer).count) ?? 0
       if found < 60 { try await Task.sleep(for: .milliseconds(20)) }
     }
     #expect(found == 60)
-    let short = try #require(await near.answer(question, limit: 512))
+    let short = try #require(await near.answer(question, isStream: false))
     #expect(short.count <= 512)
   }
 

@@ -35,6 +35,26 @@ import Testing
     #expect(query.answer([], .noSuchName)[3] & 0x0F == 3)
   }
 
+  @Test("A client that names a size gets as much, and hears ours")
+  func sizes() throws {
+    func query(size: [UInt8], version: UInt8 = 0) throws -> DomainNameQuery {
+      var bytes = Self.question
+      bytes[11] = 1
+      bytes += [0, 0, 41]
+      bytes += size
+      bytes += [0, version, 0, 0, 0, 0]
+      return try DomainNameQuery(bytes)
+    }
+    #expect(try DomainNameQuery(Self.question).datagramLimit == 512)
+    #expect(try [[0, 9], [4, 208], [255, 255]].map { try query(size: $0).datagramLimit } == [512, 1_232, 4_096])
+    let records = (0..<80).map { DomainNameRecord(name: "web.io", .address([10, 0, 0, $0]), seconds: 5) }
+    let answer = try query(size: [4, 208]).answer(records, limit: 1_232)
+    #expect(try DomainNameMessage.addresses(in: answer).count == 74)
+    #expect(Array(answer.suffix(11)) == [0, 0, 41, 16, 0, 0, 0, 0, 0, 0, 0])
+    let refusal = try query(size: [4, 208], version: 1).answer(records)
+    #expect(Array(refusal.dropFirst(Self.question.count)) == [0, 0, 41, 16, 0, 1, 0, 0, 0, 0, 0])
+  }
+
   @Test func onlyQuestionsAreTaken() {
     for count in 0..<Self.question.count {
       #expect(throws: DomainNameMessageError.self) {

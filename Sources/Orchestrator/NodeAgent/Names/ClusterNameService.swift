@@ -7,7 +7,7 @@ import NIOPosix
 /// address, so that pods get answers while either is away.
 ///
 /// It opens its port only once the caches are full: an empty one would deny names that exist, and clients believe that.
-/// From then on it needs no API server.
+/// From then on it needs no API server. Where it may not watch EndpointSlices it does with ``FetchedEndpoints``.
 public final class ClusterNameService: Sendable {
   private static let byService = "service"
 
@@ -24,10 +24,16 @@ public final class ClusterNameService: Sendable {
       let service = slice["metadata"]["labels"]["kubernetes.io/service-name"].string
       return service.map { ["\(slice["metadata"]["namespace"].string ?? "")/\($0)"] } ?? []
     }
+    let fetched = FetchedEndpoints(client: client)
     let names = ClusterNames(
       domain: domain, service: { services.get(namespace: $0, name: $1) },
-      slices: { slices.list(index: Self.byService, "\($0)/\($1)") }, services: { services.list() })
-    server = NameServer(names, resolver: NodeResolver(), group: MultiThreadedEventLoopGroup.singleton, logger: logger)
+      slices: {
+        slices.isSynced
+          ? slices.list(index: Self.byService, "\($0)/\($1)") : fetched.slices(of: ObjectKey(namespace: $0, name: $1))
+      }, services: { services.list() })
+    server = NameServer(names, resolver: NodeResolver(), group: MultiThreadedEventLoopGroup.singleton, logger: logger) {
+      slices.isSynced ? true : await fetched.fetch(ObjectKey(namespace: $0, name: $1))
+    }
     self.client = client
     self.services = services
     self.slices = slices
@@ -61,9 +67,12 @@ public final class ClusterNameService: Sendable {
 
   private func run(_ blocks: AsyncStream<IPv4Block>, port: Int, isServing: @escaping @Sendable () -> Void) async {
     await withTaskGroup(of: Void.self) { group in
-      group.addTask { await self.slices.run() }
+      let without = "endpoints are fetched when their names are asked for"
+      group.addTask { [client, slices, logger] in
+        if await client.waitUntilAllowed(toList: .endpointSlices, without: without, log: logger) { await slices.run() }
+      }
       await services.waitUntilSynced()
-      await slices.waitUntilSynced()
+      if await client.isAllowed(toList: .endpointSlices) { await slices.waitUntilSynced() }
       var current: (gateway: IPv4Address, task: Task<Void, Never>)?
       for await block in blocks where block.count > 2 && block[1] != current?.gateway && !Task.isCancelled {
         current?.task.cancel()

@@ -8,10 +8,12 @@ import KubeAPI
 /// |---|---|
 /// | `SERVICE.NAMESPACE.svc` | the service's address; its endpoints' where it has none (headless) |
 /// | `HOST.SERVICE.NAMESPACE.svc` | an endpoint: a pod with this host name and the service as its subdomain |
-/// | `_PORT._tcp.SERVICE.NAMESPACE.svc` | SRV: a port by its name |
+/// | `_PORT._tcp.SERVICE.NAMESPACE.svc` | SRV: a port by its name; all of them without the first two labels |
 /// | `10-244-0-7.NAMESPACE.pod` | that address |
 /// | `7.0.244.10.in-addr.arpa` | PTR: the service or the endpoint of an address |
+/// | `dns-version` | TXT: the version of the specification |
 ///
+/// A name that exists without a record of the type has an empty answer (NODATA); others are denied (NXDOMAIN).
 /// Source: Kubernetes, "DNS-Based Service Discovery", version 1.1.0.
 struct ClusterNames: Sendable {
   /// How long clients may keep what they heard, in seconds.
@@ -33,15 +35,37 @@ struct ClusterNames: Sendable {
   let slices: @Sendable (_ namespace: String, _ name: String) -> [Value]
   let services: @Sendable () -> [Value]
 
+  /// The domain's SOA record, which goes with every answer that is empty.
+  var zone: DomainNameRecord {
+    DomainNameRecord(
+      name: domain, .zone(server: "ns.dns.\(domain)", contact: "hostmaster.\(domain)"), seconds: Self.life)
+  }
+
+  /// The service whose endpoints decide the answer for a name; nil where none do.
+  func serviceOfEndpoints(in name: String) -> (namespace: String, name: String)? {
+    guard name.hasSuffix(".svc." + domain) else { return nil }
+    let labels = name.dropLast(domain.count + 5).split(separator: ".").map(String.init)
+    guard labels.count >= 2, let object = service(labels[labels.count - 1], labels[labels.count - 2]) else {
+      return nil
+    }
+    let view = ServiceView(object)
+    return view.isHeadless || labels.count == 3 ? (view.namespace, view.name) : nil
+  }
+
   func answer(_ name: String, _ type: DomainNameQuery.RecordType) -> Answer {
     if name.hasSuffix(".in-addr.arpa") { return pointer(name, type) }
     guard name == domain || name.hasSuffix("." + domain) else { return .unknown }
     let labels = name.dropLast(domain.count + (name == domain ? 0 : 1)).split(separator: ".")
       .map(String.init)
     switch (labels.last, labels.count) {
-    case (nil, _), ("svc", 1), ("pod", 1): return .records([])
+    case (nil, _): return .records(type == .zone || type == .any ? [zone] : [])
+    case ("dns-version", 1):
+      let version = DomainNameRecord(name: name, .text("1.1.0"), seconds: 28_800)
+      return .records(type == .text || type == .any ? [version] : [])
+    case ("svc", 1), ("pod", 1), ("pod", 2): return .records([])
     case ("pod", 3):
-      guard let address = Self.bytes(labels[0].replacing("-", with: ".")) else { return .noSuchName }
+      let address = Self.bytes(labels[0].replacing("-", with: ".")) ?? Self.bytes(labels[0].replacing("-", with: ":"))
+      guard let address else { return .noSuchName }
       return .records(Self.records(name, [address], type))
     case ("svc", 2):
       return services().contains { $0["metadata"]["namespace"].string == labels[0] }
@@ -67,41 +91,50 @@ struct ClusterNames: Sendable {
           seconds: Self.life))
     }
     let home = "\(serviceName).\(namespace).svc.\(domain)"
-    switch labels.count {
-    case 2:
-      let addresses =
-        view.isHeadless ? endpoints(namespace, serviceName).map(\.address) : view.addresses
-      // A headless service that nobody is ready for stands for nothing, and may in a moment.
-      return .records(Self.records(name, addresses.compactMap(Self.bytes), type))
-    case 3:
+    if labels.count == 3 {
       let found = endpoints(namespace, serviceName).filter { $0.host == labels[0] }
-      guard view.isHeadless, !found.isEmpty else { return .noSuchName }
-      return .records(Self.records(name, found.compactMap { Self.bytes($0.address) }, type))
-    default:
-      let (port, transport) = (labels[0].dropFirst(), labels[1].dropFirst())
-      guard labels[0].hasPrefix("_"), labels[1].hasPrefix("_") else { return .noSuchName }
-      var records: [DomainNameRecord] = []
-      func add(_ ports: [Value], _ host: String) {
-        for own in ports
-        where own["name"].string ?? "" == port
-          && (own["protocol"].string ?? "TCP").lowercased() == transport
-        {
-          let target = ServiceRecord(
-            priority: 0, weight: 100, port: UInt16(truncatingIfNeeded: own["port"].int ?? 0),
-            target: host)
-          records.append(DomainNameRecord(name: name, .service(target), seconds: Self.life))
-        }
-      }
-      if view.isHeadless {
-        for endpoint in endpoints(namespace, serviceName) {
-          add(endpoint.ports, "\(endpoint.host).\(home)")
-        }
-      } else {
-        add(view.ports, home)
-      }
-      if records.isEmpty { return .noSuchName }
-      return .records(type == .service || type == .any ? records : [])
+      return found.isEmpty ? .noSuchName : .records(Self.records(name, found.map(\.address), type))
     }
+    // Who answers for the service: itself, or its endpoints.
+    let servers =
+      view.isHeadless
+      ? endpoints(namespace, serviceName).map {
+        Endpoint(address: $0.address, host: "\($0.host).\(home)", ports: $0.ports)
+      }
+      : view.addresses.map { Endpoint(address: $0, host: home, ports: view.ports) }
+    if labels.count == 2 {
+      if servers.isEmpty { return .noSuchName }
+      guard type == .service else { return .records(Self.records(name, servers.map(\.address), type)) }
+      return .records(Self.records(name, servers) { _ in true })
+    }
+    let records = Self.records(name, servers) { port in
+      "_\(port["name"].string ?? "")" == labels[0] && labels[0] != "_"
+        && "_\(port["protocol"].string ?? "TCP")".lowercased() == labels[1]
+    }
+    if records.isEmpty { return .noSuchName }
+    return .records(type == .service || type == .any ? records : [])
+  }
+
+  /// SRV records of some ports.
+  private static func records(
+    _ name: String, _ servers: [Endpoint], of isWanted: (Value) -> Bool
+  ) -> [DomainNameRecord] {
+    var known: Set<ServiceRecord> = []
+    return servers.flatMap { server in
+      // Members of a StatefulSet find each other by the SRV records of a service that may have no port.
+      (server.ports.isEmpty ? [.null] : server.ports).filter(isWanted).map { port in
+        ServiceRecord(
+          priority: 0, weight: 100, port: UInt16(truncatingIfNeeded: port["port"].int ?? 0), target: server.host)
+      }
+    }.filter { known.insert($0).inserted }.map { DomainNameRecord(name: name, .service($0), seconds: life) }
+  }
+
+  /// Each address once: an endpoint may stand in several slices.
+  private static func records(
+    _ name: String, _ addresses: [String], _ type: DomainNameQuery.RecordType
+  ) -> [DomainNameRecord] {
+    var known: Set<String> = []
+    return records(name, addresses.filter { known.insert($0).inserted }.compactMap(bytes), type)
   }
 
   private struct Endpoint {

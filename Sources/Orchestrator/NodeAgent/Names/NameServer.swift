@@ -12,8 +12,10 @@ import Synchronization
 /// processes may serve the same port (``SharedPort``).
 final class NameServer: Sendable {
   enum Limits {
-    /// Bytes of an answer over UDP; a longer one is had over TCP. Source: RFC 1035, section 4.2.1.
-    static let datagram = 512
+    /// Bytes of any message.
+    static let message = 65_535
+    /// SRV records whose targets' addresses are told along.
+    static let additional = 32
     /// Questions that wait for other servers at a time; more are not answered.
     static let pending = 1_024
     /// How long another server gets before the next is asked.
@@ -31,6 +33,8 @@ final class NameServer: Sendable {
   private typealias Datagram = AddressedEnvelope<ByteBuffer>
 
   private let names: ClusterNames
+  /// Fetches a service's endpoints where no cache has them; false where that failed.
+  private let fetchEndpoints: @Sendable (_ namespace: String, _ name: String) async -> Bool
   /// Whom to ask for names that aren't the cluster's.
   private let resolver: NodeResolver
   private let upstreamPort: Int
@@ -42,9 +46,10 @@ final class NameServer: Sendable {
 
   init(
     _ names: ClusterNames, resolver: NodeResolver, upstreamPort: Int = 53, group: any EventLoopGroup,
-    logger: Logger
+    logger: Logger, fetchEndpoints: @escaping @Sendable (String, String) async -> Bool = { _, _ in true }
   ) {
     self.names = names
+    self.fetchEndpoints = fetchEndpoints
     self.group = group
     self.logger = logger
     self.resolver = resolver
@@ -76,35 +81,62 @@ final class NameServer: Sendable {
 
   // MARK: Answering
 
-  /// - Returns: nil for what is no question, and where there is no time for it.
-  func answer(_ message: [UInt8], limit: Int) async -> [UInt8]? {
+  /// - Parameter isStream: whether the question came over TCP, where answers aren't cut.
+  /// - Returns: nil for what is no question.
+  func answer(_ message: [UInt8], isStream: Bool) async -> [UInt8]? {
     guard let query = try? DomainNameQuery(message) else { return nil }
+    let limit = isStream ? Limits.message : query.datagramLimit
+    guard await knowsEndpoints(of: query.name) else { return query.answer([], .failed) }
     switch names.answer(query.name, query.type) {
-    case .records(let records): return query.answer(records, limit: limit)
-    case .noSuchName: return query.answer([], .noSuchName, limit: limit)
-    case .unknown: return await forward(message, limit: limit) ?? query.answer([], .failed)
+    case .records([]): return query.answer([], authority: [names.zone], limit: limit)
+    case .records(let records) where query.type == .service:
+      return query.answer(records, additional: addresses(ofTargets: records), limit: limit)
+    // Most clients take the first address, so each gets another order.
+    case .records(let records): return query.answer(records.shuffled(), limit: limit)
+    case .noSuchName: return query.answer([], .noSuchName, authority: [names.zone], limit: limit)
+    case .unknown: return await forward(message, isStream: isStream) ?? query.answer([], .failed)
     case .elsewhere(let alias):
       guard case .alias(let target) = alias.content, query.type != .alias else {
         return query.answer([alias], limit: limit)
       }
       // Clients look no further than this answer.
-      return query.answer([alias] + (await addresses(of: target, query.type)), limit: limit)
+      return query.answer([alias] + (await addresses(of: target, query.type)).shuffled(), limit: limit)
+    }
+  }
+
+  private func knowsEndpoints(of name: String) async -> Bool {
+    guard let service = names.serviceOfEndpoints(in: name) else { return true }
+    return await fetchEndpoints(service.namespace, service.name)
+  }
+
+  private func addresses(ofTargets records: [DomainNameRecord]) -> [DomainNameRecord] {
+    var known: Set<String> = []
+    return records.prefix(Limits.additional).flatMap { record -> [DomainNameRecord] in
+      guard case .service(let service) = record.content, known.insert(service.target).inserted,
+        case .records(let addresses) = names.answer(service.target, .any)
+      else { return [] }
+      return addresses
     }
   }
 
   private func addresses(
     of name: String, _ type: DomainNameQuery.RecordType
   ) async -> [DomainNameRecord] {
-    if case .records(let records) = names.answer(name, type) { return records }
+    guard await knowsEndpoints(of: name) else { return [] }
+    switch names.answer(name, type) {
+    case .records(let records): return records
+    case .noSuchName: return []
+    case .elsewhere, .unknown: break
+    }
     let question = DomainNameQuery.question(name, type)
-    guard let answer = await forward(question, limit: .max),
+    guard let answer = await forward(question, isStream: true),
       let addresses = try? DomainNameMessage.addresses(in: answer)
     else { return [] }
     return ClusterNames.records(name, addresses, type)
   }
 
   /// Asks the other servers, one after the other.
-  private func forward(_ message: [UInt8], limit: Int) async -> [UInt8]? {
+  private func forward(_ message: [UInt8], isStream: Bool) async -> [UInt8]? {
     guard pending.add(1, ordering: .relaxed).newValue <= Limits.pending else {
       pending.subtract(1, ordering: .relaxed)
       return nil
@@ -113,7 +145,7 @@ final class NameServer: Sendable {
     for server in ResolverConfiguration(resolver.text).servers {
       guard let answer = try? await ask(server, message) else { continue }
       // What was cut to fit a datagram is to be had whole, by who can take it.
-      if limit > Limits.datagram, answer.count > 2, answer[2] & 0x02 != 0,
+      if isStream, answer.count > 2, answer[2] & 0x02 != 0,
         let whole = try? await askAtLength(server, message)
       {
         return whole
@@ -153,6 +185,8 @@ final class NameServer: Sendable {
 
   private func ask(_ server: String, _ message: [UInt8]) async throws -> [UInt8]? {
     let channel = try await DatagramBootstrap(group: group)
+      // The client has said how much it takes. NIO's own buffer would cut that off at 2 KiB.
+      .channelOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: Limits.message))
       .connect(to: try SocketAddress(ipAddress: server, port: upstreamPort)) { channel in
         channel.eventLoop.makeCompletedFuture {
           try NIOAsyncChannel<Datagram, Datagram>(wrappingChannelSynchronously: channel)
@@ -228,7 +262,7 @@ final class NameServer: Sendable {
             if question.remoteAddress == place { break }
             group.addTask {
               let message = Array(question.data.readableBytesView)
-              guard let answer = await self.answer(message, limit: Limits.datagram) else { return }
+              guard let answer = await self.answer(message, isStream: false) else { return }
               try? await answers.write(
                 Datagram(remoteAddress: question.remoteAddress, data: ByteBuffer(bytes: answer)))
             }
@@ -285,7 +319,7 @@ final class NameServer: Sendable {
         {
           buffer.moveReaderIndex(forwardBy: 2)
           let message = buffer.readBytes(length: Int(length)) ?? []
-          guard let answer = await self.answer(message, limit: 65_535) else { return }
+          guard let answer = await self.answer(message, isStream: true) else { return }
           var framed = ByteBuffer(integer: UInt16(answer.count))
           framed.writeBytes(answer)
           try await output.write(framed)
