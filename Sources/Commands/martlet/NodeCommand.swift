@@ -63,6 +63,9 @@ struct NodeCommand: AsyncParsableCommand {
   @Option(help: "Hash of the cluster's authority for --join: sha256: and 64 hexadecimal digits.")
   var caCertHash: String?
 
+  @Flag(help: "With --join: ask for a certificate with this node's name and address, which a person must approve.")
+  var rotateServerCertificates = false
+
   @Option(help: "Directory of the image store (default: DATA-DIR/images).")
   var imageDir: String?
 
@@ -184,7 +187,7 @@ struct NodeCommand: AsyncParsableCommand {
     runtimeSettings.cgroupParent = cgroupRoot
     var settings = Agent.Settings(
       nodeName: name, directory: directory,
-      address: address ?? Machine.address() ?? "127.0.0.1", port: port, tls: tls,
+      address: nodeAddress, port: port, tls: tls,
       version: "v\(Version.kubernetes).0")
     settings.currentTLS = { try? credentials.tls() }
     settings.assignedPodCIDR = assignedPodCIDR
@@ -227,6 +230,8 @@ struct NodeCommand: AsyncParsableCommand {
       throw StartFailure("\(error)")
     }
   }
+
+  private var nodeAddress: String { address ?? Machine.address() ?? "127.0.0.1" }
 
   private func cleanUp(_ directory: String) async throws {
     var settings = CrunRuntime.Settings(
@@ -273,6 +278,7 @@ struct NodeCommand: AsyncParsableCommand {
   /// The files that were given, or those that joining gets.
   private func credentials(name: String, directory: String) async throws -> Files {
     guard let join else {
+      if rotateServerCertificates { throw UsageFailure("--rotate-server-certificates needs --join") }
       guard let certificate = tlsCertFile, let key = tlsPrivateKeyFile, let authority = clientCaFile
       else {
         throw UsageFailure(
@@ -293,6 +299,8 @@ struct NodeCommand: AsyncParsableCommand {
         server: join, token: token, authorityHash: caCertHash, nodeName: name, directory: directory,
         logger: try component.logger(for: "node"))
       if let file = component.serverFile.map(ServerFile.init(path:)) { join.servers = { file.servers } }
+      join.address = nodeAddress
+      join.rotatesServerCertificates = rotateServerCertificates
       let given = try await join.run()
       return Files(
         kubeconfig: given.kubeconfig, certificate: given.servingCertificate, key: given.servingKey,

@@ -24,10 +24,10 @@ import Testing
     try GoldenRunner().run(file) { command in
       var container = try Value(json: command.input)
       container["name"] = "c"
-      let pod = PodManifest([
-        "metadata": ["name": "p", "namespace": "n", "uid": "u"],
-        "spec": ["containers": [container]],
-      ])
+      // What the member `pod` says is of the pod's own spec.
+      var spec = container["pod"]
+      spec["containers"] = [container]
+      let pod = PodManifest(["metadata": ["name": "p", "namespace": "n", "uid": "u"], "spec": spec])
       let digest = try #require(Digest("sha256:" + String(repeating: "0", count: 64)))
       let image = Image(
         id: digest, manifest: digest, names: [], layers: [], size: 0,

@@ -2,6 +2,7 @@ import HTTP1Client
 import KubeAPI
 import KubeClient
 import Logging
+import PKI
 import Synchronization
 
 /// The node's own objects in the API: its Node and its Lease; and its routes to others.
@@ -37,7 +38,13 @@ extension Agent {
         }
         let known = try await client.get(.nodes, name: settings.nodeName)
         try checkPodCIDR(given: AssignedPodCIDR.cidr(of: known))
-        nodeReference.withLock { $0["metadata"]["uid"] = known["metadata"]["uid"] }
+        let uid = known["metadata"]["uid"]
+        if nodeReference.withLock({ $0["metadata"]["uid"] }) != uid {
+          nodeReference.withLock { $0["metadata"]["uid"] = uid }
+          // The lease names its owner at once. Where this fails, its next renewal does.
+          _ = try? await within(Limits.retry) { try await self.writeLease() }
+        }
+        try await announceServingKey(on: known)
         if lastReport == nil {
           events.record(known, .normal, reason: "Starting", message: "Starting kubelet.")
         }
@@ -79,6 +86,15 @@ extension Agent {
     }
   }
 
+  /// Tells the API server by which key it knows this node's port, while no authority vouches for that.
+  private func announceServingKey(on node: Value) async throws {
+    let hash = CertificateText.selfSignedKeyHash(servedCertificate.withLock { $0 })
+    guard node["metadata"]["annotations"][CertificateText.servingKeyAnnotation].string != hash else { return }
+    var annotations: Value = [:]
+    annotations.set(CertificateText.servingKeyAnnotation, to: hash.map { Value($0) } ?? .null)
+    try await client.patch(.nodes, name: settings.nodeName, .merge, ["metadata": ["annotations": annotations]])
+  }
+
   private func register(_ node: NodeObject, _ facts: MachineFacts) async throws {
     try checkPodCIDR(given: try await settings.assignedPodCIDR?.current())
     // What a flag says is better refused before it stands in the API.
@@ -117,7 +133,7 @@ extension Agent {
 
   /// Two nodes with the same addresses for their pods would take each other's traffic.
   private func checkOtherNodes() async throws {
-    guard let block = runtime.network?.settings.block else { return }
+    guard let block = runtime.network?.settings.block, try await client.mayList(.nodes) else { return }
     let nodes = try await client.list(.nodes)["items"].elements
     for node in nodes {
       guard let name = node["metadata"]["name"].string, name != settings.nodeName,
@@ -183,7 +199,10 @@ extension Agent {
       }
     }
     await withTaskGroup(of: Void.self) { group in
-      group.addTask { await nodes.run() }
+      group.addTask { [client, logger] in
+        let without = "this node has no routes to the pods of others"
+        if await client.waitUntilAllowed(toList: .nodes, without: without, log: logger) { await nodes.run() }
+      }
       // With a link that goes down the kernel forgets its routes, and one that wasn't up yet took none. A firewall that
       // is started anew may clear all rules.
       group.addTask { [settings, runtime] in
@@ -224,15 +243,10 @@ extension Agent {
   func keepLease() async {
     while !Task.isCancelled {
       var delay = Duration.seconds(settings.leaseSeconds) / 4
-      let spec: Value = [
-        "holderIdentity": Value(settings.nodeName),
-        "leaseDurationSeconds": Value(settings.leaseSeconds),
-        "renewTime": Value(Timestamp.wallClock().microDescription),
-      ]
       do {
         // A server that hangs behind a balancer must not cost the node its life, nor keep the connections to it. Of
         // several known ones the client turns to the next by itself, a little earlier.
-        if try await within(delay + .seconds(2), { try await self.writeLease(spec) }) == nil {
+        if try await within(delay + .seconds(2), { try await self.writeLease() }) == nil {
           client.reconnect()
           delay = Limits.retry
         }
@@ -244,19 +258,26 @@ extension Agent {
     }
   }
 
-  private func writeLease(_ spec: Value) async throws {
+  private func writeLease() async throws {
+    let spec: Value = [
+      "holderIdentity": Value(settings.nodeName), "leaseDurationSeconds": Value(settings.leaseSeconds),
+      "renewTime": Value(Timestamp.wallClock().microDescription),
+    ]
     let namespace = "kube-node-lease"
+    var metadata: Value = ["name": Value(settings.nodeName), "namespace": Value(namespace)]
+    // The lease goes with its node, once that is known.
+    if let uid = nodeReference.withLock({ $0["metadata"]["uid"].string }), uid != settings.nodeName {
+      metadata["ownerReferences"] = [
+        ["apiVersion": "v1", "kind": "Node", "name": Value(settings.nodeName), "uid": Value(uid)]
+      ]
+    }
     do {
       try await client.patch(
-        .leases, namespace: namespace, name: settings.nodeName, .merge, ["spec": spec])
+        .leases, namespace: namespace, name: settings.nodeName, .merge, ["metadata": metadata, "spec": spec])
     } catch let error as StatusError where error.code == 404 {
       try await client.create(
         .leases, namespace: namespace,
-        [
-          "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
-          "metadata": ["name": Value(settings.nodeName), "namespace": Value(namespace)],
-          "spec": spec,
-        ])
+        ["apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata, "spec": spec])
     }
   }
 }

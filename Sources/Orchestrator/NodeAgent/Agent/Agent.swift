@@ -29,7 +29,7 @@ public final class Agent: Sendable {
     public var address: String
     public var port: Int
     public var tls: TLSSettings
-    /// What the port is to be encrypted by now; asked every minute. Nil where that can't be told.
+    /// What the port is to be encrypted by now; asked every few seconds. Nil where that can't be told.
     public var currentTLS: @Sendable () -> TLSSettings? = { nil }
     /// The Kubernetes version whose behaviour the agent has, for the Node's status.
     public var version: String
@@ -77,7 +77,7 @@ public final class Agent: Sendable {
     /// How long after a failed call to the API the next try comes.
     static let retry: Duration = .seconds(1)
     /// How often the port's certificate is looked at.
-    static let certificateInterval: Duration = .seconds(60)
+    static let certificateInterval: Duration = .seconds(2)
   }
 
   let settings: Settings
@@ -95,6 +95,8 @@ public final class Agent: Sendable {
   let pressure: PressureState
   /// What events about the node name; its name stands for the uid until that is known, as in kubelet's.
   let nodeReference: Mutex<Value>
+  /// What the port shows, in PEM.
+  let servedCertificate: Mutex<String>
   let routeRecord: Mutex<RouteRecord>
   let workers = Mutex<[String: Running]>([:])
 
@@ -114,6 +116,7 @@ public final class Agent: Sendable {
     self.pressure = pressure
     let name = Value(settings.nodeName)
     nodeReference = Mutex(["apiVersion": "v1", "kind": "Node", "metadata": ["name": name, "uid": name]])
+    servedCertificate = Mutex(settings.tls.certificateChain)
     routeRecord = Mutex(RouteRecord(directory: settings.directory))
     let recorder = EventRecorder(
       client: client, component: "kubelet", host: settings.nodeName, log: logger)
@@ -152,6 +155,7 @@ public final class Agent: Sendable {
       do {
         try listener.replaceTLS(by: found)
         known = found
+        servedCertificate.withLock { $0 = found.certificateChain }
         logger.info("the port has a new certificate")
       } catch {
         logger.warning("the port's new certificate can't be used: \(error)")

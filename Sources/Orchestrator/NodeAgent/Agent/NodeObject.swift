@@ -118,6 +118,7 @@ struct NodeObject: Sendable {
         facts.addresses.map { ["type": "InternalIP", "address": Value($0)] }
           + [["type": "Hostname", "address": Value(facts.hostname)]]),
       "daemonEndpoints": ["kubeletEndpoint": ["Port": Value(port)]],
+      "features": ["supplementalGroupsPolicy": true],
       "nodeInfo": [
         "machineID": Value(facts.machineID), "systemUUID": Value(facts.machineID),
         "bootID": Value(facts.bootID), "kernelVersion": Value(facts.kernelVersion),

@@ -19,10 +19,12 @@ final class PodAdmission: Sendable {
 
     /// The status of a pod that was not taken.
     func status(of pod: PodManifest, now: Timestamp) -> Value {
-      [
+      var status: Value = [
         "phase": "Failed", "reason": Value(reason), "message": Value("Pod was rejected: \(message)"),
-        "startTime": Value(now), "qosClass": Value(PodView(pod.object).qosClass.rawValue),
+        "startTime": Value(now), "qosClass": pod.qosClass,
       ]
+      status["observedGeneration"] = pod.object["metadata"]["generation"]
+      return status
     }
   }
 

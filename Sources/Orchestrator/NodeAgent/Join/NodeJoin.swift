@@ -13,6 +13,9 @@ import Logging
 /// 3  CSR by that certificate       ──▶ a certificate for the node's own port
 /// ```
 ///
+/// Kubernetes' own controllers don't know the signer of step 3. The node then signs that certificate itself, as a
+/// kubelet does.
+///
 /// Everything after the first step is verified with the authority that the hash proves, so whoever sits in between
 /// learns neither the token nor anything else. What came of it lies in the node's directory; the next start
 /// needs no token. A certificate of which less than a third of its life is left is renewed, at start and every hour.
@@ -28,6 +31,13 @@ public struct NodeJoin: Sendable {
     static let renewal = 0.3
     /// There is time for many more tries.
     static let renewalPatience: Duration = .seconds(30)
+    /// How long Martlet's signer gets for the certificate of the port. It approves and signs at once, if it is there.
+    static let servingPatience: Duration = .seconds(5)
+    /// How long a person gets to approve a request with host names; kubelet's time.
+    static let approvalPatience: Duration = .seconds(900)
+    /// The longest pause between two looks at a request.
+    static let longestPause: Duration = .seconds(2)
+    static let selfSignedSeconds = 365 * 86_400
   }
 
   /// Where the node finds what it was given.
@@ -45,6 +55,11 @@ public struct NodeJoin: Sendable {
   public var patience: Duration = .seconds(300)
   /// Further API servers: the one of the join may be gone when a certificate is renewed.
   public var servers: @Sendable () -> [Kubeconfig.Server] = { [] }
+  /// The node's address, for certificates that name hosts.
+  public var address: String?
+  /// Whether the port's certificate is asked of `kubernetes.io/kubelet-serving`, which a person must approve. Until then
+  /// the node has one that it has signed itself.
+  public var rotatesServerCertificates = false
 
   private let server: String
   private let token: String?
@@ -84,22 +99,42 @@ public struct NodeJoin: Sendable {
       try await obtain(.client, by: try client(authority, "token: \(token)"), authority, for: patience)
       logger.info("joined as \(nodeName)")
     }
-    let own = try client(
-      authority,
-      "client-certificate: \(credentials.clientCertificate)\n    client-key: \(credentials.clientKey)")
+    let own = try ownClient(authority)
     if clientLife > 0, clientLife < Limits.renewal { await renew(.client, by: own, authority) }
-    let servingLife = life(credentials.servingCertificate, credentials.servingKey)
-    if servingLife <= 0 {
-      try await obtain(.serving, by: own, authority, for: patience)
-    } else if servingLife < Limits.renewal {
-      await renew(.serving, by: own, authority)
+    if !rotatesServerCertificates, servingLife < Limits.renewal {
+      let patience = servingLife > 0 && !isSelfSigned ? Limits.renewalPatience : Limits.servingPatience
+      do { try await obtain(.serving, by: own, authority, for: patience) } catch {
+        try Task.checkCancellation()
+        logger.notice("\(Purpose.serving.signer) has signed no certificate for the node's port")
+        logger.debug("\(error)")
+      }
     }
+    // One that the cluster has signed is kept nearly to its end: the signer may come back.
+    if servingLife < (isSelfSigned ? Limits.renewal : Limits.renewal / 10) { try signServingCertificate() }
     return credentials
+  }
+
+  private var servingLife: Double { life(credentials.servingCertificate, credentials.servingKey) }
+  private var isSelfSigned: Bool {
+    NodeFiles.text(credentials.servingCertificate).flatMap(CertificateText.selfSignedKeyHash) != nil
+  }
+  private var hosts: [String] { [nodeName] + (address.map { [$0] } ?? []) }
+
+  private func signServingCertificate() throws {
+    let (certificate, key) = try CertificateText.selfSigned(
+      commonName: nodeName, hosts: hosts, seconds: Limits.selfSignedSeconds)
+    try save(certificate, at: credentials.servingCertificate, key, at: credentials.servingKey)
+    logger.info("the node's port has a self-signed certificate")
   }
 
   /// Renews the certificates whenever it is time, until the task is cancelled. The files say what is valid.
   public func keepRenewed(every interval: Duration = .seconds(3_600)) async {
     while true {
+      if rotatesServerCertificates, isSelfSigned || servingLife < Limits.renewal,
+        let authority = NodeFiles.text(credentials.authority), let own = try? ownClient(authority)
+      {
+        await renew(.kubeletServing, by: own, authority, for: Limits.approvalPatience)
+      }
       do { try await Task.sleep(for: interval) } catch { return }
       do { _ = try await run() } catch {
         if Task.isCancelled { return }
@@ -135,14 +170,22 @@ public struct NodeJoin: Sendable {
     return try APIClient(configuration, userAgent: "martlet-node")
   }
 
+  private func ownClient(_ authority: String) throws -> APIClient {
+    try client(
+      authority, "client-certificate: \(credentials.clientCertificate)\n    client-key: \(credentials.clientKey)")
+  }
+
   // MARK: Certificates
 
   private enum Purpose {
-    case client, serving
+    case client, serving, kubeletServing
 
     var signer: String {
-      self == .client
-        ? "kubernetes.io/kube-apiserver-client-kubelet" : "martlet.io/node-serving"
+      switch self {
+      case .client: "kubernetes.io/kube-apiserver-client-kubelet"
+      case .serving: "martlet.io/node-serving"
+      case .kubeletServing: "kubernetes.io/kubelet-serving"
+      }
     }
     var usages: Value {
       ["digital signature", self == .client ? "client auth" : "server auth"]
@@ -157,11 +200,14 @@ public struct NodeJoin: Sendable {
       certificatePEM: certificate, keyPEM: key, secondsSinceEpoch: Timestamp.wallClock().secondsSinceEpoch)
   }
 
-  private func renew(_ purpose: Purpose, by client: APIClient, _ authority: String) async {
+  private func renew(
+    _ purpose: Purpose, by client: APIClient, _ authority: String, for patience: Duration = Limits.renewalPatience
+  ) async {
     do {
-      try await obtain(purpose, by: client, authority, for: Limits.renewalPatience)
+      try await obtain(purpose, by: client, authority, for: patience)
       logger.info("renewed the certificate", metadata: ["signer": "\(purpose.signer)"])
     } catch {
+      if Task.isCancelled { return }
       logger.warning("the certificate could not be renewed and will end: \(error)")
     }
   }
@@ -180,7 +226,8 @@ public struct NodeJoin: Sendable {
     _ purpose: Purpose, by client: APIClient, _ authority: String, for patience: Duration
   ) async throws {
     let (request, key) = try SigningRequest.make(
-      commonName: "system:node:\(nodeName)", organizations: ["system:nodes"])
+      commonName: "system:node:\(nodeName)", organizations: ["system:nodes"],
+      hosts: purpose == .kubeletServing ? hosts : [])
     let made: Value
     do {
       made = try await client.create(
@@ -211,6 +258,10 @@ public struct NodeJoin: Sendable {
         ClusterDiscovery.kubeconfig(server: server, authority: authority, user: user), to: credentials.kubeconfig,
         mode: 0o600)
     }
+    try save(certificate, at: certificatePath, key, at: keyPath)
+  }
+
+  private func save(_ certificate: String, at certificatePath: String, _ key: String, at keyPath: String) throws {
     // The old key is good until the new certificate is there; `completeRenewal` ends what stops in between.
     try write(key, to: keyPath + Self.nextKey, mode: 0o600)
     try write(certificate, to: certificatePath, mode: 0o644)
@@ -222,6 +273,7 @@ public struct NodeJoin: Sendable {
   ) async throws -> String {
     let deadline = ContinuousClock.now + patience
     var hasTold = false
+    var pauses = Backoff(first: Limits.pause, last: max(Limits.pause, min(patience / 100, Limits.longestPause)))
     while ContinuousClock.now < deadline {
       let request = try await client.get(.certificateSigningRequests, name: name)
       if let text = request["status"]["certificate"].string, let bytes = Base64.decode(text),
@@ -239,7 +291,7 @@ public struct NodeJoin: Sendable {
         hasTold = true
         logger.info("waiting for the certificate request \(name) to be approved and signed")
       }
-      try await Task.sleep(for: Limits.pause)
+      try await Task.sleep(for: pauses.next())
     }
     throw Failure(
       description: "the certificate request \(name) was not signed in time. Either the name \(nodeName) is taken by a "

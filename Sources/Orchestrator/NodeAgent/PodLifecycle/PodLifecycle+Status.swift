@@ -16,6 +16,7 @@ extension PodLifecycle {
     }
 
     var status: Value = ["phase": Value(phase)]
+    status["observedGeneration"] = pod.object["metadata"]["generation"]
     status["conditions"] = conditions(plan, phase, initStatuses, statuses)
     // Explicit nulls take earlier values away: the status is published as a merge patch.
     for (key, text) in [("reason", reason), ("message", message)] {
@@ -50,7 +51,7 @@ extension PodLifecycle {
           return own
         })
     }
-    status["qosClass"] = Value(PodView(pod.object).qosClass.rawValue)
+    status["qosClass"] = pod.qosClass
     return status
   }
 
@@ -196,6 +197,7 @@ extension PodLifecycle {
       let text = isTrue ? "True" : "False"
       let old = known(type)
       var value: Value = ["type": Value(type), "status": Value(text)]
+      value["observedGeneration"] = plan.pod.object["metadata"]["generation"]
       value.set("lastProbeTime", to: .null)
       value["lastTransitionTime"] =
         old?["status"].string == text

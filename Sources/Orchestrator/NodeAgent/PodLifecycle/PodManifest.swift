@@ -104,6 +104,9 @@ public struct PodManifest: Sendable {
   /// The phase in the API: once it is final, the pod never runs again.
   public var recordedPhase: String { object["status"]["phase"].string ?? "" }
 
+  /// The API server decides it when the pod is made, and refuses a status with another.
+  var qosClass: Value { object["status"].find("qosClass") ?? Value(PodView(object).qosClass.rawValue) }
+
   /// What the API has of a container's status.
   func recordedStatus(_ name: String) -> Value {
     let status = object["status"]

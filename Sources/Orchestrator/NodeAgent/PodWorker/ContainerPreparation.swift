@@ -39,6 +39,7 @@ struct ContainerPreparation: Sendable {
     configuration.hasTerminal = spec["tty"].bool ?? false
     configuration.mounts = try await Disk.onThread { try mounts(pod, spec, environment) }
     configuration.resources = Self.resources(pod, spec)
+    configuration.podResources = Self.resources(of: pod)
     configuration.security = Self.security(pod, spec)
     configuration.security.systemCallProfile = try Self.systemCallProfile(
       pod, spec, from: paths.systemCallProfiles)
@@ -136,8 +137,8 @@ struct ContainerPreparation: Sendable {
       "a variable's valueFrom \(source.members.first?.key ?? "") is not supported")
   }
 
-  /// A container's limit or request as a number of `divisor`s, rounded up. What has no limit is limited by what the
-  /// node has for pods.
+  /// A container's limit or request as a number of `divisor`s, rounded up. What has no limit is limited by its
+  /// pod's, or by what the node has for pods.
   ///
   /// - Parameters:
   ///   - spec: the container that is meant where the reference names none.
@@ -154,7 +155,9 @@ struct ContainerPreparation: Sendable {
     }
     let name = String(parts[1])
     var quantity = own["resources"][String(parts[0])][name].quantity ?? Quantity.zero
-    if parts[0] == "limits", quantity.isZero { quantity = allocatable(name, directory) }
+    if parts[0] == "limits", quantity.isZero {
+      quantity = pod.object["spec"]["resources"]["limits"][name].quantity ?? allocatable(name, directory)
+    }
     let divisor = reference["divisor"].quantity ?? Quantity.zero
     let unit = divisor.isZero ? Quantity(1) : divisor
     let (quotient, remainder) = quantity.nanoUnits.quotientAndRemainder(dividingBy: unit.nanoUnits)
@@ -287,16 +290,34 @@ struct ContainerPreparation: Sendable {
 
   // MARK: Limits and privileges
 
-  static func resources(_ pod: PodManifest, _ spec: Value) -> ContainerConfiguration.Resources {
+  /// What a pod's own `spec.resources` say; nil for what they leave open.
+  static func resources(of pod: PodManifest) -> ContainerConfiguration.Resources {
+    let specification = pod.object["spec"]["resources"]
+    var result = limits(specification)
+    if specification["requests"].has("cpu") {
+      result.cpuShares = ContainerConfiguration.Resources.cpuShares(specification)
+    }
+    return result
+  }
+
+  private static func limits(_ specification: Value) -> ContainerConfiguration.Resources {
     var result = ContainerConfiguration.Resources()
-    result.specification = spec.find("resources") ?? .object([:])
-    let limits = spec["resources"]["limits"]
-    let requests = spec["resources"]["requests"]
-    let cpuLimit = limits["cpu"].quantity.flatMap { $0.isZero ? nil : $0.milliValue }
-    result.cpuShares = ContainerConfiguration.Resources.cpuShares(result.specification)
+    let limits = specification["limits"]
     // A thousandth of a CPU is 100 µs of each 100 ms; below 1 ms the kernel refuses.
-    if let cpuLimit { result.cpuQuota = max(1_000, min(cpuLimit, 1 << 40) * 100) }
+    result.cpuQuota = limits["cpu"].quantity.flatMap { $0.isZero ? nil : max(1_000, min($0.milliValue, 1 << 40) * 100) }
     result.memoryLimitBytes = limits["memory"].quantity.flatMap { $0.isZero ? nil : $0.value }
+    return result
+  }
+
+  static func resources(_ pod: PodManifest, _ spec: Value) -> ContainerConfiguration.Resources {
+    var result = limits(spec["resources"])
+    result.specification = spec.find("resources") ?? .object([:])
+    let requests = spec["resources"]["requests"]
+    result.cpuShares = ContainerConfiguration.Resources.cpuShares(result.specification)
+    // Programs size themselves by the limits of their own cgroup, so it shows those of the pod.
+    let whole = resources(of: pod)
+    result.cpuQuota = result.cpuQuota ?? whole.cpuQuota
+    result.memoryLimitBytes = result.memoryLimitBytes ?? whole.memoryLimitBytes
     switch PodView(pod.object).qosClass {
     case .guaranteed: result.oomScoreAdjustment = -997
     case .bestEffort: result.oomScoreAdjustment = 1_000
@@ -321,6 +342,7 @@ struct ContainerPreparation: Sendable {
     result.mustNotBeRoot = own["runAsNonRoot"].bool ?? shared["runAsNonRoot"].bool ?? false
     result.supplementalGroups = shared["supplementalGroups"].elements.compactMap(\.integer)
     if let group = shared["fsGroup"].integer { result.supplementalGroups.append(group) }
+    result.joinsGroupsOfImage = shared["supplementalGroupsPolicy"] != "Strict"
     result.isPrivileged = own["privileged"].bool ?? false
     result.hasReadOnlyRoot = own["readOnlyRootFilesystem"].bool ?? false
     result.allowsPrivilegeEscalation = own["allowPrivilegeEscalation"].bool ?? true

@@ -340,7 +340,10 @@ actor PodWorker {
       mustPublish = false
       return true
     } catch {
-      environment.logger.debug("pod \(pod.namespace)/\(pod.name): status not published: \(error)")
+      // An API server that is away comes back. One that finds the status invalid goes on doing so.
+      environment.logger.log(
+        level: (error as? StatusError)?.code == 422 ? .warning : .debug,
+        "pod \(pod.namespace)/\(pod.name): status not published: \(error)")
       return false
     }
   }

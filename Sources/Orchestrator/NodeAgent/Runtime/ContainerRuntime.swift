@@ -219,6 +219,8 @@ public struct ContainerConfiguration: Sendable, Equatable {
     public var userID: Int64?
     public var groupID: Int64?
     public var supplementalGroups: [Int64] = []
+    /// Whether the groups that list the user in the image's `/etc/group` count, too.
+    public var joinsGroupsOfImage = true
     /// Refuse to start as user 0.
     public var mustNotBeRoot = false
     public var isPrivileged = false
@@ -240,6 +242,8 @@ public struct ContainerConfiguration: Sendable, Equatable {
   /// Which step of the back-off led to this attempt; the lifecycle's, kept with the container.
   public var backOffStep = 0
   public var image: Image
+  /// What holds for all containers of the pod together (`spec.resources`).
+  public var podResources = Resources()
   /// The reference as the pod gave it.
   public var imageReference: String
   /// Replaces the image's entrypoint; with it the image's command doesn't count either.

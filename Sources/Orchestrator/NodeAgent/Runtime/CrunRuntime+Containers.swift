@@ -24,6 +24,7 @@ extension CrunRuntime {
     }
     state.withLock { state in
       state.owners[id] = sandbox
+      state.sandboxes[sandbox]?.resources = configuration.podResources
       state.sandboxes[sandbox]?.containers[id] = (container, .created)
     }
     return id
@@ -111,14 +112,16 @@ extension CrunRuntime {
   }
 
   /// Gives a pod as much weight among the others as its containers have together; by itself each pod had the same.
+  /// What the pod asks for as a whole counts instead, and its limits are set along.
   func shareProcessors(of id: ContainerID) async {
     let pod = state.withLock { state in state.owners[id].flatMap { state.sandboxes[$0] } }
     guard let pod else { return }
-    var resources = ContainerConfiguration.Resources()
-    resources.cpuShares = pod.containers.values.reduce(0) { sum, container in
+    var resources = pod.resources
+    let sum: Int64 = pod.containers.values.reduce(0) { sum, container in
       if case .exited = container.state.state { return sum }
       return min(sum + ContainerConfiguration.Resources.cpuShares(container.record.resources ?? .null), 262_144)
     }
+    resources.cpuShares = resources.cpuShares ?? sum
     try? await blocking { [cgroups, resources] in
       try cgroups.limit(pod.record.name, to: resources, pod.record.cgroupPath)
     }

@@ -87,6 +87,8 @@ public final class CrunRuntime: ContainerRuntime {
     var isEnding = false
     /// When its shim was replaced lately.
     var replacements: [ContinuousClock.Instant] = []
+    /// What holds for its containers together, as the last one that was made has told.
+    var resources = ContainerConfiguration.Resources()
     var containers: [ContainerID: (record: ContainerRecord, state: ContainerState)] = [:]
   }
 

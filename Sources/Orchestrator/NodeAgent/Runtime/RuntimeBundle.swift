@@ -125,7 +125,8 @@ struct RuntimeBundle {
     ]
     // The first is named again, as Kubernetes' other runtimes do: a program may ask for the list alone.
     let primary = Int64(identity.group)
-    let groups = [primary] + (identity.groups.map(Int64.init) + security.supplementalGroups).filter { $0 != primary }
+    let ofImage = security.joinsGroupsOfImage ? identity.groups.map(Int64.init) : []
+    let groups = [primary] + (ofImage + security.supplementalGroups).filter { $0 != primary }
     process["user"]["additionalGids"] = .array(groups.map { Value($0) })
     if let adjustment = configuration.resources.oomScoreAdjustment {
       process["oomScoreAdj"] = Value(max(adjustment, leastOOMScoreAdjustment))

@@ -35,6 +35,10 @@ public final class LocalVolumes: Sendable {
 
   /// Runs until the task is cancelled.
   func run() async {
+    let without = "this node provisions no volumes of \(StorageClassView.localProvisioner)"
+    guard await client.waitUntilAllowed(toList: .volumeClaims, without: without, log: log),
+      await client.waitUntilAllowed(toList: .volumes, without: without, log: log)
+    else { return }
     let wanted = WorkQueue<ObjectKey>()
     let released = WorkQueue<ObjectKey>()
     claims.addHandler { [nodeName] change in
