@@ -187,11 +187,11 @@ extension RuleSet {
       var compiled = ServicePort(
         name: portName.isEmpty ? name : "\(name):\(portName)", transport: transport, port: number,
         clusterAddresses: addresses, externalAddresses: externalIPs.filter(isOpen) + balanced, nodePort: nodePort,
-        targets: internalIsLocal ? endpoints.targets(on: place.name) : endpoints.targets(near: place.zone),
-        externalTargets: externalIsLocal ? endpoints.targets(on: place.name) : endpoints.targets(near: place.zone),
+        targets: internalIsLocal ? endpoints.targets(on: place.name) : endpoints.targets(near: place),
+        externalTargets: externalIsLocal ? endpoints.targets(on: place.name) : endpoints.targets(near: place),
         keepsSource: externalIsLocal, affinitySeconds: affinity,
         guardedAddresses: clients.isEmpty ? [] : balanced, clientNetworks: networks)
-      if internalIsLocal, externalIsLocal { compiled.insiderTargets = endpoints.targets(near: place.zone) }
+      if internalIsLocal, externalIsLocal { compiled.insiderTargets = endpoints.targets(near: place) }
       compiled.others = endpoints.serving.subtracting(compiled.reachable).sorted()
       return compiled
     }
@@ -206,9 +206,11 @@ extension RuleSet {
     return Set(message.prefix { $0 != ";" }.split { $0 == " " || $0 == "," }.map(String.init))
   }
 
-  /// Whether a service is for another proxy to serve. Source: Kubernetes, "Well-Known Labels", `service-proxy-name`.
+  /// Whether a service is for another proxy to serve. Source: Kubernetes, "Well-Known Labels", `service-proxy-name`
+  /// and `headless`.
   static func isAnothers(_ service: Value) -> Bool {
-    service["metadata"]["labels"].has("service.kubernetes.io/service-proxy-name")
+    let labels = service["metadata"]["labels"]
+    return labels.has("service.kubernetes.io/service-proxy-name") || labels.has("service.kubernetes.io/headless")
   }
 
   /// What comes from the API goes into a program for the kernel: only addresses may.
@@ -232,6 +234,7 @@ extension RuleSet {
       var node: String
       /// Whose proxies are to take it before others; nobody's for one that is everybody's.
       var zones: [String]
+      var nodes: [String]
     }
     private var ready: Set<Endpoint> = []
     /// Those that still serve while they end.
@@ -252,7 +255,8 @@ extension RuleSet {
           let conditions = endpoint["conditions"]
           let entry = Endpoint(
             target: .init(address: address, port: port), node: endpoint["nodeName"].string ?? "",
-            zones: endpoint["hints"]["forZones"].elements.compactMap { $0["name"].string })
+            zones: endpoint["hints"]["forZones"].elements.compactMap { $0["name"].string },
+            nodes: endpoint["hints"]["forNodes"].elements.compactMap { $0["name"].string })
           if conditions["ready"].bool ?? true {
             ready.insert(entry)
           } else if conditions["serving"].bool ?? false, conditions["terminating"].bool ?? false {
@@ -274,13 +278,17 @@ extension RuleSet {
 
     /// Those that are ready, of the whole cluster; where there is none, those that end.
     ///
-    /// Only those meant for `zone`, if each is meant for one: where a hint is missing they are being changed, and a few
-    /// endpoints would get what is meant for all. Source: Kubernetes, "Topology Aware Routing", Safeguards.
-    func targets(near zone: String?) -> [ServicePort.Target] {
+    /// Only those meant for this node, else for its zone, if each is meant for one: where a hint is missing they are
+    /// being changed, and a few endpoints would get what is meant for all.
+    /// Source: Kubernetes, "Topology Aware Routing", Safeguards.
+    func targets(near place: NodePlace) -> [ServicePort.Target] {
       if ready.isEmpty { return places(ending) }
-      guard let zone, ready.allSatisfy({ !$0.zones.isEmpty }) else { return places(ready) }
-      let near = ready.filter { $0.zones.contains(zone) }
-      return places(near.isEmpty ? ready : near)
+      func meant(for name: String?, _ hints: (Endpoint) -> [String]) -> Set<Endpoint>? {
+        guard let name, ready.allSatisfy({ !hints($0).isEmpty }) else { return nil }
+        let near = ready.filter { hints($0).contains(name) }
+        return near.isEmpty ? nil : near
+      }
+      return places(meant(for: place.name, \.nodes) ?? meant(for: place.zone, \.zones) ?? ready)
     }
 
     private func places(_ endpoints: Set<Endpoint>) -> [ServicePort.Target] {

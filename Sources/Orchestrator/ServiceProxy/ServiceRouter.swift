@@ -37,6 +37,7 @@ public final class ServiceRouter: Sendable {
   }
 
   private let settings: Settings
+  private let client: APIClient
   private let log: Logger
   private let services: Informer
   private let slices: Informer
@@ -54,6 +55,7 @@ public final class ServiceRouter: Sendable {
 
   public init(_ settings: Settings, client: APIClient, keeper: any RuleKeeper, log: Logger) {
     self.settings = settings
+    self.client = client
     self.log = log
     self.keeper = keeper
     events = EventRecorder(client: client, component: "kube-proxy", host: settings.nodeName, log: log)
@@ -82,8 +84,13 @@ public final class ServiceRouter: Sendable {
     nodes.addHandler { [weak self] _ in self?.signal.yield() }
     await withTaskGroup(of: Void.self) { group in
       group.addTask { await self.services.run() }
-      group.addTask { await self.slices.run() }
-      group.addTask { await self.blocks.run() }
+      group.addTask { [client, log] in
+        let without = "no service is routed until the role system:node-proxier is bound to this proxy's user"
+        guard await client.waitUntilAllowed(toList: .endpointSlices, without: without, log: log) else { return }
+        async let slices: Void = self.slices.run()
+        async let blocks: Void = self.blocks.run()
+        _ = await (slices, blocks)
+      }
       group.addTask { await self.nodes.run() }
       group.addTask { await self.keepRules() }
       group.addTask { while (try? await Task.sleep(for: Limits.check)) != nil { self.doubt() } }

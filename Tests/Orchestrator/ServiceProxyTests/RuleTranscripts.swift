@@ -11,6 +11,8 @@ import Testing
 /// | `service web ip=10.96.0.1 ports=http:80:30080,dns:53/udp …` | a service: `name:port[/protocol][:nodePort]`; input lines are members of its spec as JSON; `balancer=` is the address of its load balancer |
 /// | `slice web ports=http:8080 10.244.0.2@n1 10.244.1.2@n2!` | its only slice; `!` is not ready, `?` ends but serves |
 /// | `slice web near=east,west …` | the zones that its endpoints are meant for, one after the other; `-` for none |
+/// | `slice web hints=nodes …` | each endpoint is meant for its own node |
+/// | `service web label=KEY …` | a service with that label |
 /// | `zone east` | where this node is |
 /// | `remove web` | service and slice |
 /// | `blocks 10.96.0.0/12 …` | ServiceCIDRs, each with one block |
@@ -49,6 +51,7 @@ struct RuleWorld {
           return port
         })
       services[name] = ["metadata": ["namespace": "default", "name": Value(name)], "spec": spec]
+      if let label = command.value("label") { services[name]?["metadata"]["labels"][label] = "" }
       if let address = command.value("balancer") {
         services[name]?["status"]["loadBalancer"]["ingress"] = [["ip": Value(address)]]
       }
@@ -78,6 +81,7 @@ struct RuleWorld {
           if index < zones.count, zones[index] != "-" {
             endpoint["hints"] = ["forZones": [["name": Value(zones[index])]]]
           }
+          if command.value("hints") == "nodes" { endpoint["hints"]["forNodes"] = [["name": Value(node)]] }
           return endpoint
         })
       slices["default/\(name)"] = [slice]

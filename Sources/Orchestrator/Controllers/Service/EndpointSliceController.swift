@@ -90,13 +90,15 @@ struct EndpointSliceController: Sendable {
     }
     if !pod.nodeName.isEmpty {
       endpoint["nodeName"] = Value(pod.nodeName)
+      let distribution = service.object["spec"]["trafficDistribution"].string
       if let zone = zone(pod.nodeName) {
         endpoint["zone"] = Value(zone)
         // Proxies of this zone are to take it before others.
-        if service.object["spec"]["trafficDistribution"] == "PreferClose" {
-          endpoint["hints"] = ["forZones": [["name": Value(zone)]]]
+        if ["PreferClose", "PreferSameZone", "PreferSameNode"].contains(distribution) {
+          endpoint["hints"]["forZones"] = [["name": Value(zone)]]
         }
       }
+      if distribution == "PreferSameNode" { endpoint["hints"]["forNodes"] = [["name": Value(pod.nodeName)]] }
     }
     return endpoint
   }

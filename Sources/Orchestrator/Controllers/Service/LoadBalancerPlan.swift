@@ -121,6 +121,7 @@ struct LoadBalancerPlan {
     let spec = service.object["spec"]
     return spec["type"] == "LoadBalancer" && spec["loadBalancerClass"].isEmpty && !hasForeignAddresses(service)
       && !service.labels.has("service.kubernetes.io/service-proxy-name")
+      && !service.labels.has("service.kubernetes.io/headless")
   }
 
   /// A node's address for clients: an external one where it has one. Nil for a node that they aren't to use.

@@ -61,7 +61,12 @@ public final class PolicyEnforcer: Sendable {
       signal.yield()
     }
     await withTaskGroup(of: Void.self) { group in
-      group.addTask { await self.policies.run() }
+      group.addTask { [client, log] in
+        let without = "this proxy enforces no network policy"
+        if await client.waitUntilAllowed(toList: Self.networkPolicies, without: without, log: log) {
+          await self.policies.run()
+        }
+      }
       group.addTask { await self.nodes.run() }
       group.addTask { await self.keepRules() }
       guard hasNftables else { return }
