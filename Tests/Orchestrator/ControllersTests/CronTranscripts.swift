@@ -33,6 +33,9 @@ struct CronTranscripts {
           jobs[index]["status"]["conditions"] = [["type": Value(end), "status": "True"]]
         }
         return ""
+      case "delete":
+        jobs.removeAll { AnyObjectView($0).name == command.arguments[0] }
+        return ""
       case "run":
         let name = Value(command.arguments[0])
         jobs.append(["metadata": ["name": name, "uid": name]])

@@ -79,6 +79,11 @@ struct CronJobPlan: Equatable {
         status["lastSuccessfulTime"] = Value(time)
       }
     }
+    let uids = Set(jobs.map(\.uid))
+    for known in cron.object["status"]["active"].elements where !uids.contains(known["uid"].string ?? "") {
+      let name = known["name"].string ?? ""
+      events.append(JobPlan.Event(reason: "MissingJob", message: "Active job went missing: \(name)"))
+    }
     status["active"] = active.isEmpty ? .null : .array(active)
   }
 
@@ -151,7 +156,10 @@ struct CronJobPlan: Equatable {
           message: "Not starting job because prior execution is running and concurrency policy is "
             + "Forbid"))
       return
-    case "Replace": replace = running
+    case "Replace":
+      replace = running
+      // They don't go missing: they are deleted here.
+      status["active"] = .null
     default: break
     }
     // In the CronJob's own time zone, where it has one; else in UTC, wherever the controllers run.
