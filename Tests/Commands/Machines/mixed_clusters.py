@@ -116,6 +116,7 @@ def use_web(cluster: Cluster) -> None:
     forward.wait_for_text("Forwarding from")
     wait_until("its port is forwarded", lambda: fetch(cluster.control, "127.0.0.1:18080") == "hello\n")
     assert "fallback" not in forward.text, forward.text
+    forward.send(15)
     events = "/apis/events.k8s.io/v1/namespaces/default/events"
     wait_until("its start is told", lambda: "Started" in [event["reason"] for event in cluster.get(events)["items"]])
     lease = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/worker"
@@ -193,7 +194,8 @@ def keep_kubelet_from_the_host(worker: Machine) -> None:
 
 def real_node(control: Machine, worker: Machine) -> None:
     data = control.disk / "data"
-    up = control.start([MARTLET, "up", "--no-node", "--data-dir", data, "--store-ports", "2379"], log="up")
+    up_command = [MARTLET, "up", "--no-node", "--data-dir", data, "--store-ports", "2379"]
+    up = control.start(up_command, log="up")
     keep_kubelet_from_the_host(worker)
     start_containerd(worker, "10.244.0.0/24")
     up.wait_for_text("KUBECONFIG")
@@ -236,6 +238,11 @@ def real_node(control: Machine, worker: Machine) -> None:
     wait_until("a token that has ended is gone, with its signature", lambda: brief not in cluster.kubectl(
         "get secrets,configmaps --all-namespaces -o json"))
 
+    up.send(15)
+    up.wait()
+    verifying = f"apiserver.kubelet-certificate-authority={data}/pki/ca.crt"
+    control.start([*up_command, "--extra-config", verifying], log="up").wait_for_text("KUBECONFIG")
+    assert "CERTIFICATE_VERIFY_FAILED" in (refusal := cluster.kubectl("logs web", check=False)), refusal
     kubelet.send(15)
     kubelet.wait()
     worker.start([*command, "--rotate-server-certificates"], log="kubelet")

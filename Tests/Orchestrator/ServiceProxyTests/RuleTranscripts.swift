@@ -16,6 +16,7 @@ import Testing
 /// | `zone east` | where this node is |
 /// | `remove web` | service and slice |
 /// | `blocks 10.96.0.0/12 …` | ServiceCIDRs, each with one block |
+/// | `targets` | where packets from inside go |
 /// | `full` | the whole program |
 /// | `change` | what changes since the last `full` or `change` |
 struct RuleWorld {
@@ -90,6 +91,7 @@ struct RuleWorld {
       services[name] = nil
       slices["default/\(name)"] = nil
     case "blocks": blocks = command.bareArguments.map { ["spec": ["cidrs": [Value(String($0))]]] }
+    case "targets": return "\(rules.ports.values.flatMap { $0.targets }.sorted())"
     case "full":
       written = rules
       return NftScript.full(written, .init(pods: "10.244.0.0/16"))
