@@ -148,6 +148,8 @@ let package = Package(
         "Compression", "HTTP2", nioCore, nioPosix, nioHTTP1, nioWebSocket, nioTLS, nioSSL, crypto, logging,
       ],
       path: "Sources/Shared/HTTPServer", swiftSettings: fast),
+    .target(
+      name: "SPDY", dependencies: ["Compression", "HTTPServer"], path: "Sources/Shared/SPDY", swiftSettings: strict),
     // A product: other packages build this target and what it needs.
     .target(
       name: "EtcdClient", dependencies: ["Primitives", "EtcdWire", "EtcdTransport", "HTTP2"],
@@ -203,11 +205,12 @@ let package = Package(
       dependencies: [
         "Primitives", "KubeAPI", "KubeYAML", "PKI", "HTTP1Client", "EtcdTransport", "HTTPServer", "Compression",
         "Prometheus", "JWT", certificates, asn1, crypto, cryptoExtras, nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS,
-        logging, "IngressRules", "CWebPage", "EtcdWire", "Scheduler",
+        logging, "IngressRules", "CWebPage", "EtcdWire", "Scheduler", "SPDY",
       ],
       path: "Sources/Orchestrator/APIServer", swiftSettings: fastInside),
     .target(
-      name: "Controllers", dependencies: ["Primitives", "KubeAPI", "KubeClient", "IngressRules", "PKI", logging],
+      name: "Controllers",
+      dependencies: ["Primitives", "KubeAPI", "KubeClient", "IngressRules", "PKI", "JWT", crypto, logging],
       path: "Sources/Orchestrator/Controllers", swiftSettings: fastInside),
     .target(
       name: "Manifests", dependencies: ["KubeAPI", "KubeYAML", "KubeClient", crypto, logging],
@@ -217,7 +220,7 @@ let package = Package(
       dependencies: [
         "Primitives", "KubeAPI", "KubeYAML", "KubeClient", "HTTP1Client", "HTTP2", "HTTPServer", "CLinux",
         "Compression", "Spawn", "Prometheus", "Netfilter", "PKI", "DNS", certificates, asn1, crypto, nioCore, nioPosix,
-        nioSSL, logging, "CZstd", yams,
+        nioSSL, logging, "CZstd", "SPDY", yams,
       ],
       path: "Sources/Orchestrator/NodeAgent", swiftSettings: strictBesideFoundation),
     .target(
@@ -373,7 +376,7 @@ let package = Package(
       name: "APIServerTests",
       dependencies: [
         "Primitives", "KubeAPI", "APIServer", "EtcdTransport", "HTTP1Client", "HTTPServer", "KubeClient",
-        "Controllers", "Manifests", "Prometheus", "Scheduler", "TestKit", crypto, nioHTTP1, nioPosix, logging,
+        "Controllers", "Manifests", "Prometheus", "Scheduler", "TestKit", crypto, nioHTTP1, nioPosix, logging, "PKI",
       ],
       path: "Tests/Orchestrator/APIServerTests", exclude: ["Golden", "ControlPlane/Golden"], swiftSettings: strict),
     .testTarget(
@@ -398,7 +401,7 @@ let package = Package(
       name: "NodeAgentTests",
       dependencies: [
         "KubeAPI", "NodeAgent", "Netfilter", "CLinux", "HTTP1Client", "HTTPServer", "TestKit", "martlet-shim-fixture",
-        logging, nioCore, nioPosix, "DNS", "Spawn",
+        logging, nioCore, nioPosix, "DNS", "Spawn", "SPDY",
       ],
       path: "Tests/Orchestrator/NodeAgentTests", exclude: ["Golden"], swiftSettings: strictBesideFoundation),
     // Real members under faults; `Scripts/find-bugs/fault-run`, and for a minute `ConformanceTests`.

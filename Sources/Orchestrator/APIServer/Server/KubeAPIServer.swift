@@ -188,7 +188,9 @@ public final class KubeAPIServer: Sendable {
         unreachableSeconds: configuration.unreachableTolerationSeconds),
       givesServiceAccounts: configuration.givesServiceAccounts, environment: environment, logger: logger)
     health = HealthChecks(cache: cache)
-    nodes = try NodeConnector(credential: credentials.nodeClient, authority: credentials.authorityPEM, group: group)
+    nodes = try NodeConnector(
+      credential: credentials.nodeClient, authority: credentials.authorityPEM, options: configuration.kubelets,
+      group: group)
     aggregation = Aggregation(
       cache: cache,
       connections: ExtensionConnections(
