@@ -33,8 +33,7 @@ struct BindingHandler: Sendable {
       if !uid.isEmpty && uid != old.uid {
         throw .uidPrecondition(uid, failedBy: old, of: call.resource)
       }
-      let before = old.value
-      var pod = before
+      var pod = old.value
       if !pod["metadata"]["deletionTimestamp"].isNull {
         throw .conflict(
           call.resource.groupResource, name: old.name,
@@ -57,10 +56,6 @@ struct BindingHandler: Sendable {
       }
       Self.setCondition(
         &pod, type: "PodScheduled", status: "True", now: environment.now())
-      ManagedFields.update(
-        &pod, from: before, schema: call.resource.schema,
-        apiVersion: call.resource.kind.apiVersion, manager: options.fieldManager,
-        subresource: "binding", now: environment.now())
       guard
         case .done(let bound) = try await writer.put(
           pod, of: call.resource, key: old.key, expected: old.revision, options)

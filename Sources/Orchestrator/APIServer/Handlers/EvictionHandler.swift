@@ -29,8 +29,11 @@ struct EvictionHandler: Sendable {
     deletion.gracePeriodSeconds = given["gracePeriodSeconds"].integer
     deletion.uid = given["preconditions"]["uid"].string ?? pod.uid
     if Self.countsForBudgets(pod.value) {
-      try await spendBudget(for: pod, options)
-      try await noteEviction(of: pod, call.resource, options)
+      // The server writes these statuses. The client owns nothing of them.
+      var own = options
+      own.fieldManager = ""
+      try await spendBudget(for: pod, own)
+      try await noteEviction(of: pod, call.resource, own)
     }
     guard
       try await deleter.delete(key: call.key, name: call.info.name, of: call.resource, deletion, options) != nil

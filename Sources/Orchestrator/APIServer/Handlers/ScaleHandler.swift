@@ -24,7 +24,7 @@ struct ScaleHandler: Sendable {
 
   /// Sets the number of replicas, by PUT of a Scale or by a patch of one.
   ///
-  /// Who applies a Scale owns the object's replicas, under the subresource's name.
+  /// `ScaleOwners` says who owns the replicas afterwards.
   func update(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
     let isPatch = call.info.verb == "patch"
     let options = try WriteOptions(
@@ -34,18 +34,33 @@ struct ScaleHandler: Sendable {
       throw .internalError("no schema for Scale")
     }
     let patch = isPatch ? try Patch(call.request) : nil
-    let isApplied = patch?.kind == .apply
-    if isApplied { try options.requireManager() } else { try options.forbidForce() }
-    let whole = isPatch ? nil : try RequestBody.parse(call.request, kind: Scale.kind).value
+    let fields = FieldManager(
+      manager: options.fieldManager, apiVersion: Scale.kind.apiVersion, subresource: "scale", shape: MergeShape(schema),
+      unowned: UnownedFields(), versions: nil, now: environment.now())
+    var configuration: AppliedConfiguration?
+    if let patch, patch.kind == .apply {
+      try options.requireManager()
+      configuration = try AppliedConfiguration(patch, of: Scale.kind, fields.shape, options)
+    } else {
+      try options.forbidForce()
+    }
+    let whole: Value = isPatch ? .null : try RequestBody.parse(call.request, kind: Scale.kind).value
     let written = try await pipeline.retryOnConflict(call, options) { old async throws(StatusError) in
       let before = scale(of: old, call.resource)
-      let wanted =
-        isApplied ? patch?.value : try patch?.apply(to: before, schema: schema) ?? whole
-      let decoded: Value
-      do throws(SchemaError) { decoded = try schema.decode(wanted ?? nil).value } catch {
-        throw .undecodable(Scale.kind, error.message)
+      var object = call.resource.current(call.resource.storage.served(old.value))
+      let owners = ScaleOwners(of: object, call.resource)
+      var owned = before
+      owned["metadata"]["managedFields"] = owners.ofScale
+      let wanted: Value
+      if let configuration {
+        wanted = try await fields.apply(configuration.value, to: owned, isForced: options.force == true)
+      } else {
+        wanted = try patch?.apply(to: before, schema: schema) ?? whole
       }
-      if isApplied { try Self.checkKind(decoded) }
+      let decoded: Value
+      do throws(SchemaError) { decoded = try schema.decode(wanted).value } catch {
+        throw configuration?.refusal(error) ?? .undecodable(Scale.kind, error.message)
+      }
       let revision = try decoded.givenRevision()
       if let revision, revision != old.revision {
         throw .conflict(call.resource.groupResource, name: call.info.name)
@@ -63,32 +78,15 @@ struct ScaleHandler: Sendable {
               "must be greater than or equal to 0")
           ])
       }
-      var object = call.resource.current(call.resource.storage.served(old.value))
-      if isApplied {
-        let apply = ServerSideApply(
-          schema: call.resource.schema, apiVersion: call.resource.kind.apiVersion,
-          manager: options.fieldManager, subresource: "scale", isForced: options.force == true,
-          now: environment.now())
-        var configuration: Value = [:]
-        call.resource.scale.set(replicas, in: &configuration)
-        object = try apply.apply(configuration, to: object)
-      } else {
-        call.resource.scale.set(replicas, in: &object)
-      }
+      let recorded =
+        configuration == nil
+        ? await fields.recordUpdate(from: owned, to: changed) : decoded["metadata"]["managedFields"]
+      call.resource.scale.set(replicas, in: &object)
+      object["metadata"]["managedFields"] = owners.ofObject(after: recorded)
       return try await pipeline.update(
-        old, to: object, of: call.resource, subresource: "", recordedAs: "scale",
-        isApplied: isApplied, options)
+        old, to: object, of: call.resource, subresource: "", isRecorded: true, options)
     }
     let object = try await reader.converter.served(written.object, as: call.resource)
     return answers.plain(scale(of: object, call.resource))
-  }
-
-  private static func checkKind(_ scale: Value) throws(StatusError) {
-    guard scale["kind"].string == Scale.kind.kind, scale["apiVersion"].string == Scale.kind.apiVersion
-    else {
-      throw .badRequest(
-        "a Scale of \(Scale.kind.apiVersion) is to be applied here, not \(scale["kind"]) of "
-          + "\(scale["apiVersion"])")
-    }
   }
 }

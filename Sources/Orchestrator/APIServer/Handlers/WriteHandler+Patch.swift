@@ -26,14 +26,12 @@ extension WriteHandler {
       if let revision = try body.value.givenRevision(), revision != old.revision {
         throw .conflict(call.resource.groupResource, name: call.info.name)
       }
-      for name in ["name", "namespace"]
-      where body.value["metadata"][name] != before["metadata"][name] {
-        throw .badRequest(
-          "the \(name) of the object (\(body.value["metadata"][name].string ?? "")) does not match "
-            + "the \(name) on the URL (\(before["metadata"][name].string ?? ""))")
-      }
+      var object = body.value
+      try call.checkIdentity(of: &object)
+      // Decoding drops an empty list, but this one clears the managers.
+      if patched["metadata"]["managedFields"] == [] { object["metadata"]["managedFields"] = [[:]] }
       return try await pipeline.update(
-        old, to: body.value, of: call.resource, subresource: call.info.subresource, options)
+        old, to: object, of: call.resource, subresource: call.info.subresource, options)
     }
     return try await answers.object(written.object, of: call.resource, convertedBy: reader.converter).warning(warnings)
   }

@@ -29,19 +29,8 @@ struct WriteHandler: Sendable {
     let warnings = try body.judge(options.fieldValidation) {
       .strict(call.resource.kind, unknown: $0, duplicates: $1)
     }
-    let name = body.value["metadata"]["name"].string ?? ""
-    if name != call.info.name {
-      throw .badRequest(
-        name.isEmpty
-          ? "name must be provided"
-          : "the name of the object (\(name)) does not match the name on the URL (\(call.info.name))"
-      )
-    }
-    let namespace = body.value["metadata"]["namespace"].string ?? ""
-    if call.resource.isNamespaced && !namespace.isEmpty && namespace != call.namespace {
-      throw .badRequest(
-        "the namespace of the provided object does not match the namespace sent on the request")
-    }
+    var object = body.value
+    try call.checkIdentity(of: &object)
     let revision = try body.value.givenRevision()
     do throws(StatusError) {
       let written = try await pipeline.retryOnConflict(call, options) { old async throws(StatusError) in
@@ -58,7 +47,7 @@ struct WriteHandler: Sendable {
             ])
         }
         return try await pipeline.update(
-          old, to: body.value, of: call.resource, subresource: call.info.subresource, options)
+          old, to: object, of: call.resource, subresource: call.info.subresource, options)
       }
       return try await answers.object(written.object, of: call.resource, convertedBy: reader.converter)
         .warning(warnings)
@@ -81,5 +70,24 @@ struct WriteHandler: Sendable {
     info.verb = "create"
     guard let refusal = await authorizer.refusal(of: info, by: call.user) else { return }
     throw .forbidden(call.resource.groupResource, name: info.name, why: refusal)
+  }
+}
+
+extension ResourceCall {
+  /// Checks that an object is the one that the URL names, and gives it that namespace, or none.
+  func checkIdentity(of object: inout Value) throws(StatusError) {
+    let namespace = object["metadata"]["namespace"].string ?? ""
+    if resource.isNamespaced, !namespace.isEmpty, namespace != self.namespace {
+      throw .badRequest("the namespace of the provided object does not match the namespace sent on the request")
+    }
+    if namespace != self.namespace {
+      object["metadata"]["namespace"] = resource.isNamespaced ? Value(self.namespace) : .null
+    }
+    let name = object["metadata"]["name"].string ?? ""
+    if name == info.name { return }
+    throw .badRequest(
+      name.isEmpty
+        ? "the name of the object (\(info.name) based on URL) was undeterminable: name must be provided"
+        : "the name of the object (\(name)) does not match the name on the URL (\(info.name))")
   }
 }

@@ -25,8 +25,6 @@ struct AdmissionChain: Sendable {
         Self.applyDefaults(write, &state)
       case .ownerReferenceDeduplication:
         write.options.dropRepeatedOwners(of: &state.object)
-      case .submittedFields:
-        state.submittedFields = FieldSet.fields(of: state.object, schema: write.resource.schema)
       case .namespaceLifecycle:
         try await plugins.admitCreate(state.object, of: write.resource, namespace: write.namespace)
       case .nodeRestriction:
@@ -36,13 +34,18 @@ struct AdmissionChain: Sendable {
         } else {
           try Self.checkUpdate(by: node, write, state)
         }
+      case .managedFields:
+        await Self.updateManagedFields(write, &state)
       case .mutatingPlugins:
         try await plugins.mutate(
           &state.object, of: write.resource, namespace: write.namespace, random: environment.random)
       case .mutatingWebhooks:
         guard let changed = try await dynamicAdmission.mutate(state.object, from: state.old, write) else { continue }
-        if !write.isCreate { state.beforeWebhooks = state.object }
+        let managers = state.object["metadata"]["managedFields"]
         state.object = changed
+        if !ManagedFields.isValid(changed["metadata"]["managedFields"]) {
+          state.object["metadata"]["managedFields"] = managers
+        }
       case .prepare:
         if write.isCreate {
           try prepareForCreate(&state.object, write)
@@ -55,8 +58,6 @@ struct AdmissionChain: Sendable {
         Self.detectNoOp(&state)
       case .serviceAllocation:
         try allocator.allocate(&state.object, from: state.old, &state.allocation)
-      case .managedFields:
-        Self.updateManagedFields(write, &state)
       case .validation:
         if write.isCreate {
           try write.resource.validate(state.object)
@@ -116,6 +117,13 @@ struct AdmissionChain: Sendable {
     if let author = write.options.author {
       CertificateSignerAdmission.setRequester(of: &object, write.resource, to: author)
     }
+    // Kubernetes' storage refuses a revision, so a dry run takes it. Zero and other text name none.
+    if let revision = object["metadata"].remove("resourceVersion")?.string, UInt64(revision) ?? 0 > 0,
+      !write.options.isDryRun
+    {
+      throw StatusError(
+        code: 500, reason: .unknown, message: "resourceVersion should not be set on objects to be created")
+    }
     try write.resource.prepareForCreate(
       &object,
       ResourceDefinition.Creation(
@@ -123,6 +131,9 @@ struct AdmissionChain: Sendable {
   }
 
   private static func prepareForUpdate(_ object: inout Value, from old: Value, _ write: WriteRequest) {
+    // Some subresources go back to the old object and take only their part of the new one.
+    let managers = object["metadata"]["managedFields"]
+    defer { object["metadata"]["managedFields"] = managers }
     if write.subresource == "finalize" {
       // Only the namespace's finalizers may change here.
       let finalizers = object["spec"]["finalizers"]
@@ -136,33 +147,29 @@ struct AdmissionChain: Sendable {
     }
   }
 
-  /// New timestamps in managedFields are no change, nor are managedFields that the client left out.
+  /// New timestamps in managedFields are no change.
   private static func detectNoOp(_ state: inout WriteState) {
+    let managers = state.object["metadata"]["managedFields"]
     var old = state.old
     old["metadata"]["resourceVersion"] = .null
-    old["metadata"]["managedFields"] = .null
-    let given = state.object["metadata"]["managedFields"]
-    state.object["metadata"]["managedFields"] = .null
-    if state.object == old, given.isNull || ManagedFields.areEqual(given, state.old["metadata"]["managedFields"]) {
+    old["metadata"]["managedFields"] = managers
+    if state.object == old, ManagedFields.areEqual(managers, state.old["metadata"]["managedFields"]) {
       state.isNoOp = true
       state.object = state.old
-    } else {
-      state.object["metadata"].set("managedFields", to: given)
     }
   }
 
-  /// The field manager gets what the client set. What webhooks and the Service allocator add has no manager.
-  private static func updateManagedFields(_ write: WriteRequest, _ state: inout WriteState) {
-    var submitted = state.submittedFields
-    if var sent = state.beforeWebhooks {
-      prepareForUpdate(&sent, from: state.old, write)
-      submitted = FieldSet.changes(from: state.old, to: sent, schema: write.resource.schema)
-    } else if !write.isCreate, let sent = state.allocation.unallocated {
-      submitted = FieldSet.changes(from: state.old, to: sent, schema: write.resource.schema)
+  private static func updateManagedFields(_ write: WriteRequest, _ state: inout WriteState) async {
+    guard let fields = write.fields else { return }
+    let managers: Value
+    if write.subresource.isEmpty || write.subresource == "status" {
+      managers = await fields.recordUpdate(from: state.old, to: state.object)
+    } else {
+      // Only the kind knows which part of the object such a subresource takes.
+      var taken = state.object
+      prepareForUpdate(&taken, from: state.old, write)
+      managers = await fields.recordUpdate(from: state.old, to: taken)
     }
-    ManagedFields.update(
-      &state.object, from: state.old, written: submitted, schema: write.resource.schema,
-      apiVersion: write.resource.kind.apiVersion, manager: write.options.fieldManager,
-      subresource: write.recordedSubresource, now: write.now)
+    state.object["metadata"]["managedFields"] = managers
   }
 }

@@ -11,6 +11,7 @@ struct WriteOptions: Sendable {
 
   /// The write goes through everything but the store.
   var isDryRun = false
+  /// Empty for a write of the server's own that leaves managedFields as they are.
   var fieldManager = ""
   /// Whether the client named its manager, instead of leaving it to its user agent.
   var namesManager = false

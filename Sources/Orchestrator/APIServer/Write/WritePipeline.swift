@@ -44,17 +44,18 @@ final class WritePipeline: Sendable {
 
   /// Creates an object.
   ///
-  /// - Parameter isApplied: server-side apply has set the managedFields already.
+  /// - Parameter isRecorded: the caller has set the managedFields already.
   func create(
     _ value: Value, of resource: ResourceDefinition, namespace: String, _ options: WriteOptions,
-    isApplied: Bool = false
+    isRecorded: Bool = false
   ) async throws(StatusError) -> StoredObject {
     if resource.isNamespaced && namespace.isEmpty {
       throw .badRequest("an empty namespace may not be set during creation")
     }
+    let now = now()
     let write = WriteRequest(
-      resource: resource, namespace: namespace, replaced: nil, subresource: "", recordedSubresource: "",
-      isApplied: isApplied, options: options, now: now())
+      resource: resource, namespace: namespace, replaced: nil, subresource: "",
+      fields: isRecorded ? nil : fieldManager(of: resource, "", options, now), options: options, now: now)
     var attempts = 0
     while true {
       attempts += 1
@@ -75,19 +76,18 @@ final class WritePipeline: Sendable {
 
   /// Replaces an object. An update that takes the last finalizer from a deleted object removes it.
   ///
-  /// - Parameters:
-  ///   - recorded: the subresource that managedFields name, where it differs.
-  ///   - isApplied: server-side apply has set the managedFields already.
+  /// - Parameter isRecorded: the caller has set the managedFields already.
   /// - Returns: nil where another write came first. The caller reads the object again.
   func update(
     _ old: StoredObject, to value: Value, of resource: ResourceDefinition, subresource: String,
-    recordedAs recorded: String? = nil, isApplied: Bool = false, _ options: WriteOptions
+    isRecorded: Bool = false, _ options: WriteOptions
   ) async throws(StatusError) -> WriteResult? {
     let uid = value["metadata"]["uid"].string ?? ""
     if !uid.isEmpty && uid != old.uid { throw .uidPrecondition(uid, failedBy: old, of: resource) }
+    let now = now()
     let write = WriteRequest(
       resource: resource, namespace: old.namespace, replaced: old, subresource: subresource,
-      recordedSubresource: recorded ?? subresource, isApplied: isApplied, options: options, now: now())
+      fields: isRecorded ? nil : fieldManager(of: resource, subresource, options, now), options: options, now: now)
     var state = WriteState(object: value, old: resource.storage.served(old.value))
     guard case .written(let result) = try await run(write, &state) else { return nil }
     return result
@@ -144,6 +144,13 @@ final class WritePipeline: Sendable {
       if let written = try await body(old) { return written }
     }
     throw .conflict(call.resource.groupResource, name: call.info.name)
+  }
+
+  private func fieldManager(
+    of resource: ResourceDefinition, _ subresource: String, _ options: WriteOptions, _ now: Timestamp
+  ) -> FieldManager? {
+    if options.fieldManager.isEmpty { return nil }
+    return FieldManager(of: resource, subresource: subresource, manager: options.fieldManager, reader: reader, now: now)
   }
 
   // MARK: The one way to the store

@@ -9,10 +9,8 @@ struct WriteRequest: Sendable {
   let replaced: StoredObject?
   /// Empty for the object itself.
   let subresource: String
-  /// The subresource that managedFields name. A write to `scale` updates the object itself, but is recorded as `scale`.
-  let recordedSubresource: String
-  /// Server-side apply has set the managedFields already.
-  let isApplied: Bool
+  /// Nil where the object comes with its managedFields.
+  let fields: FieldManager?
   let options: WriteOptions
   let now: Timestamp
 
@@ -24,10 +22,6 @@ struct WriteState {
   var object: Value
   /// The replaced object in the request's version; null for a create.
   var old: Value = .null
-  /// Of a create: the fields that the client set.
-  var submittedFields: FieldSet?
-  /// Of an update that a mutating webhook changed: the object before that.
-  var beforeWebhooks: Value?
   /// The update changes nothing. `object` is `old` then.
   var isNoOp = false
   /// Of a CustomResourceDefinition.

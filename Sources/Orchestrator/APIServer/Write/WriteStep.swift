@@ -9,13 +9,13 @@ import KubeAPI
 enum WriteStep: CaseIterable {
   case defaulting
   case ownerReferenceDeduplication
-  /// Notes the fields that the client set. What admission adds has no field manager.
-  case submittedFields
 
   // Mutating admission.
   case namespaceLifecycle
   /// Before the webhooks: a node answers for what it sent, not for what they add.
   case nodeRestriction
+  /// Gives the client the fields that it changed. What later steps add has no field manager.
+  case managedFields
   /// ServiceAccount, DefaultTolerationSeconds, Priority, RuntimeClass and the others of `Admission.mutate`.
   case mutatingPlugins
   case mutatingWebhooks
@@ -27,7 +27,6 @@ enum WriteStep: CaseIterable {
   case noOpDetection
   /// A write whose cluster IP or node port turns out to be taken resumes here.
   case serviceAllocation
-  case managedFields
   case validation
   case timeZoneValidation
 
@@ -51,7 +50,6 @@ enum WriteStep: CaseIterable {
   func applies(to write: WriteRequest) -> Bool {
     switch self {
     case .defaulting, .ownerReferenceDeduplication, .prepare, .podSecurity, .warnings: true
-    case .submittedFields: write.isCreate && !write.isApplied
     case .namespaceLifecycle: write.isCreate && write.resource.isNamespaced
     case .mutatingPlugins: write.isCreate
     case .nodeRestriction, .mutatingWebhooks, .certificateSigner, .escalationCheck, .policiesAndWebhooks:
@@ -59,7 +57,7 @@ enum WriteStep: CaseIterable {
     case .customResourceNaming: CustomResourceNaming.concerns(write.resource, subresource: write.subresource)
     case .noOpDetection: !write.isCreate
     case .serviceAllocation: write.subresource.isEmpty && ServiceAllocation.concerns(write.resource)
-    case .managedFields: !write.isApplied
+    case .managedFields: write.fields != nil
     case .validation: write.subresource != "finalize"
     case .timeZoneValidation, .priority: write.subresource.isEmpty
     case .limitRanger: write.subresource.isEmpty || write.subresource == "resize"

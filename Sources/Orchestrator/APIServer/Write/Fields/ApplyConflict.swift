@@ -1,0 +1,38 @@
+import KubeAPI
+
+/// Fields that an apply would change and another manager owns.
+struct ApplyConflict {
+  /// That manager's entry in `managedFields`.
+  let entry: Value
+  var fields: FieldSet
+
+  /// The manager as messages name it.
+  fileprivate var owner: String {
+    var text = quoted(entry["manager"].string ?? "")
+    if let subresource = entry["subresource"].string, !subresource.isEmpty {
+      text += " with subresource \(quoted(subresource))"
+    }
+    return entry["operation"] == "Update" ? "\(text) using \(entry["apiVersion"].string ?? "")" : text
+  }
+}
+
+extension StatusError {
+  /// The 409 that names each field and its owner; nil where there is no field.
+  init?(_ conflicts: [ApplyConflict]) {
+    var lines: [String] = []
+    var causes: [Cause] = []
+    let sorted = conflicts.sorted {
+      ManagedFields.identity(of: $0.entry).lexicographicallyPrecedes(ManagedFields.identity(of: $1.entry))
+    }
+    for conflict in sorted where !conflict.fields.isEmpty {
+      let (owner, paths) = (conflict.owner, conflict.fields.paths)
+      lines += ["conflicts with \(owner):"] + paths.map { "- \($0)" }
+      causes += paths.map { Cause(reason: "FieldManagerConflict", message: "conflict with \(owner)", field: $0) }
+    }
+    guard let first = causes.first else { return nil }
+    let text =
+      causes.count == 1
+      ? "1 conflict: \(first.message): \(first.field)" : "\(causes.count) conflicts: \(lines.joined(separator: "\n"))"
+    self.init(code: 409, reason: .conflict, message: "Apply failed with \(text)", details: Details(causes: causes))
+  }
+}

@@ -1,0 +1,167 @@
+import KubeAPI
+
+/// A set of an object's fields, as `managedFields` tells who set what.
+///
+/// A tree whose edges are path elements in their published form: `f:spec` for a field, `k:{"name":"c"}`
+/// for an element of a list that is identified by keys, `v:"x"` for an element of a set. What the
+/// schema calls atomic is one leaf. A path may be a member without the paths below it, and the other way round.
+/// Source: Kubernetes documentation, "Server-Side Apply", and the schema's list types.
+struct FieldSet: Sendable, Equatable {
+  /// The path that ends here belongs to the set.
+  var isMember = false
+  var children = Children()
+
+  var isEmpty: Bool { !isMember && children.isEmpty }
+
+  static let leaf = FieldSet(isMember: true)
+
+  /// Puts a set below a path element, unless it is empty.
+  mutating func add(_ child: FieldSet, at step: @autoclosure () -> String) {
+    if !child.isEmpty { children[step()] = child }
+  }
+
+  // MARK: Combining
+
+  mutating func formUnion(_ other: FieldSet) {
+    if other.isMember { isMember = true }
+    for (key, child) in other.children { children[key, default: FieldSet()].formUnion(child) }
+  }
+
+  /// Takes away exactly the paths of `other`, not what lies below them.
+  mutating func subtract(_ other: FieldSet) {
+    if other.isMember { isMember = false }
+    for (key, child) in other.children {
+      guard var own = children[key] else { continue }
+      own.subtract(child)
+      children[key] = own.isEmpty ? nil : own
+    }
+  }
+
+  func subtracting(_ other: FieldSet) -> FieldSet {
+    var set = self
+    set.subtract(other)
+    return set
+  }
+
+  func intersection(_ other: FieldSet) -> FieldSet {
+    var set = FieldSet(isMember: isMember && other.isMember)
+    for (key, child) in children {
+      if let theirs = other.children[key] { set.add(child.intersection(theirs), at: key) }
+    }
+    return set
+  }
+
+  // Most writes leave most sets as they are. These two tell so from the published form, which needn't be read then.
+
+  /// Whether a path of this set is in the published one.
+  func overlaps(_ published: Value) -> Bool {
+    if isMember, Self.isMember(published) { return true }
+    return children.contains { key, child in published.find(key).map(child.overlaps) ?? false }
+  }
+
+  /// Whether all paths of this set are in the published one.
+  func isSubset(of published: Value) -> Bool {
+    if isMember, !Self.isMember(published) { return false }
+    return children.allSatisfy { key, child in published.find(key).map(child.isSubset) ?? false }
+  }
+
+  private static func isMember(_ published: Value) -> Bool { published.isEmpty || published.has(".") }
+
+  // MARK: Text
+
+  /// The members as messages write them, `.spec.containers[name="web"].image`: on each level its own, then deeper ones.
+  var paths: [String] {
+    children.filter(\.set.isMember).map { Self.text(of: $0.key) }
+      + children.flatMap { key, child in child.paths.map { Self.text(of: key) + $0 } }
+  }
+
+  /// A path element as messages write it.
+  static func text(of step: String) -> String {
+    let rest = step.dropFirst(2)
+    switch step.prefix(2) {
+    case "k:":
+      guard let fields = try? Value(json: String(rest)) else { return "[\(rest)]" }
+      return "[" + fields.members.map { "\($0.key)=\($0.value.jsonString)" }.joined(separator: ",") + "]"
+    case "v:": return "[=\(rest)]"
+    default: return ".\(rest)"
+    }
+  }
+
+  // MARK: FieldsV1
+
+  /// The published form: an object whose keys are path elements.
+  var value: Value {
+    var object = Value.Object()
+    if isMember && !children.isEmpty { object.set(".", to: [:]) }
+    for (key, child) in children { object.set(key, to: child.value) }
+    return .object(object)
+  }
+
+  /// Reads the published form; what isn't one is an empty set.
+  init(_ value: Value) {
+    for member in value.members {
+      if member.key == "." {
+        isMember = true
+      } else {
+        children[member.key] = FieldSet(member.value)
+      }
+    }
+    if children.isEmpty { isMember = true }
+  }
+
+  init(isMember: Bool = false) { self.isMember = isMember }
+
+  /// The path elements below a node, in order.
+  ///
+  /// Sets are made and taken apart at every write, and a node has few children: a sorted array costs a fraction of a
+  /// dictionary.
+  struct Children: Sendable, Equatable, Sequence {
+    private struct Entry: Sendable, Equatable {
+      let key: String
+      var set: FieldSet
+    }
+    private var entries: [Entry] = []
+
+    var isEmpty: Bool { entries.isEmpty }
+
+    private func place(of key: String) -> (index: Int, isFound: Bool) {
+      var low = 0
+      var high = entries.count
+      while low < high {
+        let middle = (low + high) / 2
+        if entries[middle].key < key { low = middle + 1 } else { high = middle }
+      }
+      return (low, low < entries.count && entries[low].key == key)
+    }
+
+    /// Assigning nil removes.
+    subscript(key: String) -> FieldSet? {
+      get {
+        let place = place(of: key)
+        return place.isFound ? entries[place.index].set : nil
+      }
+      set {
+        let place = place(of: key)
+        switch (newValue, place.isFound) {
+        case (let set?, true): entries[place.index].set = set
+        case (let set?, false): entries.insert(Entry(key: key, set: set), at: place.index)
+        case (nil, true): entries.remove(at: place.index)
+        case (nil, false): break
+        }
+      }
+    }
+
+    subscript(key: String, default standard: @autoclosure () -> FieldSet) -> FieldSet {
+      get { self[key] ?? standard() }
+      _modify {
+        let place = place(of: key)
+        if !place.isFound { entries.insert(Entry(key: key, set: standard()), at: place.index) }
+        yield &entries[place.index].set
+      }
+    }
+
+    func makeIterator() -> some IteratorProtocol<(key: String, set: FieldSet)> {
+      entries.lazy.map { (key: $0.key, set: $0.set) }.makeIterator()
+    }
+  }
+}
