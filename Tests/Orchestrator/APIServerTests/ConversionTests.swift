@@ -59,8 +59,8 @@ struct ConversionTests {
           "address": Value("\(spec["host"].string ?? ""):\(spec["port"].string ?? "")")
         ]
       } else {
-        let parts = (spec["address"].string ?? "").split(separator: ":")
-        object["spec"] = ["host": Value(String(parts[0])), "port": Value(String(parts[1]))]
+        let parts = (spec["address"].string ?? "").split(separator: ":").map(String.init)
+        object["spec"] = parts.count == 2 ? ["host": Value(parts[0]), "port": Value(parts[1])] : [:]
       }
       converted.append(object)
     }
@@ -114,6 +114,31 @@ struct ConversionTests {
       // Marked and deleted as it is stored: no version matters.
       try await client.delete(Self.old, namespace: "default", name: "a")
       #expect(webhook.requests.count == asked)
+    }
+  }
+
+  @Test("show each field manager the object in its own version")
+  func managers() async throws {
+    func owners(_ client: APIClient) async throws -> [Value] {
+      let text = try await client.text(Self.new.path(namespace: "default", name: "a")).text
+      return try Value(json: text)["metadata"]["managedFields"].elements.map { $0["manager"] }
+    }
+    func apply(_ spec: Value, _ type: ResourceType, by manager: String, _ client: APIClient) async throws -> Value {
+      var object = site("a", spec)
+      object["kind"] = "Site"
+      object["apiVersion"] = Value(type.kind.apiVersion)
+      return try await client.apply(type, namespace: "default", name: "a", object, manager: manager)["spec"]
+    }
+    try await with { client, _, _ in
+      _ = try await apply(["address": "earth:1"], Self.old, by: "one", client)
+      // The same manager moves to the new version, and loses nothing on the way.
+      let moved = try await apply(["host": "earth", "port": "1"], Self.new, by: "one", client)
+      #expect(moved == ["host": "earth", "port": "1"])
+      // Another address is another host and another port.
+      _ = try await apply(["address": "mars:2"], Self.old, by: "two", client)
+      #expect(try await owners(client) == ["two"])
+      try await client.patch(Self.new, namespace: "default", name: "a", .merge, ["spec": ["port": "3"]])
+      #expect(try await owners(client) == ["test"])
     }
   }
 

@@ -12,7 +12,7 @@ struct FieldSetTests {
       (#"{"f:a":{}}"#, #"{"f:a":{}}"#, true),
       (#"{"f:a":{}}"#, #"{"f:b":{}}"#, false),
       (#"{"f:a":{}}"#, #"{"f:a":{"f:b":{}}}"#, false),
-      (#"{"f:a":{"f:b":{}}}"#, #"{"f:a":{}}"#, true),
+      (#"{"f:a":{"f:b":{}}}"#, #"{"f:a":{}}"#, false),
       (#"{"f:a":{"f:b":{}}}"#, #"{"f:a":{".":{},"f:c":{}}}"#, false),
       (#"{"f:a":{".":{},"f:b":{}}}"#, #"{"f:a":{".":{},"f:c":{}}}"#, true),
       (#"{"f:a":{".":{},"f:b":{"f:d":{}}}}"#, #"{"f:a":{"f:b":{"f:d":{}},"f:c":{}}}"#, true),
@@ -21,8 +21,7 @@ struct FieldSetTests {
     let published = try Value(json: own)
     let set = try FieldSet(Value(json: taken))
     #expect(set.overlaps(published) == expected)
-    var rest = FieldSet(published)
-    rest.subtract(set)
-    #expect((rest != FieldSet(published)) == expected)
+    #expect((FieldSet(published).subtracting(set) != FieldSet(published)) == expected)
+    #expect(set.isSubset(of: published) == set.subtracting(FieldSet(published)).isEmpty)
   }
 }

@@ -13,6 +13,8 @@ struct BindingHandler: Sendable {
   let dynamicAdmission: DynamicAdmission
   let environment: ServerEnvironment
 
+  private static let resource = GroupResource(group: "", resource: "pods/binding")
+
   /// Assigns a pod to a node, once: what a scheduler decides.
   func bind(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
     let options = try WriteOptions(call.request, kind: "CreateOptions")
@@ -36,18 +38,18 @@ struct BindingHandler: Sendable {
       var pod = old.value
       if !pod["metadata"]["deletionTimestamp"].isNull {
         throw .conflict(
-          call.resource.groupResource, name: old.name,
+          Self.resource, name: old.name,
           why: "pod \(old.name) is being deleted, cannot be assigned to a host")
       }
       let assigned = pod["spec"]["nodeName"].string ?? ""
       if !assigned.isEmpty {
         throw .conflict(
-          call.resource.groupResource, name: old.name,
+          Self.resource, name: old.name,
           why: "pod \(old.name) is already assigned to node \(quoted(assigned))")
       }
       if PodView(pod).isGated {
         throw .conflict(
-          call.resource.groupResource, name: old.name,
+          Self.resource, name: old.name,
           why: "pod \(old.name) has non-empty .spec.schedulingGates")
       }
       pod["spec"]["nodeName"] = Value(node)

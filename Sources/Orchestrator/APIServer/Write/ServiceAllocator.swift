@@ -7,7 +7,7 @@ struct ServiceAllocator: Sendable {
   /// What one write remembers between its attempts.
   struct Progress {
     /// The Service before the first attempt. Every attempt starts from it.
-    fileprivate(set) var unallocated: Value?
+    fileprivate var unallocated: Value?
     fileprivate var requested: ServiceAllocation.RequestedKeys = [:]
     fileprivate var taken: Set<String> = []
   }

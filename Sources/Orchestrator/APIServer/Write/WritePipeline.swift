@@ -65,7 +65,7 @@ final class WritePipeline: Sendable {
       case .conflict:
         let isNameGenerated = value["metadata"]["name"].isEmpty && !value["metadata"]["generateName"].isEmpty
         if isNameGenerated, attempts < Limits.attempts { continue }
-        throw .alreadyExists(resource.groupResource, name: Self.name(write, state))
+        throw await alreadyExists(Self.name(write, state), write)
       case .definitionsChanged:
         if attempts < Limits.attempts { continue }
         throw .conflict(
@@ -144,6 +144,18 @@ final class WritePipeline: Sendable {
       if let written = try await body(old) { return written }
     }
     throw .conflict(call.resource.groupResource, name: call.info.name)
+  }
+
+  private func alreadyExists(_ name: String, _ write: WriteRequest) async -> StatusError {
+    var error = StatusError.alreadyExists(write.resource.groupResource, name: name)
+    let key = write.resource.storageKey(namespace: write.namespace, name: name)
+    // Clients look for these words to learn that waiting helps.
+    if let other = try? await reader.stored(at: key, of: write.resource),
+      !other.value["metadata"]["deletionTimestamp"].isNull
+    {
+      error.message = "object is being deleted: " + error.message
+    }
+    return error
   }
 
   private func fieldManager(

@@ -42,7 +42,10 @@ struct AppliedConfiguration: Sendable {
   /// Brings the object into its schema's form after this was merged into it.
   func decode(_ merged: Value, of resource: ResourceDefinition) throws(StatusError) -> Value {
     var object = try resource.decode(merged, refusal: refusal).value
-    if resource.structure != nil { Self.restoreNulls(of: merged, in: &object, MergeShape(resource)) }
+    let shape = MergeShape(resource)
+    if resource.structure != nil { Self.restoreNulls(of: merged, in: &object, shape) }
+    // A built-in kind has its spec also where all of it was pruned.
+    if let empty = shape.implied("spec") { object.setDefault("spec", to: empty) }
     return object
   }
 

@@ -4,7 +4,10 @@ import KubeAPI
 struct ApplyConflict {
   /// That manager's entry in `managedFields`.
   let entry: Value
-  var fields: FieldSet
+  let fields: FieldSet
+
+  /// Kubernetes names a manager's entry for a subresource before its entry for the object.
+  fileprivate var rank: [String] { ManagedFields.identity(of: entry).map { $0.isEmpty ? "~" : $0 } }
 
   /// The manager as messages name it.
   fileprivate var owner: String {
@@ -21,9 +24,7 @@ extension StatusError {
   init?(_ conflicts: [ApplyConflict]) {
     var lines: [String] = []
     var causes: [Cause] = []
-    let sorted = conflicts.sorted {
-      ManagedFields.identity(of: $0.entry).lexicographicallyPrecedes(ManagedFields.identity(of: $1.entry))
-    }
+    let sorted = conflicts.sorted { $0.rank.lexicographicallyPrecedes($1.rank) }
     for conflict in sorted where !conflict.fields.isEmpty {
       let (owner, paths) = (conflict.owner, conflict.fields.paths)
       lines += ["conflicts with \(owner):"] + paths.map { "- \($0)" }

@@ -4,8 +4,8 @@ import KubeAPI
 struct UnownedFields: Sendable {
   /// Members of the object.
   private var top = Self.identity
-  /// Members of its metadata.
-  private var metadata = Self.bookkeeping
+  /// Members of its metadata, besides the bookkeeping.
+  private var metadata: [String] = []
 
   private static let identity = ["apiVersion", "kind"]
   private static let bookkeeping = [
@@ -22,7 +22,7 @@ struct UnownedFields: Sendable {
   init(of resource: ResourceDefinition, subresource: String) {
     if subresource == "status" {
       top = Self.identityAndSpec
-      if resource.structure == nil { metadata += resource.strategy.metadataFixedInStatus }
+      if resource.structure == nil { metadata = resource.strategy.metadataFixedInStatus }
     } else if subresource != "approval", resource.hasStatus {
       top = Self.identityAndStatus
     }
@@ -35,7 +35,7 @@ struct UnownedFields: Sendable {
     for name in top { set.children["f:" + name] = nil }
     guard var own = set.children["f:metadata"] else { return set }
     own.isMember = false
-    for name in metadata { own.children["f:" + name] = nil }
+    for name in Self.bookkeeping + metadata { own.children["f:" + name] = nil }
     set.children["f:metadata"] = own.isEmpty ? nil : own
     return set
   }
@@ -43,7 +43,7 @@ struct UnownedFields: Sendable {
   fileprivate func skips(_ name: String, at level: FieldChanges.Level) -> Bool {
     switch level {
     case .top: top.contains(name)
-    case .metadata: metadata.contains(name)
+    case .metadata: Self.bookkeeping.contains(name) || metadata.contains(name)
     case .below: false
     }
   }
@@ -92,7 +92,7 @@ struct FieldChanges: Sendable {
       var isWhole = true
       if hasMembers(before) || hasMembers(after), shape.isGranular {
         changes = members(old, new, shape, at: .below)
-        isWhole = [before, after].contains { $0.object == nil && !$0.isNull }
+        isWhole = isOtherType(before) || isOtherType(after)
       } else if !before.elements.isEmpty || !after.elements.isEmpty, shape.listType != .atomic {
         changes = elements(before.elements, after.elements, shape)
         isWhole = false
@@ -106,6 +106,7 @@ struct FieldChanges: Sendable {
     }
 
     private func hasMembers(_ value: Value) -> Bool { value.object?.isEmpty == false }
+    private func isOtherType(_ value: Value) -> Bool { value.object == nil && !value.isNull }
 
     func members(_ old: Value?, _ new: Value?, _ shape: MergeShape, at level: Level) -> FieldChanges {
       var changes = FieldChanges()
@@ -125,13 +126,15 @@ struct FieldChanges: Sendable {
           isMetadata ? members(one, other, place, at: .metadata) : values(one, other, place), at: "f:" + name)
       }
       var shared = 0
-      for member in after.members {
+      for member in after.membersForSets {
         let one = before.find(member.key)
         if case .some = one { shared += 1 }
         compare(member.key, one, .some(member.value))
       }
       if shared == before.members.count { return changes }
-      for member in before.members where !after.has(member.key) { compare(member.key, .some(member.value), .none) }
+      for member in before.membersForSets where !after.has(member.key) {
+        compare(member.key, .some(member.value), .none)
+      }
       return changes
     }
 

@@ -70,7 +70,7 @@ extension FieldManager {
     }
     if !conflicts.isEmpty {
       let excused = upgrade?.unchangedFields(of: live) ?? FieldSet()
-      for index in conflicts.indices { conflicts[index].fields.subtract(excused) }
+      conflicts = conflicts.map { ApplyConflict(entry: $0.entry, fields: $0.fields.subtracting(excused)) }
       if let refusal = StatusError(conflicts) { throw refusal }
     }
     upgrade?.record(configuration, in: &merged)

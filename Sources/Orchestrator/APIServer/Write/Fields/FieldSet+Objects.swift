@@ -19,14 +19,19 @@ extension MergeShape {
   }
 }
 
+extension Value {
+  /// The members, by their keys where they are many: a set takes those in linear time, and others in quadratic time.
+  var membersForSets: [Object.Member] { members.count > 64 ? members.sorted { $0.key < $1.key } : members }
+}
+
 extension FieldSet {
   /// The fields that a value has an opinion about. A declared map or list is owned through its parts; only an empty map
   /// or a null is owned itself.
   init(of value: Value, _ shape: MergeShape) {
     self.init()
     switch value {
-    case .object(let object) where shape.isGranular:
-      for member in object.members {
+    case .object where shape.isGranular:
+      for member in value.membersForSets {
         guard let place = shape.member(member.key) else { continue }
         var child = FieldSet(of: member.value, place)
         if !place.isDeclared || member.value == [:] { child.isMember = true }

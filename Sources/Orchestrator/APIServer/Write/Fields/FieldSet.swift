@@ -8,8 +8,8 @@ import KubeAPI
 /// Source: Kubernetes documentation, "Server-Side Apply", and the schema's list types.
 struct FieldSet: Sendable, Equatable {
   /// The path that ends here belongs to the set.
-  var isMember = false
-  var children = Children()
+  var isMember: Bool
+  var children: Children
 
   var isEmpty: Bool { !isMember && children.isEmpty }
 
@@ -27,19 +27,11 @@ struct FieldSet: Sendable, Equatable {
     for (key, child) in other.children { children[key, default: FieldSet()].formUnion(child) }
   }
 
-  /// Takes away exactly the paths of `other`, not what lies below them.
-  mutating func subtract(_ other: FieldSet) {
-    if other.isMember { isMember = false }
-    for (key, child) in other.children {
-      guard var own = children[key] else { continue }
-      own.subtract(child)
-      children[key] = own.isEmpty ? nil : own
-    }
-  }
-
+  /// The set without exactly the paths of `other`. What lies below them stays.
   func subtracting(_ other: FieldSet) -> FieldSet {
-    var set = self
-    set.subtract(other)
+    if other.children.isEmpty { return FieldSet(isMember: isMember && !other.isMember, children: children) }
+    var set = FieldSet(isMember: isMember && !other.isMember)
+    for (key, child) in children { set.add(other.children[key].map(child.subtracting) ?? child, at: key) }
     return set
   }
 
@@ -99,6 +91,7 @@ struct FieldSet: Sendable, Equatable {
 
   /// Reads the published form; what isn't one is an empty set.
   init(_ value: Value) {
+    self.init()
     for member in value.members {
       if member.key == "." {
         isMember = true
@@ -109,7 +102,10 @@ struct FieldSet: Sendable, Equatable {
     if children.isEmpty { isMember = true }
   }
 
-  init(isMember: Bool = false) { self.isMember = isMember }
+  init(isMember: Bool = false, children: Children = Children()) {
+    self.isMember = isMember
+    self.children = children
+  }
 
   /// The path elements below a node, in order.
   ///
