@@ -49,7 +49,7 @@ struct AppliedConfiguration: Sendable {
     return object
   }
 
-  /// The answer to a value that has the right JSON type and still doesn't fit, such as a malformed quantity. The code is
+  /// The answer to a value of the right JSON type that still is unreadable, such as a malformed quantity. The code is
   /// Kubernetes', too.
   func refusal(_ error: SchemaError) -> StatusError {
     let type = "\(kind.group)/\(kind.version), Kind=\(kind.kind)"

@@ -18,7 +18,7 @@ struct ClientSideApply {
     self.shape = shape
   }
 
-  /// The fields that still are as kubectl last applied them from the client's side. It may change them whoever owns them.
+  /// The fields that are still as kubectl's last client-side apply left them. It may change them whoever owns them.
   func unchangedFields(of live: Value) -> FieldSet {
     guard let text = live["metadata"]["annotations"][Self.annotation].string, let applied = try? Value(json: text),
       applied["apiVersion"] == live["apiVersion"]

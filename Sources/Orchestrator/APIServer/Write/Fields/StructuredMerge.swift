@@ -36,7 +36,7 @@ enum StructuredMerge {
     }
   }
 
-  /// The applied elements come in their own order. The others keep theirs, and stay before the applied element that they
+  /// Applied elements come in their own order. The others keep theirs, and stay before the applied element that they
   /// stood before; a new element goes directly before the next one that both lists have.
   ///
   ///     live x a y b z    applied n a b   →   x n a y b z
