@@ -85,7 +85,7 @@ struct LimitRangeStrategy: ResourceStrategy {
     for (resource, ratio) in amounts["maxLimitRequestRatio"]?.amounts ?? [] {
       let path = path.child("maxLimitRequestRatio").key(resource)
       if ratio < Quantity(1) { errors.append(.invalid(path, Value(ratio), "ratio \(ratio) is less than 1")) }
-      guard let least = amounts["min"]?.find(resource), let most = amounts["max"]?.find(resource), least > .zero,
+      guard let least = amounts["min"]?.find(resource), let most = amounts["max"]?.find(resource), !least.isZero,
         ratio > most.ratio(to: least)
       else { continue }
       errors.append(

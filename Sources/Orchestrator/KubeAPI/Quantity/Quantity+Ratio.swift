@@ -6,8 +6,9 @@ extension Quantity {
 
   /// With six decimals, as Kubernetes prints ratios: `4.000000`.
   var fixedPoint: String {
-    let millionths = (nanoUnits + 500) / 1_000
+    let millionths = (nanoUnits.magnitude + 500) / 1_000
     let decimals = String(millionths % 1_000_000)
-    return "\(millionths / 1_000_000)." + String(repeating: "0", count: 6 - decimals.count) + decimals
+    let sign = isNegative ? "-" : ""
+    return "\(sign)\(millionths / 1_000_000)." + String(repeating: "0", count: 6 - decimals.count) + decimals
   }
 }
