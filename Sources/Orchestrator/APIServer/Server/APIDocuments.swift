@@ -40,10 +40,17 @@ final class APIDocuments: Sendable {
   }
 
   var version: HTTPResponse {
-    .json([
-      "major": "1", "minor": "34", "gitVersion": Value(Self.kubernetesVersion),
-      "gitCommit": "", "gitTreeState": "clean", "buildDate": "1970-01-01T00:00:00Z",
-      "goVersion": "", "compiler": "swiftc", "platform": "linux/amd64",
+    #if arch(arm64)
+      let platform: Value = "linux/arm64"
+    #else
+      let platform: Value = "linux/amd64"
+    #endif
+    let build = BuildStamp.current
+    return .json([
+      "major": "1", "minor": "34", "emulationMajor": "1", "emulationMinor": "34", "minCompatibilityMajor": "1",
+      "minCompatibilityMinor": "33", "gitVersion": Value(Self.kubernetesVersion), "gitCommit": Value(build.commit),
+      "gitTreeState": Value(build.treeState), "buildDate": Value(build.date), "goVersion": "swift6.3",
+      "compiler": "swiftc", "platform": platform,
     ])
   }
 
