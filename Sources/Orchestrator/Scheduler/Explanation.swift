@@ -41,10 +41,11 @@ public struct Explanation: Sendable, Equatable {
     let rules = PlacementRules(pod, snapshot)
     let known = snapshot.names.compactMap { snapshot.nodes[$0] }
       .map { snapshot.reserving($0, for: pod) }
+    let filters = Filter.allCases.filter { $0 != .dynamicResources || demands.hasResourceClaims }
     var nodes = known.map { node in
       Node(
         name: node.object.name,
-        filters: Filter.allCases.map { filter in
+        filters: filters.map { filter in
           Node.Filtering(
             filter: filter.rawValue,
             reasons: filter.reasons(against: node, for: demands, rules: rules))

@@ -14,6 +14,10 @@ enum Filter: String, CaseIterable, Sendable {
   case volumeBinding = "VolumeBinding"
   case podTopologySpread = "PodTopologySpread"
   case interPodAffinity = "InterPodAffinity"
+  case dynamicResources = "DynamicResources"
+
+  /// A pod that ran without the devices of its claims would fail in ways that are harder to see.
+  private static let noDevices = "node(s) can't get the pod's resourceClaims: this scheduler does not allocate devices"
 
   /// The first filter's objection to `node`; nil if none objects.
   static func objection(
@@ -31,7 +35,7 @@ enum Filter: String, CaseIterable, Sendable {
   /// - Parameter reasons: the filter's own.
   func yieldsToPreemption(_ reasons: [String]) -> Bool {
     switch self {
-    case .nodeUnschedulable, .nodeName, .taintToleration, .nodeAffinity, .volumeBinding: false
+    case .nodeUnschedulable, .nodeName, .taintToleration, .nodeAffinity, .volumeBinding, .dynamicResources: false
     case .nodePorts, .nodeResourcesFit: true
     case .podTopologySpread: !reasons.contains(PlacementRules.missingLabel)
     case .interPodAffinity: !reasons.contains(PlacementRules.lonely)
@@ -56,6 +60,7 @@ enum Filter: String, CaseIterable, Sendable {
     case .volumeBinding: rules.volumes.objection(to: node.object).map { [$0] } ?? []
     case .podTopologySpread: rules.spreadObjection(node.object).map { [$0] } ?? []
     case .interPodAffinity: rules.podAffinityObjection(node.object).map { [$0] } ?? []
+    case .dynamicResources: demands.hasResourceClaims ? [Self.noDevices] : []
     }
   }
 

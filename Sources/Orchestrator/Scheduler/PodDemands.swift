@@ -14,6 +14,7 @@ struct PodDemands {
   /// Preferred node affinity.
   let preferences: [Value]
   let isCordonTolerated: Bool
+  let hasResourceClaims: Bool
 
   init(_ pod: PodView) {
     self.pod = pod
@@ -24,6 +25,7 @@ struct PodDemands {
     let affinity = pod.object["spec"]["affinity"]["nodeAffinity"]
     self.affinity = affinity["requiredDuringSchedulingIgnoredDuringExecution"]
     preferences = affinity["preferredDuringSchedulingIgnoredDuringExecution"].elements
+    hasResourceClaims = !pod.object["spec"]["resourceClaims"].isEmpty
     isCordonTolerated = pod.tolerates([
       "key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule",
     ])

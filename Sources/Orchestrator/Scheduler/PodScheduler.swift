@@ -407,6 +407,7 @@ final class SchedulingLoop: Sendable {
             [
               "type": "PodScheduled", "status": "False", "reason": Value(reason),
               "message": Value(message), "lastTransitionTime": Value(Timestamp.now),
+              "observedGeneration": pod.object["metadata"]["generation"],
             ]
           ],
         ],
