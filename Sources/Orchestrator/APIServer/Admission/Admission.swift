@@ -7,6 +7,7 @@ import Primitives
 /// |---|---|
 /// | admit | a new object's namespace exists and isn't on its way out; some namespaces stay |
 /// | mutate | a pod's service account, tolerations, priority, runtime class and amounts; a claim's and an ingress's class, and what keeps volumes in use; what keeps pods off new nodes |
+/// | mutateUpdate | a pod keeps its default tolerations and its priority |
 /// | admitAmounts | pods and claims ask for what the namespace's limit ranges allow |
 /// | admitPriorityClass | one priority class at most is the default |
 /// | admitSecurity | pods do no more than the namespace's labels allow, and these can be read |
@@ -60,6 +61,8 @@ struct Admission: Sendable {
     case ("", "persistentvolumeclaims"): return mutateClaim(&object)
     case ("networking.k8s.io", "ingresses"): return mutateIngress(&object)
     case ("", "persistentvolumes"): return Self.add(VolumeView.protection, to: &object)
+    case ("resource.k8s.io", "resourceclaims"), ("resource.k8s.io", "resourceclaimtemplates"):
+      return try await admitAdminAccess(object, of: resource, namespace: namespace)
     default: return
     }
     if givesServiceAccounts {
@@ -71,6 +74,29 @@ struct Admission: Sendable {
     try await setPriority(&object, resource)
     try await applyRuntimeClass(&object, resource)
     LimitRanges(limitRanges(namespace)).complete(&object)
+  }
+
+  /// An update of a pod keeps what admission gave it, where the client sends the pod as it once created it.
+  func mutateUpdate(_ pod: inout Value, from old: Value, of resource: ResourceDefinition) {
+    guard resource.plural == "pods", resource.kind.group.isEmpty else { return }
+    if pod["spec"]["tolerations"] != old["spec"]["tolerations"] { addTolerations(&pod) }
+    for key in ["priority", "preemptionPolicy"] { pod["spec"].setDefault(key, to: old["spec"][key]) }
+  }
+
+  /// Admin access reaches devices that others use: only namespaces with a label allow it. Source: Kubernetes, "Dynamic
+  /// Resource Allocation", admin access.
+  private func admitAdminAccess(
+    _ object: Value, of resource: ResourceDefinition, namespace: String
+  ) async throws(StatusError) {
+    let spec = resource.plural == "resourceclaims" ? object["spec"] : object["spec"]["spec"]
+    let label = "resource.kubernetes.io/admin-access"
+    guard let index = spec["devices"]["requests"].elements.firstIndex(where: { $0["exactly"]["adminAccess"] == true }),
+      try await find("", "namespaces", "", namespace)?["metadata"]["labels"][label].string != "true"
+    else { return }
+    let rule = "admin access to devices requires the `\(label): true` label on the containing namespace"
+    throw .invalid(
+      resource.kind, name: Self.nameForRefusals(of: object),
+      [.forbidden(FieldPath("spec.devices.requests").index(index).child("adminAccess"), rule)])
   }
 
   /// A claim that names no class gets the default one: of several the newest. Source: Kubernetes, "Storage Classes".

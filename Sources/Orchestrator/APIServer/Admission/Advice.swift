@@ -33,6 +33,7 @@ extension Admission {
       }
       return
     }
+    warnings.add(PodWarnings.about(object, ofKind: resource.kind.kind))
     guard let template = template(of: object, resource), old.isNull || template != self.template(of: old, resource)
     else { return }
     let path =

@@ -14,6 +14,15 @@ struct RoleStrategy: ResourceStrategy {
   func validate(_ role: Value) -> [FieldError] {
     let isNamespaced = role["kind"] == "Role"
     var errors: [FieldError] = []
+    let (selectors, place) = (
+      role["aggregationRule"]["clusterRoleSelectors"], FieldPath("aggregationRule.clusterRoleSelectors")
+    )
+    if role.has("aggregationRule"), selectors.isEmpty {
+      errors.append(.required(place, "at least one clusterRoleSelector required if aggregationRule is non-nil"))
+    }
+    for (index, selector) in selectors.elements.enumerated() {
+      errors += SelectorValidation.validate(selector, place.index(index))
+    }
     for (index, rule) in role["rules"].elements.enumerated() {
       let path = FieldPath("rules").index(index)
       if rule["verbs"].isEmpty {
@@ -26,8 +35,7 @@ struct RoleStrategy: ResourceStrategy {
               path.child("nonResourceURLs"), rule["nonResourceURLs"],
               "namespaced rules cannot apply to non-resource URLs"))
         }
-        if !rule["apiGroups"].isEmpty || !rule["resources"].isEmpty || !rule["resourceNames"].isEmpty
-        {
+        if !rule["apiGroups"].isEmpty || !rule["resources"].isEmpty || !rule["resourceNames"].isEmpty {
           errors.append(
             .invalid(
               path.child("nonResourceURLs"), rule["nonResourceURLs"],
@@ -68,40 +76,23 @@ struct RoleBindingStrategy: ResourceStrategy {
     let isNamespaced = binding["kind"] == "RoleBinding"
     let role = binding["roleRef"]
     let path = FieldPath("roleRef")
-    var errors: [FieldError] = []
-    if role["apiGroup"].string != Self.group {
-      errors.append(.notSupported(path.child("apiGroup"), role["apiGroup"], [Self.group]))
-    }
-    let kinds = isNamespaced ? ["Role", "ClusterRole"] : ["ClusterRole"]
-    if !kinds.contains(role["kind"].string ?? "") {
-      errors.append(.notSupported(path.child("kind"), role["kind"], kinds))
-    }
-    if role["name"].isEmpty { errors.append(.required(path.child("name"))) }
-    for (index, subject) in binding["subjects"].elements.enumerated() {
-      errors += Self.problems(of: subject, FieldPath("subjects").index(index))
-    }
-    return errors
-  }
-
-  private static func problems(of subject: Value, _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = []
-    if subject["name"].isEmpty { errors.append(.required(path.child("name"))) }
-    let kind = subject["kind"].string ?? ""
-    switch kind {
-    case "ServiceAccount":
-      if !subject["apiGroup"].isEmpty {
-        errors.append(.notSupported(path.child("apiGroup"), subject["apiGroup"], [""]))
+    var validation = PodValidation()
+    validation.supported(role["apiGroup"], [Self.group], path.child("apiGroup"))
+    validation.supported(role["kind"], isNamespaced ? ["Role", "ClusterRole"] : ["ClusterRole"], path.child("kind"))
+    validation.required(role["name"], path.child("name"), rule: Names.pathSegmentProblems)
+    for (subject, path) in validation.items(binding["subjects"], FieldPath("subjects")) {
+      validation.require(["name"], of: subject, path)
+      switch subject["kind"] {
+      case "ServiceAccount":
+        validation.named(subject["name"], path.child("name"), rule: TextRule.subdomain)
+        validation.supported(subject["apiGroup"], [""], path.child("apiGroup"))
+        // In a RoleBinding an account without a namespace is of the binding's.
+        if !isNamespaced { validation.require(["namespace"], of: subject, path) }
+      case "User", "Group": validation.supported(subject["apiGroup"], [Self.group], path.child("apiGroup"))
+      default: validation.supported(subject["kind"], ["ServiceAccount", "User", "Group"], path.child("kind"))
       }
-      if subject["namespace"].isEmpty { errors.append(.required(path.child("namespace"))) }
-    case "User", "Group":
-      if subject["apiGroup"].string != group {
-        errors.append(.notSupported(path.child("apiGroup"), subject["apiGroup"], [group]))
-      }
-    default:
-      errors.append(
-        .notSupported(path.child("kind"), subject["kind"], ["ServiceAccount", "User", "Group"]))
     }
-    return errors
+    return validation.errors
   }
 
   func validateUpdate(_ binding: Value, from old: Value) -> [FieldError] {

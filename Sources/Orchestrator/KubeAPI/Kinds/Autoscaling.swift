@@ -27,7 +27,8 @@ struct HorizontalPodAutoscalerStrategy: ResourceStrategy {
     autoscaler["spec"].setDefault("minReplicas", to: 1)
     if autoscaler["spec"]["metrics"].isEmpty { autoscaler["spec"]["metrics"] = [Self.cpu(utilization: 80)] }
     guard !autoscaler["spec"]["behavior"].isNull else { return }
-    for (direction, standard) in [("scaleUp", AutoscalerBehavior.scaleUp), ("scaleDown", AutoscalerBehavior.scaleDown)] {
+    for (direction, standard) in [("scaleUp", AutoscalerBehavior.scaleUp), ("scaleDown", AutoscalerBehavior.scaleDown)]
+    {
       for member in standard.members {
         autoscaler["spec"]["behavior"][direction].setDefault(member.key, to: member.value)
       }
@@ -57,11 +58,15 @@ struct HorizontalPodAutoscalerStrategy: ResourceStrategy {
       errors.append(
         .invalid(path.child("maxReplicas"), .integer(most), "must be greater than or equal to `minReplicas`"))
     }
-    for key in ["kind", "name"] where spec["scaleTargetRef"][key].isEmpty {
-      errors.append(.required(path.child("scaleTargetRef", key)))
-    }
+    errors += Self.validate(reference: spec["scaleTargetRef"], isScaled: true, path.child("scaleTargetRef"))
     for (index, metric) in spec["metrics"].elements.enumerated() {
       errors += Self.validate(metric: metric, path.child("metrics").index(index))
+    }
+    if least == 0, !spec["metrics"].elements.contains(where: { $0["type"] == "Object" || $0["type"] == "External" }) {
+      errors.append(
+        .forbidden(
+          path.child("metrics"),
+          "must specify at least one Object or External metric to support scaling to zero replicas"))
     }
     for direction in ["scaleUp", "scaleDown"] where !spec["behavior"][direction].isNull {
       errors += Self.validate(rules: spec["behavior"][direction], path.child("behavior", direction))
@@ -69,38 +74,86 @@ struct HorizontalPodAutoscalerStrategy: ResourceStrategy {
     return errors
   }
 
+  /// - Parameter isScaled: the object is the one to scale. Of the core group only ReplicationControllers can be.
+  private static func validate(reference: Value, isScaled: Bool, _ path: FieldPath) -> [FieldError] {
+    var validation = PodValidation()
+    for key in ["kind", "name"] {
+      validation.required(reference[key], path.child(key), rule: Names.pathSegmentProblems)
+    }
+    validation.check(reference["apiVersion"], path.child("apiVersion")) { text in
+      let parts = text.split(separator: "/", omittingEmptySubsequences: false)
+      if parts.count > 2 { return ["unexpected GroupVersion string: \(text)"] }
+      let needsGroup = isScaled && reference["kind"] != "ReplicationController"
+      return needsGroup && (parts.count < 2 || parts[0].isEmpty) ? ["apiVersion must specify API group"] : []
+    }
+    return validation.errors
+  }
+
   private static func validate(metric: Value, _ path: FieldPath) -> [FieldError] {
-    guard let member = sources[metric["type"].string ?? ""] else {
-      return [.notSupported(path.child("type"), metric["type"], sources.keys.sorted())]
+    var validation = PodValidation()
+    if metric["type"].isEmpty {
+      validation.errors.append(.required(path.child("type"), "must specify a metric source type"))
     }
-    let source = metric[member]
-    guard !source.isNull else {
-      return [.required(path.child(member), "must populate information for the given metric source")]
+    validation.supported(metric["type"], sources.keys.sorted(), path.child("type"))
+    guard let member = sources[metric["type"].string ?? ""] else { return validation.errors }
+    let (source, place) = (metric[member], path.child(member))
+    guard !source.isNull else { return [.required(place, "must populate information for the given metric source")] }
+    for other in metric.members where other.key != "type" && other.key != member {
+      validation.errors.append(.forbidden(path.child(other.key), "must populate the given metric source only"))
     }
+    switch member {
+    case "resource", "containerResource":
+      validation.required(source["name"], place.child("name"), "must specify a resource name") {
+        member == "resource" ? [] : PodValidation.resourceNameProblems($0)
+      }
+    default:
+      validation.required(
+        source["metric"]["name"], place.child("metric", "name"), "must specify a metric name",
+        rule: Names.pathSegmentProblems)
+    }
+    if member == "containerResource" {
+      validation.required(
+        source["container"], place.child("container"), "must specify a container", rule: TextRule.label)
+    } else if member == "object" {
+      validation.errors += validate(
+        reference: source["describedObject"], isScaled: false, place.child("describedObject"))
+    }
+    return validation.errors + validate(target: source["target"], of: member, place.child("target"))
+  }
+
+  private static func validate(target: Value, of source: String, _ path: FieldPath) -> [FieldError] {
     var errors: [FieldError] = []
-    let target = path.child(member, "target")
-    if !["Utilization", "Value", "AverageValue"].contains(source["target"]["type"].string) {
+    if target["type"].isEmpty { errors.append(.required(path.child("type"), "must specify a metric target type")) }
+    if !["Utilization", "Value", "AverageValue"].contains(target["type"].string) {
       errors.append(
-        .invalid(target.child("type"), source["target"]["type"], "must be either Utilization, Value, or AverageValue"))
+        .invalid(path.child("type"), target["type"].asText, "must be either Utilization, Value, or AverageValue"))
     }
-    guard member == "resource" || member == "containerResource" else { return errors }
-    if source["name"].isEmpty {
-      errors.append(.required(path.child(member, "name"), "must specify a resource name"))
+    for key in ["value", "averageValue"] where target[key].quantity.map({ $0 <= .zero }) == true {
+      errors.append(.invalid(path.child(key), target[key], "must be positive"))
     }
-    let (utilization, amount) = (source["target"]["averageUtilization"], source["target"]["averageValue"])
-    if utilization.isNull, amount.isNull {
+    if let percent = target["averageUtilization"].integer, percent < 1 {
+      errors.append(.invalid(path.child("averageUtilization"), .integer(percent), "must be greater than 0"))
+    }
+    let (hasValue, hasAverage, hasUtilization) = (
+      target.has("value"), target.has("averageValue"), target.has("averageUtilization")
+    )
+    let average = path.child("averageValue")
+    switch source {
+    case "pods" where !hasAverage: errors.append(.required(average, "must specify a positive target averageValue"))
+    case "object" where !hasValue && !hasAverage:
+      errors.append(.required(average, "must set either a target value or averageValue"))
+    case "external" where hasValue == hasAverage:
       errors.append(
-        .required(
-          target.child("averageUtilization"), "must set either a target raw value or a target utilization"))
-    } else if !utilization.isNull, !amount.isNull {
+        hasValue
+          ? .forbidden(path.child("value"), "may not set both a target value for metric and a per-pod target")
+          : .required(average, "must set either a target value for metric or a per-pod target"))
+    case "resource", "containerResource":
+      guard hasUtilization == hasAverage else { break }
       errors.append(
-        .forbidden(target.child("averageValue"), "may not set both a target raw value and a target utilization"))
-    }
-    if let percent = utilization.integer, percent < 1 {
-      errors.append(.invalid(target.child("averageUtilization"), utilization, "must be greater than 0"))
-    }
-    if let quantity = amount.quantity, quantity <= .zero {
-      errors.append(.invalid(target.child("averageValue"), amount, "must be positive"))
+        hasAverage
+          ? .forbidden(average, "may not set both a target raw value and a target utilization")
+          : .required(path.child("averageUtilization"), "must set either a target raw value or a target utilization"))
+    default: break
     }
     return errors
   }
@@ -127,10 +180,10 @@ struct HorizontalPodAutoscalerStrategy: ResourceStrategy {
     for (index, policy) in rules["policies"].elements.enumerated() {
       let path = path.child("policies").index(index)
       if !["Percent", "Pods"].contains(policy["type"].string) {
-        errors.append(.notSupported(path.child("type"), policy["type"], ["Percent", "Pods"]))
+        errors.append(.notSupported(path.child("type"), policy["type"].asText, ["Percent", "Pods"]))
       }
-      bound(policy["value"], path.child("value"), 1...Int64(Int32.max))
-      bound(policy["periodSeconds"], path.child("periodSeconds"), 1...1_800)
+      bound(.integer(policy["value"].integer ?? 0), path.child("value"), 1...Int64(Int32.max))
+      bound(.integer(policy["periodSeconds"].integer ?? 0), path.child("periodSeconds"), 1...1_800)
     }
     return errors
   }
@@ -153,7 +206,9 @@ struct HorizontalPodAutoscalerVersion1Strategy: ResourceStrategy {
     do throws(SchemaError) {
       _ = try SchemaCatalog.kubernetes.schema(for: AutoscalerConversion.stored)?.decode(second)
     } catch {
-      return [.invalid(FieldPath("metadata").child("annotations"), autoscaler["metadata"]["annotations"], error.message)]
+      return [
+        .invalid(FieldPath("metadata").child("annotations"), autoscaler["metadata"]["annotations"], error.message)
+      ]
     }
     return HorizontalPodAutoscalerStrategy().validate(second)
   }

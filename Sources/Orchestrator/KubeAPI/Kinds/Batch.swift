@@ -16,6 +16,7 @@ struct JobStrategy: ResourceStrategy {
     let hasPolicy = !job["spec"]["podFailurePolicy"].isNull
     job["spec"].setDefault("completionMode", to: "NonIndexed")
     job["spec"].setDefault("suspend", to: false)
+    job["spec"].setDefault("manualSelector", to: false)
     job["spec"].setDefault(
       "podReplacementPolicy", to: hasPolicy ? "Failed" : "TerminatingOrFailed")
     if job["metadata"]["labels"].isEmpty {
@@ -33,6 +34,7 @@ struct JobStrategy: ResourceStrategy {
       ("controller-uid", uid), (JobStrategy.controllerLabel, uid), ("job-name", name),
       ("batch.kubernetes.io/job-name", name),
     ] { job["spec"]["template"]["metadata"]["labels"][key] = value }
+    if job["metadata"]["labels"].isEmpty { job["metadata"]["labels"] = job["spec"]["template"]["metadata"]["labels"] }
     if job["spec"]["selector"].isNull { job["spec"]["selector"] = [:] }
     job["spec"]["selector"]["matchLabels"][JobStrategy.controllerLabel] = uid
   }
@@ -52,7 +54,7 @@ struct JobStrategy: ResourceStrategy {
     if (try? LabelSelector(object: selector))?.matches(own) != false { return [] }
     return [
       .invalid(
-        FieldPath("spec").child("selector"), goText: SelectorValidation.goText(selector),
+        FieldPath("spec").child("selector"), selector,
         "`selector` not auto-generated")
     ]
   }
@@ -72,7 +74,7 @@ struct JobStrategy: ResourceStrategy {
     ] { validation.notNegative(spec[key], path.child(key)) }
     if !spec["completionMode"].isNull {
       validation.supported(
-        spec["completionMode"], ["Indexed", "NonIndexed"], path.child("completionMode"))
+        spec["completionMode"], ["NonIndexed", "Indexed"], path.child("completionMode"))
     }
     if spec["completionMode"] == "Indexed", spec["completions"].isNull {
       validation.errors.append(
@@ -159,7 +161,7 @@ struct CronJobStrategy: ResourceStrategy {
           path.child("schedule"), spec["schedule"],
           "cannot use TZ or CRON_TZ in schedule, use timeZone field instead"))
     } else {
-      do throws(CronSchedule.Failure) { _ = try CronSchedule(schedule) } catch {
+      do throws(CronSchedule.Failure) { try CronSchedule.validate(schedule) } catch {
         validation.errors.append(
           .invalid(path.child("schedule"), spec["schedule"], error.description))
       }
@@ -180,7 +182,7 @@ struct CronJobStrategy: ResourceStrategy {
     if !template["selector"].isNull {
       validation.errors.append(
         .invalid(
-          templatePath.child("selector"), goText: SelectorValidation.goText(template["selector"]),
+          templatePath.child("selector"), template["selector"],
           "`selector` will be auto-generated"))
     }
     if template["manualSelector"] == true {

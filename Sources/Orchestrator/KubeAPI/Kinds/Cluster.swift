@@ -33,6 +33,18 @@ struct NamespaceStrategy: ResourceStrategy {
     Names.labelProblems(name, isPrefix: isPrefix)
   }
 
+  func validate(_ namespace: Value) -> [FieldError] {
+    var validation = PodValidation()
+    for finalizer in namespace["spec"]["finalizers"].elements {
+      validation.check(finalizer, FieldPath("spec.finalizers")) {
+        Names.qualifiedNameProblems($0)
+          + (Names.isQualifiedFinalizer($0)
+            ? [] : ["name is neither a standard finalizer name nor is it fully qualified"])
+      }
+    }
+    return validation.errors
+  }
+
   func validateStatusUpdate(_ namespace: Value, from old: Value) -> [FieldError] {
     let phase = namespace["status"]["phase"]
     let isDeleting = !namespace["metadata"]["deletionTimestamp"].isNull
@@ -71,7 +83,9 @@ struct NodeStrategy: ResourceStrategy {
   }
 
   func validate(_ node: Value) -> [FieldError] {
-    var errors = validateTaints(node["spec"]["taints"], FieldPath("spec").child("taints"))
+    // Kubernetes reports taints under `metadata`.
+    var errors =
+      validateTaints(node["spec"]["taints"], FieldPath("metadata.taints")) + validateBlocks(node["spec"]["podCIDRs"])
     var addresses: Set<String> = []
     for (index, address) in node["status"]["addresses"].elements.enumerated()
     where !addresses.insert(address.jsonString).inserted {
@@ -100,6 +114,17 @@ struct NodeStrategy: ResourceStrategy {
     return errors
   }
 
+  private func validateBlocks(_ blocks: Value) -> [FieldError] {
+    var validation = PodValidation()
+    let path = FieldPath("spec.podCIDRs")
+    for (block, path) in validation.items(blocks, path) { validation.check(block, path, rule: TextRule.addressBlock) }
+    let families = blocks.strings.compactMap { AddressBlock($0)?.isV6 }
+    if Set(families).count < families.count {
+      validation.errors.append(.invalid(path, blocks, "may specify no more than one CIDR for each IP family"))
+    }
+    return validation.errors
+  }
+
   private func validateTaints(_ taints: Value, _ path: FieldPath) -> [FieldError] {
     var validation = PodValidation()
     var seen: Set<String> = []
@@ -112,11 +137,14 @@ struct NodeStrategy: ResourceStrategy {
         .invalid(path.child("value"), taint["value"], $0)
       }
       validation.supported(
-        taint["effect"], ["NoExecute", "NoSchedule", "PreferNoSchedule"], path.child("effect"),
+        taint["effect"], PodValidation.effects, path.child("effect"),
         isRequired: true)
       let identity = "\(taint["key"].string ?? "")\n\(taint["effect"].string ?? "")"
       if !seen.insert(identity).inserted {
-        validation.errors.append(.duplicate(path, taint))
+        validation.errors.append(
+          FieldError(
+            type: .duplicate, field: path.description, shown: taint.jsonString,
+            detail: "taints must be unique by key and effect pair"))
       }
     }
     return validation.errors
@@ -155,17 +183,26 @@ struct RegardingEventStrategy: ResourceStrategy {
     where event[key].isEmpty {
       errors.append(.required(FieldPath(key)))
     }
+    var validation = PodValidation()
+    validation.check(event["reportingController"], FieldPath("reportingController"), rule: Names.qualifiedNameProblems)
+    errors += validation.errors
+    if !event["series"].isNull {
+      if event["series"]["count"].integer ?? 0 < 2 {
+        errors.append(.invalid(FieldPath("series.count"), "", "should be at least 2"))
+      }
+      if event["series"]["lastObservedTime"].isNull { errors.append(.required(FieldPath("series.lastObservedTime"))) }
+    }
     if event["eventTime"].isNull { errors.append(.required(FieldPath("eventTime"))) }
     if event["type"] != "Normal", event["type"] != "Warning" {
       errors.append(
-        .invalid(FieldPath("type"), .string(event["type"].string ?? ""), "has invalid value"))
+        .invalid(FieldPath("type"), "", "has invalid value: \(event["type"].string ?? "")"))
     }
+    // What has no namespace is reported in one of two.
     let involved = event["regarding"]["namespace"].string ?? ""
-    let own = event["metadata"]["namespace"].string ?? ""
-    if involved != own, !(involved.isEmpty && own == "default") {
+    if involved.isEmpty, !["default", "kube-system"].contains(event["metadata"]["namespace"].string) {
       errors.append(
         .invalid(
-          FieldPath("regarding").child("namespace"), .string(involved),
+          FieldPath("involvedObject").child("namespace"), .string(involved),
           "does not match event.namespace"))
     }
     return errors
@@ -194,6 +231,8 @@ struct LeaseStrategy: ResourceStrategy {
 }
 
 struct PriorityClassStrategy: ResourceStrategy {
+  let hasGeneration = true
+
   /// The highest value that isn't the system's.
   private static let highest: Int64 = 1_000_000_000
 
@@ -219,7 +258,7 @@ struct PriorityClassStrategy: ResourceStrategy {
     }
     var validation = PodValidation()
     validation.supported(
-      object["preemptionPolicy"], ["Never", "PreemptLowerPriority"], FieldPath("preemptionPolicy"))
+      object["preemptionPolicy"], ["PreemptLowerPriority", "Never"], FieldPath("preemptionPolicy"))
     return validation.errors
   }
 

@@ -145,6 +145,9 @@ extension PodValidation {
     required(request["deviceClassName"], path.child("deviceClassName"), rule: TextRule.subdomain)
     validate(deviceSelectors: request["selectors"], path.child("selectors"))
     supported(request["allocationMode"], ["All", "ExactCount"], path.child("allocationMode"))
+    for (toleration, path) in items(request["tolerations"], path.child("tolerations")) {
+      supported(toleration["operator"], ["Equal", "Exists"], path.child("operator"))
+    }
     let count = request["count"].integer ?? 0
     if request["allocationMode"] == "All", count != 0 {
       errors.append(

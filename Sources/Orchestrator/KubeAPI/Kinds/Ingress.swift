@@ -27,10 +27,7 @@ struct IngressStrategy: ResourceStrategy {
   private static func problems(in spec: Value, _ path: FieldPath) -> [FieldError] {
     var errors: [FieldError] = []
     if spec["rules"].isEmpty, spec["defaultBackend"].isNull {
-      errors.append(
-        FieldError(
-          type: .invalid, field: path.description, shown: "[]networking.IngressRule(nil)",
-          detail: "either `defaultBackend` or `rules` must be specified"))
+      errors.append(.invalid(path, .null, "either `defaultBackend` or `rules` must be specified"))
     }
     if !spec["defaultBackend"].isNull {
       errors += problems(ofBackend: spec["defaultBackend"], path.child("defaultBackend"))
@@ -94,7 +91,13 @@ struct IngressStrategy: ResourceStrategy {
     case (false, false): return [.invalid(path, "", "cannot set both resource and service backends")]
     case (true, true): return [.invalid(path, "", "resource or service backend is required")]
     case (true, false):
-      return ["kind", "name"].filter { resource[$0].isEmpty }.map { .required(path.child("resource").child($0)) }
+      var validation = PodValidation()
+      let path = path.child("resource")
+      validation.optional(resource["apiGroup"], path.child("apiGroup"), rule: TextRule.subdomain)
+      for key in ["kind", "name"] {
+        validation.required(resource[key], path.child(key), rule: Names.pathSegmentProblems)
+      }
+      return validation.errors
     case (false, true): break
     }
     let (name, port, place) = (service["name"], service["port"], path.child("service"))

@@ -150,11 +150,8 @@ enum JobPolicies {
     }
     let path = path.child("values")
     let codes = requirement["values"].elements.map { $0.integer ?? 0 }
-    let text = "[]int32{\(codes.map(String.init).joined(separator: ", "))}"
     if codes.isEmpty {
-      errors.append(
-        .invalid(
-          path, goText: requirement["values"].isNull ? "[]int32(nil)" : text, "at least one value is required"))
+      errors.append(.invalid(path, requirement["values"], "at least one value is required"))
     } else if codes.count > Limits.exitCodes {
       errors.append(.tooMany(path, count: codes.count, limit: Limits.exitCodes))
     }
@@ -165,7 +162,7 @@ enum JobPolicies {
       }
       if !seen.insert(code).inserted { errors.append(.duplicate(path.index(number), .integer(code))) }
     }
-    if codes != codes.sorted() { errors.append(.invalid(path, goText: text, "must be ordered")) }
+    if codes != codes.sorted() { errors.append(.invalid(path, requirement["values"], "must be ordered")) }
     return errors
   }
 

@@ -10,13 +10,10 @@ struct EndpointsStrategy: ResourceStrategy {
       }
       for list in ["addresses", "notReadyAddresses"] {
         for (index, address) in subset[list].elements.enumerated() {
-          let path = path.child(list).index(index).child("ip")
-          let text = address["ip"].string ?? ""
-          if !IPAddress.isValid(text) {
-            validation.errors.append(
-              .invalid(path, .string(text), "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"))
-          }
-          validation.errors += IPAddress.targetProblems(text).map { .invalid(path, .string(text), $0) }
+          let path = path.child(list).index(index)
+          validation.check(address["ip"], path.child("ip"), rule: TextRule.targetAddress)
+          validation.named(address["hostname"], path.child("hostname"), rule: TextRule.label)
+          validation.optional(address["nodeName"], path.child("nodeName"), rule: TextRule.subdomain)
         }
       }
       let ports = subset["ports"].elements
@@ -32,6 +29,22 @@ struct EndpointsStrategy: ResourceStrategy {
 }
 
 extension PodValidation {
+  /// The zones, and the nodes, that one endpoint is meant for.
+  private static let hintLimit = 8
+
+  /// Where an endpoint of a slice is, and whom it should serve.
+  fileprivate mutating func validate(placeOfEndpoint endpoint: Value, _ path: FieldPath) {
+    optional(endpoint["hostname"], path.child("hostname"), rule: TextRule.label)
+    optional(endpoint["nodeName"], path.child("nodeName"), rule: TextRule.subdomain)
+    for list in endpoint["hints"].members {
+      for (hint, path) in items(list.value, path.child("hints", list.key), limit: Self.hintLimit, key: "name") {
+        check(hint["name"], path.child("name")) {
+          list.key == "forNodes" ? TextRule.subdomain($0) : Names.labelValueProblems($0)
+        }
+      }
+    }
+  }
+
   /// What the ports of Endpoints and of EndpointSlices have in common.
   fileprivate mutating func validate(endpointPort port: Value, _ path: FieldPath) {
     named(port["name"], path.child("name")) { Names.labelProblems($0) }
@@ -65,6 +78,7 @@ struct EndpointSliceStrategy: ResourceStrategy {
           limit: EndpointSliceStrategy.endpointLimit))
     }
     for (index, endpoint) in endpoints.enumerated() {
+      validation.validate(placeOfEndpoint: endpoint, FieldPath("endpoints").index(index))
       let path = FieldPath("endpoints").index(index).child("addresses")
       let addresses = endpoint["addresses"].elements
       if addresses.isEmpty {
@@ -75,6 +89,10 @@ struct EndpointSliceStrategy: ResourceStrategy {
       }
       for (index, address) in addresses.enumerated() {
         let text = address.string ?? ""
+        if slice["addressType"] != "FQDN", !IPAddress.isValid(text) {
+          validation.check(address, path.index(index), rule: TextRule.address)
+          continue
+        }
         let isGood =
           switch slice["addressType"].string {
           case "IPv4": IPAddress.isV4(text)

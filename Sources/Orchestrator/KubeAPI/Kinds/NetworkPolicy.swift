@@ -4,7 +4,7 @@ struct NetworkPolicyStrategy: ResourceStrategy {
 
   private static func problems(ofPort port: Value, _ path: FieldPath) -> [FieldError] {
     var validation = PodValidation()
-    validation.supported(port["protocol"], ["SCTP", "TCP", "UDP"], path.child("protocol"))
+    validation.supported(port["protocol"], ["TCP", "UDP", "SCTP"], path.child("protocol"))
     let (end, place) = (port["endPort"], path.child("endPort"))
     switch port["port"] {
     case .null:
@@ -70,7 +70,7 @@ struct NetworkPolicyStrategy: ResourceStrategy {
     for (index, type) in policy["spec"]["policyTypes"].elements.enumerated()
     where type != "Ingress" && type != "Egress" {
       errors.append(
-        .notSupported(path.child("policyTypes").index(index), type, ["Egress", "Ingress"]))
+        .notSupported(path.child("policyTypes").index(index), type, ["Ingress", "Egress"], keepsOrder: true))
     }
     for (list, peers) in [("ingress", "from"), ("egress", "to")] {
       for (index, rule) in policy["spec"][list].elements.enumerated() {

@@ -1,5 +1,6 @@
 /// Pods: created by people or controllers, bound by the scheduler, run by a node.
 struct PodStrategy: ResourceStrategy {
+  let hasGeneration = true
   let hasStatus = true
   let answersDeletedObject = true
   let metadataFixedInStatus = ["ownerReferences"]
@@ -11,11 +12,13 @@ struct PodStrategy: ResourceStrategy {
       pod["spec"]["terminationGracePeriodSeconds"] = 1
     }
     PodDefaults.requestsFromLimits(&pod["spec"])
+    if !pod["spec"]["resources"]["limits"].isEmpty { PodDefaults.podRequests(&pod) }
     if pod["spec"]["hostNetwork"] == true { PodDefaults.hostPorts(&pod["spec"]) }
   }
 
   func prepareForCreate(_ pod: inout Value) {
     PodStrategy.resolveLabelKeys(&pod)
+    pod["metadata"]["generation"] = 1
     pod["status"] = ["phase": "Pending", "qosClass": Value(PodView(pod).qosClass.rawValue)]
     let gates = pod["spec"]["schedulingGates"].elements
     if !gates.isEmpty {
@@ -29,7 +32,7 @@ struct PodStrategy: ResourceStrategy {
     }
   }
 
-  /// Writes into rules about neighbours what the pod's own labels make of them, so that a selector says it all.
+  /// Adds the pod's own labels to the selectors of its affinity terms and spread constraints.
   /// Source: Kubernetes, "Assigning Pods to Nodes", matchLabelKeys.
   private static func resolveLabelKeys(_ pod: inout Value) {
     let labels = pod["metadata"]["labels"]
@@ -43,6 +46,9 @@ struct PodStrategy: ResourceStrategy {
           ])
         }
       }
+    }
+    for index in pod["spec"]["topologySpreadConstraints"].elements.indices {
+      resolve(&pod["spec"]["topologySpreadConstraints"][index])
     }
     for kind in ["podAffinity", "podAntiAffinity"] where !pod["spec"]["affinity"][kind].isNull {
       let (required, preferred) = (
@@ -59,6 +65,10 @@ struct PodStrategy: ResourceStrategy {
 
   func prepareForStatusUpdate(_ pod: inout Value, from old: Value) {
     standardPrepareForStatusUpdate(&pod, from: old)
+    // A writer that doesn't know the field must not reset it.
+    if pod["status"]["observedGeneration"].integer ?? 0 == 0 {
+      pod["status"]["observedGeneration"] = old["status"]["observedGeneration"]
+    }
     // Known from the specification, whatever the writer sends.
     if pod["status"]["qosClass"].isEmpty {
       pod["status"]["qosClass"] =
@@ -77,6 +87,7 @@ struct PodStrategy: ResourceStrategy {
     } else {
       pod["spec"]["ephemeralContainers"] = spec["ephemeralContainers"]
     }
+    countGeneration(&pod, from: old)
   }
 
   func validate(_ pod: Value) -> [FieldError] {
@@ -106,9 +117,10 @@ struct PodStrategy: ResourceStrategy {
       ]
     }
     for list in ["containers", "initContainers"] {
-      for (index, container) in pod["spec"][list].elements.enumerated()
-      where container["image"].isEmpty {
-        errors.append(.required(path.child(list).index(index).child("image")))
+      for (index, container) in pod["spec"][list].elements.enumerated() {
+        var validation = PodValidation(isPod: true)
+        validation.validate(image: container["image"], path.child(list).index(index).child("image"))
+        errors += validation.errors
       }
     }
     errors += deadlineProblems(pod, old, path.child("activeDeadlineSeconds"))
@@ -147,8 +159,8 @@ struct PodStrategy: ResourceStrategy {
     guard let seconds = new.integer else {
       return [.invalid(path, new, "must not update from a positive integer to nil value")]
     }
-    if seconds < 0 || seconds > Int64(Int32.max) {
-      return [.invalid(path, new, "must be between 0 and 2147483647, inclusive")]
+    if seconds < 1 || seconds > Int64(Int32.max) {
+      return [.invalid(path, new, "must be between 1 and 2147483647, inclusive")]
     }
     if let before = before.integer, seconds > before {
       return [.invalid(path, new, "must be less than or equal to previous value")]
@@ -181,6 +193,9 @@ struct PodStrategy: ResourceStrategy {
       return EphemeralContainers.problems(pod["spec"], from: old["spec"])
     }
     if pod["spec"] != old["spec"] { return PodResize.problems(pod, from: old) }
+    if let observed = pod["status"]["observedGeneration"].integer, observed < 0 {
+      return [.invalid(FieldPath("status.observedGeneration"), .integer(observed), "must be a non-negative integer")]
+    }
     let node = old["spec"]["nodeName"]
     if node.isEmpty, !pod["status"]["nominatedNodeName"].isEmpty {
       let path = FieldPath("status").child("nominatedNodeName")
@@ -204,6 +219,16 @@ enum PodDefaults {
           spec[list][index]["resources"]["requests"][limit.key] = limit.value
         }
       }
+    }
+  }
+
+  /// A pod with limits of its own requests what its containers do, and else up to these limits.
+  static func podRequests(_ pod: inout Value) {
+    let limits = ResourceAmounts(pod["spec"]["resources"]["limits"])
+    for (name, amount) in PodView(pod).containerRequests.amounts.filter({ $0.name == "cpu" || $0.name == "memory" })
+      + limits.amounts where PodView.isPodLevel(name)
+    {
+      pod["spec"]["resources"]["requests"].setDefault(name, to: Value(amount))
     }
   }
 

@@ -46,6 +46,7 @@ struct ResourceQuotaStrategy: ResourceStrategy {
 
   private static let scopes: Set<String> = [
     "BestEffort", "CrossNamespacePodAffinity", "NotBestEffort", "NotTerminating", "PriorityClass", "Terminating",
+    "VolumeAttributesClass",
   ]
   /// Scopes that no pod is in at a time.
   private static let conflicts: [Set<String>] = [["BestEffort", "NotBestEffort"], ["Terminating", "NotTerminating"]]
@@ -71,7 +72,7 @@ struct ResourceQuotaStrategy: ResourceStrategy {
   private static func problems(requirement: Value, _ path: FieldPath) -> [FieldError] {
     var errors: [FieldError] = []
     let kind = requirement["operator"]
-    if requirement["scopeName"] != "PriorityClass", kind != "Exists" {
+    if !["PriorityClass", "VolumeAttributesClass"].contains(requirement["scopeName"].string), kind != "Exists" {
       errors.append(
         .invalid(
           path.child("operator"), kind,

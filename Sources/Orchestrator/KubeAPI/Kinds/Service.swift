@@ -125,9 +125,6 @@ struct ServiceStrategy: ResourceStrategy {
     if !needsHealthPort(service["spec"]), isLeftOver("healthCheckNodePort") {
       service["spec"].remove("healthCheckNodePort")
     }
-    if service["spec"]["sessionAffinity"] == "None", isLeftOver("sessionAffinityConfig") {
-      service["spec"].remove("sessionAffinityConfig")
-    }
   }
 
   // MARK: Validation
@@ -154,9 +151,8 @@ struct ServiceStrategy: ResourceStrategy {
           Names.subdomainProblems($0.hasSuffix(".") ? String($0.dropLast()) : $0)
         }
       }
-      for key in ["clusterIP", "clusterIPs"] where !spec[key].isEmpty {
-        validation.errors.append(
-          .forbidden(path.child(key), "may not be set when `type` is 'ExternalName'"))
+      for key in ["clusterIPs", "ipFamilies", "ipFamilyPolicy"] where !spec[key].isEmpty {
+        validation.errors.append(.forbidden(path.child(key), "may not be set for ExternalName services"))
       }
     } else {
       validateAddresses(spec, path, &validation)
@@ -168,46 +164,33 @@ struct ServiceStrategy: ResourceStrategy {
           "may not be set to 'None' for \(spec["type"].string ?? "") services"))
     }
     validatePolicies(spec, path, &validation)
-    if spec["type"] == "LoadBalancer" {
-      for (index, range) in spec["loadBalancerSourceRanges"].elements.enumerated()
-      where AddressBlock((range.string ?? "").filter { $0 != " " }) == nil {
-        validation.errors.append(
-          .invalid(
-            path.child("LoadBalancerSourceRanges").index(index), range,
-            "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"))
-      }
+    let ranges = path.child("LoadBalancerSourceRanges")
+    if spec["type"] != "LoadBalancer", !spec["loadBalancerSourceRanges"].isEmpty {
+      validation.errors.append(.forbidden(ranges, "may only be used when `type` is 'LoadBalancer'"))
     }
+    for (range, path) in validation.items(spec["loadBalancerSourceRanges"], ranges) {
+      validation.check(range, path) { TextRule.addressBlock($0.filter { $0 != " " }) }
+    }
+    validation.optional(spec["loadBalancerClass"], path.child("loadBalancerClass"), rule: Names.qualifiedNameProblems)
     validatePorts(spec, path.child("ports"), &validation)
     validation.errors += MetadataValidation.validateLabels(
       spec["selector"], path.child("selector"))
-    for (index, address) in spec["externalIPs"].elements.enumerated() {
-      let text = address.string ?? ""
-      let problems = IPAddress.isValid(text) ? IPAddress.targetProblems(text) : [ServiceStrategy.noAddress]
-      validation.errors += problems.map { .invalid(path.child("externalIPs").index(index), address, $0) }
+    for (address, path) in validation.items(spec["externalIPs"], path.child("externalIPs")) {
+      validation.check(address, path, rule: TextRule.targetAddress)
     }
     return validation.errors
   }
 
-  private static let noAddress = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
-
   private func validateAffinity(
     _ spec: Value, _ path: FieldPath, _ validation: inout PodValidation
   ) {
-    let config = spec["sessionAffinityConfig"]
-    if spec["sessionAffinity"] == "ClientIP" {
-      let seconds = config["clientIP"]["timeoutSeconds"]
-      let limit: Int64 = 86_400
-      if let number = seconds.integer, number <= 0 || number > limit {
-        validation.errors.append(
-          .invalid(
-            path.child("sessionAffinityConfig", "clientIP", "timeoutSeconds"), seconds,
-            "must be greater than 0 and less than \(limit)"))
-      }
-    } else if !config.isNull {
+    let seconds = spec["sessionAffinityConfig"]["clientIP"]["timeoutSeconds"]
+    let limit: Int64 = 86_400
+    if let number = seconds.integer, number <= 0 || number > limit {
       validation.errors.append(
-        .forbidden(
-          path.child("sessionAffinityConfig"),
-          "must not be set when session affinity is None"))
+        .invalid(
+          path.child("sessionAffinityConfig", "clientIP", "timeoutSeconds"), seconds,
+          "must be greater than 0 and less than \(limit)"))
     }
   }
 
@@ -230,14 +213,14 @@ struct ServiceStrategy: ResourceStrategy {
     }
     for (index, address) in addresses.enumerated() where !IPAddress.isValid(address) {
       if address == "None", index == 0, addresses.count == 1 { continue }
-      validation.errors.append(
-        .invalid(path.index(index), .string(address), ServiceStrategy.noAddress))
+      validation.check(.string(address), path.index(index), rule: TextRule.address)
     }
     if !spec["ipFamilyPolicy"].isNull {
       validation.supported(
         spec["ipFamilyPolicy"], ["PreferDualStack", "RequireDualStack", "SingleStack"],
         FieldPath("spec").child("ipFamilyPolicy"))
     }
+    validation.distinct(spec["ipFamilies"], FieldPath("spec.ipFamilies"))
     for (index, family) in spec["ipFamilies"].elements.enumerated() {
       validation.supported(
         family, ["IPv4", "IPv6"], FieldPath("spec").child("ipFamilies").index(index))
@@ -261,7 +244,9 @@ struct ServiceStrategy: ResourceStrategy {
         spec["internalTrafficPolicy"], ["Cluster", "Local"], path.child("internalTrafficPolicy"))
     }
     if !spec["trafficDistribution"].isNull {
-      validation.supported(spec["trafficDistribution"], ["PreferClose"], path.child("trafficDistribution"))
+      validation.supported(
+        spec["trafficDistribution"], ["PreferClose", "PreferSameZone", "PreferSameNode"],
+        path.child("trafficDistribution"))
     }
     if spec["type"] != "LoadBalancer" {
       for key in ["allocateLoadBalancerNodePorts", "loadBalancerClass"] where !spec[key].isNull {
@@ -306,6 +291,7 @@ struct ServiceStrategy: ResourceStrategy {
       case .null: break
       default: validation.port(port["targetPort"], path.child("targetPort"))
       }
+      validation.optional(port["appProtocol"], path.child("appProtocol"), rule: Names.qualifiedNameProblems)
       let protocolName = port["protocol"].string ?? ""
       if let number = port["nodePort"].integer, number != 0 {
         if !["NodePort", "LoadBalancer"].contains(spec["type"].string) {
@@ -333,8 +319,14 @@ struct ServiceStrategy: ResourceStrategy {
       errors.append(
         .invalid(
           FieldPath("spec").child("clusterIPs").index(0),
-          goText: SelectorValidation.goStrings(service["spec"]["clusterIPs"].strings),
+          service["spec"]["clusterIPs"],
           "may not change once set"))
+    }
+    let balancer = service["spec"]["loadBalancerClass"]
+    if old["spec"]["type"] == "LoadBalancer", service["spec"]["type"] == "LoadBalancer",
+      balancer != old["spec"]["loadBalancerClass"]
+    {
+      errors.append(.invalid(FieldPath("spec.loadBalancerClass"), balancer, "may not change once set"))
     }
     return errors
   }

@@ -49,33 +49,9 @@ struct PersistentVolumeClaimStrategy: ResourceStrategy {
   }
 
   func validate(_ claim: Value) -> [FieldError] {
-    let (spec, path) = (claim["spec"], FieldPath("spec"))
     var validation = PodValidation()
-    validation.errors =
-      SelectorValidation.validate(spec["selector"], path.child("selector"))
-      + AccessModes.problems(spec["accessModes"], path.child("accessModes"))
-    let size = spec["resources"]["requests"]["storage"]
-    let place = path.child("resources").key("storage")
-    if size.isNull {
-      validation.errors.append(.required(place))
-    } else if size.quantity?.value ?? 0 <= 0 {
-      validation.errors.append(.invalid(place, size, "must be greater than zero"))
-    }
-    validation.named(spec["storageClassName"], path.child("storageClassName")) { Names.subdomainProblems($0) }
-    validation.volumeMode(spec["volumeMode"], path.child("volumeMode"))
-    for name in ["dataSource", "dataSourceRef"] where !spec[name].isNull {
-      validation.errors += Self.problems(ofSource: spec[name], path.child(name))
-    }
+    validation.validate(volumeClaim: claim["spec"], FieldPath("spec"))
     return validation.errors
-  }
-
-  private static func problems(ofSource source: Value, _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = ["name", "kind"].filter { source[$0].isEmpty }.map { .required(path.child($0)) }
-    if source["apiGroup"].isEmpty, source["kind"] != "PersistentVolumeClaim" {
-      errors.append(
-        .invalid(path, source["kind"], "must be 'PersistentVolumeClaim' when referencing the default apiGroup"))
-    }
-    return errors
   }
 
   /// Once made, a claim only gets its volume's name and, if it had none, a class; with its volume it may change its
@@ -141,10 +117,13 @@ struct PersistentVolumeStrategy: ResourceStrategy {
   func validate(_ volume: Value) -> [FieldError] {
     let (spec, path) = (volume["spec"], FieldPath("spec"))
     var validation = PodValidation()
-    validation.errors = AccessModes.problems(spec["accessModes"], path.child("accessModes"))
+    validation.require(["accessModes", "capacity"], of: spec, path)
+    if !spec["accessModes"].isEmpty {
+      validation.errors += AccessModes.problems(spec["accessModes"], path.child("accessModes"))
+    }
     let size = spec["capacity"]["storage"]
-    if size.isNull {
-      validation.errors.append(.required(path.child("capacity").key("storage")))
+    if size.isNull || spec["capacity"].members.count > 1 {
+      validation.errors.append(.notSupported(path.child("capacity"), spec["capacity"], ["storage"]))
     } else if size.quantity ?? .zero <= .zero {
       validation.errors.append(
         .invalid(path.child("capacity").key("storage"), size, "must be greater than zero"))
@@ -154,16 +133,23 @@ struct PersistentVolumeStrategy: ResourceStrategy {
       path.child("persistentVolumeReclaimPolicy"))
     validation.named(spec["storageClassName"], path.child("storageClassName")) { Names.subdomainProblems($0) }
     validation.volumeMode(spec["volumeMode"], path.child("volumeMode"))
-    let sources = Self.sources(of: volume)
-    if sources.isEmpty { validation.errors.append(.required(path, "must specify a volume type")) }
-    for source in sources.dropFirst() {
-      validation.errors.append(.forbidden(path.child(source), "may not specify more than 1 volume type"))
+    validation.validate(sources: spec.members.filter { !Self.common.contains($0.key) }, path)
+    if spec.has("csi") { validation.require(["volumeHandle"], of: spec["csi"], path.child("csi")) }
+    let (affinity, place) = (spec["nodeAffinity"], path.child("nodeAffinity"))
+    if affinity.has("required") {
+      validation.validate(nodeSelector: affinity["required"], place.child("required"))
+    } else if !affinity.isNull {
+      validation.errors.append(.required(place.child("required"), "must specify required node constraints"))
+    } else if spec.has("local") {
+      validation.errors.append(.required(place, "Local volume requires node affinity"))
     }
-    if let source = spec.members.first(where: { $0.key == sources.first }) {
-      validation.validateSource(source, path.child(source.key))
-    }
-    if sources.first == "local", volume["spec"]["nodeAffinity"].isNull {
-      validation.errors.append(.required(path.child("nodeAffinity"), "Local volume requires node affinity"))
+    if let name = spec.find("volumeAttributesClassName") {
+      validation.required(
+        name, path.child("volumeAttributesClassName"), "an empty string is disallowed", rule: TextRule.subdomain)
+      if !spec.has("csi") {
+        validation.errors.append(
+          .required(path.child("csi"), "has to be specified when using volumeAttributesClassName"))
+      }
     }
     return validation.errors
   }
@@ -203,10 +189,20 @@ struct StorageClassStrategy: ResourceStrategy {
 
   func validate(_ object: Value) -> [FieldError] {
     var validation = PodValidation()
-    if object["provisioner"].isEmpty { validation.errors.append(.required(FieldPath("provisioner"))) }
-    validation.named(object["provisioner"], FieldPath("provisioner")) { Names.qualifiedNameProblems($0.lowercased()) }
-    validation.supported(
-      object["reclaimPolicy"], ["Delete", "Retain"], FieldPath("reclaimPolicy"))
+    validation.validate(provisioner: object["provisioner"], FieldPath("provisioner"))
+    validation.validate(driverParameters: object["parameters"])
+    if !object["reclaimPolicy"].isEmpty {
+      validation.supported(object["reclaimPolicy"], ["Delete", "Retain"], FieldPath("reclaimPolicy"))
+    }
+    for (term, path) in validation.items(object["allowedTopologies"], FieldPath("allowedTopologies")) {
+      for (label, path) in validation.items(
+        term["matchLabelExpressions"], path.child("matchLabelExpressions"), key: "key")
+      {
+        validation.require(["values"], of: label, path)
+        validation.distinct(label["values"], path.child("values"))
+        validation.check(label["key"], path.child("key"), rule: Names.qualifiedNameProblems)
+      }
+    }
     validation.supported(
       object["volumeBindingMode"], ["Immediate", "WaitForFirstConsumer"],
       FieldPath("volumeBindingMode"))
@@ -223,6 +219,32 @@ struct StorageClassStrategy: ResourceStrategy {
 }
 
 extension PodValidation {
+  /// The specification of a claim, or of a template of claims.
+  mutating func validate(volumeClaim spec: Value, _ path: FieldPath) {
+    errors += AccessModes.problems(spec["accessModes"], path.child("accessModes"))
+    errors += SelectorValidation.validate(spec["selector"], path.child("selector"))
+    let (size, place) = (spec["resources"]["requests"]["storage"], path.child("resources").key("storage"))
+    if size.isNull {
+      errors.append(.required(place))
+    } else if size.quantity?.value ?? 0 <= 0 {
+      errors.append(.invalid(place, size, "must be greater than zero"))
+    }
+    for key in ["storageClassName", "volumeAttributesClassName"] {
+      named(spec[key], path.child(key), rule: TextRule.subdomain)
+    }
+    volumeMode(spec["volumeMode"], path.child("volumeMode"))
+    for key in ["dataSource", "dataSourceRef"] where spec.has(key) {
+      let (source, path) = (spec[key], path.child(key))
+      require(["name", "kind"], of: source, path)
+      named(source["apiGroup"], path.child("apiGroup"), rule: TextRule.subdomain)
+      if source["apiGroup"].isEmpty, source["kind"] != "PersistentVolumeClaim" {
+        errors.append(
+          .invalid(path, source["kind"].asText, "must be 'PersistentVolumeClaim' when referencing the default apiGroup")
+        )
+      }
+    }
+  }
+
   fileprivate mutating func volumeMode(_ mode: Value, _ path: FieldPath) {
     if !mode.isNull { supported(mode, ["Block", "Filesystem"], path) }
   }

@@ -59,9 +59,12 @@ struct CSIDriverStrategy: ResourceStrategy {
   let answersDeletedObject = true
 
   private static let groupPolicies = ["File", "None", "ReadWriteOnceWithFSType"]
-  private static let lifecycles = ["Ephemeral", "Persistent"]
+  private static let lifecycles = ["Persistent", "Ephemeral"]
   /// How long a token for the driver lasts, in seconds.
   private static let tokenSeconds: ClosedRange<Int64> = 600...1 << 32
+
+  /// Its generations begin with the first change.
+  func prepareForCreate(_ driver: inout Value) {}
 
   func validate(_ driver: Value) -> [FieldError] {
     let (spec, path) = (driver["spec"], FieldPath("spec"))
@@ -71,7 +74,7 @@ struct CSIDriverStrategy: ResourceStrategy {
     }
     for mode in spec["volumeLifecycleModes"].elements
     where !Self.lifecycles.contains(mode.string ?? "") {
-      errors.append(.notSupported(path.child("volumeLifecycleModes"), mode, Self.lifecycles))
+      errors.append(.notSupported(path.child("volumeLifecycleModes"), mode, Self.lifecycles, keepsOrder: true))
     }
     return errors + problems(ofTokens: spec["tokenRequests"], path.child("tokenRequests"))
   }

@@ -150,7 +150,7 @@ struct ReplicaSetStrategy: ResourceStrategy {
   let hasStatus = true
 
   func validate(_ object: Value) -> [FieldError] {
-    Workload.validate(object, kind: "replicaset").errors
+    Workload.validate(object, kind: "deployment").errors
   }
 
   func validateUpdate(_ object: Value, from old: Value) -> [FieldError] {
@@ -187,14 +187,12 @@ struct ReplicationControllerStrategy: ResourceStrategy {
       validation.notNegative(spec[key], path.child(key))
     }
     let labels = spec["template"]["metadata"]["labels"]
-    if spec["selector"].isEmpty {
-      validation.errors.append(.required(path.child("selector")))
-    } else if spec["template"].isNull {
-      validation.errors.append(.required(path.child("template")))
-    } else if !LabelSelector(labels: spec["selector"]).matches(labels) {
+    if spec["selector"].isEmpty { validation.errors.append(.required(path.child("selector"))) }
+    if spec["template"].isNull { return validation.errors + [.required(path.child("template"))] }
+    if !spec["selector"].isEmpty, !LabelSelector(labels: spec["selector"]).matches(labels) {
       validation.errors.append(
         .invalid(
-          path.child("template", "metadata", "labels"), goText: SelectorValidation.goMap(labels),
+          path.child("template", "metadata", "labels"), labels.sortedByKey,
           "`selector` does not match template `labels`"))
     }
     validation.validate(template: spec["template"], path.child("template"))
@@ -215,6 +213,26 @@ struct DaemonSetStrategy: ResourceStrategy {
   let hasGeneration = true
   let hasStatus = true
 
+  /// Counts the changes of the template. kube-controller-manager labels pods with it.
+  private static let templateGeneration = "deprecated.daemonset.template.generation"
+
+  private static func templateGeneration(of object: Value) -> Int64? {
+    object["metadata"]["annotations"][templateGeneration].string.flatMap { Int64($0) }
+  }
+
+  func prepareForCreate(_ object: inout Value) {
+    standardPrepareForCreate(&object)
+    let generation = max(Self.templateGeneration(of: object) ?? 1, 1)
+    object["metadata"]["annotations"][Self.templateGeneration] = Value(String(generation))
+  }
+
+  func prepareForUpdate(_ object: inout Value, from old: Value) {
+    standardPrepareForUpdate(&object, from: old)
+    guard let known = Self.templateGeneration(of: old) else { return }
+    let generation = object["spec"]["template"] == old["spec"]["template"] ? known : known &+ 1
+    object["metadata"]["annotations"][Self.templateGeneration] = Value(String(generation))
+  }
+
   func validate(_ object: Value) -> [FieldError] {
     Workload.validate(object, kind: "daemonset").errors
       + strategyProblems(object["spec"]["updateStrategy"], FieldPath("spec").child("updateStrategy"))
@@ -224,7 +242,9 @@ struct DaemonSetStrategy: ResourceStrategy {
   private func strategyProblems(_ strategy: Value, _ path: FieldPath) -> [FieldError] {
     if strategy["type"] == "OnDelete" { return [] }
     guard strategy["type"] == "RollingUpdate" else {
-      return [.notSupported(path, .string(strategy["type"].string ?? ""), ["OnDelete", "RollingUpdate"])]
+      return [
+        .notSupported(path, .string(strategy["type"].string ?? ""), ["RollingUpdate", "OnDelete"], keepsOrder: true)
+      ]
     }
     let path = path.child("rollingUpdate")
     let rolling = strategy["rollingUpdate"]
@@ -297,6 +317,10 @@ struct StatefulSetStrategy: ResourceStrategy {
       validation.supported(
         policy, ["Delete", "Retain"], path.child("persistentVolumeClaimRetentionPolicy", when))
     }
+    validation.named(spec["serviceName"], path.child("serviceName"), rule: TextRule.label)
+    for (claim, path) in validation.items(spec["volumeClaimTemplates"], path.child("volumeClaimTemplates")) {
+      validation.validate(volumeClaim: claim["spec"], path.child("spec"))
+    }
     validation.notNegative(spec["ordinals"]["start"], path.child("ordinals", "start"))
     return validation.errors
   }
@@ -333,8 +357,8 @@ struct StatefulSetStrategy: ResourceStrategy {
       .forbidden(
         FieldPath("spec"),
         "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', "
-          + "'updateStrategy', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are "
-          + "forbidden")
+          + "'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and "
+          + "'minReadySeconds' are forbidden")
     ]
   }
 }

@@ -1,10 +1,12 @@
-/// One line of the Pod Security Standards. Source: Kubernetes, "Pod Security Standards", as of 1.32.
+/// One line of the Pod Security Standards. Source: Kubernetes, "Pod Security Standards", as of 1.34.
 ///
 /// Kubernetes lets pods that say that they are for Windows do without some of it. Nodes here are never of Windows, and
 /// run such pods as any others.
 struct PodSecurityCheck: Sendable {
   /// Where it counts: `restricted` has all of `baseline`, but some of it in a stricter form.
   let levels: Set<PodSecurityLevel>
+  /// The minor version of Kubernetes that brought it, for those that came after 1.32.
+  var since = 0
   /// Says what is wrong with a pod: a reason, and in parentheses who does it.
   let judge: @Sendable (PodSecuritySubject) -> String?
 
@@ -17,6 +19,7 @@ struct PodSecurityCheck: Sendable {
     PodSecurityCheck(levels: both, judge: { hostNamespaces($0) }),
     PodSecurityCheck(levels: [.baseline], judge: { hostPathVolumes($0) }),
     PodSecurityCheck(levels: both, judge: { hostPorts($0) }),
+    PodSecurityCheck(levels: both, since: 34, judge: { handlerHosts($0) }),
     PodSecurityCheck(levels: both, judge: { privileged($0) }),
     PodSecurityCheck(levels: both, judge: { procMount($0) }),
     PodSecurityCheck(levels: both, judge: { seLinuxOptions($0) }),
@@ -106,6 +109,21 @@ struct PodSecurityCheck: Sendable {
       + "\(used.joined(separator: ", ")))"
   }
 
+  /// A probe or hook with a host makes the node send requests wherever the pod says.
+  private static func handlerHosts(_ pod: Subject) -> String? {
+    func hosts(_ container: Value) -> [String] {
+      let probes = ["livenessProbe", "readinessProbe", "startupProbe"].map { container[$0] }
+      return (probes + container["lifecycle"].members.map(\.value))
+        .flatMap { [$0["httpGet"]["host"], $0["tcpSocket"]["host"]] }.compactMap(\.string).filter { !$0.isEmpty }
+    }
+    let containers = pod.containers.filter { !hosts($0).isEmpty }
+    if containers.isEmpty { return nil }
+    let used = Set(containers.flatMap(hosts)).sorted()
+    return "probe or lifecycle host (\(Setters.text(containers.map { $0["name"].string ?? "" })) "
+      + "\(containers.count == 1 ? "uses" : "use") \(Subject.plural("probe or lifecycle host", used.count)) "
+      + "\(Subject.list(used)))"
+  }
+
   private static func privileged(_ pod: Subject) -> String? {
     let containers = pod.containers { $0["privileged"] == true }
     if containers.isEmpty { return nil }
@@ -176,7 +194,8 @@ struct PodSecurityCheck: Sendable {
   }
 
   private static let usualVolumes: Set<String> = [
-    "configMap", "csi", "downwardAPI", "emptyDir", "ephemeral", "persistentVolumeClaim", "projected", "secret",
+    "configMap", "csi", "downwardAPI", "emptyDir", "ephemeral", "image", "persistentVolumeClaim", "projected",
+    "secret",
   ]
 
   private static func volumeTypes(_ pod: Subject) -> String? {

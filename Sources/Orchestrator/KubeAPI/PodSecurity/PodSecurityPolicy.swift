@@ -22,7 +22,7 @@ public enum PodSecurityLevel: String, Sendable, CaseIterable {
 public struct PodSecurityPolicy: Sendable, Equatable {
   /// A level as of some version of Kubernetes, such as `restricted:latest`.
   ///
-  /// Pods are judged by the newest version, whichever is named.
+  /// Versions before 1.32 are judged as 1.32.
   public struct Standard: Sendable, Equatable, CustomStringConvertible {
     public var level = PodSecurityLevel.privileged
     public var version = "latest"
@@ -101,7 +101,10 @@ extension PodSecurityPolicy.Standard {
   private func findings(in pod: Value) -> [String] {
     if level == .privileged { return [] }
     let subject = PodSecuritySubject(pod)
-    return PodSecurityCheck.all.filter { $0.levels.contains(level) }.compactMap { $0.judge(subject) }
+    let minor = Int(version.dropFirst("v1.".count)) ?? .max
+    return PodSecurityCheck.all.filter { $0.levels.contains(level) && $0.since <= minor }.compactMap {
+      $0.judge(subject)
+    }
   }
 
   // MARK: Pods that are there

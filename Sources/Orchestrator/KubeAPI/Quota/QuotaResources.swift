@@ -6,14 +6,17 @@
 /// | `count/PLURAL.GROUP` | how many objects of any kind there are |
 /// | `cpu`, `requests.cpu`, `limits.cpu` and the like | what pods that haven't ended ask for, and are limited to |
 /// | `requests.storage` | the size of claims, `CLASS.storageclass.storage.k8s.io/requests.storage` of one class |
+/// | `CLASS.deviceclass.resource.k8s.io/devices` | how many devices of a class ResourceClaims may get |
 ///
 /// Source: Kubernetes, "Resource Quotas".
 public enum QuotaResources {
   static let pods = GroupResource(group: "", resource: "pods")
   static let claims = GroupResource(group: "", resource: "persistentvolumeclaims")
   static let services = GroupResource(group: "", resource: "services")
+  static let deviceClaims = GroupResource(group: "resource.k8s.io", resource: "resourceclaims")
 
   static let classSuffix = ".storageclass.storage.k8s.io/"
+  static let deviceSuffix = ".deviceclass.resource.k8s.io/devices"
 
   /// Kinds that are counted by their plural alone.
   static let plurals: Set<String> = [
@@ -45,9 +48,11 @@ public enum QuotaResources {
     counts.contains(name) || name.contains("/") && !name.hasPrefix("requests.") && !name.contains("kubernetes.io/")
   }
 
-  /// Whether a quota with a scope may bound it. Scopes choose among pods.
+  /// Whether a quota with a scope may bound it. Scopes choose among pods, or among claims.
   static func mayHave(scope: String, _ name: String) -> Bool {
-    !isStandard(name) || name == "pods" || scope != "BestEffort" && mandatory.contains(name)
+    if !isStandard(name) { return true }
+    if scope == "VolumeAttributesClass" { return name == "persistentvolumeclaims" || name == "requests.storage" }
+    return name == "pods" || scope != "BestEffort" && mandatory.contains(name)
   }
 
   /// The kind whose objects use it.
@@ -57,6 +62,7 @@ public enum QuotaResources {
       return GroupResource(group: parts.count > 1 ? parts[1] : "", resource: parts.first ?? "")
     }
     if name == "requests.storage" || name.contains(classSuffix) { return claims }
+    if name.hasSuffix(deviceSuffix) { return deviceClaims }
     let plural = name.split(separator: ".").first.map(String.init) ?? ""
     return plurals.contains(plural) ? GroupResource(group: "", resource: plural) : pods
   }

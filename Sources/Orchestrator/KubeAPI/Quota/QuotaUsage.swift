@@ -22,6 +22,8 @@ public enum QuotaUsage {
       if !PodView(object).isFinished { add(PodView(object), to: &usage) }
     case QuotaResources.claims: add(VolumeClaimView(object), to: &usage)
     case QuotaResources.services: add(ServiceView(object), to: &usage)
+    case QuotaResources.deviceClaims:
+      for request in object["spec"]["devices"]["requests"].elements { usage.add(devices(of: request)) }
     default:
       if resource.group.isEmpty, QuotaResources.plurals.contains(resource.resource) {
         usage[resource.resource] = Quantity(1)
@@ -48,6 +50,17 @@ public enum QuotaUsage {
       usage[prefix + "persistentvolumeclaims"] = Quantity(1)
       usage[prefix + "requests.storage"] = size
     }
+  }
+
+  /// The most that one request of a ResourceClaim may get of each class, whichever of its choices is taken.
+  private static func devices(of request: Value) -> ResourceAmounts {
+    var most = ResourceAmounts()
+    for choice in request.has("exactly") ? [request["exactly"]] : request["firstAvailable"].elements {
+      let name = (choice["deviceClassName"].string ?? "") + QuotaResources.deviceSuffix
+      let count = choice["allocationMode"] == "All" ? Int64(DeviceLimits.entries) : choice["count"].integer ?? 1
+      most[name] = max(most[name], Quantity(count))
+    }
+    return most
   }
 
   private static func add(_ service: ServiceView, to usage: inout ResourceAmounts) {

@@ -40,13 +40,34 @@ public struct QuotaView: ObjectView {
 
   // MARK: Scopes
 
-  /// Whether it is about an object. One with scopes is about pods alone, those that are in all of them.
+  /// Whether it is about an object. One with scopes is about the pods, or the claims, that are in all of them.
   public func concerns(_ object: Value, _ resource: GroupResource) -> Bool {
     let spec = self.object["spec"]
     let scopes: [Value] = spec["scopes"].elements.map { ["scopeName": $0, "operator": "Exists"] }
     let requirements = scopes + spec["scopeSelector"]["matchExpressions"].elements
-    return requirements.isEmpty
-      || resource == QuotaResources.pods && requirements.allSatisfy { Self.isMet($0, by: PodView(object)) }
+    return requirements.allSatisfy { requirement in
+      guard requirement["scopeName"] == "VolumeAttributesClass" else {
+        return resource == QuotaResources.pods && Self.isMet(requirement, by: PodView(object))
+      }
+      // While its volume is modified, a claim counts for the class that it has and for the one that it gets.
+      let status = object["status"]
+      let names = [
+        object["spec"]["volumeAttributesClassName"], status["currentVolumeAttributesClassName"],
+        status["modifyVolumeStatus"]["targetVolumeAttributesClassName"],
+      ].compactMap(\.string).filter { !$0.isEmpty }
+      return resource == QuotaResources.claims
+        && (names.isEmpty ? [""] : names).contains { Self.isMet(requirement, byClass: $0) }
+    }
+  }
+
+  /// - Parameter name: empty for an object without a class.
+  private static func isMet(_ requirement: Value, byClass name: String) -> Bool {
+    switch requirement["operator"] {
+    case "In": requirement["values"].strings.contains(name)
+    case "NotIn": !requirement["values"].strings.contains(name)
+    case "Exists": !name.isEmpty
+    default: name.isEmpty
+    }
   }
 
   private static func isMet(_ requirement: Value, by pod: PodView) -> Bool {
@@ -58,14 +79,7 @@ public struct QuotaView: ObjectView {
     case "NotBestEffort": return pod.qosClass != .bestEffort
     case "CrossNamespacePodAffinity":
       return looksAbroad(spec["affinity"]["podAffinity"]) || looksAbroad(spec["affinity"]["podAntiAffinity"])
-    case "PriorityClass":
-      let name = spec["priorityClassName"].string ?? ""
-      switch requirement["operator"] {
-      case "In": return requirement["values"].strings.contains(name)
-      case "NotIn": return !requirement["values"].strings.contains(name)
-      case "Exists": return !name.isEmpty
-      default: return name.isEmpty
-      }
+    case "PriorityClass": return isMet(requirement, byClass: spec["priorityClassName"].string ?? "")
     default: return false
     }
   }

@@ -30,7 +30,7 @@ extension Schema {
   /// - Members that are null, and optional lists and maps that are empty, are dropped; so are zeros that mean no more
   ///   than a missing field, except in a status.
   /// - Times become UTC, the quantities of resource maps canonical (rounded up to thousandths),
-  ///   numbers in place of quantities text.
+  ///   numbers in place of quantities text. Base64 loses its line ends.
   ///
   /// - Parameter keepsZeros: a part of an object, whose zeros are to replace what is in the whole.
   /// - Throws: `SchemaError` at the first value of a wrong type.
@@ -79,9 +79,11 @@ private struct SchemaDecoder {
       guard value.double != nil else { throw mismatch(value, "float64", owner) }
     case .bytes:
       guard case .string(let text) = value else { throw mismatch(value, "[]uint8", owner) }
-      if let offset = Base64.firstInvalidByte(of: text) {
-        throw SchemaError(message: "illegal base64 data at input byte \(offset)")
+      guard let bytes = Base64.decode(text) else {
+        throw SchemaError(message: "illegal base64 data at input byte \(Base64.firstInvalidByte(of: text) ?? 0)")
       }
+      // Line ends are no part of the data, and not every client skips them.
+      if text.utf8.count != (bytes.count + 2) / 3 * 4 { value = .string(Base64.encode(bytes)) }
     case .time, .microTime:
       guard case .string(let text) = value else {
         throw SchemaError(

@@ -151,7 +151,10 @@ extension SchemaDefaults {
     "core.v1.HTTPGetAction": [("path", "/"), ("scheme", "HTTP")],
     "core.v1.GRPCAction": [("service", "")],
     "core.v1.ResourceFieldSelector": [("divisor", "0")],
-    "core.v1.PodTemplateSpec": [("metadata", [:])],
+    "core.v1.PodTemplateSpec": [("metadata", [:]), ("spec", [:])],
+    "core.v1.Pod": [("spec", [:])],
+    "core.v1.Service": [("spec", [:])],
+    "discovery.v1.Endpoint": [("conditions", [:])],
     "core.v1.PersistentVolumeClaimTemplate": [("metadata", [:])],
     "batch.v1.JobTemplateSpec": [("metadata", [:])],
     "core.v1.SecretVolumeSource": [("defaultMode", 420)],
@@ -161,14 +164,13 @@ extension SchemaDefaults {
     "core.v1.ServiceAccountTokenProjection": [("expirationSeconds", 3600)],
     "core.v1.ObjectFieldSelector": [("apiVersion", "v1")],
     "core.v1.HostPathVolumeSource": [("type", "")],
-    "core.v1.ISCSIVolumeSource": [("iscsiInterface", "default")],
-    "core.v1.RBDVolumeSource": [
-      ("pool", "rbd"), ("user", "admin"), ("keyring", "/etc/ceph/keyring"),
-    ],
+    "core.v1.ISCSIVolumeSource": iscsi, "core.v1.ISCSIPersistentVolumeSource": iscsi,
+    "core.v1.RBDVolumeSource": rbd, "core.v1.RBDPersistentVolumeSource": rbd,
     "core.v1.AzureDiskVolumeSource": [
       ("cachingMode", "ReadWrite"), ("kind", "Shared"), ("fsType", "ext4"), ("readOnly", false),
     ],
-    "core.v1.ScaleIOVolumeSource": [("storageMode", "ThinProvisioned"), ("fsType", "xfs")],
+    "core.v1.ScaleIOVolumeSource": scaleIO, "core.v1.ScaleIOPersistentVolumeSource": scaleIO,
+    "core.v1.SleepAction": [("seconds", 0)],
     "core.v1.PersistentVolumeClaimSpec": [("volumeMode", "Filesystem")],
     "core.v1.ServiceSpec": [("sessionAffinity", "None"), ("type", "ClusterIP")],
     "core.v1.ServicePort": [("protocol", "TCP")],
@@ -185,9 +187,8 @@ extension SchemaDefaults {
     "apps.v1.DaemonSetUpdateStrategy": [("type", "RollingUpdate")],
     "apps.v1.StatefulSetSpec": [
       ("replicas", 1), ("podManagementPolicy", "OrderedReady"), ("updateStrategy", [:]),
-      ("revisionHistoryLimit", 10), ("persistentVolumeClaimRetentionPolicy", [:]),
+      ("revisionHistoryLimit", 10), ("persistentVolumeClaimRetentionPolicy", [:]), ("serviceName", ""),
     ],
-    "apps.v1.StatefulSetUpdateStrategy": [("type", "RollingUpdate")],
     "apps.v1.StatefulSetPersistentVolumeClaimRetentionPolicy": [
       ("whenDeleted", "Retain"), ("whenScaled", "Retain"),
     ],
@@ -210,7 +211,8 @@ extension SchemaDefaults {
     "apiregistration.v1.ServiceReference": [("port", 443)],
     "networking.v1.IngressClassParametersReference": [("scope", "Cluster")],
     "networking.v1.NetworkPolicyPort": [("protocol", "TCP")],
-    "scheduling.v1.PriorityClass": [("preemptionPolicy", "PreemptLowerPriority")],
+    "scheduling.v1.PriorityClass": [("preemptionPolicy", "PreemptLowerPriority"), ("value", 0)],
+    "storage.v1.CSIDriver": [("spec", [:])],
     "storage.v1.CSIDriverSpec": [
       ("attachRequired", true), ("podInfoOnMount", false), ("volumeLifecycleModes", ["Persistent"]),
       ("storageCapacity", false), ("fsGroupPolicy", "ReadWriteOnceWithFSType"),
@@ -219,6 +221,8 @@ extension SchemaDefaults {
     "resource.v1.ResourceClaim": [("spec", [:])],
     "resource.v1.ResourceClaimSpec": [("devices", [:])],
     "resource.v1.ResourceClaimTemplateSpec": [("metadata", [:]), ("spec", [:])],
+    "resource.v1.DeviceToleration": [("operator", "Equal")],
+    "resource.v1.ResourcePool": [("generation", 0)],
     "resource.v1.DeviceClass": [("spec", [:])],
     "flowcontrol.v1.ExemptPriorityLevelConfiguration": [
       ("nominalConcurrencyShares", 0), ("lendablePercent", 0),
@@ -232,6 +236,10 @@ extension SchemaDefaults {
     "flowcontrol.v1.FlowSchemaSpec": [("matchingPrecedence", 1000)],
   ]
 
+  private static let iscsi: [(String, Value)] = [("iscsiInterface", "default"), ("lun", 0)]
+  private static let rbd: [(String, Value)] = [("pool", "rbd"), ("user", "admin"), ("keyring", "/etc/ceph/keyring")]
+  private static let scaleIO: [(String, Value)] = [("storageMode", "ThinProvisioned"), ("fsType", "xfs")]
+
   private static let webhook: [(String, Value)] = [
     ("failurePolicy", "Fail"), ("matchPolicy", "Equivalent"), ("namespaceSelector", [:]), ("objectSelector", [:]),
     ("timeoutSeconds", 10),
@@ -243,6 +251,14 @@ extension SchemaDefaults {
     "core.v1.EphemeralContainer": defaultPullPolicy,
     "resource.v1.ExactDeviceRequest": defaultDeviceCount,
     "resource.v1.DeviceSubRequest": defaultDeviceCount,
+    "core.v1.NodeSpec": { spec in
+      // `podCIDR` is the first of `podCIDRs`, and wins where they differ.
+      if spec["podCIDR"].isEmpty {
+        spec["podCIDR"] = spec["podCIDRs"][0]
+      } else if spec["podCIDRs"][0] != spec["podCIDR"] {
+        spec["podCIDRs"] = [spec["podCIDR"]]
+      }
+    },
     "core.v1.Volume": { volume in
       // A volume that says nothing of its source is an empty directory.
       if volume.members.allSatisfy({ $0.key == "name" }) { volume["emptyDir"] = [:] }
@@ -256,6 +272,7 @@ extension SchemaDefaults {
     },
     "core.v1.ServiceSpec": { spec in
       let type = spec["type"].string
+      if spec["sessionAffinity"] == "None" { spec.remove("sessionAffinityConfig") }
       if spec["sessionAffinity"] == "ClientIP" {
         if spec["sessionAffinityConfig"]["clientIP"]["timeoutSeconds"].isNull {
           spec["sessionAffinityConfig"] = ["clientIP": ["timeoutSeconds": 10800]]
@@ -286,7 +303,11 @@ extension SchemaDefaults {
       strategy["rollingUpdate"].setDefault("maxSurge", to: 0)
     },
     "apps.v1.StatefulSetUpdateStrategy": { strategy in
-      guard strategy["type"] == "RollingUpdate" else { return }
+      if strategy["type"].isEmpty {
+        strategy["type"] = "RollingUpdate"
+        strategy.setDefault("rollingUpdate", to: [:])
+      }
+      guard strategy["type"] == "RollingUpdate", strategy.has("rollingUpdate") else { return }
       strategy["rollingUpdate"].setDefault("partition", to: 0)
     },
   ]

@@ -107,6 +107,7 @@ extension ResourceDefinition {
     }
     object["metadata"]["uid"] = Value(creation.uid)
     object["metadata"]["creationTimestamp"] = Value(creation.now)
+    if structure == nil { GatedFields.drop(from: &object, old: .null, kind: kind.kind) }
     strategy.prepareForCreate(&object)
     completeStatus(&object)
   }
@@ -116,6 +117,8 @@ extension ResourceDefinition {
     guard structure == nil, case .object = object["status"], let field = schema.field("status"),
       let status = schema.nested(field.type)
     else { return }
+    // The schema calls this one optional.
+    if kind.kind == "StatefulSet" { object["status"].setDefault("availableReplicas", to: 0) }
     for field in status.type.fields where field.isRequired {
       switch field.type {
       case .int32, .int64: object["status"].setDefault(field.name, to: 0)
@@ -142,6 +145,7 @@ extension ResourceDefinition {
     // Deletion can't be undone; only a deletion sets these.
     object["metadata"]["deletionTimestamp"] = before["deletionTimestamp"]
     object["metadata"]["deletionGracePeriodSeconds"] = before["deletionGracePeriodSeconds"]
+    if structure == nil { GatedFields.drop(from: &object, old: old, kind: kind.kind) }
     switch subresource {
     case nil: strategy.prepareForUpdate(&object, from: old)
     case "status": strategy.prepareForStatusUpdate(&object, from: old)
@@ -178,12 +182,18 @@ extension ResourceDefinition {
     let metadata =
       MetadataValidation.validate(object, resource: self)
       + MetadataValidation.validateUpdate(object, from: old)
-    try report(
-      metadata
-        + (subresource != nil
-          ? strategy.validateStatusUpdate(object, from: old)
-          : strategy.validateUpdate(object, from: old)),
-      object)
+    func problems(from old: Value) -> [FieldError] {
+      subresource != nil ? strategy.validateStatusUpdate(object, from: old) : strategy.validateUpdate(object, from: old)
+    }
+    var errors = problems(from: old)
+    if !errors.isEmpty, structure == nil {
+      // An earlier release may have stored the object in another form, and by fewer rules. What the stored object
+      // already has wrong doesn't stop an update: else nobody could scale it or remove its finalizers.
+      let old = subresource == nil ? current(old) : old
+      let known = Set(strategy.validate(old).map(\.description))
+      errors = problems(from: old).filter { !known.contains($0.description) }
+    }
+    try report(metadata + errors, object)
   }
 
   private func report(_ errors: [FieldError], _ object: Value) throws(StatusError) {

@@ -81,11 +81,13 @@ extension ResourceStrategy {
   /// The main resource can't change status; a changed specification is a new generation.
   func standardPrepareForUpdate(_ object: inout Value, from old: Value) {
     if hasStatus { object["status"] = old["status"] }
-    if hasGeneration {
-      let generation = old["metadata"]["generation"].integer ?? 0
-      object["metadata"]["generation"] = .integer(
-        changesGeneration(object, from: old) ? generation &+ 1 : generation)
-    }
+    if hasGeneration { countGeneration(&object, from: old) }
+  }
+
+  /// An object that was stored without a generation gets one with its first change.
+  func countGeneration(_ object: inout Value, from old: Value) {
+    guard changesGeneration(object, from: old) else { return }
+    object["metadata"]["generation"] = .integer((old["metadata"]["generation"].integer ?? 0) &+ 1)
   }
 
   /// The status subresource changes nothing but status, and some metadata.

@@ -26,18 +26,16 @@ enum EphemeralContainers {
     let others = (spec["initContainers"].elements + spec["containers"].elements)
       .compactMap { $0["name"].string }
     var taken = Set(others)
+    let volumes = Set(spec["volumes"].elements.compactMap { $0["name"].string })
+    let known = Set(old["ephemeralContainers"].elements.compactMap { $0["name"].string })
     for (index, container) in containers.enumerated() {
       let path = path.index(index)
       let name = container["name"].string ?? ""
-      if name.isEmpty {
-        errors.append(.required(path.child("name")))
-      } else {
-        errors += Names.labelProblems(name).map { .invalid(path.child("name"), .string(name), $0) }
-        if !taken.insert(name).inserted {
-          errors.append(.duplicate(path.child("name"), .string(name)))
-        }
-      }
-      if container["image"].isEmpty { errors.append(.required(path.child("image"))) }
+      if !name.isEmpty, !taken.insert(name).inserted { errors.append(.duplicate(path.child("name"), .string(name))) }
+      if known.contains(name) { continue }
+      var validation = PodValidation(hasOwnUsers: spec["hostUsers"] == false, isPod: true)
+      validation.validateContainer(container, volumes, isHost: false, path)
+      errors += validation.errors
       for key in forbidden where !container[key].isEmpty {
         errors.append(.forbidden(path.child(key), "cannot be set for an Ephemeral Container"))
       }

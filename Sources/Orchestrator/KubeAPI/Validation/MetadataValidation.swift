@@ -70,8 +70,8 @@ enum MetadataValidation {
   private static func validateOwners(_ owners: Value, _ path: FieldPath) -> [FieldError] {
     var errors: [FieldError] = []
     var controller: Value?
-    for (index, owner) in owners.elements.enumerated() {
-      let path = path.index(index)
+    // Kubernetes has no index in these paths.
+    for owner in owners.elements {
       if GroupVersion(apiVersion: owner["apiVersion"].string ?? "") == nil {
         errors.append(
           .invalid(
@@ -88,7 +88,7 @@ enum MetadataValidation {
         }
         errors.append(
           .invalid(
-            path.parent, owners,
+            path, owners,
             "Only one reference can have Controller set to true. Found \"true\" in references for "
               + "\(show(first)) and \(show(owner))"))
       } else {
@@ -105,14 +105,14 @@ enum MetadataValidation {
     _ finalizers: Value, _ path: FieldPath, isStrict: Bool
   ) -> [FieldError] {
     var errors: [FieldError] = []
-    for finalizer in finalizers.elements {
+    for (index, finalizer) in finalizers.elements.enumerated() {
       let name = finalizer.string ?? ""
       let problems = Names.qualifiedNameProblems(name)
       errors += problems.map { .invalid(path, finalizer, $0) }
-      if isStrict, problems.isEmpty, !Names.isQualifiedFinalizer(name) {
+      if isStrict, !Names.isQualifiedFinalizer(name) {
         errors.append(
           .invalid(
-            path, finalizer,
+            path.index(index), finalizer,
             "name is neither a standard finalizer name nor is it fully qualified"))
       }
     }
@@ -157,13 +157,5 @@ extension Names {
   /// Whether a finalizer says whose it is, by a domain in front of a name of its own.
   public static func isQualifiedFinalizer(_ name: String) -> Bool {
     name.contains("/") || standardFinalizers.contains(name)
-  }
-}
-
-extension FieldPath {
-  /// The path without its last step.
-  var parent: FieldPath {
-    guard let end = description.lastIndex(where: { $0 == "." || $0 == "[" }) else { return .root }
-    return FieldPath(String(description[..<end]))
   }
 }

@@ -93,7 +93,10 @@ public enum Names {
     let name = isPrefix ? maskTrailingDash(name) : name
     var problems: [String] = []
     if name.utf8.count > labelLength { problems.append(lengthProblem(labelLength)) }
-    if !isLabel(Substring(name).utf8) {
+    if isLabel(Substring(name).utf8) { return problems }
+    if isSubdomain(name) {
+      problems.append("must not contain dots")
+    } else {
       problems.append(
         regexProblem(
           "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', "
@@ -212,11 +215,21 @@ public enum Names {
     }
     return isPrintable
       ? []
-      : [
-        regexProblem(
-          "a valid environment variable name must consist only of printable ASCII characters other "
-            + "than '='", #"^[ -<>-~]+$"#, [])
-      ]
+      : ["a valid environment variable name must consist only of printable ASCII characters other than '='"]
+  }
+
+  /// A domain that a resolver appends: it may end in a dot, and have underscores as in `_sip._tcp.example.com`.
+  static func searchDomainProblems(_ name: String) -> [String] {
+    if name == "." { return [] }
+    return subdomainProblems(String((name.hasSuffix(".") ? name.dropLast() : name[...]).map { $0 == "_" ? "a" : $0 }))
+  }
+
+  static func headerNameProblems(_ name: String) -> [String] {
+    if !name.isEmpty, name.utf8.allSatisfy({ isAlphanumeric($0) || $0 == UInt8(ascii: "-") }) { return [] }
+    return [
+      regexProblem(
+        "a valid HTTP header must consist of alphanumeric characters or '-'", "[-A-Za-z0-9]+", ["X-Header-Name"])
+    ]
   }
 
   /// An identifier as in C.

@@ -1,6 +1,6 @@
 extension PodValidation {
   private static let pullPolicies = ["Always", "IfNotPresent", "Never"]
-  private static let messagePolicies = ["FallbackToLogsOnError", "File"]
+  private static let messagePolicies = ["File", "FallbackToLogsOnError"]
   private static let protocols = ["SCTP", "TCP", "UDP"]
 
   mutating func validateContainers(_ spec: Value, _ volumes: Set<String>, _ path: FieldPath) {
@@ -27,6 +27,9 @@ extension PodValidation {
       let path = path.child("initContainers").index(index)
       validateContainer(container, volumes, isHost: isHost, path)
       checkDuplicate(container["name"], &names, path)
+      // Init containers run one after the other, so each has all host ports to itself.
+      var ownPorts: Set<String> = []
+      checkHostPorts(container["ports"], &ownPorts, path.child("ports"))
       let isSidecar = container["restartPolicy"] == "Always"
       if !container["restartPolicy"].isNull, !isSidecar {
         errors.append(
@@ -69,7 +72,14 @@ extension PodValidation {
     }
   }
 
-  private mutating func validateContainer(
+  /// A template may have a placeholder of blanks, which another program fills in.
+  mutating func validate(image: Value, _ path: FieldPath) {
+    required(image, path) { [isPod] in
+      isPod && $0 != $0.trimmedOfSpace ? ["must not have leading or trailing whitespace"] : []
+    }
+  }
+
+  mutating func validateContainer(
     _ container: Value, _ volumes: Set<String>, isHost: Bool, _ path: FieldPath
   ) {
     if container["name"].isEmpty {
@@ -77,14 +87,7 @@ extension PodValidation {
     } else {
       named(container["name"], path.child("name")) { Names.labelProblems($0) }
     }
-    let image = container["image"].string ?? ""
-    if image.isEmpty {
-      errors.append(.required(path.child("image")))
-    } else if image != image.trimmedOfSpace {
-      errors.append(
-        .invalid(
-          path.child("image"), container["image"], "must not have leading or trailing whitespace"))
-    }
+    validate(image: container["image"], path.child("image"))
     validatePorts(container["ports"], isHost: isHost, path.child("ports"))
     validateEnvironment(container["env"], path.child("env"))
     validateEnvironmentSources(container["envFrom"], path.child("envFrom"))
@@ -117,18 +120,7 @@ extension PodValidation {
           path.child("readinessProbe", "terminationGracePeriodSeconds"), grace,
           "must not be set for readinessProbes"))
     }
-    let security = container["securityContext"]
-    for key in ["runAsUser", "runAsGroup"] {
-      identifier(security[key], path.child("securityContext", key))
-    }
-    validateSeccompProfile(
-      security["seccompProfile"], path.child("securityContext", "seccompProfile"))
-    if security["privileged"] == true, security["allowPrivilegeEscalation"] == false {
-      errors.append(
-        .invalid(
-          path.child("securityContext"), security,
-          "cannot set `allowPrivilegeEscalation` to false and `privileged` to true"))
-    }
+    validate(containerSecurity: container["securityContext"], path.child("securityContext"))
   }
 
   private mutating func validatePorts(_ ports: Value, isHost: Bool, _ path: FieldPath) {
@@ -151,8 +143,8 @@ extension PodValidation {
         if isHost, item["hostPort"] != item["containerPort"] {
           errors.append(
             .invalid(
-              path.child("containerPort"), item["containerPort"],
-              "must match `hostPort` when `hostNetwork` is true"))
+              path.child("hostPort"), item["hostPort"],
+              "must match `containerPort` when `hostNetwork` is true"))
         }
       }
       supported(
@@ -185,9 +177,7 @@ extension PodValidation {
       }
       for key in ["configMapKeyRef", "secretKeyRef"] {
         guard let reference = source.find(key) else { continue }
-        if reference["name"].isEmpty {
-          errors.append(.required(sourcePath.child(key, "name")))
-        }
+        check(reference["name"], sourcePath.child(key, "name"), rule: TextRule.subdomain)
         if reference["key"].isEmpty {
           errors.append(.required(sourcePath.child(key, "key")))
         } else {
@@ -226,6 +216,10 @@ extension PodValidation {
       errors.append(.required(path.child("fieldPath")))
       return
     }
+    if let version = reference["apiVersion"].string, version != "v1" {
+      let problem = "error converting fieldPath: unsupported pod version: \(version)"
+      return errors.append(.invalid(path.child("fieldPath"), .string(field), problem))
+    }
     // metadata.labels['key'] names one entry of a map.
     if let bracket = field.firstIndex(of: "[") {
       let map = String(field[..<bracket])
@@ -245,8 +239,8 @@ extension PodValidation {
 
   private mutating func validateEnvironmentSources(_ sources: Value, _ path: FieldPath) {
     for (index, source) in sources.elements.enumerated() {
-      let path = path.index(index)
-      named(source["prefix"], path.child("prefix"), rule: Names.environmentNameProblems)
+      let place = path.index(index)
+      named(source["prefix"], place.child("prefix"), rule: Names.environmentNameProblems)
       let given = ["configMapRef", "secretRef"].filter { !source[$0].isNull }
       if given.isEmpty {
         errors.append(
@@ -255,8 +249,8 @@ extension PodValidation {
         errors.append(
           .invalid(path, "", "may not have more than one field specified at a time"))
       }
-      for key in given where source[key]["name"].isEmpty {
-        errors.append(.required(path.child(key, "name")))
+      for key in given {
+        required(source[key]["name"], place.child(key, "name")) { Names.subdomainProblems($0, isPrefix: true) }
       }
     }
   }
@@ -266,6 +260,8 @@ extension PodValidation {
   ) {
     var paths: Set<String> = []
     for (index, mount) in mounts.elements.enumerated() {
+      // Kubernetes has no index in these paths.
+      for key in ["subPath", "subPathExpr"] { named(mount[key], path.child(key), rule: TextRule.descendingPath) }
       let path = path.index(index)
       let name = mount["name"].string ?? ""
       if name.isEmpty { errors.append(.required(path.child("name"))) }
@@ -274,15 +270,6 @@ extension PodValidation {
       if target.isEmpty { errors.append(.required(path.child("mountPath"))) }
       if !paths.insert(target).inserted {
         errors.append(.invalid(path.child("mountPath"), .string(target), "must be unique"))
-      }
-      for key in ["subPath", "subPathExpr"] {
-        let sub = mount[key].string ?? ""
-        if sub.hasPrefix("/") {
-          errors.append(.invalid(path.child(key), mount[key], "must be a relative path"))
-        }
-        if sub.split(separator: "/").contains("..") {
-          errors.append(.invalid(path.child(key), mount[key], "must not contain '..'"))
-        }
       }
       if !mount["subPath"].isEmpty, !mount["subPathExpr"].isEmpty {
         errors.append(
@@ -330,6 +317,9 @@ extension PodValidation {
       validateTarget(handler["httpGet"]["port"], path.child("httpGet", "port"))
       supported(
         handler["httpGet"]["scheme"], ["HTTP", "HTTPS"], path.child("httpGet", "scheme"))
+      for header in handler["httpGet"]["httpHeaders"].elements {
+        check(header["name"], path.child("httpGet", "httpHeaders"), rule: Names.headerNameProblems)
+      }
     case "tcpSocket": validateTarget(handler["tcpSocket"]["port"], path.child("tcpSocket", "port"))
     case "grpc": port(handler["grpc"]["port"], path.child("grpc", "port"))
     case "sleep":

@@ -35,7 +35,80 @@ extension PodValidation {
     if names.contains(where: { $0.hasPrefix("hugepages-") }), !names.contains("cpu"), !names.contains("memory") {
       errors.append(.forbidden(path, "HugePages require cpu or memory"))
     }
+    validateClaimUses(resources["claims"], path.child("claims"))
   }
+
+  /// What a pod asks for as a whole. Source: Kubernetes, "Assign Pod-level CPU and memory resources".
+  mutating func validatePodResources(_ spec: Value, _ path: FieldPath) {
+    var whole = spec["resources"]
+    if whole.isEmpty { return }
+    if whole.remove("claims") != nil {
+      errors.append(.forbidden(path.child("claims"), "claims may not be set for Resources at pod-level"))
+    }
+    for part in ["limits", "requests"] {
+      for member in whole[part].members where !PodView.isPodLevel(member.key) {
+        supported(.string(member.key), ["cpu", "hugepages-", "memory"], path.child(part).key(member.key))
+      }
+    }
+    validateResources(whole, path)
+    for (name, sum) in PodView(["spec": spec]).containerRequests.amounts {
+      guard let request = whole["requests"][name].quantity, request < sum else { continue }
+      errors.append(
+        .invalid(
+          path.child("requests").key(name), Value(request),
+          "must be greater than or equal to aggregate container requests of \(sum)"))
+    }
+    for (container, path) in items(spec["containers"], path.child("containers")) {
+      for (name, own) in ResourceAmounts(container["resources"]["limits"]).amounts {
+        guard let limit = whole["limits"][name].quantity, own > limit else { continue }
+        errors.append(
+          .invalid(path.key(name).child("limits"), Value(own), "must be less than or equal to pod limits of \(limit)"))
+      }
+    }
+  }
+
+  // MARK: Devices
+
+  /// A pod's `resourceClaims`.
+  mutating func validateClaims(_ claims: Value, _ path: FieldPath) {
+    claimNames = []
+    for (claim, path) in items(claims, path, key: "name") {
+      required(claim["name"], path.child("name"), rule: TextRule.label)
+      if let name = claim["name"].string, !name.isEmpty { claimNames.insert(name) }
+      let sources = ["resourceClaimName", "resourceClaimTemplateName"].filter(claim.has)
+      for source in sources { check(claim[source], path.child(source), rule: TextRule.subdomain) }
+      if sources.isEmpty {
+        errors.append(.invalid(path, claim, "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`"))
+      } else if sources.count > 1 {
+        errors.append(
+          .invalid(path, claim, "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified"))
+      }
+    }
+  }
+
+  /// The claims of the pod that a container uses, whole or by request.
+  private mutating func validateClaimUses(_ uses: Value, _ path: FieldPath) {
+    var seen: Set<String> = []
+    for (use, path) in items(uses, path) {
+      guard let name = use["name"].string, !name.isEmpty else {
+        errors.append(.required(path))
+        continue
+      }
+      named(use["request"], path.child("request"), rule: TextRule.label)
+      let key = use["request"].isEmpty ? name : "\(name)/\(use["request"].string ?? "")"
+      if !seen.insert(key).inserted { errors.append(.duplicate(path, .string(key))) }
+      if claimNames.contains(name) { continue }
+      let known =
+        claimNames.isEmpty
+        ? " which is empty" : ": " + claimNames.sorted().prefix(DeviceLimits.entries).joined(separator: ", ")
+      errors.append(
+        FieldError(
+          type: .notFound, field: path.description, shown: quoted(name),
+          detail: "must be one of the names in pod.spec.resourceClaims" + known))
+    }
+  }
+
+  // MARK: Amounts
 
   private mutating func validateAmount(_ item: Value.Object.Member, _ path: FieldPath) {
     let path = path.key(item.key)
@@ -45,10 +118,15 @@ extension PodValidation {
     if let amount = item.value.quantity, amount.isNegative {
       errors.append(
         .invalid(path, .string(amount.description), "must be greater than or equal to 0"))
-    } else if !PodValidation.isOvercommittable(item.key), let amount = item.value.quantity,
-      !amount.isWhole
-    {
-      errors.append(.invalid(path, .string(amount.description), "must be an integer"))
+    }
+    guard !PodValidation.isOvercommittable(item.key), let amount = item.value.quantity else { return }
+    if item.key.hasPrefix("hugepages-") {
+      let page = Value.string(String(item.key.dropFirst("hugepages-".count))).quantity?.value ?? 0
+      if page <= 0 || amount.value % page != 0 {
+        errors.append(.invalid(path, Value(amount), "\(amount) is not positive integer multiple of \(item.key)"))
+      }
+    } else if !amount.isWhole {
+      errors.append(.invalid(path, Value(amount), "must be an integer"))
     }
   }
 
@@ -72,154 +150,5 @@ extension PodValidation {
       }
     }
     return problems
-  }
-
-  // MARK: Volumes
-
-  private static let hostPathTypes = [
-    "", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate",
-    "Socket",
-  ]
-
-  /// - Returns: the names of all volumes.
-  mutating func validateVolumes(_ volumes: Value, _ path: FieldPath) -> Set<String> {
-    var names: Set<String> = []
-    for (index, volume) in volumes.elements.enumerated() {
-      let path = path.index(index)
-      if volume["name"].isEmpty {
-        errors.append(.required(path.child("name")))
-      } else {
-        named(volume["name"], path.child("name")) { Names.labelProblems($0) }
-        if !names.insert(volume["name"].string ?? "").inserted {
-          errors.append(.duplicate(path.child("name"), volume["name"]))
-        }
-      }
-      let sources = volume.members.filter { $0.key != "name" }
-      if sources.isEmpty { errors.append(.required(path, "must specify a volume type")) }
-      for extra in sources.dropFirst() {
-        errors.append(
-          .forbidden(path.child(extra.key), "may not specify more than 1 volume type"))
-      }
-      if let source = sources.first { validateSource(source, path.child(source.key)) }
-    }
-    return names
-  }
-
-  mutating func validateSource(_ source: Value.Object.Member, _ path: FieldPath) {
-    let value = source.value
-    switch source.key {
-    case "emptyDir":
-      if let size = value["sizeLimit"].quantity, size.isNegative {
-        errors.append(
-          .forbidden(path.child("sizeLimit"), "SizeLimit field must be a valid resource quantity"))
-      }
-    case "hostPath":
-      let target = value["path"].string ?? ""
-      if target.isEmpty {
-        errors.append(.required(path.child("path")))
-      } else if target.split(separator: "/").contains("..") {
-        errors.append(.invalid(path.child("path"), value["path"], "must not contain '..'"))
-      }
-      supported(
-        .string(value["type"].string ?? ""), PodValidation.hostPathTypes, path.child("type"))
-    case "configMap":
-      if value["name"].isEmpty { errors.append(.required(path.child("name"))) }
-      validateMode(value["defaultMode"], path.child("defaultMode"))
-      validateItems(value["items"], path.child("items"))
-    case "secret":
-      if value["secretName"].isEmpty { errors.append(.required(path.child("secretName"))) }
-      validateMode(value["defaultMode"], path.child("defaultMode"))
-      validateItems(value["items"], path.child("items"))
-    case "downwardAPI":
-      validateMode(value["defaultMode"], path.child("defaultMode"))
-      validateDownward(value["items"], path)
-    case "projected": validateProjected(value, path)
-    case "persistentVolumeClaim":
-      if value["claimName"].isEmpty { errors.append(.required(path.child("claimName"))) }
-    case "nfs":
-      if value["server"].isEmpty { errors.append(.required(path.child("server"))) }
-      if value["path"].isEmpty { errors.append(.required(path.child("path"))) }
-    // Only volumes that outlive pods are on a node's disk.
-    case "local":
-      if value["path"].isEmpty { errors.append(.required(path.child("path"))) }
-    default: break
-    }
-  }
-
-  private mutating func validateProjected(_ value: Value, _ path: FieldPath) {
-    validateMode(value["defaultMode"], path.child("defaultMode"))
-    for (index, source) in value["sources"].elements.enumerated() {
-      let path = path.child("sources").index(index)
-      for part in source.members {
-        let partPath = path.child(part.key)
-        switch part.key {
-        case "configMap", "secret":
-          if part.value["name"].isEmpty { errors.append(.required(partPath.child("name"))) }
-          validateItems(part.value["items"], partPath.child("items"))
-        case "downwardAPI": validateDownward(part.value["items"], partPath)
-        case "serviceAccountToken":
-          if part.value["path"].isEmpty { errors.append(.required(partPath.child("path"))) }
-          let seconds = part.value["expirationSeconds"].integer ?? 3600
-          if seconds < 600 {
-            errors.append(
-              .invalid(
-                partPath.child("expirationSeconds"), .integer(seconds),
-                "may not specify a duration less than 10 minutes"))
-          }
-        default: break
-        }
-      }
-    }
-  }
-
-  private mutating func validateMode(_ mode: Value, _ path: FieldPath) {
-    guard let number = mode.integer else { return }
-    if number < 0 || number > 0o777 {
-      errors.append(
-        .invalid(
-          path, mode, "must be a number between 0 and 0777 (octal), both inclusive"))
-    }
-  }
-
-  private mutating func validateItems(_ items: Value, _ path: FieldPath) {
-    for (index, item) in items.elements.enumerated() {
-      let path = path.index(index)
-      if item["key"].isEmpty { errors.append(.required(path.child("key"))) }
-      validateLocalPath(item["path"], path.child("path"))
-      validateMode(item["mode"], path.child("mode"))
-    }
-  }
-
-  private mutating func validateDownward(_ items: Value, _ path: FieldPath) {
-    for (index, item) in items.elements.enumerated() {
-      let path = path.child("items").index(index)
-      validateLocalPath(item["path"], path.child("path"))
-      validateMode(item["mode"], path.child("mode"))
-      if !item["fieldRef"].isNull {
-        validateFieldReference(
-          item["fieldRef"], PodValidation.downwardFields, path.child("fieldRef"))
-      } else if item["resourceFieldRef"].isNull {
-        errors.append(
-          .required(path, "one of fieldRef and resourceFieldRef is required"))
-      } else if item["resourceFieldRef"]["containerName"].isEmpty {
-        errors.append(.required(path.child("resourceFieldRef", "containerName")))
-      } else {
-        validateResourceField(item["resourceFieldRef"], path.child("resourceFieldRef"))
-      }
-    }
-  }
-
-  /// A path that stays below the volume it is in.
-  private mutating func validateLocalPath(_ value: Value, _ path: FieldPath) {
-    let text = value.string ?? ""
-    if text.isEmpty {
-      errors.append(.required(path))
-    } else if text.hasPrefix("/") {
-      errors.append(.invalid(path, value, "must be a relative path"))
-    } else if text.split(separator: "/").contains("..") {
-      errors.append(.invalid(path, value, "must not contain '..'"))
-    } else if text.hasPrefix("..") {
-      errors.append(.invalid(path, value, "must not start with '..'"))
-    }
   }
 }

@@ -89,6 +89,11 @@ enum TextRule {
     IPAddress.isValid(text) ? [] : ["must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"]
   }
 
+  /// An address to which others are sent.
+  static func targetAddress(_ text: String) -> [String] {
+    IPAddress.isValid(text) ? IPAddress.targetProblems(text) : address(text)
+  }
+
   static func addressBlock(_ text: String) -> [String] {
     AddressBlock(text) != nil ? [] : ["must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"]
   }

@@ -28,8 +28,73 @@ extension PodValidation {
     }
   }
 
+  /// A container's `securityContext`.
+  mutating func validate(containerSecurity security: Value, _ path: FieldPath) {
+    if security.isEmpty { return }
+    for key in ["runAsUser", "runAsGroup"] { identifier(security[key], path.child(key)) }
+    let mount = security["procMount"]
+    if !mount.isNull { supported(mount, ["Default", "Unmasked"], path.child("procMount")) }
+    if mount == "Unmasked", !hasOwnUsers {
+      errors.append(.invalid(path.child("procMount"), mount, "`hostUsers` must be false to use `Unmasked`"))
+    }
+    validateProfiles(security, path)
+    guard security["allowPrivilegeEscalation"] == false else { return }
+    let rule = "cannot set `allowPrivilegeEscalation` to false and "
+    if security["privileged"] == true { errors.append(.invalid(path, security, rule + "`privileged` to true")) }
+    if security["capabilities"]["add"].strings.contains("CAP_SYS_ADMIN") {
+      errors.append(.invalid(path, security, rule + "`capabilities.Add` CAP_SYS_ADMIN"))
+    }
+  }
+
+  /// What only Linux has, in the security contexts of pods and of containers.
+  private static let linuxFields = [
+    "appArmorProfile", "seLinuxOptions", "seccompProfile", "fsGroup", "fsGroupChangePolicy", "sysctls", "capabilities",
+    "readOnlyRootFilesystem", "privileged", "allowPrivilegeEscalation", "procMount", "runAsUser", "runAsGroup",
+    "supplementalGroups", "supplementalGroupsPolicy", "seLinuxChangePolicy",
+  ]
+
+  /// A pod that names its operating system has no settings of the other one.
+  mutating func validateSystem(_ spec: Value, _ path: FieldPath) {
+    if spec["os"].isNull { return }
+    let name = spec["os"]["name"]
+    guard name == "linux" || name == "windows" else {
+      return supported(
+        name, ["linux", "windows"], name.isEmpty ? path.child("os", "name") : path.child("os"), isRequired: true)
+    }
+    let isWindows = name == "windows"
+    let rule = isWindows ? "cannot be set for a windows pod" : "windows options cannot be set for a linux pod"
+    for field in ["hostUsers", "hostPID", "hostIPC", "shareProcessNamespace"] where isWindows && !spec[field].isNull {
+      errors.append(.forbidden(path.child(field), rule))
+    }
+    var owners = [(item: spec, path: path)]
+    for list in ["initContainers", "containers"] { owners += items(spec[list], path.child(list)) }
+    for (owner, path) in owners {
+      for field in isWindows ? Self.linuxFields : ["windowsOptions"] where owner["securityContext"].has(field) {
+        errors.append(.forbidden(path.child("securityContext", field), rule))
+      }
+    }
+  }
+
+  /// The seccomp and AppArmor profiles of a security context.
+  mutating func validateProfiles(_ security: Value, _ path: FieldPath) {
+    validateSeccompProfile(security["seccompProfile"], path.child("seccompProfile"))
+    let (profile, path) = (security["appArmorProfile"], path.child("appArmorProfile"))
+    if profile.isNull { return }
+    let (name, place) = (profile["localhostProfile"], path.child("localhostProfile"))
+    switch profile["type"].string ?? "" {
+    case "": errors.append(.required(path.child("type"), "type is required when appArmorProfile is set"))
+    case "Localhost":
+      required(name, place, "must be set when AppArmor type is Localhost") {
+        $0 == $0.trimmedOfSpace ? [] : ["must not be padded with whitespace"]
+      }
+    case "RuntimeDefault", "Unconfined":
+      if !name.isNull { errors.append(.invalid(place, name, "can only be set when AppArmor type is Localhost")) }
+    default: supported(profile["type"], ["Localhost", "RuntimeDefault", "Unconfined"], path.child("type"))
+    }
+  }
+
   /// Which system calls are refused: by the runtime's profile, or one that lies on the node.
-  mutating func validateSeccompProfile(_ profile: Value, _ path: FieldPath) {
+  private mutating func validateSeccompProfile(_ profile: Value, _ path: FieldPath) {
     guard !profile.isNull else { return }
     if profile["type"].isEmpty {
       errors.append(.required(path.child("type"), "type is required when seccompProfile is set"))
@@ -41,11 +106,8 @@ extension PodValidation {
       if !file.isNull {
         errors.append(.invalid(place, file, "can only be set when seccomp type is Localhost"))
       }
-    } else if let name = file.string {
-      if name.hasPrefix("/") { errors.append(.invalid(place, file, "must be a relative path")) }
-      if name.split(separator: "/").contains("..") {
-        errors.append(.invalid(place, file, "must not contain '..'"))
-      }
+    } else if !file.isNull {
+      check(file, place, rule: TextRule.descendingPath)
     } else {
       errors.append(.required(place, "must be set when seccomp type is Localhost"))
     }

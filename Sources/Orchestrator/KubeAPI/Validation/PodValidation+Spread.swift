@@ -1,22 +1,31 @@
 /// How pods are to be spread. Source: Kubernetes, "Pod Topology Spread Constraints".
 extension PodValidation {
   /// Labels in which others have to be like a pod, or unlike it, besides what a selector says.
-  private mutating func validateLabelKeys(_ rule: Value, _ field: String, _ path: FieldPath) {
-    let keys = rule[field].strings
-    if keys.isEmpty { return }
-    let path = path.child(field)
+  mutating func validateLabelKeys(_ rule: Value, _ path: FieldPath) {
     let selector = rule["labelSelector"]
-    if selector.isNull {
-      errors.append(.forbidden(path, "must not be specified when labelSelector is not set"))
+    for field in ["matchLabelKeys", "mismatchLabelKeys"] where !rule[field].isEmpty {
+      if selector.isNull {
+        errors.append(.forbidden(path.child(field), "must not be specified when labelSelector is not set"))
+        continue
+      }
+      for (key, path) in items(rule[field], path.child(field)) { check(key, path, rule: Names.qualifiedNameProblems) }
     }
-    let known = Set(
-      selector["matchLabels"].members.map(\.key)
-        + selector["matchExpressions"].elements.compactMap { $0["key"].string })
+    let keys = rule["matchLabelKeys"].strings
+    if keys.isEmpty { return }
+    // A pod's selector has each key once, from its own label.
+    var uses: [String: Int] = [:]
+    for member in selector["matchLabels"].members { uses[member.key] = 1 }
+    for expression in selector["matchExpressions"].elements { uses[expression["key"].string ?? "", default: 0] += 1 }
+    let opposed = Set(rule["mismatchLabelKeys"].strings)
     for (index, key) in keys.enumerated() {
-      errors += Names.qualifiedNameProblems(key).map { .invalid(path.index(index), .string(key), $0) }
-      if known.contains(key) {
+      if uses[key, default: 0] > 1 {
+        errors.append(.invalid(path.index(index), .string(key), "exists in both matchLabelKeys and labelSelector"))
+      }
+      if opposed.contains(key) {
         errors.append(
-          .invalid(path.index(index), .string(key), "exists in both matchLabelKeys and labelSelector"))
+          .invalid(
+            path.child("matchLabelKeys").index(index), .string(key),
+            "exists in both matchLabelKeys and mismatchLabelKeys"))
       }
     }
   }
@@ -63,7 +72,7 @@ extension PodValidation {
       for policy in ["nodeAffinityPolicy", "nodeTaintsPolicy"] where !constraint[policy].isNull {
         supported(constraint[policy], ["Honor", "Ignore"], path.child(policy))
       }
-      validateLabelKeys(constraint, "matchLabelKeys", path)
+      validateLabelKeys(constraint, path)
       errors += SelectorValidation.validate(
         constraint["labelSelector"], path.child("labelSelector"))
     }

@@ -1,20 +1,25 @@
 /// What holds for a pod's specification, alone or in a template.
 ///
 /// Source of rules and texts: the Kubernetes API reference and the error messages that its users
-/// know. Checks of volume plug-ins that no node here could mount anyway are left out.
+/// know.
 struct PodValidation {
   var errors: [FieldError] = []
   /// What the pod's containers get to stop, in seconds; nothing that is done then may take longer.
   var graceSeconds: Int64 = 30
 
+  /// Whether the pod has a user namespace of its own.
+  var hasOwnUsers = false
+  /// Whether the specification is a pod's, not a template's.
+  var isPod = false
+  /// The names of the pod's resource claims.
+  var claimNames: Set<String> = []
+
   private static let restartPolicies = ["Always", "OnFailure", "Never"]
-  private static let dnsPolicies = ["ClusterFirst", "ClusterFirstWithHostNet", "Default", "None"]
+  private static let dnsPolicies = ["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"]
 
   mutating func validate(template: Value, _ path: FieldPath) {
-    errors += MetadataValidation.validateLabels(
-      template["metadata"]["labels"], path.child("metadata", "labels"))
-    errors += MetadataValidation.validateAnnotations(
-      template["metadata"]["annotations"], path.child("metadata", "annotations"))
+    // Kubernetes leaves `metadata` out of these paths.
+    validate(templateMetadata: template["metadata"], path)
     validate(spec: template["spec"], path.child("spec"), isPod: false)
     if !template["spec"]["ephemeralContainers"].isEmpty {
       errors.append(
@@ -26,9 +31,13 @@ struct PodValidation {
 
   mutating func validate(spec: Value, _ path: FieldPath, isPod: Bool) {
     graceSeconds = spec["terminationGracePeriodSeconds"].integer ?? 30
+    hasOwnUsers = spec["hostUsers"] == false
+    self.isPod = isPod
     let volumes = validateVolumes(spec["volumes"], path.child("volumes"))
+    validateClaims(spec["resourceClaims"], path.child("resourceClaims"))
     validateContainers(spec, volumes, path)
     validateDevices(spec, path)
+    validatePodResources(spec, path.child("resources"))
     // Where there is none at all, its defaults aren't what is missing.
     if spec.isNull { return }
     supported(
@@ -36,12 +45,7 @@ struct PodValidation {
       isRequired: true)
     supported(
       spec["dnsPolicy"], PodValidation.dnsPolicies, path.child("dnsPolicy"), isRequired: true)
-    if spec["dnsPolicy"] == "None", spec["dnsConfig"]["nameservers"].isEmpty {
-      errors.append(
-        .required(
-          path.child("dnsConfig"),
-          "must provide `dnsConfig` when `dnsPolicy` is None"))
-    }
+    validateDNS(spec, path.child("dnsConfig"))
     errors += MetadataValidation.validateLabels(spec["nodeSelector"], path.child("nodeSelector"))
     validateSecurity(spec, path)
     named(spec["serviceAccountName"], path.child("serviceAccountName")) {
@@ -66,38 +70,64 @@ struct PodValidation {
     validate(tolerations: spec["tolerations"], path.child("tolerations"))
     validateSpread(
       spec["topologySpreadConstraints"], path.child("topologySpreadConstraints"))
-    for (index, alias) in spec["hostAliases"].elements.enumerated() {
-      let path = path.child("hostAliases").index(index)
-      if !IPAddress.isValid(alias["ip"].string ?? "") {
-        errors.append(
-          .invalid(
-            path.child("ip"), alias["ip"],
-            "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"))
-      }
-      for host in alias["hostnames"].elements {
-        named(host, path.child("hostnames")) { Names.subdomainProblems($0) }
+    for (alias, path) in items(spec["hostAliases"], path.child("hostAliases")) {
+      check(alias["ip"], path.child("ip"), rule: TextRule.address)
+      for (host, path) in items(alias["hostnames"], path.child("hostnames")) {
+        check(host, path, rule: TextRule.subdomain)
       }
     }
-    for (index, gate) in spec["readinessGates"].elements.enumerated() {
-      named(
-        gate["conditionType"], path.child("readinessGates").index(index).child("conditionType"),
-        rule: Names.qualifiedNameProblems)
+    for (gate, path) in items(spec["readinessGates"], path.child("readinessGates")) {
+      check(gate["conditionType"], path.child("conditionType"), rule: Names.qualifiedNameProblems)
     }
-    if !spec["os"].isNull { supported(spec["os"]["name"], ["linux", "windows"], path.child("os"), isRequired: true) }
-    if isPod { validateGates(spec, path) }
+    validateSystem(spec, path)
+    validateGates(spec, path)
+  }
+
+  /// What a resolver's configuration has room for.
+  private enum DNSLimits {
+    static let servers = 3
+    static let searches = 32
+    static let searchCharacters = 2048
+  }
+
+  private mutating func validateDNS(_ spec: Value, _ path: FieldPath) {
+    let config = spec["dnsConfig"]
+    if spec["dnsPolicy"] == "None", config["nameservers"].isEmpty {
+      return errors.append(
+        config.isNull
+          ? .required(path, "must provide `dnsConfig` when `dnsPolicy` is None")
+          : .required(path.child("nameservers"), "must provide at least one DNS nameserver when `dnsPolicy` is None"))
+    }
+    if config.isNull { return }
+    let (servers, searches) = (config["nameservers"], config["searches"])
+    if servers.elements.count > DNSLimits.servers {
+      errors.append(
+        .invalid(path.child("nameservers"), servers, "must not have more than \(DNSLimits.servers) nameservers"))
+    }
+    for (server, path) in items(servers, path.child("nameservers")) { check(server, path, rule: TextRule.address) }
+    let place = path.child("searches")
+    if searches.elements.count > DNSLimits.searches {
+      errors.append(.invalid(place, searches, "must not have more than \(DNSLimits.searches) search paths"))
+    }
+    if searches.strings.joined(separator: " ").utf8.count > DNSLimits.searchCharacters {
+      let rule =
+        "must not have more than \(DNSLimits.searchCharacters) characters (including spaces) in the search list"
+      errors.append(.invalid(place, searches, rule))
+    }
+    for (domain, path) in items(searches, place) { check(domain, path, rule: Names.searchDomainProblems) }
+    for (option, path) in items(config["options"], path.child("options")) where option["name"].isEmpty {
+      errors.append(.required(path, "must not be empty"))
+    }
   }
 
   private mutating func validateGates(_ spec: Value, _ path: FieldPath) {
-    let gates = spec["schedulingGates"].elements
+    let gates = items(spec["schedulingGates"], path.child("schedulingGates"))
     var seen: Set<String> = []
-    for (index, gate) in gates.enumerated() {
-      let path = path.child("schedulingGates").index(index)
-      named(gate["name"], path.child("name"), rule: Names.qualifiedNameProblems)
-      if !seen.insert(gate["name"].string ?? "").inserted {
-        errors.append(.duplicate(path.child("name"), gate["name"]))
-      }
+    for (gate, path) in gates {
+      check(gate["name"], path, rule: Names.qualifiedNameProblems)
+      if !seen.insert(gate["name"].string ?? "").inserted { errors.append(.duplicate(path, gate["name"].asText)) }
     }
-    if !gates.isEmpty, !spec["nodeName"].isEmpty {
+    if isPod, !gates.isEmpty, !spec["nodeName"].isEmpty {
       errors.append(
         .forbidden(
           path.child("nodeName"), "cannot be set until all schedulingGates have been cleared"))
@@ -105,6 +135,10 @@ struct PodValidation {
   }
 
   private mutating func validateSecurity(_ spec: Value, _ path: FieldPath) {
+    for (field, shown) in [("hostNetwork", "hostNetwork"), ("hostPID", "HostPID"), ("hostIPC", "HostIPC")]
+    where hasOwnUsers && spec[field] == true {
+      errors.append(.forbidden(path.child(shown), "when `hostUsers` is false"))
+    }
     let security = spec["securityContext"]
     let path = path.child("securityContext")
     for key in ["runAsUser", "runAsGroup", "fsGroup"] {
@@ -113,11 +147,13 @@ struct PodValidation {
     for (index, group) in security["supplementalGroups"].elements.enumerated() {
       identifier(group, path.child("supplementalGroups").index(index))
     }
-    if !security["fsGroupChangePolicy"].isNull {
-      supported(
-        security["fsGroupChangePolicy"], ["Always", "OnRootMismatch"], path.child("fsGroupChangePolicy"))
+    if !security.isEmpty {
+      for (field, choices) in [
+        ("fsGroupChangePolicy", ["Always", "OnRootMismatch"]), ("supplementalGroupsPolicy", ["Merge", "Strict"]),
+        ("seLinuxChangePolicy", ["Recursive"]),
+      ] where !security[field].isNull { supported(security[field], choices, path.child(field)) }
+      validateProfiles(security, path)
     }
-    validateSeccompProfile(security["seccompProfile"], path.child("seccompProfile"))
     validateSysctls(spec, path.child("sysctls"))
     if spec["shareProcessNamespace"] == true, spec["hostPID"] == true {
       errors.append(
@@ -128,6 +164,10 @@ struct PodValidation {
   }
 
   mutating func validateSystemAnnotations(_ pod: Value) {
+    let key = "controller.kubernetes.io/pod-deletion-cost"
+    optional(pod["metadata"]["annotations"][key], FieldPath("metadata.annotations").key(key)) { text in
+      Int32(text).map { String($0) } == text ? [] : ["must be a 32bit integer"]
+    }
     if pod["metadata"]["annotations"].has("kubernetes.io/config.mirror"),
       pod["spec"]["nodeName"].isEmpty
     {
@@ -140,7 +180,7 @@ struct PodValidation {
 
   // MARK: Scheduling
 
-  private static let effects = ["NoExecute", "NoSchedule", "PreferNoSchedule"]
+  static let effects = ["NoSchedule", "PreferNoSchedule", "NoExecute"]
 
   mutating func validate(tolerations: Value, _ path: FieldPath) {
     for (index, toleration) in tolerations.elements.enumerated() {
@@ -193,7 +233,8 @@ struct PodValidation {
     for (index, item) in node[preferred].elements.enumerated() {
       let path = nodePath.child(preferred).index(index)
       validateWeight(item["weight"], path.child("weight"))
-      validateTerm(item["preference"], path.child("preference"))
+      // A value that no label can have only earns a warning here.
+      validateTerm(item["preference"], path.child("preference"), checksValues: false)
     }
     for name in ["podAffinity", "podAntiAffinity"] {
       let path = path.child(name)
@@ -219,15 +260,10 @@ struct PodValidation {
     errors += SelectorValidation.validate(term["labelSelector"], path.child("labelSelector"))
     errors += SelectorValidation.validate(
       term["namespaceSelector"], path.child("namespaceSelector"))
-    for field in ["matchLabelKeys", "mismatchLabelKeys"]
-    where term["labelSelector"].isNull && !term[field].isEmpty {
-      errors.append(.forbidden(path.child(field), "must not be specified when labelSelector is not set"))
-    }
-    if term["topologyKey"].isEmpty {
-      errors.append(.required(path.child("topologyKey"), "can not be empty"))
-    } else {
-      named(term["topologyKey"], path.child("topologyKey"), rule: Names.qualifiedNameProblems)
-    }
+    for name in term["namespaces"].elements { check(name, path.child("namespace"), rule: TextRule.label) }
+    validateLabelKeys(term, path)
+    if term["topologyKey"].isEmpty { errors.append(.required(path.child("topologyKey"), "can not be empty")) }
+    check(term["topologyKey"], path.child("topologyKey"), rule: Names.qualifiedNameProblems)
   }
 
   /// Nodes that meet one of several terms.
@@ -237,9 +273,13 @@ struct PodValidation {
     for (index, term) in terms.enumerated() { validateTerm(term, path.index(index)) }
   }
 
-  private mutating func validateTerm(_ term: Value, _ path: FieldPath) {
+  private mutating func validateTerm(_ term: Value, _ path: FieldPath, checksValues: Bool = true) {
     for (index, requirement) in term["matchExpressions"].elements.enumerated() {
-      validateExpression(requirement, path.child("matchExpressions").index(index))
+      let path = path.child("matchExpressions").index(index)
+      validateExpression(requirement, path)
+      for (value, path) in items(requirement["values"], path.child("values")) where checksValues {
+        check(value, path, rule: Names.labelValueProblems)
+      }
     }
     for (index, requirement) in term["matchFields"].elements.enumerated() {
       validateField(requirement, path.child("matchFields").index(index))
@@ -267,9 +307,9 @@ struct PodValidation {
       }
     default:
       errors.append(
-        .invalid(path.child("operator"), requirement["operator"], "not a valid selector operator"))
+        .invalid(path.child("operator"), requirement["operator"].asText, "not a valid selector operator"))
     }
-    named(requirement["key"], path.child("key"), rule: Names.qualifiedNameProblems)
+    check(requirement["key"], path.child("key"), rule: Names.qualifiedNameProblems)
   }
 
   /// The only field that nodes are chosen by is their name, and it is one.
@@ -277,7 +317,7 @@ struct PodValidation {
     let values = requirement["values"].elements
     if !["In", "NotIn"].contains(requirement["operator"].string) {
       errors.append(
-        .invalid(path.child("operator"), requirement["operator"], "not a valid selector operator"))
+        .invalid(path.child("operator"), requirement["operator"].asText, "not a valid selector operator"))
     } else if values.count != 1 {
       errors.append(
         .required(
@@ -285,7 +325,7 @@ struct PodValidation {
           "must be only one value when `operator` is 'In' or 'NotIn' for node field selector"))
     }
     guard requirement["key"] == "metadata.name" else {
-      errors.append(.invalid(path.child("key"), requirement["key"], "not a valid field selector key"))
+      errors.append(.invalid(path.child("key"), requirement["key"].asText, "not a valid field selector key"))
       return
     }
     for (index, value) in values.enumerated() {

@@ -53,7 +53,7 @@ enum SelectorValidation {
       if selector["matchLabels"].isEmpty, selector["matchExpressions"].isEmpty {
         errors.append(
           .invalid(
-            selectorPath, goText: goText(selector), "empty selector is invalid for \(kind)"))
+            selectorPath, selector, "empty selector is invalid for \(kind)"))
       }
     }
     let labels = spec["template"]["metadata"]["labels"]
@@ -63,12 +63,14 @@ enum SelectorValidation {
       fits = false
     } else if let parsed = try? LabelSelector(object: selector) {
       fits = parsed.isEverything || parsed.matches(labels)
+    } else {
+      errors.append(.invalid(selectorPath, selector, "invalid label selector"))
     }
     if !fits {
       errors.append(
         .invalid(
           templatePath.child("metadata", "labels"),
-          goText: goMap(labels),
+          labels.sortedByKey,
           "`selector` does not match template `labels`"))
     }
     return errors
@@ -78,35 +80,12 @@ enum SelectorValidation {
     new == old
       ? [] : [.invalid(path, new, "field is immutable")]
   }
+}
 
-  // MARK: As Go shows them
-
-  static func goMap(_ map: Value) -> String {
-    guard case .object(let object) = map else { return "map[string]string(nil)" }
-    let pairs = object.members.sorted { $0.key < $1.key }
-      .map { "\(quoted($0.key)):\(quoted($0.value.string ?? ""))" }
-    return "map[string]string{\(pairs.joined(separator: ", "))}"
-  }
-
-  static func goStrings(_ strings: [String]) -> String {
-    "[]string{\(strings.map(quoted).joined(separator: ", "))}"
-  }
-
-  static func goText(_ selector: Value) -> String {
-    let expressions: String
-    if case .array(let list) = selector["matchExpressions"] {
-      let items = list.map { expression in
-        let values =
-          expression["values"].isNull ? "[]string(nil)" : goStrings(expression["values"].strings)
-        return "v1.LabelSelectorRequirement{Key:\(quoted(expression["key"].string ?? "")), "
-          + "Operator:\(quoted(expression["operator"].string ?? "")), Values:\(values)}"
-      }
-      expressions = "[]v1.LabelSelectorRequirement{\(items.joined(separator: ", "))}"
-    } else {
-      expressions = "[]v1.LabelSelectorRequirement(nil)"
-    }
-    return "v1.LabelSelector{MatchLabels:\(goMap(selector["matchLabels"])), "
-      + "MatchExpressions:\(expressions)}"
+extension Value {
+  /// A map as errors show it.
+  var sortedByKey: Value {
+    isNull ? self : .object(Object(members.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }))
   }
 }
 

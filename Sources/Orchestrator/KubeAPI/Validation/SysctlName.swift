@@ -89,7 +89,7 @@ extension PodValidation {
         errors.append(
           .invalid(
             path, .string(name),
-            "must have at most \(SysctlName.mostBytes) characters and match regex \(SysctlName.pattern)"))
+            "must have at most \(SysctlName.mostBytes) characters and match regex ^\(SysctlName.pattern)$"))
       } else if !seen.insert(name).inserted {
         errors.append(.duplicate(path, .string(name)))
       }

@@ -50,7 +50,7 @@ public enum Base64 {
       }
     }
     if count == 0 { return padding == 0 ? nil : text.utf8.count }
-    guard count + padding == 4 else { return text.utf8.count }
+    guard count + padding == 4 else { return text.utf8.count - (padding == 0 ? count : 0) }
     bytes.append(UInt8(truncatingIfNeeded: group >> (count == 2 ? 4 : 10)))
     if count == 3 { bytes.append(UInt8(truncatingIfNeeded: group >> 2)) }
     return nil

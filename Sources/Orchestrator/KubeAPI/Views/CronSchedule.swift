@@ -32,7 +32,13 @@ public struct CronSchedule: Equatable, Sendable {
   ]
   private static let weekdayNames = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"]
 
-  public init(_ text: String) throws(Failure) {
+  /// Also reads 7 as Sunday, which earlier releases have stored.
+  public init(_ text: String) throws(Failure) { try self.init(text, lastWeekday: 7) }
+
+  /// - Throws: what Kubernetes has against a schedule.
+  static func validate(_ text: String) throws(Failure) { _ = try CronSchedule(text, lastWeekday: 6) }
+
+  private init(_ text: String, lastWeekday: Int) throws(Failure) {
     var text = text.trimmed
     if let meaning = Self.names[text] { text = meaning }
     if text.hasPrefix("@every ") {
@@ -43,7 +49,7 @@ public struct CronSchedule: Equatable, Sendable {
       return
     }
     if text.hasPrefix("@") { throw Failure(description: "unrecognized descriptor: \(text)") }
-    let fields = text.split(separator: " ").map { $0.lowercased() }
+    let fields = text.split(whereSeparator: \.isWhitespace).map(String.init)
     guard fields.count == 5 else {
       throw Failure(
         description:
@@ -54,7 +60,7 @@ public struct CronSchedule: Equatable, Sendable {
     hours = try Self.parse(fields[1], 0...23, [])
     days = try Self.parse(fields[2], 1...31, [])
     months = try Self.parse(fields[3], 1...12, Self.monthNames)
-    weekdays = try Self.parse(fields[4], 0...7, Self.weekdayNames)
+    weekdays = try Self.parse(fields[4], 0...lastWeekday, Self.weekdayNames)
     // Seven is Sunday, too.
     if weekdays & 1 << 7 != 0 { weekdays |= 1 }
     anyDay = Self.isStar(fields[2])
@@ -71,9 +77,11 @@ public struct CronSchedule: Equatable, Sendable {
   ) throws(Failure) -> UInt64 {
     var bits: UInt64 = 0
     func number(_ text: Substring) throws(Failure) -> Int {
-      if let index = names.firstIndex(of: String(text)) { return index + range.lowerBound }
-      guard let number = Int(text), range.contains(number) else {
-        throw Failure(description: "failed to parse \(text) in \(field): out of \(range)")
+      if let index = names.firstIndex(of: text.lowercased()) { return index + range.lowerBound }
+      guard let number = Int(text) else {
+        throw Failure(
+          description: "failed to parse int from \(text): strconv.Atoi: parsing \(quoted(String(text))): invalid syntax"
+        )
       }
       return number
     }
@@ -97,6 +105,12 @@ public struct CronSchedule: Equatable, Sendable {
           throw Failure(description: "step of range should be a positive number: \(part)")
         }
         step = given
+      }
+      guard low >= range.lowerBound else {
+        throw Failure(description: "beginning of range (\(low)) below minimum (\(range.lowerBound)): \(part)")
+      }
+      guard high <= range.upperBound else {
+        throw Failure(description: "end of range (\(high)) above maximum (\(range.upperBound)): \(part)")
       }
       guard low <= high else {
         throw Failure(

@@ -65,14 +65,29 @@ public struct PodView: ObjectView {
   /// The limits that go with ``heldRequests``.
   public var heldLimits: ResourceAmounts { limits(isHeld: true) }
 
+  /// What its containers request together, whatever the pod says for itself.
+  var containerRequests: ResourceAmounts { total(of: "requests", isHeld: false) }
+
+  /// Whether a pod may request and limit a resource as a whole, in `spec.resources`.
+  static func isPodLevel(_ name: String) -> Bool { name == "cpu" || name == "memory" || name.hasPrefix("hugepages-") }
+
+  /// The pod's own amounts take the place of its containers'.
+  private func whole(_ part: String, isHeld: Bool) -> ResourceAmounts {
+    var total = total(of: part, isHeld: isHeld)
+    for member in object["spec"]["resources"][part].members where Self.isPodLevel(member.key) {
+      if let amount = member.value.quantity { total[member.key] = amount }
+    }
+    return total
+  }
+
   private func requests(isHeld: Bool) -> ResourceAmounts {
-    var total = total(of: "requests", isHeld: isHeld)
+    var total = whole("requests", isHeld: isHeld)
     total.add(ResourceAmounts(object["spec"]["overhead"]))
     return total
   }
 
   private func limits(isHeld: Bool) -> ResourceAmounts {
-    var total = total(of: "limits", isHeld: isHeld)
+    var total = whole("limits", isHeld: isHeld)
     for (name, amount) in ResourceAmounts(object["spec"]["overhead"]).amounts where total.find(name) != nil {
       total[name] += amount
     }
@@ -121,11 +136,11 @@ public struct PodView: ObjectView {
   }
 
   /// Guaranteed if every container limits CPU and memory and requests as much; best effort if none
-  /// requests or limits anything.
+  /// requests or limits anything. A pod with amounts of its own is judged by them alone.
   public var qosClass: QoSClass {
     var isGuaranteed = true
     var isBestEffort = true
-    for container in containers + initContainers {
+    for container in object["spec"]["resources"].isEmpty ? containers + initContainers : [object["spec"]] {
       let resources = container["resources"]
       for name in ["cpu", "memory"] {
         let limit = resources["limits"][name].quantity ?? .zero
