@@ -69,6 +69,13 @@ struct PodStrategy: ResourceStrategy {
     if pod["status"]["observedGeneration"].integer ?? 0 == 0 {
       pod["status"]["observedGeneration"] = old["status"]["observedGeneration"]
     }
+    // `podIP` is the first of `podIPs`, and wins where they differ.
+    let address = pod["status"]["podIP"]
+    if address.isEmpty {
+      pod["status"]["podIP"] = pod["status"]["podIPs"][0]["ip"]
+    } else if pod["status"]["podIPs"][0]["ip"] != address {
+      pod["status"]["podIPs"] = [["ip": address]]
+    }
     // Known from the specification, whatever the writer sends.
     if pod["status"]["qosClass"].isEmpty {
       pod["status"]["qosClass"] =

@@ -154,6 +154,7 @@ extension SchemaDefaults {
     "core.v1.PodTemplateSpec": [("metadata", [:]), ("spec", [:])],
     "core.v1.Pod": [("spec", [:])],
     "core.v1.Service": [("spec", [:])],
+    "core.v1.Node": [("spec", [:])],
     "discovery.v1.Endpoint": [("conditions", [:])],
     "core.v1.PersistentVolumeClaimTemplate": [("metadata", [:])],
     "batch.v1.JobTemplateSpec": [("metadata", [:])],

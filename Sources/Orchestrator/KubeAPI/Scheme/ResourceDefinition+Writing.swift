@@ -145,7 +145,10 @@ extension ResourceDefinition {
     // Deletion can't be undone; only a deletion sets these.
     object["metadata"]["deletionTimestamp"] = before["deletionTimestamp"]
     object["metadata"]["deletionGracePeriodSeconds"] = before["deletionGracePeriodSeconds"]
-    if structure == nil { GatedFields.drop(from: &object, old: old, kind: kind.kind) }
+    // Pods' statuses are the most frequent writes, and nothing is dropped from them.
+    if structure == nil, subresource != "status" || plural != "pods" {
+      GatedFields.drop(from: &object, old: old, kind: kind.kind)
+    }
     switch subresource {
     case nil: strategy.prepareForUpdate(&object, from: old)
     case "status": strategy.prepareForStatusUpdate(&object, from: old)
