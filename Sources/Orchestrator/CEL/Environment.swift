@@ -32,12 +32,14 @@
 ///
 /// # What is left out
 ///
-/// Protocol buffers, which nothing here is made of: there are no messages to write down. Names of time zones, as there
-/// is no table of them; `+02:00` works. The estimate of an expression's greatest cost before it is ever evaluated.
+/// Protocol buffers, which nothing here is made of: objects that an expression writes down are of the host's types.
+/// The estimate of an expression's greatest cost before it is ever evaluated.
 /// Source: the CEL specification (github.com/google/cel-spec); Kubernetes, "Common Expression Language in Kubernetes".
 public struct Environment: Sendable {
   public var functions: FunctionTable
   public var variables: [(name: String, type: DataType)]
+  /// The types whose objects may be written down, as in `Point{x: 1}`, by their names.
+  public var objectTypes: @Sendable (String) -> ObjectType? = { _ in nil }
 
   public init(
     functions: FunctionTable = .standard, variables: [(name: String, type: DataType)] = []
@@ -49,7 +51,7 @@ public struct Environment: Sendable {
   /// - Throws: all that is wrong with the expression.
   public func compile(_ source: String) throws(CompilationError) -> Program {
     let node = try Parser.parse(source)
-    var checker = Checker(functions, variables: variables)
+    var checker = Checker(self)
     let (step, type) = checker.check(node)
     if !checker.issues.isEmpty { throw CompilationError(checker.issues, in: source) }
     return Program(

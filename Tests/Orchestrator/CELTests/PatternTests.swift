@@ -35,6 +35,12 @@ import Testing
     ("(?P<year>\\d{4})", "in 2024", ["2024"]),
     ("\\x41\\x{1F600}", "A😀", ["A😀"]),
     ("", "", [""]),
+    ("\\p{Greek}+", "aβγ", ["βγ"]),
+    ("[\\p{Han}\\P{Letter}]+", "a漢1b", ["漢1"]),
+    ("(?i)\\p{Lu}", "a1", ["a"]),
+    ("\\Qa.\\E+", "a..a.", ["a..", "a."]),
+    ("a{01}", "a a{01}", ["a{01}"]),
+    ("[\\w\\_\\x{D800}-\\x{DFFF}]+", "a_ b", ["a_", "b"]),
   ]
 
   @Test("match as RE2 does", arguments: matches.indices) func match(index: Int) throws {
@@ -51,6 +57,9 @@ import Testing
     "a{1001}": "invalid repeat count: `{1001}`", "[b-a]": "invalid character class range: `b-a`",
     "\\8": "invalid escape sequence: `\\8`", "a\\": "trailing backslash at end of expression: ``",
     "(?=a)": "invalid or unsupported Perl syntax: `(?=`",
+    "(?<!a)b>": "invalid named capture: `(?<!a)b>`", "(?i-)": "invalid or unsupported Perl syntax: `(?i-)`",
+    "{2}": "missing argument to repetition operator: `{2}`", "\\x4": "invalid escape sequence: `\\x4`",
+    "\\p{Elvish}": "invalid character class range: `\\p{Elvish}`",
   ]
 
   @Test("say what is wrong with them", arguments: errors.keys.sorted()) func error(source: String) {
@@ -67,6 +76,7 @@ import Testing
     }
     #expect(throws: PatternError.self) { try Pattern("((a{100}){100}){100}") }
     #expect(throws: PatternError.self) { try Pattern(String(repeating: "(", count: 10_000)) }
+    #expect(throws: PatternError.self) { try Pattern("a" + String(repeating: "*(?i)", count: 10_000)) }
     // What matches nothing takes no step, and would be gone through a billion times.
     #expect(throws: PatternError.self) { try Pattern("(((((){1000}){1000}){1000}){1000}){1000}") }
   }

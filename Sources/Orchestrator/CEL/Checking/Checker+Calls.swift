@@ -70,13 +70,10 @@ extension Checker {
     }
     var checked: [Checked] = []
     if let target { checked.append(check(target)) }
-    for argument in arguments {
-      if name == "format", target != nil, case .list(let elements) = argument.kind {
-        checked.append(checkList(elements, isMixed: true))
-      } else {
-        checked.append(check(argument))
-      }
-    }
+    let allowedMixed = allowsMixedLiterals
+    if name == "format", target != nil { allowsMixedLiterals = true }
+    for argument in arguments { checked.append(check(argument)) }
+    allowsMixedLiterals = allowedMixed
     let candidates = functions[name]
     guard !candidates.isEmpty else { return undeclared(name, node) }
     return call(candidates, checked, isMember: target != nil, arguments, node)

@@ -14,11 +14,15 @@ struct Checker {
   /// The declared variables that the expression uses.
   private(set) var uses: Set<String> = []
   private let declared: Int
+  private let objectTypes: @Sendable (String) -> ObjectType?
+  /// Within what a format is filled with, whose literals may have elements of several types.
+  var allowsMixedLiterals = false
 
-  init(_ functions: FunctionTable, variables: [(name: String, type: DataType)]) {
-    self.functions = functions
-    scope = variables
-    declared = variables.count
+  init(_ environment: Environment) {
+    functions = environment.functions
+    objectTypes = environment.objectTypes
+    scope = environment.variables
+    declared = environment.variables.count
   }
 
   mutating func report(_ message: String, at node: Node) {
@@ -49,7 +53,7 @@ struct Checker {
     case .operation(let operation, let operands): checkOperation(operation, operands, node)
     case .list(let elements): checkList(elements)
     case .map(let entries): checkMap(entries)
-    case .message(let name): undeclared(name, node)
+    case .message(let name, let fields): checkObject(name, fields, node)
     case .fold(let fold): checkFold(fold, node)
     }
   }
@@ -136,14 +140,13 @@ struct Checker {
 
   // MARK: Lists and maps
 
-  /// Literals have elements of one type, apart from those that a format is filled with.
-  mutating func checkList(_ elements: [Node.Element], isMixed: Bool = false) -> Checked {
+  private mutating func checkList(_ elements: [Node.Element]) -> Checked {
     var common: DataType?
     var steps: [Step.Element] = []
     for element in elements {
       let (step, type) = checkMember(element.value, isOptional: element.isOptional)
       steps.append(Step.Element(value: step, isOptional: element.isOptional))
-      common = isMixed ? .dynamic : join(common, type, element.value)
+      common = join(common, type, element.value)
     }
     let type = DataType.list(common ?? types.makeParameter())
     let constants = steps.compactMap { $0.isOptional ? nil : $0.value.constant }
@@ -163,6 +166,24 @@ struct Checker {
     return (.map(steps), .map(keys ?? types.makeParameter(), values ?? types.makeParameter()))
   }
 
+  private mutating func checkObject(_ name: String, _ fields: [Node.Entry], _ node: Node) -> Checked {
+    guard let type = objectTypes(name) else { return undeclared(name, node) }
+    var steps: [Step.Entry] = []
+    for field in fields {
+      let (key, value) = (check(field.key).step, checkMember(field.value, isOptional: field.isOptional))
+      let name = key.constant?.string ?? ""
+      steps.append(Step.Entry(key: key, value: value.step, isOptional: field.isOptional))
+      guard let wanted = type.field(name) else {
+        report("undefined field '\(name)'", at: field.key)
+        continue
+      }
+      if types.accept(value.type, as: wanted) { continue }
+      let found = types.resolved(value.type, isFinal: true)
+      report("expected type of field '\(name)' is '\(wanted)' but provided type is '\(found)'", at: field.key)
+    }
+    return (.object(type, steps), .object(type))
+  }
+
   private mutating func checkMember(_ node: Node, isOptional: Bool) -> Checked {
     let (step, type) = check(node)
     guard isOptional else { return (step, type) }
@@ -178,6 +199,7 @@ struct Checker {
   private mutating func join(_ common: DataType?, _ type: DataType, _ node: Node) -> DataType {
     guard let common else { return type }
     if types.accept(common, as: type) { return types.moreGeneral(common, type) }
+    if allowsMixedLiterals { return .dynamic }
     expected(common, type, node)
     return .broken
   }

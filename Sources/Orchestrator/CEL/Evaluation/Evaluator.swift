@@ -47,6 +47,7 @@ struct Evaluator {
       return isValue ? inner : optional
     case .list(let elements): return try list(of: elements)
     case .map(let entries): return try map(of: entries)
+    case .object(let type, let fields): return try object(type, fields)
     case .fold(let fold): return try value(of: fold)
     }
   }
@@ -129,6 +130,7 @@ struct Evaluator {
 
   static let listCost = 10
   private static let mapCost = 30
+  private static let objectCost = 40
 
   private mutating func list(of elements: [Step.Element]) throws(EvaluationError) -> Datum {
     try meter.pay(Self.listCost)
@@ -152,6 +154,20 @@ struct Evaluator {
       }
     }
     return .map(map)
+  }
+
+  private mutating func object(_ type: ObjectType, _ fields: [Step.Entry]) throws(EvaluationError) -> Datum {
+    try meter.pay(Self.objectCost)
+    var object = ObjectLiteral(typeName: type.name)
+    for field in fields {
+      let (name, given) = (field.key.constant?.string ?? "", try value(of: field.value))
+      guard let value = field.isOptional ? try Self.unwrapped(given) : given else { continue }
+      guard type.field(name)?.admits(value) == true else {
+        throw EvaluationError("unexpected type \(value.typeName) for \(type.name) '\(name)' field")
+      }
+      object.set(name, to: value)
+    }
+    return .map(object)
   }
 
   private static func unwrapped(_ datum: Datum) throws(EvaluationError) -> Datum? {

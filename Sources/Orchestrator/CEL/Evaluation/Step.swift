@@ -18,6 +18,7 @@ indirect enum Step: Sendable {
   case fallback(Step, Step, isValue: Bool)
   case list([Element])
   case map([Entry])
+  case object(ObjectType, [Entry])
   case fold(Fold)
 
   struct Element: Sendable {

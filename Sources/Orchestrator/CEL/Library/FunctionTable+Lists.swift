@@ -191,6 +191,8 @@ extension FunctionTable {
     },
     Function("or", of: maybe, maybe, gives: maybe) { arguments, _ in arguments[0] },
     Function("orValue", of: maybe, anything, gives: anything) { arguments, _ in arguments[0] },
+    Function("optional.unwrap", .list(maybe), gives: all, cost: .elements, unwrap),
+    Function("unwrapOpt", of: .list(maybe), gives: all, cost: .elements, unwrap),
     Function("first", of: all, gives: maybe) { arguments, _ in
       .optional(arguments.list(0).elements.first)
     },
@@ -198,4 +200,14 @@ extension FunctionTable {
       .optional(arguments.list(0).elements.last)
     },
   ]
+
+  /// The values that there are.
+  private static let unwrap: Function.Body = { (arguments, _) throws(EvaluationError) in
+    var values: [Datum] = []
+    for element in arguments.list(0).elements {
+      guard case .optional(let inner) = element else { throw .noSuchOverload("unwrapOpt", [element]) }
+      if let inner { values.append(inner) }
+    }
+    return .list(of: values)
+  }
 }

@@ -1,4 +1,15 @@
 import Primitives
+import Synchronization
+
+/// The time zones that have names. This module reads no files: a host that has the data lends it, once for all.
+public enum TimeZones {
+  /// The seconds that a zone is ahead of UTC at a moment; nil for a name that it doesn't know.
+  public typealias Offset = @Sendable (_ name: String, _ secondsSinceEpoch: Int64) -> Int?
+
+  fileprivate static let offset = Mutex<Offset?>(nil)
+
+  public static func use(_ data: @escaping Offset) { offset.withLock { $0 = data } }
+}
 
 extension FunctionTable {
   /// Parts of moments and durations.
@@ -10,7 +21,7 @@ extension FunctionTable {
         },
         Function(name, of: .timestamp, .string, gives: .int) {
           (arguments, _) throws(EvaluationError) in
-          .int(part(arguments[0].fields(offset: try zone(arguments.text(1)))))
+          .int(part(arguments[0].fields(offset: try zone(arguments.text(1), at: arguments[0]))))
         },
       ]
     }
@@ -49,9 +60,14 @@ extension FunctionTable {
     ("getMilliseconds", { $0.nanoseconds / 1_000_000 }),
   ]
 
-  /// The seconds that a zone is ahead: `UTC`, or `-08:00`.
-  private static func zone(_ text: String) throws(EvaluationError) -> Int64 {
+  /// The seconds that a zone is ahead: `UTC`, `Europe/Berlin` or `-08:00`.
+  private static func zone(_ text: String, at time: Datum) throws(EvaluationError) -> Int64 {
     if text.isEmpty || text == "UTC" { return 0 }
+    if !text.contains(":"), case .timestamp(let moment) = time, let lookUp = TimeZones.offset.withLock({ $0 }),
+      let offset = lookUp(text, moment.secondsSinceEpoch)
+    {
+      return Int64(offset)
+    }
     let parts = text.split(separator: ":", omittingEmptySubsequences: false)
     guard parts.count == 2, let hours = Int64(parts[0]), let minutes = Int64(parts[1]),
       hours.magnitude < 24, (0..<60).contains(minutes)

@@ -101,7 +101,7 @@ extension FunctionTable {
     let wanted = Array(arguments.text(1).unicodeScalars)
     if wanted.isEmpty { return .int(start) }
     let text = Array(arguments.text(0).unicodeScalars)
-    if text.isEmpty, start == 0 { return .int(-1) }
+    if start >= text.count { return .int(-1) }
     var place = try checked(start, in: 0...max(0, text.count - 1))
     while place + wanted.count <= text.count {
       if text[place..<place + wanted.count].elementsEqual(wanted) { return .int(Int64(place)) }
@@ -116,7 +116,7 @@ extension FunctionTable {
     let wanted = Array(arguments.text(1).unicodeScalars)
     let text = Array(arguments.text(0).unicodeScalars)
     if wanted.isEmpty { return .int(start ?? Int64(text.count)) }
-    if text.isEmpty, start == nil { return .int(-1) }
+    if start ?? 0 >= text.count { return .int(-1) }
     var place = min(
       try checked(start ?? Int64(text.count - 1), in: 0...max(0, text.count - 1)),
       text.count - wanted.count)

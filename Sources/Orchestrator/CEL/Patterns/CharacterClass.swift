@@ -1,8 +1,10 @@
 /// Characters that a step of a pattern takes.
 struct CharacterClass: Sendable {
-  private var ranges: [ClosedRange<Unicode.Scalar>] = []
+  /// Of code points: a pattern may name surrogates, which no text has.
+  private var ranges: [ClosedRange<UInt32>] = []
   private var parts: [CharacterClass] = []
   private var categories: Set<Unicode.GeneralCategory> = []
+  private var property: UnicodeProperty?
   var isNegated = false
   /// Capital and small letters are the same.
   var ignoresCase = false
@@ -13,7 +15,9 @@ struct CharacterClass: Sendable {
   static let lineEnds = CharacterClass(["\n"..."\n"])
   static let none = CharacterClass([])
 
-  init(_ ranges: [ClosedRange<Unicode.Scalar>]) { self.ranges = ranges }
+  init(_ ranges: [ClosedRange<Unicode.Scalar>]) {
+    self.ranges = ranges.map { $0.lowerBound.value...$0.upperBound.value }
+  }
   init(categories: Set<Unicode.GeneralCategory>) { self.categories = categories }
 
   var negated: CharacterClass {
@@ -22,7 +26,7 @@ struct CharacterClass: Sendable {
     return other
   }
 
-  mutating func insert(_ range: ClosedRange<Unicode.Scalar>) { ranges.append(range) }
+  mutating func insert(_ range: ClosedRange<UInt32>) { ranges.append(range) }
   mutating func insert(_ part: CharacterClass) { parts.append(part) }
 
   func contains(_ scalar: Unicode.Scalar) -> Bool {
@@ -37,8 +41,9 @@ struct CharacterClass: Sendable {
   }
 
   private func includes(_ scalar: Unicode.Scalar) -> Bool {
-    ranges.contains { $0.contains(scalar) } || parts.contains { $0.contains(scalar) }
+    ranges.contains { $0.contains(scalar.value) } || parts.contains { $0.contains(scalar) }
       || !categories.isEmpty && categories.contains(scalar.properties.generalCategory)
+      || property?.contains(scalar) == true
   }
 
   // MARK: Names
@@ -64,11 +69,17 @@ struct CharacterClass: Sendable {
     }
   }
 
-  /// `\p{Lu}`, by the general category; nil for no such one. Scripts aren't known.
+  /// `\p{Lu}` or `\p{Greek}`, by general category or script; nil for no such one.
   static func unicode(_ name: String) -> CharacterClass? {
+    if name.isEmpty { return nil }
     if name == "Any" { return none.negated }
+    if name == "ASCII" { return posix("ascii") }
+    if name == "Assigned" { return CharacterClass(categories: [.unassigned]).negated }
     let found = unicodeCategories.filter { $0.name.hasPrefix(name) }.map(\.category)
-    return name.isEmpty || found.isEmpty ? nil : CharacterClass(categories: Set(found))
+    if !found.isEmpty { return CharacterClass(categories: Set(found)) }
+    var own = none
+    own.property = UnicodeProperty.named(name)
+    return own.property == nil ? nil : own
   }
 
   private static let unicodeCategories: [(name: String, category: Unicode.GeneralCategory)] = [
@@ -83,6 +94,6 @@ struct CharacterClass: Sendable {
     ("Sc", .currencySymbol),
     ("Sk", .modifierSymbol), ("So", .otherSymbol), ("Zs", .spaceSeparator), ("Zl", .lineSeparator),
     ("Zp", .paragraphSeparator), ("Cc", .control), ("Cf", .format), ("Co", .privateUse),
-    ("Cs", .surrogate),
+    ("Cs", .surrogate), ("Cn", .unassigned),
   ]
 }

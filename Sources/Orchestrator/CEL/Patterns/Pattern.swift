@@ -50,13 +50,16 @@ public struct Pattern: Sendable {
   private static let known = Mutex<[String: Pattern]>([:])
   /// How many patterns are remembered. Few are used at all; who makes new ones all the time pays for them.
   private static let knownLimit = 256
+  /// How many steps they may have together.
+  private static let knownSteps = 1_000_000
 
   /// The same as a new one, without reading the expression each time.
   public static func cached(_ source: String) throws(PatternError) -> Pattern {
     if let pattern = known.withLock({ $0[source] }) { return pattern }
     let pattern = try Pattern(source)
     known.withLock { known in
-      if known.count >= knownLimit { known.removeAll() }
+      let steps = known.values.reduce(pattern.steps.count) { $0 + $1.steps.count }
+      if known.count >= knownLimit || steps > knownSteps { known.removeAll() }
       known[source] = pattern
     }
     return pattern

@@ -31,6 +31,8 @@ struct PatternParser {
   private var rest: Substring.UnicodeScalarView
   private var flags = Flags()
   private var depth = 0
+  /// Repetitions of what is repeated already, as in `a*(?i)*`: they nest without brackets.
+  private var stacked = 0
 
   init(_ source: String) {
     self.source = source.unicodeScalars[...]
@@ -62,36 +64,47 @@ struct PatternParser {
     return parts.count == 1 ? parts[0] : .alternatives(parts)
   }
 
+  /// What has been read since a place.
+  private func text(since start: Substring.UnicodeScalarView) -> String { String(start[..<rest.startIndex]) }
+
   private mutating func sequence() throws(PatternError) -> PatternPart {
     var parts: [PatternPart] = []
+    /// Where the repetition begins that was read just now.
+    var previous: Substring.UnicodeScalarView?
+    var isRepeated = false
     while let next = rest.first, next != "|", next != ")" {
-      guard let part = try single() else { continue }
-      parts.append(try repeated(part))
+      let start = rest
+      guard let (least, most) = try repetition() else {
+        let new = try single()
+        parts += new
+        previous = nil
+        if !new.isEmpty { isRepeated = false }
+        continue
+      }
+      let isLazy = take("?") != flags.isLazy
+      if let previous { throw PatternError("invalid nested repetition operator", text(since: previous)) }
+      guard let part = parts.popLast() else {
+        throw PatternError("missing argument to repetition operator", text(since: start))
+      }
+      if isRepeated { stacked += 1 }
+      if stacked > Limits.depth { throw PatternError("expression nests too deeply", String(source)) }
+      parts.append(.repeated(part, least: least, most: most, isLazy: isLazy))
+      (previous, isRepeated) = (start, true)
     }
     return parts.count == 1 ? parts[0] : .sequence(parts)
-  }
-
-  private mutating func repeated(_ part: PatternPart) throws(PatternError) -> PatternPart {
-    let start = rest
-    guard let (least, most) = try repetition() else { return part }
-    let isLazy = take("?") != flags.isLazy
-    let end = rest
-    if try repetition() != nil {
-      throw PatternError("invalid nested repetition operator", String(start[..<rest.startIndex]))
-    }
-    rest = end
-    return .repeated(part, least: least, most: most, isLazy: isLazy)
   }
 
   private mutating func repetition() throws(PatternError) -> (least: Int, most: Int?)? {
     if take("*") { return (0, nil) }
     if take("+") { return (1, nil) }
     if take("?") { return (0, 1) }
-    guard rest.first == "{", let end = rest.firstIndex(of: "}") else { return nil }
+    guard rest.first == "{", let end = rest.dropFirst().firstIndex(where: { $0 != "," && !("0"..."9").contains($0) }),
+      rest[end] == "}"
+    else { return nil }
     let text = String(rest[rest.index(after: rest.startIndex)..<end])
     let numbers = text.split(separator: ",", maxSplits: 1, omittingEmptySubsequences: false)
     func isNumber(_ text: Substring) -> Bool {
-      !text.isEmpty && text.utf8.allSatisfy { (0x30...0x39).contains($0) }
+      !text.isEmpty && !text.contains(",") && (text == "0" || text.first != "0")
     }
     // What isn't of this form is a text with braces.
     guard isNumber(numbers[0]), numbers.count == 1 || numbers[1].isEmpty || isNumber(numbers[1])
@@ -105,38 +118,39 @@ struct PatternParser {
     return (least, most)
   }
 
-  /// - Returns: nil where there was nothing but flags.
-  private mutating func single() throws(PatternError) -> PatternPart? {
-    guard let next = rest.popFirst() else { return nil }
+  /// - Returns: nothing for flags, and a part for each character that `\Q` quotes.
+  private mutating func single() throws(PatternError) -> [PatternPart] {
+    let start = rest
+    guard let next = rest.popFirst() else { return [] }
     switch next {
-    case "(": return try group()
-    case "[": return .character(try brackets())
-    case ".": return .character((flags.dotTakesLineEnds ? CharacterClass.none : .lineEnds).negated)
-    case "^": return .place(flags.isMultiline ? .lineStart : .textStart)
-    case "$": return .place(flags.isMultiline ? .lineEnd : .textEnd)
-    case "*", "+", "?": throw PatternError("missing argument to repetition operator", String(next))
+    case "(": return try group(start).map { [$0] } ?? []
+    case "[": return [.character(try brackets())]
+    case ".": return [.character((flags.dotTakesLineEnds ? CharacterClass.none : .lineEnds).negated)]
+    case "^": return [.place(flags.isMultiline ? .lineStart : .textStart)]
+    case "$": return [.place(flags.isMultiline ? .lineEnd : .textEnd)]
     case "\\": return try escaped()
-    default: return .character(literal(next))
+    default: return [literal(next.value)]
     }
   }
 
-  private func literal(_ scalar: Unicode.Scalar) -> CharacterClass {
-    var own = CharacterClass([scalar...scalar])
+  private func literal(_ code: UInt32) -> PatternPart {
+    var own = CharacterClass.none
+    own.insert(code...code)
     own.ignoresCase = flags.ignoresCase
-    return own
+    return .character(own)
   }
 
-  private mutating func group() throws(PatternError) -> PatternPart? {
+  /// - Parameter start: at the bracket.
+  private mutating func group(_ start: Substring.UnicodeScalarView) throws(PatternError) -> PatternPart? {
     let outer = flags
-    if take("?") {
-      if take("P<") || take("<") {
-        guard let end = rest.firstIndex(of: ">"), end != rest.startIndex else {
-          throw PatternError("invalid named capture", "(?P<" + String(rest))
-        }
-        rest = rest[rest.index(after: end)...]
-      } else if try !readFlags() {
-        return nil
+    if take("?P<") || take("?<") {
+      let name = rest.prefix { $0 != ">" }
+      rest = rest[name.endIndex...]
+      guard take(">"), !name.isEmpty, name.allSatisfy(CharacterClass.words.contains) else {
+        throw PatternError("invalid named capture", text(since: start))
       }
+    } else if take("?"), try !readFlags(start) {
+      return nil
     }
     defer { flags = outer }
     let part = try alternatives()
@@ -145,114 +159,102 @@ struct PatternParser {
   }
 
   /// - Returns: whether they are for a group, and not for what follows.
-  private mutating func readFlags() throws(PatternError) -> Bool {
-    let start = rest
+  private mutating func readFlags(_ start: Substring.UnicodeScalarView) throws(PatternError) -> Bool {
     var isOn = true
-    while let next = rest.popFirst() {
+    var last: Unicode.Scalar?
+    reading: while let next = rest.popFirst() {
       switch next {
       case "i": flags.ignoresCase = isOn
       case "m": flags.isMultiline = isOn
       case "s": flags.dotTakesLineEnds = isOn
       case "U": flags.isLazy = isOn
       case "-" where isOn: isOn = false
-      case ":": return true
-      case ")": return false
-      default:
-        throw PatternError("invalid or unsupported Perl syntax", "(?" + String(start.prefix(1)))
+      case ":" where last != "-": return true
+      case ")" where last != "-": return false
+      default: break reading
       }
+      last = next
     }
-    throw PatternError("missing closing )", String(source))
+    throw PatternError("invalid or unsupported Perl syntax", text(since: start))
   }
 
   // MARK: Characters
 
-  private mutating func escaped() throws(PatternError) -> PatternPart {
-    switch rest.first {
-    case "A":
-      rest.removeFirst()
-      return .place(.textStart)
-    case "z":
-      rest.removeFirst()
-      return .place(.textEnd)
-    case "b":
-      rest.removeFirst()
-      return .place(.wordBorder)
-    case "B":
-      rest.removeFirst()
-      return .place(.noWordBorder)
-    case "Q":
-      rest.removeFirst()
+  private mutating func escaped() throws(PatternError) -> [PatternPart] {
+    if take("A") { return [.place(.textStart)] }
+    if take("z") { return [.place(.textEnd)] }
+    if take("b") { return [.place(.wordBorder)] }
+    if take("B") { return [.place(.noWordBorder)] }
+    if take("Q") {
       var parts: [PatternPart] = []
-      while !rest.isEmpty, !take("\\E") { parts.append(.character(literal(rest.removeFirst()))) }
-      return .sequence(parts)
-    default:
-      if let named = try namedClass() { return .character(named) }
-      return .character(literal(try escapedScalar()))
+      while !rest.isEmpty, !take("\\E") {
+        let next = rest.removeFirst()
+        parts.append(literal(next.value))
+      }
+      return parts
     }
+    if let named = try namedClass() { return [.character(named)] }
+    let code = try escapedCode()
+    return [literal(code)]
   }
 
   /// `\d`, `\pL`, `\p{Greek}` and the like.
   private mutating func namedClass() throws(PatternError) -> CharacterClass? {
     let start = rest
-    switch rest.popFirst() {
-    case "d": return .digits
-    case "D": return CharacterClass.digits.negated
-    case "s": return .blanks
-    case "S": return CharacterClass.blanks.negated
-    case "w": return .words
-    case "W": return CharacterClass.words.negated
-    case let letter? where letter == "p" || letter == "P":
-      var name = String(rest.prefix(1))
-      rest = rest.dropFirst()
-      if name == "{" {
-        name = String(rest.prefix { $0 != "}" })
-        rest = rest.dropFirst(name.unicodeScalars.count + 1)
+    guard let letter = rest.popFirst() else { return nil }
+    var isNegated = ("A"..."Z").contains(letter)
+    var found: CharacterClass
+    switch letter {
+    case "d", "D": found = .digits
+    case "s", "S": found = .blanks
+    case "w", "W": found = .words
+    case "p", "P":
+      let hasBraces = take("{")
+      if hasBraces, take("^") { isNegated.toggle() }
+      let name = hasBraces ? rest.prefix { $0 != "}" } : rest.prefix(1)
+      rest = rest[name.endIndex...]
+      guard !hasBraces || take("}"), let named = CharacterClass.unicode(String(name)) else {
+        throw PatternError("invalid character class range", "\\" + text(since: start))
       }
-      let isNegated = name.hasPrefix("^") != (letter == "P")
-      guard let found = CharacterClass.unicode(String(name.drop { $0 == "^" })) else {
-        throw PatternError("invalid character class range", "\\\(letter){\(name)}")
-      }
-      return isNegated ? found.negated : found
+      found = named
     default:
       rest = start
       return nil
     }
+    found.ignoresCase = flags.ignoresCase
+    return isNegated ? found.negated : found
   }
 
-  private mutating func escapedScalar() throws(PatternError) -> Unicode.Scalar {
+  private mutating func escapedCode() throws(PatternError) -> UInt32 {
+    let start = rest
     guard let next = rest.popFirst() else {
       throw PatternError("trailing backslash at end of expression", "")
     }
-    func invalid() -> PatternError { PatternError("invalid escape sequence", "\\\(next)") }
     switch next {
-    case "a": return "\u{7}"
-    case "f": return "\u{c}"
-    case "n": return "\n"
-    case "r": return "\r"
-    case "t": return "\t"
-    case "v": return "\u{b}"
+    case "a": return 7
+    case "f": return 12
+    case "n": return 10
+    case "r": return 13
+    case "t": return 9
+    case "v": return 11
     case "x":
-      var digits = String(rest.prefix(2))
-      if take("{") {
-        digits = String(rest.prefix { $0 != "}" })
-        rest = rest.dropFirst(1)
+      let hasBraces = take("{")
+      let digits = hasBraces ? rest.prefix(while: \.properties.isASCIIHexDigit) : rest.prefix(2)
+      rest = rest[digits.endIndex...]
+      if digits.allSatisfy(\.properties.isASCIIHexDigit), let code = UInt32(String(digits), radix: 16),
+        code <= 0x10FFFF, hasBraces ? take("}") : digits.count == 2
+      {
+        return code
       }
-      rest = rest.dropFirst(digits.unicodeScalars.count)
-      guard let scalar = UInt32(digits, radix: 16).flatMap(Unicode.Scalar.init) else {
-        throw invalid()
-      }
-      return scalar
     case "0"..."7":
-      let digits = String(next) + String(rest.prefix(2).prefix { ("0"..."7").contains($0) })
-      guard next == "0" || digits.count > 1, let code = UInt32(digits, radix: 8),
-        let scalar = Unicode.Scalar(code)
-      else { throw invalid() }
-      rest = rest.dropFirst(digits.count - 1)
-      return scalar
+      let digits = rest.prefix(2).prefix { ("0"..."7").contains($0) }
+      rest = rest[digits.endIndex...]
+      // A single digit would refer to a group.
+      if next == "0" || !digits.isEmpty, let code = UInt32(text(since: start), radix: 8) { return code }
     default:
-      if CharacterClass.words.contains(next) || !next.isASCII { throw invalid() }
-      return next
+      if next.isASCII, next == "_" || !CharacterClass.words.contains(next) { return next.value }
     }
+    throw PatternError("invalid escape sequence", "\\" + text(since: start))
   }
 
   /// What is between `[` and `]`.
@@ -268,19 +270,20 @@ struct PatternParser {
         own.insert(found)
         continue
       }
+      let first = rest
       rest.removeFirst()
       if next == "\\", let found = try namedClass() {
         own.insert(found)
         continue
       }
-      let low = next == "\\" ? try escapedScalar() : next
+      let low = next == "\\" ? try escapedCode() : next.value
       var high = low
       if rest.first == "-", let end = rest.dropFirst().first, end != "]" {
         rest = rest.dropFirst(2)
-        high = end == "\\" ? try escapedScalar() : end
+        high = end == "\\" ? try escapedCode() : end.value
       }
       guard low <= high else {
-        throw PatternError("invalid character class range", "\(low)-\(high)")
+        throw PatternError("invalid character class range", text(since: first))
       }
       own.insert(low...high)
     }

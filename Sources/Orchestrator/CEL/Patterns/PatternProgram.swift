@@ -10,7 +10,7 @@ struct PatternProgram {
   }
 
   /// How many steps there may be: repetitions of repetitions are many.
-  private static let limit = 10_000
+  private static let limit = 50_000
   /// How often a part may be repeated, with all repetitions around it: what matches nothing makes no steps, and takes its
   /// time all the same. The bound is RE2's.
   private static let mostRepetitions = 1_000
@@ -35,7 +35,8 @@ struct PatternProgram {
     case .repeated(let part, let least, let most, let isLazy):
       let times = max(most ?? least, 1).multipliedReportingOverflow(by: times)
       guard !times.overflow, times.partialValue <= Self.mostRepetitions else {
-        throw PatternError("invalid repeat count", "{\(least),\(most.map(String.init) ?? "")}")
+        let end = most == least ? "" : ",\(most.map(String.init) ?? "")"
+        throw PatternError("invalid repeat count", "{\(least)\(end)}")
       }
       let inside = times.partialValue
       for _ in 0..<least { try add(part, times: inside) }

@@ -17,7 +17,8 @@ struct Node: Sendable {
     case operation(Operation, [Node])
     case list([Element])
     case map([Entry])
-    case message(String)
+    /// `Point{x: 1}`; the keys are the fields' names as literals.
+    case message(String, [Entry])
     case fold(Fold)
   }
 
@@ -70,12 +71,12 @@ struct Node: Sendable {
 extension Node.Kind {
   var parts: [Node] {
     switch self {
-    case .literal, .name, .message: []
+    case .literal, .name: []
     case .select(let operand, _, _), .presence(let operand, _): [operand]
     case .call(_, let target, let arguments): (target.map { [$0] } ?? []) + arguments
     case .operation(_, let operands): operands
     case .list(let elements): elements.map(\.value)
-    case .map(let entries): entries.flatMap { [$0.key, $0.value] }
+    case .map(let entries), .message(_, let entries): entries.flatMap { [$0.key, $0.value] }
     case .fold(let fold): [fold.range, fold.body] + (fold.condition.map { [$0] } ?? [])
     }
   }

@@ -166,8 +166,7 @@ struct Parser {
         node = try makeNode(bracket.offset, .operation(operation, [node, key]))
       } else if token.isSymbol("{"), let name = node.qualifiedName {
         let offset = take().offset
-        _ = try entries()
-        node = try makeNode(offset, .message(name))
+        node = try makeNode(offset, .message(name, try entries(areFields: true)))
       } else {
         return node
       }
@@ -262,11 +261,20 @@ struct Parser {
     return list
   }
 
-  private mutating func entries() throws(Issue) -> [Node.Entry] {
+  /// Errors about a field point to its colon.
+  private mutating func fieldName() throws(Issue) -> Node {
+    guard token.kind == .name else {
+      throw syntaxError("mismatched input '\(token.shown)' expecting {'}', ',', '?', IDENTIFIER, ESC_IDENTIFIER}")
+    }
+    let name = take().text.filter { $0 != "`" }
+    return Node(token.offset, .literal(.string(name)))
+  }
+
+  private mutating func entries(areFields: Bool = false) throws(Issue) -> [Node.Entry] {
     var list: [Node.Entry] = []
     while take("}") == nil {
       let isOptional = take("?") != nil
-      let key = try expression()
+      let key = try areFields ? fieldName() : expression()
       try expect(":")
       list.append(Node.Entry(key: key, value: try expression(), isOptional: isOptional))
       if take(",") == nil {

@@ -33,6 +33,23 @@ struct PlainMap: DatumMap {
   }
 }
 
+/// An object that an expression wrote down: `Point{x: 1}`.
+public struct ObjectLiteral: DatumMap {
+  public let typeName: String
+  public private(set) var keys: [Datum] = []
+  private var fields: [String: Datum] = [:]
+
+  init(typeName: String) { self.typeName = typeName }
+
+  public var count: Int { keys.count }
+  public func find(_ key: Datum) throws(EvaluationError) -> Datum? { key.string.flatMap { fields[$0] } }
+
+  /// Of a field that comes twice the last value counts.
+  mutating func set(_ name: String, to value: Datum) {
+    if fields.updateValue(value, forKey: name) == nil { keys.append(.string(name)) }
+  }
+}
+
 /// What maps find members by: numbers of different types are the same key where they are equal.
 private enum MapKey: Hashable {
   case bool(Bool)

@@ -1,6 +1,6 @@
 extension Datum {
-  /// The value as errors show it.
-  var plainText: String {
+  /// The value as errors show it, and as `string()` gives it.
+  public var plainText: String {
     switch self {
     case .null: "null"
     case .bool(let flag): flag ? "true" : "false"

@@ -118,7 +118,7 @@ enum DecimalText {
 
   // MARK: Scientific
 
-  /// With six decimal places, as people write it: `2.718280 × 10⁰⁰`.
+  /// With six decimal places, as people write it: `2.718280×10⁰⁰`.
   static func scientific(_ value: Double) -> String {
     if let text = unordinary(value) { return text }
     var (digits, exponent) = digits(of: value)
@@ -131,7 +131,7 @@ enum DecimalText {
     digits = String(decoding: significand.map { $0 + UInt8(ascii: "0") }, as: UTF8.self)
     let raised = power(exponent).dropFirst().map { superscripts[Int(String($0)) ?? 0] }
     return (value.sign == .minus ? "-" : "") + digits.prefix(1) + "." + digits.dropFirst()
-      + "\u{202f}×\u{202f}10" + (exponent < 0 ? "⁻" : "") + raised.joined()
+      + "×10" + (exponent < 0 ? "⁻" : "") + raised.joined()
   }
 
   private static let superscripts = ["⁰", "¹", "²", "³", "⁴", "⁵", "⁶", "⁷", "⁸", "⁹"]
