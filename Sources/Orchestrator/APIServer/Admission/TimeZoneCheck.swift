@@ -2,6 +2,13 @@ import Foundation
 import KubeAPI
 
 extension Admission {
+  /// Lets rules and policies name the time zones of which the machine has data.
+  static func lendTimeZones() {
+    useTimeZones { name, seconds in
+      TimeZone(identifier: name)?.secondsFromGMT(for: Date(timeIntervalSince1970: TimeInterval(seconds)))
+    }
+  }
+
   /// Refuses a CronJob in a time zone of which the machine has no data: it would never run.
   ///
   /// - Throws: 422, as for what is wrong with the job itself.

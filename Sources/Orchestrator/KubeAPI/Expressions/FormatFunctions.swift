@@ -16,14 +16,6 @@ private struct FormatDatum: HostDatum {
     FormatDatum(name: name, problems: problems)
   }
 
-  private static func pattern(
-    _ name: String, _ source: String, _ problem: String
-  ) -> FormatDatum {
-    format(name) { text in
-      ((try? Pattern.cached(source))?.isMatch(in: text) ?? false) ? [] : [problem]
-    }
-  }
-
   static let all: [FormatDatum] = [
     format("dns1123Label") { Names.labelProblems($0) },
     format("dns1123Subdomain") { Names.subdomainProblems($0) },
@@ -34,12 +26,12 @@ private struct FormatDatum: HostDatum {
     format("dns1035LabelPrefix") { Names.serviceNameProblems($0, isPrefix: true) },
     format("labelValue") { Names.labelValueProblems($0) },
     format("uri") { text in
-      do throws(EvaluationError) { _ = try URLDatum(text) } catch { return [error.message] }
+      do throws(EvaluationError) { _ = try URLDatum(text) } catch {
+        return [String(error.message.dropFirst(URLDatum.errorPrefix.count))]
+      }
       return []
     },
-    pattern(
-      "uuid", "(?i)^[0-9a-f]{8}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{12}$",
-      "does not match the UUID format"),
+    format("uuid") { StringFormat.isMet("uuid", by: $0) ? [] : ["does not match the UUID format"] },
     format("byte") { Base64.decode($0) == nil ? ["invalid base64"] : [] },
     format("date") { Moment($0 + "T00:00:00Z") == nil ? ["invalid date"] : [] },
     format("datetime") { Moment($0) == nil ? ["invalid datetime"] : [] },

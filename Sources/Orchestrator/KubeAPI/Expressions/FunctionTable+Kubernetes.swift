@@ -2,6 +2,14 @@ import CEL
 
 extension FunctionTable {
   /// What rules and policies may call. Source: Kubernetes, "Common Expression Language in Kubernetes", "CEL libraries".
-  static let kubernetes = FunctionTable(
-    standardFunctions + quantities + addresses + addressRanges + urls + formats + access)
+  static let kubernetes = FunctionTable(kubernetesFunctions)
+
+  static let kubernetesFunctions: [Function] = [
+    standardFunctions, quantities, addresses, addressRanges, urls, formats, semanticVersions, access,
+  ].flatMap { $0 }
+}
+
+/// Lets expressions name time zones. See `TimeZones.use`.
+public func useTimeZones(_ offset: @escaping @Sendable (_ name: String, _ secondsSinceEpoch: Int64) -> Int?) {
+  TimeZones.use(offset)
 }

@@ -37,6 +37,9 @@ extension FunctionTable {
         },
       ]
     }
+    let sign: Function.Body = { (arguments, _) throws(EvaluationError) in
+      .int(Int64(try read(arguments).nanoUnits.signum()))
+    }
     return [
       Function("quantity", .string, gives: type, cost: .reading(1)) {
         (arguments, _) throws(EvaluationError) in
@@ -49,9 +52,7 @@ extension FunctionTable {
       Function("isQuantity", .string, gives: .bool, cost: .reading(1)) { arguments, _ in
         .bool((try? Quantity(arguments.text(0))) != nil)
       },
-      Function("sign", of: type, gives: .int) { (arguments, _) throws(EvaluationError) in
-        .int(Int64(try read(arguments).nanoUnits.signum()))
-      },
+      Function("sign", type, gives: .int, sign), Function("sign", of: type, gives: .int, sign),
       Function("isInteger", of: type, gives: .bool) { (arguments, _) throws(EvaluationError) in
         .bool(try read(arguments).isWhole)
       },

@@ -3,6 +3,7 @@ import CEL
 /// An absolute URL, or an absolute path. Source: RFC 3986; what is refused is what Go's `url.ParseRequestURI` refuses.
 struct URLDatum: HostDatum {
   static let name = "kubernetes.URL"
+  static let errorPrefix = "URL parse error during conversion from string: "
 
   private(set) var scheme = ""
   /// With its port.
@@ -14,8 +15,7 @@ struct URLDatum: HostDatum {
   init(_ text: String) throws(EvaluationError) {
     source = text
     func invalid(_ why: String) -> EvaluationError {
-      EvaluationError(
-        "URL parse error during conversion from string: parse \(quoted(text)): \(why)")
+      EvaluationError("\(Self.errorPrefix)parse \(quoted(text)): \(why)")
     }
     if text.isEmpty { throw invalid("empty url") }
     if text.unicodeScalars.contains(where: { $0.value < 0x20 || $0.value == 0x7f }) {
@@ -26,12 +26,14 @@ struct URLDatum: HostDatum {
       scheme = text[..<colon].lowercased()
       rest = text[text.index(after: colon)...]
     }
-    if !rest.hasPrefix("/") { throw invalid("invalid URI for request") }
+    if !rest.hasPrefix("/"), scheme.isEmpty, text != "*" { throw invalid("invalid URI for request") }
     rest = rest.prefix { $0 != "#" }
     if let mark = rest.firstIndex(of: "?") {
       query = String(rest[rest.index(after: mark)...])
       rest = rest[..<mark]
     }
+    // `mailto:someone` has neither host nor path.
+    if !scheme.isEmpty, !rest.hasPrefix("/") { return }
     if rest.hasPrefix("//"), !scheme.isEmpty {
       let authority = rest.dropFirst(2).prefix { $0 != "/" }
       rest = rest.dropFirst(2 + authority.count)

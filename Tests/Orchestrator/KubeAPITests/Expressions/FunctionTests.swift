@@ -52,7 +52,13 @@ import Testing
       url('https://[::1]:80/').getHostname() == '::1' && url('https://example.com/').getPort() == ''
       url('https://example.com/a b?k=a&k=b&z=').getEscapedPath() == '/a%20b'
       url('https://example.com/?k=a&k=b&z=').getQuery() == {'k': ['a', 'b'], 'z': ['']}
-      url('/path').getScheme() == ''
+      url('/path').getScheme() == '' && url('mailto:a@b').getScheme() == 'mailto'
+      sign(quantity('-2')) == -1
+      semver('1.2.3').major() == 1 && semver('1.2.3').minor() == 2 && semver('1.2.3').patch() == 3
+      semver('1.10.0').isGreaterThan(semver('1.9.0')) && semver('1.0.0-rc.1').isLessThan(semver('1.0.0'))
+      semver('1.0.0-a.2').compareTo(semver('1.0.0-a.10')) == -1 && semver('1.0.0-9').isLessThan(semver('1.0.0-a'))
+      semver('1.0.0+a') == semver('1.0.0+b') && semver('v01.2', true) == semver('1.2.0')
+      isSemver('1.0.0') && !isSemver('v1.0') && isSemver('v1.0', true) && !isSemver('1.0.0-01')
       !format.dns1123Label().validate('my-name').hasValue()
       format.dns1123Label().validate('My_name').hasValue()
       format.named('qualifiedName').hasValue() && !format.named('other').hasValue()
@@ -72,6 +78,8 @@ import Testing
       ("quantity('50.5').asInteger()", "cannot convert value to integer"),
       ("ip('1.2.3')", "IP Address \"1.2.3\" parse error during conversion from string"),
       ("cidr('1.2.3.4')", "network address parse error during conversion from string"),
+      ("semver('1.2')", "No Major.Minor.Patch elements found"),
+      ("semver('1.02.3')", "Minor number must not contain leading zeroes \"02\""),
       ("url(':a')", "URL parse error during conversion from string"),
     ])
   func errors(expression: String, text: String) throws {
