@@ -58,7 +58,7 @@ public enum CustomResource {
       storage: storage(view, kind, webhook, structure), subresources: subresources, schema: schema,
       selectableFields: version["selectableFields"].elements.compactMap(selectableField),
       printer: printer(version["additionalPrinterColumns"].elements),
-      strategy: CustomResourceStrategy(structure: structure, hasStatus: hasStatus))
+      strategy: CustomResourceStrategy(structure: structure, hasStatus: hasStatus, scale: scale))
     resource.structure = structure
     resource.listKind = view.listKind
     resource.scale = Scale(scale)
@@ -128,7 +128,8 @@ public enum CustomResource {
       TablePrinter.Column(
         column["name"].string ?? "", type: column["type"].string ?? "string",
         format: column["format"].string ?? "", isWide: column["priority"].integer ?? 0 > 0,
-        description: column["description"].string ?? "")
+        description: column["description"].string
+          ?? "Custom resource definition column (in JSONPath format): \(column["jsonPath"].string ?? "")")
     }
     return TablePrinter(columns: [TablePrinter.Column.name] + own) { object, now in
       var cells = [Cell.name(object)]

@@ -5,7 +5,8 @@ enum FieldEscape {
   private static let parts = [
     ("__", "__underscores__"), (".", "__dot__"), ("-", "__dash__"), ("/", "__slash__"),
   ]
-  private static let words: Set<String> = [
+  /// Reserved. A field of such a name may be selected with its escape or without.
+  static let words: Set<String> = [
     "as", "break", "const", "continue", "else", "false", "for", "function", "if", "import", "in",
     "let", "loop", "namespace", "null", "package", "return", "true", "var", "void", "while",
   ]

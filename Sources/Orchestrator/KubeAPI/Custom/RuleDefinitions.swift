@@ -84,8 +84,8 @@ struct RuleDefinitions {
       errors.append(
         .internalError(
           path,
-          "failed to construct type information for x-kubernetes-validations rules: unable to convert structural "
-            + "schema to CEL declarations"))
+          "internal error: failed to construct type information for x-kubernetes-validations rules: unable to "
+            + "convert structural schema to CEL declarations"))
       return
     }
     for (index, source) in rules.enumerated() {
@@ -121,10 +121,10 @@ struct RuleDefinitions {
     if expression.isBlank { errors.append(.required(expression.path, "rule is not specified")) }
     if !message.text.isEmpty, message.isBlank {
       errors.append(
-        .invalid(message.path, message.value, "message must be non-empty if specified"))
+        .invalid(message.path, message.value, "must be non-empty if specified"))
     } else if message.text.trimmed.contains("\n") {
       errors.append(
-        .invalid(message.path, message.value, "message must not contain line breaks"))
+        .invalid(message.path, message.value, "must not contain line breaks"))
     } else if message.text.isEmpty, expression.text.trimmed.contains("\n") {
       errors.append(
         .required(message.path, "message must be specified if rule contains line breaks"))
@@ -142,34 +142,25 @@ struct RuleDefinitions {
     if field.text.isEmpty { return }
     let problem =
       if field.isBlank {
-        "fieldPath must be non-empty if specified"
+        "must be non-empty if specified"
       } else if field.text.contains("\n") {
-        "fieldPath must not contain line breaks"
+        "must not contain line breaks"
       } else {
         FieldReference(field.text, in: schema) == nil
-          ? "fieldPath must be a valid path" : nil as String?
+          ? "must be a valid path" : nil as String?
       }
     if let problem { errors.append(.invalid(field.path, field.value, problem)) }
   }
 }
 
 extension FieldError {
-  /// Shows a whole rule, as Go writes such a value.
-  fileprivate static func invalidRule(
-    _ path: FieldPath, _ rule: Value, _ detail: String
-  ) -> FieldError {
-    func text(_ name: String) -> String { quoted(rule[name].string ?? "") }
-    func pointer(_ name: String, _ type: String) -> String {
-      "(*\(type))(\(rule[name].isNull ? "nil" : rule[name].jsonString))"
-    }
-    let shown = [
-      "Rule:\(text("rule"))", "Message:\(text("message"))",
-      "MessageExpression:\(text("messageExpression"))",
-      "Reason:\(pointer("reason", "apiextensions.FieldValueErrorReason"))",
-      "FieldPath:\(text("fieldPath"))", "OptionalOldSelf:\(pointer("optionalOldSelf", "bool"))",
+  /// Shows a whole rule, with the names of Go's fields.
+  fileprivate static func invalidRule(_ path: FieldPath, _ rule: Value, _ detail: String) -> FieldError {
+    func text(_ name: String) -> Value { .string(rule[name].string ?? "") }
+    let shown: Value = [
+      "Rule": text("rule"), "Message": text("message"), "MessageExpression": text("messageExpression"),
+      "Reason": rule["reason"], "FieldPath": text("fieldPath"), "OptionalOldSelf": rule["optionalOldSelf"],
     ]
-    return FieldError(
-      type: .invalid, field: path.description,
-      shown: "apiextensions.ValidationRule{\(shown.joined(separator: ", "))}", detail: detail)
+    return .invalid(path, shown, detail)
   }
 }

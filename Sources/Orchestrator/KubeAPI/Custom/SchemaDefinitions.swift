@@ -1,3 +1,5 @@
+import CEL
+
 /// Looks through the schema of a custom kind for what objects couldn't be measured by: types that there aren't, fields
 /// of which nothing is said, elements of lists that have no names.
 ///
@@ -19,7 +21,7 @@ struct SchemaDefinitions {
 
   private static let types = ["array", "boolean", "integer", "number", "object", "string"]
   private static let unsupported = [
-    "$ref", "additionalItems", "definitions", "dependencies", "id", "patternProperties",
+    "$ref", "$schema", "additionalItems", "definitions", "dependencies", "id", "patternProperties",
   ]
 
   private var errors: [FieldError] = []
@@ -41,7 +43,19 @@ struct SchemaDefinitions {
           path.child("uniqueItems"),
           "uniqueItems cannot be set to true since the runtime complexity becomes quadratic"))
     }
+    if schema["items"].array != nil {
+      errors.append(.forbidden(path.child("items"), "items must be a schema object and not an array"))
+      return
+    }
+    for member in schema.members where !member.value.isNull && StructuralSchema.isWellFormed(member) == false {
+      errors.append(.mistyped(path.child(member.key), member.value, "must not be of type \(member.value.jsonTypeName)"))
+    }
+    // A reference stands for all else.
+    if !schema["$ref"].isEmpty { return }
     checkType(schema, place, path)
+    checkPattern(schema, path)
+    if place == .root { checkRoot(schema, path) }
+    if schema["x-kubernetes-embedded-resource"] == true { checkEmbedded(schema, path) }
     if place == .root || schema["x-kubernetes-embedded-resource"] == true {
       checkIdentity(schema["properties"], path.child("properties"), isRoot: place == .root)
     }
@@ -62,6 +76,52 @@ struct SchemaDefinitions {
     if !schema["items"].isNull { check(schema["items"], .item, path.child("items")) }
     checkMerging(schema, path)
     checkAlternatives(schema, path)
+  }
+
+  private mutating func checkPattern(_ schema: Value, _ path: FieldPath) {
+    guard let source = schema["pattern"].string else { return }
+    do throws(PatternError) { _ = try Pattern.cached(source) } catch {
+      errors.append(
+        .invalid(
+          path.child("pattern"), .string(source),
+          "must be a valid regular expression, but isn't: error parsing regexp: \(error.message)"))
+    }
+  }
+
+  // MARK: Whole objects
+
+  private mutating func checkRoot(_ schema: Value, _ path: FieldPath) {
+    if schema["nullable"] == true {
+      errors.append(.forbidden(path.child("nullable"), "nullable cannot be true at the root"))
+    }
+    for name in StructuralSchema.identity {
+      forbidDefaults(schema["properties"][name], in: name, path.child("properties").key(name))
+    }
+  }
+
+  private mutating func forbidDefaults(_ schema: Value, in field: String, _ path: FieldPath) {
+    if !schema["default"].isNull {
+      errors.append(.forbidden(path.child("default"), "must not be set in top-level \(field)"))
+    }
+    for member in schema["properties"].members {
+      forbidDefaults(member.value, in: field, path.child("properties").key(member.key))
+    }
+  }
+
+  private mutating func checkEmbedded(_ schema: Value, _ path: FieldPath) {
+    let mark = "x-kubernetes-embedded-resource"
+    if !schema["additionalProperties"].isNull {
+      errors.append(.forbidden(path.child("additionalProperties"), "must not be used if \(mark) is set"))
+    }
+    if schema["properties"].isEmpty, schema["x-kubernetes-preserve-unknown-fields"] != true {
+      errors.append(
+        .required(
+          path.child("properties"),
+          "must not be empty if \(mark) is true without x-kubernetes-preserve-unknown-fields"))
+    }
+    if schema["x-kubernetes-int-or-string"] == true {
+      errors.append(.invalid(path.child(mark), true, "must be false if x-kubernetes-int-or-string is true"))
+    }
   }
 
   // MARK: Types
@@ -140,7 +200,20 @@ struct SchemaDefinitions {
       let listPath = path.child("x-kubernetes-list-type")
       errors.append(list.isNull ? .required(listPath, why) : .invalid(listPath, list, why))
     }
-    if list == "map" { checkKeys(keys, of: schema["items"], path) }
+    let (items, itemsPath) = (schema["items"], path.child("items"))
+    if list == "map" { checkKeys(keys, of: items, path) }
+    if list == "map" || list == "set", items["nullable"] == true {
+      errors.append(
+        .forbidden(itemsPath.child("nullable"), "cannot be nullable when x-kubernetes-list-type is \(list.goText)"))
+    }
+    guard list == "set" else { return }
+    // An element of a set is its own key. Lists are atomic unless they say otherwise, maps aren't.
+    let name = items["type"] == "object" ? "x-kubernetes-map-type" : "x-kubernetes-list-type"
+    if items[name] != "atomic", items["type"] == "object" || !items[name].isNull {
+      errors.append(
+        .invalid(
+          itemsPath.child(name), items[name], "must be atomic as item of a list with x-kubernetes-list-type=set"))
+    }
   }
 
   /// Elements are known by their keys, so each has them all.
@@ -148,6 +221,9 @@ struct SchemaDefinitions {
     let keysPath = path.child("x-kubernetes-list-map-keys")
     if keys.isEmpty {
       errors.append(.required(keysPath, "must not be empty if x-kubernetes-list-type is map"))
+    }
+    if Set(keys.strings).count < keys.strings.count {
+      errors.append(.invalid(keysPath, keys, "must not contain duplicate entries"))
     }
     if items.isNull { return }
     let itemsPath = path.child("items")
@@ -195,7 +271,7 @@ struct SchemaDefinitions {
     ("title", "must be empty"), ("description", "must be empty"), ("nullable", "must be false"),
     ("x-kubernetes-preserve-unknown-fields", "must be false"), ("x-kubernetes-embedded-resource", "must be false"),
     ("x-kubernetes-int-or-string", "must be false"), ("x-kubernetes-list-map-keys", "must be empty"),
-    ("x-kubernetes-list-type", "must be undefined"),
+    ("x-kubernetes-list-type", "must be undefined"), ("x-kubernetes-map-type", "must be undefined"),
   ]
 
   private mutating func checkAlternatives(_ schema: Value, _ path: FieldPath) {
@@ -212,6 +288,7 @@ struct SchemaDefinitions {
     for (name, rule) in Self.forbiddenInAlternatives where !schema[name].isEmpty && schema[name] != false {
       errors.append(.forbidden(path.child(name), "\(rule) to be structural"))
     }
+    checkPattern(schema, path)
     for member in schema["properties"].members {
       checkAlternative(member.value, path.child("properties").key(member.key))
     }

@@ -59,9 +59,9 @@ extension StructuralSchema {
     .object(
       ObjectType(name) { [self] field in
         let own = FieldEscape.unescape(field)
-        guard FieldEscape.escape(own) == field, let schema = visible(own, isObject: isObject) else {
-          return nil
-        }
+        guard FieldEscape.escape(own) == field || FieldEscape.words.contains(field),
+          let schema = visible(own, isObject: isObject)
+        else { return nil }
         return schema.dataType("\(name).\(field)", isObject: schema.isEmbedded)
       })
   }

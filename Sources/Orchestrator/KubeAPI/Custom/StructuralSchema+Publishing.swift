@@ -55,6 +55,11 @@ extension StructuralSchema {
   /// Whether a member is one of schemas that definitions may have, and well formed. Clients read the documents as a
   /// whole: one that they can't read would take all kinds from them.
   private static func isPublished(_ member: Value.Object.Member) -> Bool {
+    isWellFormed(member) ?? member.key.hasPrefix("x-kubernetes-")
+  }
+
+  /// Whether one of OpenAPI's keywords has a value of its type; nil for other members.
+  static func isWellFormed(_ member: Value.Object.Member) -> Bool? {
     let value = member.value
     switch member.key {
     case "type", "title", "description", "format", "pattern": return value.string != nil
@@ -67,7 +72,7 @@ extension StructuralSchema {
     case "properties", "items", "not": return value.object != nil
     case "additionalProperties": return value.object != nil || value.bool != nil
     case "default": return true
-    default: return member.key.hasPrefix("x-kubernetes-")
+    default: return nil
     }
   }
 

@@ -7,34 +7,33 @@ extension StructuralSchema {
   ///   come to say.
   func validate(_ value: Value, _ path: FieldPath, from old: Value? = nil) -> [FieldError] {
     if old == value { return [] }
-    if value.isNull { return isNullable || form == .any ? [] : [mistyped(value, path)] }
-    guard hasForm(value) else { return [mistyped(value, path)] }
-    var errors = validateScalar(value, path) + validateAlternatives(value, path)
-    let choices = source["enum"].elements
-    if !choices.isEmpty, !choices.contains(value) {
-      errors.append(.notSupported(path, value, choices.map { $0.string ?? $0.jsonString }))
+    guard value.isNull ? isNullable || form == .any : hasForm(value) else {
+      return [mistyped(value, path)] + validateChoice(value, path)
     }
+    if value.isNull { return validateChoice(value, path) }
+    var errors = validateAlternatives(value, path) + validateScalar(value, path) + validateChoice(value, path)
     switch value {
     case .object(let object):
-      for name in source["required"].strings
-      where !object.members.contains(where: { $0.key == name }) {
-        errors.append(.required(path.child(name)))
-      }
       errors += validateCount(object.members.count, path, "Properties", "properties")
-      if isEmbedded { errors += Self.validateIdentity(of: value, path) }
       for member in object.members {
+        let own = path.child(member.key)
         if let schema = property(member.key) ?? additional {
-          errors += schema.validate(
-            member.value, path.child(member.key), from: old?.find(member.key))
+          errors += schema.validate(member.value, own, from: old?.find(member.key))
+        } else if forbidsUnknown {
+          errors.append(.invalid(path, .string(member.key), "\(own) in body is a forbidden property"))
         }
       }
+      for name in source["required"].strings where object.find(name) == nil {
+        errors.append(.required(path.child(name)))
+      }
+      if isEmbedded { errors += Self.validateIdentity(of: value, path) }
     case .array(let elements):
-      errors += validateCount(elements.count, path, "Items", "items")
       let before = old.map { self.elements(of: $0) } ?? [:]
       for (index, element) in elements.enumerated() {
         let old = identity(of: element).flatMap { before[$0] }
         errors += items?.validate(element, path.index(index), from: old) ?? []
       }
+      errors += validateCount(elements.count, path, "Items", "items")
       errors += duplicates(in: elements, path)
     default: break
     }
@@ -47,7 +46,7 @@ extension StructuralSchema {
       (.integer, .integer), (.number, .integer), (.number, .double), (.intOrString, .string),
       (.intOrString, .integer):
       true
-    case (.integer, .double(let number)): number == number.rounded()
+    case (.integer, .double(let number)), (.intOrString, .double(let number)): Self.integer(number) != nil
     default: false
     }
   }
@@ -79,12 +78,18 @@ extension StructuralSchema {
     for name in ["apiVersion", "kind"] {
       let (value, own) = (object[name], path.child(name))
       if !object.has(name) {
-        errors.append(.required(own, "must not be empty"))
+        errors.append(.required(own))
       } else if value.string == nil {
         errors.append(.invalid(own, value, "must be a string"))
       } else if value == "" {
         errors.append(.invalid(own, value, "must not be empty"))
       }
+    }
+    if let version = object["apiVersion"].string, version.count(where: { $0 == "/" }) > 1 {
+      errors.append(.invalid(path.child("apiVersion"), .string(version), "unexpected GroupVersion string: \(version)"))
+    }
+    if let kind = object["kind"].string, !kind.isEmpty {
+      errors += Names.kindProblems(kind).map { .invalid(path.child("kind"), .string(kind), $0) }
     }
     let (metadata, own) = (object["metadata"], path.child("metadata"))
     do {
@@ -92,51 +97,71 @@ extension StructuralSchema {
     } catch {
       return errors + [.invalid(own, metadata, error.message)]
     }
+    func check(_ field: String, _ problems: (String) -> [String]) {
+      for text in metadata[field].array ?? [metadata[field]] where !text.isEmpty {
+        errors += problems(text.string ?? "").map { .invalid(own.child(field), text, $0) }
+      }
+    }
+    check("generateName") { Names.pathSegmentProblems($0 + "x") }
+    check("name") { Names.pathSegmentProblems($0) }
+    check("namespace") { Names.labelProblems($0) }
+    check("finalizers") { Names.qualifiedNameProblems($0) }
     return errors + MetadataValidation.validateLabels(metadata["labels"], own.child("labels"))
       + MetadataValidation.validateAnnotations(metadata["annotations"], own.child("annotations"))
   }
 
   // MARK: Single values
 
+  private func validateChoice(_ value: Value, _ path: FieldPath) -> [FieldError] {
+    let choices = source["enum"].elements
+    if choices.isEmpty || choices.contains(where: { $0 == value || Self.order($0, value) == 0 }) { return [] }
+    return [.notSupported(path, value, choices.map { $0.string ?? $0.jsonString }, keepsOrder: true)]
+  }
+
+  /// -1, 0 or 1, exactly for integers of any size; nil for what are no numbers.
+  private static func order(_ a: Value, _ b: Value) -> Int? {
+    if let a = a.integer, let b = b.integer { return a < b ? -1 : a == b ? 0 : 1 }
+    guard let a = a.double, let b = b.double else { return nil }
+    return a < b ? -1 : a == b ? 0 : 1
+  }
+
   private func validateScalar(_ value: Value, _ path: FieldPath) -> [FieldError] {
     var errors: [FieldError] = []
-    func require(_ isMet: Bool, _ what: String) {
-      if !isMet { errors.append(.invalid(path, value, "\(path) in body \(what)")) }
-    }
+    func refuse(_ what: String) { errors.append(.invalid(path, value, "\(path) in body \(what)")) }
     if let text = value.string {
-      if let least = source["minLength"].int {
-        require(text.unicodeScalars.count >= least, "should be at least \(least) chars long")
-      }
       if let most = source["maxLength"].int, text.unicodeScalars.count > most {
         errors.append(.tooLong(path, limit: most))
+      } else if let least = source["minLength"].int, text.unicodeScalars.count < least {
+        refuse("should be at least \(least) chars long")
+      } else if let source = source["pattern"].string, (try? Pattern.cached(source))?.isMatch(in: text) == false {
+        refuse("should match '\(source)'")
       }
-      if let source = source["pattern"].string, let pattern = try? Pattern.cached(source) {
-        require(pattern.isMatch(in: text), "should match '\(source)'")
-      }
-      if let format = source["format"].string {
-        require(StringFormat.isMet(format, by: text), "must be of type \(format): \(quoted(text))")
+      if let format = source["format"].string, !StringFormat.isMet(format, by: text) {
+        errors.append(.mistyped(path, value, "\(path) in body must be of type \(format): \(quoted(text))"))
       }
     }
-    if let number = value.double {
-      if let least = source["minimum"].double {
-        let isOpen = source["exclusiveMinimum"] == true
-        require(
-          isOpen ? number > least : number >= least,
-          "should be greater than \(isOpen ? "" : "or equal to ")\(source["minimum"].jsonString)")
-      }
-      if let most = source["maximum"].double {
-        let isOpen = source["exclusiveMaximum"] == true
-        require(
-          isOpen ? number < most : number <= most,
-          "should be less than \(isOpen ? "" : "or equal to ")\(source["maximum"].jsonString)")
-      }
-      if let unit = source["multipleOf"].double, unit > 0 {
-        require(
-          number.truncatingRemainder(dividingBy: unit) == 0,
-          "should be a multiple of \(source["multipleOf"].jsonString)")
+    guard value.double != nil else { return errors }
+    if !Self.isMultiple(value, of: source["multipleOf"]) {
+      refuse("should be a multiple of \(source["multipleOf"].jsonString)")
+    }
+    for (bound, flag, beyond, word) in [
+      ("minimum", "exclusiveMinimum", -1, "greater"), ("maximum", "exclusiveMaximum", 1, "less"),
+    ] {
+      guard let order = Self.order(value, source[bound]) else { continue }
+      let isOpen = source[flag] == true
+      if order == beyond || isOpen && order == 0 {
+        refuse("should be \(word) than \(isOpen ? "" : "or equal to ")\(source[bound].jsonString)")
       }
     }
     return errors
+  }
+
+  private static func isMultiple(_ value: Value, of unit: Value) -> Bool {
+    guard let number = value.double, let step = unit.double, step > 0 else { return true }
+    if let number = value.integer, let step = unit.integer { return number.isMultiple(of: step) }
+    // 0.3 is a multiple of 0.1, though not in binary.
+    let times = number / step
+    return (times - times.rounded()).magnitude <= times.magnitude * 1e-9
   }
 
   // MARK: Several
@@ -162,33 +187,53 @@ extension StructuralSchema {
     guard isMap || source["x-kubernetes-list-type"] == "set" || source["uniqueItems"] == true else {
       return []
     }
-    var seen: Set<String> = []
+    var counts: [String: Int] = [:]
     return elements.enumerated().compactMap { index, element in
-      let identity =
-        isMap ? Value.object(Value.Object(keys.map { ($0, element[$0]) })) : element
-      return seen.insert(identity.jsonString).inserted
-        ? nil : .duplicate(path.index(index), identity)
+      if isMap, element.object == nil { return nil }
+      let identity: Value =
+        isMap ? .object(Value.Object(keys.compactMap { key in element.find(key).map { (key, $0) } })) : element
+      let sorted = identity.withSortedKeys
+      let text = sorted.jsonString
+      counts[text, default: 0] += 1
+      return counts[text] == 2 ? .duplicate(path.index(index), sorted) : nil
     }
   }
 
-  /// `allOf`, `anyOf`, `oneOf` and `not`: schemas that say nothing of their own about fields and types.
+  /// `allOf`, `anyOf`, `oneOf` and `not`. Where no alternative fits, the errors of the nearest one are told, too.
   private func validateAlternatives(_ value: Value, _ path: FieldPath) -> [FieldError] {
-    var errors = source["allOf"].elements.flatMap { StructuralSchema($0).validate(value, path) }
-    func matching(_ list: Value) -> Int {
-      list.elements.count { StructuralSchema($0).validate(value, path).isEmpty }
+    var errors: [FieldError] = []
+    func refuse(_ what: String) { errors.append(.invalid(.missing, "", "\(quoted(path.description)) must \(what)")) }
+    func results(_ schemas: [StructuralSchema]) -> [[FieldError]] { schemas.map { $0.validate(value, path) } }
+    if let nearest = results(anyOf).min(by: { $0.count < $1.count }), !nearest.isEmpty {
+      refuse("validate at least one schema (anyOf)")
+      errors += nearest
     }
-    if !source["anyOf"].isEmpty, matching(source["anyOf"]) == 0 {
-      errors.append(
-        .invalid(path, value, "\(path) in body must validate at least one schema (anyOf)"))
+    let single = results(oneOf)
+    let fitting = single.count(where: \.isEmpty)
+    if let nearest = single.min(by: { $0.count < $1.count }), fitting != 1 {
+      let found = fitting == 0 ? "none valid" : "\(fitting) valid alternatives"
+      refuse("validate one and only one schema (oneOf). Found \(found)")
+      errors += nearest
     }
-    if !source["oneOf"].isEmpty, matching(source["oneOf"]) != 1 {
-      errors.append(
-        .invalid(path, value, "\(path) in body must validate one and only one schema (oneOf)"))
+    let all = results(allOf)
+    if !all.allSatisfy(\.isEmpty) {
+      errors += all.joined()
+      refuse("validate all the schemas (allOf)" + (all.contains(where: \.isEmpty) ? "" : ". None validated"))
     }
-    if !source["not"].isNull, StructuralSchema(source["not"]).validate(value, path).isEmpty {
-      errors.append(.invalid(path, value, "\(path) in body must not validate the schema (not)"))
-    }
+    if not?.validate(value, path).isEmpty == true { refuse("not validate the schema (not)") }
     return errors
+  }
+}
+
+extension Value {
+  /// Equal values then have the same JSON.
+  fileprivate var withSortedKeys: Value {
+    switch self {
+    case .array(let elements): .array(elements.map(\.withSortedKeys))
+    case .object(let object):
+      .object(Object(object.members.sorted { $0.key < $1.key }.map { ($0.key, $0.value.withSortedKeys) }))
+    default: self
+    }
   }
 }
 

@@ -23,7 +23,12 @@ public final class StructuralSchema: Sendable {
   /// Of the members that aren't properties; nil where there may be none.
   let additional: StructuralSchema?
   let items: StructuralSchema?
-  /// Fields that the schema doesn't know stay.
+  /// Schemas that only judge values: they say nothing of their own about fields and types.
+  let allOf: [StructuralSchema]
+  let anyOf: [StructuralSchema]
+  let oneOf: [StructuralSchema]
+  let not: StructuralSchema?
+  /// Fields that the schema doesn't know stay. An array says it of its elements.
   let keepsUnknown: Bool
   /// A whole object of some kind: it has `apiVersion`, `kind` and `metadata` besides its properties.
   let isEmbedded: Bool
@@ -50,6 +55,10 @@ public final class StructuralSchema: Sendable {
       properties.map { ($0.name, $0.schema) }, uniquingKeysWith: { first, _ in first })
     additional = nested(source["additionalProperties"])
     items = nested(source["items"])
+    allOf = source["allOf"].elements.compactMap(nested)
+    anyOf = source["anyOf"].elements.compactMap(nested)
+    oneOf = source["oneOf"].elements.compactMap(nested)
+    not = nested(source["not"])
     // Without a type there is nothing to measure fields by.
     keepsUnknown =
       source["x-kubernetes-preserve-unknown-fields"] == true
@@ -60,6 +69,11 @@ public final class StructuralSchema: Sendable {
   }
 
   func property(_ name: String) -> StructuralSchema? { byName[name] }
+
+  var forbidsUnknown: Bool { source["additionalProperties"] == false }
+
+  /// The integer that a number is, where floating point holds it exactly.
+  static func integer(_ number: Double) -> Int64? { number.magnitude < 0x1p53 ? Int64(exactly: number) : nil }
 
   // MARK: Decoding
 
@@ -78,7 +92,9 @@ public final class StructuralSchema: Sendable {
       object["metadata"] = metadata.value
       unknown = metadata.unknownFields.map { "metadata.\($0)" }
     }
-    prune(&object, .root, &unknown, isObject: true)
+    var pruned: [String] = []
+    prune(&object, .root, &pruned, isObject: true)
+    unknown += pruned.sorted()
     return Schema.Decoded(
       value: object, unknownFields: Array(unknown.prefix(Value.Limits.strictErrors)))
   }
@@ -89,10 +105,13 @@ public final class StructuralSchema: Sendable {
     prune(&object, .root, &unknown, isObject: true)
   }
 
-  /// - Parameter isObject: this has `apiVersion`, `kind` and `metadata`, which aren't the schema's affair.
+  /// - Parameters:
+  ///   - isObject: this has `apiVersion`, `kind` and `metadata`, which aren't the schema's affair.
+  ///   - isKept: this is an element of an array that preserves unknown fields.
   private func prune(
-    _ value: inout Value, _ path: FieldPath, _ unknown: inout [String], isObject: Bool = false
+    _ value: inout Value, _ path: FieldPath, _ unknown: inout [String], isObject: Bool = false, isKept: Bool = false
   ) {
+    let isKept = isKept || keepsUnknown
     switch value {
     case .object(let object):
       var kept = Value.Object()
@@ -104,7 +123,8 @@ public final class StructuralSchema: Sendable {
           continue
         }
         guard let schema = property(member.key) ?? additional else {
-          if keepsUnknown {
+          // Validation refuses what is forbidden, so it must see it.
+          if isKept || forbidsUnknown {
             kept.appendNew(member.key, member.value)
           } else {
             unknown.append(own.description)
@@ -112,8 +132,8 @@ public final class StructuralSchema: Sendable {
           continue
         }
         var item = member.value
-        // Null stands for a value only where the schema allows it.
-        if item.isNull, !schema.isNullable { continue }
+        // Null stands for a value only where the schema allows it. A map keeps its key for the default.
+        if item.isNull, !schema.isNullable, schema.preset.isNull || schema !== additional { continue }
         schema.prune(&item, own, &unknown)
         kept.appendNew(member.key, item)
       }
@@ -121,8 +141,11 @@ public final class StructuralSchema: Sendable {
     case .array(var elements):
       guard let items else { return }
       value = .null
-      for index in elements.indices { items.prune(&elements[index], path.index(index), &unknown) }
+      for index in elements.indices { items.prune(&elements[index], path.index(index), &unknown, isKept: isKept) }
       value = .array(elements)
+    case .double(let number):
+      // Go writes 1.0 as 1, and its clients can't read the former into an integer.
+      if let integer = Self.integer(number) { value = .integer(integer) }
     default: return
     }
   }
@@ -130,7 +153,7 @@ public final class StructuralSchema: Sendable {
   /// The metadata of an object in an object. What is none at all stays, for validation to refuse.
   private static func pruneMetadata(_ metadata: Value, _ path: FieldPath, _ unknown: inout [String]) -> Value {
     guard let schema = SchemaCatalog.kubernetes.schema(named: "meta.v1.ObjectMeta"),
-      let decoded = try? schema.decode(metadata)
+      let decoded = try? schema.decode(metadata.isNull ? [:] : metadata)
     else { return metadata }
     unknown += decoded.unknownFields.map { "\(path).\($0)" }
     return decoded.value
@@ -150,11 +173,17 @@ public final class StructuralSchema: Sendable {
     var value = preset
     var unknown: [String] = []
     prune(&value, path, &unknown)
-    return unknown.isEmpty ? validate(preset, path) : [.invalid(path, preset, "must not have unknown fields")]
+    guard unknown.isEmpty else { return [.invalid(path, preset, "must not have unknown fields")] }
+    return validate(preset, .root).map { error in
+      let isWhole = error.field.isEmpty || error.field == FieldPath.missing.description
+      let field = isWhole ? "\(path)" : "\(path)\(error.field.hasPrefix("[") ? "" : ".")\(error.field)"
+      return FieldError(type: error.type, field: field, shown: error.shown, detail: error.detail)
+    }
   }
 
-  /// Fills in what is missing.
+  /// Fills in what is missing, and what is null where it may not be.
   func applyDefaults(_ value: inout Value) {
+    if value.isNull, !isNullable { value = preset }
     switch value {
     case .object:
       for (name, schema) in properties {

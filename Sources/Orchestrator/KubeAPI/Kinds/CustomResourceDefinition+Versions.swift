@@ -23,7 +23,12 @@ extension CustomResourceDefinitionStrategy {
         errors.append(.invalid(path.child("name"), .string(names[index]), problems.joined(separator: ",")))
       }
       if version["schema"]["openAPIV3Schema"].isNull {
-        errors.append(.required(path.child("schema").child("openAPIV3Schema"), "schemas are required"))
+        errors.append(.required(path.child("schema").child("openAPIV3Schema")))
+      }
+      if !version["deprecationWarning"].isNull, version["deprecated"] != true {
+        errors.append(
+          .invalid(
+            path.child("deprecationWarning"), version["deprecationWarning"], "can only be set for deprecated versions"))
       }
     }
     if Set(names).count < names.count {

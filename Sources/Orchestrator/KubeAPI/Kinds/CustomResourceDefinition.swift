@@ -56,6 +56,12 @@ public struct CustomResourceDefinitionStrategy: ResourceStrategy {
     validation.supported(
       definition["spec"]["scope"], ["Cluster", "Namespaced"], path.child("scope"), isRequired: true)
     errors += validation.errors
+    if definition["spec"]["preserveUnknownFields"] == true {
+      errors.append(
+        .invalid(
+          path.child("preserveUnknownFields"), true,
+          "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead"))
+    }
     errors += nameProblems(definition["spec"]["names"], path.child("names"))
     errors += versionProblems(view, path.child("versions"))
     errors += CustomResourceConversion.problems(
@@ -67,10 +73,8 @@ public struct CustomResourceDefinitionStrategy: ResourceStrategy {
     var errors: [FieldError] = []
     func check(_ name: Value, _ path: FieldPath, isKind: Bool = false) {
       let text = name.string ?? ""
-      let problems = Names.serviceNameProblems(isKind ? text.lowercased() : text)
-      if problems.isEmpty { return }
-      let hint = isKind ? "may have mixed case, but should otherwise match: " : ""
-      errors.append(.invalid(path, .string(text), hint + problems.joined(separator: ",")))
+      let problems = isKind ? Names.kindProblems(text) : Names.serviceNameProblems(text)
+      if !problems.isEmpty { errors.append(.invalid(path, .string(text), problems.joined(separator: ","))) }
     }
     for key in ["plural", "singular", "kind", "listKind"] {
       if names[key].isEmpty {
@@ -106,8 +110,23 @@ public struct CustomResourceDefinitionStrategy: ResourceStrategy {
     errors += GroupApproval.problems(definition, from: old)
     // What was good once doesn't keep anybody from changing something else.
     if definition["spec"] == old["spec"] { return errors }
-    errors += shapeProblems(definition)
-    if definition["spec"]["versions"] == old["spec"]["versions"] { return errors }
-    return errors + RuleDefinitions.problems(CustomResourceDefinitionView(definition))
+    let hasNewSchemas = definition["spec"]["versions"] != old["spec"]["versions"]
+    func problems(_ definition: Value) -> [FieldError] {
+      shapeProblems(definition)
+        + (hasNewSchemas ? RuleDefinitions.problems(CustomResourceDefinitionView(definition)) : [])
+    }
+    let found = problems(definition)
+    if found.isEmpty { return errors }
+    let tolerated = Set(problems(old).map(\.description))
+    return errors + found.filter { !tolerated.contains($0.description) }
+  }
+}
+
+extension Names {
+  /// What is wrong with the name of a kind: one text at most.
+  static func kindProblems(_ kind: String) -> [String] {
+    let problems = serviceNameProblems(kind.lowercased())
+    return problems.isEmpty
+      ? [] : ["may have mixed case, but should otherwise match: \(problems.joined(separator: ","))"]
   }
 }
