@@ -1,6 +1,9 @@
 /// JSON patch (RFC 6902): a list of operations, all or none of which take effect.
 ///
-/// Paths are JSON pointers (RFC 6901). As in Kubernetes, a negative index counts from the end.
+/// Paths are JSON pointers (RFC 6901). Kubernetes is more lenient than the RFC, and webhooks rely on it: a missing
+/// member of an object reads as null, so it can be replaced, copied and tested; a missing `value` is null; a negative
+/// index counts from the end. Only `replace` and `test` take the whole document.
+///
 /// Operations can copy parts of an object into each other and so make it grow exponentially in size
 /// and depth; `Limits` bounds both.
 public enum JSONPatch {
@@ -11,12 +14,27 @@ public enum JSONPatch {
     public static let copiedBytes = 3 * 1024 * 1024
   }
 
+  /// - Throws: 400 for what is no list of operations.
+  public static func operations(of patch: Value) throws(PatchError) -> [Value] {
+    guard patch.isNull || patch.array != nil else {
+      throw .malformed("json: cannot unmarshal \(patch.jsonTypeName) into Go value of type jsonpatch.Patch")
+    }
+    for operation in patch.elements where !operation.isNull {
+      guard operation.object != nil else {
+        throw .malformed("json: cannot unmarshal \(operation.jsonTypeName) into Go value of type jsonpatch.Operation")
+      }
+      for name in ["op", "path", "from"] where !operation[name].isNull && operation[name].string == nil {
+        throw .malformed(
+          "error decoding patch: json: cannot unmarshal \(operation[name].jsonTypeName) into Go struct field "
+            + "jsonPatchOp.\(name) of type string")
+      }
+    }
+    return patch.elements
+  }
+
   /// - Throws: 400 for what is no patch, 422 for an operation that doesn't apply, 413 for too many.
   public static func apply(_ patch: Value, to original: Value) throws(PatchError) -> Value {
-    guard case .array(let operations) = patch else {
-      throw .malformed(
-        "json: cannot unmarshal \(patch.jsonTypeName) into Go value of type jsonpatch.Patch")
-    }
+    let operations = try operations(of: patch)
     if operations.count > Limits.operations {
       throw PatchError(
         fault: .tooLarge,
@@ -31,170 +49,135 @@ public enum JSONPatch {
     return document
   }
 
-  private static func apply(
-    _ operation: Value, to document: inout Value, copied: inout Int
-  ) throws(PatchError) {
-    guard case .object = operation else { throw .malformed("Invalid JSON Patch") }
-    let name = operation["op"].string ?? ""
-    let path = try pointer(operation, "path", of: name)
+  /// A key as a step of a pointer.
+  static func escaped(_ key: String) -> String {
+    key.unicodeScalars.map { $0 == "~" ? "~0" : $0 == "/" ? "~1" : String($0) }.joined()
+  }
+
+  private static func apply(_ operation: Value, to document: inout Value, copied: inout Int) throws(PatchError) {
+    let name = operation["op"].string ?? "unknown"
+    guard ["add", "remove", "replace", "move", "copy", "test"].contains(name) else {
+      throw .doesNotApply("Unexpected kind: \(name)")
+    }
+    let (path, value) = (try Pointer(operation, "path"), operation["value"])
     switch name {
-    case "add":
-      try add(try value(operation, name), at: path, to: &document, name)
-    case "remove":
-      _ = try remove(at: path, from: &document, name)
-    case "replace":
-      let new = try value(operation, name)
-      try checkDepth(new, at: path, name)
-      try edit(&document, path[...], name, path) { (node, step) throws(PatchError) in
-        guard let step else {
-          node = new
-          return
-        }
-        switch try place(of: step, in: node, allowsEnd: false, name, path) {
-        case .member where node.has(step): node.set(step, to: new)
-        case .element(let index, let count) where index < count: node[index] = new
-        default: throw missing(name, path)
-        }
-      }
+    case "add": try path.add(value, to: &document, "doc is missing path: \(quoted(path.text))")
+    case "remove": _ = try path.remove(from: &document, "doc is missing path: \(path.text)")
+    case "replace": try path.replace(by: value, in: &document)
     case "move":
-      let from = try pointer(operation, "from", of: name)
-      if path.starts(with: from), path.count > from.count {
-        throw .doesNotApply("move operation does not apply: cannot move a value into itself")
-      }
-      let moved = try remove(at: from, from: &document, name)
-      try add(moved, at: path, to: &document, name)
+      let from = try Pointer(operation, "from")
+      let moved = try from.remove(from: &document, "doc is missing from path: \(from.text)")
+      try path.add(moved, to: &document, "doc is missing destination path: \(path.text)")
     case "copy":
-      let from = try pointer(operation, "from", of: name)
-      guard let source = get(from, in: document) else { throw missing(name, from) }
+      let from = try Pointer(operation, "from")
+      let source = try from.read(in: &document, "doc is missing from path: \(from.text)")
       copied += source.json.count
       if copied > Limits.copiedBytes {
         throw .doesNotApply(
           "Unable to complete the copy, the accumulated size increase of copy is \(copied), "
             + "exceeding the limit \(Limits.copiedBytes)")
       }
-      try add(source, at: path, to: &document, name)
-    case "test":
-      // Testing for null holds for what isn't there, too.
-      let expected = operation["value"]
-      guard get(path, in: document) ?? .null == expected else {
-        throw .doesNotApply("testing value \(text(path)) failed: test failed")
+      try path.add(source, to: &document, "doc is missing destination path: \(path.text)")
+    default:
+      let found = try path.text.isEmpty ? document : path.read(in: &document, "is missing path: \(path.text)")
+      if found != value {
+        throw PatchError(fault: .testFailed, message: "testing value \(path.text) failed: test failed")
       }
-    default: throw .malformed("Unexpected kind: \(name)")
     }
+  }
+}
+
+/// The `path` or `from` of an operation. Its functions take what errors say where the way to its last step is missing.
+private struct Pointer {
+  let text: String
+  private let operation: String
+  private let steps: [String]
+
+  init(_ source: Value, _ member: String) throws(PatchError) {
+    let name = source["op"].string ?? ""
+    guard let text = source[member].string else {
+      throw .doesNotApply("\(name) operation failed to decode \(member): missing value")
+    }
+    self.text = text
+    operation = name
+    // What stands before the first slash is ignored.
+    steps = text.utf8.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false)
+      .dropFirst().map { Self.unescaped(Array($0)) }
+    if steps.count > Value.Limits.nestingDepth { throw .malformed("exceeded max depth") }
   }
 
   // MARK: Operations
 
-  private static func add(
-    _ new: Value, at path: [String], to document: inout Value, _ name: String
-  ) throws(PatchError) {
-    try checkDepth(new, at: path, name)
-    try edit(&document, path[...], name, path) { (node, step) throws(PatchError) in
-      guard let step else {
-        node = new
-        return
-      }
-      switch try place(of: step, in: node, allowsEnd: true, name, path) {
-      case .member: node.set(step, to: new)
-      case .element(let index, _): node.insert(new, at: index)
-      }
+  func read(in document: inout Value, _ missing: String) throws(PatchError) -> Value {
+    try edit(&document, steps[...], missing) { (node, step) throws(PatchError) in
+      guard let count = node.array?.count else { return node[step] }
+      return node[try index(step, count: count)]
     }
   }
 
-  private static func remove(
-    at path: [String], from document: inout Value, _ name: String
+  func add(_ new: Value, to document: inout Value, _ missing: String) throws(PatchError) {
+    try checkDepth(new)
+    _ = try edit(&document, steps[...], missing) { (node, step) throws(PatchError) in
+      if let count = node.array?.count {
+        // The end counts as a place, so -1 appends.
+        node.insert(new, at: step == "-" ? count : try index(step, count: count + 1))
+      } else {
+        node.set(step, to: new)
+      }
+      return .null
+    }
+  }
+
+  func remove(from document: inout Value, _ missing: String) throws(PatchError) -> Value {
+    try edit(&document, steps[...], missing) { (node, step) throws(PatchError) in
+      if let count = node.array?.count { return node.removeElement(at: try index(step, count: count)) ?? .null }
+      guard let removed = node.remove(step) else {
+        throw failure("Unable to remove nonexistent key: \(step): missing value")
+      }
+      return removed
+    }
+  }
+
+  func replace(by new: Value, in document: inout Value) throws(PatchError) {
+    try checkDepth(new)
+    if text.isEmpty, new.object != nil || new.array != nil {
+      document = new
+      return
+    }
+    _ = try edit(&document, steps[...], "doc is missing path: \(text)") { (node, step) throws(PatchError) in
+      if let count = node.array?.count {
+        guard let index = try? index(step, count: count) else { throw absence("doc is missing key: \(text)") }
+        node[index] = new
+      } else {
+        node.set(step, to: new)
+      }
+      return .null
+    }
+  }
+
+  // MARK: Steps
+
+  /// Walks to the object or array of the last step and lets `change` work there, in place: a patch of many
+  /// operations must not copy the document for each.
+  private func edit(
+    _ node: inout Value, _ rest: ArraySlice<String>, _ missing: String,
+    _ change: (inout Value, String) throws(PatchError) -> Value
   ) throws(PatchError) -> Value {
-    var removed: Value?
-    try edit(&document, path[...], name, path) { (node, step) throws(PatchError) in
-      guard let step else { throw missing(name, path) }
-      switch try place(of: step, in: node, allowsEnd: false, name, path) {
-      case .member: removed = node.remove(step)
-      case .element(let index, let count) where index < count:
-        removed = node.removeElement(at: index)
-      default: throw missing(name, path)
-      }
-    }
-    guard let removed else { throw missing(name, path) }
-    return removed
-  }
-
-  /// Where the last step of a path leads in its container.
-  private enum Place {
-    case member
-    /// An index up to the count, which is the place behind the last element.
-    case element(index: Int, count: Int)
-  }
-
-  private static func place(
-    of step: String, in node: Value, allowsEnd: Bool, _ name: String, _ path: [String]
-  ) throws(PatchError) -> Place {
-    switch node {
-    case .object: return .member
-    case .array(let array):
-      guard let index = index(step, count: array.count, allowsEnd: allowsEnd) else {
-        throw missing(name, path)
-      }
-      return .element(index: index, count: array.count)
-    default: throw missing(name, path)
-    }
-  }
-
-  /// Walks to the container of the last step and lets `change` work there, in place: a patch of many
-  /// operations must not copy the document for each. For an empty path the step is nil and the node
-  /// the document.
-  private static func edit(
-    _ node: inout Value, _ rest: ArraySlice<String>, _ name: String, _ path: [String],
-    _ change: (inout Value, String?) throws(PatchError) -> Void
-  ) throws(PatchError) {
-    guard let step = rest.first else { return try change(&node, nil) }
-    if rest.count == 1 { return try change(&node, step) }
     // No binding of the container here: a second reference would make the change below a copy.
-    if node.object != nil {
-      guard node.has(step) else { throw missing(name, path) }
-      try edit(&node[step], rest.dropFirst(), name, path, change)
-    } else {
-      guard let count = node.array?.count, let index = index(step, count: count, allowsEnd: false)
-      else { throw missing(name, path) }
-      try edit(&node[index], rest.dropFirst(), name, path, change)
-    }
+    let count = node.array?.count
+    guard let step = rest.first, count != nil || node.object != nil else { throw absence(missing) }
+    if rest.count == 1 { return try change(&node, step) }
+    guard let count else { return try edit(&node[step], rest.dropFirst(), missing, change) }
+    guard let index = try? index(step, count: count) else { throw absence(missing) }
+    return try edit(&node[index], rest.dropFirst(), missing, change)
   }
 
-  private static func get(_ path: [String], in document: Value) -> Value? {
-    var node = document
-    for step in path {
-      switch node {
-      case .object(let object):
-        guard let next = object.find(step) else { return nil }
-        node = next
-      case .array(let array):
-        guard let index = index(step, count: array.count, allowsEnd: false) else { return nil }
-        node = array[index]
-      default: return nil
-      }
+  /// One of so many places.
+  private func index(_ step: String, count: Int) throws(PatchError) -> Int {
+    guard let number = Int(step), (-count..<count).contains(number) else {
+      throw failure("Unable to access invalid index: \(step): invalid index referenced")
     }
-    return node
-  }
-
-  // MARK: Parts of an operation
-
-  private static func value(_ operation: Value, _ name: String) throws(PatchError) -> Value {
-    guard let value = operation.find("value") else {
-      throw .malformed("\(name) operation: missing value")
-    }
-    return value
-  }
-
-  /// The steps of a JSON pointer.
-  private static func pointer(
-    _ operation: Value, _ member: String, of name: String
-  ) throws(PatchError) -> [String] {
-    guard let text = operation[member].string, text.isEmpty || text.hasPrefix("/") else {
-      throw .malformed("\(name) operation: missing or invalid \(member)")
-    }
-    let steps = text.utf8.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false)
-      .dropFirst().map { unescaped(Array($0)) }
-    if steps.count > Value.Limits.nestingDepth { throw .malformed("exceeded max depth") }
-    return steps
+    return number < 0 ? count + number : number
   }
 
   /// `~1` stands for a slash, `~0` for a tilde.
@@ -215,32 +198,20 @@ public enum JSONPatch {
     return String(decoding: result, as: UTF8.self)
   }
 
-  private static func index(_ token: String, count: Int, allowsEnd: Bool) -> Int? {
-    if token == "-" { return allowsEnd ? count : nil }
-    let digits = token.hasPrefix("-") ? token.dropFirst() : token[...]
-    guard digits.utf8.allSatisfy({ $0 >= UInt8(ascii: "0") && $0 <= UInt8(ascii: "9") }), let number = Int(digits)
-    else { return nil }
-    // Adding before the last of n elements is -2 + 1: the end counts as an index there.
-    let bound = allowsEnd ? count + 1 : count
-    let index = token.hasPrefix("-") ? bound - number : number
-    return index >= 0 && index < bound ? index : nil
-  }
+  // MARK: Errors
 
-  private static func checkDepth(
-    _ value: Value, at path: [String], _ name: String
-  ) throws(PatchError) {
-    if path.count + value.nestingDepth > Value.Limits.nestingDepth {
-      throw .doesNotApply("\(name) operation does not apply: exceeded max depth")
+  private func checkDepth(_ value: Value) throws(PatchError) {
+    if steps.count + value.nestingDepth > Value.Limits.nestingDepth {
+      throw .doesNotApply("\(operation) operation does not apply: exceeded max depth")
     }
   }
 
-  private static func text(_ path: [String]) -> String {
-    path.map { "/" + $0 }.joined()
+  private func absence(_ what: String) -> PatchError {
+    .doesNotApply("\(operation) operation does not apply: \(what): missing value")
   }
 
-  private static func missing(_ name: String, _ path: [String]) -> PatchError {
-    .doesNotApply(
-      "\(name) operation does not apply: doc is missing path: \(text(path)): missing value")
+  private func failure(_ why: String) -> PatchError {
+    .doesNotApply("error in \(operation) for path: '\(text)': \(why)")
   }
 }
 

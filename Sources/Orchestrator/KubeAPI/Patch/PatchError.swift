@@ -5,6 +5,8 @@ public struct PatchError: Error, Equatable, Sendable, CustomStringConvertible {
     case malformed
     /// The patch doesn't fit the object: 422.
     case doesNotApply
+    /// A `test` of a JSON patch found another value: 422.
+    case testFailed
     /// The patch has more operations than are allowed: 413.
     case tooLarge
   }
@@ -31,7 +33,7 @@ public struct PatchError: Error, Equatable, Sendable, CustomStringConvertible {
     switch fault {
     case .malformed: .badRequest(message)
     case .tooLarge: .tooLarge(message)
-    case .doesNotApply:
+    case .doesNotApply, .testFailed:
       StatusError(
         code: 422, reason: .invalid,
         message: "the server rejected our request due to an error in our request",
