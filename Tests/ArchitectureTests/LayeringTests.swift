@@ -35,6 +35,8 @@ import Testing
     let files = try target.files()
     #expect(!files.isEmpty, "no sources found for \(target.name)")
     var allowed = target.dependencies
+    // Yams brings libyaml, and has no product for it.
+    if allowed.contains("Yams") { allowed.insert("CYaml") }
     if !Self.pure.contains(target.name) { allowed.formUnion(Self.system) }
     for (name, text) in files {
       for module in Self.imports(in: text) where !allowed.contains(module) {

@@ -55,27 +55,15 @@ extension YAML {
     if starts[offset] == UInt8(ascii: "{"), let value = try? Value(json: bytes) {
       return Document(line: first + offset, value: value)
     }
-    do throws(Failure) {
-      let value = try parse(bytes)
-      return value.isNull ? nil : Document(line: first + offset, value: merged(value))
-    } catch {
-      guard let place = error.place else { throw FileFailure(line: first + offset, problem: error.message) }
+    let (value, repeatedKeys): (Value, [RepeatedKey])
+    do throws(Failure) { (value, repeatedKeys) = try read(bytes) } catch {
       // What is left open is noticed only behind the last line.
       let last = starts.lastIndex { $0 != nil } ?? offset
-      throw FileFailure(line: first + min(place.line - 1, last), problem: place.problem)
+      throw FileFailure(line: first + min(error.line - 1, last), problem: error.problem)
     }
-  }
-
-  /// Resolves merge keys, `<<: *defaults`. A mapping's own keys come first, then those of its sources in their order.
-  private static func merged(_ value: Value) -> Value {
-    if let items = value.array { return .array(items.map(merged)) }
-    guard value.object != nil else { return value }
-    var result: Value = [:]
-    for member in value.members where member.key != "<<" { result.set(member.key, to: merged(member.value)) }
-    let sources = merged(value["<<"])
-    for source in sources.array ?? [sources] {
-      for member in source.members where !result.has(member.key) { result.set(member.key, to: member.value) }
+    if let again = repeatedKeys.first(where: { !$0.isMerged }) {
+      throw FileFailure(line: first + again.line - 1, problem: "the key \(quoted(again.key)) comes twice")
     }
-    return result
+    return value.isNull ? nil : Document(line: first + offset, value: value)
   }
 }

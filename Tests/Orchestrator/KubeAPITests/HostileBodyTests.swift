@@ -25,7 +25,11 @@ import Testing
     for level in 1...12 {
       bomb += "a\(level): &a\(level) [\(Array(repeating: "*a\(level - 1)", count: 10).joined(separator: ", "))]\n"
     }
-    #expect(throws: YAML.Failure.self) { try YAML.parse(Array((bomb + "? *a12\n: 1\n").utf8)) }
+    let long = "a: &a \(String(repeating: "x", count: 100_000))\nb: [\(String(repeating: "*a, ", count: 100))]"
+    let deep = (1...600).reduce("a0: &a0 x\n") { $0 + "a\($1): &a\($1) [*a\($1 - 1)]\n" }
+    for text in [bomb, long, deep, String(repeating: "[", count: 10_000)] {
+      #expect(throws: YAML.Failure.self) { try YAML.parse(Array(text.utf8)) }
+    }
     // What only looks like some isn't any.
     let script = "run: |\n" + String(repeating: "  rm *.txt && ls *\n", count: 100)
     #expect(try YAML.parse(Array(script.utf8))["run"].string?.count == 1_700)
@@ -38,7 +42,7 @@ import Testing
       try JSONPatch.apply([["op": "test", "path": Value("/list/\(index)"), "value": value]], to: object)
     }
     #expect(try test("-1", "b") == object)
-    for index in ["--9223372036854775808", "--1", "+1", "-"] {
+    for index in ["--9223372036854775808", "-9223372036854775808", "--1", "1.0", "-"] {
       #expect(throws: PatchError.self, "\(index)") { try test(index, "a") }
     }
   }

@@ -1,0 +1,112 @@
+import KubeAPI
+
+/// Makes a value of a document's events: follows aliases, resolves merge keys, and turns keys into texts.
+struct YAMLComposer {
+  private typealias Event = YAMLEvents.Event
+
+  private let events: YAMLEvents
+  private(set) var repeatedKeys: [YAML.RepeatedKey] = []
+  /// What has a name, with its share of `size`.
+  private var anchors: [String: (value: Value, size: Int)] = [:]
+  /// About the length of the JSON so far, and how much of it came by aliases.
+  private var size = 0
+  private var aliased = 0
+
+  init(_ events: YAMLEvents) { self.events = events }
+
+  /// The first document; null where there is none.
+  mutating func document() throws(YAML.Failure) -> Value {
+    let value = try node(try events.next(), .root, depth: 0)
+    // What stands between the value and the document's end is found only now.
+    _ = try events.next()
+    return value
+  }
+
+  private mutating func node(_ event: Event, _ path: FieldPath, depth: Int) throws(YAML.Failure) -> Value {
+    guard depth < Value.Limits.nestingDepth else { throw Self.tooDeep(event) }
+    let before = size
+    size += 2
+    let value: Value
+    switch event.kind {
+    case .end: value = .null
+    case .scalar(let text, let isPlain):
+      size += text.utf8.count
+      value = try YAMLScalar.value(text, tag: event.tag, isPlain: isPlain, line: event.line)
+    case .alias(let name): value = try alias(name, event, depth: depth)
+    case .sequence: value = try sequence(path, depth: depth + 1)
+    case .mapping: value = try mapping(path, depth: depth + 1)
+    }
+    if let name = event.anchor { anchors[name] = (value, size - before) }
+    return value
+  }
+
+  private static func tooDeep(_ event: Event) -> YAML.Failure {
+    YAML.Failure(line: event.line, problem: "the document is nested too deeply")
+  }
+
+  private mutating func alias(_ name: String, _ event: Event, depth: Int) throws(YAML.Failure) -> Value {
+    guard let anchor = anchors[name] else { throw YAML.Failure(line: event.line, problem: "unknown anchor referenced") }
+    size += anchor.size
+    aliased += anchor.size
+    guard aliased <= YAML.Limits.aliasedBytes else {
+      throw YAML.Failure(line: event.line, problem: "document contains excessive aliasing")
+    }
+    guard depth + anchor.value.nestingDepth < Value.Limits.nestingDepth else { throw Self.tooDeep(event) }
+    return anchor.value
+  }
+
+  /// The next event of a sequence or a mapping; nil at its end.
+  private func nextInside() throws(YAML.Failure) -> Event? {
+    let event = try events.next()
+    if case .end = event.kind { return nil }
+    return event
+  }
+
+  private mutating func sequence(_ path: FieldPath, depth: Int) throws(YAML.Failure) -> Value {
+    var elements: [Value] = []
+    while let event = try nextInside() { elements.append(try node(event, path.index(elements.count), depth: depth)) }
+    return .array(elements)
+  }
+
+  /// Later keys replace earlier ones, as in Kubernetes: also those that `<<` brings.
+  private mutating func mapping(_ path: FieldPath, depth: Int) throws(YAML.Failure) -> Value {
+    var object = Value.Object()
+    var merged: Set<String> = []
+    while let event = try nextInside() {
+      if case .scalar("<<", let isPlain) = event.kind, event.tag.map({ $0 == YAMLScalar.prefix + "merge" }) ?? isPlain {
+        let sources = try node(try events.next(), path, depth: depth)
+        // Of several mappings the first one wins.
+        for source in (sources.array ?? [sources]).reversed() {
+          guard source.object != nil else {
+            throw YAML.Failure(line: event.line, problem: "map merge requires map or sequence of maps as the value")
+          }
+          for member in source.members {
+            if object.find(member.key) != nil { noteRepeated(member.key, event, path, isMerged: true) }
+            object.set(member.key, to: member.value)
+            merged.insert(member.key)
+          }
+        }
+        continue
+      }
+      let key = try key(event, path, depth: depth)
+      if object.find(key) != nil { noteRepeated(key, event, path, isMerged: merged.remove(key) != nil) }
+      object.set(key, to: try node(try events.next(), path.child(key), depth: depth))
+    }
+    return .object(object)
+  }
+
+  private mutating func key(_ event: Event, _ path: FieldPath, depth: Int) throws(YAML.Failure) -> String {
+    let key = try node(event, path, depth: depth)
+    switch key {
+    case .string(let text): return text
+    case .bool, .integer, .double: return key.jsonString
+    case .null, .array, .object: throw YAML.Failure(line: event.line, problem: "invalid map key")
+    }
+  }
+
+  private mutating func noteRepeated(_ key: String, _ event: Event, _ path: FieldPath, isMerged: Bool) {
+    guard repeatedKeys.count < Value.Limits.strictErrors else { return }
+    repeatedKeys.append(
+      YAML.RepeatedKey(line: event.line, key: key, path: path.child(key).description, isMerged: isMerged))
+  }
+}

@@ -1,0 +1,75 @@
+import CYaml
+
+/// The events of a text, from the libyaml that comes with Yams.
+///
+/// Yams' own composer refuses repeated keys and a second document, and follows aliases without a bound.
+final class YAMLEvents {
+  struct Event {
+    enum Kind {
+      case scalar(String, isPlain: Bool)
+      case alias(String)
+      case sequence, mapping
+      /// Of a sequence, a mapping, the document or the text.
+      case end
+    }
+
+    var kind: Kind
+    var line: Int
+    var anchor: String?
+    var tag: String?
+  }
+
+  private let parser = UnsafeMutablePointer<yaml_parser_t>.allocate(capacity: 1)
+  /// The parser points into it.
+  private let input: UnsafeMutableBufferPointer<UInt8>
+
+  init(_ bytes: [UInt8]) {
+    // One more, so that an empty text has an address.
+    input = .allocate(capacity: bytes.count + 1)
+    _ = input.initialize(from: bytes + [0])
+    yaml_parser_initialize(parser)
+    yaml_parser_set_input_string(parser, input.baseAddress, bytes.count)
+  }
+
+  deinit {
+    yaml_parser_delete(parser)
+    parser.deallocate()
+    input.deallocate()
+  }
+
+  func next() throws(YAML.Failure) -> Event {
+    while true {
+      var event = yaml_event_t()
+      guard yaml_parser_parse(parser, &event) == 1 else { throw failure }
+      defer { yaml_event_delete(&event) }
+      let line = event.start_mark.line + 1
+      switch event.type {
+      case YAML_STREAM_START_EVENT, YAML_DOCUMENT_START_EVENT: continue
+      case YAML_SCALAR_EVENT:
+        let scalar = event.data.scalar
+        let text = String(decoding: UnsafeBufferPointer(start: scalar.value, count: scalar.length), as: UTF8.self)
+        return Event(
+          kind: .scalar(text, isPlain: scalar.style == YAML_PLAIN_SCALAR_STYLE), line: line,
+          anchor: Self.text(scalar.anchor), tag: Self.text(scalar.tag))
+      case YAML_ALIAS_EVENT: return Event(kind: .alias(Self.text(event.data.alias.anchor) ?? ""), line: line)
+      case YAML_SEQUENCE_START_EVENT:
+        return Event(kind: .sequence, line: line, anchor: Self.text(event.data.sequence_start.anchor))
+      case YAML_MAPPING_START_EVENT:
+        return Event(kind: .mapping, line: line, anchor: Self.text(event.data.mapping_start.anchor))
+      default: return Event(kind: .end, line: line)
+      }
+    }
+  }
+
+  private static func text(_ pointer: UnsafeMutablePointer<UInt8>?) -> String? { pointer.map { String(cString: $0) } }
+
+  private var failure: YAML.Failure {
+    // Of a byte that is no character only the offset is known.
+    let line =
+      parser.pointee.error == YAML_READER_ERROR
+      ? input.prefix(parser.pointee.problem_offset).count { $0 == UInt8(ascii: "\n") }
+      : parser.pointee.problem_mark.line
+    let problem: UnsafePointer<CChar>? = parser.pointee.problem
+    return YAML.Failure(line: line + 1, problem: problem.map { String(cString: $0) } ?? "this is no YAML")
+  }
+}
