@@ -37,7 +37,12 @@ final class WebhookFixture: Sendable {
       memory.requests.withLock { $0.append(question["request"]) }
       var answer: Value = ["kind": question["kind"], "apiVersion": question["apiVersion"]]
       answer["response"] = await judge(question["request"])
-      answer["response"]["uid"] = question["request"]["uid"]
+      if question["apiVersion"] == "admission.k8s.io/v1beta1" {
+        // Webhooks of that time said neither what they answer nor to whom.
+        answer = ["response": answer["response"]]
+      } else {
+        answer["response"]["uid"] = question["request"]["uid"]
+      }
       return HTTPResponse(
         status: 200, fields: ["Content-Type": "application/json"], body: .bytes(answer.json))
     }

@@ -37,6 +37,19 @@ struct WebhookTests {
     throw FixtureError("nothing was refused")
   }
 
+  @Test("that know only v1beta1 are asked in it, and may replace what isn't there")
+  func olderReviews() async throws {
+    let patch: Value = [["op": "replace", "path": "/data", "value": ["a": "b"]]]
+    try await with { _ in
+      ["allowed": true, "patch": Value(Base64.encode(patch.json))]
+    } _: { _, client, webhook in
+      let entry = webhook.entry(about: ["configmaps"], ["admissionReviewVersions": ["v2", "v1beta1"]])
+      try await client.create(.mutatingWebhooks, ["metadata": ["name": "m"], "webhooks": [entry]])
+      let made = try await client.create(.configMaps, namespace: "default", ["metadata": ["name": "c"]])
+      #expect(made["data"] == ["a": "b"])
+    }
+  }
+
   @Test("change objects before they are stored, and others see the changes")
   func mutation() async throws {
     let sidecar: Value = [

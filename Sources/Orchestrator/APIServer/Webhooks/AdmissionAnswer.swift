@@ -23,43 +23,49 @@ struct AdmissionAnswer: Sendable, Equatable {
   ///   - uid: the question's.
   ///   - webhook: its name, for what the client is told.
   init(
-    _ review: Value, to uid: String, from webhook: String, mayChange: Bool
+    _ review: Value, to uid: String, from webhook: String, mayChange: Bool, in version: ReviewVersion = .v1
   ) throws(WebhookFailure) {
     let response = review["response"]
     guard !response.isNull else { throw Self.invalid("webhook response was absent") }
-    let given = response["uid"].string ?? ""
-    guard given == uid else { throw Self.invalid("expected response.uid=\(quoted(uid)), got \(quoted(given))") }
-    guard GroupVersionKind(of: review) == AdmissionRequest.reviewKind else {
-      let (version, kind) = (review["apiVersion"].string ?? "", review["kind"].string ?? "")
-      throw Self.invalid("expected webhook response of \(AdmissionRequest.reviewKind), got \(version), Kind=\(kind)")
-    }
-    patch = try mayChange ? Self.patch(of: response) : Self.noPatch(in: response)
+    // Only newer webhooks are held to saying what they answer, and to whom.
+    if version == .v1 { try Self.check(review, uid: uid, mayChange: mayChange) }
     warnings = response["warnings"].strings
     auditAnnotations = response["auditAnnotations"]
-    if response["allowed"] != true { refusal = Self.refusal(by: webhook, response["status"]) }
+    if response["allowed"] != true {
+      refusal = Self.refusal(by: webhook, response["status"])
+    } else if mayChange, let text = response["patch"].string, !text.isEmpty {
+      patch = try Self.patch(text, type: version == .v1 ? response["patchType"] : "JSONPatch")
+    }
   }
 
   private static func invalid(_ why: String) -> WebhookFailure {
     WebhookFailure("received invalid webhook response: \(why)")
   }
 
-  private static func noPatch(in response: Value) throws(WebhookFailure) -> Value {
-    for field in ["patch", "patchType"] where !response[field].isNull {
-      throw invalid("validating webhook may not return response.\(field)")
+  private static func check(_ review: Value, uid: String, mayChange: Bool) throws(WebhookFailure) {
+    let response = review["response"]
+    let given = response["uid"].string ?? ""
+    guard given == uid else { throw invalid("expected response.uid=\(quoted(uid)), got \(quoted(given))") }
+    guard GroupVersionKind(of: review) == ReviewVersion.v1.kind else {
+      let (version, kind) = (review["apiVersion"].string ?? "", review["kind"].string ?? "")
+      throw invalid("expected webhook response of \(ReviewVersion.v1.kind), got \(version), Kind=\(kind)")
     }
-    return []
+    let (hasPatch, hasType) = (!response["patch"].isEmpty, !response["patchType"].isNull)
+    if !mayChange, hasPatch || hasType {
+      throw invalid("validating webhook may not return response.\(hasPatch ? "patch" : "patchType")")
+    }
+    if hasPatch, !hasType { throw invalid("webhook returned response.patch but not response.patchType") }
+    if hasType, !hasPatch { throw invalid("webhook returned response.patchType but not response.patch") }
   }
 
-  private static func patch(of response: Value) throws(WebhookFailure) -> Value {
-    let (text, type) = (response["patch"].string ?? "", response["patchType"])
-    if text.isEmpty, type.isNull { return [] }
-    if type.isNull { throw invalid("webhook returned response.patch but not response.patchType") }
-    if text.isEmpty { throw invalid("webhook returned response.patchType but not response.patch") }
+  private static func patch(_ text: String, type: Value) throws(WebhookFailure) -> Value {
     guard type == "JSONPatch" else { throw WebhookFailure("unsupported patch type \(quoted(type.string ?? ""))") }
-    guard let bytes = Base64.decode(text), let patch = try? Value(json: bytes) else {
-      throw invalid("response.patch is no JSON in base64")
+    guard let bytes = Base64.decode(text) else { throw invalid("response.patch is no base64") }
+    do {
+      return .array(try JSONPatch.operations(of: Value(json: bytes)))
+    } catch {
+      throw WebhookFailure("received undecodable patch in webhook response: \(error)")
     }
-    return patch
   }
 
   /// What the client is told, in the webhook's words as far as it has any.

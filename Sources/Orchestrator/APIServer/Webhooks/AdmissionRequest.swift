@@ -65,33 +65,42 @@ struct AdmissionRequest: Sendable {
         "admission webhook \(quoted(webhook)) attempted to modify the object, which is not supported for this "
           + "operation")
     }
-    var changed: Value
+    let changed: Value
     do throws(PatchError) {
       changed = try JSONPatch.apply(patch, to: converted(object, from: resource, to: version))
     } catch {
       throw .internalError(error.message)
     }
-    do throws(StatusError) { changed = try decoded(changed, version) } catch {
+    return try replaceObject(by: changed, in: version)
+  }
+
+  /// Takes what a webhook or a policy made of the object: drops what the kind doesn't know, and fills in defaults.
+  ///
+  /// - Parameter isStrict: unknown fields of built-in kinds are an error.
+  /// - Returns: whether the object is another one now.
+  /// - Throws: 500 for what is no object of the kind.
+  mutating func replaceObject(
+    by changed: Value, in version: ResourceDefinition, isStrict: Bool = false
+  ) throws(StatusError) -> Bool {
+    let form = form(in: version)
+    var decoded: Schema.Decoded
+    do throws(StatusError) { decoded = try form.decode(changed) { .badRequest($0.message) } } catch {
       throw .internalError(error.message)
     }
+    if isStrict, form.schema.catalog === SchemaCatalog.kubernetes, !decoded.unknownFields.isEmpty {
+      throw .internalError(StatusError.strictMessage(unknown: decoded.unknownFields, duplicates: []))
+    }
+    form.applyDefaults(&decoded.value)
     let before = object
-    object = converted(changed, from: version, to: resource)
+    object = converted(decoded.value, from: version, to: resource)
     return object != before
   }
 
-  /// Drops what the kind doesn't know, and fills in defaults again.
-  private func decoded(_ object: Value, _ version: ResourceDefinition) throws(StatusError) -> Value
-  {
+  /// What the object is read and merged by: the resource, or a definition of a subresource's own kind.
+  func form(in version: ResourceDefinition) -> ResourceDefinition {
     let kind = kind(in: version)
-    if kind == version.kind {
-      var object = try version.decode(object).value
-      version.applyDefaults(&object)
-      return object
-    }
-    guard let schema = SchemaCatalog.kubernetes.schema(for: kind) else { return object }
-    do throws(SchemaError) { return try schema.decode(object).value } catch {
-      throw .undecodable(kind, error.message)
-    }
+    guard kind != version.kind, let schema = SchemaCatalog.kubernetes.schema(for: kind) else { return version }
+    return ResourceDefinition(kind: kind, plural: version.plural, isNamespaced: version.isNamespaced, schema: schema)
   }
 
   // MARK: The question
@@ -117,14 +126,14 @@ struct AdmissionRequest: Sendable {
   /// The question to a webhook.
   ///
   /// - Parameter version: the one in which the webhook wants to see the request.
-  func review(uid: String, in version: ResourceDefinition) -> Value {
+  func review(uid: String, in version: ResourceDefinition, as review: ReviewVersion = .v1) -> Value {
     var request = description(in: version).object ?? Value.Object()
     request.set("uid", to: Value(uid))
     // Both are always there, null where there is no such object: webhooks look at them without asking.
     request.set("object", to: converted(object, from: resource, to: version))
     request.set("oldObject", to: converted(old, from: resource, to: version))
     return [
-      "kind": Value(Self.reviewKind.kind), "apiVersion": Value(Self.reviewKind.apiVersion),
+      "kind": Value(review.kind.kind), "apiVersion": Value(review.kind.apiVersion),
       "request": .object(request),
     ]
   }
@@ -143,9 +152,6 @@ struct AdmissionRequest: Sendable {
       return authorizer.refusal(of: RequestInfo(question), by: subject)
     }
   }
-
-  static let reviewKind = GroupVersionKind(
-    group: "admission.k8s.io", version: "v1", kind: "AdmissionReview")
 
   private static func names(of kind: GroupVersionKind) -> Value {
     ["group": Value(kind.group), "version": Value(kind.version), "kind": Value(kind.kind)]

@@ -14,6 +14,8 @@ struct AdmissionWebhook: Sendable {
   let hasSideEffects: Bool
   let timeout: Duration
   let address: ExtensionAddress
+  /// The first version of AdmissionReview that it knows and that there is.
+  let reviewVersion: ReviewVersion
 
   init(_ webhook: Value) {
     name = webhook["name"].string ?? ""
@@ -24,5 +26,13 @@ struct AdmissionWebhook: Sendable {
     hasSideEffects = !["None", "NoneOnDryRun"].contains(webhook["sideEffects"])
     timeout = .seconds(webhook["timeoutSeconds"].integer ?? 10)
     address = ExtensionAddress(webhook["clientConfig"])
+    reviewVersion = webhook["admissionReviewVersions"].strings.compactMap(ReviewVersion.init).first ?? .v1
   }
+}
+
+/// The versions of AdmissionReview. The questions are the same; answers in the older one are read less strictly.
+enum ReviewVersion: String {
+  case v1, v1beta1
+
+  var kind: GroupVersionKind { GroupVersionKind(group: "admission.k8s.io", version: rawValue, kind: "AdmissionReview") }
 }

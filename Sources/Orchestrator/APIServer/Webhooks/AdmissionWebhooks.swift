@@ -121,15 +121,16 @@ final class AdmissionWebhooks: Sendable {
   ///
   /// - Parameters:
   ///   - request: made only where there is a webhook.
+  ///   - isChanged: a policy has changed the object already.
   ///   - complete: what the server itself adds to the object; done again after a change.
   /// - Returns: the object as it is now; nil where nobody changed it.
   /// - Throws: what a webhook refuses the request with; 500 where one fails that mustn't.
   func mutate(
     _ resource: ResourceDefinition, _ warnings: Warnings?, _ request: () -> AdmissionRequest,
-    complete: (inout Value) async throws(StatusError) -> Void = { _ in }
+    isChanged: Bool = false, complete: (inout Value) async throws(StatusError) -> Void
   ) async throws(StatusError) -> Value? {
     let webhooks = try await webhooks(mutating, for: resource)
-    if webhooks.isEmpty { return nil }
+    if webhooks.isEmpty, !isChanged { return nil }
     var request = request()
     let versions = scheme().versions(of: resource)
     var repetition = Reinvocation()
@@ -138,7 +139,7 @@ final class AdmissionWebhooks: Sendable {
       if try await change(&request, by: webhook, version, warnings) { repetition.noteChange() }
       repetition.noteAsked(webhook)
     }
-    guard repetition.hasChange else { return nil }
+    guard repetition.hasChange || isChanged else { return nil }
     let changed = request.object
     try await complete(&request.object)
     if request.object != changed { repetition.noteChange() }
@@ -206,8 +207,9 @@ final class AdmissionWebhooks: Sendable {
     let uid = uid()
     let request = try await converter.converted(request, to: version)
     do throws(WebhookFailure) {
-      let review = try await client.ask(webhook, request.review(uid: uid, in: version))
-      let answer = try AdmissionAnswer(review, to: uid, from: webhook.name, mayChange: mayChange)
+      let review = try await client.ask(webhook, request.review(uid: uid, in: version, as: webhook.reviewVersion))
+      let answer = try AdmissionAnswer(
+        review, to: uid, from: webhook.name, mayChange: mayChange, in: webhook.reviewVersion)
       for member in answer.auditAnnotations.members {
         RequestAudit.current?.annotate("\(webhook.name)/\(member.key)", member.value.string ?? "")
       }

@@ -35,9 +35,14 @@ struct WebhookClient: Sendable {
     limit: Int = Limits.answerBytes
   ) async throws(WebhookFailure) -> Value {
     let body = question.json
+    let deadline = ContinuousClock.now + timeout
     let answer = await within(timeout) { await self.answer(from: address, query, timeout, body, limit) }
-    guard let answer else { throw WebhookFailure("context deadline exceeded") }
-    return try answer.get()
+    switch answer {
+    case .success(let value)?: return value
+    // The connection has timers of the same length. Whichever fires first, the cause is the same.
+    case .failure(let failure)? where ContinuousClock.now < deadline: throw failure
+    default: throw WebhookFailure("context deadline exceeded")
+    }
   }
 
   private func answer(

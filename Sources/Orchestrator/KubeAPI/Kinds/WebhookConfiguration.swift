@@ -63,16 +63,18 @@ struct WebhookConfigurationStrategy: ResourceStrategy {
     return errors + problems(ofClient: webhook["clientConfig"], path.child("clientConfig"))
   }
 
-  /// Of the versions in which a webhook understands what it is asked, this server speaks one.
+  /// Of the versions in which a webhook understands what it is asked, this server must speak one.
   private static func problems(ofVersions versions: Value, _ path: FieldPath) -> [FieldError] {
-    if versions.isEmpty { return [.required(path, "must specify one of v1")] }
+    if versions.isEmpty { return [.required(path, "must specify one of v1, v1beta1")] }
     var errors: [FieldError] = []
     var seen: Set<String> = []
     for (index, version) in versions.strings.enumerated() {
       let problems = seen.insert(version).inserted ? Names.serviceNameProblems(version) : ["duplicate version"]
       errors += problems.map { .invalid(path.index(index), .string(version), $0) }
     }
-    if !seen.contains("v1") { errors.append(.invalid(path, versions, "must include at least one of v1")) }
+    if seen.isDisjoint(with: ["v1", "v1beta1"]) {
+      errors.append(.invalid(path, versions, "must include at least one of v1, v1beta1"))
+    }
     return errors
   }
 
