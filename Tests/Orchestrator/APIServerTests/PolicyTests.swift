@@ -57,6 +57,14 @@ struct PolicyTests {
       .configMaps, namespace: namespace, ["metadata": ["name": name], "data": data])
   }
 
+  @Test("know time zones by their names") func timeZones() async throws {
+    try await with { client in
+      try await make("noon", about: ["configmaps"], "timestamp(object.data.at).getHours('Europe/Berlin') == 12", client)
+      try await makeConfigMap(client, "summer", ["at": "2024-07-01T10:00:00Z"])
+      _ = try await refusal { try await makeConfigMap(client, "winter", ["at": "2024-01-01T10:00:00Z"]) }
+    }
+  }
+
   @Test("judge creations, changes and deletions") func operations() async throws {
     try await with { client in
       try await make(
@@ -162,9 +170,13 @@ extension ResourceType {
   static let policyBindings = policy(
     "ValidatingAdmissionPolicyBinding", "validatingadmissionpolicybindings")
 
-  private static func policy(_ kind: String, _ plural: String) -> ResourceType {
+  static let mutatingPolicies = policy("MutatingAdmissionPolicy", "mutatingadmissionpolicies", "v1beta1")
+  static let mutatingPolicyBindings = policy(
+    "MutatingAdmissionPolicyBinding", "mutatingadmissionpolicybindings", "v1beta1")
+
+  private static func policy(_ kind: String, _ plural: String, _ version: String = "v1") -> ResourceType {
     ResourceType(
-      GroupVersionKind(group: ResourceDefinition.webhookGroup, version: "v1", kind: kind),
+      GroupVersionKind(group: ResourceDefinition.webhookGroup, version: version, kind: kind),
       plural: plural, isNamespaced: false)
   }
 }

@@ -2,22 +2,24 @@ import HTTPServer
 import KubeAPI
 import Primitives
 
-/// Admission that the cluster's users configure: mutating webhooks, validating policies and validating webhooks.
+/// Admission that the cluster's users configure: mutating policies and webhooks, then validating ones.
 ///
 /// It sees only clients' requests. The server's own writes have no author in their options, and pass.
 final class DynamicAdmission: Sendable {
   private let webhooks: AdmissionWebhooks
   private let policies: AdmissionPolicies
-  /// Run again after a webhook has changed a new object.
+  private let mutatingPolicies: MutatingPolicies
+  /// Run again after a policy or a webhook has changed a new object.
   private let plugins: Admission
   private let random: @Sendable () -> RandomSource
 
   init(
-    webhooks: AdmissionWebhooks, policies: AdmissionPolicies, plugins: Admission,
+    webhooks: AdmissionWebhooks, policies: PolicyContext, plugins: Admission,
     random: @escaping @Sendable () -> RandomSource
   ) {
     self.webhooks = webhooks
-    self.policies = policies
+    self.policies = AdmissionPolicies(policies)
+    mutatingPolicies = MutatingPolicies(policies)
     self.plugins = plugins
     self.random = random
   }
@@ -29,18 +31,34 @@ final class DynamicAdmission: Sendable {
     webhooks.concern(updatesOf: resource, subresource: subresource)
   }
 
-  /// Calls the mutating webhooks.
+  /// Applies mutating policies and calls the mutating webhooks.
   ///
-  /// - Returns: the changed object; nil where no webhook changed it.
+  /// - Returns: the changed object; nil where nobody changed it.
   func mutate(_ object: Value, from old: Value, _ write: WriteRequest) async throws(StatusError) -> Value? {
     guard let author = write.options.author else { return nil }
-    return try await webhooks.mutate(write.resource, write.options.warnings) {
+    return try await mutate(write.resource, write.options.warnings) {
       AdmissionRequest(
         object, from: old, of: write.resource, write.subresource, in: write.namespace, write.options, by: author)
     } complete: { (object) async throws(StatusError) in
       guard write.isCreate else { return }
       try await plugins.mutate(&object, of: write.resource, namespace: write.namespace, random: random)
     }
+  }
+
+  /// - Parameter complete: what the server itself adds to the object; done again after a change.
+  private func mutate(
+    _ resource: ResourceDefinition, _ warnings: Warnings?, _ request: () -> AdmissionRequest,
+    complete: (inout Value) async throws(StatusError) -> Void
+  ) async throws(StatusError) -> Value? {
+    guard let round = try await mutatingPolicies.mutate(resource, request) else {
+      return try await webhooks.mutate(resource, warnings, request, complete: complete)
+    }
+    func secondRound(_ object: inout Value) async throws(StatusError) {
+      try await complete(&object)
+      object = try await mutatingPolicies.reinvoke(after: round, object)
+    }
+    return try await webhooks.mutate(
+      resource, warnings, { round.request }, isChanged: round.hasChange, complete: secondRound)
   }
 
   /// Shows policies and validating webhooks the object as it will be stored.
@@ -119,7 +137,7 @@ final class DynamicAdmission: Sendable {
   private func review(
     _ resource: ResourceDefinition, _ warnings: Warnings?, _ request: () -> AdmissionRequest
   ) async throws(StatusError) -> Value? {
-    let changed = try await webhooks.mutate(resource, warnings, request)
+    let changed = try await mutate(resource, warnings, request) { _ in }
     try await validate(resource, warnings) {
       var request = request()
       if let changed { request.object = changed }

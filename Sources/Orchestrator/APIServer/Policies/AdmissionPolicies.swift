@@ -33,46 +33,14 @@ import Logging
 /// A policy's own `auditAnnotations`. What the action `Audit` tells goes to the server's log, and the first such failure
 /// of a request to the audit log. Source: Kubernetes, "Validating Admission Policy".
 final class AdmissionPolicies: Sendable {
-  /// A policy with the places where it applies.
-  private struct Bound: Sendable {
-    let policy: AdmissionPolicy
-    let filter: RequestFilter
-    let bindings: [PolicyBinding]
-  }
+  private let bound: CacheReading<[BoundPolicy<AdmissionPolicy>]>
+  private let context: PolicyContext
 
-  private let bound: CacheReading<[Bound]>
-  private let parameters: PolicyParameters
-  private let scheme: @Sendable () -> Scheme
-  private let find: Admission.Find
-  private let authorizer: any Authorizer
-  private let logger: Logger
-
-  /// - Parameters:
-  ///   - find: for the namespaces of objects, and for parameters.
-  ///   - authorizer: for expressions that ask what a user may do.
-  init(
-    cache: WatchCache, scheme: @escaping @Sendable () -> Scheme, find: @escaping Admission.Find,
-    authorizer: any Authorizer, logger: Logger
-  ) {
+  init(_ context: PolicyContext) {
+    self.context = context
     bound = CacheReading(
-      cache, "/registry/validatingadmissionpolicybindings/",
-      "/registry/validatingadmissionpolicies/"
-    ) { objects in
-      let bindings = Dictionary(grouping: objects[0].map(PolicyBinding.init), by: \.policy)
-      return objects[1].compactMap { source in
-        let name = source["metadata"]["name"].string ?? ""
-        guard let bindings = bindings[name] else { return nil }
-        return Bound(
-          policy: AdmissionPolicy(source),
-          filter: RequestFilter(constraints: source["spec"]["matchConstraints"]), bindings: bindings
-        )
-      }
-    }
-    parameters = PolicyParameters(cache: cache, scheme: scheme, find: find)
-    self.scheme = scheme
-    self.find = find
-    self.authorizer = authorizer
-    self.logger = logger
+      context.cache, "/registry/validatingadmissionpolicybindings/", "/registry/validatingadmissionpolicies/"
+    ) { BoundPolicy.all(bindings: $0[0], policies: $0[1], compile: AdmissionPolicy.init) }
   }
 
   /// Judges what is about to be written.
@@ -87,13 +55,13 @@ final class AdmissionPolicies: Sendable {
       !bound.isEmpty
     else { return }
     let request = request()
-    let versions = scheme().versions(of: resource)
+    let (versions, find) = (context.scheme().versions(of: resource), context.find)
     var refusal: StatusError?
     for one in bound {
       guard let version = try await one.filter.version(for: request, of: versions, find) else {
         continue
       }
-      var facts = request.facts(in: version, authorizer)
+      var facts = try await context.converter.converted(request, to: version).facts(in: version, context.authorizer)
       facts.namespace = try await request.namespaceObject(find) ?? .null
       for binding in one.bindings {
         guard try await binding.filter.version(for: request, of: versions, find) != nil else {
@@ -112,7 +80,7 @@ final class AdmissionPolicies: Sendable {
     _ binding: PolicyBinding, _ warnings: Warnings?
   ) async throws(StatusError) -> StatusError? {
     let parameters: [Value]
-    switch try await self.parameters.find(for: policy, binding, request) {
+    switch try await context.parameters.find(policy.parameterKind, binding, request) {
     case .found(let found): parameters = found
     case .wrong(let message, let isPolicy):
       if policy.ignoresFailures { return nil }
@@ -137,7 +105,7 @@ final class AdmissionPolicies: Sendable {
           ]
           RequestAudit.current?.annotate(
             "validation.policy.admission.k8s.io/validation_failure", Value.array([failure]).jsonString)
-          logger.notice(
+          context.logger.notice(
             "validation failed for \(subject): \(denial.message)",
             metadata: [
               "resource": "\(request.resource.groupResource)", "name": "\(request.name)",
@@ -150,31 +118,6 @@ final class AdmissionPolicies: Sendable {
       }
     }
     return refusal
-  }
-}
-
-/// Where a policy applies, and what happens where it isn't kept.
-struct PolicyBinding: Sendable {
-  let name: String
-  let policy: String
-  let filter: RequestFilter
-  /// Which objects the policy is configured by; null for none.
-  let parameters: Value
-  let actions: [String]
-  let denies: Bool
-  let warns: Bool
-  let audits: Bool
-
-  init(_ binding: Value) {
-    let spec = binding["spec"]
-    name = binding["metadata"]["name"].string ?? ""
-    policy = spec["policyName"].string ?? ""
-    filter = RequestFilter(constraints: spec["matchResources"])
-    parameters = spec["paramRef"]
-    actions = spec["validationActions"].strings
-    denies = actions.contains("Deny")
-    warns = actions.contains("Warn")
-    audits = actions.contains("Audit")
   }
 }
 

@@ -16,10 +16,11 @@ struct PolicyParameters: Sendable {
   let scheme: @Sendable () -> Scheme
   let find: Admission.Find
 
+  /// - Parameter kind: the policy's `paramKind`.
   func find(
-    for policy: AdmissionPolicy, _ binding: PolicyBinding, _ request: AdmissionRequest
+    _ kind: GroupVersionKind?, _ binding: PolicyBinding, _ request: AdmissionRequest
   ) async throws(StatusError) -> Outcome {
-    guard let kind = policy.parameterKind else { return .found([.null]) }
+    guard let kind else { return .found([.null]) }
     guard let resource = scheme().resource(for: kind), resource.isStored else {
       return .wrong(
         "failed to find resource referenced by paramKind: '\(kind)'", isPolicy: true)

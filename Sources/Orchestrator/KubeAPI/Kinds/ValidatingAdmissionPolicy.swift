@@ -28,73 +28,15 @@ struct ValidatingAdmissionPolicyStrategy: ResourceStrategy {
   // MARK: Validation
 
   func validate(_ policy: Value) -> [FieldError] {
-    let (spec, path) = (policy["spec"], FieldPath("spec"))
-    var errors: [FieldError] = []
-    let policies = ["Fail", "Ignore"]
-    if let word = spec["failurePolicy"].string, !policies.contains(word) {
-      errors.append(.notSupported(path.child("failurePolicy"), .string(word), policies))
-    }
-    if !spec["paramKind"].isNull {
-      errors += problems(ofKind: spec["paramKind"], path.child("paramKind"))
-    }
-    let constraints = path.child("matchConstraints")
-    if spec["matchConstraints"].isNull {
-      errors.append(.required(constraints))
-    } else {
-      errors += MatchResources.problems(spec["matchConstraints"], constraints)
-      if spec["matchConstraints"]["resourceRules"].isEmpty {
-        errors.append(.required(constraints.child("resourceRules")))
-      }
-    }
-    errors += MatchConditions.problems(
-      spec["matchConditions"], path.child("matchConditions"),
-      hasParameters: !spec["paramKind"].isNull)
-    return errors + problems(ofExpressions: policy, path)
-  }
-
-  private func problems(ofKind kind: Value, _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = []
-    let (version, name) = (path.child("apiVersion"), path.child("kind"))
-    let text = kind["apiVersion"].string ?? ""
-    if text.isEmpty {
-      errors.append(.required(version))
-    } else if let parsed = GroupVersion(apiVersion: text) {
-      let group = parsed.group.isEmpty ? [] : Names.subdomainProblems(parsed.group)
-      errors += [
-        (parsed.group, group), (parsed.version, Names.serviceNameProblems(parsed.version)),
-      ]
-      .filter { !$0.1.isEmpty }
-      .map { .invalid(version, .string($0.0), $0.1.joined(separator: ",")) }
-    } else {
-      errors.append(
-        .invalid(version, .string(text), "unexpected GroupVersion string: \(text)"))
-    }
-    guard let text = kind["kind"].string, !text.isEmpty else { return errors + [.required(name)] }
-    let problems = Names.serviceNameProblems(text.lowercased())
-    if !problems.isEmpty {
-      errors.append(
-        .invalid(
-          name, .string(text),
-          "may have mixed case, but should otherwise match: \(problems.joined(separator: ","))"))
-    }
-    return errors
+    let compiled = AdmissionPolicy(policy)
+    return PolicyValidation.problems(ofSpec: policy["spec"], variables: compiled.variables)
+      + problems(ofExpressions: compiled, policy["spec"], FieldPath("spec"))
   }
 
   // MARK: Expressions
 
-  private func problems(ofExpressions policy: Value, _ path: FieldPath) -> [FieldError] {
-    let (spec, compiled) = (policy["spec"], AdmissionPolicy(policy))
+  private func problems(ofExpressions compiled: AdmissionPolicy, _ spec: Value, _ path: FieldPath) -> [FieldError] {
     var errors: [FieldError] = []
-    for (index, (name, expression)) in compiled.variables.enumerated() {
-      let path = path.child("variables").index(index)
-      if name.trimmed.isEmpty {
-        errors.append(.required(path.child("name"), "name is not specified"))
-      } else if !FieldEscape.isName(name) {
-        errors.append(
-          .invalid(path.child("name"), .string(name), "name is not a valid CEL identifier"))
-      }
-      errors += expression.problems(path.child("expression"), "expression is not specified")
-    }
     let (validations, annotations) = (path.child("validations"), path.child("auditAnnotations"))
     if compiled.validations.isEmpty, compiled.annotations.isEmpty {
       return errors
@@ -154,22 +96,5 @@ struct ValidatingAdmissionPolicyStrategy: ResourceStrategy {
       errors.append(.notSupported(path.child("reason"), source["reason"], Self.reasons))
     }
     return errors
-  }
-}
-
-extension AdmissionExpression {
-  /// What is wrong with an expression that somebody writes.
-  ///
-  /// - Parameters:
-  ///   - missing: what is said where there is none.
-  ///   - limit: its greatest length in bytes.
-  fileprivate func problems(
-    _ path: FieldPath, _ missing: String, limit: Int = .max
-  ) -> [FieldError] {
-    if source.trimmed.isEmpty { return [.required(path, missing)] }
-    if source.utf8.count > limit {
-      return [.required(path, "must not exceed \(limit) bytes in length")]
-    }
-    return problem.map { [.invalid(path, .string(source), $0)] } ?? []
   }
 }

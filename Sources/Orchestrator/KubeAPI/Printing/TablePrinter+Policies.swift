@@ -1,16 +1,19 @@
 extension TablePrinter {
-  static let admissionPolicy = TablePrinter(columns: [
-    .name,
-    Column("Validations", type: "integer", description: "How many expressions must be true."),
-    Column("ParamKind", description: "The kind of what it is configured by."), .age,
-  ]) { object, now in
-    let kind = object["spec"]["paramKind"]
-    return [
-      Cell.name(object), Value(object["spec"]["validations"].elements.count),
-      kind.isNull
-        ? "<unset>" : Value("\(kind["apiVersion"].string ?? "")/\(kind["kind"].string ?? "")"),
-      Cell.age(object, now),
-    ]
+  static let admissionPolicy = policy(counting: "Validations", "How many expressions must be true.")
+  static let mutatingPolicy = policy(counting: "Mutations", "How many changes it makes.")
+
+  private static func policy(counting list: String, _ description: String) -> TablePrinter {
+    TablePrinter(columns: [
+      .name, Column(list, type: "integer", description: description),
+      Column("ParamKind", description: "The kind of what it is configured by."), .age,
+    ]) { object, now in
+      let kind = object["spec"]["paramKind"]
+      return [
+        Cell.name(object), Value(object["spec"][list.lowercased()].elements.count),
+        kind.isNull ? "<unset>" : Value("\(kind["apiVersion"].string ?? "")/\(kind["kind"].string ?? "")"),
+        Cell.age(object, now),
+      ]
+    }
   }
 
   static let admissionPolicyBinding = TablePrinter(columns: [
