@@ -46,6 +46,12 @@ public enum YAML {
     (try? Yams.serialize(node: node(of: value))) ?? ""
   }
 
+  /// To other readers of YAML 1.1 `12:30` is a number to the base of 60, and `2001-01-01` a time.
+  private static func isTimeToOthers(_ text: String) -> Bool {
+    if text.contains(":"), text.utf8.allSatisfy("0123456789:_.+-".utf8.contains) { return true }
+    return text.first?.isNumber == true && Node(text, .implicit, .plain).timestamp != nil
+  }
+
   private static func node(of value: Value) -> Node {
     switch value {
     case .null: return Node("null", Tag(.null))
@@ -53,11 +59,8 @@ public enum YAML {
     case .integer(let number): return Node(String(number), Tag(.int))
     case .double: return Node(value.jsonString, Tag(.float))
     case .string(let text):
-      // To other readers of YAML 1.1 more texts are numbers or times: `12:30`, `2001-01-01`.
-      let looksNumeric = text.utf8.allSatisfy { "0123456789:_.+-".utf8.contains($0) }
       let isPlainText =
-        !looksNumeric && text != "<<" && text != "=" && YAMLScalar.plain(text).string != nil
-        && Node(text, .implicit, .plain).timestamp == nil
+        text != "<<" && text != "=" && YAMLScalar.plain(text).string != nil && !isTimeToOthers(text)
       let style: Node.Scalar.Style =
         text.contains("\n") ? .literal : isPlainText ? .any : .doubleQuoted
       return Node(text, Tag(.str), style)

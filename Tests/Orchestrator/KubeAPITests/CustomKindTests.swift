@@ -291,7 +291,7 @@ import Testing
     #expect(decoded.value["template"]["more"] == 1)
     let errors = schema.validate(decoded.value, .root).map(\.description)
     #expect(errors.count == 2)
-    #expect(errors.first == "template.apiVersion: Required value: must not be empty")
+    #expect(errors.first == "template.apiVersion: Required value")
     #expect(errors.last?.hasPrefix("template.metadata.labels: Invalid value: \"b c\"") == true)
     #expect(schema.validate(["template": ["apiVersion": "v1", "kind": "Pod", "metadata": 1]], .root).count == 1)
   }

@@ -2,7 +2,11 @@
 public enum MergePatch {
   /// - Throws: 400 if the patch is not an object.
   public static func apply(_ patch: Value, to original: Value) throws(PatchError) -> Value {
-    guard case .object = patch else { throw .malformed("Invalid JSON Patch") }
+    guard case .object = patch else {
+      throw .malformed(
+        "error decoding patch: json: cannot unmarshal \(patch.jsonTypeName) into Go value of type "
+          + "map[string]interface {}")
+    }
     var result = original
     merge(patch, into: &result)
     return result
