@@ -50,7 +50,7 @@ struct AuditTests {
       "rules: [{level: None, verbs: get}]": "rules[0].verbs: must be a list",
       "omitStages: [Late]": "omitStages[0]: must be RequestReceived",
       "rules: [{level: None, nonResourceURLs: ['/a*b']}]": "only at its end",
-      "rules: [{level: None, nonResourceURLs: [/a], namespaces: [n]}]": "a rule is either",
+      "rules: [{level: None, nonResourceURLs: [/a], namespaces: [a]}]": "a rule is either",
     ]
     for (text, expected) in cases {
       let message = #expect(throws: ConfigurationError.self) { try policy(text) }?.description ?? ""
