@@ -23,12 +23,14 @@ struct Registry: Sendable {
     lister = ObjectLister(reader: reader)
     writer = StoreWriter(scheme: scheme, store: store, cache: cache, converter: converter)
 
+    Admission.lendTimeZones()
     let plugins = Admission(reader: reader, tolerations: tolerations, givesServiceAccounts: givesServiceAccounts)
     let dynamicAdmission = DynamicAdmission(
       webhooks: AdmissionWebhooks(
         cache: cache, scheme: scheme, find: plugins.find, authorizer: roles, client: client, converter: converter,
         environment: environment, logger: logger),
-      policies: AdmissionPolicies(cache: cache, scheme: scheme, find: plugins.find, authorizer: roles, logger: logger),
+      policies: PolicyContext(
+        cache: cache, scheme: scheme, find: plugins.find, authorizer: roles, converter: converter, logger: logger),
       plugins: plugins, random: environment.random)
     let allocator = ServiceAllocator(allocation: allocation, store: store, cache: cache, random: environment.random)
     admission = AdmissionChain(

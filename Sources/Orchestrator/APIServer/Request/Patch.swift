@@ -1,6 +1,5 @@
 import HTTPServer
 import KubeAPI
-import KubeYAML
 
 /// A patch as a client sent it.
 struct Patch: Sendable {
@@ -18,12 +17,9 @@ struct Patch: Sendable {
       throw .unsupportedMediaType(Self.mediaTypes)
     }
     self.kind = kind
-    let isJSON = request.body.first { ![0x20, 0x0A, 0x0D, 0x09].contains($0) } == UInt8(ascii: "{")
-    if kind == .apply, !isJSON {
-      do throws(YAML.Failure) { value = try YAML.parse(request.body) } catch {
-        throw .badRequest("error decoding YAML: \(error.message)")
-      }
-      duplicates = []
+    if kind == .apply {
+      let parsed = try Value.Parsed(yamlOf: request)
+      (value, duplicates) = (parsed.value, parsed.duplicates)
       return
     }
     do throws(JSONError) {

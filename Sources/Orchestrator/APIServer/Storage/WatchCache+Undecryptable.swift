@@ -9,6 +9,7 @@ extension WatchCache {
     SchemeSource.definitions, Aggregation.prefix, "/registry/mutatingwebhookconfigurations/",
     "/registry/validatingwebhookconfigurations/", "/registry/validatingadmissionpolicies/",
     "/registry/validatingadmissionpolicybindings/", "/registry/resourcequotas/", "/registry/limitranges/",
+    "/registry/mutatingadmissionpolicies/", "/registry/mutatingadmissionpolicybindings/",
   ]
 
   var hasUndecryptable: Bool { state.withLock { !$0.undecryptable.isEmpty } }

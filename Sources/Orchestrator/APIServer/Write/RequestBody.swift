@@ -1,6 +1,5 @@
 import HTTPServer
 import KubeAPI
-import KubeYAML
 
 /// An object as a client sent it: read, checked for its kind, brought into its schema's form.
 struct RequestBody: Sendable {
@@ -31,12 +30,7 @@ struct RequestBody: Sendable {
       } catch {
         throw .badRequest(error.message)
       }
-    case "application/yaml":
-      do throws(YAML.Failure) {
-        return Value.Parsed(value: try YAML.parse(request.body), duplicates: [])
-      } catch {
-        throw .badRequest(error.message)
-      }
+    case "application/yaml": return try Value.Parsed(yamlOf: request)
     default:
       throw .unsupportedMediaType(mediaTypes)
     }

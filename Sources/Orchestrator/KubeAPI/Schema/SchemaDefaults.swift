@@ -207,6 +207,11 @@ extension SchemaDefaults {
       ("matchPolicy", "Equivalent"), ("namespaceSelector", [:]), ("objectSelector", [:]),
     ],
     "admissionregistration.v1.ValidatingAdmissionPolicySpec": [("failurePolicy", "Fail")],
+    "admissionregistration.v1beta1.NamedRuleWithOperations": [("scope", "*")],
+    "admissionregistration.v1beta1.MatchResources": [
+      ("matchPolicy", "Equivalent"), ("namespaceSelector", [:]), ("objectSelector", [:]),
+    ],
+    "admissionregistration.v1beta1.MutatingAdmissionPolicySpec": [("failurePolicy", "Fail")],
     "admissionregistration.v1.ServiceReference": [("port", 443)],
     "apiextensions.v1.ServiceReference": [("port", 443)],
     "apiregistration.v1.ServiceReference": [("port", 443)],

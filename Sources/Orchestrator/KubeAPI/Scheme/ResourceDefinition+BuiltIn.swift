@@ -4,7 +4,7 @@ extension ResourceDefinition {
   /// The built-in kinds, in discovery's order.
   public static let builtIn: [ResourceDefinition] =
     core + apps + autoscaling + batch + others + networking + access + storageClasses
-    + storageDrivers + webhooks + [runtimeClass] + devices + flowControl + [apiService]
+    + storageDrivers + webhooks + mutatingPolicies + [runtimeClass] + devices + flowControl + [apiService]
 
   static let readAndWrite = ["get", "patch", "update"]
 

@@ -116,7 +116,8 @@ enum StructuredMerge {
 
     private mutating func visit(_ items: [Value], _ shape: MergeShape, _ path: String) {
       if shape.listType == .atomic {
-        noteAtomic(path)
+        // A list of which no schema knows may be set.
+        if shape.form == .list { noteAtomic(path) }
         for (index, item) in items.enumerated() { visit(item, shape.element, "\(path)[\(index)]") }
         return
       }
