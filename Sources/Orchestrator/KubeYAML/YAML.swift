@@ -60,7 +60,7 @@ public enum YAML {
     case .double: return Node(value.jsonString, Tag(.float))
     case .string(let text):
       let isPlainText =
-        text != "<<" && text != "=" && YAMLScalar.plain(text).string != nil && !isTimeToOthers(text)
+        !["<<", "=", "y", "Y", "n", "N"].contains(text) && YAMLScalar.plain(text).string != nil && !isTimeToOthers(text)
       let style: Node.Scalar.Style =
         text.contains("\n") ? .literal : isPlainText ? .any : .doubleQuoted
       return Node(text, Tag(.str), style)

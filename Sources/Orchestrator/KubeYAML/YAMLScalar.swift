@@ -5,9 +5,10 @@ enum YAMLScalar {
   /// What `!!` stands for.
   static let prefix = "tag:yaml.org,2002:"
 
+  /// `y` and `n` are missing: they are booleans to kubectl, but earlier releases took them as texts.
   private static let words: [String: Value] = {
     let meanings: [(value: Value, spellings: String)] = [
-      (true, "y Y yes Yes YES true True TRUE on On ON"), (false, "n N no No NO false False FALSE off Off OFF"),
+      (true, "yes Yes YES true True TRUE on On ON"), (false, "no No NO false False FALSE off Off OFF"),
       (.null, "~ null Null NULL"), (.double(.nan), ".nan .NaN .NAN"),
       (.double(.infinity), ".inf .Inf .INF +.inf +.Inf +.INF"), (.double(-.infinity), "-.inf -.Inf -.INF"),
     ]

@@ -7,7 +7,7 @@ import Testing
   @Test(
     "is read as Kubernetes reads it",
     arguments: [
-      ("[y, N, on, oN, 'y', ~, nULL]", #"[true,false,true,"oN","y",null,"nULL"]"#),
+      ("[y, N, on, oN, 'y', ~, nULL]", #"["y","N",true,"oN","y",null,"nULL"]"#),
       (
         "[010, 08, 0x1F, -0b11, 1_000, _1, 1.0, .5, 1e3, 0x1p3, 0x-1]",
         #"[8,8,31,-3,1000,"_1",1,0.5,1000,"0x1p3","0x-1"]"#
