@@ -24,13 +24,12 @@ struct SchedulerCommand: AsyncParsableCommand {
   @OptionGroup var component: ComponentOptions
   @OptionGroup var election: ElectionOptions
   @OptionGroup var metrics: MetricsOptions
+  @OptionGroup var port: SecurePortFlags
 
   func run() async throws {
     let election = try election.settings(PodScheduler.election)
     let (client, log) = try component.connect(as: "scheduler")
-    // As long as the process.
-    let address = metrics.metricsBindAddress ?? "127.0.0.1:10259"
-    Task { await MetricsPort.serve(address, log: log) }
+    try await port.start(usual: 10_259, metrics: metrics, client: client, log: log)
     await component.runUntilStopped {
       await PodScheduler(
         client: client, identity: ComponentOptions.identity, election: election, log: log
@@ -53,11 +52,14 @@ struct ControllersCommand: AsyncParsableCommand {
       Several may run; the one that holds the Lease kube-system/kube-controller-manager works.
 
         martlet controllers --kubeconfig martlet-data/controller-manager.kubeconfig
-      """)
+      """,
+    aliases: ["controller-manager"])
 
   @OptionGroup var component: ComponentOptions
   @OptionGroup var election: ElectionOptions
   @OptionGroup var metrics: MetricsOptions
+  @OptionGroup var port: SecurePortFlags
+  @OptionGroup var flags: ControllerFlags
   @OptionGroup var monitoring: NodeMonitoringFlags
   @OptionGroup var signing: SigningFlags
   @OptionGroup var podCIDRs: PodCIDRFlags
@@ -74,10 +76,9 @@ struct ControllersCommand: AsyncParsableCommand {
     let podCIDRAllocator = try podCIDRs.allocator()
     let loadBalancer = try loadBalancer.settings()
     let (client, log) = try component.connect(as: "controllers")
-    let address = metrics.metricsBindAddress ?? "127.0.0.1:10257"
-    Task { await MetricsPort.serve(address, log: log) }
-    // The authority by which this process trusts the API server is the one that pods get, too.
-    let certificates = component.kubeconfig.flatMap { try? Kubeconfig(path: $0).authorityPEM }
+    let certificates = try flags.rootCertificates(kubeconfig: component.kubeconfig)
+    let accounts = ControllerAccounts { [component] in try component.configuration(component.kubeconfig ?? "") }
+    try await port.start(usual: 10_257, metrics: metrics, client: client, log: log)
     // Not only by the leader: the folder is this machine's own.
     let manifests = manifestsDir.map { directory in
       Task { await ManifestController(directory: directory, client: client, log: log).run() }
@@ -86,9 +87,9 @@ struct ControllersCommand: AsyncParsableCommand {
     await component.runUntilStopped {
       await ControllerManager(
         client: client, identity: ComponentOptions.identity, election: election,
-        rootCertificates: certificates.map { String(decoding: $0, as: UTF8.self) },
-        monitoring: monitoring, authority: authority, podCIDRAllocator: podCIDRAllocator, loadBalancer: loadBalancer,
-        log: log
+        rootCertificates: certificates, monitoring: monitoring, authority: authority,
+        podCIDRAllocator: podCIDRAllocator, loadBalancer: loadBalancer,
+        accounts: flags.useServiceAccountCredentials ? accounts : nil, log: log
       ).run()
     }
   }
@@ -140,10 +141,12 @@ struct ElectionOptions: ParsableArguments {
 
   /// Kubernetes' boolean flags stand alone or with a value behind `=`; the parser wants a value.
   static func normalise(_ arguments: [String]) -> [String] {
-    guard ["scheduler", "controllers", "apiserver"].contains(arguments.first) else { return arguments }
+    let commands = ["scheduler", "controllers", "controller-manager", "apiserver"]
+    guard commands.contains(arguments.first ?? "") else { return arguments }
     let booleans = [
       "--leader-elect", "--allocate-node-cidrs", "--load-balancer", "--audit-log-compress",
       "--encryption-provider-config-automatic-reload", "--service-account-extend-token-expiration",
+      "--use-service-account-credentials", "--anonymous-auth", "--enable-bootstrap-token-auth",
     ]
     return arguments.map { booleans.contains($0) ? $0 + "=true" : $0 }
   }
@@ -185,12 +188,9 @@ struct ComponentOptions: ParsableArguments {
     let log = try logger(for: name)
     let servers = try servers()
     do {
-      var configuration = try Kubeconfig(path: path)
+      let known = try configuration(path)
       let file = serverFile.map(ServerFile.init(path:))
-      let all = file?.servers(after: servers) ?? servers
-      if !all.isEmpty { configuration.servers = all }
-      let client = try APIClient(configuration, userAgent: "martlet-\(name)")
-      let known = configuration
+      let client = try APIClient(known, userAgent: "martlet-\(name)")
       // As long as the process.
       Task {
         guard let file else { return await client.follow(path, known: known, servers: servers, log: log) }
@@ -200,6 +200,15 @@ struct ComponentOptions: ParsableArguments {
     } catch {
       throw StartFailure("\(error)")
     }
+  }
+
+  /// A kubeconfig as it is now, with the servers that the flags name.
+  func configuration(_ path: String) throws -> Kubeconfig {
+    var configuration = try Kubeconfig(path: path)
+    let servers = try servers()
+    let all = serverFile.map { ServerFile(path: $0).servers(after: servers) } ?? servers
+    if !all.isEmpty { configuration.servers = all }
+    return configuration
   }
 
   private func servers() throws -> [Kubeconfig.Server] {

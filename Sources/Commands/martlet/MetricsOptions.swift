@@ -42,7 +42,7 @@ enum MetricsPort {
     }
   }
 
-  private static func answer(_ path: String) -> HTTPResponse {
+  static func answer(_ path: String) -> HTTPResponse {
     switch path {
     case "/metrics":
       HTTPResponse(

@@ -1,0 +1,47 @@
+import KubeAPI
+import KubeClient
+
+/// Writes into each ClusterRole with an `aggregationRule` the rules of the roles that it selects.
+/// Source: Kubernetes, "Using RBAC Authorization", aggregated ClusterRoles.
+struct RoleAggregationController: Sendable {
+  private let reconciler: Reconciler<ObjectKey>
+
+  private static let type = ResourceType(
+    GroupVersionKind(group: "rbac.authorization.k8s.io", version: "v1", kind: "ClusterRole"), plural: "clusterroles",
+    isNamespaced: false)
+
+  init(_ context: ControllerContext) {
+    // One key for all roles: any of them may join any other.
+    let (queue, roles) = (WorkQueue<ObjectKey>(), context.informer(Self.type))
+    reconciler = Reconciler(name: "clusterrole-aggregation", queue: queue, workers: 1, log: context.log) { _ in
+      var failure: (any Error)?
+      for role in Self.changes(among: roles.list()) {
+        // One that is refused must not hold up the others.
+        do { try await context.client.update(Self.type, role) } catch { failure = error }
+      }
+      if let failure { throw failure }
+    }
+    roles.addHandler { _ in queue.add(ObjectKey(namespace: "", name: "all")) }
+  }
+
+  func run() async { await reconciler.run() }
+
+  /// The roles whose rules are out of date, as they should be: by selector, then by name, each rule once.
+  static func changes(among roles: [Value]) -> [Value] {
+    let roles = roles.sorted { ObjectKey($0) < ObjectKey($1) }
+    return roles.compactMap { role in
+      guard role.has("aggregationRule") else { return nil }
+      var rules: [Value] = []
+      for selector in role["aggregationRule"]["clusterRoleSelectors"].elements {
+        guard let selector = try? LabelSelector(object: selector) else { continue }
+        for other in roles where ObjectKey(other) != ObjectKey(role) && selector.matches(AnyObjectView(other).labels) {
+          for rule in other["rules"].elements where !rules.contains(rule) { rules.append(rule) }
+        }
+      }
+      guard rules != role["rules"].elements else { return nil }
+      var changed = role
+      changed["rules"] = .array(rules)
+      return changed
+    }
+  }
+}
