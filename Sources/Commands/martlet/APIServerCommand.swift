@@ -145,7 +145,8 @@ struct APIServerCommand: AsyncParsableCommand {
     }
     _ = try keyPair(etcdCertfile, etcdKeyfile, flags: "--etcd-certfile and --etcd-keyfile")
     let files = [
-      identity.tlsCertFile, identity.clientCaFile, identity.serviceAccountSigningKeyFile, peers.kubeletClientCertificate,
+      identity.tlsCertFile, identity.clientCaFile, identity.serviceAccountSigningKeyFile,
+      peers.kubeletClientCertificate,
     ]
     let directory = dataDir ?? identity.certDir ?? (files.contains(nil) ? "martlet-apiserver" : nil)
     var configuration = KubeAPIServer.Configuration(dataDirectory: directory, storeEndpoints: endpoints)

@@ -146,7 +146,7 @@ struct ElectionOptions: ParsableArguments {
     let booleans = [
       "--leader-elect", "--allocate-node-cidrs", "--load-balancer", "--audit-log-compress",
       "--encryption-provider-config-automatic-reload", "--service-account-extend-token-expiration",
-      "--use-service-account-credentials", "--anonymous-auth", "--enable-bootstrap-token-auth",
+      "--use-service-account-credentials", "--anonymous-auth", "--enable-bootstrap-token-auth", "--allow-privileged",
     ]
     return arguments.map { booleans.contains($0) ? $0 + "=true" : $0 }
   }

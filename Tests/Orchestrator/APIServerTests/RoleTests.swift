@@ -17,6 +17,20 @@ struct RoleTests {
 
   private func rules(_ verb: String) -> Value { [["apiGroups": [""], "resources": ["birds"], "verbs": [Value(verb)]]] }
 
+  @Test("give a node what its pods name, but nothing by a mirror pod, which it makes itself")
+  func podReferences() {
+    var pod: Value = ["metadata": ["name": "p"]]
+    pod["spec"]["volumes"] = [
+      ["name": "a", "csi": ["nodePublishSecretRef": ["name": "mount"]]], ["name": "b", "ephemeral": [:]],
+    ]
+    pod["spec"]["resourceClaims"] = [["resourceClaimName": "gpu"]]
+    #expect(NodeAuthorizer.names(of: "secrets", in: pod) == ["mount"])
+    #expect(NodeAuthorizer.names(of: "persistentvolumeclaims", in: pod) == ["p-b"])
+    #expect(NodeAuthorizer.names(of: "resourceclaims", in: pod) == ["gpu"])
+    pod["metadata"]["annotations"][ServiceAccountAdmission.mirrorAnnotation] = "hash"
+    #expect(NodeAuthorizer.names(of: "secrets", in: pod).isEmpty)
+  }
+
   @Test("count as they are now, whichever of them has changed")
   func changes() async throws {
     let prefixes = ["clusterroles", "clusterrolebindings", "roles", "rolebindings"].map { "/registry/\($0)/" }

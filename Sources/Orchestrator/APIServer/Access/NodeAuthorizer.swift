@@ -2,8 +2,8 @@ import IngressRules
 import KubeAPI
 import Primitives
 
-/// Authorizes a request by the roles, and then by Kubernetes' Node authorizer: a node may use the objects that have to do
-/// with it. Whoever takes a machine over gets no others.
+/// Authorizes a request by the roles, and then by Kubernetes' Node authorizer: a node may use the objects that have to
+/// do with it. Whoever takes a machine over gets no others.
 ///
 /// | resource | verbs | only |
 /// |---|---|---|

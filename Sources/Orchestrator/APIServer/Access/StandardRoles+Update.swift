@@ -18,8 +18,8 @@ extension StandardRoles {
   /// The roles for people. Each gathers its rules from `system:aggregate-to-` and its name.
   static let gathering = ["admin", "edit", "view"]
 
-  /// The role that takes over the rules which an earlier release kept in one of `gathering` itself. Aggregation replaces
-  /// those, and what people added to them or took away must last.
+  /// The role that takes over the rules which an earlier release kept in one of `gathering` itself. Aggregation
+  /// replaces those, and what people added to them or took away must last.
   ///
   /// - Parameter wanted: the standard role `system:aggregate-to-...`.
   static func successor(of earlier: Value, as wanted: Value) -> Value {

@@ -5,6 +5,7 @@ import Primitives
 struct TokenAuthenticator: Sendable {
   let tokens: ServiceAccountTokens
   let reader: ObjectReader
+  let pipeline: WritePipeline
   let now: @Sendable () -> Timestamp
   let acceptsBootstrapTokens: Bool
 
@@ -38,6 +39,7 @@ struct TokenAuthenticator: Sendable {
         guard let secret = try await reader.find("", "secrets", claims.namespace, name), Self.holds(secret, token),
           !AnyObjectView(account).isBeingDeleted
         else { return nil }
+        await noteUse(of: secret)
       }
       let user = UserInfo(claims)
       tokens.noteUse(of: claims, by: user, now: now())
@@ -53,6 +55,25 @@ struct TokenAuthenticator: Sendable {
     !AnyObjectView(secret).isBeingDeleted && secret["data"]["token"].string == Base64.encode(token.utf8)
       && secret["metadata"]["labels"]["kubernetes.io/legacy-token-invalid-since"].isEmpty
   }
+
+  /// Labels a legacy token's Secret with today's date, so that kube-controller-manager doesn't end the token. A write
+  /// that fails is made up for at the next use.
+  private func noteUse(of secret: Value) async {
+    let (label, today, view) = ("kubernetes.io/legacy-token-last-used", Self.day(of: now()), AnyObjectView(secret))
+    guard view.labels[label] != today,
+      let secrets = reader.scheme().resource(GroupResource(group: "", resource: "secrets")),
+      let old = try? await reader.stored(
+        at: secrets.storageKey(namespace: view.namespace, name: view.name), of: secrets)
+    else { return }
+    var used = old.value
+    used["metadata"]["labels"][label] = today
+    var options = WriteOptions()
+    options.fieldManager = "martlet-apiserver"
+    _ = try? await pipeline.update(old, to: used, of: secrets, subresource: "", options)
+  }
+
+  /// Such as `2026-01-31`.
+  static func day(of time: Timestamp) -> Value { Value(String(time.description.prefix(10))) }
 
   /// Whether an object should have been gone for a minute: what holds it keeps its tokens no longer.
   private func isLongGone(_ object: Value) -> Bool {

@@ -2,8 +2,8 @@ import Foundation
 import HTTPServer
 import KubeAPI
 
-/// The certificates and keys that an API server works with: the files that its flags name, and for the rest those of its
-/// data directory.
+/// The certificates and keys that an API server works with: the files that its flags name, and for the rest those of
+/// its data directory.
 ///
 /// A server without a data directory has the named files alone, as kube-apiserver: no authority of its own whose
 /// certificates would count, and no administrator's token.

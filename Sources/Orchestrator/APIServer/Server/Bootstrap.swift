@@ -38,6 +38,7 @@ struct Bootstrap: Sendable {
   let authorityPEM: String?
   /// What servers of other groups read: see `ServerCredentials`.
   let extensionAuthentication: Value
+  let now: @Sendable () -> Timestamp
   let logger: Logger
 
   /// Tries until everything is there, then keeps the endpoints current until cancelled.
@@ -183,14 +184,21 @@ struct Bootstrap: Sendable {
         "spec": ["cidrs": [Value(serviceRange.description)]],
       ])
     try await StandardFlowControl.keep(reader: reader, pipeline: pipeline)
-    for version in Scheme.builtIn.groupVersions where version.group != APIServiceView.group {
-      let service = APIServiceView.local(version, isCustom: false)
-      if version.group == ResourceDefinition.metricsGroup {
-        try await removeEarlier(service)
-      } else {
-        try await ensure("\(APIServiceView.group)/v1", "apiservices", service)
-      }
+    // The metrics are served without an APIService: its name belongs to metrics-server, and Helm takes over no object.
+    let without = [APIServiceView.group, ResourceDefinition.metricsGroup]
+    for version in Scheme.builtIn.groupVersions where !without.contains(version.group) {
+      try await ensure(
+        "\(APIServiceView.group)/v1", "apiservices",
+        APIServiceView.local(version, isCustom: false))
     }
+    // kube-controller-manager takes legacy tokens for unused that were not used since.
+    try await ensure(
+      "v1", "configmaps", namespace: "kube-system",
+      [
+        "kind": "ConfigMap", "apiVersion": "v1",
+        "metadata": ["name": "kube-apiserver-legacy-service-account-token-tracking", "namespace": "kube-system"],
+        "data": ["since": TokenAuthenticator.day(of: now())],
+      ])
     try await put(
       "v1", "configmaps", namespace: "kube-system",
       [
@@ -198,17 +206,6 @@ struct Bootstrap: Sendable {
         "metadata": ["name": Value(StandardRoles.authentication), "namespace": "kube-system"],
         "data": extensionAuthentication,
       ])
-  }
-
-  /// The metrics are served without an APIService: its name belongs to metrics-server, and Helm takes over no object.
-  /// Earlier releases made one.
-  private func removeEarlier(_ service: Value) async throws(StatusError) {
-    let resource = try resource("\(APIServiceView.group)/v1", "apiservices")
-    let key = resource.storageKey(namespace: "", name: AnyObjectView(service).name)
-    guard let old = try await reader.stored(at: key, of: resource), APIServiceView(old.value).isLocal else { return }
-    do throws(StatusError) { _ = try await pipeline.remove(old, of: resource, options) } catch  where error.code < 500 {
-      logger.warning("the metrics' APIService can't be removed", metadata: ["error": "\(error.message)"])
-    }
   }
 
   private func hasStorageClass() async throws(StatusError) -> Bool {

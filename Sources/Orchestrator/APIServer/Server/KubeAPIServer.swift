@@ -197,7 +197,7 @@ public final class KubeAPIServer: Sendable {
         ServiceEndpoints(cache: cache), credential: credentials.frontProxyClient,
         random: environment.random))
     let tokenAuthenticator = TokenAuthenticator(
-      tokens: accountTokens, reader: registry.reader, now: environment.now,
+      tokens: accountTokens, reader: registry.reader, pipeline: registry.pipeline, now: environment.now,
       acceptsBootstrapTokens: configuration.acceptsBootstrapTokens)
     let authenticator = Authenticator(tokens: tokens, allowsAnonymous: configuration.allowsAnonymous) {
       await tokenAuthenticator.user(of: $0)
@@ -428,7 +428,7 @@ public final class KubeAPIServer: Sendable {
       health: health, address: address, port: listener.boundPort ?? configuration.port,
       publishesAddress: configuration.publishesAddress && isReachable,
       makesStandardObjects: configuration.makesStandardObjects, authorityPEM: credentials.pki?.authorityPEM,
-      extensionAuthentication: credentials.extensionAuthentication, logger: logger)
+      extensionAuthentication: credentials.extensionAuthentication, now: environment.now, logger: logger)
   }
 
   /// Serves until cancelled; then says for a while that it is about to stop, and drains.

@@ -11,7 +11,9 @@ import Testing
   .enabled(if: Peers.python != nil, "there is no Python; Scripts/prepare/fetch-peers sets it up"),
   .enabled(if: geteuid() == 0, "a network namespace needs root"))
 struct KubernetesComponentTests {
-  @Test("kube-scheduler, kube-controller-manager and kube-proxy work on our API server, and are refused nothing")
+  @Test(
+    "kube-scheduler, kube-controller-manager and kube-proxy work on our API server, and are refused nothing",
+    .enabled(if: access("/usr/sbin/iptables-save", X_OK) == 0, "kube-proxy needs iptables"))
   func theirParts() throws { try run("their_parts") }
 
   @Test("our scheduler and controllers work on kube-apiserver with its roles, which are ours")

@@ -7,6 +7,7 @@ import re
 import sys
 import tempfile
 
+
 from components_cluster import ADDRESS, NODE, Client, Cluster, until
 from ingress_cluster import run
 
@@ -35,7 +36,9 @@ def make_workloads(admin):
     admin.make("/api/v1/namespaces", "shop")
     until("the default account", lambda: admin.status(f"{CORE}/serviceaccounts/default") == 200)
     size = {"accessModes": ["ReadWriteOnce"], "storageClassName": "disks"}
-    admin.make("/api/v1/persistentvolumes", "disk", spec={**size, "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/d"}})
+    admin.make(
+        "/api/v1/persistentvolumes", "disk", spec={**size, "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/d"}}
+    )
     claim = {"metadata": {"name": "data"}, "spec": {**size, "resources": {"requests": {"storage": "1Gi"}}}}
     retention = {"persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete"}}
     admin.make(f"{APPS}/statefulsets", "db", spec=workload("db", volumeClaimTemplates=[claim], **retention))
@@ -105,7 +108,9 @@ def start_proxy(cluster):
     cluster.write("ca.crt", cluster.read("etc/kubernetes/pki/ca.crt"))
     kubeconfig = files["kubeconfig.conf"].replace("/var/run/secrets/kubernetes.io/serviceaccount", cluster.folder)
     cluster.write("kubeconfig.conf", kubeconfig)
-    text = files["config.conf"].replace("/var/lib/kube-proxy", cluster.folder).replace("maxPerCore: null", "maxPerCore: 0")
+    text = (
+        files["config.conf"].replace("/var/lib/kube-proxy", cluster.folder).replace("maxPerCore: null", "maxPerCore: 0")
+    )
     text = re.sub(r"(tcp\w+Timeout): null", r"\1: 0s", text).replace("oomScoreAdj: null", "oomScoreAdj: 0")
     assert "maxPerCore: 0" in text
     path = cluster.write("config.conf", text)
@@ -116,8 +121,8 @@ def check_strangers(cluster):
     """Who shows nothing learns that the server lives, and how to join with a token."""
     nobody, system = Client(), "/api/v1/namespaces/kube-system"
     status, answer = nobody.call("GET", "/api/v1/pods")
-    reason = 'pods is forbidden: User "system:anonymous" cannot list resource "pods" in API group "" at the cluster scope'
-    assert (status, answer["message"]) == (403, reason), answer
+    reason = 'User "system:anonymous" cannot list resource "pods" in API group "" at the cluster scope'
+    assert (status, answer["message"]) == (403, f"pods is forbidden: {reason}"), answer
     for path in ("/", "/api", "/apis", "/openapi/v2", "/metrics", "/openid/v1/jwks", f"{system}/configmaps"):
         assert nobody.status(path) == 403, path
     for path in ("/healthz", "/livez", "/version"):
@@ -140,6 +145,7 @@ def check_legacy_token(admin):
     until("the binding", lambda: holder.status(f"{APPS}/deployments/web/status") == 200)
     assert holder.status("/apis/metrics.k8s.io/v1beta1/namespaces/shop/pods") == 200
     assert holder.status(f"{CORE}/secrets") == 403
+    assert "kubernetes.io/legacy-token-last-used" in admin.must("GET", f"{CORE}/secrets/token")["metadata"]["labels"]
     admin.must("DELETE", f"{CORE}/secrets/token")
     until("the token's end", lambda: holder.status("/api") == 401)
 
@@ -150,7 +156,9 @@ def check_kubelet(admin, kubelet):
     kubelet.make(f"{storage}/csinodes", NODE, spec={"drivers": []})
     for node in (NODE, "other"):
         source = {"persistentVolumeName": "disk"}
-        admin.make(f"{storage}/volumeattachments", node, spec={"attacher": "a.example", "nodeName": node, "source": source})
+        admin.make(
+            f"{storage}/volumeattachments", node, spec={"attacher": "a.example", "nodeName": node, "source": source}
+        )
     for method, own, other in [
         ("GET", f"{storage}/csinodes/{NODE}", f"{storage}/csinodes/other"),
         ("GET", f"{storage}/volumeattachments/{NODE}", f"{storage}/volumeattachments/other"),
@@ -192,7 +200,11 @@ def standard_roles(client):
 def check_roles(cluster):
     """Before controllers have aggregated any."""
     store = "http://127.0.0.1:3379"
-    urls = (f"--listen-client-urls={store}", f"--advertise-client-urls={store}", "--listen-peer-urls=http://127.0.0.1:3380")
+    urls = (
+        f"--listen-client-urls={store}",
+        f"--advertise-client-urls={store}",
+        "--listen-peer-urls=http://127.0.0.1:3380",
+    )
     cluster.start("own-store", cluster.martlet, "store", "--data-dir=own-store", *urls)
     flags = (f"--etcd-servers={store}", "--data-dir=own", "--secure-port=7443", "--anonymous-auth=false")
     cluster.start("own", cluster.martlet, "apiserver", *flags)

@@ -49,7 +49,9 @@ class Client:
         if not hasattr(self.connections, "own"):
             self.connections.own = http.client.HTTPSConnection(*self.place, context=self.context, timeout=60)
         try:
-            self.connections.own.request(method, path, body and json.dumps(body), {"Content-Type": kind, **self.headers})
+            self.connections.own.request(
+                method, path, body and json.dumps(body), {"Content-Type": kind, **self.headers}
+            )
             response = self.connections.own.getresponse()
             text = response.read().decode()
         except OSError:
@@ -121,7 +123,9 @@ class Cluster:
             "--advertise-client-urls=https://127.0.0.1:2379", f"--cert-file={pki}/server.crt",
             f"--key-file={pki}/server.key", f"--trusted-ca-file={pki}/ca.crt", "--client-cert-auth=true")  # fmt: skip
         rules = [{"level": "Metadata", "omitStages": ["RequestReceived"]}]
-        policy = self.write("audit.json", json.dumps({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": rules}))
+        policy = self.write(
+            "audit.json", json.dumps({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": rules})
+        )
         self.start_part("kube-apiserver", is_ours, f"--audit-policy-file={policy}", "--audit-log-path=audit")
         self.wait_for("kube-apiserver", Client(), "/readyz")
 
@@ -153,7 +157,11 @@ class Cluster:
             while True:
                 if time.time() > beat + 5:
                     beat = time.time()
-                    ready = {"type": "Ready", "status": "True", "lastHeartbeatTime": time.strftime("%FT%TZ", time.gmtime())}
+                    ready = {
+                        "type": "Ready",
+                        "status": "True",
+                        "lastHeartbeatTime": time.strftime("%FT%TZ", time.gmtime()),
+                    }
                     status = {"conditions": [ready], "addresses": [{"type": "InternalIP", "address": ADDRESS}]}
                     kubelet.call("PATCH", f"/api/v1/nodes/{NODE}/status", {"status": status})
                 code, pods = kubelet.call("GET", f"/api/v1/pods?fieldSelector=spec.nodeName={NODE}")
@@ -167,7 +175,9 @@ class Cluster:
                         status = {"phase": "Running", "podIP": address, "podIPs": [{"ip": address}]}
                         status["conditions"] = [{"type": "Ready", "status": "True"}]
                         is_job = pod["spec"]["restartPolicy"] == "Never"
-                        kubelet.call("PATCH", path + "/status", {"status": {"phase": "Succeeded"} if is_job else status})
+                        kubelet.call(
+                            "PATCH", path + "/status", {"status": {"phase": "Succeeded"} if is_job else status}
+                        )
                 time.sleep(0.2)
 
         threading.Thread(target=serve, daemon=True).start()
