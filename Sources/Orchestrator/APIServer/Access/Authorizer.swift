@@ -79,9 +79,7 @@ struct ComponentAuthorizer: Authorizer {
       return Self.paths(for: user).contains { $0.allows(verb, path: info.path) }
         ? nil : "User \"\(user.name)\" cannot \(info.verb) path \"\(info.path)\""
     }
-    if info.verb == "create", Self.questions.contains(info.resource), Self.isBuiltIn(info), !user.isAnonymous {
-      return nil
-    }
+    if info.verb == "create", !user.isAnonymous, Self.questionRules.contains(where: { $0.allows(info) }) { return nil }
     // A component's own rights are all it ever has.
     if info.verb != "impersonate", rules(for: user).contains(where: { $0.allows(info) }) {
       return nil
@@ -113,16 +111,13 @@ struct ComponentAuthorizer: Authorizer {
   }
 
   /// What everybody may ask about themselves.
-  private static let questions: Set<String> = [
-    "selfsubjectaccessreviews", "selfsubjectreviews", "selfsubjectrulesreviews",
-  ]
+  private static let questionRules = StandardRoles.rules(of: "system:basic-user")
 
   func rules(of user: UserInfo, in namespace: String) -> [AccessRule] {
     if user.groups.contains("system:masters") { return AccessRule.everything }
-    let rules = rules(for: user) + [Rule(["create"], Self.questions)]
-    return rules.filter { $0.namespace == nil || $0.namespace == namespace }.map {
+    return rules(for: user).filter { $0.namespace == nil || $0.namespace == namespace }.map {
       AccessRule(verbs: $0.verbs, resources: $0.resources, names: $0.name.map { [$0] } ?? [])
-    } + Self.standardRules(of: user) + Self.paths(for: user)
+    } + Self.questionRules + Self.standardRules(of: user) + Self.paths(for: user)
   }
 
   /// What a machine may do that is to become a node.

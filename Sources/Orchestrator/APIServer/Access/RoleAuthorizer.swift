@@ -93,9 +93,9 @@ final class RoleAuthorizer: Authorizer {
   }
 
   func rules(of user: UserInfo, in namespace: String) -> [AccessRule] {
-    components.rules(of: user, in: namespace)
-      + grants(of: user).filter { $0.namespace == nil || $0.namespace == namespace }
-      .flatMap(\.rules)
+    let granted = grants(of: user).filter { $0.namespace == nil || $0.namespace == namespace }.flatMap(\.rules)
+    // Most fixed rights are those of standard roles, too.
+    return components.rules(of: user, in: namespace).filter { !$0.isCovered(by: granted) } + granted
   }
 
   /// Whether a write gives rights, and its author might not have them.

@@ -62,6 +62,8 @@ def make_workloads(admin):
     ]:
         until(f"{field} of {path}", lambda: admin.must("GET", path).get("status", {}).get(field) == wanted)
     assert {pod["spec"]["nodeName"] for pod in admin.items(f"{CORE}/pods?labelSelector=app=web")} == {NODE}
+    annotations = admin.must("GET", f"{APPS}/deployments/web")["metadata"]["annotations"]
+    assert annotations["deployment.kubernetes.io/revision"] == "1"
     slices = "/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices"
     until("endpoints", lambda: sum(len(one["endpoints"] or []) for one in admin.items(slices)) == 2)
     until("the end of a finished job", lambda: admin.status(f"{BATCH}/jobs/brief") == 404)
