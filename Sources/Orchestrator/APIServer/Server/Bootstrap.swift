@@ -302,7 +302,8 @@ struct Bootstrap: Sendable {
       do throws(StatusError) {
         try await ensure(apiVersion, "clusterroles", StandardRoles.successor(of: earlier, as: wanted))
       } catch  where error.code < 500 {
-        logger.warning("the rules of a role can't be moved", metadata: ["name": "\(name)", "error": "\(error.message)"])
+        logger.warning(
+          "the rules of a role can't be moved", metadata: ["name": "\(name)", "error": "\(error.message)"])
       }
     }
   }
