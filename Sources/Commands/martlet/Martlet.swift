@@ -74,14 +74,17 @@ enum EntryPoint {
     }
   }
 
-  /// What the process is to do. Started by the name of one of etcd's programs or of Kubernetes' API server, as through
-  /// a link, it does that one's work.
+  /// What the process is to do. Started by the name of one of etcd's programs or of Kubernetes' control plane, as
+  /// through a link, it does that one's work.
   private static func givenArguments() -> [String] {
     // Swift repairs text that is no UTF-8: another key would be written than the one that was meant.
     let given = (1..<max(1, Int(CommandLine.argc))).compactMap { CommandLine.unsafeArgv[$0] }.map { argument in
       String(argumentBytes: Array(UnsafeRawBufferPointer(start: argument, count: strlen(argument))))
     }
-    let parts = ["etcd": "store", "etcdctl": "ctl", "etcdutl": "util", "kube-apiserver": "apiserver"]
+    let parts = [
+      "etcd": "store", "etcdctl": "ctl", "etcdutl": "util", "kube-apiserver": "apiserver",
+      "kube-scheduler": "scheduler", "kube-controller-manager": "controllers",
+    ]
     guard let name = CommandLine.arguments.first?.split(separator: "/").last,
       let part = parts[String(name)]
     else { return given }

@@ -5,7 +5,9 @@ import PKI
 
 /// What all controllers of one process share: one cache a kind, one client, one voice.
 public final class ControllerContext: Sendable {
-  public let client: APIClient
+  /// The manager's own; see `ControllerAccounts`.
+  private let ownClient: APIClient
+  public var client: APIClient { ControllerAccounts.client ?? ownClient }
   public let events: EventRecorder
   public let log: Logger
   let informers: SharedInformers
@@ -28,7 +30,7 @@ public final class ControllerContext: Sendable {
     client: APIClient, rootCertificates: String? = nil, monitoring: NodeMonitoring = .init(),
     authority: CertificateAuthority? = nil, log: Logger
   ) {
-    self.client = client
+    ownClient = client
     self.rootCertificates = rootCertificates
     self.monitoring = monitoring
     self.authority = authority

@@ -11,6 +11,7 @@ public struct ControllerManager: Sendable {
   private let authority: CertificateAuthority?
   private let podCIDRAllocator: PodCIDRAllocator?
   private let loadBalancer: LoadBalancerSettings
+  private let accounts: ControllerAccounts?
   private let election: LeaderElection
   private let log: Logger
 
@@ -24,11 +25,12 @@ public struct ControllerManager: Sendable {
   ///   - identity: this process, unlike any other.
   ///   - podCIDRAllocator: assigns pod CIDRs to nodes; nil where they bring their own.
   ///   - rootCertificates: what pods are to trust when they call the API server, in PEM.
+  ///   - accounts: nil where all controllers act as `client`.
   public init(
     client: APIClient, identity: String, election: LeaderElection.Settings = Self.election,
     rootCertificates: String? = nil, monitoring: NodeMonitoring = NodeMonitoring(),
     authority: CertificateAuthority? = nil, podCIDRAllocator: PodCIDRAllocator? = nil,
-    loadBalancer: LoadBalancerSettings = LoadBalancerSettings(), log: Logger
+    loadBalancer: LoadBalancerSettings = LoadBalancerSettings(), accounts: ControllerAccounts? = nil, log: Logger
   ) {
     self.client = client
     self.rootCertificates = rootCertificates
@@ -36,6 +38,7 @@ public struct ControllerManager: Sendable {
     self.authority = authority
     self.podCIDRAllocator = podCIDRAllocator
     self.loadBalancer = loadBalancer
+    self.accounts = accounts
     self.log = log
     self.election = LeaderElection(election, identity: identity, client: client, log: log)
   }
@@ -44,44 +47,63 @@ public struct ControllerManager: Sendable {
   public func run() async {
     while !Task.isCancelled {
       let (client, certificates, log) = (client, rootCertificates, log)
-      await election.run { [monitoring, authority, podCIDRAllocator, loadBalancer] in
+      await election.run { [monitoring, authority, podCIDRAllocator, loadBalancer, accounts] in
         await Self.work(
           ControllerContext(
             client: client, rootCertificates: certificates, monitoring: monitoring,
-            authority: authority, log: log), podCIDRAllocator, loadBalancer)
+            authority: authority, log: log), podCIDRAllocator, loadBalancer, accounts)
       }
     }
   }
 
   private static func work(
-    _ context: ControllerContext, _ podCIDRAllocator: PodCIDRAllocator?, _ loadBalancer: LoadBalancerSettings
+    _ context: ControllerContext, _ podCIDRAllocator: PodCIDRAllocator?, _ loadBalancer: LoadBalancerSettings,
+    _ accounts: ControllerAccounts?
   ) async {
-    var controllers: [@Sendable () async -> Void] = [
-      DeploymentController(context).run, ReplicaSetController(context, context.informer(.replicaSets)).run,
-      ReplicaSetController(context, context.informer(.replicationControllers)).run,
-      DaemonSetController(context).run, StatefulSetController(context).run,
-      JobController(context).run, JobTTLController(context).run, CronJobController(context).run,
-      EndpointsController(context).run, EndpointSliceController(context).run,
-      EndpointSliceMirroringController(context).run, DisruptionController(context).run,
-      NamespaceController(context).run, ServiceAccountController(context).run, RootCertificateController(context).run,
-      CertificateController(context).run, NodeLifecycleController(context).run,
-      NodeTTLController(context).run,
-      TaintEvictionController(context).run, PodGarbageController(context).run,
-      VolumeController(context).run, EphemeralVolumeController(context).run,
-      AutoscalerController(context).run, ResourceQuotaController(context).run,
-      TokenSecretController(context).run,
-      LoadBalancerController(context, loadBalancer).run, NetworkPolicyController(context).run,
-      IngressController(context).run, BootstrapSigner(context).run, TokenCleaner(context).run,
+    var controllers: [(ControllerAccounts.Identity, @Sendable () async -> Void)] = [
+      ("deployment-controller", DeploymentController(context).run),
+      ("replicaset-controller", ReplicaSetController(context, context.informer(.replicaSets)).run),
+      ("replication-controller", ReplicaSetController(context, context.informer(.replicationControllers)).run),
+      ("daemon-set-controller", DaemonSetController(context).run),
+      ("statefulset-controller", StatefulSetController(context).run),
+      ("job-controller", JobController(context).run),
+      ("ttl-after-finished-controller", JobTTLController(context).run),
+      ("cronjob-controller", CronJobController(context).run),
+      ("endpoint-controller", EndpointsController(context).run),
+      ("endpointslice-controller", EndpointSliceController(context).run),
+      ("endpointslicemirroring-controller", EndpointSliceMirroringController(context).run),
+      ("disruption-controller", DisruptionController(context).run),
+      ("namespace-controller", NamespaceController(context).run),
+      ("service-account-controller", ServiceAccountController(context).run),
+      ("root-ca-cert-publisher", RootCertificateController(context).run),
+      ("certificate-controller", CertificateController(context).run),
+      ("node-controller", NodeLifecycleController(context).run),
+      ("ttl-controller", NodeTTLController(context).run),
+      ("node-controller", TaintEvictionController(context).run),
+      ("pod-garbage-collector", PodGarbageController(context).run),
+      ("persistent-volume-binder", VolumeController(context).run),
+      ("ephemeral-volume-controller", EphemeralVolumeController(context).run),
+      ("horizontal-pod-autoscaler", AutoscalerController(context).run),
+      ("resourcequota-controller", ResourceQuotaController(context).run),
+      ("service-controller", LoadBalancerController(context, loadBalancer).run),
+      ("clusterrole-aggregation-controller", RoleAggregationController(context).run),
+      ("bootstrap-signer", BootstrapSigner(context).run), ("token-cleaner", TokenCleaner(context).run),
+      (.manager, TokenSecretController(context).run), (.manager, NetworkPolicyController(context).run),
+      (.managerIfAllowed(group: "networking.k8s.io", resource: "ingressclasses"), IngressController(context).run),
     ]
-    if let podCIDRAllocator { controllers.append(PodCIDRController(context, podCIDRAllocator).run) }
+    if let podCIDRAllocator {
+      controllers.append(("node-controller", PodCIDRController(context, podCIDRAllocator).run))
+    }
     // Last, so that it shares the informers that the others have asked for.
     let garbage = GarbageCollector(context)
-    controllers.append(garbage.run)
+    controllers.append(("generic-garbage-collector", garbage.run))
     await withTaskGroup(of: Void.self) { [controllers] group in
       group.addTask { await garbage.runInformers() }
       group.addTask { await withTaskGroup(of: Void.self) { await context.informers.start(in: &$0) } }
       await waitForCaches(context)
-      for run in controllers { group.addTask { await run() } }
+      for (identity, run) in controllers {
+        group.addTask { if let accounts { await accounts.run(as: identity, context, run) } else { await run() } }
+      }
     }
   }
 

@@ -68,12 +68,7 @@ struct NamespaceController: Sendable {
     }
     var told = object
     if remains.tell(in: &told, now: .now) {
-      told = try await context.client.patch(
-        .namespaces, name: key.name, .merge,
-        [
-          "metadata": ["uid": Value(namespace.uid)],
-          "status": ["conditions": told["status"]["conditions"]],
-        ], subresource: "status")
+      told = try await context.client.update(.namespaces, told, subresource: "status")
     }
     if let refusal = remains.refusal { throw refusal }
     guard isEmpty else { return queue.add(key, after: pollInterval) }

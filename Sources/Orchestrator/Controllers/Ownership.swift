@@ -58,6 +58,13 @@ extension ControllerContext {
   /// Lets an object go as far as one finalizer is concerned, if it is still as it was judged.
   func remove(finalizer: String, from object: some ObjectView, _ type: ResourceType) async throws {
     do {
+      // Kubernetes' roles for the volumes' controllers may update, but not patch.
+      if type == .volumes || type == .volumeClaims {
+        var released = object.object
+        released["metadata"]["finalizers"] = Value(object.finalizers.filter { $0 != finalizer })
+        try await client.update(type, released)
+        return
+      }
       try await client.patch(
         type, namespace: type.isNamespaced ? object.namespace : nil, name: object.name, .merge,
         [

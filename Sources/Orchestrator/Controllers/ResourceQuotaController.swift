@@ -33,7 +33,10 @@ struct ResourceQuotaController: Sendable {
   ) async throws {
     do {
       // Read before what it counts: whatever is written meanwhile makes the update fail.
-      var quota = try await context.client.get(.resourceQuotas, namespace: key.namespace, name: key.name)
+      // Kubernetes' role for this controller may list quotas, but not get one.
+      let found = try await context.client.list(
+        .resourceQuotas, namespace: key.namespace, fieldSelector: "metadata.name=\(key.name)")
+      guard var quota = found["items"].elements.first else { return }
       let used = try await usage(QuotaView(quota), context)
       let isNew = quota["status"]["hard"] != quota["spec"]["hard"]
       if isNew || QuotaView(quota).used != used {

@@ -57,6 +57,6 @@ struct ResourceMetricsHandler: Sendable {
     let names = Set(
       objects.map { isOfNodes ? $0.name : $0.value["spec"]["nodeName"].string ?? "" })
     return await NodeStatistics(nodes: nodes).summaries(
-      of: names.sorted().compactMap { reader.node(named: $0).flatMap { NodeConnector.Address(node: $0) } })
+      of: names.sorted().compactMap { reader.node(named: $0).flatMap { nodes.address(of: $0) } })
   }
 }

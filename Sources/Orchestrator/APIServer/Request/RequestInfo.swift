@@ -24,6 +24,8 @@ struct RequestInfo: Sendable, Equatable {
   /// The one name that a list or a watch is about, by its field selector. Who may read an object of a certain name may
   /// watch it by that.
   var selectedName = ""
+  /// The one node whose ResourceSlices a request is about, by its field selector.
+  var selectedNode = ""
   var subresource = ""
   /// What follows the subresource: `proxy/some/path`.
   var rest: [String] = []
@@ -77,6 +79,9 @@ struct RequestInfo: Sendable, Equatable {
     case "DELETE": verb = name.isEmpty ? "deletecollection" : "delete"
     // HTTP/2 lets any method through, `LIST` as well: the verbs are ours to give.
     default: verb = ""
+    }
+    if resource == "resourceslices", let text = target.value(of: "fieldSelector") {
+      selectedNode = (try? FieldSelector(text))?.exactValue(of: "spec.nodeName") ?? ""
     }
   }
 

@@ -179,7 +179,6 @@ final class RequestRouter: Sendable {
       audit.noteAuthorization(
         of: request, isAllowed: refusal == nil, reason: refusal == nil ? authorizer.reason(for: info, by: user) : "")
     }
-    if user.isAnonymous, refusal != nil { throw .unauthorized }
     if let refusal {
       throw unlessStarting(
         .forbidden(GroupResource(group: info.group, resource: info.resource), name: info.name, why: refusal))

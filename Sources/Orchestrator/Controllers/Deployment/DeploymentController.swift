@@ -59,16 +59,14 @@ struct DeploymentController: Sendable {
     var current = object
     if let revision = plan.revision {
       // With the status, as it is no new generation: what the author wants is the same.
-      current = try await context.client.patch(
-        .deployments, namespace: key.namespace, name: key.name, .merge,
-        ["metadata": ["annotations": [DeploymentPlan.revisionKey: Value(revision)]]], subresource: "status")
+      current["metadata"]["annotations"][DeploymentPlan.revisionKey] = Value(revision)
     }
     var status = plan.status
     if isCollision {
       let count = deployment.object["status"]["collisionCount"].integer ?? 0
       status["collisionCount"] = Value(count + 1)
     }
-    if status != object["status"] {
+    if plan.revision != nil || status != object["status"] {
       current["status"] = status
       try await context.client.update(.deployments, current, subresource: "status")
     }

@@ -110,11 +110,14 @@ struct NodeLifecycleController: Sendable {
 
   /// A node's lease goes with the node. Not every node makes itself the owner of its own.
   private static func removeLease(of node: String, _ context: ControllerContext) async throws {
-    guard let lease = context.informer(.leases).get(namespace: leaseNamespace, name: node) else { return }
+    guard let lease = context.informer(.leases).get(namespace: leaseNamespace, name: node),
+      // The garbage collector takes one that has an owner. Kubernetes' role for this controller may delete none.
+      AnyObjectView(lease).ownerReferences.isEmpty
+    else { return }
     do {
       try await context.client.delete(
         .leases, namespace: leaseNamespace, name: node, uid: AnyObjectView(lease).uid)
-    } catch let error as StatusError where error.code == 404 || error.code == 409 {}
+    } catch let error as StatusError where [403, 404, 409].contains(error.code) {}
   }
 
   private static func evictionRate(_ context: ControllerContext) -> Double? {

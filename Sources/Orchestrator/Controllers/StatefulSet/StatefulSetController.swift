@@ -167,13 +167,9 @@ struct StatefulSetController: Sendable {
           continue
         }
         guard let owners = ClaimOwners.references(of: known, in: set, pod: pod, isWanted: isWanted) else { continue }
-        try await context.client.patch(
-          .volumeClaims, namespace: key.namespace, name: name, .merge,
-          [
-            "metadata": [
-              "resourceVersion": known["metadata"]["resourceVersion"], "ownerReferences": .array(owners),
-            ]
-          ])
+        var owned = known
+        owned["metadata"]["ownerReferences"] = .array(owners)
+        try await context.client.update(.volumeClaims, owned)
       }
     }
   }

@@ -73,9 +73,9 @@ struct VolumeController: Sendable {
       if let volume = context.informer(.volumes).get(name: name) { try await bind(claim, VolumeView(volume), context) }
     case .provision(let provisioner):
       guard claim.annotations[VolumeClaimView.provisionerKey].string != provisioner else { return }
-      try await context.client.patch(
-        .volumeClaims, namespace: claim.namespace, name: claim.name, .merge,
-        ["metadata": ["annotations": [VolumeClaimView.provisionerKey: Value(provisioner)]]])
+      var marked = claim.object
+      marked["metadata"]["annotations"][VolumeClaimView.provisionerKey] = Value(provisioner)
+      try await context.client.update(.volumeClaims, marked)
       tell(plan.notice, claim, context)
     case .wait(let notice): tell(notice, claim, context)
     case .lost(let notice):
