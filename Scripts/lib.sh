@@ -63,5 +63,6 @@ build_release() {
       say "building $product: the first time some $((32 / $(nproc) + 1)) minutes on $(nproc) cores, less if others were built"
     fi
     swift build -c release --product "$product"
+    [ "$product" != martlet ] || Scripts/prepare/stamp-build .build/release/martlet
   done
 }

@@ -232,6 +232,7 @@ import Testing
     var reduced = Self.schema
     reduced["properties"]["spec"]["properties"]["colour"] = ["enum": ["red", "green"]]
     reduced["properties"]["spec"]["properties"]["worm"].remove("properties")
+    reduced["properties"]["spec"]["properties"]["worm"].remove("type")
     reduced["properties"]["spec"]["properties"]["weight"] = ["x-kubernetes-int-or-string": true]
     #expect(own(second) == reduced)
     #expect(

@@ -16,7 +16,7 @@ import Testing
       switch request.target.path {
       case "/ok": return .text(200, "fine")
       case "/agent":
-        return .text(request.fields["User-Agent"] == "kube-probe/1.32" ? 200 : 500, "")
+        return .text(request.fields["User-Agent"] == "kube-probe/1.34" ? 200 : 500, "")
       case "/named": return .text(request.fields["Host"] == "inside.test" ? 200 : 500, "")
       case "/moved": return HTTPResponse(status: 302, fields: ["Location": "/ok"])
       case "/lost": return HTTPResponse(status: 302, fields: ["Location": "/bad"])

@@ -36,6 +36,8 @@ struct AdmissionChain: Sendable {
         }
       case .managedFields:
         await Self.updateManagedFields(write, &state)
+      case .mutatingPlugins where !write.isCreate:
+        plugins.mutateUpdate(&state.object, from: state.old, of: write.resource)
       case .mutatingPlugins:
         try await plugins.mutate(
           &state.object, of: write.resource, namespace: write.namespace, random: environment.random)

@@ -51,7 +51,7 @@ enum WriteStep: CaseIterable {
     switch self {
     case .defaulting, .ownerReferenceDeduplication, .prepare, .podSecurity, .warnings: true
     case .namespaceLifecycle: write.isCreate && write.resource.isNamespaced
-    case .mutatingPlugins: write.isCreate
+    case .mutatingPlugins: write.isCreate || write.subresource.isEmpty
     case .nodeRestriction, .mutatingWebhooks, .certificateSigner, .escalationCheck, .policiesAndWebhooks:
       write.options.author != nil
     case .customResourceNaming: CustomResourceNaming.concerns(write.resource, subresource: write.subresource)

@@ -79,8 +79,9 @@ extension StructuralSchema {
   /// Leaves out what version 2 can't say, and the fields of objects that may have others.
   private func reduce(_ value: inout Value) {
     for key in ["allOf", "anyOf", "oneOf", "not", "nullable"] { value.remove(key) }
-    if isNullable { value.remove("type") }
+    // Clients that validate by v2 refuse unknown fields in whatever has a type.
     if isNullable || keepsFields {
+      value.remove("type")
       value.remove("items")
       value.remove("properties")
     }

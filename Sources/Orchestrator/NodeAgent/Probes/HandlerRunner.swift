@@ -21,8 +21,8 @@ struct HandlerRunner: Sendable {
 
   let runtime: any ContainerRuntime
   /// What probes and hooks call themselves, after a version of Kubernetes.
-  static let userAgent = "kube-probe/1.32"
-  static let hookUserAgent = "kube-lifecycle/1.32"
+  static let userAgent = "kube-probe/1.34"
+  static let hookUserAgent = "kube-lifecycle/1.34"
 
   // MARK: Probes
 
