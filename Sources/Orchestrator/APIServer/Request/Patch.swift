@@ -42,7 +42,7 @@ struct Patch: Sendable {
       case .json: return try JSONPatch.apply(value, to: object)
       case .merge: return try MergePatch.apply(value, to: object)
       case .strategic: return try StrategicMergePatch.apply(value, to: object, schema: schema)
-      // Merged by ownership, not by this: `ServerSideApply`.
+      // Merged by ownership, not by this: `FieldManager.apply`.
       case .apply: throw PatchError(fault: .malformed, message: "apply is no plain patch")
       }
     } catch {

@@ -49,12 +49,8 @@ struct RequestBody: Sendable {
   init(
     patched value: Value, by patch: Patch, of resource: ResourceDefinition
   ) throws(StatusError) {
-    let decoded = try resource.decode(value, keepsZeros: patch.kind == .apply) { error in
-      switch patch.kind {
-      case .json, .merge: patch.refusal(of: value, error.message)
-      case .strategic: patch.refusal(of: value, error.patchMessage)
-      case .apply: .undecodable(resource.kind, error.message)
-      }
+    let decoded = try resource.decode(value) { error in
+      patch.refusal(of: value, patch.kind == .strategic ? error.patchMessage : error.message)
     }
     self.value = decoded.value
     unknown = decoded.unknownFields

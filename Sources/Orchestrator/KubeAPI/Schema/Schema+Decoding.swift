@@ -32,10 +32,9 @@ extension Schema {
   /// - Times become UTC, the quantities of resource maps canonical (rounded up to thousandths),
   ///   numbers in place of quantities text. Base64 loses its line ends.
   ///
-  /// - Parameter keepsZeros: a part of an object, whose zeros are to replace what is in the whole.
   /// - Throws: `SchemaError` at the first value of a wrong type.
-  public func decode(_ value: Value, keepsZeros: Bool = false) throws(SchemaError) -> Decoded {
-    var decoder = SchemaDecoder(catalog: catalog, keepsZeros: keepsZeros)
+  public func decode(_ value: Value) throws(SchemaError) -> Decoded {
+    var decoder = SchemaDecoder(catalog: catalog)
     var value = value
     try decoder.decode(&value, as: .object(id), in: type)
     return Decoded(value: value, unknownFields: decoder.unknownFields)
@@ -44,7 +43,7 @@ extension Schema {
 
 private struct SchemaDecoder {
   let catalog: SchemaCatalog
-  private var keepsZeros: Bool
+  private var keepsZeros = false
   var unknownFields: [String] = []
   private var path: [Step] = []
 
@@ -54,10 +53,7 @@ private struct SchemaDecoder {
     case index(Int)
   }
 
-  init(catalog: SchemaCatalog, keepsZeros: Bool) {
-    self.catalog = catalog
-    self.keepsZeros = keepsZeros
-  }
+  init(catalog: SchemaCatalog) { self.catalog = catalog }
 
   /// - Parameter owner: the type whose field this is, for messages.
   mutating func decode(
@@ -163,7 +159,7 @@ private struct SchemaDecoder {
       var item = member.value
       if item.isNull { continue }
       // Statuses stay as they are told: who tells them compares them with the next one.
-      let isStatus = path.isEmpty && member.key == "status" && !keepsZeros
+      let isStatus = path.isEmpty && member.key == "status"
       if isStatus { keepsZeros = true }
       path.append(.field(member.key))
       try decode(&item, as: field.type, in: type)

@@ -9,12 +9,10 @@ extension ResourceDefinition {
   /// Brings a client's object into the schema's form and checks that it is of this kind. A missing
   /// `apiVersion` or `kind` is filled in.
   ///
-  /// - Parameters:
-  ///   - keepsZeros: see `Schema.decode`.
-  ///   - refusal: what to answer for a value of a wrong type; 400 unless something else is said.
+  /// - Parameter refusal: what to answer for a value of a wrong type; 400 unless something else is said.
   /// - Throws: 400 for an object of another kind, and `refusal`.
   public func decode(
-    _ value: Value, keepsZeros: Bool = false, refusal: ((SchemaError) -> StatusError)? = nil
+    _ value: Value, refusal: ((SchemaError) -> StatusError)? = nil
   ) throws(StatusError) -> Schema.Decoded {
     guard case .object = value else {
       throw .badRequest(
@@ -47,7 +45,7 @@ extension ResourceDefinition {
     }
     do {
       if let structure { return try structure.decode(value) }
-      return try schema.decode(value, keepsZeros: keepsZeros)
+      return try schema.decode(value)
     } catch {
       throw refusal?(error) ?? .undecodable(kind, error.message)
     }
