@@ -25,10 +25,11 @@ actor StoreSurvey {
   init(_ configuration: KubeAPIServer.Configuration, group: MultiThreadedEventLoopGroup) {
     endpoints = configuration.storeEndpoints
     connect = HTTP2Transport.connector(group: group) {
-      if configuration.storeEndpoints.contains(where: \.isSecure) { return try configuration.storeTLS() }
+      guard let directory = configuration.dataDirectory, !configuration.storeEndpoints.contains(where: \.isSecure)
+      else { return try configuration.storeTLS() }
       // `martlet up` has this machine's member on the loopback. The others know it by this certificate.
       let texts = try ["ca.crt", "member.crt", "member.key"].map {
-        try String(contentsOfFile: "\(configuration.dataDirectory)/pki/etcd/\($0)", encoding: .utf8)
+        try String(contentsOfFile: "\(directory)/pki/etcd/\($0)", encoding: .utf8)
       }
       return HTTP2Transport.TLS(roots: texts[0], certificate: texts[1], key: texts[2])
     }
