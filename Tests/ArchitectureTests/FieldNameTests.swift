@@ -11,7 +11,7 @@ import Testing
     "spec.names", "spec.versions", "spec.group", "spec.scope", "spec.conversion", "names.kind", "names.plural",
     "status.acceptedNames", "status.storedVersions", "schema.openAPIV3Schema", "subresources.scale",
     "subresources.status", "properties.metadata", "webhook.clientConfig", "webhook.conversionReviewVersions",
-    "spec.preserveUnknownFields",
+    "spec.preserveUnknownFields", "conversion.webhook",
     // APIService, ServiceCIDR, IPAddress
     "spec.service", "spec.version", "spec.cidrs", "spec.parentRef",
     // AdmissionReview, ConversionReview

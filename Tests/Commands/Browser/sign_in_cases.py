@@ -75,7 +75,8 @@ def a_session_takes_both_halves_and_its_own_origin(cluster):
         (PODS, {**own, "Origin": "https://127.0.0.1:30443"}, 403),
         (f"{PODS}/a/exec", {**without(bare, "Martlet-Key"), **socket, "Origin": "https://other.test"}, 403),
         (f"{PODS}/a/proxy/", own, 403),
-        (PODS.removeprefix("/ui"), own, 401),
+        # Outside /ui a session is nobody.
+        (PODS.removeprefix("/ui"), own, 403),
     ]:
         assert cluster.send("GET", path, None, headers).status == status, (path, headers)
     assert cluster.send("POST", "/ui/session", {"token": cluster.admin}, {"Origin": "https://other.test"}).status == 403

@@ -161,7 +161,7 @@ struct CronJobStrategy: ResourceStrategy {
           path.child("schedule"), spec["schedule"],
           "cannot use TZ or CRON_TZ in schedule, use timeZone field instead"))
     } else {
-      do throws(CronSchedule.Failure) { try CronSchedule.validate(schedule) } catch {
+      do throws(CronSchedule.Failure) { _ = try CronSchedule(schedule) } catch {
         validation.errors.append(
           .invalid(path.child("schedule"), spec["schedule"], error.description))
       }

@@ -32,13 +32,7 @@ public struct CronSchedule: Equatable, Sendable {
   ]
   private static let weekdayNames = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"]
 
-  /// Also reads 7 as Sunday, which earlier releases have stored.
-  public init(_ text: String) throws(Failure) { try self.init(text, lastWeekday: 7) }
-
-  /// - Throws: what Kubernetes has against a schedule.
-  static func validate(_ text: String) throws(Failure) { _ = try CronSchedule(text, lastWeekday: 6) }
-
-  private init(_ text: String, lastWeekday: Int) throws(Failure) {
+  public init(_ text: String) throws(Failure) {
     var text = text.trimmed
     if let meaning = Self.names[text] { text = meaning }
     if text.hasPrefix("@every ") {
@@ -60,8 +54,8 @@ public struct CronSchedule: Equatable, Sendable {
     hours = try Self.parse(fields[1], 0...23, [])
     days = try Self.parse(fields[2], 1...31, [])
     months = try Self.parse(fields[3], 1...12, Self.monthNames)
-    weekdays = try Self.parse(fields[4], 0...lastWeekday, Self.weekdayNames)
-    // Seven is Sunday, too.
+    weekdays = try Self.parse(fields[4], 0...7, Self.weekdayNames)
+    // Seven is Sunday, too: Kubernetes refuses it, but earlier releases took it.
     if weekdays & 1 << 7 != 0 { weekdays |= 1 }
     anyDay = Self.isStar(fields[2])
     anyWeekday = Self.isStar(fields[4])
