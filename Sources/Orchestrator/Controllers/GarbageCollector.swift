@@ -20,6 +20,9 @@ struct GarbageCollector: Sendable {
   }
 
   private static let byOwner = "owner"
+  /// kube-apiserver and earlier releases lack some of our kinds. This often the collector looks whether they have come.
+  private static let discoveryInterval = Duration.seconds(60)
+  private let client: APIClient
   private let kinds: WatchedKinds
   private let reconciler: Reconciler<Reference>
 
@@ -41,6 +44,7 @@ struct GarbageCollector: Sendable {
     }
     let kinds = WatchedKinds(informers)
     self.kinds = kinds
+    client = context.client
     self.ownInformers = informers.filter { informer in !shared.contains { $0 === informer } }
     let queue = WorkQueue<Reference>()
     // An owner that waits for its dependents looks again.
@@ -114,14 +118,23 @@ struct GarbageCollector: Sendable {
 
   func runInformers() async {
     await withTaskGroup(of: Void.self) { group in
-      for informer in ownInformers { group.addTask { await informer.run() } }
+      for informer in ownInformers {
+        group.addTask { [client] in
+          while await !client.serves(informer.type) {
+            do { try await Task.sleep(for: Self.discoveryInterval) } catch { return }
+          }
+          await informer.run()
+        }
+      }
     }
     kinds.stop()
   }
 
   func run() async {
     // Custom kinds may go at any moment, and are judged by the API server's own word until they are known.
-    for informer in kinds.builtIn { await informer.waitUntilSynced() }
+    for informer in kinds.builtIn where !informer.isSynced {
+      if await client.serves(informer.type) { await informer.waitUntilSynced() }
+    }
     await reconciler.run()
   }
 

@@ -156,7 +156,7 @@ struct FlowControlTests {
         )
       }
       let watch = try start(pods + "?watch=1&resourceVersion=0")
-      defer { watch.process.terminate() }
+      defer { kill(watch.process.processIdentifier, SIGKILL) }
       try await wait(for: "dispatched_requests_total", 1)
       try await wait(for: "current_executing_requests", 0)
       store.hang()
@@ -171,7 +171,7 @@ struct FlowControlTests {
       #expect(
         try refused.field("x-kubernetes-pf-prioritylevel-uid") == Value(json: level.body)["metadata"]["uid"].string)
       try await wait(for: "rejected_requests_total", 1, ",reason=\"queue-full\"")
-      hanging.process.terminate()
+      kill(hanging.process.processIdentifier, SIGKILL)
       #expect(try await queued.status == 200)
     }
   }
