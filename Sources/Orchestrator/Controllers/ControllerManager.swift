@@ -1,7 +1,7 @@
-import PKI
 import KubeAPI
 import KubeClient
 import Logging
+import PKI
 
 /// All controllers, in one process. Of several such processes one works: the holder of the lease.
 public struct ControllerManager: Sendable {
