@@ -9,6 +9,8 @@ protocol ClientSide: AnyObject {
   func sendContinue()
   func sendHead(_ head: MessageHead, hasBody: Bool)
   func sendBody(_ bytes: Bytes)
+  /// Passes on what has arrived of the body at a backend's socket, without a copy. Returns how much; 0 if it can't.
+  func spliceBody(from socket: CInt, atMost limit: Int) -> Int
   func sendEnd(trailers: [HeaderField])
   /// The response can't be completed, and the client must be able to tell.
   func abort()
@@ -32,6 +34,8 @@ protocol BackendSide: AnyObject {
 }
 
 extension ClientSide {
+  func spliceBody(from socket: CInt, atMost limit: Int) -> Int { 0 }
+
   func refuse(_ refusal: Refusal, isHead: Bool = false, on loop: ProxyLoop) {
     loop.response.fill(with: refusal)
     sendHead(loop.response, hasBody: !isHead)
@@ -181,6 +185,10 @@ final class Exchange {
   func responseBody(_ bytes: Bytes) {
     silentSeconds = 0
     client?.sendBody(bytes)
+  }
+
+  func spliceResponse(from socket: CInt, atMost limit: Int) -> Int {
+    client?.spliceBody(from: socket, atMost: limit) ?? 0
   }
 
   func responseEnd(trailers: [HeaderField]) {

@@ -17,8 +17,9 @@ enum ProxyLimits {
   static let replayBytes = 64 << 10
   /// Above this much output within one event-loop tick, the connection counts as congested.
   static let outputBytes = 512 << 10
-  /// A piece of a response of this size goes to a plain socket at once: the copy would cost more than the system call.
-  static let writeThroughBytes = 16 << 10
+  /// The rest of a body is spliced from this size on, in pieces of at most `spliceBytes`.
+  static let leastSpliceBytes = 16 << 10
+  static let spliceBytes = 256 << 10
   /// A larger output buffer is freed once its connection has nothing to send.
   static let keptBufferBytes = 16 << 10
   /// Streams of one HTTP/2 connection, on either side.

@@ -8,7 +8,8 @@ import NIOSSL
 ///
 /// Handling input never touches a socket. It fills output buffers and calls `Link.needsFlush`; the loop flushes all
 /// those links at the end of its tick. So a message leaves in one write, and NIO, which reports a failed write or a
-/// close at once, never calls back into a parser that is at work.
+/// close at once, never calls back into a parser that is at work. Only large bodies pass at once, and past NIO
+/// (`SplicePipe`).
 final class ProxyLoop {
   /// How far the process is on its way out.
   enum Phase: Comparable {
@@ -32,6 +33,7 @@ final class ProxyLoop {
   let response = MessageHead()
   let forwarded = MessageHead(fieldLimit: .max)
   let http2Fields = HTTP2Fields()
+  let pipe = SplicePipe()
 
   private var table = RouteTable()
   private var router = Router()

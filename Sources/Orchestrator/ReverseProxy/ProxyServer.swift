@@ -121,7 +121,7 @@ public final class ProxyServer: Sendable {
       }
       .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
       .childChannelOption(.socketOption(.so_keepalive), value: 1)
-      .childChannelOption(.recvAllocator, value: AdaptiveRecvByteBufferAllocator.client)
+      .childChannelOption(.recvAllocator, value: AdaptiveRecvByteBufferAllocator.proxy)
       .childChannelInitializer { channel in
         channel.eventLoop.makeCompletedFuture { try self.serve(channel, isTLS: isTLS) }
       }

@@ -507,3 +507,14 @@ int clinux_set_allocator(int kept, int mapped, int ahead) {
              ? 0
              : -EINVAL;
 }
+
+int clinux_make_pipe(int *ends, int bytes) {
+  if (pipe2(ends, O_NONBLOCK | O_CLOEXEC) < 0) return -errno;
+  fcntl(ends[1], F_SETPIPE_SZ, bytes);
+  return 0;
+}
+
+long clinux_splice(int from, int to, long count) {
+  long moved = splice(from, NULL, to, NULL, count, SPLICE_F_NONBLOCK);
+  return moved < 0 ? -errno : moved;
+}

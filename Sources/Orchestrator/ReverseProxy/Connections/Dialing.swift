@@ -31,7 +31,7 @@ extension ProxyLoop {
       .connectTimeout(.seconds(Int64(ProxyLimits.connectSeconds)))
       // `HTTP1Backend` looks at the socket when the peer's FIN comes.
       .channelOption(.allowRemoteHalfClosure, value: !isHTTP2)
-      .channelOption(.recvAllocator, value: AdaptiveRecvByteBufferAllocator.backend)
+      .channelOption(.recvAllocator, value: AdaptiveRecvByteBufferAllocator.proxy)
       // A machine that is lost after it took a request is noticed within 11 seconds.
       .channelOption(.socketOption(.so_keepalive), value: 1)
       .channelOption(.tcpOption(NIOBSDSocket.Option(rawValue: TCP_KEEPIDLE)), value: 5)
@@ -53,9 +53,7 @@ extension ProxyLoop {
 
 extension AdaptiveRecvByteBufferAllocator {
   /// Never so small that an ordinary head takes two reads.
-  static var client: Self { Self(minimum: 2 << 10, initial: 4 << 10, maximum: 64 << 10) }
-  /// Backends are few and their responses large: each read that is saved saves a write too.
-  static var backend: Self { Self(minimum: 2 << 10, initial: 4 << 10, maximum: 128 << 10) }
+  static var proxy: Self { Self(minimum: 2 << 10, initial: 4 << 10, maximum: 64 << 10) }
 }
 
 extension BackendFailure {

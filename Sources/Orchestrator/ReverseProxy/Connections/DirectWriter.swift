@@ -37,24 +37,26 @@ final class DirectWriter: ChannelOutboundHandler {
     context.write(Self.wrapOutboundOut(buffer), promise: promise)
   }
 
-  /// Sends `head` and `body` with one system call, past the pipeline. Only for a connection without TLS.
-  ///
-  /// - Returns: how many bytes the kernel has taken.
-  func send(_ head: Bytes, _ body: Bytes) -> Int {
-    guard queued == 0, let socket else { return 0 }
-    var vectors = (head.vector, body.vector)
-    return withUnsafeMutableBytes(of: &vectors) { vectors in
-      var message = msghdr()
-      (message.msg_iov, message.msg_iovlen) = (vectors.baseAddress?.assumingMemoryBound(to: iovec.self), 2)
-      return max(0, (try? socket.withUnsafeTransport { sendmsg($0, &message, CInt(MSG_NOSIGNAL)) }) ?? 0)
+  /// Whether NIO has nothing left to send.
+  var isIdle: Bool { queued == 0 && socket != nil }
+
+  /// Sends `output` and then what the pipe holds, past the pipeline: only while it is idle, and without TLS. What the
+  /// kernel doesn't take is in `output` afterwards.
+  func send(_ output: inout ByteBuffer, then pipe: SplicePipe) {
+    try? socket?.withUnsafeTransport { socket in
+      if output.readableBytes > 0 {
+        output.readWithUnsafeReadableBytes {
+          max(0, Glibc.send(socket, $0.baseAddress, $0.count, CInt(MSG_NOSIGNAL | MSG_MORE)))
+        }
+      }
+      guard output.readableBytes == 0 else { return }
+      output.clear()
+      pipe.send(to: socket)
     }
+    pipe.empty(into: &output)
   }
 
   func flush(context: ChannelHandlerContext) {
     if queued > 0 { context.flush() }
   }
-}
-
-extension Bytes {
-  fileprivate var vector: iovec { iovec(iov_base: UnsafeMutableRawPointer(mutating: baseAddress), iov_len: count) }
 }

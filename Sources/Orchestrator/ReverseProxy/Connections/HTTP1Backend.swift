@@ -104,11 +104,24 @@ final class HTTP1Backend: HTTP1Socket, BackendSide {
         if head.status >= 200 || head.status == 101 { try begin(head, of: exchange) }
       }
       while let piece = try body.next(in: bytes, at: &offset) { exchange.responseBody(piece) }
+      if body.knownRest >= ProxyLimits.leastSpliceBytes, !endpoint.isTLS { splice(to: exchange) }
       if body.isDone { complete(isReusable: offset == bytes.count) }
     } catch {
       fail(.invalidResponse)
     }
     return offset
+  }
+
+  /// Lets the kernel move the rest of the body, as far as it has arrived. All that was read has been passed on.
+  private func splice(to exchange: Exchange) {
+    guard let channel = context?.channel,
+      let socket = channel as? any NIOTransportAccessibleChannelCore<NIOBSDSocket.Handle>,
+      let size = try? socket.withUnsafeTransport({ exchange.spliceResponse(from: $0, atMost: body.knownRest) }),
+      size > 0
+    else { return }
+    body.skip(size)
+    // Full reads would make NIO's buffer grow until it takes whole bodies.
+    try? channel.syncOptions?.setOption(.recvAllocator, value: AdaptiveRecvByteBufferAllocator.proxy)
   }
 
   private func begin(_ head: MessageHead, of exchange: Exchange) throws(Refusal) {

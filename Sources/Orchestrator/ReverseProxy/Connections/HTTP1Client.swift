@@ -139,18 +139,17 @@ final class HTTP1Client: HTTP1Socket, ClientSide {
   }
 
   func sendBody(_ bytes: Bytes) {
-    if sendsChunks {
-      output.putChunk(bytes)
-    } else if bytes.count >= ProxyLimits.writeThroughBytes, state == .open, let plain {
-      let sent = output.withUnsafeReadableBytes { plain.send($0, bytes) }
-      let ofBody = max(0, sent - output.readableBytes)
-      output.moveReaderIndex(forwardBy: sent - ofBody)
-      if output.readableBytes == 0 { output.clear() }
-      output.put(bytes.part(ofBody, bytes.count))
-    } else {
-      output.put(bytes)
-    }
+    if sendsChunks { output.putChunk(bytes) } else { output.put(bytes) }
     needsFlush()
+  }
+
+  func spliceBody(from socket: CInt, atMost limit: Int) -> Int {
+    guard state == .open, !sendsChunks, let plain, plain.isIdle, let pipe = loop.pipe else { return 0 }
+    let size = pipe.fill(from: socket, atMost: limit)
+    guard size > 0 else { return 0 }
+    plain.send(&output, then: pipe)
+    needsFlush()
+    return size
   }
 
   func sendEnd(trailers: [HeaderField]) {

@@ -35,6 +35,14 @@ struct BodyReader {
 
   var isDone: Bool { state == .done }
   var endsWithConnection: Bool { state == .untilClose }
+  /// What is left of a body of known length; 0 for others.
+  var knownRest: Int { state == .counted ? Int(remaining) : 0 }
+
+  /// Counts bytes of `knownRest` that have gone another way.
+  mutating func skip(_ count: Int) {
+    remaining -= Int64(count)
+    if remaining == 0 { state = .done }
+  }
 
   /// The next piece from `offset` on; nil if the body is done or more must arrive.
   mutating func next(in bytes: Bytes, at offset: inout Int) throws(Refusal) -> Bytes? {

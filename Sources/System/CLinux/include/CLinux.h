@@ -135,6 +135,14 @@ int clinux_route_socket(void);
 /// A netlink socket to the packet filter's parts, connection tracking among them.
 int clinux_netfilter_socket(void);
 
+// MARK: Pipes
+
+/// Makes the two `ends` of a pipe that never blocks, with room for `bytes` if the system allows that.
+int clinux_make_pipe(int *_Nonnull ends, int bytes);
+
+/// Moves up to `count` bytes between a socket and a pipe without copying or waiting. Returns how many.
+long clinux_splice(int from, int to, long count);
+
 // MARK: Memory
 
 /// Tells the allocator to keep up to `kept` bytes of freed memory at a heap's end, and to map what has `mapped` bytes or

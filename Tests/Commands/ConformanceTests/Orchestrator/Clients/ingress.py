@@ -62,6 +62,13 @@ class Application(http.server.BaseHTTPRequestHandler):
             for Application.flooded in range(1, 65):
                 write(MEGABYTE)
             self.close_connection = True
+        elif self.path.startswith("/sized/"):
+            size, missing = map(int, self.path.split("/")[2:])
+            write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % (size + missing))
+            for Application.flooded in range(size >> 20):
+                write(MEGABYTE)
+            write(MEGABYTE[len(MEGABYTE) - size % len(MEGABYTE) :])
+            self.close_connection = missing > 0
         elif self.path in ("/crash", "/cut"):
             Application.crashes += 1
             write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n" if self.path == "/cut" else b"")
@@ -247,6 +254,35 @@ def check_bodies():
         assert max(held) < 48, held
         assert upload.result()["digest"] == hashlib.md5(MEGABYTE * 64).hexdigest()
     assert streamed.read() == b"last" and reader.getresponse().read() == MEGABYTE * 64
+
+
+def check_spliced_bodies():
+    """Bodies of a known length pass through a pipe that all plain connections of a thread share."""
+
+    def expected(size):
+        return MEGABYTE * (size >> 20) + MEGABYTE[len(MEGABYTE) - size % len(MEGABYTE) :]
+
+    def fetch(number):
+        client = Client(tls=number == 0)
+        for size in (16_383, 24_000, 100_000, 5, 300_000, 3_000_000):
+            assert client.ask(f"/sized/{size + number}/0") == (200, expected(size + number))
+
+    # One client reads late, and one leaves within the body.
+    Application.flooded = 0
+    late, leaving = Client(), Client()
+    late.request("GET", f"/sized/{64 << 20}/0")
+    time.sleep(0.3)
+    assert Application.flooded < 48, Application.flooded
+    leaving.request("GET", f"/sized/{64 << 20}/0")
+    assert leaving.sock.recv(1)
+    leaving.close()
+    with concurrent.futures.ThreadPoolExecutor(6) as pool:
+        list(pool.map(fetch, range(6)))
+    assert late.getresponse().read() == expected(64 << 20)
+    try:
+        raise AssertionError(f"a cut body counts as whole: {Client().ask('/sized/500000/100000')[0]}")
+    except http.client.IncompleteRead as cut:
+        assert cut.partial == expected(500_000)
 
 
 def websocket():

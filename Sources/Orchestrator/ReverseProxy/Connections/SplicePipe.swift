@@ -1,0 +1,47 @@
+import CLinux
+import Glibc
+import NIOCore
+
+/// Carries a response's body from socket to socket within the kernel, by splice(2). That saves both copies, which are a
+/// third of what a large response costs.
+///
+/// All connections of an event loop share one pipe. So whoever fills it empties it before it returns.
+final class SplicePipe {
+  private let exit: CInt
+  private let entry: CInt
+  /// The bytes that it holds.
+  private var count = 0
+
+  /// Nil where the process is out of descriptors. Bodies are copied then.
+  init?() {
+    var ends: [CInt] = [-1, -1]
+    guard clinux_make_pipe(&ends, CInt(ProxyLimits.spliceBytes)) == 0 else { return nil }
+    (exit, entry) = (ends[0], ends[1])
+  }
+
+  deinit {
+    close(exit)
+    close(entry)
+  }
+
+  /// Takes what has arrived at a socket. Its end and its errors are left for the next read.
+  func fill(from socket: CInt, atMost limit: Int) -> Int {
+    precondition(count == 0, "the pipe holds another connection's bytes")
+    count = max(0, clinux_splice(socket, entry, min(limit, ProxyLimits.spliceBytes)))
+    return count
+  }
+
+  /// Gives a socket as much as it has room for. NIO has made the process ignore SIGPIPE.
+  func send(to socket: CInt) { count -= max(0, clinux_splice(exit, socket, count)) }
+
+  /// Appends the rest to a buffer.
+  func empty(into buffer: inout ByteBuffer) {
+    while count > 0 {
+      count -= buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: count) { bytes in
+        let size = read(exit, bytes.baseAddress, count)
+        precondition(size > 0, "the pipe has lost bytes")
+        return size
+      }
+    }
+  }
+}
