@@ -176,8 +176,7 @@ extension Agent {
         }
         return
       }
-      // A node in this network namespace has its pods on a bridge, whose route must stay.
-      guard let (block, address) = Self.route(to: node), !Machine.addresses().contains(address) else { return }
+      guard let (block, address) = Self.route(to: node) else { return }
       if case .updated(let old, _) = change, old["status"]["addresses"] == node["status"]["addresses"],
         old["spec"]["podCIDR"] == node["spec"]["podCIDR"]
       {

@@ -148,7 +148,8 @@ final class PodNetwork: Sendable {
 
   /// Routes another node's pods to that node.
   func addRoute(to block: IPv4Block, via node: IPv4Address) throws {
-    guard block != settings.block else { return }
+    // A node in this network namespace has its pods on a bridge, whose route must stay.
+    guard block != settings.block, !Machine.addresses().contains(node) else { return }
     var socket = try RouteSocket()
     try socket.addRoute(to: block, via: node)
   }

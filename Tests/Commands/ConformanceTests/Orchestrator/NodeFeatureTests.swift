@@ -177,6 +177,8 @@ struct NodeFeatureTests {
       "--node-name", "joined", "--data-dir", data, "--address", String(host), "--port", "0",
       "--image-dir", cluster.directory + "/node/images", "--bridge", "mtjoin0",
       "--cgroup-root", "/martlet-joined", "--stop-pods-on-exit",
+      // It repairs its routes as often, and must leave that of the other node's bridge alone.
+      "--node-status-update-frequency", "200ms",
     ]
     // Somebody in between has another authority.
     var wrong = words
