@@ -1,4 +1,6 @@
+import Foundation
 import HTTPServer
+import JWT
 import KubeAPI
 
 /// A bearer token among a WebSocket's subprotocols, the only header that a browser lets a page set.
@@ -17,9 +19,8 @@ enum WebSocketToken {
     let offers = request.fields.elements(of: field)
     guard let offer = offers.first(where: { $0.hasPrefix(prefix) }) else { return request }
     let others = offers.filter { !$0.hasPrefix(prefix) }
-    let text = String(offer.dropFirst(prefix.count).map { $0 == "-" ? "+" : $0 == "_" ? "/" : $0 })
     guard others.count == offers.count - 1, !others.isEmpty,
-      let bytes = Base64.decode(text + String(repeating: "=", count: -text.utf8.count & 3)), !bytes.isEmpty,
+      let bytes = Base64URL.decode(offer.utf8.dropFirst(prefix.utf8.count)), !bytes.isEmpty,
       bytes.allSatisfy({ $0 > 0x20 && $0 != 0x7F }), let token = String(validating: bytes, as: UTF8.self)
     else { throw .unauthorized }
     var request = request
