@@ -133,6 +133,12 @@ package enum PeerFrame {
     }
   }
 
+  /// Makes room for the rest of a frame that has begun, so that its bytes aren't moved each time the buffer doubles.
+  static func makeRoom(in buffer: inout ByteBuffer) {
+    guard let length = buffer.getInteger(at: buffer.readerIndex, endianness: .little, as: UInt32.self) else { return }
+    buffer.reserveCapacity(min(headerSize + Int(length), Limits.reservedBytes))
+  }
+
   /// Reads the next whole frame; nil while bytes are missing.
   package static func read(from buffer: inout ByteBuffer) throws -> PeerMessage? {
     guard
@@ -163,6 +169,10 @@ enum Limits {
   static let frameBytes: UInt32 = 256 << 20
   /// Bytes that may wait for one peer. A peer that is further behind gets the log again from Raft.
   static let queuedBytes = 64 << 20
+  /// Messages are joined into one write up to this size. A buffer that grew further would be copied and faulted in anew.
+  static let writeBytes = 256 << 10
+  /// The most room that is made for a frame before its bytes are there.
+  static let reservedBytes = 2 << 20
   /// Bytes that a thread may write to a peer by itself. More would hold up the thread that runs the
   /// core for longer than the event loop's wake-up costs.
   static let directBytes = 32 << 10

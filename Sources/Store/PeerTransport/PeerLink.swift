@@ -69,6 +69,7 @@ final class PeerLink {
       return meter.dropped()
     }
     PeerFrame.write(message, into: &buffer, scratch: &scratch)
+    if buffer.readableBytes >= Limits.writeBytes { flush() }
   }
 
   func flush() {
@@ -78,7 +79,7 @@ final class PeerLink {
     unwritten += count
     meter.sent(count)
     buffer = ByteBuffer()
-    buffer.reserveCapacity(min(count, 1 << 20))
+    if count < Limits.writeBytes { buffer.reserveCapacity(count) }
     let bound = NIOLoopBound(self, eventLoop: loop)
     outlet.beginWrite()
     channel.writeAndFlush(bytes).whenComplete { [outlet] _ in
@@ -134,7 +135,9 @@ final class PeerLink {
       .channelInitializer { channel in
         channel.eventLoop.makeCompletedFuture {
           // What goes past the pipeline would go in the clear.
-          if try security?.dialled(channel, address.host, address.port, address.isSecured) == true { bound.value.dropDuplicate() }
+          if try security?.dialled(channel, address.host, address.port, address.isSecured) == true {
+            bound.value.dropDuplicate()
+          }
           try channel.pipeline.syncOperations.addHandler(
             PeerDialler(hello: hello) { event in bound.value.handle(event, on: channel) })
         }
@@ -358,6 +361,7 @@ final class PeerAcceptor: ChannelInboundHandler, RemovableChannelHandler {
         received = nil
       } else {
         received!.discardReadBytes()
+        PeerFrame.makeRoom(in: &received!)
       }
     } catch let refusal as PeerRefusal {
       refuse(refusal, context: context)

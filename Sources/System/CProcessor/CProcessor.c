@@ -37,9 +37,42 @@ uint32_t martlet_crc32c_portable(uint32_t crc, const void *bytes, size_t count) 
 
 #if defined(__x86_64__)
 #include <nmmintrin.h>
+
+// The instruction takes three cycles, but a new one can start in each. So long input is summed in three lanes at once.
+enum { lane_bytes = 1024 };
+// What a lane of zeros makes of each byte of the register. The sum is linear, so this joins the lanes.
+static uint32_t lane_table[4][256];
+static pthread_once_t lane_table_once = PTHREAD_ONCE_INIT;
+
+__attribute__((target("sse4.2"))) static void fill_lane_table(void) {
+  for (int byte = 0; byte < 4; byte++)
+    for (uint32_t i = 0; i < 256; i++) {
+      uint64_t crc = i << (8 * byte);
+      for (int word = 0; word < lane_bytes / 8; word++) crc = _mm_crc32_u64(crc, 0);
+      lane_table[byte][i] = (uint32_t)crc;
+    }
+}
+
+static uint64_t skip_lane(uint64_t crc) {
+  return lane_table[0][crc & 0xFF] ^ lane_table[1][(crc >> 8) & 0xFF] ^ lane_table[2][(crc >> 16) & 0xFF] ^
+         lane_table[3][(crc >> 24) & 0xFF];
+}
+
 __attribute__((target("sse4.2"))) static uint32_t crc32c_sse42(uint32_t crc, const uint8_t *p,
                                                                 size_t count) {
   uint64_t wide = (uint32_t)~crc;
+  if (count >= 3 * lane_bytes) pthread_once(&lane_table_once, fill_lane_table);
+  for (; count >= 3 * lane_bytes; p += 3 * lane_bytes, count -= 3 * lane_bytes) {
+    uint64_t second = 0, third = 0;
+    for (size_t offset = 0; offset < lane_bytes; offset += 8) {
+      uint64_t words[3];
+      for (int lane = 0; lane < 3; lane++) memcpy(&words[lane], p + lane * lane_bytes + offset, 8);
+      wide = _mm_crc32_u64(wide, words[0]);
+      second = _mm_crc32_u64(second, words[1]);
+      third = _mm_crc32_u64(third, words[2]);
+    }
+    wide = skip_lane(skip_lane(wide) ^ second) ^ third;
+  }
   while (count >= 8) {
     uint64_t word;
     memcpy(&word, p, 8);

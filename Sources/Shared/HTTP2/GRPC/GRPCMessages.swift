@@ -85,6 +85,8 @@ struct GRPCMessages {
     partial.append(contentsOf: data)
     guard partial.count >= Self.prefixSize else { return nil }
     let length = partial.withUnsafeBytes { Int(loadBigEndian($0, at: 1, as: UInt32.self)) }
+    // Spares the copies of doubling, but only for a client that has sent a good part of what it announced.
+    if length <= maxSize, partial.count >= length / 16 { partial.reserveCapacity(Self.prefixSize + length) }
     return max(length, partial.count - Self.prefixSize) > maxSize
       ? .tooLarge(max(length, partial.count - Self.prefixSize)) : nil
   }

@@ -72,6 +72,11 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
   public var held: HeldBytes?
   /// What it has accounted for.
   private var accounted = 0
+  /// How many answers to `HTTP2Connection.ping` have come.
+  public private(set) var pongs = 0
+  /// Whether a request has begun in this burst.
+  private var hasNewRequest = false
+  private var isPongFlushScheduled = false
 
   public init(connection: HTTP2Connection, delegate: any HTTP2Delegate) {
     self.connection = connection
@@ -259,6 +264,7 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
   private func deliver(_ event: HTTP2Connection.Event, of connection: HTTP2Connection, to delegate: any HTTP2Delegate) {
     switch event {
     case .headers(let stream, let endStream):
+      hasNewRequest = connection.role == .server
       delegate.http2(self, headers: connection.headers, on: stream, endStream: endStream)
     case .data(let stream, let bytes, let endStream):
       delegate.http2(self, data: bytes, on: stream, endStream: endStream)
@@ -273,7 +279,7 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
     case .goAway(let lastStream, let code):
       delegate.http2(self, goingAway: lastStream, code: code)
     case .pong:
-      break
+      pongs += 1
     case .failed(let error):
       failure = error
     }
@@ -286,8 +292,30 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
       isInBurst = false
       if let pause = connection.finishRead() { pauseReads(for: pause, context) }
     }
-    flush()
+    if hasNewRequest, isOnlyPongWaiting { flushPongLater(context) } else { flush() }
+    hasNewRequest = false
     context.fireChannelReadComplete()
+  }
+
+  private var isOnlyPongWaiting: Bool {
+    connection.output.count == FrameHeader.size + 8 && connection.output.bytes[3] == FrameType.ping
+      && connection.queuedBytes == 0 && !connection.isFailed && drainEnd == nil
+  }
+
+  /// How long the answer to a PING may wait for that to a request.
+  private static let pongDelay = TimeAmount.milliseconds(100)
+
+  /// Go's gRPC client sends a PING behind every response, to measure the path, and mostly along with its next request.
+  /// The answer to that request takes the PING's along, which saves a write.
+  private func flushPongLater(_ context: ChannelHandlerContext) {
+    account(context)
+    if isPongFlushScheduled { return }
+    isPongFlushScheduled = true
+    let bound = NIOLoopBound(self, eventLoop: context.eventLoop)
+    context.eventLoop.scheduleTask(in: Self.pongDelay) {
+      bound.value.isPongFlushScheduled = false
+      bound.value.flush()
+    }
   }
 
   /// Reads are asked for by the channel after each read. A server's wait while its client reads nothing; a client always

@@ -45,6 +45,6 @@ extension WriteAheadLog {
     public static let extentBytes: UInt64 = 64 << 10
     /// Batch buffers kept for reuse, and the largest that is worth keeping.
     public static let pooledBuffers = 4
-    public static let pooledBufferBytes = 8 << 20
+    public static let pooledBufferBytes = 32 << 20
   }
 }
