@@ -124,9 +124,10 @@ let package = Package(
 
     // MARK: Shared
     .target(name: "EtcdProto", dependencies: [protobuf], path: "Sources/Shared/EtcdProto", exclude: ["Protos"]),
+    .target(name: "EventLoops", dependencies: [nioCore], path: "Sources/Shared/EventLoops", swiftSettings: fastInside),
     .target(
-      name: "HTTP1Client", dependencies: [nioCore, nioPosix, nioHTTP1, nioSSL], path: "Sources/Shared/HTTP1Client",
-      swiftSettings: fast),
+      name: "HTTP1Client", dependencies: ["EventLoops", nioCore, nioPosix, nioHTTP1, nioSSL],
+      path: "Sources/Shared/HTTP1Client", swiftSettings: fast),
     .target(
       name: "PKI", dependencies: [certificates, asn1, crypto], path: "Sources/Shared/PKI", swiftSettings: strict),
     .target(name: "Compression", dependencies: ["CZlib"], path: "Sources/Shared/Compression", swiftSettings: strict),
@@ -145,7 +146,8 @@ let package = Package(
     .target(
       name: "HTTPServer",
       dependencies: [
-        "Compression", "HTTP2", nioCore, nioPosix, nioHTTP1, nioWebSocket, nioTLS, nioSSL, crypto, logging,
+        "Compression", "EventLoops", "HTTP2", nioCore, nioPosix, nioHTTP1, nioWebSocket, nioTLS, nioSSL, crypto,
+        logging,
       ],
       path: "Sources/Shared/HTTPServer", swiftSettings: fast),
     .target(
@@ -196,7 +198,8 @@ let package = Package(
     .target(
       name: "KubeAPI", dependencies: ["Primitives", "CEL"], path: "Sources/Orchestrator/KubeAPI", swiftSettings: fast),
     .target(
-      name: "KubeClient", dependencies: ["KubeAPI", "HTTP1Client", "Prometheus", nioCore, nioSSL, logging, yams],
+      name: "KubeClient",
+      dependencies: ["KubeAPI", "EventLoops", "HTTP1Client", "Prometheus", nioCore, nioPosix, nioSSL, logging, yams],
       path: "Sources/Orchestrator/KubeClient", swiftSettings: fast),
     .target(
       name: "KubeYAML", dependencies: ["KubeAPI", yams], path: "Sources/Orchestrator/KubeYAML", swiftSettings: strict),
@@ -205,7 +208,7 @@ let package = Package(
       dependencies: [
         "Primitives", "KubeAPI", "KubeYAML", "PKI", "HTTP1Client", "EtcdTransport", "HTTPServer", "Compression",
         "Prometheus", "JWT", certificates, asn1, crypto, cryptoExtras, nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS,
-        logging, "IngressRules", "CWebPage", "EtcdWire", "Scheduler", "SPDY",
+        logging, "IngressRules", "CWebPage", "EtcdWire", "Scheduler", "SPDY", "EventLoops", "CLZ4",
       ],
       path: "Sources/Orchestrator/APIServer", swiftSettings: fastInside),
     .target(

@@ -18,6 +18,12 @@ public final class GzipWriter {
     return writer.output
   }
 
+  /// Hands out what has been compressed since the last call.
+  public func takeOutput() -> [UInt8] {
+    defer { output = [] }
+    return output
+  }
+
   /// Compresses a piece of less than 4 GiB. False if zlib refuses.
   public func add(_ piece: ArraySlice<UInt8>, isLast: Bool) -> Bool {
     deflater.deflate(piece, flush: isLast ? .finish : .asNeeded, into: &output)

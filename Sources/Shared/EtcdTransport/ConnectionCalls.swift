@@ -30,6 +30,7 @@ final class ConnectionCalls: GRPCClientDelegate {
   private var metadata: [HeaderField]
   private var client: GRPCClientConnection?
   private var calls: [UInt64: Call] = [:]
+  private var isFlushScheduled = false
   private var templates: [String: HeaderTemplate] = [:]
   /// Told of the server's first settings, which come before anything else it says.
   private var greeting: EventLoopPromise<Void>?
@@ -111,7 +112,18 @@ final class ConnectionCalls: GRPCClientDelegate {
       silence: min(silence, timeout), complete: complete)
     calls[tag] = .unary(call)
     lookAgain(at: tag, call)
-    client.flush()
+    flushSoon(client)
+  }
+
+  /// Flushes behind the tasks that wait on the loop: the calls that they start leave in the same write.
+  private func flushSoon(_ client: GRPCClientConnection) {
+    guard !isFlushScheduled, let loop = client.handler.eventLoop else { return }
+    isFlushScheduled = true
+    let bound = NIOLoopBound(self, eventLoop: loop)
+    loop.execute {
+      bound.value.isFlushScheduled = false
+      bound.value.client?.flush()
+    }
   }
 
   /// Ends a call that is late, or silent for too long: a large answer on a slow line is neither.

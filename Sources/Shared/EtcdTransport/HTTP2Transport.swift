@@ -79,8 +79,8 @@ public final class HTTP2Transport: CallTransport {
   ///   - tls: asked for each connection, so that renewed certificates come into use.
   ///   - metadata: headers of every call.
   public static func connector(
-    group: MultiThreadedEventLoopGroup = .singleton, tls: @escaping @Sendable () throws -> TLS = { TLS() },
-    metadata: [HeaderField] = []
+    group: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton,
+    tls: @escaping @Sendable () throws -> TLS = { TLS() }, metadata: [HeaderField] = []
   ) -> StoreClient.Connect {
     { (endpoint, timeout) async throws(StoreError) in
       try await connect(to: endpoint, timeout: timeout, group: group, tls: tls, metadata: metadata)
@@ -89,8 +89,9 @@ public final class HTTP2Transport: CallTransport {
 
   /// One connection, which is there when this returns.
   public static func connect(
-    to endpoint: StoreClient.Endpoint, timeout: Duration, group: MultiThreadedEventLoopGroup = .singleton,
-    tls: @Sendable () throws -> TLS, metadata: [HeaderField] = []
+    to endpoint: StoreClient.Endpoint, timeout: Duration,
+    group: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton, tls: @Sendable () throws -> TLS,
+    metadata: [HeaderField] = []
   ) async throws(StoreError) -> HTTP2Transport {
     do {
       return try await connect(
@@ -101,7 +102,7 @@ public final class HTTP2Transport: CallTransport {
   }
 
   private static func connect(
-    to endpoint: StoreClient.Endpoint, timeout: Duration, group: MultiThreadedEventLoopGroup,
+    to endpoint: StoreClient.Endpoint, timeout: Duration, group: any EventLoopGroup,
     tls: TLS, metadata: [HeaderField]
   ) async throws -> HTTP2Transport {
     let context = endpoint.isSecure ? try tls.makeContext() : nil

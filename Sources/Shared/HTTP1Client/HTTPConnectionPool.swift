@@ -1,3 +1,4 @@
+import EventLoops
 import Glibc
 import NIOCore
 import NIOHTTP1
@@ -33,10 +34,13 @@ public final class HTTPConnectionPool: Sendable {
 
   private struct Connection: Sendable {
     let channel: any Channel
+    let loop: any EventLoop
     let handler: NIOLoopBound<HTTPExchangeHandler>
   }
 
   public let settings: Settings
+  /// Host and port of the server, as a URL has them.
+  private let authority: String
   private let group: any EventLoopGroup
   private let tlsContext: NIOSSLContext?
   /// For a proxy that is itself reached over TLS.
@@ -53,6 +57,7 @@ public final class HTTPConnectionPool: Sendable {
   ) throws {
     self.settings = settings
     self.group = group
+    authority = "\(settings.host.contains(":") ? "[\(settings.host)]" : settings.host):\(settings.port)"
     var tls = settings.tls
     if Self.checksNameItself(settings) { tls?.certificateVerification = .noHostnameVerification }
     tlsContext = try tls.map { try NIOSSLContext(configuration: $0) }
@@ -104,7 +109,10 @@ public final class HTTPConnectionPool: Sendable {
 
   private func takeIdle() -> Connection? {
     idle.withLock { connections in
-      while let connection = connections.popLast() {
+      while !connections.isEmpty {
+        // One of the caller's own event loop needs no other thread.
+        let own = connections.lastIndex { $0.loop.inEventLoop }
+        let connection = connections.remove(at: own ?? connections.count - 1)
         if connection.channel.isActive { return connection }
       }
       return nil
@@ -132,8 +140,9 @@ public final class HTTPConnectionPool: Sendable {
     _ request: OutgoingRequest, on connection: Connection, _ headTimeout: TimeAmount
   ) async throws -> IncomingResponse {
     var headers = HTTPHeaders()
+    headers.reserveCapacity(request.headers.count + 2)
     // A probe may name another host than the one it connects to.
-    if !request.headers.contains(where: { $0.name.lowercased() == "host" }) {
+    if !request.headers.contains(where: { $0.name.utf8.count == 4 && $0.name.lowercased() == "host" }) {
       headers.add(name: "host", value: authority)
     }
     for (name, value) in request.headers { headers.add(name: name, value: value) }
@@ -149,29 +158,18 @@ public final class HTTPConnectionPool: Sendable {
     }
     let head = HTTPRequestHead(
       version: .http1_1, method: HTTPMethod(rawValue: request.method), uri: target, headers: headers)
-    let loop = connection.channel.eventLoop
+    let loop = connection.loop
     let number = exchanges.wrappingAdd(1, ordering: .relaxed).newValue
     return try await withTaskCancellationHandler {
       try await withCheckedThrowingContinuation { continuation in
-        // The timer is set and cancelled on the event loop: from here each would wake it once more.
-        loop.execute {
-          let timeout = loop.scheduleTask(in: headTimeout) {
-            connection.handler.value.cancel(
-              number,
-              HTTPClientError(.timedOut, "no response within \(headTimeout.nanoseconds / 1_000_000_000) s"))
-          }
+        loop.enter {
           connection.handler.value.start(
-            number, head, body: request.body, stream: request.stream, timeout: timeout, continuation)
+            number, head, body: request.body, stream: request.stream, timeout: headTimeout, continuation)
         }
       }
     } onCancel: {
       loop.execute { connection.handler.value.cancel(number, CancellationError()) }
     }
-  }
-
-  /// Host and port of the server, as a URL has them.
-  private var authority: String {
-    "\(settings.host.contains(":") ? "[\(settings.host)]" : settings.host):\(settings.port)"
   }
 
   private func connect() async throws -> Connection {
@@ -210,6 +208,7 @@ public final class HTTPConnectionPool: Sendable {
       try pipeline.addHandler(
         Self.checksNameItself(settings)
           ? Self.encryption(tlsContext, verifying: name) : Self.encryption(tlsContext, name: name))
+      try pipeline.addHandler(WriteCoalescer())
     }
     try pipeline.addHandler(LineEndingHandler())
     try pipeline.addHTTPClientHandlers()
@@ -218,7 +217,8 @@ public final class HTTPConnectionPool: Sendable {
       guard let self, let connection = box.connection else { return channel.close(promise: nil) }
       self.giveBack(connection)
     }
-    let connection = Connection(channel: channel, handler: NIOLoopBound(handler, eventLoop: channel.eventLoop))
+    let loop = channel.eventLoop
+    let connection = Connection(channel: channel, loop: loop, handler: NIOLoopBound(handler, eventLoop: loop))
     try pipeline.addHandler(handler)
     box.connection = connection
     return connection

@@ -1,5 +1,7 @@
+import EventLoops
 import NIOCore
 import NIOHTTP1
+import NIOSSL
 import Synchronization
 
 /// A request to be sent: everything but where it goes.
@@ -36,6 +38,12 @@ public struct IncomingResponse: Sendable {
   }
 }
 
+extension IncomingResponse {
+  fileprivate init(_ head: HTTPResponseHead, _ body: ResponseBody) {
+    self.init(status: Int(head.status.code), headers: head.headers.map { ($0.name, $0.value) }, body: body)
+  }
+}
+
 /// The bytes of a response's body, in the pieces in which they came. Can be iterated once.
 ///
 /// A reader that is slow stops the connection from being read, so a body never piles up in memory.
@@ -46,23 +54,35 @@ public struct ResponseBody: AsyncSequence, Sendable {
     ByteBuffer, any Error, NIOAsyncSequenceProducerBackPressureStrategies.HighLowWatermark,
     HTTPExchangeHandler.Demand
   >
-  let sequence: Producer
+  enum Source {
+    /// All of it came with the head, as most answers do.
+    case whole([UInt8])
+    case stream(Producer)
+  }
+  let source: Source
 
   public struct AsyncIterator: AsyncIteratorProtocol {
-    var iterator: Producer.AsyncIterator
+    var whole: [UInt8]?
+    var stream: Producer.AsyncIterator?
+
     public mutating func next() async throws -> [UInt8]? {
-      try await iterator.next().map { Array(buffer: $0) }
+      if let bytes = whole.take() { return bytes }
+      return try await stream?.next().map { Array(buffer: $0) }
     }
   }
 
   public func makeAsyncIterator() -> AsyncIterator {
-    AsyncIterator(iterator: sequence.makeAsyncIterator())
+    switch source {
+    case .whole(let bytes): AsyncIterator(whole: bytes.isEmpty ? nil : bytes)
+    case .stream(let producer): AsyncIterator(stream: producer.makeAsyncIterator())
+    }
   }
 
   /// The whole body.
   ///
   /// - Throws: `HTTPClientError` if it is longer than `limit` bytes.
   public func collect(limit: Int) async throws -> [UInt8] {
+    if case .whole(let bytes) = source, bytes.count <= limit { return bytes }
     var bytes: [UInt8] = []
     for try await piece in self {
       guard bytes.count + piece.count <= limit else {
@@ -141,7 +161,9 @@ final class HTTPExchangeHandler: ChannelInboundHandler {
 
   private enum State {
     case idle
-    case waitingForHead(CheckedContinuation<IncomingResponse, any Error>, timeout: Scheduled<Void>)
+    case waitingForHead(CheckedContinuation<IncomingResponse, any Error>)
+    /// The head came in the read that is under way. If the end does too, the body needs no stream.
+    case afterHead(CheckedContinuation<IncomingResponse, any Error>, HTTPResponseHead)
     case inBody(ResponseBody.Producer.Source, Demand, keepAlive: Bool)
     case closed
   }
@@ -152,6 +174,9 @@ final class HTTPExchangeHandler: ChannelInboundHandler {
   /// The last exchange that was cancelled, perhaps before it started.
   private var cancelled: UInt64 = 0
   private let channel: any Channel
+  private let headTimer: DeadlineTimer
+  /// What has come of the body in the state `afterHead`.
+  private var earlyBody: [UInt8] = []
   /// Called when an exchange ended and the connection can take the next.
   private var becameIdle: () -> Void
   /// Whether the body's reader has room for more. While it hasn't, the socket isn't read.
@@ -164,18 +189,18 @@ final class HTTPExchangeHandler: ChannelInboundHandler {
   init(channel: any Channel, becameIdle: @escaping () -> Void) {
     self.channel = channel
     self.becameIdle = becameIdle
+    headTimer = DeadlineTimer(on: channel.eventLoop)
   }
 
   /// - Parameters:
   ///   - number: this exchange's, greater than those before it.
   ///   - stream: what follows the head in place of `body`.
-  ///   - timeout: cancels the exchange; is cancelled itself when the response's head has come.
+  ///   - timeout: how long the response's head may take.
   func start(
-    _ number: UInt64, _ head: HTTPRequestHead, body: [UInt8], stream: StreamedBody?, timeout: Scheduled<Void>,
+    _ number: UInt64, _ head: HTTPRequestHead, body: [UInt8], stream: StreamedBody?, timeout: TimeAmount,
     _ continuation: CheckedContinuation<IncomingResponse, any Error>
   ) {
     guard case .idle = state, channel.isActive, cancelled != number else {
-      timeout.cancel()
       channel.close(promise: nil)
       // What ends an exchange before it starts is its caller's cancellation.
       if cancelled == number { return continuation.resume(throwing: CancellationError()) }
@@ -183,7 +208,10 @@ final class HTTPExchangeHandler: ChannelInboundHandler {
       return continuation.resume(throwing: HTTPClientError(.notSent, reason, cause: failure))
     }
     exchange = number
-    state = .waitingForHead(continuation, timeout: timeout)
+    state = .waitingForHead(continuation)
+    headTimer.set(in: timeout) {
+      self.cancel(number, HTTPClientError(.timedOut, "no response within \(timeout.nanoseconds / 1_000_000_000) s"))
+    }
     isSending = stream != nil
     if let stream {
       channel.writeAndFlush(HTTPClientRequestPart.head(head), promise: nil)
@@ -203,8 +231,8 @@ final class HTTPExchangeHandler: ChannelInboundHandler {
   func cancel(_ number: UInt64, _ error: any Error) {
     cancelled = max(cancelled, number)
     guard number >= exchange else { return }
-    guard case .waitingForHead(let continuation, let timeout) = state else { return }
-    timeout.cancel()
+    guard case .waitingForHead(let continuation) = state else { return }
+    headTimer.stop()
     state = .closed
     continuation.resume(throwing: error)
     channel.close(promise: nil)
@@ -224,28 +252,22 @@ final class HTTPExchangeHandler: ChannelInboundHandler {
 
   func channelRead(context: ChannelHandlerContext, data: NIOAny) {
     switch (unwrapInboundIn(data), state) {
-    case (.head(let head), .waitingForHead(let continuation, let timeout)):
-      timeout.cancel()
-      let demand = Demand(channel: channel, exchange: exchange)
-      let producer = ResponseBody.Producer.makeSequence(
-        elementType: ByteBuffer.self, failureType: (any Error).self,
-        backPressureStrategy: .init(lowWatermark: 4, highWatermark: 16), finishOnDeinit: true,
-        delegate: demand)
-      state = .inBody(producer.source, demand, keepAlive: head.isKeepAlive)
-      wantsMore = true
-      continuation.resume(
-        returning: IncomingResponse(
-          status: Int(head.status.code), headers: head.headers.map { ($0.name, $0.value) },
-          body: ResponseBody(sequence: producer.sequence)))
+    case (.head(let head), .waitingForHead(let continuation)):
+      headTimer.clear()
+      state = .afterHead(continuation, head)
+    case (.body(let bytes), .afterHead):
+      bytes.withUnsafeReadableBytes { earlyBody.append(contentsOf: $0) }
+    case (.end, .afterHead(let continuation, let head)):
+      let body = ResponseBody(source: .whole(earlyBody))
+      earlyBody = []
+      endExchange(context, mayKeepAlive: head.isKeepAlive)
+      continuation.resume(returning: IncomingResponse(head, body))
     case (.body(let bytes), .inBody(let source, _, _)):
       // When the reader has caught up again, `bodyWanted` says so.
       if case .stopProducing = source.yield(bytes) { wantsMore = false }
     case (.end, .inBody(let source, let demand, let mayKeepAlive)):
-      let keepAlive = mayKeepAlive && !isSending
-      state = keepAlive ? .idle : .closed
       demand.complete()
-      // First: who reads the end may send the next request at once, and shall find this connection.
-      if keepAlive { becameIdle() } else { context.close(promise: nil) }
+      endExchange(context, mayKeepAlive: mayKeepAlive)
       source.finish()
     default:
       // A response nobody asked for.
@@ -253,9 +275,31 @@ final class HTTPExchangeHandler: ChannelInboundHandler {
     }
   }
 
+  /// Comes before the reader hears of the end: it may send the next request at once, and shall find this connection.
+  private func endExchange(_ context: ChannelHandlerContext, mayKeepAlive: Bool) {
+    let keepAlive = mayKeepAlive && !isSending
+    state = keepAlive ? .idle : .closed
+    if keepAlive { becameIdle() } else { context.close(promise: nil) }
+  }
+
+  /// Hands out a response whose end hasn't come with its head.
+  private func beginStream() {
+    guard case .afterHead(let continuation, let head) = state else { return }
+    let demand = Demand(channel: channel, exchange: exchange)
+    let producer = ResponseBody.Producer.makeSequence(
+      elementType: ByteBuffer.self, failureType: (any Error).self,
+      backPressureStrategy: .init(lowWatermark: 4, highWatermark: 16), finishOnDeinit: true, delegate: demand)
+    state = .inBody(producer.source, demand, keepAlive: head.isKeepAlive)
+    wantsMore = true
+    if !earlyBody.isEmpty { _ = producer.source.yield(ByteBuffer(bytes: earlyBody)) }
+    earlyBody = []
+    continuation.resume(returning: IncomingResponse(head, ResponseBody(source: .stream(producer.sequence))))
+  }
+
   func channelReadComplete(context: ChannelHandlerContext) {
+    beginStream()
     switch state {
-    case .waitingForHead: context.read()
+    case .waitingForHead, .afterHead: context.read()
     case .inBody: if wantsMore { context.read() }
     case .idle:
       // An idle connection is read so that its end is noticed.
@@ -270,19 +314,24 @@ final class HTTPExchangeHandler: ChannelInboundHandler {
   }
 
   /// The connection has ended. What it told of its idleness holds it in turn, and both would stay for ever.
-  func handlerRemoved(context: ChannelHandlerContext) { becameIdle = {} }
+  func handlerRemoved(context: ChannelHandlerContext) {
+    becameIdle = {}
+    headTimer.stop()
+  }
 
   func errorCaught(context: ChannelHandlerContext, error: any Error) {
     if failure == nil { failure = error }
-    fail(HTTPClientError(.connectionLost, "\(error)", cause: error))
+    // The server, or a proxy, closed the socket without TLS's closing alert.
+    let isCut = error as? NIOSSLError == .uncleanShutdown
+    fail(HTTPClientError(.connectionLost, isCut ? "the server cut the connection" : "\(error)", cause: error))
     context.close(promise: nil)
   }
 
   private func fail(_ error: HTTPClientError) {
+    headTimer.stop()
+    beginStream()
     switch state {
-    case .waitingForHead(let continuation, let timeout):
-      timeout.cancel()
-      continuation.resume(throwing: error)
+    case .waitingForHead(let continuation), .afterHead(let continuation, _): continuation.resume(throwing: error)
     case .inBody(let source, _, _): source.finish(error)
     case .idle, .closed: break
     }

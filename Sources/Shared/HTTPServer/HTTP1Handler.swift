@@ -1,3 +1,4 @@
+import EventLoops
 import Logging
 import NIOCore
 import NIOHTTP1
@@ -31,29 +32,38 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
   private let facts: ConnectionFacts
   private var state = State.idle
   /// Closes the connection where the client is too slow in the current state.
-  private var timeout: Scheduled<Void>?
+  private let timeout: DeadlineTimer
+  private let executor: EventLoopExecutor
   /// The body that still comes while its request is answered.
   private var incoming: RequestBody?
   /// Whether the client has said that nothing more comes; it still listens.
   private var isInputClosed = false
   /// Whether a response is on its way whose end may be far.
   private var isStreaming = false
+  /// Whether the socket has yet to take the last piece of that response.
+  private var isPieceWaiting = false
+  /// The field `Date` of the last response, and the second that it names.
+  private var date = (second: 0, text: "")
 
   init(
-    core: ListenerCore, facts: ConnectionFacts,
+    core: ListenerCore, facts: ConnectionFacts, loop: any EventLoop,
     removeHTTP: @escaping (ChannelHandlerContext) -> Void
   ) {
     self.core = core
     self.facts = facts
     self.removeHTTP = removeHTTP
+    timeout = DeadlineTimer(on: loop)
+    executor = EventLoopExecutor(loop)
   }
 
   func handlerAdded(context: ChannelHandlerContext) {
     restartTimeout(core.limits.idle, context.channel)
   }
 
+  func handlerRemoved(context: ChannelHandlerContext) { timeout.stop() }
+
   func channelInactive(context: ChannelHandlerContext) {
-    timeout?.cancel()
+    timeout.stop()
     if case .responding(let task) = state { task.cancel() }
     abandonBody()
     state = .closed
@@ -108,11 +118,11 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
         refuse(context, head, 413, "the request's body is too large")
       } else {
         state = .idle  // Gives up the other reference, so that appending doesn't copy.
-        body.append(contentsOf: buffer.readableBytesView)
+        buffer.withUnsafeReadableBytes { body.append(contentsOf: $0) }
         state = .collecting(head, body: body)
       }
     case (.end, .collecting(let head, let body)):
-      timeout?.cancel()
+      timeout.clear()
       respond(context, head, body)
     case (.end, .leaving(let isSent, _)):
       if isSent { context.close(promise: nil) } else { state = .leaving(isSent: false, hasEnded: true) }
@@ -143,10 +153,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
   }
 
   private func restartTimeout(_ duration: Duration, _ channel: any Channel) {
-    timeout?.cancel()
-    timeout = channel.eventLoop.scheduleTask(in: TimeAmount(duration)) {
-      channel.close(promise: nil)
-    }
+    timeout.set(in: TimeAmount(duration)) { channel.close(promise: nil) }
   }
 
   private func refuse(
@@ -162,7 +169,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
 
   /// Runs the handler though the body has yet to come.
   private func respondAtOnce(_ context: ChannelHandlerContext, _ head: HTTPRequestHead) {
-    timeout?.cancel()
+    timeout.clear()
     let channel = context.channel
     channel.setOption(.autoRead, value: false).whenComplete { _ in }
     let body = RequestBody { taken in
@@ -194,15 +201,12 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
     let version = head.version
     // NIO's parser stops behind a request that asks for another protocol, taken or not.
     let mayKeepAlive = head.isKeepAlive && !head.headers.contains(name: "upgrade")
-    let executor: (any TaskExecutor)? = core.policy.runsOnLoop(asked) ? LoopExecutor(context.eventLoop) : nil
-    let task = Task(executorPreference: executor) {
+    let task = Task(executorPreference: core.policy.runsOnLoop(asked) ? executor : nil) {
       let response = await run(asked)
       await output.send(response, isHead: isHead, mayKeepAlive: mayKeepAlive, version: version)
     }
     state = .responding(task)
-    if let limit = core.policy.timeLimit(asked) {
-      timeout = context.eventLoop.scheduleTask(in: TimeAmount(limit)) { task.cancel() }
-    }
+    if let limit = core.policy.timeLimit(asked) { timeout.set(in: TimeAmount(limit)) { task.cancel() } }
   }
 
   // MARK: Called by `ConnectionOutput`, on the event loop
@@ -226,7 +230,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
     _ context: ChannelHandlerContext, _ response: HTTPResponse, version: HTTPVersion
   ) -> Bool {
     guard case .responding = state else { return false }
-    timeout?.cancel()
+    timeout.clear()
     isStreaming = true
     var head = makeHead(response, version: version)
     if version != .http1_1 { head.headers.replaceOrAdd(name: "Connection", value: "close") }
@@ -242,11 +246,15 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
       return
     }
     let channel = context.channel
-    restartTimeout(core.limits.writeStall, channel)
-    let stall = timeout
-    promise.futureResult.whenComplete { _ in stall?.cancel() }
+    let me = NIOLoopBound(self, eventLoop: context.eventLoop)
+    isPieceWaiting = true
+    promise.futureResult.whenComplete { _ in
+      me.value.isPieceWaiting = false
+      me.value.timeout.clear()
+    }
     let buffer = channel.allocator.buffer(bytes: bytes)
     context.writeAndFlush(wrapOutboundOut(.body(.byteBuffer(buffer))), promise: promise)
+    if isPieceWaiting { restartTimeout(core.limits.writeStall, channel) }
   }
 
   fileprivate func endStream(
@@ -271,7 +279,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
       context.close(promise: nil)
       return nil
     }
-    timeout?.cancel()
+    timeout.clear()
     state = .upgraded(nil)
     // Whoever takes the connection over knows one end of it.
     context.channel.setOption(.allowRemoteHalfClosure, value: false).whenComplete { _ in }
@@ -297,9 +305,12 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
   }
 
   private func makeHead(_ response: HTTPResponse, version: HTTPVersion) -> HTTPResponseHead {
+    let second = HTTPDate.second
+    if second != date.second { date = (second, HTTPDate.format(secondsSince1970: second)) }
     var headers = HTTPHeaders()
+    headers.reserveCapacity(response.fields.fields.count + 3)
     for field in response.fields.fields { headers.add(name: field.name, value: field.value) }
-    headers.add(name: "Date", value: HTTPDate.now())
+    headers.add(name: "Date", value: date.text)
     return HTTPResponseHead(
       version: version, status: HTTPResponseStatus(statusCode: response.status), headers: headers)
   }
@@ -389,7 +400,7 @@ private struct ConnectionOutput: Sendable {
       var whole = response
       if case .stream = response.body { whole.body = .bytes([]) }
       let answer = whole
-      loop.execute {
+      loop.enter {
         handler.value.finishWhole(
           context.value, answer, isHead: isHead, mayKeepAlive: mayKeepAlive, version: version)
       }
@@ -398,7 +409,7 @@ private struct ConnectionOutput: Sendable {
 
   private func write(_ bytes: [UInt8]) async throws {
     let promise = loop.makePromise(of: Void.self)
-    loop.execute { handler.value.writePiece(context.value, bytes, promise: promise) }
+    loop.enter { handler.value.writePiece(context.value, bytes, promise: promise) }
     try await promise.futureResult.get()
   }
 }

@@ -13,7 +13,9 @@ enum HTTPDate {
     "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
   ]
 
-  static func now() -> String { format(secondsSince1970: Int(time(nil))) }
+  static var second: Int { Int(time(nil)) }
+
+  static func now() -> String { format(secondsSince1970: second) }
 
   /// Source of the calendar arithmetic: the proleptic Gregorian calendar counted in eras of 400 years
   /// (146,097 days) that begin on 1 March, so that the leap day comes last.

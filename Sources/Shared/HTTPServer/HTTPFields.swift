@@ -44,7 +44,12 @@ public struct HTTPFields: Sendable, Equatable, ExpressibleByDictionaryLiteral {
   public func elements(of name: String) -> [String] {
     func isBlank(_ byte: UInt8) -> Bool { byte == UInt8(ascii: " ") || byte == UInt8(ascii: "\t") }
     var elements: [String] = []
-    for value in values(of: name) {
+    for field in fields where field.name.isEqual(ignoringCaseTo: name) {
+      let value = field.value
+      if !value.isEmpty, !value.utf8.contains(where: { isBlank($0) || $0 == UInt8(ascii: ",") }) {
+        elements.append(value)
+        continue
+      }
       for part in value.utf8.split(separator: UInt8(ascii: ",")) {
         let rest = part.drop(while: isBlank)
         guard let last = rest.lastIndex(where: { !isBlank($0) }) else { continue }
@@ -71,9 +76,9 @@ public struct HTTPFields: Sendable, Equatable, ExpressibleByDictionaryLiteral {
 extension String {
   /// Equality over ASCII letters of either case; other bytes must match exactly.
   func isEqual(ignoringCaseTo other: String) -> Bool {
+    guard utf8.count == other.utf8.count else { return false }
     var left = utf8.makeIterator()
     var right = other.utf8.makeIterator()
-    guard utf8.count == other.utf8.count else { return false }
     while let a = left.next(), let b = right.next() {
       if a == b { continue }
       let lowered = a | 0x20

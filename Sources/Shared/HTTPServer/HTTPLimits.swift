@@ -10,6 +10,9 @@ public struct HTTPLimits: Sendable {
   public var requestHeadBytes = 80 << 10
   /// From accepting a connection to the end of its TLS handshake.
   public var handshake: Duration = .seconds(10)
+  /// How often a handshake gets that time again, because the server's own event loop is behind by `busyLoopDelay`.
+  static let handshakeExtensions = 5
+  static let busyLoopDelay: Duration = .milliseconds(20)
   /// From the first byte of a request to the end of its body; also how long an idle connection is
   /// kept. Go's clients drop idle connections after 90 s themselves.
   public var requestRead: Duration = .seconds(60)

@@ -1,3 +1,4 @@
+import EventLoops
 import HTTP2
 import Logging
 import NIOCore
@@ -97,7 +98,7 @@ public final class HTTPListener: Sendable {
     if let tls { try replaceTLS(by: tls) }
     let core = core
     let bootstrap = ServerBootstrap(group: group)
-      .serverChannelOption(.backlog, value: 1024)
+      .serverChannelOption(.backlog, value: 4_096)
       .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
       .childChannelOption(.socketOption(.tcp_nodelay), value: 1)
       // Simple clients say so that their request is over. (TLS has a message of its own for it.)
@@ -206,15 +207,14 @@ final class ListenerCore: Sendable {
     // As NIO's own arrangement, with a decoder that gives up its unread bytes: an upgraded connection
     // may have sent some behind its request.
     let decoder = ByteToMessageHandler(HTTPRequestDecoder(leftOverBytesStrategy: .forwardBytes))
-    let others: [any ChannelHandler & RemovableChannelHandler] = [
-      HTTPResponseEncoder(), HTTPServerPipelineHandler(), NIOHTTPResponseHeadersValidator(),
-      HTTPServerProtocolErrorHandler(),
+    typealias Handlers = [any ChannelHandler & RemovableChannelHandler]
+    let before: Handlers = facts.isSecure ? [WriteCoalescer(), HTTPResponseEncoder()] : [HTTPResponseEncoder()]
+    let behind: Handlers = [
+      HTTPServerPipelineHandler(), NIOHTTPResponseHeadersValidator(), HTTPServerProtocolErrorHandler(),
     ]
-    try pipeline.addHandler(others[0])
-    try pipeline.addHandler(decoder)
-    for handler in others.dropFirst() { try pipeline.addHandler(handler) }
-    let handler = HTTP1Handler(core: self, facts: facts) { context in
-      for handler in others { context.pipeline.syncOperations.removeHandler(handler, promise: nil) }
+    for handler in before + [decoder] + behind { try pipeline.addHandler(handler) }
+    let handler = HTTP1Handler(core: self, facts: facts, loop: channel.eventLoop) { context in
+      for handler in before + behind { context.pipeline.syncOperations.removeHandler(handler, promise: nil) }
       context.pipeline.syncOperations.removeHandler(decoder, promise: nil)
     }
     try pipeline.addHandler(handler)
@@ -268,9 +268,21 @@ private final class ProtocolChooser: ChannelInboundHandler, RemovableChannelHand
   }
 
   func handlerAdded(context: ChannelHandlerContext) {
-    let channel = context.channel
-    timeout = context.eventLoop.scheduleTask(in: TimeAmount(core.limits.handshake)) {
-      channel.close(promise: nil)
+    limitHandshake(of: context.channel, extensions: HTTPLimits.handshakeExtensions)
+  }
+
+  /// Closes the connection when the client is too slow. A timer that fires late says that this loop is the slow one, as
+  /// when all nodes connect at once. The client may have finished its part, and would see the connection cut under its
+  /// first request.
+  private func limitHandshake(of channel: any Channel, extensions: Int) {
+    let loop = channel.eventLoop
+    let deadline = loop.now + TimeAmount(core.limits.handshake)
+    let chooser = NIOLoopBound(self, eventLoop: loop)
+    timeout = loop.scheduleTask(deadline: deadline) {
+      guard extensions > 0, loop.now - deadline > TimeAmount(HTTPLimits.busyLoopDelay) else {
+        return channel.close(promise: nil)
+      }
+      chooser.value.limitHandshake(of: channel, extensions: extensions - 1)
     }
   }
 

@@ -26,32 +26,50 @@ public struct RequestTarget: Sendable, Equatable {
 
   /// - Returns: nil where the target can't be a request's path and query.
   public init?(_ target: String) {
-    guard target.utf8.first == UInt8(ascii: "/") else { return nil }
-    let parts = target.utf8.split(
-      separator: UInt8(ascii: "?"), maxSplits: 1, omittingEmptySubsequences: false)
+    var target = target
+    guard let parsed = target.withUTF8({ RequestTarget(bytes: $0[...]) }) else { return nil }
+    self = parsed
+  }
+
+  private typealias Bytes = Slice<UnsafeBufferPointer<UInt8>>
+
+  private init?(bytes: Bytes) {
+    guard bytes.first == UInt8(ascii: "/") else { return nil }
+    let (pathBytes, queryBytes) = Self.cut(bytes, at: "?")
     var segments: [String] = []
-    for part in parts[0].split(separator: UInt8(ascii: "/")) {
-      guard let segment = Self.decode(part, plusIsSpace: false), segment != ".", segment != ".."
-      else { return nil }
-      segments.append(segment)
+    segments.reserveCapacity(8)
+    var rest = pathBytes.dropFirst()
+    // Whether decoding and joining the segments gives the same bytes again.
+    var isPlain = rest.last != UInt8(ascii: "/")
+    while !rest.isEmpty {
+      let part: Bytes
+      (part, rest) = Self.cut(rest, at: "/")
+      guard let segment = Self.decode(part, plusIsSpace: false), segment != ".", segment != ".." else { return nil }
+      if part.isEmpty || segment.utf8.count != part.count { isPlain = false }
+      if !part.isEmpty { segments.append(segment) }
     }
     var query: [QueryItem] = []
-    if parts.count > 1 {
-      for item in parts[1].split(separator: UInt8(ascii: "&")) {
-        let halves = item.split(
-          separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false)
-        guard let name = Self.decode(halves[0], plusIsSpace: true),
-          let value = Self.decode(
-            halves.count > 1 ? halves[1] : item[item.endIndex...], plusIsSpace: true)
-        else { return nil }
-        query.append(QueryItem(name: name, value: value))
-      }
+    for item in queryBytes.split(separator: UInt8(ascii: "&")) {
+      let halves = Self.cut(item, at: "=")
+      guard let name = Self.decode(halves.0, plusIsSpace: true), let value = Self.decode(halves.1, plusIsSpace: true)
+      else { return nil }
+      query.append(QueryItem(name: name, value: value))
     }
     self.segments = segments
     self.query = query
-    self.path = "/" + segments.joined(separator: "/")
-    self.rawPath = String(decoding: parts[0], as: UTF8.self)
-    self.rawQuery = parts.count > 1 ? String(decoding: parts[1], as: UTF8.self) : ""
+    rawPath = Self.text(pathBytes)
+    rawQuery = Self.text(queryBytes)
+    path = isPlain ? rawPath : "/" + segments.joined(separator: "/")
+  }
+
+  /// What stands before and behind the first separator.
+  private static func cut(_ bytes: Bytes, at separator: Unicode.Scalar) -> (Bytes, Bytes) {
+    let end = bytes.firstIndex(of: UInt8(ascii: separator)) ?? bytes.endIndex
+    return (bytes[..<end], bytes[end...].dropFirst())
+  }
+
+  private static func text(_ bytes: Bytes) -> String {
+    String(decoding: UnsafeBufferPointer(rebasing: bytes), as: UTF8.self)
   }
 
   /// The first value of a query item.
@@ -64,7 +82,8 @@ public struct RequestTarget: Sendable, Equatable {
     query.filter { $0.name == name }.map(\.value)
   }
 
-  private static func decode(_ text: Substring.UTF8View, plusIsSpace: Bool) -> String? {
+  private static func decode(_ text: Bytes, plusIsSpace: Bool) -> String? {
+    if !text.contains(where: { $0 == UInt8(ascii: "%") || $0 == UInt8(ascii: "+") }) { return Self.text(text) }
     var bytes: [UInt8] = []
     bytes.reserveCapacity(text.count)
     var index = text.startIndex

@@ -1,0 +1,26 @@
+import NIOCore
+
+/// Runs tasks on event loops.
+///
+/// A task that talks over the network changes threads at each step: from a connection's loop to a thread of the global
+/// executor and back. Each wake-up costs about as much as parsing a small object. Here a task continues on the loop that
+/// resumed it. While it computes, that loop's connections wait, so it must not block.
+public final class EventLoopExecutor: TaskExecutor {
+  private let loops: any EventLoopGroup
+
+  /// - Parameter loops: a group, or a single event loop.
+  public init(_ loops: any EventLoopGroup) { self.loops = loops }
+
+  public func enqueue(_ job: consuming ExecutorJob) {
+    let job = UnownedJob(job)
+    loops.any().execute { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
+  }
+}
+
+extension EventLoop {
+  /// Runs `work` at once where the caller is on this loop, and queues it otherwise. For tasks only: a channel handler
+  /// would be reentered.
+  public func enter(_ work: @escaping @Sendable () -> Void) {
+    if inEventLoop { work() } else { execute(work) }
+  }
+}
