@@ -62,17 +62,24 @@ public struct ProtobufForm: Sendable {
   }
 
   public func list(_ messages: [[UInt8]], metadata: Value) -> [UInt8] {
+    var bytes = listBeginning(messages, metadata: metadata)
+    bytes.reserveCapacity(messages.reduce(bytes.count) { $0 + Self.fieldSize($1.count) })
+    for message in messages { appendItem(message, to: &bytes) }
+    return bytes
+  }
+
+  /// What stands before the items of that list.
+  public func listBeginning(_ messages: [[UInt8]], metadata: Value) -> [UInt8] {
     let first = ProtobufEncoder.encode((["metadata": metadata] as Value).json, as: Self.listHead)
     let size = messages.reduce(first.count) { $0 + Self.fieldSize($1.count) }
     var bytes = Self.head(kind.apiVersion, kind.kind + "List")
-    bytes.reserveCapacity(bytes.count + Self.fieldSize(size))
     bytes.appendProtobufHead(2, length: size)
-    bytes += first
-    for message in messages {
-      bytes.appendProtobufHead(2, length: message.count)
-      bytes += message
-    }
-    return bytes
+    return bytes + first
+  }
+
+  public func appendItem(_ message: [UInt8], to bytes: inout [UInt8]) {
+    bytes.appendProtobufHead(2, length: message.count)
+    bytes += message
   }
 
   /// - Parameter hasLength: false where something else parts the events: a WebSocket.

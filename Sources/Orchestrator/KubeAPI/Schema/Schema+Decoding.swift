@@ -35,12 +35,13 @@ extension Schema {
   /// - Throws: `SchemaError` at the first value of a wrong type.
   public func decode(_ value: Value) throws(SchemaError) -> Decoded {
     var decoder = SchemaDecoder(catalog: catalog)
-    var value = value
-    try decoder.decode(&value, as: .object(id), in: type)
-    return Decoded(value: value, unknownFields: decoder.unknownFields)
+    let changed = try decoder.decode(value, as: .object(id), in: type)
+    return Decoded(value: changed ?? value, unknownFields: decoder.unknownFields)
   }
 }
 
+/// Its functions return `.none` for a value that has the schema's form already. Most of a patched object has, and keeps
+/// its storage: later steps then compare it with the old object by address.
 private struct SchemaDecoder {
   let catalog: SchemaCatalog
   private var keepsZeros = false
@@ -57,10 +58,10 @@ private struct SchemaDecoder {
 
   /// - Parameter owner: the type whose field this is, for messages.
   mutating func decode(
-    _ value: inout Value, as type: FieldType, in owner: TypeSchema
-  ) throws(SchemaError) {
+    _ value: Value, as type: FieldType, in owner: TypeSchema
+  ) throws(SchemaError) -> Value? {
     switch type {
-    case .any: return
+    case .any: break
     case .string:
       guard case .string = value else { throw mismatch(value, "string", owner) }
     case .bool:
@@ -79,7 +80,7 @@ private struct SchemaDecoder {
         throw SchemaError(message: "illegal base64 data at input byte \(Base64.firstInvalidByte(of: text) ?? 0)")
       }
       // Line ends are no part of the data, and not every client skips them.
-      if text.utf8.count != (bytes.count + 2) / 3 * 4 { value = .string(Base64.encode(bytes)) }
+      if text.utf8.count != (bytes.count + 2) / 3 * 4 { return .string(Base64.encode(bytes)) }
     case .time, .microTime:
       guard case .string(let text) = value else {
         throw SchemaError(
@@ -89,89 +90,110 @@ private struct SchemaDecoder {
         let time = try Timestamp(text)
         // A time of its form's length in UTC is in that form: writing it anew would take longer than reading it.
         let length = type == .time ? 20 : 27
-        if text.utf8.count == length, text.utf8.last == UInt8(ascii: "Z") { return }
-        value = .string(type == .time ? time.description : time.microDescription)
+        if text.utf8.count == length, text.utf8.last == UInt8(ascii: "Z") { return .none }
+        return .string(type == .time ? time.description : time.microDescription)
       } catch {
         throw SchemaError(message: error.message)
       }
     case .quantity:
-      value = .string(try quantityText(value))
+      let text = Value.string(try quantityText(value))
+      if text != value { return .some(text) }
     case .intOrString:
       switch value {
-      case .string: return
-      case .integer(let number) where Int32(exactly: number) != nil: return
+      case .string: break
+      case .integer(let number) where Int32(exactly: number) != nil: break
       default:
         throw SchemaError(
           message: "json: cannot unmarshal \(kind(of: value, showsNumber: true)) into Go value of "
             + "type int32")
       }
     case .array(let element):
-      guard case .array(var elements) = value else {
-        throw mismatch(value, goName(of: type), owner)
-      }
-      value = .null
+      guard case .array(var elements) = value else { throw mismatch(value, goName(of: type), owner) }
+      var isChanged = false
       for index in elements.indices {
         path.append(.index(index))
-        if elements[index].isNull { elements[index] = zero(of: element) }
-        try decode(&elements[index], as: element, in: owner)
+        if let changed = try decodeElement(elements[index], as: element, in: owner) {
+          elements[index] = changed
+          isChanged = true
+        }
         path.removeLast()
       }
-      value = .array(elements)
-    case .map(let element):
-      try decodeMap(&value, of: element, in: owner)
-    case .object(let id):
-      try decodeObject(&value, as: catalog[id], in: owner)
+      if isChanged { return .array(elements) }
+    case .map(let element): return try decodeMap(value, of: element, in: owner)
+    case .object(let id): return try decodeObject(value, as: catalog[id], in: owner)
     }
+    return .none
+  }
+
+  /// Decodes an element of a list or map, where null stands for zero.
+  private mutating func decodeElement(
+    _ value: Value, as type: FieldType, in owner: TypeSchema
+  ) throws(SchemaError) -> Value? {
+    guard value.isNull else { return try decode(value, as: type, in: owner) }
+    let zero = zero(of: type)
+    return .some(try decode(zero, as: type, in: owner) ?? zero)
   }
 
   private mutating func decodeMap(
-    _ value: inout Value, of element: FieldType, in owner: TypeSchema
-  ) throws(SchemaError) {
-    guard case .object(let object) = value else {
-      throw mismatch(value, goName(of: .map(element)), owner)
-    }
-    var result = Value.Object(capacity: object.count)
-    for member in object.members {
+    _ value: Value, of element: FieldType, in owner: TypeSchema
+  ) throws(SchemaError) -> Value? {
+    guard case .object(var object) = value else { throw mismatch(value, goName(of: .map(element)), owner) }
+    var isChanged = false
+    for position in 0..<object.count {
+      let member = object.members[position]
       path.append(.key(member.key))
-      var item = member.value.isNull ? zero(of: element) : member.value
-      try decode(&item, as: element, in: owner)
-      if element == .quantity, let quantity = item.quantity {
-        item = Value(quantity.roundedUpToMilli())
-      }
+      var changed = try decodeElement(member.value, as: element, in: owner)
       path.removeLast()
-      result.appendNew(member.key, item)
+      if case .quantity = element, let quantity = (changed ?? member.value).quantity {
+        let canonical = Value(quantity.roundedUpToMilli())
+        changed = canonical == member.value ? .none : .some(canonical)
+      }
+      guard let changed else { continue }
+      object.replaceValue(at: position, by: changed)
+      isChanged = true
     }
-    value = .object(result)
+    return isChanged ? .some(.object(object)) : .none
   }
 
   private mutating func decodeObject(
-    _ value: inout Value, as type: TypeSchema, in owner: TypeSchema
-  ) throws(SchemaError) {
-    guard case .object(let object) = value else {
-      throw mismatch(value, "v1.\(type.goName)", owner)
+    _ value: Value, as type: TypeSchema, in owner: TypeSchema
+  ) throws(SchemaError) -> Value? {
+    guard case .object(var object) = value else { throw mismatch(value, "v1.\(type.goName)", owner) }
+    var (isChanged, hasDropped) = (false, false)
+    for position in 0..<object.count {
+      guard let changed = try decodeMember(object.members[position], of: type) else { continue }
+      object.replaceValue(at: position, by: changed)
+      isChanged = true
+      if changed.isNull { hasDropped = true }
     }
-    var result = Value.Object(capacity: object.count)
-    for member in object.members {
-      guard let field = type.field(member.key) else {
-        noteUnknown(member.key)
-        continue
-      }
-      var item = member.value
-      if item.isNull { continue }
+    if hasDropped { object.removeAll { $0.value.isNull } }
+    return isChanged ? .some(.object(object)) : .none
+  }
+
+  /// - Returns: null for a member that is to be dropped.
+  private mutating func decodeMember(_ member: Value.Object.Member, of type: TypeSchema) throws(SchemaError) -> Value? {
+    guard let field = type.field(member.key) else {
+      noteUnknown(member.key)
+      return .some(.null)
+    }
+    if member.value.isNull { return .some(.null) }
+    var changed = Value?.none
+    if case .string = field.type, case .string = member.value {
+      // Half of all members, and nothing to check.
+    } else {
       // Statuses stay as they are told: who tells them compares them with the next one.
       let isStatus = path.isEmpty && member.key == "status"
       if isStatus { keepsZeros = true }
       path.append(.field(member.key))
-      try decode(&item, as: field.type, in: type)
+      changed = try decode(member.value, as: field.type, in: type)
       path.removeLast()
       if isStatus { keepsZeros = false }
-      switch field.type {
-      case .array, .map: if item.isEmpty && !field.isRequired { continue }
-      default: if field.omitsZero, !keepsZeros, item.isZero { continue }
-      }
-      result.appendNew(member.key, item)
     }
-    value = .object(result)
+    switch field.type {
+    case .array, .map: if !field.isRequired, (changed ?? member.value).isEmpty { return .some(.null) }
+    default: if field.omitsZero, !keepsZeros, (changed ?? member.value).isZero { return .some(.null) }
+    }
+    return changed
   }
 
   // MARK: Scalars

@@ -16,7 +16,11 @@ public struct ResourceDefinition: Sendable {
   public var isNamespaced: Bool
   /// The place below `/registry/`; differs from the plural for historical reasons in places
   /// (`minions`, `services/specs`).
-  public var storagePrefix: String
+  public var storagePrefix: String {
+    didSet { keyPrefix = Self.keyPrefix(of: storagePrefix) }
+  }
+  /// Made once: a request asks for it several times.
+  private var keyPrefix: String
   /// The form in which objects are stored: `kind` for most, v1 for events.k8s.io's Event.
   public var storage: StorageForm
   public var verbs: [String]
@@ -51,6 +55,7 @@ public struct ResourceDefinition: Sendable {
     self.categories = categories
     self.isNamespaced = isNamespaced
     self.storagePrefix = storagePrefix ?? plural
+    keyPrefix = Self.keyPrefix(of: storagePrefix ?? plural)
     self.storage = storage ?? StorageForm(kind: kind)
     self.verbs = verbs
     self.subresources = subresources
@@ -71,14 +76,23 @@ public struct ResourceDefinition: Sendable {
 
   /// The key of one object in the store.
   public func storageKey(namespace: String, name: String) -> String {
-    storageKeyPrefix(namespace: namespace) + name
+    var key = ""
+    key.reserveCapacity(keyPrefix.utf8.count + namespace.utf8.count + 1 + name.utf8.count)
+    key += keyPrefix
+    if isNamespaced && !namespace.isEmpty {
+      key += namespace
+      key += "/"
+    }
+    key += name
+    return key
   }
 
   /// The prefix of all keys of this resource, or of those in one namespace; it ends in `/`.
   public func storageKeyPrefix(namespace: String = "") -> String {
-    isNamespaced && !namespace.isEmpty
-      ? "/registry/\(storagePrefix)/\(namespace)/" : "/registry/\(storagePrefix)/"
+    namespace.isEmpty ? keyPrefix : storageKey(namespace: namespace, name: "")
   }
+
+  private static func keyPrefix(of storagePrefix: String) -> String { "/registry/\(storagePrefix)/" }
 
   public func subresource(_ name: String) -> Subresource? {
     subresources.first { $0.name == name }

@@ -8,6 +8,8 @@ public struct StorageLayout: Sendable {
     var prefix: String
     /// The resources with selectable fields, each with the form in which it serves what is stored.
     var selecting: [ResourceDefinition] = []
+    /// The names of their fields, one resource after the other.
+    var names: [String] = []
   }
 
   private var places: [String: Place] = [:]
@@ -35,6 +37,7 @@ public struct StorageLayout: Sendable {
     if !resource.selectableFields.isEmpty {
       place.selecting.removeAll { $0.kind == resource.kind }
       place.selecting.append(resource)
+      place.names = place.selecting.flatMap { $0.selectableFields.map(\.name) }
     }
     places[prefix] = place
     depth = max(depth, Self.segments(prefix))
@@ -77,16 +80,31 @@ public struct StorageLayout: Sendable {
   }
 
   /// What field selectors may ask of an object stored below a prefix, over all resources that share it.
-  /// Empty fields are left out.
-  public func fields(of value: Value, prefix: String) -> [String: String] {
-    var fields: [String: String] = [:]
-    for resource in places[prefix]?.selecting ?? [] {
+  public func fields(of value: Value, prefix: String) -> FieldValues {
+    guard let place = places[prefix], !place.names.isEmpty else { return [:] }
+    var values: [String] = []
+    values.reserveCapacity(place.names.count)
+    for resource in place.selecting {
       let served = resource.storage.served(value)
-      for field in resource.selectableFields {
-        let text = field.value(in: served)
-        if !text.isEmpty { fields[field.name] = text }
-      }
+      for field in resource.selectableFields { values.append(field.value(in: served)) }
     }
-    return fields
+    return FieldValues(names: place.names, values: values)
+  }
+}
+
+/// The values of an object's selectable fields. All objects of a resource share the names.
+public struct FieldValues: Sendable {
+  fileprivate let names: [String]
+  fileprivate let values: [String]
+
+  /// Nil for an empty field. Of several with one name the last counts. O(fields).
+  public subscript(name: String) -> String? {
+    names.indices.last { !values[$0].isEmpty && names[$0] == name }.map { values[$0] }
+  }
+}
+
+extension FieldValues: ExpressibleByDictionaryLiteral {
+  public init(dictionaryLiteral elements: (String, String)...) {
+    self.init(names: elements.map(\.0), values: elements.map(\.1))
   }
 }

@@ -6,6 +6,9 @@ struct JSONWriter {
   private var start: UnsafeMutablePointer<UInt8>
   private var capacity: Int
   private var count = 0
+  /// How many arrays and objects are open, and the most that were.
+  private var depth = 0
+  private var deepest = 0
 
   private init(capacity: Int) {
     start = .allocate(capacity: capacity)
@@ -14,13 +17,13 @@ struct JSONWriter {
 
   /// Writes a value, with an object's members in their order.
   ///
-  /// - Parameter take: gets the text, which is there until it returns.
-  static func write<Taken>(_ value: Value, _ take: (UnsafeBufferPointer<UInt8>) -> Taken) -> Taken {
+  /// - Parameter take: gets the text, which is there until it returns, and the value's nesting depth.
+  static func write<Taken>(_ value: Value, _ take: (UnsafeBufferPointer<UInt8>, Int) -> Taken) -> Taken {
     // Most values fit, and the allocator has such pieces at hand.
     var writer = JSONWriter(capacity: 1_024)
     defer { writer.start.deallocate() }
     writer.put(value)
-    return take(UnsafeBufferPointer(start: writer.start, count: writer.count))
+    return take(UnsafeBufferPointer(start: writer.start, count: writer.count), writer.deepest)
   }
 
   private mutating func put(_ value: Value) {
@@ -32,26 +35,37 @@ struct JSONWriter {
       for byte in Value.text(of: value).utf8 { put(byte: byte) }
     case .string(let value): put(string: value)
     case .array(let elements):
-      put(byte: UInt8(ascii: "["))
-      var isFirst = true
-      for element in elements {
-        if !isFirst { put(byte: UInt8(ascii: ",")) }
-        isFirst = false
-        put(element)
+      open("[")
+      elements.withUnsafeBufferPointer { elements in
+        for index in elements.indices {
+          if index > 0 { put(byte: UInt8(ascii: ",")) }
+          put(elements[index])
+        }
       }
-      put(byte: UInt8(ascii: "]"))
+      close("]")
     case .object(let object):
-      put(byte: UInt8(ascii: "{"))
-      var isFirst = true
-      for member in object.members {
-        if !isFirst { put(byte: UInt8(ascii: ",")) }
-        isFirst = false
-        put(string: member.key)
-        put(byte: UInt8(ascii: ":"))
-        put(member.value)
+      open("{")
+      object.members.withUnsafeBufferPointer { members in
+        for index in members.indices {
+          if index > 0 { put(byte: UInt8(ascii: ",")) }
+          put(string: members[index].key)
+          put(byte: UInt8(ascii: ":"))
+          put(members[index].value)
+        }
       }
-      put(byte: UInt8(ascii: "}"))
+      close("}")
     }
+  }
+
+  private mutating func open(_ bracket: Unicode.Scalar) {
+    put(byte: UInt8(ascii: bracket))
+    depth += 1
+    deepest = max(deepest, depth)
+  }
+
+  private mutating func close(_ bracket: Unicode.Scalar) {
+    put(byte: UInt8(ascii: bracket))
+    depth -= 1
   }
 
   // MARK: Room
@@ -63,7 +77,7 @@ struct JSONWriter {
 
   @inline(never)
   private mutating func grow(by bytes: Int) {
-    capacity = max(2 * capacity, count + bytes)
+    capacity = max(2 * capacity, count + bytes, 8 << 10)
     let larger = UnsafeMutablePointer<UInt8>.allocate(capacity: capacity)
     larger.initialize(from: start, count: count)
     start.deallocate()
@@ -113,7 +127,10 @@ struct JSONWriter {
     var next = start + count
     next.pointee = UInt8(ascii: "\"")
     next += 1
-    for index in units.indices {
+    let plain = UnsafeRawBufferPointer(units).endOfPlainText(from: 0)
+    if plain > 0, let first = units.baseAddress { next.initialize(from: first, count: plain) }
+    next += plain
+    for index in plain..<units.count {
       let unit = units[index]
       if unit >= 0x20, unit != UInt8(ascii: "\""), unit != UInt8(ascii: "\\") {
         next.pointee = unit

@@ -31,13 +31,13 @@ extension Value {
 
     /// An object with these members; of a key that comes twice the last value stays.
     public init(_ members: some Sequence<(String, Value)>) {
-      self.init()
+      self.init(capacity: members.underestimatedCount)
       for (key, value) in members { set(key, to: value) }
     }
 
     /// An object of members whose keys are known to differ.
-    init(unique members: ArraySlice<Member>) {
-      self.members = Array(members)
+    init(unique members: [Member]) {
+      self.members = members
       rebuildIndex()
     }
 
@@ -47,8 +47,7 @@ extension Value {
 
     func position(_ key: String) -> Int? {
       if let index { return index[key] }
-      for position in members.indices where members[position].key == key { return position }
-      return nil
+      return members.withUnsafeBufferPointer { $0.position(of: key) }
     }
 
     /// The member `key`, which may be null, or nil if there is none.
@@ -130,6 +129,9 @@ extension Value {
       }
     }
 
+    /// Replaces a value by its place among the members.
+    mutating func replaceValue(at position: Int, by value: Value) { members[position].value = value }
+
     /// Changes each value in place.
     public mutating func mutateValues(_ change: (String, inout Value) -> Void) {
       for position in members.indices {
@@ -147,6 +149,18 @@ extension Value {
       for (position, member) in members.enumerated() { index[member.key] = position }
       self.index = index
     }
+  }
+}
+
+extension UnsafeBufferPointer<Value.Object.Member> {
+  /// Searches linearly. Most keys differ in their length, which takes no call to find out.
+  @inline(__always)
+  func position(of key: String) -> Int? {
+    let length = key.utf8.count
+    for position in indices where self[position].key.utf8.count == length && self[position].key == key {
+      return position
+    }
+    return nil
   }
 }
 

@@ -1,9 +1,12 @@
 extension Value {
   /// Compact JSON, in the order of the keys.
-  public var json: [UInt8] { JSONWriter.write(self) { Array($0) } }
+  public var json: [UInt8] { JSONWriter.write(self) { text, _ in Array(text) } }
+
+  /// The same; nil where more than `depth` arrays and objects lie within each other.
+  public func json(nestedAtMost depth: Int) -> [UInt8]? { JSONWriter.write(self) { $1 <= depth ? Array($0) : nil } }
 
   /// Compact JSON as text.
-  public var jsonString: String { JSONWriter.write(self) { String(decoding: $0, as: UTF8.self) } }
+  public var jsonString: String { JSONWriter.write(self) { text, _ in String(decoding: text, as: UTF8.self) } }
 
   /// JSON over several lines, indented by two blanks a level (kubectl's own is four).
   public func indentedJSON(by indent: Int = 2) -> String {

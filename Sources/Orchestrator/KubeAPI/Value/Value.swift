@@ -264,7 +264,7 @@ extension Value: ExpressibleByNilLiteral, ExpressibleByBooleanLiteral, Expressib
   public init(arrayLiteral elements: Value...) { self = .array(elements) }
   /// A key that comes twice keeps its first place and its last value.
   public init(dictionaryLiteral elements: (String, Value)...) {
-    var object = Object()
+    var object = Object(capacity: elements.count)
     for (key, value) in elements { object.set(key, to: value) }
     self = .object(object)
   }

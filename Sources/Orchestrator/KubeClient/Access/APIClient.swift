@@ -29,7 +29,7 @@ public final class APIClient: Sendable {
     public static let responseBytes = 256 << 20
     /// Objects of one answer where a list is longer; of the largest ones, 150 MB.
     public static let pageObjects = 100
-    /// One line of a watch: an object with all its managed fields.
+    /// One line of a watch, or one item of an informer's list: an object with all its managed fields.
     public static let watchLineBytes = 8 << 20
     /// How often a server may say that it is too busy before that is the answer.
     public static let busyAttempts = 10
@@ -38,6 +38,7 @@ public final class APIClient: Sendable {
   private let servers: ServerPool
   private let userAgent: String
   private let responseBytes: Int
+  private let subtrees = SubtreeCache()
 
   /// - Parameters:
   ///   - userAgent: names the component to the server, in `User-Agent`.
@@ -80,9 +81,7 @@ public final class APIClient: Sendable {
     _ type: ResourceType, namespace: String? = nil, labelSelector: String = "",
     fieldSelector: String = "", resourceVersion: String? = nil
   ) async throws -> Value {
-    var query: [(String, String)] = []
-    if !labelSelector.isEmpty { query.append(("labelSelector", labelSelector)) }
-    if !fieldSelector.isEmpty { query.append(("fieldSelector", fieldSelector)) }
+    let query = Self.selectors(labelSelector, fieldSelector)
     let path = type.path(namespace: namespace)
     do {
       let version = resourceVersion.map { [("resourceVersion", $0)] } ?? []
@@ -90,6 +89,25 @@ public final class APIClient: Sendable {
     } catch let error as HTTPClientError where error.code == .tooLarge {
       return try await pages(path, query)
     }
+  }
+
+  /// Hands out the items of a list while it arrives, so that it may be of any length.
+  ///
+  /// - Returns: the list without its items.
+  func list(
+    _ type: ResourceType, namespace: String?, labelSelector: String, fieldSelector: String, item: (Value) -> Void
+  ) async throws -> Value {
+    let target = type.path(namespace: namespace) + Self.query(Self.selectors(labelSelector, fieldSelector))
+    let response = try await send("GET", target, isRepeatable: true)
+    guard response.status == 200 else { throw try await Self.error(of: response) }
+    var reader = ListReader(cache: cache(for: type))
+    for try await piece in response.body {
+      try reader.read(piece, item: item)
+      guard reader.heldBytes <= Limits.watchLineBytes else {
+        throw HTTPClientError(.tooLarge, "an item of the list is too long")
+      }
+    }
+    return try reader.finish()
   }
 
   /// A list that is too large for one answer.
@@ -115,16 +133,15 @@ public final class APIClient: Sendable {
     _ type: ResourceType, namespace: String? = nil, labelSelector: String = "",
     fieldSelector: String = "", resourceVersion: String, timeoutSeconds: Int
   ) async throws -> WatchStream {
-    var query = [
+    let query = [
       ("watch", "true"), ("allowWatchBookmarks", "true"), ("resourceVersion", resourceVersion),
       ("timeoutSeconds", "\(timeoutSeconds)"),
     ]
-    if !labelSelector.isEmpty { query.append(("labelSelector", labelSelector)) }
-    if !fieldSelector.isEmpty { query.append(("fieldSelector", fieldSelector)) }
     let response = try await send(
-      "GET", type.path(namespace: namespace) + Self.query(query), isRepeatable: true)
+      "GET", type.path(namespace: namespace) + Self.query(query + Self.selectors(labelSelector, fieldSelector)),
+      isRepeatable: true)
     guard response.status == 200 else { throw try await Self.error(of: response) }
-    return WatchStream(response.body)
+    return WatchStream(response.body, cache: cache(for: type))
   }
 
   /// The body of any path, as text: `/readyz`, `/version`.
@@ -149,7 +166,7 @@ public final class APIClient: Sendable {
       if let name { type.path(namespace: namespace, name: name, subresource: subresource) } else {
         type.path(namespace: namespace)
       }
-    return try await call("POST", path, body: object.json, accept: answer)
+    return try await call("POST", path, body: object.json, accept: answer, cache: cache(for: type))
   }
 
   /// Replaces an object. With a `resourceVersion` in it, only if it hasn't changed since.
@@ -172,7 +189,7 @@ public final class APIClient: Sendable {
   ) async throws -> Value {
     try await call(
       "PATCH", type.path(namespace: namespace, name: name, subresource: subresource),
-      body: patch.json, contentType: kind.rawValue)
+      body: patch.json, contentType: kind.rawValue, cache: cache(for: type))
   }
 
   /// Server-side apply: makes the object, or gives it these fields, whoever else has set them.
@@ -209,16 +226,19 @@ public final class APIClient: Sendable {
 
   // MARK: The wire
 
+  /// For the kinds of which there are thousands that look alike.
+  private func cache(for type: ResourceType) -> SubtreeCache? { type == .pods || type == .nodes ? subtrees : nil }
+
   private func call(
     _ method: String, _ target: String, body: [UInt8] = [],
     contentType: String = "application/json", accept: Answer = .object,
-    objects place: Value.ObjectPlace = .whole
+    objects place: Value.ObjectPlace = .whole, cache: SubtreeCache? = nil
   ) async throws -> Value {
     let response = try await send(
       method, target, body: body, contentType: contentType, accept: accept, isRepeatable: method == "GET")
     guard (200..<300).contains(response.status) else { throw try await Self.error(of: response) }
     let answer = try await response.body.collect(limit: responseBytes)
-    return try answer.withUnsafeBytes { try Value(json: $0, withoutManagers: place) }
+    return try answer.withUnsafeBytes { try Value(json: $0, withoutManagers: place, cache: cache) }
   }
 
   private func send(
@@ -250,6 +270,10 @@ public final class APIClient: Sendable {
       message:
         "the server answered \(response.status): \(String(decoding: body.prefix(200), as: UTF8.self))"
     )
+  }
+
+  private static func selectors(_ labels: String, _ fields: String) -> [(String, String)] {
+    [("labelSelector", labels), ("fieldSelector", fields)].filter { !$0.1.isEmpty }
   }
 
   private static func query(_ items: [(String, String)]) -> String {

@@ -17,6 +17,8 @@ final class ServerPool: Sendable {
     /// How long a server has to say that it is ready again, and in how many bytes.
     static let probe = TimeAmount.seconds(2)
     static let probeBytes = 64 << 10
+    /// More than all workers of the controller manager use at once: a handshake costs as much as several requests.
+    static let idleConnections = 256
   }
 
   private struct State {
@@ -38,8 +40,9 @@ final class ServerPool: Sendable {
     let tls = try configuration.tlsConfiguration()
     return State(
       pools: try configuration.servers.map {
-        try HTTPConnectionPool(
-          settings: HTTPConnectionPool.Settings(host: $0.host, port: $0.port, tls: tls))
+        var settings = HTTPConnectionPool.Settings(host: $0.host, port: $0.port, tls: tls)
+        settings.idleConnections = Limits.idleConnections
+        return try HTTPConnectionPool(settings: settings)
       }, authorization: configuration.token.map { "Bearer \($0)" })
   }
 

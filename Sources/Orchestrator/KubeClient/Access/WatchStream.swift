@@ -1,3 +1,4 @@
+import Glibc
 import HTTP1Client
 import KubeAPI
 
@@ -15,7 +16,12 @@ public struct WatchStream: AsyncSequence, Sendable {
   public typealias Element = WatchEvent
   private let body: ResponseBody
 
-  init(_ body: ResponseBody) { self.body = body }
+  private let cache: SubtreeCache?
+
+  init(_ body: ResponseBody, cache: SubtreeCache? = nil) {
+    self.body = body
+    self.cache = cache
+  }
 
   public struct AsyncIterator: AsyncIteratorProtocol {
     var pieces: ResponseBody.AsyncIterator
@@ -24,31 +30,45 @@ public struct WatchStream: AsyncSequence, Sendable {
     private var start = 0
     private var searched = 0
 
-    init(_ body: ResponseBody) { pieces = body.makeAsyncIterator() }
+    private let cache: SubtreeCache?
+
+    init(_ body: ResponseBody, cache: SubtreeCache?) {
+      pieces = body.makeAsyncIterator()
+      self.cache = cache
+    }
 
     /// - Throws: `StatusError` where the server ends the watch with one (`410 Expired`, say).
     public mutating func next() async throws -> WatchEvent? {
       while true {
-        if let newline = buffer[searched...].firstIndex(of: UInt8(ascii: "\n")) {
+        if let newline = endOfLine() {
           let line = start..<newline
           start = newline + 1
           searched = start
           if line.isEmpty { continue }
           let value = try buffer.withUnsafeBytes {
-            try Value(json: UnsafeRawBufferPointer(rebasing: $0[line]), withoutManagers: .watchEvent)
+            try Value(json: UnsafeRawBufferPointer(rebasing: $0[line]), withoutManagers: .watchEvent, cache: cache)
           }
           if let event = try Self.event(value) { return event }
           continue
         }
         // What was read goes at once, not line by line: a burst of events is a long buffer.
-        buffer.removeFirst(start)
+        if start > 0 { buffer = Array(buffer[start...]) }
         start = 0
         searched = buffer.count
         guard buffer.count <= APIClient.Limits.watchLineBytes else {
           throw HTTPClientError(.tooLarge, "a watch event is too long")
         }
         guard let piece = try await pieces.next() else { return nil }
-        buffer += piece
+        if buffer.isEmpty { buffer = piece } else { buffer += piece }
+      }
+    }
+
+    private func endOfLine() -> Int? {
+      buffer.withUnsafeBytes { bytes in
+        guard let first = bytes.baseAddress, let found = memchr(first + searched, 0x0A, bytes.count - searched) else {
+          return nil
+        }
+        return UnsafeRawPointer(found) - first
       }
     }
 
@@ -68,5 +88,5 @@ public struct WatchStream: AsyncSequence, Sendable {
     }
   }
 
-  public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(body) }
+  public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(body, cache: cache) }
 }

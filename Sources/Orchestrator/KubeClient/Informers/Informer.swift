@@ -32,6 +32,7 @@ public final class Informer: Sendable {
   }
 
   public typealias Handler = @Sendable (Change) -> Void
+  public typealias Transform = @Sendable (Value) -> Value
   public typealias IndexFunction = @Sendable (Value) -> [String]
 
   fileprivate struct State {
@@ -67,18 +68,21 @@ public final class Informer: Sendable {
   private let namespace: String?
   private let labelSelector: String
   private let fieldSelector: String
+  private let transform: Transform
   private let log: Logger
   private let state = Mutex(State())
 
+  /// - Parameter transform: cuts each object down to what its readers need, before it is cached.
   public init(
     _ type: ResourceType, client: APIClient, namespace: String? = nil, labelSelector: String = "",
-    fieldSelector: String = "", log: Logger
+    fieldSelector: String = "", log: Logger, transform: @escaping Transform = { $0 }
   ) {
     self.type = type
     self.client = client
     self.namespace = namespace
     self.labelSelector = labelSelector
     self.fieldSelector = fieldSelector
+    self.transform = transform
     self.log = log
   }
 
@@ -143,6 +147,9 @@ public final class Informer: Sendable {
     state.withLock { state in state.objects.sorted { $0.key < $1.key }.map(\.value) }
   }
 
+  /// As `list`, in no order: O(n).
+  public func unordered() -> [Value] { state.withLock { Array($0.objects.values) } }
+
   /// The objects that an index has under `value`, in order of namespace and name.
   public func list(index: String, _ value: String) -> [Value] {
     state.withLock { state in
@@ -166,10 +173,7 @@ public final class Informer: Sendable {
     var backoff = Backoff(first: .milliseconds(100), last: .seconds(10))
     while !Task.isCancelled {
       do {
-        let list = try await client.list(
-          type, namespace: namespace, labelSelector: labelSelector, fieldSelector: fieldSelector)
-        let version = list["metadata"]["resourceVersion"].string ?? "0"
-        replaceAll(by: list["items"].elements, at: version)
+        let version = try await relist()
         let started = ContinuousClock.now
         defer { if .now - started > Self.steady { backoff.reset() } }
         try await follow(from: version)
@@ -183,6 +187,25 @@ public final class Informer: Sendable {
         try? await Task.sleep(for: backoff.next())
       }
     }
+  }
+
+  /// Replaces the cache by a list.
+  ///
+  /// - Returns: its resource version.
+  private func relist() async throws -> String {
+    var objects: [Value] = []
+    let list = try await client.list(
+      type, namespace: namespace, labelSelector: labelSelector, fieldSelector: fieldSelector
+    ) { item in
+      // A list's items leave out what the list says once.
+      var object = item
+      object.setDefault("kind", to: Value(type.kind.kind))
+      object.setDefault("apiVersion", to: Value(type.kind.apiVersion))
+      objects.append(transform(object))
+    }
+    let version = list["metadata"]["resourceVersion"].string ?? "0"
+    replaceAll(by: objects, at: version)
+    return version
   }
 
   /// How often in a row a server may say that it hasn't come to the version yet. It waits 15 s each time.
@@ -206,7 +229,7 @@ public final class Informer: Sendable {
         for try await event in stream {
           isQuiet = false
           switch event {
-          case .added(let object), .modified(let object): store(object)
+          case .added(let object), .modified(let object): store(transform(object))
           case .deleted(let object): remove(object)
           case .bookmark: break
           }
@@ -235,10 +258,7 @@ public final class Informer: Sendable {
     let (handlers, waiters) = state.withLock { state in
       state.version = version
       var gone = state.objects
-      for var object in objects {
-        // A list's items leave out what the list says once.
-        object.setDefault("kind", to: Value(type.kind.kind))
-        object.setDefault("apiVersion", to: Value(type.kind.apiVersion))
+      for object in objects {
         let key = ObjectKey(object)
         gone[key] = nil
         changes += state.put(object, key)

@@ -17,6 +17,8 @@ public final class ComponentMetrics: Sendable {
       self.name = name
       self.help = help
     }
+
+    public func hash(into hasher: inout Hasher) { hasher.combine(name) }
   }
 
   /// Upper bounds of durations, in seconds: a millisecond, and doubled.
@@ -25,6 +27,11 @@ public final class ComponentMetrics: Sendable {
   private struct Histogram {
     var counts = Array(repeating: 0, count: ComponentMetrics.bounds.count + 1)
     var sum = 0.0
+
+    mutating func add(_ seconds: Double, at place: Int) {
+      counts[place] += 1
+      sum += seconds
+    }
   }
 
   private struct State {
@@ -50,8 +57,7 @@ public final class ComponentMetrics: Sendable {
     let seconds = duration / .seconds(1)
     let place = Self.bounds.firstIndex { seconds <= $0 } ?? Self.bounds.count
     state.withLock { state in
-      state.histograms[family, default: [:]][labels, default: Histogram()].counts[place] += 1
-      state.histograms[family]?[labels]?.sum += seconds
+      state.histograms[family, default: [:]][labels, default: Histogram()].add(seconds, at: place)
     }
   }
 

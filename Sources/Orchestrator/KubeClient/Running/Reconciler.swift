@@ -13,6 +13,8 @@ public struct Reconciler<Key: Hashable & Sendable>: Sendable {
   private let log: Logger
   private let reconcile: @Sendable (Key) async throws -> Void
 
+  private static var keysBetweenPauses: Int { 128 }
+
   public init(
     name: String, queue: WorkQueue<Key> = WorkQueue(), workers: Int = 2, log: Logger,
     reconcile: @escaping @Sendable (Key) async throws -> Void
@@ -52,6 +54,7 @@ public struct Reconciler<Key: Hashable & Sendable>: Sendable {
   private func work() async {
     let duration = ComponentMetrics.Family(
       "workqueue_work_duration_seconds", "How long the work on a key took.")
+    var count = 0
     while let key = await queue.next() {
       let start = ContinuousClock.now
       do {
@@ -68,6 +71,9 @@ public struct Reconciler<Key: Hashable & Sendable>: Sendable {
       }
       queue.done(key)
       ComponentMetrics.shared.observe(duration, [("name", name)], .now - start)
+      count += 1
+      // Work that never waits would keep its event loop from reading. A yield doesn't help: tasks come before sockets.
+      if count % Self.keysBetweenPauses == 0 { try? await Task.sleep(for: .microseconds(50)) }
     }
   }
 }
