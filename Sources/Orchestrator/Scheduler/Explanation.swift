@@ -1,6 +1,6 @@
 import KubeAPI
 
-/// A whole scheduling decision: of every node each filter's verdict and each score.
+/// A whole scheduling decision: of every node each filter's answer and each score.
 ///
 /// It is made of the same functions that decide, so it can't tell another story than the scheduler's; unlike a
 /// decision it asks every filter, also behind the first that objects, and looks at every node.
@@ -29,7 +29,7 @@ public struct Explanation: Sendable, Equatable {
 
   /// By name.
   public var nodes: [Node]
-  public var outcome: Decision.Outcome
+  public var outcome: ScheduleResult.Outcome
   /// What keeps the scheduler from deciding: the names of the pod's gates.
   public var gates: [String]
   /// Which pods could make room where no node will do.
@@ -37,34 +37,25 @@ public struct Explanation: Sendable, Equatable {
 
   /// - Parameter budgets: disruption budgets, for preemption.
   public init(_ pod: PodView, _ snapshot: ClusterSnapshot, budgets: [Value] = []) {
-    let demands = PodDemands(pod)
-    let rules = PlacementRules(pod, snapshot)
-    let known = snapshot.names.compactMap { snapshot.nodes[$0] }
-      .map { snapshot.reserving($0, for: pod) }
-    let filters = Filter.allCases.filter { $0 != .dynamicResources || demands.hasResourceClaims }
-    var nodes = known.map { node in
+    let cycle = CycleState(pod, snapshot)
+    let filters = FilterPlugin.allCases.filter { $0 != .dynamicResources || cycle.pod.hasResourceClaims }
+    var nodes = snapshot.order.map { slot in
       Node(
-        name: node.object.name,
-        filters: filters.map { filter in
-          Node.Filtering(
-            filter: filter.rawValue,
-            reasons: filter.reasons(against: node, for: demands, rules: rules))
-        }, scores: [])
+        name: snapshot.infos[slot].name,
+        filters: filters.map { Node.Filtering(filter: $0.rawValue, reasons: $0.reasons(against: slot, in: cycle)) },
+        scores: [])
     }
     let feasible = nodes.indices.filter { nodes[$0].isFeasible }
-    let candidates = feasible.map { known[$0] }
-    let loads = candidates.map { Score.Load($0, demands.requests) }
-    for score in Score.allCases {
-      guard !candidates.isEmpty, let points = score.points(candidates, loads, demands, rules) else {
-        continue
-      }
+    let candidates = feasible.map { snapshot.order[$0] }
+    for score in ScorePlugin.allCases {
+      guard !candidates.isEmpty, let points = score.scores(of: candidates, in: cycle) else { continue }
       for (index, own) in zip(feasible, points) {
         nodes[index].scores.append(Node.Scoring(score: score.rawValue, points: own))
       }
     }
     self.nodes = nodes
     gates = pod.object["spec"]["schedulingGates"].elements.compactMap { $0["name"].string }
-    outcome = Decision.decide(pod, snapshot).outcome
+    outcome = ScheduleResult.decide(pod, snapshot).outcome
     if candidates.isEmpty { preemption = Preemption.decide(pod, snapshot, budgets: budgets) }
   }
 

@@ -47,7 +47,7 @@ public struct Preemption: Sendable, Equatable {
   static func obstacle(for pod: PodView, _ snapshot: ClusterSnapshot, among names: [String]) -> String? {
     if pod.object["spec"]["preemptionPolicy"] == "Never" { return "not eligible due to preemptionPolicy=Never." }
     let nominee = pod.object["status"]["nominatedNodeName"].string ?? ""
-    guard names.contains(nominee), let node = snapshot.nodes[nominee] else { return nil }
+    guard names.contains(nominee), let node = snapshot.node(named: nominee) else { return nil }
     let isWaiting = node.pods.values.contains { victim in
       victim.isBeingDeleted && victim.priority < pod.priority
         && victim.condition("DisruptionTarget")?["reason"] == "PreemptionByScheduler"
@@ -71,8 +71,8 @@ public struct Preemption: Sendable, Equatable {
     // One copy for all nodes: a cluster has tens of thousands of pods.
     var trial = snapshot
     var found = 0
-    for name in names?.sorted() ?? snapshot.names where found < wanted(of: snapshot.names.count) {
-      guard let node = snapshot.nodes[name] else { continue }
+    for name in names?.sorted() ?? snapshot.nodes.map(\.name) where found < wanted(of: snapshot.order.count) {
+      guard let node = snapshot.node(named: name) else { continue }
       let lower = node.pods.values.filter { $0.priority < pod.priority }
       guard !lower.isEmpty else { continue }
       let victims = victims(on: name, lower, pod, &trial, budgets)
@@ -110,10 +110,8 @@ public struct Preemption: Sendable, Equatable {
   }
 
   private static func fits(_ pod: PodView, _ name: String, _ snapshot: ClusterSnapshot) -> Bool {
-    guard let node = snapshot.nodes[name] else { return false }
-    return Filter.objection(
-      to: snapshot.reserving(node, for: pod), for: PodDemands(pod),
-      rules: PlacementRules(pod, snapshot)) == nil
+    guard let slot = snapshot.slot(of: name) else { return false }
+    return CycleState(pod, snapshot).rejection(of: slot) == nil
   }
 
   private static func begin(_ pod: PodView) -> Timestamp {

@@ -15,7 +15,7 @@ enum SchedulerMetrics {
     "scheduler_pending_pods",
     "Pods without a node: to be tried now, without a place that fits, or held back.")
 
-  static func attempted(_ decision: Decision, _ time: Duration) {
+  static func attempted(_ decision: ScheduleResult, _ time: Duration) {
     let isPlaced = if case .bind = decision.outcome { true } else { false }
     let labels = [
       ("profile", PodScheduler.name), ("result", isPlaced ? "scheduled" : "unschedulable"),

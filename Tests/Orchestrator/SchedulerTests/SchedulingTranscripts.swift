@@ -56,7 +56,7 @@ private struct World {
     case "explain":
       let pod = PodView(try Self.wholePod(command))
       let explanation = Explanation(pod, snapshot, budgets: budgets)
-      let decision = Decision.decide(pod, snapshot)
+      let decision = ScheduleResult.decide(pod, snapshot)
       guard explanation.outcome == decision.outcome else {
         throw GoldenError(message: "the explanation tells of another decision")
       }
@@ -89,8 +89,8 @@ private struct World {
   }
 
   private mutating func schedule(_ pod: PodView) -> String {
-    let decision = Decision.decide(pod, snapshot)
-    var lines = decision.verdicts.map { verdict in
+    let decision = ScheduleResult.decide(pod, snapshot)
+    var lines = decision.statuses.map { verdict in
       "  \(verdict.node): "
         + (verdict.reasons.isEmpty
           ? "score \(verdict.score)" : verdict.reasons.joined(separator: "; "))
@@ -101,7 +101,7 @@ private struct World {
       lines.append("\(pod.name) -> \(node)")
     case .unschedulable(let message):
       lines.append(message)
-      if !decision.verdicts.isEmpty { lines.append(decision.preemptionMessage) }
+      if !decision.statuses.isEmpty { lines.append(decision.preemptionMessage) }
     }
     return lines.joined(separator: "\n")
   }

@@ -20,12 +20,12 @@ struct SnapshotTests {
   func podBeforeNode() {
     var snapshot = ClusterSnapshot()
     snapshot.place(Self.pod("a", cpu: 500), on: "n")
-    #expect(snapshot.nodes["n"] == nil)
+    #expect(snapshot.node(named: "n") == nil)
     snapshot.set(node: Self.node("n"))
-    #expect(snapshot.nodes["n"]?.requested["cpu"] == Quantity(milli: 500))
+    #expect(snapshot.node(named: "n")?.requested["cpu"] == Quantity(milli: 500))
     snapshot.remove(node: "n")
     snapshot.set(node: Self.node("n"))
-    #expect(snapshot.nodes["n"]?.requested["cpu"] == Quantity(milli: 500))
+    #expect(snapshot.node(named: "n")?.requested["cpu"] == Quantity(milli: 500))
   }
 
   @Test("Pods that pod affinity terms can't tell apart are one group, for as long as there are any")
@@ -53,9 +53,9 @@ struct SnapshotTests {
     snapshot.set(node: Self.node("n"))
     let (large, small) = (Self.pod("large", cpu: 8000), Self.pod("small", cpu: 1))
     snapshot.nominate(large, for: "n")
-    #expect(Decision.decide(small, snapshot).outcome != .bind(node: "n"))
+    #expect(ScheduleResult.decide(small, snapshot).outcome != .bind(node: "n"))
     snapshot.nominate(large, for: nil)
-    #expect(Decision.decide(small, snapshot).outcome == .bind(node: "n"))
+    #expect(ScheduleResult.decide(small, snapshot).outcome == .bind(node: "n"))
   }
 
   @Test("After any changes, every node's sum is that of the pods on it", arguments: 1...50)
@@ -85,9 +85,9 @@ struct SnapshotTests {
       #expect(Set(snapshot.nodes.keys) == nodes)
       for node in nodes {
         let own = places.filter { $0.value.node == node }
-        #expect(Set(snapshot.nodes[node]!.pods.keys) == Set(own.keys))
+        #expect(Set(snapshot.node(named: node)!.pods.keys) == Set(own.keys))
         #expect(
-          snapshot.nodes[node]!.requested["cpu"]
+          snapshot.node(named: node)!.requested["cpu"]
             == Quantity(milli: Int64(own.values.reduce(0) { $0 + $1.cpu })))
       }
     }

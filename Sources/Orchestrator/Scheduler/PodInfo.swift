@@ -1,11 +1,13 @@
 import KubeAPI
 
-/// What a pod asks of nodes, read once a decision.
-struct PodDemands {
-  let pod: PodView
+/// What a pod asks of nodes, read once a cycle.
+struct PodInfo {
+  let view: PodView
   /// The only node that would do; empty for any.
   let nodeName: String
   let requests: ResourceAmounts
+  /// Its CPU and memory.
+  let compute: ComputeResources
   let hostPorts: [(protocol: String, address: String, port: Int64)]
   /// Labels that a node must have.
   let labels: LabelSelector
@@ -17,9 +19,10 @@ struct PodDemands {
   let hasResourceClaims: Bool
 
   init(_ pod: PodView) {
-    self.pod = pod
+    view = pod
     nodeName = pod.nodeName
     requests = pod.requests
+    compute = ComputeResources(requested: requests)
     hostPorts = pod.hostPorts
     labels = LabelSelector(labels: pod.nodeSelector)
     let affinity = pod.object["spec"]["affinity"]["nodeAffinity"]

@@ -44,7 +44,7 @@ public struct PodStorage: Sendable {
 /// pod goes wherever the pod goes; only where nobody makes volumes, one must be there already, and another for each
 /// claim. Any other claim without a volume keeps the pod waiting. Source: Kubernetes, "Storage Classes", volume binding
 /// mode.
-struct VolumeRules {
+struct VolumeBinding {
   /// What keeps the pod from every node, in Kubernetes' words; nil if nothing does.
   private(set) var obstacle: String?
   /// Volumes that the pod has got.
@@ -79,10 +79,10 @@ struct VolumeRules {
             "persistentvolumeclaim \"\(name)\" bound to non-existent persistentvolume \"\(claim.volumeName)\""
         }
       } else if let kind = storage.classes.first(where: { $0.name == claim.className }), kind.waitsForConsumer {
-        if let node = claim.selectedNode, snapshot.nodes[node] != nil { chosen.insert(node) }
+        if let node = claim.selectedNode, snapshot.node(named: node) != nil { chosen.insert(node) }
         if kind.provisioner == StorageClassView.noProvisioner {
           let volumes = storage.volumes.filter {
-            claim.isNamed(by: $0.claim) || $0.fits(claim) && !snapshot.isPromised($0, toOthersThan: pod)
+            claim.isNamed(by: $0.claim) || $0.fits(claim) && !snapshot.isAssumed($0, forOthersThan: pod)
           }
           choices.append((claim, volumes.sorted { ($0.capacity, $0.name) < ($1.capacity, $1.name) }))
         }
@@ -110,8 +110,10 @@ struct VolumeRules {
     return picks
   }
 
+  var filters: Bool { obstacle != nil || !own.isEmpty || !choices.isEmpty || !chosen.isEmpty }
+
   /// The reason that storage gives against a node; nil if there is none.
-  func objection(to node: NodeView) -> String? {
+  func reason(against node: NodeView) -> String? {
     if let obstacle { return obstacle }
     if !own.allSatisfy({ $0.isReachable(from: node) }) || !chosen.isEmpty && chosen != [node.name] {
       return "node(s) had volume node affinity conflict"

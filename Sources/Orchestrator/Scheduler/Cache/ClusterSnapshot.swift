@@ -1,0 +1,194 @@
+import KubeAPI
+
+/// What the scheduler knows of nodes and of the pods on them, kept current change by change.
+///
+/// A pod counts from the moment the scheduler has chosen its node, before the API server has confirmed the binding: the
+/// next cycle must already see the place taken.
+///
+/// Each node has a slot, its place in flat arrays. A scheduling cycle reads those, and looks up no node by its name.
+public struct ClusterSnapshot: Sendable {
+  enum Limits {
+    /// Node labels whose domains are kept. For any other, a cycle reads every node.
+    static let topologies = 32
+  }
+
+  /// By slot. Those in `freeSlots` mean nothing.
+  private(set) var infos: [NodeInfo] = []
+  /// By slot; always what `infos` says.
+  private(set) var usages: [NodeUsage] = []
+  /// The slots of the known nodes, in the order of their names.
+  private(set) var order: [NodeSlot] = []
+  private var slots: [String: NodeSlot] = [:]
+  private var freeSlots: [NodeSlot] = []
+  /// By label: host, zone, and the topology keys that placed pods have named.
+  private var topologies = [Topology.hostKey: Topology(), Topology.zoneKey: Topology()]
+  /// Labels of namespaces, which pod affinity terms may ask for.
+  public internal(set) var namespaceLabels: [String: Value] = [:]
+  /// The storage of the pod that is to be scheduled.
+  public internal(set) var storage = PodStorage()
+  /// Free volumes that are meant for placed pods: the pod's uid, by the volume's name.
+  private var assumedVolumes: [String: String] = [:]
+  /// Pods that preemption made room for, by uid: where they are to go once it is there.
+  private var nominated: [String: (node: String, pod: PodView)] = [:]
+  /// Where each pod counts, by uid.
+  private var places: [String: (slot: NodeSlot, class: EquivalenceClasses.ID)] = [:]
+  /// How many of them have each priority.
+  private var priorities: [Int64: Int] = [:]
+  private(set) var classes = EquivalenceClasses()
+
+  public init() {}
+
+  /// A cluster as lists show it.
+  ///
+  /// - Parameter pods: those that are bound count on their nodes; those that room is kept for are noted; finished
+  ///   ones count nowhere.
+  public init(nodes: [Value], pods: [Value], namespaces: [Value], storage: PodStorage = PodStorage()) {
+    self.storage = storage
+    for node in nodes { set(node: NodeView(node)) }
+    for namespace in namespaces.map(AnyObjectView.init) {
+      namespaceLabels[namespace.name] = namespace.labels
+    }
+    for pod in pods.map(PodView.init) where !pod.isFinished {
+      let nominee = pod.object["status"]["nominatedNodeName"].string ?? ""
+      if !pod.nodeName.isEmpty {
+        place(pod, on: pod.nodeName)
+      } else if !nominee.isEmpty {
+        nominate(pod, for: nominee)
+      }
+    }
+  }
+
+  // MARK: Nodes
+
+  /// The known nodes, in the order of their names. O(n).
+  public var nodes: [NodeInfo] { order.map { infos[$0] } }
+
+  public func node(named name: String) -> NodeInfo? { slot(of: name).map { infos[$0] } }
+
+  /// Nil unless the node is known.
+  func slot(of name: String) -> NodeSlot? { slots[name].flatMap { infos[$0].isKnown ? $0 : nil } }
+
+  public mutating func set(node: NodeView) {
+    let slot = takeSlot(for: node.name)
+    if !infos[slot].isKnown { order.insert(slot, at: position(of: node.name)) }
+    update(slot, to: node)
+  }
+
+  public mutating func remove(node name: String) {
+    guard let slot = slot(of: name) else { return }
+    order.remove(at: position(of: name))
+    update(slot, to: NodeView(.null))
+    releaseIfUnused(slot)
+  }
+
+  private func position(of name: String) -> Int { order.partitioningIndex { infos[$0].name >= name } }
+
+  private mutating func update(_ slot: NodeSlot, to node: NodeView) {
+    infos[slot].update(node)
+    usages[slot] = NodeUsage(infos[slot])
+    for key in Array(topologies.keys) { topologies[key]?.set(node.labels[key].string, of: slot) }
+  }
+
+  private mutating func takeSlot(for name: String) -> NodeSlot {
+    if let slot = slots[name] { return slot }
+    let (slot, info) = (freeSlots.popLast() ?? infos.count, NodeInfo(name: name))
+    if slot == infos.count {
+      infos.append(info)
+      usages.append(NodeUsage(info))
+    } else {
+      (infos[slot], usages[slot]) = (info, NodeUsage(info))
+    }
+    slots[name] = slot
+    return slot
+  }
+
+  private mutating func releaseIfUnused(_ slot: NodeSlot) {
+    guard !infos[slot].isKnown, infos[slot].pods.isEmpty else { return }
+    slots[infos[slot].name] = nil
+    freeSlots.append(slot)
+  }
+
+  /// The domains of a node label. O(1) where they are kept, else O(nodes).
+  func topology(_ key: String) -> Topology {
+    if let kept = topologies[key] { return kept }
+    var topology = Topology()
+    for slot in order { topology.set(infos[slot].object.labels[key].string, of: slot) }
+    return topology
+  }
+
+  // MARK: Pods
+
+  /// Counts a pod on a node, and no longer where it counted before.
+  public mutating func place(_ pod: PodView, on node: String) {
+    remove(pod: pod.uid)
+    let slot = takeSlot(for: node)
+    places[pod.uid] = (slot, classes.add(pod, on: slot))
+    priorities[pod.priority, default: 0] += 1
+    infos[slot].add(pod)
+    usages[slot] = NodeUsage(infos[slot])
+    // Its siblings will name the same.
+    for key in pod.topologyKeys where topologies[key] == nil && topologies.count < Limits.topologies {
+      topologies[key] = topology(key)
+    }
+  }
+
+  public mutating func remove(pod uid: String) {
+    nominated[uid] = nil
+    if !assumedVolumes.isEmpty { assumedVolumes = assumedVolumes.filter { $0.value != uid } }
+    guard let place = places.removeValue(forKey: uid), let pod = infos[place.slot].remove(pod: uid) else { return }
+    usages[place.slot] = NodeUsage(infos[place.slot])
+    classes.remove(place.class, from: place.slot)
+    let count = priorities[pod.priority] ?? 0
+    priorities[pod.priority] = count > 1 ? count - 1 : nil
+    releaseIfUnused(place.slot)
+  }
+
+  /// The node that a pod counts on.
+  public func place(of uid: String) -> String? { places[uid].map { infos[$0.slot].name } }
+
+  /// Whether any placed pod has a lower priority.
+  func hasPods(below priority: Int64) -> Bool { priorities.keys.contains { $0 < priority } }
+
+  /// Keeps room on a node for a pod, against pods of lower priority; on none where `node` is nil.
+  public mutating func nominate(_ pod: PodView, for node: String?) {
+    nominated[pod.uid] = node.map { (node: $0, pod: pod) }
+  }
+
+  /// The nodes that are nominated for other pods of the same priority or higher, with those pods on them.
+  func nodesWithNominatedPods(for pod: PodView) -> [NodeSlot: NodeInfo] {
+    var nodes: [NodeSlot: NodeInfo] = [:]
+    for (uid, other) in nominated where uid != pod.uid && other.pod.priority >= pod.priority {
+      if let slot = slot(of: other.node) { nodes[slot, default: infos[slot]].add(other.pod) }
+    }
+    return nodes
+  }
+
+  // MARK: Volumes
+
+  /// Keeps free volumes for a pod that counts on a node already.
+  mutating func assume(_ volumes: some Sequence<VolumeView>, for pod: PodView) {
+    for volume in volumes { assumedVolumes[volume.name] = pod.uid }
+  }
+
+  /// Whether a free volume is another pod's already.
+  func isAssumed(_ volume: VolumeView, forOthersThan pod: PodView) -> Bool {
+    assumedVolumes[volume.name].map { $0 != pod.uid } ?? false
+  }
+
+  /// Whether a pod on any node has a claim. O(pods).
+  func isUsed(_ claim: VolumeClaimView, byOthersThan pod: PodView) -> Bool {
+    infos.lazy.flatMap(\.pods.values).contains { other in
+      other.namespace == claim.namespace && other.uid != pod.uid && other.claims.contains { $0.claim == claim.name }
+    }
+  }
+}
+
+extension PodView {
+  /// Those of its spread constraints and pod affinity terms.
+  fileprivate var topologyKeys: [String] {
+    let spread = object["spec"]["topologySpreadConstraints"].elements.compactMap { $0["topologyKey"].string }
+    if object["spec"]["affinity"].isNull { return spread }
+    let required = ["podAffinity", "podAntiAffinity"].flatMap { PodAffinityTerm.required($0, of: self) }
+    return spread + (required + PodAffinityTerm.preferred(of: self)).map(\.topologyKey)
+  }
+}

@@ -1,0 +1,102 @@
+import KubeAPI
+
+/// A reason for which a node can't take a pod, under the name that Kubernetes' plugin has.
+///
+/// Filters are asked in the order in which they stand here; the first that rejects decides. Reasons are in
+/// Kubernetes' words. Source: Kubernetes, "Scheduler Configuration", default plugins.
+enum FilterPlugin: String, CaseIterable, Sendable {
+  case nodeUnschedulable = "NodeUnschedulable"
+  case nodeName = "NodeName"
+  case taintToleration = "TaintToleration"
+  case nodeAffinity = "NodeAffinity"
+  case nodePorts = "NodePorts"
+  case nodeResourcesFit = "NodeResourcesFit"
+  case volumeBinding = "VolumeBinding"
+  case podTopologySpread = "PodTopologySpread"
+  case interPodAffinity = "InterPodAffinity"
+  case dynamicResources = "DynamicResources"
+
+  /// A pod that ran without the devices of its claims would fail in ways that are harder to see.
+  private static let noDevices = "node(s) can't get the pod's resourceClaims: this scheduler does not allocate devices"
+
+  /// Whether the filter may reject a node that `NodeUsage.surelyAdmits` the pod.
+  func isNeeded(in cycle: CycleState) -> Bool {
+    switch self {
+    case .nodeUnschedulable, .taintToleration: false
+    case .nodeName: !cycle.pod.nodeName.isEmpty
+    case .nodeAffinity: !cycle.pod.labels.isEverything || !cycle.pod.affinity.isNull
+    case .nodePorts: !cycle.pod.hostPorts.isEmpty
+    case .nodeResourcesFit: cycle.pod.requests.amounts.contains { $0.name != "cpu" && $0.name != "memory" }
+    case .volumeBinding: cycle.volumes.filters
+    case .podTopologySpread: cycle.spread.filters
+    case .interPodAffinity: cycle.podAffinity.filters
+    case .dynamicResources: cycle.pod.hasResourceClaims
+    }
+  }
+
+  /// Whether preemption could resolve the filter's rejection.
+  ///
+  /// - Parameter reasons: the filter's own.
+  func isResolvable(_ reasons: [String]) -> Bool {
+    switch self {
+    case .nodeUnschedulable, .nodeName, .taintToleration, .nodeAffinity, .volumeBinding, .dynamicResources: false
+    case .nodePorts, .nodeResourcesFit: true
+    case .podTopologySpread: !reasons.contains(PodTopologySpread.missingLabelReason)
+    case .interPodAffinity: !reasons.contains(InterPodAffinity.affinityReason)
+    }
+  }
+
+  /// Why not; several for a node that lacks several resources, none if the node would do.
+  func reasons(against slot: NodeSlot, in cycle: CycleState) -> [String] {
+    var node: NodeInfo { cycle.node(slot) }
+    return switch self {
+    case .nodeUnschedulable: node.isCordoned && !cycle.pod.isCordonTolerated ? ["node(s) were unschedulable"] : []
+    case .nodeName:
+      cycle.pod.nodeName.isEmpty || cycle.pod.nodeName == node.name
+        ? [] : ["node(s) didn't match the requested node name"]
+    case .taintToleration: Self.taints(node, cycle.pod.view)
+    case .nodeAffinity: Self.affinity(node.object, cycle.pod)
+    case .nodePorts: Self.hostPorts(node, cycle.pod)
+    case .nodeResourcesFit: Self.resources(node, cycle.pod.requests)
+    case .volumeBinding: cycle.volumes.reason(against: node.object).map { [$0] } ?? []
+    case .podTopologySpread: cycle.spread.reason(against: slot).map { [$0] } ?? []
+    case .interPodAffinity: cycle.podAffinity.reason(against: slot).map { [$0] } ?? []
+    case .dynamicResources: cycle.pod.hasResourceClaims ? [Self.noDevices] : []
+    }
+  }
+
+  private static func taints(_ node: NodeInfo, _ pod: PodView) -> [String] {
+    for taint in node.noScheduleTaints where !pod.tolerates(taint) {
+      let value = taint["value"].string ?? ""
+      return ["node(s) had untolerated taint {\(taint["key"].string ?? ""): \(value)}"]
+    }
+    return []
+  }
+
+  private static func affinity(_ node: NodeView, _ pod: PodInfo) -> [String] {
+    if pod.labels.isEverything, pod.affinity.isNull { return [] }
+    return pod.labels.matches(node.labels) && NodeSelector.matches(pod.affinity, node)
+      ? [] : ["node(s) didn't match Pod's node affinity/selector"]
+  }
+
+  private static func hostPorts(_ node: NodeInfo, _ pod: PodInfo) -> [String] {
+    guard !pod.hostPorts.isEmpty else { return [] }
+    return node.pods.values.contains { PodView.isConflict(between: pod.hostPorts, and: $0.hostPorts) }
+      ? ["node(s) didn't have free ports for the requested pod ports"] : []
+  }
+
+  private static func resources(
+    _ node: NodeInfo, _ requests: ResourceAmounts
+  ) -> [String] {
+    var lacking: [String] = []
+    if let most = node.podLimit, Int64(node.pods.count) + 1 > most {
+      lacking.append("Too many pods")
+    }
+    for (name, amount) in requests.amounts where !amount.isZero {
+      if node.requested[name] + amount > node.allocatable[name] {
+        lacking.append("Insufficient \(name)")
+      }
+    }
+    return lacking
+  }
+}

@@ -1,0 +1,75 @@
+import KubeAPI
+
+/// The pod affinity and anti-affinity terms of a pod, and those of placed pods that select it.
+///
+/// Matching pods are counted once a cycle, by topology domain. A pod without terms, in a cluster where no pod has any,
+/// costs nothing. Source: Kubernetes, "Inter-pod affinity and anti-affinity".
+struct InterPodAffinity {
+  /// No preemption can resolve this one.
+  static let affinityReason = "node(s) didn't match pod affinity rules"
+
+  /// For each required affinity term: the pods that all of these terms select.
+  private let required: [DomainCounts]
+  /// Whether the pod is the first of a group that wants to be together: that one has to go somewhere.
+  private let isFirst: Bool
+  /// For each required anti-affinity term: the pods that it selects.
+  private let antiAffinity: [DomainCounts]
+  /// By topology key: placed pods whose required anti-affinity selects this pod.
+  private var existingAntiAffinity: [DomainCounts] = []
+  /// By topology key: the weights of the pod's preferred terms, and of placed pods' terms that select it.
+  private var weights: [DomainCounts] = []
+
+  init(_ pod: PodView, _ snapshot: ClusterSnapshot) {
+    let namespaces = snapshot.namespaceLabels
+    func selectsPod(_ term: PodAffinityTerm) -> Bool { term.matches(pod.labels, in: pod.namespace, namespaces) }
+    func classes(selectedBy terms: [PodAffinityTerm]) -> [EquivalenceClass] {
+      snapshot.classes.all.filter { pods in terms.allSatisfy { $0.matches(pods.labels, in: pods.namespace, namespaces) }
+      }
+    }
+    func counts(of term: PodAffinityTerm, selectedBy terms: [PodAffinityTerm]) -> DomainCounts {
+      var counts = DomainCounts(snapshot.topology(term.topologyKey))
+      for pods in classes(selectedBy: terms) { counts.add(pods) }
+      return counts
+    }
+    func add(_ pods: EquivalenceClass, by term: PodAffinityTerm, to sums: inout [String: DomainCounts]) {
+      sums[term.topologyKey, default: DomainCounts(snapshot.topology(term.topologyKey))].add(pods, weight: term.weight)
+    }
+    let terms = PodAffinityTerm.required("podAffinity", of: pod)
+    required = terms.map { counts(of: $0, selectedBy: terms) }
+    isFirst = terms.allSatisfy(selectsPod) && required.allSatisfy(\.isEmpty)
+    antiAffinity = PodAffinityTerm.required("podAntiAffinity", of: pod).map { counts(of: $0, selectedBy: [$0]) }
+    var (existing, weights) = ([String: DomainCounts](), [String: DomainCounts]())
+    for term in PodAffinityTerm.preferred(of: pod) {
+      for pods in classes(selectedBy: [term]) { add(pods, by: term, to: &weights) }
+    }
+    for pods in snapshot.classes.withAffinity {
+      for term in pods.antiAffinityTerms where selectsPod(term) { add(pods, by: term, to: &existing) }
+      for term in pods.scoringTerms where selectsPod(term) { add(pods, by: term, to: &weights) }
+    }
+    existingAntiAffinity = Array(existing.values)
+    self.weights = Array(weights.values)
+  }
+
+  var filters: Bool { !required.isEmpty || !antiAffinity.isEmpty || !existingAntiAffinity.isEmpty }
+  var scores: Bool { !weights.isEmpty }
+
+  /// Why required terms rule a node out; nil if they don't.
+  func reason(against slot: NodeSlot) -> String? {
+    if !required.allSatisfy({ $0[slot].map { $0 > 0 || isFirst } ?? false }) { return Self.affinityReason }
+    if antiAffinity.contains(where: { $0[slot] ?? 0 > 0 }) { return "node(s) didn't match pod anti-affinity rules" }
+    if existingAntiAffinity.contains(where: { $0[slot] ?? 0 > 0 }) {
+      return "node(s) didn't satisfy existing pods anti-affinity rules"
+    }
+    return nil
+  }
+
+  /// A node's score, not yet normalized.
+  func weight(of slot: NodeSlot) -> Int64 { weights.reduce(0) { $0 + ($1[slot] ?? 0) } }
+}
+
+extension PodView {
+  /// Whether the binding of another pod can make this one fit.
+  var hasPodAffinityOrSpread: Bool {
+    !object["spec"]["affinity"]["podAffinity"].isEmpty || !object["spec"]["topologySpreadConstraints"].isEmpty
+  }
+}

@@ -1,0 +1,143 @@
+import Glibc
+import KubeAPI
+
+/// A pod's topology spread constraints, or the default ones, with the matching pods counted by topology domain.
+///
+/// Source: Kubernetes, "Pod Topology Spread Constraints".
+struct PodTopologySpread {
+  private struct Constraint {
+    let key: String
+    let maxSkew: Int64
+    var counts: DomainCounts
+    /// Whether the pod itself is one that the constraint selects.
+    var selectsSelf = true
+    /// The fewest matching pods in an eligible domain.
+    var minimum: Int64 = 0
+    /// Whether a node without the label scores worst; else the constraint says nothing of it.
+    var needsLabel = true
+  }
+
+  /// No preemption can resolve this one.
+  static let missingLabelReason = "node(s) didn't match pod topology spread constraints (missing required label)"
+  /// Whose pods get the default constraints.
+  private static let spreadOwners = ["ReplicaSet", "ReplicationController", "StatefulSet"]
+
+  /// `DoNotSchedule`.
+  private var required: [Constraint] = []
+  /// `ScheduleAnyway`.
+  private var preferred: [Constraint] = []
+
+  init(_ pod: PodView, _ snapshot: ClusterSnapshot) {
+    let rules = pod.object["spec"]["topologySpreadConstraints"].elements
+    for rule in rules {
+      // A node is eligible only with the labels of all constraints of this kind.
+      let keys = rules.filter { $0["whenUnsatisfiable"] == rule["whenUnsatisfiable"] }
+        .compactMap { $0["topologyKey"].string }
+      let constraint = Self.constraint(rule, pod, snapshot, keys: keys)
+      if rule["whenUnsatisfiable"] == "ScheduleAnyway" {
+        preferred.append(constraint)
+      } else {
+        required.append(constraint)
+      }
+    }
+    if rules.isEmpty, let owner = pod.controller, Self.spreadOwners.contains(owner.kind) {
+      preferred = Self.defaults(owner.uid, snapshot)
+    }
+  }
+
+  // MARK: Counting
+
+  /// - Parameter keys: labels that a node must have to be eligible.
+  private static func constraint(
+    _ rule: Value, _ pod: PodView, _ snapshot: ClusterSnapshot, keys: [String]
+  ) -> Constraint {
+    let selector = PodAffinityTerm.selector(of: rule, pod)
+    let key = rule["topologyKey"].string ?? ""
+    let topology = snapshot.topology(key)
+    var eligible = snapshot.order
+    for labeled in [topology] + keys.filter({ $0 != key }).map(snapshot.topology) {
+      eligible.removeAll { labeled.domain(of: $0) == nil }
+    }
+    let spec = pod.object["spec"]
+    if rule["nodeAffinityPolicy"] != "Ignore", !pod.nodeSelector.isEmpty || !spec["affinity"]["nodeAffinity"].isNull {
+      eligible.removeAll { !NodeSelector.allows(snapshot.infos[$0].object, spec: spec) }
+    }
+    if rule["nodeTaintsPolicy"] == "Honor" {
+      eligible.removeAll { !snapshot.infos[$0].noScheduleTaints.allSatisfy(pod.tolerates) }
+    }
+    var isEligible = Array(repeating: false, count: snapshot.infos.count)
+    for slot in eligible { isEligible[slot] = true }
+    var counts = DomainCounts(topology)
+    for pods in snapshot.classes.within(pod.namespace) where !pods.isBeingDeleted && selector.matches(pods.labels) {
+      counts.add(pods) { isEligible[$0] }
+    }
+    let hasTooFew = rule["minDomains"].int.map { domainCount(of: eligible, in: topology) < $0 } ?? false
+    return Constraint(
+      key: key, maxSkew: rule["maxSkew"].integer ?? 1, counts: counts, selectsSelf: selector.matches(pod.labels),
+      minimum: hasTooFew ? 0 : eligible.lazy.map { counts[$0] ?? 0 }.min() ?? 0)
+  }
+
+  /// Replicas would rather not share a host, nor a zone. Source: the same page, built-in default constraints.
+  private static func defaults(_ owner: String, _ snapshot: ClusterSnapshot) -> [Constraint] {
+    let siblings = snapshot.classes.owned(by: owner).filter { !$0.isBeingDeleted }
+    let maxSkews: [(String, Int64)] = [(Topology.hostKey, 3), (Topology.zoneKey, 5)]
+    return maxSkews.compactMap { key, maxSkew in
+      var counts = DomainCounts(snapshot.topology(key))
+      for pods in siblings { counts.add(pods) }
+      return counts.isEmpty ? nil : Constraint(key: key, maxSkew: maxSkew, counts: counts, needsLabel: false)
+    }
+  }
+
+  /// How many domains some nodes are in. Those without the label count as one.
+  private static func domainCount(of slots: [NodeSlot], in topology: Topology) -> Int {
+    var isSeen = Array(repeating: false, count: topology.size + 1)
+    for slot in slots { isSeen[topology.domain(of: slot) ?? topology.size] = true }
+    return isSeen.count { $0 }
+  }
+
+  // MARK: Judging
+
+  var filters: Bool { !required.isEmpty }
+
+  /// Why a required constraint rules a node out; nil if none does.
+  func reason(against slot: NodeSlot) -> String? {
+    for constraint in required {
+      guard let count = constraint.counts[slot] else { return Self.missingLabelReason }
+      if count + (constraint.selectsSelf ? 1 : 0) - constraint.minimum > constraint.maxSkew {
+        return "node(s) didn't match pod topology spread constraints"
+      }
+    }
+    return nil
+  }
+
+  /// How well each node keeps pods apart, 0...100; nil where that tells no two nodes apart.
+  ///
+  /// A pod weighs more where there are more domains. A node's sum is seen against the largest, so that among many pods
+  /// one more or less says little. Source: Kubernetes' plugin PodTopologySpread.
+  func scores(of slots: [NodeSlot]) -> [Int64]? {
+    if preferred.isEmpty { return nil }
+    var sums = Array(repeating: 0.0, count: slots.count)
+    var isIgnored = Array(repeating: false, count: slots.count)
+    for constraint in preferred {
+      let domains =
+        constraint.key == Topology.hostKey ? slots.count : Self.domainCount(of: slots, in: constraint.counts.topology)
+      let weight = log(Double(domains) + 2)
+      for index in slots.indices {
+        if let count = constraint.counts[slots[index]] {
+          sums[index] += Double(count) * weight + Double(constraint.maxSkew - 1)
+        } else if constraint.needsLabel {
+          isIgnored[index] = true
+        }
+      }
+    }
+    // No sum is negative, and `rounded` is a call.
+    let rounded = sums.map { Int64($0 + 0.5) }
+    var (low, high) = (Int64.max, Int64(0))
+    for index in slots.indices where !isIgnored[index] {
+      (low, high) = (min(low, rounded[index]), max(high, rounded[index]))
+    }
+    let scores = slots.indices.map { isIgnored[$0] ? 0 : high == 0 ? 100 : 100 * (high + low - rounded[$0]) / high }
+    let first = scores.first
+    return scores.allSatisfy { $0 == first } ? nil : scores
+  }
+}

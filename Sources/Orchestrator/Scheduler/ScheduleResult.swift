@@ -1,0 +1,118 @@
+import KubeAPI
+
+/// Where a pod should run, or why it can't run anywhere.
+///
+/// First each node is *filtered*: the first filter that rejects it gives its status. The rest are *scored*; the
+/// best takes the pod, and among equals the one with the fewest pods, then the first by name, so that a
+/// decision is the same for the same cluster. Source: Kubernetes, "Scheduling Framework".
+public struct ScheduleResult: Sendable, Equatable {
+  public enum Outcome: Sendable, Equatable {
+    case bind(node: String)
+    /// In Kubernetes' words: `0/3 nodes are available: 1 Insufficient cpu, 2 ...`.
+    case unschedulable(message: String)
+  }
+
+  /// What filters and scores said of a node.
+  public struct NodeStatus: Sendable, Equatable {
+    public var node: String
+    /// Why not: one filter's reasons, which may name several resources; empty if the node would do.
+    public var reasons: [String]
+    /// 0...100 for each score, times its weight, summed; zero for nodes that were filtered.
+    public var score: Int64
+    /// Whether the pod might fit if others went.
+    public var isResolvable = true
+  }
+
+  public var outcome: Outcome
+  /// Of every node, by name. With sampling only of those that were rejected, from its start on.
+  public var statuses: [NodeStatus]
+
+  /// Which nodes of a large cluster are looked at: `percentageOfNodesToScore`.
+  ///
+  /// With more than a hundred nodes it is enough to find some that would do: half of them, and the larger the
+  /// cluster the smaller a part. Cycles begin where the last one ended, so that all nodes have their turn.
+  /// Source: Kubernetes, "Scheduler Performance Tuning".
+  public struct NodeSampling: Sendable {
+    /// The place, in the order of names, of the node that is looked at first.
+    public var start: Int
+
+    public init(start: Int) { self.start = start }
+
+    /// How many nodes that would do are enough.
+    static func wanted(of count: Int) -> Int {
+      guard count > 100 else { return count }
+      return max(count * max(50 - count / 125, 5) / 100, 100)
+    }
+  }
+
+  /// - Parameter sampling: nil looks at all nodes; else says where to begin, and where the next cycle should.
+  public static func decide(
+    _ pod: PodView, _ snapshot: ClusterSnapshot, sampling: inout NodeSampling?
+  ) -> ScheduleResult {
+    let cycle = CycleState(pod, snapshot)
+    let order = snapshot.order
+    let wanted = sampling == nil ? order.count : NodeSampling.wanted(of: order.count)
+    var position = order.isEmpty ? 0 : (sampling?.start ?? 0) % order.count
+    // Places in `order`.
+    var feasible: [Int] = []
+    feasible.reserveCapacity(wanted)
+    var statuses: [NodeStatus] = []
+    for _ in order.indices {
+      if feasible.count == wanted { break }
+      if let (filter, reasons) = cycle.rejection(of: order[position]) {
+        let name = snapshot.infos[order[position]].name
+        statuses.append(NodeStatus(node: name, reasons: reasons, score: 0, isResolvable: filter.isResolvable(reasons)))
+      } else {
+        feasible.append(position)
+      }
+      position = position + 1 == order.count ? 0 : position + 1
+    }
+    sampling?.start = position
+    guard !feasible.isEmpty else {
+      let text = cycle.volumes.obstacle.map { "0/\(statuses.count) nodes are available: \($0)." }
+      return ScheduleResult(outcome: .unschedulable(message: text ?? message(statuses)), statuses: statuses)
+    }
+    let slots = feasible.map { order[$0] }
+    var totals = Array(repeating: Int64(0), count: slots.count)
+    for plugin in ScorePlugin.allCases {
+      guard let scores = plugin.scores(of: slots, in: cycle) else { continue }
+      for index in scores.indices { totals[index] += scores[index] }
+    }
+    func rank(_ index: Int) -> (Int64, Int, Int) { (-totals[index], cycle.usages[slots[index]].pods, feasible[index]) }
+    var best = 0
+    for index in slots.indices where totals[index] >= totals[best] && rank(index) < rank(best) { best = index }
+    if sampling == nil {
+      statuses += zip(slots, totals).map { NodeStatus(node: snapshot.infos[$0].name, reasons: [], score: $1) }
+      statuses.sort { $0.node < $1.node }
+    }
+    return ScheduleResult(outcome: .bind(node: snapshot.infos[slots[best]].name), statuses: statuses)
+  }
+
+  /// Looks at all nodes.
+  public static func decide(_ pod: PodView, _ snapshot: ClusterSnapshot) -> ScheduleResult {
+    var all: NodeSampling?
+    return decide(pod, snapshot, sampling: &all)
+  }
+
+  /// What to say where no pods of lower priority would make room, in Kubernetes' words.
+  public var preemptionMessage: String {
+    let hopeless = statuses.count { !$0.isResolvable }
+    var parts: [String] = []
+    if statuses.count > hopeless {
+      parts.append(
+        "\(statuses.count - hopeless) No preemption victims found for incoming pod")
+    }
+    if hopeless > 0 { parts.append("\(hopeless) Preemption is not helpful for scheduling") }
+    return "preemption: 0/\(statuses.count) nodes are available: "
+      + parts.sorted().joined(separator: ", ") + "."
+  }
+
+  static func message(_ statuses: [NodeStatus]) -> String {
+    guard !statuses.isEmpty else { return "no nodes available to schedule pods" }
+    var counts: [String: Int] = [:]
+    // A node that lacks several resources counts for each.
+    for reason in statuses.lazy.flatMap(\.reasons) { counts[reason, default: 0] += 1 }
+    let reasons = counts.map { "\($0.value) \($0.key)" }.sorted().joined(separator: ", ")
+    return "0/\(statuses.count) nodes are available: \(reasons)."
+  }
+}
