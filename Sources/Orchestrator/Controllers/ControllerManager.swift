@@ -48,10 +48,9 @@ public struct ControllerManager: Sendable {
     while !Task.isCancelled {
       let (client, certificates, log) = (client, rootCertificates, log)
       await election.run { [monitoring, authority, podCIDRAllocator, loadBalancer, accounts] in
-        await Self.work(
-          ControllerContext(
-            client: client, rootCertificates: certificates, monitoring: monitoring,
-            authority: authority, log: log), podCIDRAllocator, loadBalancer, accounts)
+        let context = ControllerContext(
+          client: client, rootCertificates: certificates, monitoring: monitoring, authority: authority, log: log)
+        await onEventLoops { await Self.work(context, podCIDRAllocator, loadBalancer, accounts) }
       }
     }
   }

@@ -225,8 +225,10 @@ struct GarbageCollector: Sendable {
     let namespace = type.isNamespaced ? dependent.namespace : ""
     // References without a uid, or from outside all namespaces into one, name nothing that could be looked up.
     if owner.uid.isEmpty || type.isNamespaced && namespace.isEmpty { return .exists }
+    let identity = [owner.apiVersion, owner.kind, namespace, owner.name, owner.uid]
     var found = informer?.get(namespace: namespace, name: owner.name)
     if found.map({ AnyObjectView($0).uid != owner.uid }) ?? true {
+      if departed.isAbsent(identity) { return .gone }
       do {
         found = try await context.client.get(
           type, namespace: type.isNamespaced ? namespace : nil, name: owner.name)
@@ -237,7 +239,10 @@ struct GarbageCollector: Sendable {
         found = nil
       }
     }
-    guard let found, AnyObjectView(found).uid == owner.uid else { return .gone }
+    guard let found, AnyObjectView(found).uid == owner.uid else {
+      departed.noteAbsent(identity)
+      return .gone
+    }
     return waitsForDependents(AnyObjectView(found)) ? .waitsForDependents : .exists
   }
 
@@ -342,6 +347,8 @@ private final class DepartedOwners: Sendable {
   private struct State {
     var types: [String: ResourceType] = [:]
     var order: [String] = []
+    /// Owners that the API server said are gone. A uid never comes back, so one question serves all dependents.
+    var absent: Set<[String]> = []
   }
 
   /// The oldest are forgotten beyond this.
@@ -355,6 +362,16 @@ private final class DepartedOwners: Sendable {
       if state.order.count > Self.capacity { state.types[state.order.removeFirst()] = nil }
     }
   }
+
+  /// - Parameter identity: all that names the owner. A reference with a wrong name says nothing of the right one.
+  func noteAbsent(_ identity: [String]) {
+    state.withLock { state in
+      if state.absent.count >= Self.capacity { state.absent = [] }
+      state.absent.insert(identity)
+    }
+  }
+
+  func isAbsent(_ identity: [String]) -> Bool { state.withLock { $0.absent.contains(identity) } }
 
   func resourceType(of uid: String) -> ResourceType? { state.withLock { $0.types[uid] } }
 }

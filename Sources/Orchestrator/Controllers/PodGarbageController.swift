@@ -24,10 +24,10 @@ struct PodGarbageController: Sendable {
     while !Task.isCancelled {
       try? await Task.sleep(for: Limits.interval)
       if Task.isCancelled { return }
-      let known = context.informer(.nodes).list().map(NodeView.init)
+      let known = context.informer(.nodes).unordered().map(NodeView.init)
       let nodes = Set(known.map(\.name))
       let dead = Set(known.filter(Self.isOutOfService).map(\.name))
-      let pods = context.informer(.pods).list().map(PodView.init)
+      let pods = context.informer(.pods).unordered().map(PodView.init)
       let absent = Set(pods.map(\.nodeName)).subtracting(nodes).subtracting([""])
       missing = missing.filter { absent.contains($0.key) }
       for node in absent { missing[node, default: 0] += 1 }

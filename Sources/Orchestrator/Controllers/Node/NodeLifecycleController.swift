@@ -11,12 +11,14 @@ struct NodeLifecycleController: Sendable {
   private let context: ControllerContext
   private let reconciler: Reconciler<ObjectKey>
   private let queue: WorkQueue<ObjectKey>
+  private let heard: Heartbeats
 
   init(_ context: ControllerContext) {
     self.context = context
     let queue = WorkQueue<ObjectKey>()
     self.queue = queue
     let heard = Heartbeats()
+    self.heard = heard
     let pace = EvictionPace()
     reconciler = Reconciler(name: "node", queue: queue, workers: 2, log: context.log) { key in
       try await Self.reconcile(key, context, heard, pace)
@@ -48,7 +50,11 @@ struct NodeLifecycleController: Sendable {
       group.addTask { await reconciler.run() }
       group.addTask {
         while !Task.isCancelled {
-          for node in context.informer(.nodes).list() { queue.add(ObjectKey(node)) }
+          // Time changes nothing for a node that is ready and heard of.
+          let due = context.informer(.nodes).unordered().map(NodeView.init).filter {
+            !$0.isReady || heard.silence(of: $0.name) > context.monitoring.gracePeriod
+          }
+          for key in due.map({ ObjectKey($0.object) }).sorted() { queue.add(key) }
           try? await Task.sleep(for: context.monitoring.period)
         }
       }
@@ -121,7 +127,7 @@ struct NodeLifecycleController: Sendable {
   }
 
   private static func evictionRate(_ context: ControllerContext) -> Double? {
-    let nodes = context.informer(.nodes).list().map(NodeView.init)
+    let nodes = context.informer(.nodes).unordered().map(NodeView.init)
     let ready = nodes.count(where: \.isReady)
     return context.monitoring.evictionRate(ready: ready, notReady: nodes.count - ready)
   }

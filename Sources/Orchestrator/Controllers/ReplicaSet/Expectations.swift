@@ -28,7 +28,8 @@ final class Expectations: Sendable {
   ///   - deleted: a name.
   func expect(_ key: ObjectKey, made: Value? = nil, deleted: String? = nil) {
     expected.withLock { all in
-      var entry = all[key] ?? Expected(since: .now)
+      // Taken out, so that it is changed in place.
+      var entry = all.removeValue(forKey: key) ?? Expected(since: .now)
       if let made = made.map(AnyObjectView.init) { entry.made[made.name] = Int64(made.resourceVersion) ?? .max }
       if let deleted { entry.deleted.insert(deleted) }
       entry.since = .now

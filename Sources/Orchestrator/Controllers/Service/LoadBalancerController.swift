@@ -5,6 +5,9 @@ import KubeClient
 struct LoadBalancerController: Sendable {
   private let reconciler: Reconciler<Int>
 
+  /// Nodes join by the thousand, and each plan reads them all.
+  private static let nodeBatching = Duration.milliseconds(250)
+
   init(_ context: ControllerContext, _ settings: LoadBalancerSettings) {
     let queue = WorkQueue<Int>()
     let services = context.informer(.services)
@@ -19,7 +22,7 @@ struct LoadBalancerController: Sendable {
       {
         return
       }
-      queue.add(0)
+      queue.add(0, after: Self.nodeBatching)
     }
     context.informer(.endpointSlices).addHandler { change in
       let slice = AnyObjectView(change.object)
@@ -32,8 +35,10 @@ struct LoadBalancerController: Sendable {
   func run() async { await reconciler.run() }
 
   private static func reconcile(_ context: ControllerContext, _ settings: LoadBalancerSettings) async throws {
+    let services = context.informer(.services).list()
+    let hasBalancers = services.contains { $0["spec"]["type"] == "LoadBalancer" }
     let plan = LoadBalancerPlan(
-      services: context.informer(.services).list(), nodes: context.informer(.nodes).list(),
+      services: services, nodes: hasBalancers ? context.informer(.nodes).list() : [],
       slices: { context.informer(.endpointSlices).unordered(index: ControllerContext.byService, $0) },
       settings: settings, now: .now)
     // One Service that can't be written must not hold up the others.
