@@ -65,8 +65,8 @@ struct NodeAuthorizer: Sendable {
   }
 
   private func isNamedByPod(on node: String, _ resource: String, _ namespace: String, _ name: String) -> Bool {
-    reader.cache.list(prefix: "/registry/pods/", namespace: namespace).objects.contains { pod in
-      pod.fields["spec.nodeName"] == node && Self.names(of: resource, in: pod.value).contains(name)
+    reader.cache.list(prefix: "/registry/pods/", namespace: namespace, node: node).objects.contains { pod in
+      Self.names(of: resource, in: pod.value).contains(name)
     }
   }
 

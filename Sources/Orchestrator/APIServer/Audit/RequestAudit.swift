@@ -112,8 +112,11 @@ final class RequestAudit: Sendable {
 
   private static func note(_ response: HTTPResponse, in event: inout AuditEvent) {
     event.code = response.status
-    guard case .bytes(let bytes) = response.body, !bytes.isEmpty else { return }
     let isShown = event.decision.level == .requestResponse && event.info.isResource && event.info.subresource != "proxy"
+    if case .stream = response.body, isShown, event.info.verb == "list" {
+      event.annotations["audit.k8s.io/truncated"] = "true"
+    }
+    guard case .bytes(let bytes) = response.body, !bytes.isEmpty else { return }
     let mayBeStatus = response.status >= 400 || event.info.verb == "delete"
     guard isShown || mayBeStatus else { return }
     if bytes.count <= AuditEvent.Limits.bodyBytes {

@@ -124,30 +124,30 @@ struct Answers: Sendable {
   private func listJSON(
     _ objects: [StoredObject], of resource: ResourceDefinition, metadata: Value
   ) -> [UInt8] {
-    let head: Value = [
-      "kind": Value(resource.listKind), "apiVersion": Value(resource.kind.apiVersion),
-      "metadata": metadata,
-    ]
-    var bytes: [UInt8] = []
-    bytes.reserveCapacity(objects.reduce(256) { $0 + $1.json.count + 1 })
-    bytes.append(contentsOf: head.json.dropLast())
-    bytes.append(contentsOf: ",\"items\":[".utf8)
+    var bytes = Self.listBeginning(of: resource, metadata: metadata)
+    bytes.reserveCapacity(objects.reduce(bytes.count + 2) { $0 + $1.packed.count + 1 })
     for (index, object) in objects.enumerated() {
       if index > 0 { bytes.append(UInt8(ascii: ",")) }
-      bytes.append(contentsOf: object.json)
+      object.packed.append(to: &bytes)
     }
     bytes.append(contentsOf: "]}".utf8)
     return bytes
   }
 
-  /// An object's JSON for a watch event.
-  func eventObject(
-    _ object: StoredObject, of resource: ResourceDefinition, hasColumns: Bool
-  ) -> [UInt8] {
-    if format.form == .object, resource.storage.isIdentity { return object.json }
-    return convert(
-      resource.storage.served(object.value), of: resource, hasColumns: hasColumns
-    ).json
+  /// A list's JSON up to its first item.
+  static func listBeginning(of resource: ResourceDefinition, metadata: Value) -> [UInt8] {
+    let head: Value = [
+      "kind": Value(resource.listKind), "apiVersion": Value(resource.kind.apiVersion), "metadata": metadata,
+    ]
+    return head.json.dropLast() + ",\"items\":[".utf8
+  }
+
+  /// Appends an object's JSON for a watch event.
+  func appendEventObject(
+    _ object: StoredObject, of resource: ResourceDefinition, hasColumns: Bool, to bytes: inout [UInt8]
+  ) {
+    if format.form == .object, resource.storage.isIdentity { return object.packed.append(to: &bytes) }
+    bytes += convert(resource.storage.served(object.value), of: resource, hasColumns: hasColumns).json
   }
 
   private func convert(

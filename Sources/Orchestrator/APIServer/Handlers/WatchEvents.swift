@@ -37,7 +37,9 @@ struct WatchEvents: Sendable {
 
   func append(_ kind: WatchCache.EventKind, _ object: StoredObject, hasColumns: Bool, to bytes: inout [UInt8]) {
     guard let protobuf else {
-      return append(kind.rawValue, json: answers.eventObject(object, of: resource, hasColumns: hasColumns), to: &bytes)
+      return appendLine(kind.rawValue, to: &bytes) {
+        answers.appendEventObject(object, of: resource, hasColumns: hasColumns, to: &$0)
+      }
     }
     let message = object.message(in: protobuf, servedBy: resource.storage)
     protobuf.appendEvent(kind.rawValue, message, hasLength: !areMessages, to: &bytes)
@@ -72,14 +74,16 @@ struct WatchEvents: Sendable {
 
   private func append(_ type: String, _ object: Value, to bytes: inout [UInt8]) {
     guard protobuf != nil, let form = ProtobufForm(of: object) else {
-      return append(type, json: object.json, to: &bytes)
+      return appendLine(type, to: &bytes) { $0 += object.json }
     }
     form.appendEvent(type, form.message(json: object.json), hasLength: !areMessages, to: &bytes)
   }
 
-  private func append(_ type: String, json: [UInt8], to bytes: inout [UInt8]) {
-    bytes.append(contentsOf: "{\"type\":\"\(type)\",\"object\":".utf8)
-    bytes.append(contentsOf: json)
+  private func appendLine(_ type: String, to bytes: inout [UInt8], object: (inout [UInt8]) -> Void) {
+    bytes.append(contentsOf: "{\"type\":\"".utf8)
+    bytes.append(contentsOf: type.utf8)
+    bytes.append(contentsOf: "\",\"object\":".utf8)
+    object(&bytes)
     bytes.append(contentsOf: "}\n".utf8)
   }
 

@@ -5,8 +5,9 @@ import Primitives
 /// One client's watch, from the queue to the response.
 struct WatchStream: Sendable {
   enum Limits {
-    /// How long a busy watch gathers events for one write. A quiet watch sends its event at once.
-    static let gathering: Duration = .milliseconds(4)
+    /// How long a busy watch gathers events for one write. A quiet watch sends its event at once. The time doubles
+    /// while each pause gathers several events.
+    static let gathering: ClosedRange<Duration> = .milliseconds(4) ... .milliseconds(16)
     /// How often a watch that allows it gets a bookmark.
     static let bookmarkInterval: Duration = .seconds(60)
     /// How long a watch waits for the revision that it begins behind. Then its client is told to list again: the
@@ -32,25 +33,28 @@ struct WatchStream: Sendable {
       cache.stop(watcher, prefix: prefix)
     }
     var isFirst = true
-    var written = ContinuousClock.now - Limits.gathering
+    var gathering = Limits.gathering.lowerBound
+    var written = ContinuousClock.now - gathering
     while var notices = await watcher.next() {
       do throws(StatusError) { notices = try await served(notices) } catch {
         // The client watches again, and is told so again until there is an answer.
         return try await writer.write(events.failure(error))
       }
       var bytes: [UInt8] = []
+      bytes.reserveCapacity(min(notices.reduce(0) { $0 + $1.estimatedBytes }, 2 * ListStream.Limits.pieceBytes))
       for notice in notices {
         append(notice, isFirst: &isFirst, to: &bytes)
-        if events.areMessages {
+        if events.areMessages || bytes.count >= ListStream.Limits.pieceBytes {
           try await writer.write(bytes)
-          bytes = []
+          bytes.removeAll(keepingCapacity: true)
         }
       }
       try await writer.write(bytes)
       // A busy watch is written to in batches: each piece costs both sides a wake-up.
-      if ContinuousClock.now - written < Limits.gathering {
-        try await Task.sleep(for: Limits.gathering)
-      }
+      let isBusy = ContinuousClock.now - written < Limits.gathering.lowerBound
+      if isBusy { try await Task.sleep(for: gathering) }
+      gathering =
+        isBusy && notices.count > 1 ? min(gathering * 2, Limits.gathering.upperBound) : Limits.gathering.lowerBound
       // Counted from the end of the pause: what has come in it doesn't follow a quiet time.
       written = .now
     }
@@ -118,5 +122,12 @@ struct WatchStream: Sendable {
         if allowsBookmarks, end - ContinuousClock.now > lead { cache.bookmark(watcher) }
       }
     }
+  }
+}
+
+extension Watcher.Notice {
+  /// About how long its line is.
+  fileprivate var estimatedBytes: Int {
+    if case .object(_, let object) = self { object.packed.count + 32 } else { 128 }
   }
 }

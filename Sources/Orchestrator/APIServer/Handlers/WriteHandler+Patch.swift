@@ -18,7 +18,8 @@ extension WriteHandler {
     let written = try await pipeline.retryOnConflict(call, options) { old async throws(StatusError) in
       let before = call.resource.storage.served(old.value)
       let patched = try patch.apply(to: before, schema: call.resource.schema)
-      let body = try RequestBody(patched: patched, by: patch, of: call.resource)
+      let body = try RequestBody(
+        patched: patched, by: patch, of: call.resource, from: before, subresource: call.info.subresource)
       warnings = try body.judge(options.fieldValidation) {
         patch.refusal(of: patched, StatusError.strictMessage(unknown: $0, duplicates: $1))
       }

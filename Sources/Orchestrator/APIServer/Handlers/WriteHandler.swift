@@ -8,11 +8,21 @@ struct WriteHandler: Sendable {
   let pipeline: WritePipeline
   let authorizer: NodeAuthorizer
   let environment: ServerEnvironment
+  let pods = RecentTemplates<SentPod, RequestBody>()
+
+  struct SentPod: Equatable {
+    let contentType: [String]
+    let bytes: [UInt8]
+
+    static func == (one: Self, other: Self) -> Bool {
+      one.bytes.hasSameBytes(as: other.bytes) && one.contentType == other.contentType
+    }
+  }
 
   func create(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
     let options = try WriteOptions(call, kind: "CreateOptions")
     let answers = try Answers(call.request, now: environment.now)
-    let body = try RequestBody(call.request, of: call.resource)
+    let body = try bodyToCreate(call)
     let warnings = try body.judge(options.fieldValidation) {
       .strict(call.resource.kind, unknown: $0, duplicates: $1)
     }
@@ -20,6 +30,14 @@ struct WriteHandler: Sendable {
       body.value, of: call.resource, namespace: call.namespace, options)
     return try await answers.object(object, of: call.resource, convertedBy: reader.converter, status: 201)
       .warning(warnings)
+  }
+
+  private func bodyToCreate(_ call: ResourceCall) throws(StatusError) -> RequestBody {
+    guard call.resource.kind.kind == "Pod", call.resource.kind.group.isEmpty else {
+      return try RequestBody(call.request, of: call.resource)
+    }
+    let sent = SentPod(contentType: call.request.fields.values(of: "Content-Type"), bytes: call.request.body)
+    return try pods.result(for: sent) { () throws(StatusError) in try RequestBody(call.request, of: call.resource) }
   }
 
   func update(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {

@@ -83,7 +83,7 @@ struct ObjectLister: Sendable {
   ) -> Page {
     let prefix = resource.storageKeyPrefix()
     let (objects, revision) = reader.cache.list(
-      prefix: prefix, namespace: namespace.isEmpty ? nil : namespace)
+      prefix: prefix, namespace: namespace.isEmpty ? nil : namespace, node: options.node)
     return page(of: objects, prefix, at: revision, options)
   }
 

@@ -49,8 +49,7 @@ final class StoreWriter: Sendable {
   ) async throws(StatusError) -> Outcome {
     let form = try await converter.stored(resource.storage.stored(object), of: resource).storedForm
     // managedFields nest deeper than the object, so a body just within the limit may exceed it now.
-    if form.nestingDepth > Value.Limits.objectDepth { throw .badRequest("exceeded max depth") }
-    let bytes = form.json
+    guard let bytes = form.json(nestedAtMost: Value.Limits.objectDepth) else { throw .badRequest("exceeded max depth") }
     guard bytes.count <= Limits.objectBytes else {
       throw .tooLarge("limit is \(Limits.objectBytes)")
     }
@@ -62,7 +61,7 @@ final class StoreWriter: Sendable {
         return .done(object)
       }
       let object = try self.object(
-        written: form, as: bytes, key: key, at: revision, of: resource)
+        written: form, as: bytes, key: key, at: revision, of: resource, packer: options.isDryRun ? nil : cache.packer)
       if !options.isDryRun {
         cache.recentValues.keep(form, of: object)
         cache.anticipate(object)
@@ -138,11 +137,11 @@ final class StoreWriter: Sendable {
   /// An object that has just been written.
   private func object(
     written value: Value, as bytes: [UInt8], key: String, at revision: Revision,
-    of resource: ResourceDefinition
+    of resource: ResourceDefinition, packer: ObjectPacker?
   ) throws(StatusError) -> StoredObject {
     guard
       let object = StoredObject(
-        key: key, record: StoreRecordView(value: bytes, revision: revision), value: value,
+        key: key, record: StoreRecordView(value: bytes, revision: revision), value: value, packer: packer,
         fields: { scheme().storage.fields(of: $0, prefix: resource.storageKeyPrefix()) })
     else { throw .internalError("the object \(key) has no metadata") }
     return object

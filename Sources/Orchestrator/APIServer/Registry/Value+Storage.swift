@@ -18,6 +18,11 @@ extension Value {
   /// The object as the store holds it: without a resourceVersion, and with the metadata near the front, so that a
   /// reader quickly finds where the resourceVersion goes.
   var storedForm: Value {
+    if members.prefix(3).map(\.key) == ["kind", "apiVersion", "metadata"], let known = self["metadata"].object,
+      case .none = known.find("resourceVersion")
+    {
+      return self
+    }
     var metadata = self["metadata"].object ?? Value.Object()
     metadata.remove("resourceVersion")
     var form = Value.Object()

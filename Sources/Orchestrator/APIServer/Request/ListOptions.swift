@@ -162,13 +162,16 @@ struct ListOptions: Sendable {
       }
   }
 
+  /// The one node whose objects are selected; nil where there is none.
+  var node: String? { fields.exactValue(of: "spec.nodeName").flatMap { $0.isEmpty ? nil : $0 } }
+
   /// Where a watch with these options waits for events.
   func bucket(namespace: String, isNamespaced: Bool) -> WatchCache.Bucket {
     let namespace = namespace.isEmpty ? fields.exactValue(of: "metadata.namespace") : namespace
     if let name = fields.exactValue(of: "metadata.name"), !isNamespaced || namespace != nil {
       return .name(namespace: isNamespaced ? namespace ?? "" : "", name: name)
     }
-    if let node = fields.exactValue(of: "spec.nodeName"), !node.isEmpty { return .node(node) }
+    if let node { return .node(node) }
     if let namespace { return .namespace(namespace) }
     return .everything
   }

@@ -90,6 +90,16 @@ struct MediaRange: Sendable, Equatable {
     if elements.count == 1, !elements[0].isEmpty, elements[0].utf8.allSatisfy(isPlain) {
       return [MediaRange(type: elements[0])]
     }
+    return usual.first { $0.elements == elements }?.ranges ?? parseEach(elements)
+  }
+
+  /// What client-go and the controllers send with every request.
+  private static let usual: [(elements: [String], ranges: [MediaRange])] = [
+    [ProtobufObject.mediaType, "*/*"], [ProtobufObject.mediaType, "application/json"], ["application/json", "*/*"],
+    ["application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"],
+  ].map { ($0, parseEach($0)) }
+
+  private static func parseEach(_ elements: [String]) -> [MediaRange] {
     var ranges: [MediaRange] = []
     for element in elements {
       let parts = element.utf8.split(separator: UInt8(ascii: ";")).map { Substring($0).trimmed }

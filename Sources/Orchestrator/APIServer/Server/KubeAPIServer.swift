@@ -1,4 +1,5 @@
 import EtcdTransport
+import EventLoops
 import Foundation
 import HTTPServer
 import KubeAPI
@@ -160,12 +161,14 @@ public final class KubeAPIServer: Sendable {
     tls = Mutex(credentials.tls)
     let tokens = try credentials.staticTokens(configuration)
 
+    // The cache takes in the store's events on the loop that reads them.
+    let storeLoop = group.next()
     let backend: any ObjectStore =
       given
       ?? StoreClient(
         endpoints: configuration.storeEndpoints,
         first: Int.random(in: 0..<configuration.storeEndpoints.count),
-        connect: HTTP2Transport.connector(group: group, tls: configuration.storeTLS))
+        connect: HTTP2Transport.connector(group: storeLoop, tls: configuration.storeTLS))
     encryptionFile = EncryptionFile(configuration, logger: logger)
     let store = EncryptedStore(backend, configuration: try encryptionFile.load())
     self.store = store
@@ -176,7 +179,7 @@ public final class KubeAPIServer: Sendable {
       store: store,
       layout: { scheme().storage },
       fieldIndex: { prefix, value in scheme().storage.fields(of: value, prefix: prefix) },
-      logger: logger)
+      executor: EventLoopExecutor(storeLoop), logger: logger)
     source.follow(cache)
     let roles = RoleAuthorizer(cache: cache)
     let accountTokens = try credentials.accountTokens(configuration)

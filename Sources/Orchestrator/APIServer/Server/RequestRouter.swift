@@ -86,6 +86,7 @@ final class RequestRouter: Sendable {
     metrics.end(key, code: response.status, after: .now - start)
     switch response.body {
     case .bytes: break
+    case .stream where info.verb == "list": break
     case .stream(let produce):
       response.body = .stream { [metrics] writer in
         metrics.beginStream(key)

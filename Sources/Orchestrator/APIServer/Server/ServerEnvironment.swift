@@ -9,10 +9,21 @@ public struct ServerEnvironment: Sendable {
     let seconds = time.rounded(.down)
     return Timestamp(secondsSinceEpoch: Int64(seconds), nanoseconds: Int64((time - seconds) * 1_000_000_000))
   }
-  var uid: @Sendable () -> String = { UUID().uuidString.lowercased() }
+  var uid: @Sendable () -> String = { ServerEnvironment.randomUUID() }
   /// For generated names, cluster IPs and the choice of an endpoint.
   var random: @Sendable () -> RandomSource = { RandomSource(seed: UInt64.random(in: .min ... .max)) }
 
   /// The machine's clock and its random numbers.
   public init() {}
+
+  /// A UUID of version 4 (RFC 9562). Foundation opens a device for each, and formats it with `printf`.
+  private static func randomUUID() -> String {
+    let digits = Array("0123456789abcdef".utf8)
+    let random = UInt128.random(in: .min ... .max)
+    var text = (0..<32).map { digits[Int(random >> (4 * $0) & 15)] }
+    text[12] = UInt8(ascii: "4")
+    text[16] = digits[8 + Int(random >> 64 & 3)]
+    for place in [20, 16, 12, 8] { text.insert(UInt8(ascii: "-"), at: place) }
+    return String(decoding: text, as: UTF8.self)
+  }
 }

@@ -3,22 +3,71 @@ import Primitives
 /// What the cache holds of one resource: its objects, its last events, and who waits for the next ones.
 struct CachedResource {
   /// In the order of their keys.
-  var objects: [StoredObject] = []
+  private(set) var objects: [StoredObject] = []
+  /// Those with a `spec.nodeName`, in the same order: every kubelet lists its own pods.
+  private var objectsByNode: [String: [StoredObject]] = [:]
   /// In the order of their revisions.
-  var events: [WatchCache.Event] = []
+  private(set) var events: [WatchCache.Event] = []
+  /// The memory of those events' objects.
+  private var eventBytes = 0
   /// Watches must begin at or after this revision.
-  var oldest = Revision.zero
+  var oldest: Revision
   var buckets: [WatchCache.Bucket: [ObjectIdentifier: Watcher]] = [:]
 
+  init(oldest: Revision = .zero) { self.oldest = oldest }
+
   var watchers: [Watcher] { buckets.values.flatMap(\.values) }
+
+  /// The objects of one node, or all.
+  func objects(on node: String?) -> [StoredObject] { node.map { objectsByNode[$0] ?? [] } ?? objects }
+
+  /// Adds an object whose key follows all others.
+  mutating func append(_ object: StoredObject) {
+    objects.append(object)
+    if let node = object.nodeName { objectsByNode[node, default: []].append(object) }
+  }
+
+  /// Replaces each object by one with the same key.
+  mutating func replaceObjects(_ replacement: (StoredObject) -> StoredObject) {
+    let old = objects
+    (objects, objectsByNode) = ([], [:])
+    for object in old { append(replacement(object)) }
+  }
+
+  /// Puts an object at its key, or removes the key for nil.
+  ///
+  /// - Returns: what was there.
+  private mutating func replace(_ key: String, by object: StoredObject?) -> StoredObject? {
+    let previous = objects.replace(key, by: object)
+    let node = object?.nodeName
+    if let former = previous?.nodeName, former != node {
+      objectsByNode[former]?.replace(key, by: nil)
+      if objectsByNode[former]?.isEmpty == true { objectsByNode[former] = nil }
+    }
+    if let node { objectsByNode[node, default: []].replace(key, by: object) }
+    return previous
+  }
 
   /// Takes an object out without an event, or notes that one is back: what happened to it can't be told, so all
   /// watchers have to list again.
   mutating func interrupt(key: String, revision: Revision, ended: inout [Watcher]) {
-    let position = objects.position(of: key)
-    if position.isFound { objects.remove(at: position.index) }
+    _ = replace(key, by: nil)
     ended += watchers
-    (buckets, events, oldest) = ([:], [], revision)
+    (buckets, events, eventBytes, oldest) = ([:], [], 0, revision)
+  }
+
+  private mutating func record(_ event: WatchCache.Event) {
+    events.append(event)
+    eventBytes += event.object.packed.heldBytes
+    let bounds = WatchCache.Limits.eventsPerResource
+    guard events.count > 2 * bounds.lowerBound,
+      events.count > bounds.upperBound || eventBytes > WatchCache.Limits.eventBytes
+    else { return }
+    // Half at once, so that dropping is cheap on average.
+    let dropped = events[..<(events.count / 2)]
+    oldest = dropped.last?.revision ?? oldest
+    eventBytes -= dropped.reduce(0) { $0 + $1.object.packed.heldBytes }
+    events.removeFirst(dropped.count)
   }
 
   /// Takes in a change: nil for `object` is a deletion.
@@ -29,45 +78,19 @@ struct CachedResource {
   mutating func apply(
     key: String, object: StoredObject?, revision: Revision, ended: inout [Watcher]
   ) {
-    let position = objects.position(of: key)
-    let event: WatchCache.Event
-    if let object {
-      if position.isFound {
-        let previous = objects[position.index]
-        objects[position.index] = object
-        event = WatchCache.Event(
-          revision: revision, object: object, previous: previous, isDeletion: false)
-      } else {
-        objects.insert(object, at: position.index)
-        event = WatchCache.Event(
-          revision: revision, object: object, previous: nil, isDeletion: false)
-      }
-    } else {
-      guard position.isFound else { return }
-      let previous = objects.remove(at: position.index)
-      event = WatchCache.Event(
-        revision: revision, object: StoredObject(previous, revision: revision), previous: previous,
-        isDeletion: true)
-    }
-    events.append(event)
-    if events.count > 2 * WatchCache.Limits.eventsPerResource {
-      // Halved at once, so that dropping is cheap on average.
-      let dropped = events.count - WatchCache.Limits.eventsPerResource
-      oldest = events[dropped - 1].revision
-      events.removeFirst(dropped)
-    }
+    let previous = replace(key, by: object)
+    // No write begins with that version any more, and its value is still in the processor's cache.
+    previous?.forgetValue()
+    guard let told = object ?? previous.map({ StoredObject($0, revision: revision) }) else { return }
+    let event = WatchCache.Event(revision: revision, object: told, previous: previous, isDeletion: object == nil)
+    record(event)
     var places: [WatchCache.Bucket] = [
       .everything, .namespace(event.object.namespace),
       .name(namespace: event.object.namespace, name: event.object.name),
     ]
-    if let node = event.object.fields["spec.nodeName"], !node.isEmpty {
-      places.append(.node(node))
-    }
-    if let node = event.previous?.fields["spec.nodeName"], !node.isEmpty,
-      node != event.object.fields["spec.nodeName"]
-    {
-      places.append(.node(node))
-    }
+    let node = told.nodeName
+    if let node { places.append(.node(node)) }
+    if let former = previous?.nodeName, former != node { places.append(.node(former)) }
     for bucket in places {
       for (id, watcher) in buckets[bucket] ?? [:] where !watcher.offer(event) {
         buckets[bucket]?[id] = nil
@@ -92,6 +115,18 @@ extension [StoredObject] {
       }
       return (low, false)
     }
+  }
+
+  /// Puts an object at its key's place, or removes the key for nil.
+  ///
+  /// - Returns: what was there.
+  @discardableResult
+  fileprivate mutating func replace(_ key: String, by object: StoredObject?) -> StoredObject? {
+    let (index, isFound) = position(of: key)
+    guard let object else { return isFound ? remove(at: index) : nil }
+    let previous = isFound ? self[index] : nil
+    if isFound { self[index] = object } else { insert(object, at: index) }
+    return previous
   }
 }
 

@@ -28,7 +28,7 @@ final class RecentValues: Sendable {
 
   /// - Parameter stored: what the object was made of, as in its record.
   func keep(_ stored: Value, of object: StoredObject) {
-    guard object.json.count <= Limits.objectBytes else { return }
+    guard object.packed.count <= Limits.objectBytes else { return }
     object.keepValue(stored)
     add(object)
   }
@@ -37,7 +37,7 @@ final class RecentValues: Sendable {
   func value(of object: StoredObject) -> Value {
     if let value = object.keptValue { return value }
     let value = object.value
-    if object.json.count <= Limits.objectBytes {
+    if object.packed.count <= Limits.objectBytes {
       object.keep(parsed: value)
       add(object)
     }

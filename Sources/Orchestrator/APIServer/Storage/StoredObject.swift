@@ -23,9 +23,9 @@ public final class StoredObject: Sendable {
   /// `metadata.labels`, or null.
   let labels: Value
   /// What field selectors may ask for besides name and namespace.
-  let fields: [String: String]
+  let fields: FieldValues
   /// The object as clients read it, resourceVersion included.
-  let json: [UInt8]
+  let packed: PackedJSON
   /// What `json` says, while `RecentValues` keeps it.
   private let parsed = Mutex<Value?>(.none)
   /// The object as protobuf, in the forms that clients asked for, while `RecentMessages` keeps them.
@@ -36,7 +36,7 @@ public final class StoredObject: Sendable {
   /// - Parameter fields: which fields of the object selectors may ask for.
   /// - Returns: nil where the record is not a JSON object with metadata: a damaged or foreign record.
   convenience init?(
-    key: String, record: StoreRecordView, fields: (Value) -> [String: String]
+    key: String, record: StoreRecordView, fields: (Value) -> FieldValues
   ) {
     guard let value = try? Value(json: record.value) else { return nil }
     self.init(key: key, record: record, value: value, fields: fields)
@@ -44,9 +44,10 @@ public final class StoredObject: Sendable {
 
   /// Takes in a record whose value is known.
   ///
+  /// - Parameter packer: nil for an object that isn't going to be cached.
   /// - Returns: nil where it has no metadata.
   init?(
-    key: String, record: StoreRecordView, value: Value, fields: (Value) -> [String: String]
+    key: String, record: StoreRecordView, value: Value, packer: ObjectPacker? = nil, fields: (Value) -> FieldValues
   ) {
     guard let offset = Self.metadataContentOffset(record.value) else { return nil }
     let metadata = value["metadata"]
@@ -56,9 +57,10 @@ public final class StoredObject: Sendable {
     namespace = metadata["namespace"].string ?? ""
     uid = metadata["uid"].string ?? ""
     revision = record.revision
-    labels = metadata["labels"]
     self.fields = fields(value)
-    json = Self.splice(record.value, at: offset, revision: record.revision)
+    let json = Self.splice(record.value, at: offset, revision: record.revision)
+    (packed, labels) =
+      packer?.pack(json, labels: metadata["labels"], at: key) ?? (PackedJSON(plain: json), metadata["labels"])
   }
 
   /// A copy of an object at another revision: what a deletion's event carries.
@@ -71,16 +73,16 @@ public final class StoredObject: Sendable {
     labels = other.labels
     fields = other.fields
     if let json = Self.respliced(other.json, from: other.revision, to: revision) {
-      self.json = json
+      packed = other.packed.isPacked ? PackedJSON(json, like: other.packed) : PackedJSON(plain: json)
       return
     }
     var value = other.value
     value["metadata"]["resourceVersion"] = Value(String(revision.rawValue))
-    json = value.json
+    packed = PackedJSON(plain: value.json)
   }
 
   /// A copy of an object with other fields for selectors.
-  init(_ other: StoredObject, fields: [String: String]) {
+  init(_ other: StoredObject, fields: FieldValues) {
     key = other.key
     name = other.name
     namespace = other.namespace
@@ -88,7 +90,7 @@ public final class StoredObject: Sendable {
     revision = other.revision
     labels = other.labels
     self.fields = fields
-    json = other.json
+    packed = other.packed
   }
 
   /// An object in another version.
@@ -100,8 +102,14 @@ public final class StoredObject: Sendable {
     revision = other.revision
     labels = value["metadata"]["labels"]
     fields = other.fields
-    json = value.json
+    packed = PackedJSON(plain: value.json)
   }
+
+  /// O(n) where it is packed.
+  var json: [UInt8] { packed.text }
+
+  /// The node of a pod or ResourceSlice; nil for none.
+  var nodeName: String? { fields["spec.nodeName"] }
 
   /// The object as clients read it. O(n): parsed at each call, unless it is kept.
   var value: Value { keptValue ?? (try? Value(json: json)) ?? .null }
@@ -161,7 +169,7 @@ public final class StoredObject: Sendable {
     var depth = 0
     var index = 0
     var isKey = false
-    let name = Array("metadata".utf8)
+    let name = "metadata".utf8
     while index < json.count {
       switch json[index] {
       case UInt8(ascii: "{"), UInt8(ascii: "["):

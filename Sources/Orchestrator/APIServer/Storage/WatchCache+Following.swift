@@ -27,10 +27,12 @@ extension WatchCache {
     while !Task.isCancelled {
       do {
         let revision = try await fill()
-        try await store.watch(.prefix(Array(root.utf8)), from: revision.next) { update in
-          switch update {
-          case .changes(let changes): apply(changes)
-          case .progress(let revision): advance(to: revision)
+        try await withTaskExecutorPreference(executor) {
+          try await store.watch(.prefix(Array(root.utf8)), from: revision.next) { update in
+            switch update {
+            case .changes(let changes): apply(changes)
+            case .progress(let revision): advance(to: revision)
+            }
           }
         }
       } catch is CancellationError {
@@ -52,25 +54,42 @@ extension WatchCache {
     var undecryptable: [String: [String: String]] = [:]
     let layout = layout()
     var revision = Revision.zero
+    // Oldest page first.
+    var parsing: [Task<[(prefix: String, object: StoredObject)], Never>] = []
+    func takePage() async {
+      for (prefix, object) in await parsing.removeFirst().value {
+        resources[prefix, default: CachedResource()].append(object)
+      }
+    }
     while true {
       let page = try await store.read(query)
       if query.revision == nil {
         revision = page.revision
         query.revision = revision
       }
+      var readable: [(record: StoreRecord, key: String, prefix: String)] = []
       for record in page.records {
         guard let key = String(validating: record.key, as: UTF8.self), let prefix = layout.prefix(of: key) else {
           continue
         }
         if let failure = record.decryptionFailure {
           undecryptable[prefix, default: [:]][key] = failure
-        } else if let object = makeObject(record, key, prefix) {
-          resources[prefix, default: CachedResource()].objects.append(object)
+        } else {
+          readable.append((record, key, prefix))
         }
       }
+      parsing.append(
+        Task { [readable] in
+          let subtrees = SubtreeCache()
+          return readable.compactMap { record, key, prefix in
+            makeObject(record, key, prefix, subtrees).map { (prefix, $0) }
+          }
+        })
+      if parsing.count == Limits.parsedPages { await takePage() }
       guard page.hasMore, let last = page.records.last else { break }
       query.range.first = last.key + [0]
     }
+    while !parsing.isEmpty { await takePage() }
     for prefix in layout.prefixes {
       resources[prefix, default: CachedResource()].oldest = revision
     }
@@ -94,7 +113,7 @@ extension WatchCache {
   }
 
   private func makeObject(
-    _ record: StoreRecord, _ key: String, _ prefix: String
+    _ record: StoreRecord, _ key: String, _ prefix: String, _ subtrees: SubtreeCache
   ) -> StoredObject? {
     if let failure = record.decryptionFailure {
       logger.error("\(failure)")
@@ -103,12 +122,16 @@ extension WatchCache {
     let view = StoreRecordView(value: record.value, revision: record.modRevision)
     let fields = { (value: Value) in self.fieldIndex(prefix, value) }
     if let write = expected.withLock({ $0[key] }), write.json.hasSameBytes(as: record.value),
-      let object = StoredObject(key: key, record: view, value: write.value, fields: fields)
+      let object = StoredObject(key: key, record: view, value: write.value, packer: packer, fields: fields)
     {
       recentValues.keep(write.value, of: object)
       return object
     }
-    guard let object = StoredObject(key: key, record: view, fields: fields) else {
+    let value = record.value.withUnsafeBytes {
+      try? prefix == "/registry/pods/" ? subtrees.parse($0, withoutManagers: nil) : Value(json: $0)
+    }
+    guard let value, let object = StoredObject(key: key, record: view, value: value, packer: packer, fields: fields)
+    else {
       logger.warning("a stored object can't be read and is left out", metadata: ["key": "\(key)"])
       return nil
     }
@@ -165,7 +188,7 @@ extension WatchCache {
       else { continue }
       let written = takeWritten(key, change.record.modRevision)
       let object =
-        change.kind == .put ? written ?? makeObject(change.record, key, prefix) : nil
+        change.kind == .put ? written ?? makeObject(change.record, key, prefix, subtrees) : nil
       prepared.append((change, key, prefix, object))
     }
     var ended: [Watcher] = []

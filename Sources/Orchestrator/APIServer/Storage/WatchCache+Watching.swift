@@ -24,7 +24,7 @@ extension WatchCache {
     return state.withLock { state in
       switch start {
       case .now:
-        for object in state.resources[prefix]?.objects ?? []
+        for object in state.resources[prefix]?.objects(on: bucket.node) ?? []
         where bucket.contains(object) && matches(object) {
           watcher.enqueueInitial(object)
         }
@@ -36,7 +36,7 @@ extension WatchCache {
         // Events are in the order of their revisions.
         for event in (state.resources[prefix]?.events ?? []).suffix(after: revision)
         where bucket.contains(event.object) || event.previous.map(bucket.contains) == true {
-          if !watcher.offer(event) { return nil }
+          watcher.replay(event)
         }
       }
       // In place: a copy would cost as much as there are watchers.
@@ -65,12 +65,16 @@ extension WatchCache {
 }
 
 extension WatchCache.Bucket {
+  var node: String? {
+    if case .node(let node) = self { node } else { nil }
+  }
+
   func contains(_ object: StoredObject) -> Bool {
     switch self {
     case .everything: true
     case .namespace(let namespace): object.namespace == namespace
     case .name(let namespace, let name): object.namespace == namespace && object.name == name
-    case .node(let node): object.fields["spec.nodeName"] == node
+    case .node(let node): object.nodeName == node
     }
   }
 }

@@ -18,7 +18,7 @@ import Synchronization
 /// resourceVersion means the same everywhere.
 ///
 /// Objects stand per resource in an array ordered by key; a list takes the array (a reference) under
-/// the lock and reads it outside. The last `Limits.eventsPerResource` events of each resource are kept
+/// the lock and reads it outside. Pods are also indexed by node. The last events of each resource are kept
 /// for watches that begin in the past; an older start is answered 410.
 ///
 /// A watcher waits in a bucket: all objects of the resource, a namespace, one name, or one node
@@ -45,8 +45,11 @@ import Synchronization
 /// must in Kubernetes' own server.
 final class WatchCache: Sendable {
   enum Limits {
-    /// Events kept per resource for watches that begin in the past.
-    static let eventsPerResource = 2_048
+    /// Events kept per resource for watches that begin in the past: at least, and at most. A list of a large cluster
+    /// takes seconds, and its watch must still find what came meanwhile.
+    static let eventsPerResource = 2_048...32_768
+    /// The memory that a resource's events may take once they are more than twice the least number.
+    static let eventBytes = 8 << 20
     /// Events waiting for one watcher.
     static let eventsPerWatcher = 4_096
     /// How long a request for a revision waits for the cache to reach it.
@@ -55,6 +58,8 @@ final class WatchCache: Sendable {
     static let consistencyWait: Duration = .milliseconds(250)
     /// Records per request while the cache is filled.
     static let pageSize = 500
+    /// Pages that are parsed side by side.
+    static let parsedPages = 4
     /// Objects that this server wrote and that the watch hasn't told yet.
     static let writtenObjects = 1_024
   }
@@ -81,7 +86,7 @@ final class WatchCache: Sendable {
   }
 
   /// What field selectors may ask for, per resource; the key is the storage prefix.
-  typealias FieldIndex = @Sendable (_ prefix: String, _ value: Value) -> [String: String]
+  typealias FieldIndex = @Sendable (_ prefix: String, _ value: Value) -> FieldValues
 
   enum Bucket: Hashable {
     case everything
@@ -101,9 +106,8 @@ final class WatchCache: Sendable {
     var undecryptable: [String: [String: String]] = [:]
     /// The store has not answered for a while: the cache may lie far behind without knowing it.
     var isCutOff = false
-    var waiters:
-      [(revision: Revision, id: UInt64, continuation: CheckedContinuation<Bool, Never>)] =
-        []
+    var waiters: [(revision: Revision, id: UInt64, continuation: CheckedContinuation<Bool, Never>)] =
+      []
     var nextWaiter: UInt64 = 0
   }
 
@@ -117,6 +121,11 @@ final class WatchCache: Sendable {
   let recentValues = RecentValues(limit: RecentValues.Limits.writtenObjects)
   /// Of the objects that writes looked at.
   let readValues = RecentValues(limit: RecentValues.Limits.readObjects)
+  /// For the pods that other servers write.
+  let subtrees = SubtreeCache()
+  let packer = ObjectPacker()
+  /// Where the store's events are taken in; nil for any thread.
+  let executor: (any TaskExecutor)?
   let store: any ObjectStore
   let root: String
   let layout: @Sendable () -> StorageLayout
@@ -126,8 +135,9 @@ final class WatchCache: Sendable {
   init(
     store: any ObjectStore, root: String = "/registry/",
     layout: @escaping @Sendable () -> StorageLayout,
-    fieldIndex: @escaping FieldIndex, logger: Logger
+    fieldIndex: @escaping FieldIndex, executor: (any TaskExecutor)? = nil, logger: Logger
   ) {
+    self.executor = executor
     self.store = store
     self.root = root
     self.layout = layout
@@ -190,13 +200,15 @@ final class WatchCache: Sendable {
 
   /// The objects of a resource, all or one namespace's, in the order of their keys, and the revision
   /// that they are at.
+  ///
+  /// - Parameter node: only those with this `spec.nodeName`.
   func list(
-    prefix: String, namespace: String?
+    prefix: String, namespace: String?, node: String? = nil
   ) -> (objects: ArraySlice<StoredObject>, revision: Revision) {
     let (objects, revision) = state.withLock { state in
-      (state.resources[prefix]?.objects ?? [], state.revision)
+      (state.resources[prefix]?.objects(on: node) ?? [], state.revision)
     }
-    guard let namespace else { return (objects[...], revision) }
+    guard let namespace, !objects.isEmpty else { return (objects[...], revision) }
     let scope = "\(prefix)\(namespace)/"
     let start = objects.position(of: scope).index
     // The first key behind the scope: its slash replaced by the next byte.
@@ -229,12 +241,9 @@ final class WatchCache: Sendable {
   }
 
   /// Reads anew what selectors may ask of a resource's objects.
-  func reindex(_ prefix: String, fields: (Value) -> [String: String]) {
+  func reindex(_ prefix: String, fields: (Value) -> FieldValues) {
     state.withLock { state in
-      for index in state.resources[prefix]?.objects.indices ?? 0..<0 {
-        guard let object = state.resources[prefix]?.objects[index] else { continue }
-        state.resources[prefix]?.objects[index] = StoredObject(object, fields: fields(object.value))
-      }
+      state.resources[prefix]?.replaceObjects { StoredObject($0, fields: fields($0.value)) }
     }
   }
 

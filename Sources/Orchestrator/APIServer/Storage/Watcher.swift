@@ -17,6 +17,8 @@ final class Watcher: Sendable {
 
   private struct State {
     var queue: [Notice] = []
+    /// How many of them were queued as the watch began. The cache holds those anyway, so the bound leaves them out.
+    var backlog = 0
     var hasEnded = false
     var consumer: CheckedContinuation<[Notice]?, Never>?
   }
@@ -33,30 +35,37 @@ final class Watcher: Sendable {
   /// Queues an event if it concerns this watcher.
   ///
   /// - Returns: false where the queue is full: the watcher must be ended.
-  func offer(_ event: WatchCache.Event) -> Bool {
-    if event.revision <= start { return true }
+  func offer(_ event: WatchCache.Event) -> Bool { notice(of: event).map(enqueue) ?? true }
+
+  private func notice(of event: WatchCache.Event) -> Notice? {
+    if event.revision <= start { return nil }
     func concerns(_ object: StoredObject) -> Bool { bucket.contains(object) && matches(object) }
     let wasSeen = event.previous.map(concerns) ?? false
     let isSeen = !event.isDeletion && concerns(event.object)
     switch (wasSeen, isSeen) {
-    case (false, false): return true
-    case (false, true): return enqueue(.object(.added, event.object))
-    case (true, true): return enqueue(.object(.modified, event.object))
+    case (false, false): return nil
+    case (false, true): return .object(.added, event.object)
+    case (true, true): return .object(.modified, event.object)
     case (true, false):
       // The last state that the client knew of, at the revision of the change that took it away.
-      if event.isDeletion { return enqueue(.object(.deleted, event.object)) }
-      guard let previous = event.previous else { return true }
-      return enqueue(.object(.deleted, StoredObject(previous, revision: event.revision)))
+      if event.isDeletion { return .object(.deleted, event.object) }
+      return event.previous.map { .object(.deleted, StoredObject($0, revision: event.revision)) }
     }
   }
 
-  /// Queues an object that was there when the watch began; unbounded, as a list's answer is.
-  func enqueueInitial(_ object: StoredObject) {
-    state.withLock { $0.queue.append(.object(.added, object)) }
-  }
+  /// Queues an object that was there when the watch began.
+  func enqueueInitial(_ object: StoredObject) { enqueueBacklog(.object(.added, object)) }
 
-  func endInitial(at revision: Revision) {
-    state.withLock { $0.queue.append(.bookmark(revision, endsInitialEvents: true)) }
+  func endInitial(at revision: Revision) { enqueueBacklog(.bookmark(revision, endsInitialEvents: true)) }
+
+  /// Queues an event from before the watch began, if it concerns this watcher.
+  func replay(_ event: WatchCache.Event) { notice(of: event).map(enqueueBacklog) }
+
+  private func enqueueBacklog(_ notice: Notice) {
+    state.withLock { state in
+      state.queue.append(notice)
+      state.backlog += 1
+    }
   }
 
   func enqueueBookmark(at revision: Revision) {
@@ -71,7 +80,7 @@ final class Watcher: Sendable {
         state.consumer = nil
         return (true, consumer)
       }
-      guard state.queue.count < WatchCache.Limits.eventsPerWatcher || isInitial(state.queue) else {
+      guard state.queue.count - state.backlog < WatchCache.Limits.eventsPerWatcher else {
         return (false, nil)
       }
       state.queue.append(notice)
@@ -79,16 +88,6 @@ final class Watcher: Sendable {
     }
     consumer?.resume(returning: [notice])
     return accepted
-  }
-
-  /// The initial objects don't count against the bound.
-  private func isInitial(_ queue: [Notice]) -> Bool {
-    let extra = queue.count - WatchCache.Limits.eventsPerWatcher
-    guard extra >= 0, queue.indices.contains(extra) else { return true }
-    for notice in queue[extra...] {
-      if case .bookmark(_, true) = notice { return true }
-    }
-    return false
   }
 
   /// Ends the watch: what is queued is still told.
@@ -109,7 +108,7 @@ final class Watcher: Sendable {
       await withCheckedContinuation { continuation in
         let ready: [Notice]?? = state.withLock { state in
           if !state.queue.isEmpty {
-            defer { state.queue = [] }
+            defer { (state.queue, state.backlog) = ([], 0) }
             return .some(state.queue)
           }
           if state.hasEnded { return .some(nil) }

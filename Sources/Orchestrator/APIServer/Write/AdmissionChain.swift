@@ -95,7 +95,9 @@ struct AdmissionChain: Sendable {
   // MARK: Steps
 
   private static func applyDefaults(_ write: WriteRequest, _ state: inout WriteState) {
-    write.resource.applyDefaults(&state.object)
+    PodStatusWrite.skippingSpec(of: &state.object, from: state.old, write.resource, subresource: write.subresource) {
+      write.resource.applyDefaults(&$0)
+    }
     // An earlier release may have stored other defaults. That difference is not the client's change.
     if !write.isCreate, write.subresource.isEmpty, state.object["spec"] != state.old["spec"] {
       state.old = write.resource.current(state.old)

@@ -46,14 +46,22 @@ struct RequestBody: Sendable {
   }
 
   /// Brings the result of a patch into its schema's form.
+  ///
+  /// - Parameter old: what was patched.
   init(
-    patched value: Value, by patch: Patch, of resource: ResourceDefinition
+    patched value: Value, by patch: Patch, of resource: ResourceDefinition, from old: Value = .null,
+    subresource: String = ""
   ) throws(StatusError) {
-    let decoded = try resource.decode(value) { error in
-      patch.refusal(of: value, patch.kind == .strategic ? error.patchMessage : error.message)
+    var (object, unknown) = (value, [String]())
+    try PodStatusWrite.skippingSpec(of: &object, from: old, resource, subresource: subresource) {
+      (object) throws(StatusError) in
+      let decoded = try resource.decode(object) { error in
+        patch.refusal(of: value, patch.kind == .strategic ? error.patchMessage : error.message)
+      }
+      (object, unknown) = (decoded.value, decoded.unknownFields)
     }
-    self.value = decoded.value
-    unknown = decoded.unknownFields
+    self.value = object
+    self.unknown = unknown
     duplicates = patch.duplicates
   }
 

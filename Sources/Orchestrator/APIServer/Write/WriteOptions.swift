@@ -70,7 +70,8 @@ struct WriteOptions: Sendable {
     if fieldManager.isEmpty {
       // As Kubernetes: the program's name, which comes first in the user agent.
       let agent = request.fields["User-Agent"] ?? ""
-      fieldManager = String((agent.split(separator: "/").first ?? "unknown").prefix(128))
+      let name = agent.utf8.split(separator: UInt8(ascii: "/"), maxSplits: 1).first.map(Substring.init) ?? "unknown"
+      fieldManager = String(name.utf8.count <= 128 ? name : name.prefix(128))
     }
   }
 

@@ -16,6 +16,9 @@ struct FieldManager: Sendable {
   let versions: KindVersions?
   let now: Timestamp
 
+  /// The `fieldsV1` of new pods.
+  private static let createdPods = RecentTemplates<Value, Value>()
+
   /// Records a create, an update or a patch.
   ///
   /// - Parameters:
@@ -27,6 +30,12 @@ struct FieldManager: Sendable {
       given: subresource.isEmpty ? new["metadata"]["managedFields"] : .null, stored: old["metadata"]["managedFields"])
     // An object without managers gets none until somebody applies.
     if entries.isEmpty, !old.isNull { return .null }
+    if entries.isEmpty, apiVersion == "v1", new["kind"] == "Pod" {
+      let fields = Self.createdPods.result(for: new) {
+        FieldChanges(from: old, to: new, shape, without: unowned).changed.value
+      }
+      return ManagedFields.arranged([entry(of: manager, "Update", published: fields)])
+    }
     let changes = FieldChanges(from: old, to: new, shape, without: unowned)
     var foreign: [String: FieldChanges] = [:]
     if entries.contains(where: isOfOtherVersion) {
@@ -61,9 +70,13 @@ struct FieldManager: Sendable {
   private func isOfOtherVersion(_ entry: Value) -> Bool { entry["apiVersion"].string != apiVersion }
 
   func entry(of manager: String, _ operation: String, _ fields: FieldSet) -> Value {
+    entry(of: manager, operation, published: fields.value)
+  }
+
+  private func entry(of manager: String, _ operation: String, published fields: Value) -> Value {
     var entry: Value = [
       "manager": Value(manager), "operation": Value(operation), "apiVersion": Value(apiVersion),
-      "time": Value(now.description), "fieldsType": "FieldsV1", "fieldsV1": fields.value,
+      "time": Value(now.description), "fieldsType": "FieldsV1", "fieldsV1": fields,
     ]
     if !subresource.isEmpty { entry["subresource"] = Value(subresource) }
     return entry

@@ -1,0 +1,19 @@
+import Synchronization
+
+/// What was computed for the last few pod templates. A controller sends the same pod hundreds of times in a row.
+///
+/// Besides the work this saves memory traffic: all those pods share the result's storage.
+final class RecentTemplates<Template: Equatable & Sendable, Result: Sendable>: Sendable {
+  /// As many as a ReplicaSet controller has workers.
+  private static var capacity: Int { 8 }
+
+  /// The newest last.
+  private let entries = Mutex<[(template: Template, result: Result)]>([])
+
+  func result<Failure>(for template: Template, compute: () throws(Failure) -> Result) throws(Failure) -> Result {
+    if let known = entries.withLock({ $0 }).last(where: { $0.template == template }) { return known.result }
+    let result = try compute()
+    entries.withLock { $0 = $0.suffix(Self.capacity - 1) + [(template, result)] }
+    return result
+  }
+}
