@@ -6,9 +6,12 @@ import NIOSSL
 /// How the generator reaches a server: cleartext, or TLS with the authorities given.
 struct ClientChannel: Sendable {
   let endpoint: Endpoint
+  /// See `RunOptions.likeGo`.
+  let sendsLikeGo: Bool
   private let security: NIOSSLContext?
 
-  init(endpoint: Endpoint, security: NIOSSLContext? = nil) {
+  init(endpoint: Endpoint, security: NIOSSLContext? = nil, sendsLikeGo: Bool = false) {
+    self.sendsLikeGo = sendsLikeGo
     self.endpoint = endpoint
     self.security = security
   }
@@ -25,7 +28,7 @@ struct ClientChannel: Sendable {
       configuration.applicationProtocols = ["h2"]
       security = try NIOSSLContext(configuration: configuration)
     }
-    return options.endpoints.map { ClientChannel(endpoint: $0, security: security) }
+    return options.endpoints.map { ClientChannel(endpoint: $0, security: security, sendsLikeGo: options.likeGo) }
   }
 
   var scheme: String { security == nil ? "http" : "https" }

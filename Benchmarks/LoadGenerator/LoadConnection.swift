@@ -39,6 +39,9 @@ final class LoadConnection: HTTP2Delegate, @unchecked Sendable {
   private var unsent: UInt64 = 0
   /// When the last answer came.
   private var lastAnswer: UInt64 = 0
+  /// The PINGs sent on this connection, and `lastAnswer` at the last one.
+  private var pings = 0
+  private var pingedAnswer: UInt64 = 0
   /// Observations of the phase, of all the loop's connections.
   private let observations: LoopRecorder
 
@@ -126,6 +129,7 @@ final class LoadConnection: HTTP2Delegate, @unchecked Sendable {
 
   func http2Connected(_ handler: HTTP2Handler) {
     self.handler = handler
+    pings = 0
     connected?.succeed(())
     connected = nil
     fill(now: monotonicNanoseconds())
@@ -181,6 +185,7 @@ final class LoadConnection: HTTP2Delegate, @unchecked Sendable {
       flights[slot].since = since
       free.removeLast()
       issued += 1
+      if server.sendsLikeGo { handler.flush() }
     }
     endIfDone(now: now)
   }
@@ -314,8 +319,15 @@ final class LoadConnection: HTTP2Delegate, @unchecked Sendable {
   }
 
   func http2ReadComplete(_ handler: HTTP2Handler) {
-    fill(now: handler.connection.now.nanoseconds)
     log?.flush()
+    guard server.sendsLikeGo else { return fill(now: handler.connection.now.nanoseconds) }
+    // Go measures the path with one PING at a time. It begins when an answer comes.
+    if lastAnswer != pingedAnswer, handler.pongs == pings {
+      handler.connection.ping(UInt64(pings))
+      (pings, pingedAnswer) = (pings + 1, lastAnswer)
+    }
+    // Within the read, all requests would leave in one write.
+    eventLoop.execute { self.fill(now: monotonicNanoseconds()) }
   }
 
   func http2SettingsChanged(_ handler: HTTP2Handler) {

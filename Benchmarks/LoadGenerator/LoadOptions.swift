@@ -40,6 +40,10 @@ struct RunOptions: ParsableArguments {
   @Option(name: .long, help: "Requests under way on each connection.")
   var outstanding = 16
 
+  @Flag(
+    name: .long, help: "Send as Go's gRPC client does: each request in a write of its own, and a PING after answers.")
+  var likeGo = false
+
   @Option(name: .long, help: "Event loops, each on a thread of its own.")
   var threads = 1
 

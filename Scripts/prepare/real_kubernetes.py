@@ -1,11 +1,15 @@
-"""The command lines and credentials of a real Kubernetes 1.20 control plane, as `Scripts/prepare/build-kubernetes` builds it."""
+"""The command lines and credentials of a real Kubernetes control plane.
+
+`Scripts/prepare/fetch-peers` fetches 1.34, and `Scripts/prepare/build-kubernetes` builds 1.20.
+"""
 
 import json
 import pathlib
 import secrets
 import subprocess
 
-PROGRAMS = pathlib.Path(__file__).resolve().parent.parent.parent / ".cache" / "peers" / "kubernetes"
+PEERS = pathlib.Path(__file__).resolve().parent.parent.parent / ".cache" / "peers"
+PROGRAMS = {"1.20": PEERS / "kubernetes", "1.34": PEERS / "kubernetes-1.34" / "bin"}
 
 
 class Kubernetes:
@@ -14,7 +18,8 @@ class Kubernetes:
     directory: for `kubeconfig` and everything else they keep. port: the API server's; the two next ones are used too.
     """
 
-    def __init__(self, directory, port):
+    def __init__(self, directory, port, version="1.20"):
+        self.version, self.programs = version, PROGRAMS[version]
         self.directory, self.port = directory, port
         self.pki = directory / "pki"
 
@@ -42,7 +47,7 @@ class Kubernetes:
     def api_server(self, endpoints, *flags):
         """endpoints: the store's, with commas between."""
         return [
-            str(PROGRAMS / "kube-apiserver"), "--etcd-servers", endpoints, "--secure-port", str(self.port),
+            str(self.programs / "kube-apiserver"), "--etcd-servers", endpoints, "--secure-port", str(self.port),
             # It must advertise something that isn't loopback, but nobody is told.
             "--bind-address", "127.0.0.1", "--advertise-address", "192.0.2.1", "--endpoint-reconciler-type", "none",
             "--tls-cert-file", str(self.pki / "api.crt"), "--tls-private-key-file", str(self.pki / "api.key"),
@@ -53,15 +58,16 @@ class Kubernetes:
             "--service-account-key-file", str(self.pki / "accounts.key"), *flags]
 
     def scheduler(self):
-        return [str(PROGRAMS / "kube-scheduler"), *self._client("scheduler", 1)]
+        return [str(self.programs / "kube-scheduler"), *self._client("scheduler", 1)]
 
     def controller_manager(self):
-        return [str(PROGRAMS / "kube-controller-manager"), *self._client("controllers", 2),
+        return [str(self.programs / "kube-controller-manager"), *self._client("controllers", 2),
                 "--service-account-private-key-file", str(self.pki / "accounts.key"),
                 "--root-ca-file", str(self.pki / "ca.crt")]
 
     def _client(self, name, offset):
         # Their own limits, 20 and 50 requests a second, would be all that is seen.
-        return ["--kubeconfig", str(self.directory / "kubeconfig"), "--bind-address", "127.0.0.1", "--port", "0",
+        return ["--kubeconfig", str(self.directory / "kubeconfig"), "--bind-address", "127.0.0.1",
+                *(["--port", "0"] if self.version == "1.20" else []),
                 "--secure-port", str(self.port + offset), "--cert-dir", str(self.directory / name),
                 "--kube-api-qps", "10000", "--kube-api-burst", "10000"]

@@ -30,8 +30,14 @@ struct Cluster: AsyncParsableCommand {
   @Option(name: .long, help: "Simulated nodes.")
   var nodes = 100
 
-  @Option(name: .long, help: "Replicas of the Deployment.")
+  @Option(name: .long, help: "Replicas of all Deployments.")
   var replicas = 2_000
+
+  @Option(name: .long, help: "Deployments that share the replicas.")
+  var deployments = 1
+
+  @Flag(name: .long, help: "Leave the Deployments and their pods in the cluster.")
+  var keep = false
 
   @Flag(name: .long, help: "Nodes register and renew their leases, but run no pods.")
   var passive = false
@@ -59,6 +65,7 @@ struct Cluster: AsyncParsableCommand {
       throw ValidationError(
         "--replicas is 1 to 200,000, and at most \(SimulatedNode.mostPods) a node")
     }
+    guard (1...replicas).contains(deployments) else { throw ValidationError("--deployments is 1 to --replicas") }
     guard renewInterval > 0, timeout > 0, rest >= 0 else {
       throw ValidationError("times are positive")
     }
@@ -70,7 +77,7 @@ struct Cluster: AsyncParsableCommand {
     log.logLevel = .error
     let client = try APIClient(Kubeconfig(path: kubeconfig), userAgent: "martlet-bench")
     let run = ClusterRun(options: self, client: client, log: log)
-    let report = try await run.execute()
+    let report = try await onEventLoops { try await run.execute() }
     print(report.table)
     if let json {
       let encoder = JSONEncoder()

@@ -34,6 +34,8 @@ struct ClusterReport: Codable, Sendable {
   var phases: [Phase] = []
   /// Nodes renew their leases, pods run, nothing changes.
   var rest: Usage?
+  /// The leases that were renewed in that time.
+  var renewalsAtRest: Int?
 
   init(options: Cluster) {
     nodes = options.nodes
@@ -63,7 +65,7 @@ struct ClusterReport: Codable, Sendable {
         ] + usage.cpuSeconds.map { number($0) } + [number(usage.ownCPUSeconds)])
     }
     for phase in phases { row(phase.name, phase.count, phase.usage) }
-    if let rest { row("at rest", nil, rest) }
+    if let rest { row("at rest: leases", renewalsAtRest.map { max($0, 1) }, rest) }
     if let last = phases.last {
       rows.append(
         ["resident MiB", "", "", "", ""]

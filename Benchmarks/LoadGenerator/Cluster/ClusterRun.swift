@@ -2,6 +2,7 @@ import Foundation
 import KubeAPI
 import KubeClient
 import Logging
+import Synchronization
 
 /// Why a run gave no figures.
 struct ClusterRunFailure: Error, CustomStringConvertible {
@@ -16,6 +17,7 @@ struct ClusterRun: Sendable {
   private let namespace = "bench"
   private let pods: Informer
   private let counter = PodCounter()
+  private let renewals = RenewalCounter()
 
   /// Requests under way for all nodes together.
   private static let concurrency = 16
@@ -48,6 +50,12 @@ struct ClusterRun: Sendable {
       }
       group.addTask { [report, clock] in
         var (report, clock) = (report, clock)
+        clock.restart()
+        if !options.passive {
+          // A handshake for each node takes seconds, and is no part of what a pod costs.
+          try await within("nodes watching") { for node in nodes { await node.waitUntilSynced() } }
+          report.add("nodes watching", options.nodes, clock.lap())
+        }
         try await measure(&report, &clock)
         return report
       }
@@ -79,11 +87,13 @@ struct ClusterRun: Sendable {
     ) { try await nodes[$0.node].bringInLine($0.pod) }
     await withTaskGroup(of: Void.self) { group in
       let interval = Duration.seconds(options.renewInterval)
-      for node in nodes {
-        group.addTask { await node.renew(every: interval) }
-        if !options.passive { group.addTask { await node.follow(queue) } }
-      }
+      for node in nodes { group.addTask { await node.renew(every: interval, counting: renewals) } }
       group.addTask { await runner.run() }
+      for (index, node) in nodes.enumerated() where !options.passive {
+        // All at once, each handshake would wait for thousands of others, until the server gives it up.
+        if index >= Self.concurrency { await nodes[index - Self.concurrency].waitUntilSynced() }
+        group.addTask { await node.follow(queue) }
+      }
     }
   }
 
@@ -100,14 +110,18 @@ struct ClusterRun: Sendable {
     }
   }
 
-  private var deployment: Value {
-    [
+  private func name(of number: Int) -> String { number == 0 ? "web" : "web\(number)" }
+
+  private func deployment(_ number: Int) -> Value {
+    let labels: Value = ["app": Value(name(of: number))]
+    let replicas = (options.replicas + options.deployments - 1 - number) / options.deployments
+    return [
       "kind": "Deployment", "apiVersion": "apps/v1",
-      "metadata": ["name": "web", "namespace": Value(namespace), "labels": ["app": "web"]],
+      "metadata": ["name": labels["app"], "namespace": Value(namespace), "labels": labels],
       "spec": [
-        "replicas": Value(options.replicas), "selector": ["matchLabels": ["app": "web"]],
+        "replicas": Value(replicas), "selector": ["matchLabels": labels],
         "template": [
-          "metadata": ["labels": ["app": "web"]],
+          "metadata": ["labels": labels],
           "spec": [
             "containers": [
               [
@@ -126,10 +140,12 @@ struct ClusterRun: Sendable {
   }
 
   private func measure(_ report: inout ClusterReport, _ clock: inout Stopwatch) async throws {
-    // The watches of the nodes are there before the load comes.
+    // The controllers have taken the nodes in before the load comes.
     try await Task.sleep(for: .seconds(min(5, 0.5 + Double(options.nodes) / 500)))
     clock.restart()
-    try await client.create(.deployments, namespace: namespace, deployment)
+    for number in 0..<options.deployments {
+      try await client.create(.deployments, namespace: namespace, deployment(number))
+    }
     try await reach(.created, &report, clock)
     try await reach(.bound, &report, clock)
     if !options.passive {
@@ -141,12 +157,16 @@ struct ClusterRun: Sendable {
       // What the load left behind settles first.
       try await Task.sleep(for: .seconds(5))
       clock.restart()
+      let before = renewals.count.load(ordering: .relaxed)
       try await Task.sleep(for: .seconds(options.rest))
       report.rest = clock.total()
+      report.renewalsAtRest = renewals.count.load(ordering: .relaxed) - before
     }
+    if options.keep { return }
     clock.restart()
-    try await client.delete(
-      .deployments, namespace: namespace, name: "web", propagation: "Background")
+    for number in 0..<options.deployments {
+      try await client.delete(.deployments, namespace: namespace, name: name(of: number), propagation: "Background")
+    }
     if options.passive {
       // Nobody confirms the end of a pod on a node that runs nothing: the pods stay marked.
       return
@@ -166,9 +186,9 @@ struct ClusterRun: Sendable {
     let (client, replicas, namespace) = (client, options.replicas, namespace)
     try await within("available") {
       while true {
-        let deployment = try? await client.get(.deployments, namespace: namespace, name: "web")
-        if deployment?["status"]["availableReplicas"].int == replicas { return }
-        if (try? await Task.sleep(for: .milliseconds(20))) == nil { return }
+        let all = (try? await client.list(.deployments, namespace: namespace))?["items"].elements ?? []
+        if all.reduce(0, { $0 + ($1["status"]["availableReplicas"].int ?? 0) }) == replicas { return }
+        if (try? await Task.sleep(for: .milliseconds(19 + all.count))) == nil { return }
       }
     }
   }

@@ -88,13 +88,14 @@ final class SimulatedNode: Sendable {
   }
 
   /// Renews the lease until cancelled, beginning at some moment of the first interval.
-  func renew(every interval: Duration) async {
+  func renew(every interval: Duration, counting renewals: RenewalCounter) async {
     var pause = interval * Double.random(in: 0...1)
     while (try? await Task.sleep(for: pause)) != nil {
       pause = interval
-      _ = try? await client.patch(
+      let renewed = try? await client.patch(
         .leases, namespace: "kube-node-lease", name: name, .merge,
         ["spec": ["renewTime": Value(Timestamp.now.microDescription)]])
+      if case .some = renewed { renewals.count.add(1, ordering: .relaxed) }
     }
   }
 
@@ -105,6 +106,9 @@ final class SimulatedNode: Sendable {
     pods.addHandler { [self] in queue.add(Turn(node: number, pod: ObjectKey($0.object))) }
     await pods.run()
   }
+
+  /// Returns when the node has listed its pods.
+  func waitUntilSynced() async { await pods.waitUntilSynced() }
 
   /// Brings one pod to where a real agent would have brought it.
   func bringInLine(_ key: ObjectKey) async throws {
@@ -153,4 +157,9 @@ final class SimulatedNode: Sendable {
     var node: Int
     var pod: ObjectKey
   }
+}
+
+/// The leases that all nodes have renewed.
+final class RenewalCounter: Sendable {
+  let count = Atomic(0)
 }
