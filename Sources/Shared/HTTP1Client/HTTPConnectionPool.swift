@@ -162,10 +162,12 @@ public final class HTTPConnectionPool: Sendable {
     let number = exchanges.wrappingAdd(1, ordering: .relaxed).newValue
     return try await withTaskCancellationHandler {
       try await withCheckedThrowingContinuation { continuation in
-        loop.enter {
+        let start: @Sendable () -> Void = {
           connection.handler.value.start(
             number, head, body: request.body, stream: request.stream, timeout: headTimeout, continuation)
         }
+        // An early cancellation is queued on the loop already, and must come first.
+        if Task.isCancelled { loop.execute(start) } else { loop.enter(start) }
       }
     } onCancel: {
       loop.execute { connection.handler.value.cancel(number, CancellationError()) }

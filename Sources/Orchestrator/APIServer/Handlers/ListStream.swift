@@ -18,6 +18,8 @@ struct ListStream: Sendable {
   private let contentType: String
   /// Nil for JSON.
   private let protobuf: ProtobufForm?
+  /// Encoded beforehand, while the request has its seat: the list begins with their length.
+  private let messages: [[UInt8]]
   private let isCompressed: Bool
 
   /// - Returns: nil for a list that is short, or whose form is made of parsed objects.
@@ -29,6 +31,7 @@ struct ListStream: Sendable {
       return nil
     }
     self.objects = objects
+    messages = protobuf.map { form in objects.map { $0.message(in: form, servedBy: call.resource.storage) } } ?? []
     self.metadata = metadata
     resource = call.resource
     contentType = answers.format.contentType
@@ -46,7 +49,6 @@ struct ListStream: Sendable {
 
   private func write(to writer: ResponseWriter) async throws {
     let gzip = isCompressed ? GzipWriter() : nil
-    let messages = protobuf.map { form in objects.map { $0.message(in: form, servedBy: resource.storage) } } ?? []
     var piece =
       protobuf?.listBeginning(messages, metadata: metadata) ?? Answers.listBeginning(of: resource, metadata: metadata)
     func send(isLast: Bool) async throws {
