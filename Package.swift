@@ -326,6 +326,9 @@ let package = Package(
       name: "HTTP2Tests", dependencies: ["Primitives", "HTTP2", nioCore, nioPosix, nioEmbedded],
       path: "Tests/Shared/HTTP2Tests", exclude: ["Clients"], swiftSettings: strict),
     .testTarget(
+      name: "EventLoopsTests", dependencies: ["EventLoops", nioCore, nioEmbedded], path: "Tests/Shared/EventLoopsTests",
+      swiftSettings: strict),
+    .testTarget(
       name: "HTTPServerTests", dependencies: ["HTTPServer", nioCore, nioPosix],
       path: "Tests/Shared/HTTPServerTests", swiftSettings: strict),
     .testTarget(
@@ -372,7 +375,8 @@ let package = Package(
     .testTarget(
       name: "KubeClientTests",
       dependencies: [
-        "KubeAPI", "HTTP1Client", "KubeClient", "TestKit", logging, nioCore, nioEmbedded, nioPosix, nioSSL,
+        "KubeAPI", "HTTP1Client", "HTTPServer", "KubeClient", "TestKit", logging, nioCore, nioEmbedded, nioPosix,
+        nioSSL,
       ],
       path: "Tests/Orchestrator/KubeClientTests", swiftSettings: strict),
     .testTarget(

@@ -69,6 +69,38 @@ struct WatchCacheTests {
     }
   }
 
+  @Test("finds a node's pods, from the first list on and as they come and go")
+  func byNode() async throws {
+    try await store.set("/registry/pods/ns/c", pod("c", node: "n"))
+    try await withCache { cache in
+      func names(on node: String) -> [String] {
+        cache.list(prefix: prefix, namespace: "ns", node: node).objects.map(\.name)
+      }
+      try await write(cache, "a")
+      try await write(cache, "b", node: "m")
+      #expect(names(on: "n") == ["c"])
+      try await write(cache, "a", node: "n")
+      try await write(cache, "b", node: "n")
+      #expect(names(on: "n") == ["a", "b", "c"] && names(on: "m").isEmpty)
+      try await store.set("/registry/pods/ns/b", nil)
+      try await settle(cache)
+      #expect(names(on: "n") == ["a", "c"])
+    }
+  }
+
+  @Test("replays more events than a watcher's queue takes")
+  func longReplay() async throws {
+    try await withCache { cache in
+      let (start, count) = (cache.revision, WatchCache.Limits.eventsPerWatcher + 100)
+      for _ in 0..<count { try await store.set("/registry/pods/ns/x", pod("x")) }
+      try await settle(cache)
+      let watcher = try #require(cache.watch(prefix: prefix, bucket: .everything, from: .after(start)) { _ in true })
+      try await write(cache, "last")
+      let told = await take(watcher, count + 1)
+      #expect(told.count == count + 1 && told.last?.hasPrefix("ADDED last") == true)
+    }
+  }
+
   @Test("gives objects their record's revision as resourceVersion")
   func resourceVersion() async throws {
     try await withCache { cache in

@@ -78,10 +78,10 @@ private struct World {
       else { return "nobody" }
       return "on \(plan.node): " + plan.victims.map(\.name).joined(separator: " ")
     case "show":
-      return snapshot.nodes.sorted { $0.key < $1.key }.map { name, node in
+      return snapshot.nodes.map { node in
         let amounts = node.requested.amounts.filter { !$0.amount.isZero }
           .map { "\($0.name)=\($0.amount)" }.sorted()
-        return ([name + ":"] + amounts + node.pods.keys.sorted()).joined(separator: " ")
+        return ([node.name + ":"] + amounts + node.pods.keys.sorted()).joined(separator: " ")
       }.joined(separator: "\n")
     default:
       throw GoldenError(message: "unknown command \(command.name)")

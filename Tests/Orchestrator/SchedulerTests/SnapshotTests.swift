@@ -28,8 +28,8 @@ struct SnapshotTests {
     #expect(snapshot.node(named: "n")?.requested["cpu"] == Quantity(milli: 500))
   }
 
-  @Test("Pods that pod affinity terms can't tell apart are one group, for as long as there are any")
-  func groups() {
+  @Test("Pods that pod affinity terms can't tell apart are one class, for as long as there are any")
+  func classes() {
     var snapshot = ClusterSnapshot()
     for (uid, node) in [("a", "n"), ("b", "n"), ("c", "m")] { snapshot.place(Self.pod(uid, cpu: 1), on: node) }
     var hermit = Self.pod("d", cpu: 1).object
@@ -37,14 +37,69 @@ struct SnapshotTests {
       ["topologyKey": "host", "labelSelector": [:]]
     ]
     snapshot.place(PodView(hermit), on: "n")
-    #expect(Set(snapshot.groups.all.map(\.counts)) == [["n": 2, "m": 1], ["n": 1]])
-    #expect(snapshot.groups.withAffinity.map(\.counts) == [["n": 1]])
+    func counts(_ pods: EquivalenceClass) -> [String: Int32] {
+      Dictionary(uniqueKeysWithValues: pods.counts.map { (snapshot.infos[Int($0.slot)].name, $0.count) })
+    }
+    #expect(Set(snapshot.classes.all.map(counts)) == [["n": 2, "m": 1], ["n": 1]])
+    #expect(snapshot.classes.withAffinity.map(counts) == [["n": 1]])
     // One that moves is counted once.
     snapshot.place(PodView(hermit), on: "m")
-    #expect(snapshot.groups.withAffinity.map(\.counts) == [["m": 1]])
+    #expect(snapshot.classes.withAffinity.map(counts) == [["m": 1]])
     for uid in ["c", "d"] { snapshot.remove(pod: uid) }
-    #expect(snapshot.groups.all.map(\.counts) == [["n": 2]])
-    #expect(snapshot.groups.withAffinity.isEmpty)
+    #expect(snapshot.classes.all.map(counts) == [["n": 2]])
+    #expect(snapshot.classes.withAffinity.isEmpty)
+  }
+
+  @Test("A large cluster is sampled, and each cycle goes on where the last one ended")
+  func sampling() {
+    var snapshot = ClusterSnapshot()
+    for number in 1_000..<1_300 { snapshot.set(node: Self.node("n\(number)")) }
+    var sampling: ScheduleResult.NodeSampling? = .init(start: 0)
+    let outcomes = (0..<3).map { _ in
+      ScheduleResult.decide(Self.pod("p", cpu: 1), snapshot, sampling: &sampling).outcome
+    }
+    // 48 % of the nodes each time; among equals the first name wins.
+    #expect(outcomes == [.bind(node: "n1000"), .bind(node: "n1144"), .bind(node: "n1000")])
+    #expect(sampling?.start == 132)
+  }
+
+  /// The snapshot that is kept current has trimmed pods, slots and domains that were used before, and kept topologies.
+  @Test("After any changes, a cycle says what every filter says of a snapshot made anew", arguments: 1...20)
+  func shortcuts(seed: UInt64) {
+    var random = SplitMix(state: seed)
+    var snapshot = ClusterSnapshot()
+    var (nodes, pods) = ([String: Value](), [String: Value]())
+    func chance(_ odds: UInt64) -> Bool { random.next() % odds == 0 }
+    for _ in 0..<120 {
+      let (name, uid) = ("n\(random.next() % 6)", "p\(random.next() % 25)")
+      var node = Self.node(name).object
+      node["metadata"]["labels"] = [
+        Topology.hostKey: Value(name), "rack": Value(chance(5) ? nil : "r\(random.next() % 3)"),
+      ]
+      node["spec"]["unschedulable"] = Value(chance(8))
+      node["status"]["allocatable"]["pods"] = "4"
+      nodes[name] = chance(5) ? .none : .some(node)
+      if nodes[name] == .none { snapshot.remove(node: name) } else { snapshot.set(node: NodeView(node)) }
+      pods[uid] = .none
+      snapshot.remove(pod: uid)
+      var pod = Self.pod(uid, cpu: Int(random.next() % 5) * 1_000).object
+      let term: Value = ["topologyKey": "rack", "labelSelector": ["matchLabels": ["app": "a"]], "maxSkew": 1]
+      pod["metadata"]["labels"] = ["app": chance(2) ? "a" : "b"]
+      if chance(3) { pod["spec"]["topologySpreadConstraints"] = [term] }
+      if chance(6) {
+        pod["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] = [term]
+      }
+      if chance(4) { pod["spec"]["containers"][0]["ports"] = [["hostPort": 80]] }
+      let fresh = ClusterSnapshot(nodes: Array(nodes.values), pods: Array(pods.values), namespaces: [])
+      let (result, expected) = (ScheduleResult.decide(PodView(pod), snapshot), Explanation(PodView(pod), fresh))
+      #expect(
+        result.statuses.map(\.reasons) == expected.nodes.map { $0.filters.map(\.reasons).first { !$0.isEmpty } ?? [] })
+      #expect(result.statuses.map(\.score) == expected.nodes.map(\.total))
+      guard case .bind(let chosen) = result.outcome else { continue }
+      pod["spec"]["nodeName"] = Value(chosen)
+      pods[uid] = pod
+      snapshot.place(PodView(BoundPod.trim(pod)), on: chosen)
+    }
   }
 
   @Test("Room is kept for a pod until none can be made for it")
@@ -82,7 +137,7 @@ struct SnapshotTests {
         places[pod] = (node, cpu)
         snapshot.place(Self.pod(pod, cpu: cpu), on: node)
       }
-      #expect(Set(snapshot.nodes.keys) == nodes)
+      #expect(snapshot.nodes.map(\.name) == nodes.sorted())
       for node in nodes {
         let own = places.filter { $0.value.node == node }
         #expect(Set(snapshot.node(named: node)!.pods.keys) == Set(own.keys))

@@ -32,7 +32,8 @@ import Testing
 
   @Test func theTableAgreesWithTheInstruction() {
     var random = RandomSource(seed: 1)
-    for count in 0..<300 {
+    // From 3,072 bytes on, three lanes are summed at once.
+    for count in Array(0..<300) + [3_071, 3_072, 3_073, 6_144, 70_001] {
       let bytes = (0..<count).map { _ in UInt8(truncatingIfNeeded: random.next()) }
       let seed = UInt32(truncatingIfNeeded: random.next())
       #expect(martlet_crc32c(seed, bytes, count) == martlet_crc32c_portable(seed, bytes, count))
