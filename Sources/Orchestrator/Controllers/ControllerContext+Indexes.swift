@@ -6,7 +6,7 @@ extension ControllerContext {
   /// Objects of the controller with this uid.
   static let byController = "controller"
   static let byNamespace = "namespace"
-  /// Pods of this namespace that have no controller.
+  /// Pods or ReplicaSets of this namespace that have no controller.
   static let byOrphanage = "orphanage"
   /// Pods that are held until the Job with this key has counted them.
   static let byTrackingJob = "tracking job"
@@ -23,6 +23,12 @@ extension ControllerContext {
   static func addIndexes(to informer: Informer) {
     informer.addIndex(byController) { AnyObjectView($0).controllerUID.map { [$0] } ?? [] }
     informer.addIndex(byNamespace) { [AnyObjectView($0).namespace] }
+    if informer.type == .pods || informer.type == .replicaSets {
+      informer.addIndex(byOrphanage) { object in
+        let view = AnyObjectView(object)
+        return view.controllerUID == nil ? [view.namespace] : []
+      }
+    }
     switch informer.type {
     case .pods: addPodIndexes(to: informer)
     case .volumeClaims: informer.addIndex(byClass) { [VolumeClaimView($0).className] }
@@ -37,10 +43,6 @@ extension ControllerContext {
   }
 
   private static func addPodIndexes(to pods: Informer) {
-    pods.addIndex(byOrphanage) { pod in
-      let view = AnyObjectView(pod)
-      return view.controllerUID == nil ? [view.namespace] : []
-    }
     pods.addIndex(byClaim) { pod in
       let view = PodView(pod)
       return view.claims.map { "\(view.namespace)/\($0.claim)" }

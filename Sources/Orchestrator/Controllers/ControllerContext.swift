@@ -41,7 +41,8 @@ public final class ControllerContext: Sendable {
       return ControllerContext.speakers[kind] ?? "\(kind.lowercased())-controller"
     }
     informers = SharedInformers { type in
-      let informer = Informer(type, client: client, log: log)
+      let trimmer = type == .pods ? PodTrimmer() : nil
+      let informer = Informer(type, client: client, log: log) { trimmer?.trim($0) ?? $0 }
       ControllerContext.addIndexes(to: informer)
       return informer
     }

@@ -88,9 +88,9 @@ struct DeploymentController: Sendable {
       try await Adoption.release(stranger.object, .replicaSets, from: deployment.uid, context)
     }
     let orphans = context.informer(.replicaSets).list(
-      index: ControllerContext.byNamespace, deployment.namespace
+      index: ControllerContext.byOrphanage, deployment.namespace
     ).map(ReplicaSetView.init).filter {
-      $0.controller == nil && !$0.isBeingDeleted && deployment.selector.matches($0.labels)
+      !$0.isBeingDeleted && deployment.selector.matches($0.labels)
     }
     guard !orphans.isEmpty,
       try await Adoption.isPossible(by: deployment.object, .deployments, context)

@@ -2,24 +2,37 @@ import KubeAPI
 import KubeClient
 import Synchronization
 
-/// How long to gather changes before an object is looked at again: some times what the last look took, so that one
-/// object that changes all the time takes a part of a core and no more.
+/// How long to gather changes before an object is looked at again: some times what the last looks at all busy objects took,
+/// so that objects which change all the time take a part of a core together, however many they are.
 final class Pace: Sendable {
   enum Limits {
     /// Looking takes at most one part in this many.
     static let share = 5
     /// However much there is to look at, changes wait no longer.
-    static let longest = Duration.milliseconds(100)
+    static let longest = Duration.seconds(2)
     /// A look that took less is not worth a pause.
-    static let shortest = Duration.milliseconds(1)
+    static let cheapLook = Duration.microseconds(250)
+    /// An object counts as busy for this long after a look.
+    static let busy = Duration.seconds(4)
   }
 
-  private let pauses = Mutex<[ObjectKey: Duration]>([:])
+  private struct Look {
+    let end: ContinuousClock.Instant
+    let cost: Duration
+    var pause = Duration.zero
+  }
 
-  func pause(of key: ObjectKey) -> Duration { pauses.withLock { $0[key] ?? .zero } }
+  private let looks = Mutex<[ObjectKey: Look]>([:])
 
-  /// The same for one that has more to do once it sees what it has done: as long as the last look took.
-  func shortPause(of key: ObjectKey) -> Duration { pause(of: key) / (Limits.share - 1) }
+  /// What is left of the pause behind the last look.
+  func pause(of key: ObjectKey) -> Duration { rest(of: key, dividedBy: 1) }
+
+  /// The same for one that has more to do once it sees what it has done: as long as the last looks took.
+  func shortPause(of key: ObjectKey) -> Duration { rest(of: key, dividedBy: Limits.share - 1) }
+
+  private func rest(of key: ObjectKey, dividedBy divisor: Int) -> Duration {
+    looks.withLock { $0[key] }.map { max(.zero, $0.end + $0.pause / divisor - .now) } ?? .zero
+  }
 
   /// How long to wait after a change of the object itself: not at all where its author changed what he wants. A status
   /// that its controller wrote comes back as a change, too, and can wait for what others tell.
@@ -34,10 +47,19 @@ final class Pace: Sendable {
   func measure<Result>(_ key: ObjectKey, _ look: () -> Result) -> Result {
     let start = ContinuousClock.now
     let result = look()
-    let pause = min((ContinuousClock.now - start) * (Limits.share - 1), Limits.longest)
-    pauses.withLock { $0[key] = pause < Limits.shortest ? nil : pause }
+    note(key, cost: .now - start, at: .now)
     return result
   }
 
-  func forget(_ key: ObjectKey) { _ = pauses.withLock { $0.removeValue(forKey: key) } }
+  /// O(busy objects) for a look that wasn't cheap.
+  func note(_ key: ObjectKey, cost: Duration, at now: ContinuousClock.Instant) {
+    guard cost >= Limits.cheapLook else { return forget(key) }
+    looks.withLock { looks in
+      looks[key] = Look(end: now, cost: cost)
+      let total = looks.values.reduce(Duration.zero) { now - $1.end < Limits.busy ? $0 + $1.cost : $0 }
+      looks[key]?.pause = min(total * (Limits.share - 1), Limits.longest)
+    }
+  }
+
+  func forget(_ key: ObjectKey) { _ = looks.withLock { $0.removeValue(forKey: key) } }
 }
