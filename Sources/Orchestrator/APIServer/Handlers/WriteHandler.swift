@@ -12,10 +12,12 @@ struct WriteHandler: Sendable {
 
   struct SentPod: Equatable {
     let contentType: [String]
+    /// Strict validation changes how YAML is read.
+    let query: String
     let bytes: [UInt8]
 
     static func == (one: Self, other: Self) -> Bool {
-      one.bytes.hasSameBytes(as: other.bytes) && one.contentType == other.contentType
+      one.bytes.hasSameBytes(as: other.bytes) && one.contentType == other.contentType && one.query == other.query
     }
   }
 
@@ -36,7 +38,9 @@ struct WriteHandler: Sendable {
     guard call.resource.kind.kind == "Pod", call.resource.kind.group.isEmpty else {
       return try RequestBody(call.request, of: call.resource)
     }
-    let sent = SentPod(contentType: call.request.fields.values(of: "Content-Type"), bytes: call.request.body)
+    let sent = SentPod(
+      contentType: call.request.fields.values(of: "Content-Type"), query: call.request.target.rawQuery,
+      bytes: call.request.body)
     return try pods.result(for: sent) { () throws(StatusError) in try RequestBody(call.request, of: call.resource) }
   }
 
