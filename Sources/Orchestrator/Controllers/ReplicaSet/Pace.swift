@@ -17,7 +17,7 @@ final class Pace: Sendable {
   }
 
   private struct Look {
-    let end: ContinuousClock.Instant
+    var end: ContinuousClock.Instant
     let cost: Duration
     var pause = Duration.zero
   }
@@ -46,6 +46,8 @@ final class Pace: Sendable {
   /// Takes the time of a look.
   func measure<Result>(_ key: ObjectKey, _ look: () -> Result) -> Result {
     let start = ContinuousClock.now
+    // What changes during this look waits, too.
+    looks.withLock { $0[key]?.end = start }
     let result = look()
     note(key, cost: .now - start, at: .now)
     return result
