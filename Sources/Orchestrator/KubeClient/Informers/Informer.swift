@@ -196,13 +196,7 @@ public final class Informer: Sendable {
     var objects: [Value] = []
     let list = try await client.list(
       type, namespace: namespace, labelSelector: labelSelector, fieldSelector: fieldSelector
-    ) { item in
-      // A list's items leave out what the list says once.
-      var object = item
-      object.setDefault("kind", to: Value(type.kind.kind))
-      object.setDefault("apiVersion", to: Value(type.kind.apiVersion))
-      objects.append(transform(object))
-    }
+    ) { objects.append(transform($0)) }
     let version = list["metadata"]["resourceVersion"].string ?? "0"
     replaceAll(by: objects, at: version)
     return version
@@ -258,7 +252,10 @@ public final class Informer: Sendable {
     let (handlers, waiters) = state.withLock { state in
       state.version = version
       var gone = state.objects
-      for object in objects {
+      for var object in objects {
+        // A list's items leave out what the list says once.
+        object.setDefault("kind", to: Value(type.kind.kind))
+        object.setDefault("apiVersion", to: Value(type.kind.apiVersion))
         let key = ObjectKey(object)
         gone[key] = nil
         changes += state.put(object, key)
