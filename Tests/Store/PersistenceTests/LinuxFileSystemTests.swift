@@ -47,6 +47,29 @@ final class TemporaryFolder {
     #expect(again.lastIndex == LogIndex(300))
   }
 
+  /// Large batches go through the page cache, small ones and a segment's zeros past it. They share blocks.
+  @Test func largeAndSmallBatchesSurviveEachOther() throws {
+    let folder = try TemporaryFolder()
+    let disk = LinuxFileSystem()
+    func open() throws -> (log: WriteAheadLog, recovered: RecoveredLog) {
+      let opened = try WriteAheadLog.recover(
+        directory: folder.path + "/wal", identity: LogHarness.identity, snapshotIndex: .zero, snapshotTerm: .zero,
+        fileSystem: disk, settings: LogSettings(segmentBytes: 1 << 20, compressionThreshold: nil))
+      return (opened.log, opened.recovered)
+    }
+    var log = try open().log
+    let entries = [300_001, 100, 270_003, 280_005, 50, 5_000, 400_007, 9].enumerated().flatMap {
+      makeEntries(UInt64($0 + 1), bytes: $1)
+    }
+    for entry in entries {
+      try log.completed(log.append(hardState: nil, entries: [entry]).perform(on: disk))
+      while let job = log.takeMaintenance() { try log.completed(job.perform(on: disk)) }
+    }
+    try log.close(on: disk)
+    let isWhole = try open().recovered.entries == entries
+    #expect(isWhole)
+  }
+
   @Test func snapshotsSurviveToo() throws {
     let folder = try TemporaryFolder()
     let disk = LinuxFileSystem()

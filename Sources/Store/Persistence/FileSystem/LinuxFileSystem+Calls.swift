@@ -105,20 +105,19 @@ extension LinuxFileSystem {
       outcome = posix_fallocate(handle.descriptor, 0, off_t(clamping: size))
     } while outcome == EINTR
     if outcome != 0 { throw failure("fallocate", outcome, path: path, offset: size) }
-    // Then write them: a block that was only reserved costs a metadata change at its first sync.
-    let zeros = [UInt8](repeating: 0, count: Int(min(size, UInt64(Limits.zeroFillBytes))))
+    // Then write them: a block that was only reserved costs a metadata change at its first sync. The zeros go
+    // past the page cache, where they would take the room of something useful.
+    let zeros = DiskBuffer(capacity: Int(min(size, UInt64(Limits.zeroFillBytes))))
+    memset(zeros.base, 0, zeros.capacity)
+    let direct = size % DirectFile.blockBytes == 0 ? openUncached(path, syncs: false) : nil
     var offset: UInt64 = 0
     while offset < size {
-      let count = Int(min(size - offset, UInt64(zeros.count)))
-      let result: Result<Void, PersistenceError> = zeros.withUnsafeBytes { pointer in
-        let piece = UnsafeRawBufferPointer(rebasing: pointer[0..<count])
-        do throws(PersistenceError) {
-          return .success(try write(piece, to: handle, at: offset, path: path))
-        } catch {
-          return .failure(error)
-        }
+      let count = Int(min(size - offset, UInt64(zeros.capacity)))
+      var isWritten = false
+      if let direct { isWritten = try writeBlocks(zeros.base, count, to: direct, at: offset, path: path) }
+      if !isWritten {
+        try write(UnsafeRawBufferPointer(start: zeros.base, count: count), to: handle, at: offset, path: path)
       }
-      try result.get()
       offset += UInt64(count)
       // One large sync at the end would make the log's own syncs wait for it.
       if isGentle, fdatasync(handle.descriptor) != 0 { throw failure("fdatasync", errno, path: path) }

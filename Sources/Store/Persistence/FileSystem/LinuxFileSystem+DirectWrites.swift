@@ -49,7 +49,7 @@ extension LinuxFileSystem {
   func writeEnd(
     _ bytes: UnsafeRawBufferPointer, path: String, offset: UInt64
   ) throws(PersistenceError) {
-    if bytes.count <= DirectFile.maximumBytes, let file = try directFile(path),
+    if let file = try directFile(path), bytes.count <= DirectFile.maximumBytes,
       try write(bytes, directlyTo: file, at: offset)
     {
       return
@@ -96,7 +96,7 @@ extension LinuxFileSystem {
 
   /// Writes whole blocks from aligned memory to a file that is open for direct writes. False if its file system has
   /// none; then nothing was written.
-  private func writeBlocks(
+  func writeBlocks(
     _ base: UnsafeMutableRawPointer, _ count: Int, to handle: Handle, at offset: UInt64, path: String
   ) throws(PersistenceError) -> Bool {
     var written = 0
@@ -129,7 +129,7 @@ extension LinuxFileSystem {
     var written = 0
     let whole = bytes.count / Int(DirectFile.blockBytes) * Int(DirectFile.blockBytes)
     if whole > 0, offset % DirectFile.blockBytes == 0, let source = bytes.baseAddress,
-      let handle = openUncached(path)
+      let handle = openUncached(path, syncs: true)
     {
       let buffer = DiskBuffer(capacity: min(whole, DirectFile.pieceBytes))
       while written < whole {
@@ -149,8 +149,8 @@ extension LinuxFileSystem {
 
   /// The file, opened or made, for direct writes; nil if its file system has none. What else is wrong shows without them
   /// as well.
-  private func openUncached(_ path: String) -> Handle? {
-    let descriptor = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_DSYNC | DirectFile.openDirectly, 0o600)
+  func openUncached(_ path: String, syncs: Bool) -> Handle? {
+    let descriptor = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | (syncs ? O_DSYNC : 0) | DirectFile.openDirectly, 0o600)
     return descriptor < 0 ? nil : Handle(descriptor: descriptor)
   }
 
@@ -194,6 +194,9 @@ extension LinuxFileSystem {
     if fdatasync(try handle(path, create: false).descriptor) != 0 {
       throw failure("fdatasync", errno, path: path)
     }
-    file?.needsSync = false
+    guard let file else { return }
+    file.needsSync = false
+    // Nobody is about to read the log, and the next large batch can have the same pages.
+    posix_fadvise(file.handle.descriptor, 0, 0, POSIX_FADV_DONTNEED)
   }
 }
