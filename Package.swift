@@ -27,6 +27,8 @@ let optimized: [SwiftSetting] =
   Context.environment["OPTIMIZED_CORE"] == nil
   ? [] : [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
 let core = fast + optimized
+// A request to the API server passes through dozens of async functions, and each would look for its executor anew.
+let staysOnExecutor: [SwiftSetting] = [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]
 
 // A command line runs once and then waits. Nothing else is left to compile beside it, so that optimizing it would hold up
 // every build for a minute. `Scripts/package` takes that minute for a smaller program.
@@ -141,8 +143,9 @@ let package = Package(
       name: "HTTP2", dependencies: ["Primitives", "Compression", nioCore], path: "Sources/Shared/HTTP2",
       swiftSettings: core),
     .target(
-      name: "EtcdTransport", dependencies: ["Primitives", "EtcdWire", "HTTP2", nioCore, nioPosix, nioSSL],
-      path: "Sources/Shared/EtcdTransport", swiftSettings: fast),
+      name: "EtcdTransport",
+      dependencies: ["Primitives", "EtcdWire", "EventLoops", "HTTP2", nioCore, nioPosix, nioSSL],
+      path: "Sources/Shared/EtcdTransport", swiftSettings: fast + staysOnExecutor),
     .target(
       name: "HTTPServer",
       dependencies: [
@@ -210,7 +213,7 @@ let package = Package(
         "Prometheus", "JWT", certificates, asn1, crypto, cryptoExtras, nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS,
         logging, "IngressRules", "CWebPage", "EtcdWire", "Scheduler", "SPDY", "EventLoops", "CLZ4",
       ],
-      path: "Sources/Orchestrator/APIServer", swiftSettings: fastInside),
+      path: "Sources/Orchestrator/APIServer", swiftSettings: fastInside + staysOnExecutor),
     .target(
       name: "Controllers",
       dependencies: ["Primitives", "KubeAPI", "KubeClient", "IngressRules", "PKI", "JWT", crypto, logging],
@@ -227,8 +230,8 @@ let package = Package(
       ],
       path: "Sources/Orchestrator/NodeAgent", swiftSettings: strictBesideFoundation),
     .target(
-      name: "Scheduler", dependencies: ["KubeAPI", "KubeClient", logging], path: "Sources/Orchestrator/Scheduler",
-      swiftSettings: fastInside),
+      name: "Scheduler", dependencies: ["Primitives", "KubeAPI", "KubeClient", logging],
+      path: "Sources/Orchestrator/Scheduler", swiftSettings: fastInside),
     .target(
       name: "ServiceProxy", dependencies: ["KubeAPI", "KubeClient", "Netfilter", nioCore, nioPosix, logging],
       path: "Sources/Orchestrator/ServiceProxy", swiftSettings: strict),
@@ -329,7 +332,7 @@ let package = Package(
       name: "EventLoopsTests", dependencies: ["EventLoops", nioCore, nioEmbedded], path: "Tests/Shared/EventLoopsTests",
       swiftSettings: strict),
     .testTarget(
-      name: "HTTPServerTests", dependencies: ["HTTPServer", nioCore, nioPosix],
+      name: "HTTPServerTests", dependencies: ["HTTPServer", nioCore, nioEmbedded, nioPosix],
       path: "Tests/Shared/HTTPServerTests", swiftSettings: strict),
     .testTarget(
       name: "EtcdClientTests",

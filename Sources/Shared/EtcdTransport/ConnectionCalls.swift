@@ -1,4 +1,5 @@
 import EtcdWire
+import EventLoops
 import HTTP2
 import NIOCore
 import NIOPosix
@@ -18,8 +19,7 @@ final class ConnectionCalls: GRPCClientDelegate {
     let silence: Duration
     /// How much of the answer had come when that was last looked at.
     var received = 0
-    /// The next look.
-    var timer: Scheduled<Void>?
+    var nextLook = NIODeadline.distantFuture
     var complete: (Result<[UInt8], StoreError>) -> Void
   }
 
@@ -30,12 +30,15 @@ final class ConnectionCalls: GRPCClientDelegate {
   private var metadata: [HeaderField]
   private var client: GRPCClientConnection?
   private var calls: [UInt64: Call] = [:]
+  /// Set to the earliest `nextLook` of all calls, or earlier.
+  private let timer: DeadlineTimer
   private var isFlushScheduled = false
   private var templates: [String: HeaderTemplate] = [:]
   /// Told of the server's first settings, which come before anything else it says.
   private var greeting: EventLoopPromise<Void>?
 
-  init(authority: String, scheme: String, usability: Usability, metadata: [HeaderField]) {
+  init(authority: String, scheme: String, usability: Usability, metadata: [HeaderField], loop: any EventLoop) {
+    timer = DeadlineTimer(on: loop)
     self.authority = authority
     self.scheme = scheme
     self.usability = usability
@@ -110,7 +113,6 @@ final class ConnectionCalls: GRPCClientDelegate {
     let call = UnaryCall(
       stream: stream, deadline: .now() + .nanoseconds(Int64(clamping: timeout.wholeNanoseconds)),
       silence: min(silence, timeout), complete: complete)
-    calls[tag] = .unary(call)
     lookAgain(at: tag, call)
     flushSoon(client)
   }
@@ -126,25 +128,32 @@ final class ConnectionCalls: GRPCClientDelegate {
     }
   }
 
-  /// Ends a call that is late, or silent for too long: a large answer on a slow line is neither.
-  private func lookAgain(at tag: UInt64, _ call: UnaryCall) {
-    guard let loop = client?.handler.eventLoop else { return }
-    let bound = NIOLoopBound(self, eventLoop: loop)
-    var call = call
-    call.timer = loop.scheduleTask(
-      deadline: min(call.deadline, .now() + .nanoseconds(Int64(clamping: call.silence.wholeNanoseconds)))
-    ) {
-      let calls = bound.value
-      guard let client = calls.client, case .unary(var call) = calls.calls[tag] else { return }
-      let received = client.receivedBytes(on: call.stream)
-      guard received > call.received || call.answer != nil, .now() < call.deadline else {
-        let error = StoreError(.unknownOutcome, "\(calls.authority) gave no answer within \(call.silence)")
-        return calls.end(tag, error)
-      }
-      call.received = received
-      calls.lookAgain(at: tag, call)
-    }
+  private func lookAgain(at tag: UInt64, _ call: consuming UnaryCall) {
+    let time = min(call.deadline, .now() + .nanoseconds(Int64(clamping: call.silence.wholeNanoseconds)))
+    call.nextLook = time
     calls[tag] = .unary(call)
+    endLateCalls(by: time)
+  }
+
+  private func endLateCalls(by time: NIODeadline) {
+    if time < timer.deadline ?? .distantFuture { timer.set(at: time) { self.endLateCalls() } }
+  }
+
+  /// Ends the calls that are late, or silent for too long: a large answer on a slow line is neither.
+  private func endLateCalls() {
+    let now = NIODeadline.now()
+    for tag in Array(calls.keys) {
+      guard let client, case .unary(var call) = calls[tag] else { continue }
+      let received = client.receivedBytes(on: call.stream)
+      if now < call.nextLook {
+        endLateCalls(by: call.nextLook)
+      } else if received > call.received || call.answer != nil, now < call.deadline {
+        call.received = received
+        lookAgain(at: tag, call)
+      } else {
+        end(tag, StoreError(.unknownOutcome, "\(authority) gave no answer within \(call.silence)"))
+      }
+    }
   }
 
   private static let hasLeader = HeaderField("hasleader", "true", indexing: .plain)
@@ -185,7 +194,6 @@ final class ConnectionCalls: GRPCClientDelegate {
     guard let call = calls.removeValue(forKey: tag) else { return }
     switch call {
     case .unary(let call):
-      call.timer?.cancel()
       client?.cancel(call.stream)
       call.complete(.failure(error))
     case .stream(let id, let stream):
@@ -222,7 +230,6 @@ final class ConnectionCalls: GRPCClientDelegate {
     let error = status.code == .ok ? nil : StoreError(status)
     switch call {
     case .unary(let call):
-      call.timer?.cancel()
       if let error {
         call.complete(.failure(error))
       } else if let answer = call.answer {
@@ -243,15 +250,14 @@ final class ConnectionCalls: GRPCClientDelegate {
   func grpcClosed(_ client: GRPCClientConnection, error: (any Error)?) {
     usability.end()
     self.client = nil
+    timer.stop()
     greeted(.failure(error ?? StoreError(.unavailable, "\(authority) closed the connection")))
     let left = calls
     calls = [:]
     let gone = StoreError(.unknownOutcome, "the connection to \(authority) was lost")
     for call in left.values {
       switch call {
-      case .unary(let call):
-        call.timer?.cancel()
-        call.complete(.failure(gone))
+      case .unary(let call): call.complete(.failure(gone))
       case .stream(_, let stream): stream.finish(.failure(gone))
       }
     }

@@ -121,7 +121,7 @@ public final class HTTP2Transport: CallTransport {
     let calls = try await channel.eventLoop.submit {
       let calls = ConnectionCalls(
         authority: endpoint.authority, scheme: endpoint.isSecure ? "https" : "http",
-        usability: usability, metadata: metadata)
+        usability: usability, metadata: metadata, loop: channel.eventLoop)
       let pipeline = channel.pipeline.syncOperations
       if let context {
         let isAddress = (try? SocketAddress(ipAddress: endpoint.host, port: 0)) != nil

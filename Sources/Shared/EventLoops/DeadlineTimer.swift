@@ -3,43 +3,48 @@ import NIOCore
 /// One timeout of a connection that is set and cleared for every request, and hardly ever fires.
 ///
 /// Scheduling a task allocates, and cancelling one searches the loop's heap, which holds a task for each connection. This
-/// timer only notes the deadline. Its task stays scheduled, and moves itself when it comes too early.
+/// timer only notes the deadline. Its task stays scheduled, and moves itself when it comes too early. A task that would
+/// come too late stays, too, for the timeouts after this one.
 ///
 /// It belongs to its event loop. Its owner calls `stop` when the connection ends.
 public final class DeadlineTimer {
   private let loop: any EventLoop
   private var timeout: (deadline: NIODeadline, action: () -> Void)?
-  private var scheduled: (deadline: NIODeadline, task: Scheduled<Void>)?
+  /// The earliest last.
+  private var scheduled: [(deadline: NIODeadline, task: Scheduled<Void>)] = []
 
   public init(on loop: any EventLoop) { self.loop = loop }
 
   /// Replaces the timeout.
-  public func set(in delay: TimeAmount, _ action: @escaping () -> Void) {
-    let deadline = loop.now + delay
+  public func set(in delay: TimeAmount, _ action: @escaping () -> Void) { set(at: loop.now + delay, action) }
+
+  public func set(at deadline: NIODeadline, _ action: @escaping () -> Void) {
     timeout = (deadline, action)
-    if let scheduled, scheduled.deadline <= deadline { return }
-    schedule(at: deadline)
+    wake(by: deadline)
   }
+
+  /// Nil while no timeout is set.
+  public var deadline: NIODeadline? { timeout?.deadline }
 
   public func clear() { timeout = nil }
 
-  /// Clears the timeout and frees the task.
+  /// Clears the timeout and frees the tasks.
   public func stop() {
     timeout = nil
-    scheduled?.task.cancel()
-    scheduled = nil
+    for (_, task) in scheduled { task.cancel() }
+    scheduled = []
   }
 
-  private func schedule(at deadline: NIODeadline) {
-    scheduled?.task.cancel()
+  private func wake(by deadline: NIODeadline) {
+    if let next = scheduled.last, next.deadline <= deadline { return }
     let timer = NIOLoopBound(self, eventLoop: loop)
-    scheduled = (deadline, loop.scheduleTask(deadline: deadline) { timer.value.fire(at: deadline) })
+    scheduled.append((deadline, loop.scheduleTask(deadline: deadline) { timer.value.fire(at: deadline) }))
   }
 
   private func fire(at time: NIODeadline) {
-    scheduled = nil
+    scheduled.removeAll { $0.deadline <= time }
     guard let (deadline, action) = timeout else { return }
-    guard deadline <= time else { return schedule(at: deadline) }
+    guard deadline <= time else { return wake(by: deadline) }
     timeout = nil
     action()
   }

@@ -17,6 +17,15 @@ public final class EventLoopExecutor: TaskExecutor {
   }
 }
 
+extension EventLoopGroup {
+  /// Waits a moment, and can't be cancelled. `Task.sleep` would wake two other threads on its way back to the caller's loop.
+  public func pause(for duration: Duration) async {
+    await withCheckedContinuation { continuation in
+      self.any().scheduleTask(in: TimeAmount(duration)) { continuation.resume() }
+    }
+  }
+}
+
 extension EventLoop {
   /// Runs `work` at once where the caller is on this loop, and queues it otherwise. For tasks only: a channel handler
   /// would be reentered.

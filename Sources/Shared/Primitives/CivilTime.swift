@@ -72,25 +72,40 @@ public enum CivilTime {
   public static func text(of secondsSinceEpoch: Int64, fraction: String = "") -> String {
     let (day, second) = split(secondsSinceEpoch)
     let date = date(daysSinceEpoch: day)
-    func padded(_ number: Int, _ width: Int) -> String {
-      let text = String(number)
-      return String(repeating: "0", count: max(0, width - text.count)) + text
+    var bytes: [UInt8] = []
+    bytes.reserveCapacity(32)
+    func add(_ number: Int, then mark: String) {
+      bytes.append(UInt8(ascii: "0") + UInt8(number / 10))
+      bytes.append(UInt8(ascii: "0") + UInt8(number % 10))
+      bytes.append(contentsOf: mark.utf8)
     }
-    return padded(Int(date.year), 4) + "-" + padded(date.month, 2) + "-" + padded(date.day, 2)
-      + "T" + padded(second / 3600, 2) + ":" + padded(second / 60 % 60, 2) + ":"
-      + padded(second % 60, 2) + fraction + "Z"
+    let year = String(date.year).utf8
+    bytes.append(contentsOf: repeatElement(UInt8(ascii: "0"), count: max(0, 4 - year.count)))
+    bytes.append(contentsOf: year)
+    bytes.append(UInt8(ascii: "-"))
+    add(date.month, then: "-")
+    add(date.day, then: "T")
+    add(second / 3600, then: ":")
+    add(second / 60 % 60, then: ":")
+    add(second % 60, then: fraction)
+    bytes.append(UInt8(ascii: "Z"))
+    return String(decoding: bytes, as: UTF8.self)
   }
 
   /// Reads RFC 3339 text with an optional fraction (cut after nine places) and any zone.
   public static func parse(
     _ text: String
   ) throws(ParseError) -> (secondsSinceEpoch: Int64, nanoseconds: Int64) {
-    var parser = Parser(rest: Substring(text).utf8)
-    return try parser.parse()
+    var text = text
+    let result = text.withUTF8 { bytes in
+      var parser = Parser(rest: bytes[...])
+      return Result { () throws(ParseError) in try parser.parse() }
+    }
+    return try result.get()
   }
 
   private struct Parser {
-    var rest: Substring.UTF8View
+    var rest: Slice<UnsafeBufferPointer<UInt8>>
 
     mutating func parse() throws(ParseError) -> (secondsSinceEpoch: Int64, nanoseconds: Int64) {
       let year = try number(4, "2006")
@@ -110,7 +125,7 @@ public enum CivilTime {
       if second > 59 { throw .outOfRange("second") }
       let nanoseconds = fraction()
       let zone = try zoneSeconds()
-      if !rest.isEmpty { throw .extraText(String(Substring(rest))) }
+      if !rest.isEmpty { throw .extraText(String(decoding: rest, as: UTF8.self)) }
       let isLeap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
       let lengths = [31, isLeap ? 29 : 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31]
       if day < 1 || day > lengths[month - 1] { throw .outOfRange("day") }
@@ -168,15 +183,15 @@ public enum CivilTime {
       return digits.reduce(0) { $0 * 10 + Int($1 & 0x0f) }
     }
 
-    private mutating func literal(_ character: Character) throws(ParseError) {
-      guard let byte = rest.first, byte == character.asciiValue else {
+    private mutating func literal(_ character: Unicode.Scalar) throws(ParseError) {
+      guard let byte = rest.first, byte == UInt8(ascii: character) else {
         throw mismatch(String(character))
       }
       rest.removeFirst()
     }
 
     private func mismatch(_ element: String) -> ParseError {
-      .mismatch(element: element, rest: String(Substring(rest)))
+      .mismatch(element: element, rest: String(decoding: rest, as: UTF8.self))
     }
   }
 }

@@ -64,10 +64,10 @@ struct CachedResource {
       events.count > bounds.upperBound || eventBytes > WatchCache.Limits.eventBytes
     else { return }
     // Half at once, so that dropping is cheap on average.
-    let dropped = events[..<(events.count / 2)]
-    oldest = dropped.last?.revision ?? oldest
-    eventBytes -= dropped.reduce(0) { $0 + $1.object.packed.heldBytes }
-    events.removeFirst(dropped.count)
+    let half = events.count / 2
+    oldest = events[half - 1].revision
+    eventBytes -= events[..<half].reduce(0) { $0 + $1.object.packed.heldBytes }
+    events.removeFirst(half)
   }
 
   /// Takes in a change: nil for `object` is a deletion.
@@ -105,15 +105,8 @@ extension [StoredObject] {
   func position(of key: String) -> (index: Int, isFound: Bool) {
     var key = key
     return key.withUTF8 { key in
-      var low = 0
-      var high = count
-      while low < high {
-        let middle = (low + high) / 2
-        let order = self[middle].key.byteOrder(to: key)
-        if order == 0 { return (middle, true) }
-        if order < 0 { low = middle + 1 } else { high = middle }
-      }
-      return (low, false)
+      let index = partitioningIndex { $0.key.byteOrder(to: key) >= 0 }
+      return (index, index < count && self[index].key.byteOrder(to: key) == 0)
     }
   }
 
@@ -133,12 +126,6 @@ extension [StoredObject] {
 extension [WatchCache.Event] {
   /// The events behind a revision. O(log n).
   func suffix(after revision: Revision) -> ArraySlice<WatchCache.Event> {
-    var low = 0
-    var high = count
-    while low < high {
-      let middle = (low + high) / 2
-      if self[middle].revision <= revision { low = middle + 1 } else { high = middle }
-    }
-    return self[low...]
+    self[partitioningIndex { $0.revision > revision }...]
   }
 }

@@ -10,11 +10,10 @@ public struct GroupVersion: Sendable, Hashable, CustomStringConvertible {
 
   /// Reads `v1` or `apps/v1`.
   public init?(apiVersion: String) {
-    let parts = apiVersion.split(separator: "/", omittingEmptySubsequences: false)
+    let parts = apiVersion.utf8.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false)
     switch parts.count {
     case 1 where !apiVersion.isEmpty: self.init(group: "", version: apiVersion)
-    case 2 where !parts[1].isEmpty:
-      self.init(group: String(parts[0]), version: String(parts[1]))
+    case 2 where !parts[1].isEmpty: self.init(group: String(Substring(parts[0])), version: String(Substring(parts[1])))
     default: return nil
     }
   }

@@ -53,21 +53,18 @@ public struct StorageLayout: Sendable {
   public func isDeclared(_ key: String) -> Bool { declaredPrefix(of: key) != nil }
 
   private func declaredPrefix(of key: String) -> String? {
-    var found: String?
-    var slashes = 0
-    var index = key.utf8.startIndex
-    let start = Self.root.utf8.count
-    var offset = 0
-    while index < key.utf8.endIndex, slashes < depth {
-      if offset >= start, key.utf8[index] == UInt8(ascii: "/") {
+    var key = key
+    return key.withUTF8 { key in
+      var found: String?
+      var slashes = 0
+      for index in key.indices.dropFirst(Self.root.utf8.count) where key[index] == UInt8(ascii: "/") {
+        let candidate = String(decoding: UnsafeBufferPointer(rebasing: key[...index]), as: UTF8.self)
+        if let prefix = places[candidate]?.prefix { found = prefix }
         slashes += 1
-        let candidate = String(key[...index])
-        if let place = places[candidate] { found = place.prefix }
+        if slashes == depth { break }
       }
-      index = key.utf8.index(after: index)
-      offset += 1
+      return found
     }
-    return found
   }
 
   /// Custom kinds lie in `GROUP/PLURAL/`, and groups have a dot: their objects are known as such even where their

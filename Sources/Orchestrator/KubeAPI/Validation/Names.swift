@@ -17,18 +17,19 @@ public enum Names {
     isLower(byte) || (0x41...0x5a).contains(byte)
   }
 
-  static func isLabel(_ text: Substring.UTF8View) -> Bool {
-    guard let first = text.first, let last = text.last, isLower(first), isLower(last) else {
-      return false
+  private static func isLabel(_ text: String) -> Bool { isSubdomain(text) && !text.utf8.contains(UInt8(ascii: ".")) }
+
+  private static func isSubdomain(_ text: String) -> Bool { isSubdomain(text.utf8) }
+
+  /// Labels with dots between them. Every write asks this several times, so it takes one pass.
+  private static func isSubdomain(_ text: some Sequence<UInt8>) -> Bool {
+    let (dot, dash) = (UInt8(ascii: "."), UInt8(ascii: "-"))
+    var previous = dot
+    for byte in text {
+      guard isLower(byte) || byte == dash && previous != dot || byte == dot && isLower(previous) else { return false }
+      previous = byte
     }
-    return text.allSatisfy { isLower($0) || $0 == UInt8(ascii: "-") }
-  }
-
-  private static func isSubdomain(_ text: String) -> Bool { isSubdomain(text.utf8[...]) }
-
-  private static func isSubdomain(_ text: Substring.UTF8View) -> Bool {
-    text.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
-      .allSatisfy { isLabel($0) }
+    return isLower(previous)
   }
 
   private static func isQualifiedPart(_ text: Substring.UTF8View) -> Bool {
@@ -93,7 +94,7 @@ public enum Names {
     let name = isPrefix ? maskTrailingDash(name) : name
     var problems: [String] = []
     if name.utf8.count > labelLength { problems.append(lengthProblem(labelLength)) }
-    if isLabel(Substring(name).utf8) { return problems }
+    if isLabel(name) { return problems }
     if isSubdomain(name) {
       problems.append("must not contain dots")
     } else {
@@ -112,7 +113,7 @@ public enum Names {
     var problems: [String] = []
     if name.utf8.count > labelLength { problems.append(lengthProblem(labelLength)) }
     let startsWithLetter = name.utf8.first.map { !isDigit($0) } ?? false
-    if !startsWithLetter || !isLabel(Substring(name).utf8) {
+    if !startsWithLetter || !isLabel(name) {
       problems.append(
         regexProblem(
           "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with "

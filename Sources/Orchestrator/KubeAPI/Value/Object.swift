@@ -119,6 +119,14 @@ extension Value {
       if index != nil { rebuildIndex() }
     }
 
+    /// The members for which `isKept` holds, in storage of just their size: removing leaves the room.
+    public func filter(_ isKept: (Member) -> Bool) -> Object {
+      var kept = MoveStack<Member>()
+      defer { kept.destroy() }
+      for member in members where isKept(member) { kept.push(member) }
+      return Object(unique: kept.pop(from: 0))
+    }
+
     /// Adds a member whose key is known to be new.
     mutating func appendNew(_ key: String, _ value: Value) {
       members.append(Member(key: key, value: value))

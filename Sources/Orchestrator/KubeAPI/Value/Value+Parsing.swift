@@ -57,8 +57,12 @@ extension Value {
   public init(
     json bytes: UnsafeRawBufferPointer, withoutManagers place: ObjectPlace, cache: SubtreeCache? = nil
   ) throws(JSONError) {
-    var parser = JSONParser(bytes, managedDepth: place.rawValue)
-    if let cache { self = try cache.parse(bytes, withoutManagers: place) } else { self = try parser.parse() }
+    if let cache {
+      self = try cache.parse(bytes, withoutManagers: place)
+    } else {
+      var parser = JSONParser(bytes, managedDepth: place.rawValue)
+      self = try parser.parse()
+    }
   }
 
   /// Parses as `init(json:)` and reports duplicate keys.

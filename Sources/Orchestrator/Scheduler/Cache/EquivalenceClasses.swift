@@ -1,4 +1,5 @@
 import KubeAPI
+import Primitives
 
 /// Placed pods that affinity terms and spread constraints can't tell apart, counted by node.
 struct EquivalenceClass: Sendable {
@@ -93,17 +94,5 @@ struct EquivalenceClasses: Sendable {
     idsWithAffinity.remove(id)
     remove(from: &byNamespace, gone.namespace)
     if let owner = gone.owner { remove(from: &byOwner, owner) }
-  }
-}
-
-extension Array {
-  /// The first place where `isBehind` holds, in an array where it holds for a suffix. O(log n).
-  func partitioningIndex(where isBehind: (Element) -> Bool) -> Int {
-    var (low, high) = (0, count)
-    while low < high {
-      let middle = (low + high) / 2
-      if isBehind(self[middle]) { high = middle } else { low = middle + 1 }
-    }
-    return low
   }
 }

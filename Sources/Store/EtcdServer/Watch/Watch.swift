@@ -136,11 +136,6 @@ struct WatchList: Sequence {
   /// Where the first watcher of at least this id stands.
   private func place(of id: Int64) -> Int {
     guard let last = watches.last, last.id >= id else { return watches.count }
-    var (low, high) = (0, watches.count - 1)
-    while low < high {
-      let middle = (low + high) / 2
-      if watches[middle].id < id { low = middle + 1 } else { high = middle }
-    }
-    return low
+    return watches.partitioningIndex { $0.id >= id }
   }
 }

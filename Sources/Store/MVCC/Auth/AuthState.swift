@@ -146,12 +146,7 @@ protocol NamedEntry {
 extension Array where Element: NamedEntry {
   /// Where the entry with a name is, or else where it would have to go.
   func position(of name: some Collection<UInt8>) -> (found: Int?, place: Int) {
-    var low = 0
-    var high = count
-    while low < high {
-      let middle = (low + high) / 2
-      if self[middle].name.lexicographicallyPrecedes(name) { low = middle + 1 } else { high = middle }
-    }
-    return (low < count && self[low].name.elementsEqual(name) ? low : nil, low)
+    let place = partitioningIndex { !$0.name.lexicographicallyPrecedes(name) }
+    return (place < count && self[place].name.elementsEqual(name) ? place : nil, place)
   }
 }

@@ -1,4 +1,5 @@
 import EtcdWire
+import Primitives
 
 /// A set of keys made of ranges, for asking what it covers.
 struct KeyRangeSet: Sendable {
@@ -43,19 +44,10 @@ struct KeyRangeSet: Sendable {
 
   /// O(log n) comparisons of keys.
   func reach(from key: UnsafeRawBufferPointer) -> Reach {
-    var low = 0
-    var high = intervals.count
-    // The last interval that begins at or before the key.
-    while low < high {
-      let middle = (low + high) / 2
-      if intervals[middle].begin.withUnsafeBytes({ key.precedes($0) }) {
-        high = middle
-      } else {
-        low = middle + 1
-      }
-    }
-    guard low > 0 else { return .nowhere }
-    guard let end = intervals[low - 1].end else { return .everything }
+    // The one before it is the last interval that begins at or before the key.
+    let later = intervals.partitioningIndex { interval in interval.begin.withUnsafeBytes { key.precedes($0) } }
+    guard later > 0 else { return .nowhere }
+    guard let end = intervals[later - 1].end else { return .everything }
     return end.withUnsafeBytes({ key.precedes($0) }) ? .before(end) : .nowhere
   }
 }

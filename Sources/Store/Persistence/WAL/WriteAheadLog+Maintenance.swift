@@ -23,7 +23,7 @@ extension WriteAheadLog {
       let segment = segments[0]
       if segment.generation >= durableGeneration { return }
       // Extents ascend by index and by segment alike, so the segment's own come first.
-      let own = extents.partitionPoint { $0.generation <= segment.generation }
+      let own = extents.partitioningIndex { $0.generation > segment.generation }
       if own > 0, extents[own - 1].last > releasable { return }
       extents.removeFirst(own)
       segments.removeFirst()

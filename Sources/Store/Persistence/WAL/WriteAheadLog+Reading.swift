@@ -24,7 +24,7 @@ extension WriteAheadLog {
         .released,
         "entry \(from) isn't in the log on disk, which has \(firstIndex)...\(durableIndex)")
     }
-    var position = extents.partitionPoint { $0.last < from }
+    var position = extents.partitioningIndex { $0.last >= from }
     var operations: [FileOperation] = []
     var chosen: [Extent] = []
     var bytes: UInt64 = 0
@@ -118,18 +118,5 @@ extension WriteAheadLog {
       offset += stored.stride
     }
     return entries
-  }
-}
-
-extension Array {
-  /// The first position whose element doesn't satisfy `isBefore`, which holds for a prefix.
-  func partitionPoint(_ isBefore: (Element) -> Bool) -> Int {
-    var low = 0
-    var high = count
-    while low < high {
-      let middle = low + (high - low) / 2
-      if isBefore(self[middle]) { low = middle + 1 } else { high = middle }
-    }
-    return low
   }
 }

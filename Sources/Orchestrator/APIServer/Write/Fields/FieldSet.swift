@@ -1,4 +1,5 @@
 import KubeAPI
+import Primitives
 
 /// A set of an object's fields, as `managedFields` tells who set what.
 ///
@@ -121,13 +122,8 @@ struct FieldSet: Sendable, Equatable {
     var isEmpty: Bool { entries.isEmpty }
 
     private func place(of key: String) -> (index: Int, isFound: Bool) {
-      var low = 0
-      var high = entries.count
-      while low < high {
-        let middle = (low + high) / 2
-        if entries[middle].key < key { low = middle + 1 } else { high = middle }
-      }
-      return (low, low < entries.count && entries[low].key == key)
+      let index = entries.partitioningIndex { $0.key >= key }
+      return (index, index < entries.count && entries[index].key == key)
     }
 
     /// Assigning nil removes.

@@ -1,0 +1,19 @@
+import KubeAPI
+import Testing
+
+@Suite("Names")
+struct NameTests {
+  @Test("are labels with dots between them", arguments: ["a", "0", "a-b", "a--b", "a.b", "1.a-b.c"])
+  func subdomains(name: String) {
+    #expect(Names.subdomainProblems(name).isEmpty)
+    #expect(Names.labelProblems(name) == (name.contains(".") ? ["must not contain dots"] : []))
+  }
+
+  @Test(
+    "have no empty part, and no dash at a part's end",
+    arguments: ["", ".", "-", "a.", ".a", "a..b", "-a", "a-", "a-.b", "a.-b", "A", "a_b", "ä"])
+  func others(name: String) {
+    #expect(Names.subdomainProblems(name).count == 1)
+    #expect(Names.labelProblems(name).first?.hasPrefix("a lowercase RFC 1123 label") == true)
+  }
+}
