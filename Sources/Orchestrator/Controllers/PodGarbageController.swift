@@ -49,16 +49,9 @@ struct PodGarbageController: Sendable {
   private func fail(_ pod: PodView, isLost: Bool) async throws {
     var status: Value = ["phase": "Failed"]
     if isLost {
-      status["conditions"] = [
-        [
-          "type": "DisruptionTarget", "status": "True", "reason": "DeletionByPodGC",
-          "message": "PodGC: node no longer exists", "lastTransitionTime": Value(Timestamp.now),
-        ]
-      ]
+      status["conditions"] = [.disruptionTarget(reason: "DeletionByPodGC", message: "PodGC: node no longer exists")]
     }
-    try await context.client.patch(
-      .pods, namespace: pod.namespace, name: pod.name, .strategicMerge,
-      ["metadata": ["uid": Value(pod.uid)], "status": status], subresource: "status")
+    try await context.client.patchStatus(of: pod, status)
   }
 
   /// Whether a node runs nothing any more, by the word of whoever looks after the machine: so its pods need not be

@@ -1,43 +1,44 @@
 import KubeAPI
-import Synchronization
+import KubeClient
 
-/// Takes out of cached pods what no controller reads and what differs from pod to pod: volume mounts, projected volumes,
-/// and the ids of containers and images. Without them the replicas of a template share their containers.
+/// Takes out of cached pods what no controller reads: volume mounts, projected volumes, the ids of containers and images,
+/// and what only the node cares about. Without them the replicas of a template share their containers.
 ///
 /// So a controller patches a pod, and never writes a cached one back.
-final class PodTrimmer: Sendable {
-  enum Limits {
-    /// Templates whose containers are remembered. Beyond this all are forgotten.
-    static let templates = 1_024
-  }
+struct PodTrimmer: Sendable {
+  private static let spec = [
+    "dnsPolicy", "enableServiceLinks", "preemptionPolicy", "securityContext", "serviceAccount", "serviceAccountName",
+  ]
+  private static let status = ["hostIP", "hostIPs"]
+  private static let containerStatus = ["containerID", "imageID", "volumeMounts"]
+  /// Only a Job's pod failure policy may ask for these.
+  private static let startConditions: [Value] = ["PodReadyToStartContainers", "Initialized", "ContainersReady"]
 
-  /// The last pod's, by `generateName`.
-  private let containers = Mutex<[String: Value]>([:])
+  private let containers = ValueInterner()
 
   func trim(_ whole: Value) -> Value {
-    var pod = whole
-    let volumes = whole["spec"]["volumes"].elements.filter { !$0.has("projected") }
-    pod["spec"]["volumes"] = volumes.isEmpty ? .null : .array(volumes)
-    pod["status"]["containerStatuses"] = Self.removing(
-      ["containerID", "imageID", "volumeMounts"], from: whole["status"]["containerStatuses"])
-    let own = Self.removing(["volumeMounts"], from: whole["spec"]["containers"])
-    let template = whole["metadata"]["generateName"].string ?? ""
-    pod["spec"]["containers"] = containers.withLock { containers in
-      if let known = containers[template], known == own { return known }
-      if containers.count >= Limits.templates { containers = [:] }
-      containers[template] = .some(own)
-      return own
+    var (spec, status) = (whole["spec"], whole["status"])
+    let volumes = spec["volumes"].elements.filter { !$0.has("projected") }
+    spec["volumes"] = volumes.isEmpty ? .null : .array(volumes)
+    spec["containers"] = containers.intern(
+      Self.removing(["volumeMounts"], from: spec["containers"]), for: whole["metadata"]["generateName"].string ?? "")
+    status["containerStatuses"] = Self.removing(Self.containerStatus, from: status["containerStatuses"])
+    if let conditions = status["conditions"].array, Self.isOfOtherThanJob(whole) {
+      status["conditions"] = .array(conditions.filter { !Self.startConditions.contains($0["type"]) })
     }
+    var pod = whole
+    (pod["spec"], pod["status"]) = (Self.removing(Self.spec, from: spec), Self.removing(Self.status, from: status))
     return pod
   }
 
-  private static func removing(_ keys: [String], from list: Value) -> Value {
-    guard let elements = list.array else { return list }
-    return .array(
-      elements.map { element in
-        var element = element
-        for key in keys { element.remove(key) }
-        return element
-      })
+  private static func isOfOtherThanJob(_ pod: Value) -> Bool {
+    let owners = pod["metadata"]["ownerReferences"].elements
+    return !owners.isEmpty && !owners.contains { $0["kind"] == "Job" }
+  }
+
+  /// An object, or each one of a list, without some members.
+  private static func removing(_ keys: [String], from value: Value) -> Value {
+    if let elements = value.array { return .array(elements.map { removing(keys, from: $0) }) }
+    return value.object.map { .object($0.filter { !keys.contains($0.key) }) } ?? value
   }
 }

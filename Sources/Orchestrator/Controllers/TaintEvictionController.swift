@@ -99,22 +99,8 @@ struct TaintEvictionController: Sendable {
     case .leaves: tell("Marking for deletion Pod \(key)")
     }
     do {
-      try await context.client.patch(
-        .pods, namespace: key.namespace, name: key.name, .strategicMerge,
-        [
-          "metadata": ["uid": Value(pod.uid)],
-          "status": [
-            "conditions": [
-              [
-                "type": "DisruptionTarget", "status": "True", "reason": "DeletionByTaintManager",
-                "message": "Taint manager: deleting due to NoExecute taint",
-                "lastTransitionTime": Value(Timestamp.now),
-              ]
-            ]
-          ],
-        ], subresource: "status")
-      try await context.client.delete(
-        .pods, namespace: key.namespace, name: key.name, uid: pod.uid)
+      try await context.client.disrupt(
+        pod, reason: "DeletionByTaintManager", message: "Taint manager: deleting due to NoExecute taint")
     } catch let error as StatusError where error.code == 404 {}
   }
 }

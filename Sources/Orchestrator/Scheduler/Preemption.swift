@@ -64,9 +64,10 @@ public struct Preemption: Sendable, Equatable {
   ///   - names: nodes where it may help that others go; nil for all.
   /// - Returns: nil where no pods of lower priority would make room.
   public static func decide(
-    _ pod: PodView, _ snapshot: ClusterSnapshot, budgets: [Value] = [], among names: [String]? = nil
+    _ pod: PodView, _ snapshot: ClusterSnapshot, budgets: @autoclosure () -> [Value] = [], among names: [String]? = nil
   ) -> Preemption? {
     guard pod.object["spec"]["preemptionPolicy"] != "Never", snapshot.hasPods(below: pod.priority) else { return nil }
+    let budgets = budgets()
     var best: (plan: Preemption, cost: Cost)?
     // One copy for all nodes: a cluster has tens of thousands of pods.
     var trial = snapshot

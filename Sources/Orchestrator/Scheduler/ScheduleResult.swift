@@ -26,6 +26,8 @@ public struct ScheduleResult: Sendable, Equatable {
   public var outcome: Outcome
   /// Of every node, by name. With sampling only of those that were rejected, from its start on.
   public var statuses: [NodeStatus]
+  /// The free volume at the chosen node for each claim that must find one, by their names.
+  var volumes: [String: String] = [:]
 
   /// Which nodes of a large cluster are looked at: `percentageOfNodesToScore`.
   ///
@@ -85,7 +87,9 @@ public struct ScheduleResult: Sendable, Equatable {
       statuses += zip(slots, totals).map { NodeStatus(node: snapshot.infos[$0].name, reasons: [], score: $1) }
       statuses.sort { $0.node < $1.node }
     }
-    return ScheduleResult(outcome: .bind(node: snapshot.infos[slots[best]].name), statuses: statuses)
+    let node = snapshot.infos[slots[best]]
+    let volumes = cycle.volumes.picks(at: node.object)?.mapValues(\.name) ?? [:]
+    return ScheduleResult(outcome: .bind(node: node.name), statuses: statuses, volumes: volumes)
   }
 
   /// Looks at all nodes.

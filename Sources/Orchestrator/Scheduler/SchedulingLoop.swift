@@ -10,25 +10,18 @@ final class SchedulingLoop: Sendable {
     var unschedulable = UnschedulablePods()
     /// Pods that somebody holds back.
     var gated: Set<ObjectKey> = []
-    /// When a pod was decided, and the free volumes that its claims got then: by its uid and their names.
-    var picks: [String: (volumes: [String: VolumeView], at: ContinuousClock.Instant)] = [:]
-    /// The claims that were given a node to have their volumes made there, by uid, with the revision of that.
-    var sent: [String: Int64] = [:]
     /// Where the next decision begins to look.
     var sampling: ScheduleResult.NodeSampling? = ScheduleResult.NodeSampling(start: 0)
   }
 
   private let client: APIClient
-  private let volumeWait: Duration
   private let log: Logger
   private let events: EventRecorder
   private let pods: Informer
   private let nodes: Informer
   private let namespaces: Informer
   private let budgets: Informer
-  private let claims: Informer
-  private let volumes: Informer
-  private let storageClasses: Informer
+  private let volumes: VolumeBinder
   private let state = Mutex(State())
   /// Pods that have been decided and whose binding is to be written.
   private let bindings = WorkQueue<ObjectKey>()
@@ -46,10 +39,10 @@ final class SchedulingLoop: Sendable {
 
   init(client: APIClient, volumeWait: Duration, log: Logger) {
     self.client = client
-    self.volumeWait = volumeWait
     self.log = log
     events = EventRecorder(client: client, component: PodScheduler.name, log: log)
-    let pods = Informer(.pods, client: client, log: log, transform: BoundPod.trim)
+    let interner = ValueInterner()
+    let pods = Informer(.pods, client: client, log: log) { BoundPod.trim($0, interner: interner) }
     self.pods = pods
     // What matters most goes first.
     queue = WorkQueue(firstRetry: .milliseconds(100), lastRetry: .seconds(10)) { key in
@@ -58,11 +51,8 @@ final class SchedulingLoop: Sendable {
     nodes = Informer(.nodes, client: client, log: log)
     namespaces = Informer(.namespaces, client: client, log: log)
     budgets = Informer(.disruptionBudgets, client: client, log: log)
-    claims = Informer(.volumeClaims, client: client, log: log)
-    volumes = Informer(.volumes, client: client, log: log)
-    storageClasses = Informer(.storageClasses, client: client, log: log)
-    volumes.addIndex(Self.byClass) { [VolumeView($0).className] }
-    for informer in [claims, volumes, storageClasses] {
+    volumes = VolumeBinder(client: client, timeout: volumeWait, log: log)
+    for informer in volumes.informers {
       informer.addHandler { [weak self] _ in self?.retryUnschedulable() }
     }
     nodes.addHandler { [weak self] in self?.nodeChanged($0) }
@@ -73,8 +63,7 @@ final class SchedulingLoop: Sendable {
     pods.addHandler { [weak self] in self?.podChanged($0) }
   }
 
-  private static let byClass = "class"
-  private var informers: [Informer] { [pods, nodes, namespaces, budgets, claims, volumes, storageClasses] }
+  private var informers: [Informer] { [pods, nodes, namespaces, budgets] + volumes.informers }
 
   func run() async {
     SchedulerMetrics.followPending(
@@ -129,10 +118,10 @@ final class SchedulingLoop: Sendable {
       if isHeld { state.gated.insert(key) }
     }
     if isHeld { return }
+    if isGone || !pod.nodeName.isEmpty { volumes.forget(pod) }
     if isGone {
       let freed = state.withLock { state in
         state.unschedulable.remove(key)
-        state.picks[pod.uid] = nil
         defer { state.snapshot.remove(pod: pod.uid) }
         return state.snapshot.place(of: pod.uid) != nil
       }
@@ -140,7 +129,6 @@ final class SchedulingLoop: Sendable {
     } else if !pod.nodeName.isEmpty {
       state.withLock { state in
         state.unschedulable.remove(key)
-        state.picks[pod.uid] = nil
         state.snapshot.place(pod, on: pod.nodeName)
       }
       // Others may have waited for its company.
@@ -171,9 +159,7 @@ final class SchedulingLoop: Sendable {
     let pod = PodView(object)
     guard pod.nodeName.isEmpty, !pod.isGated, !pod.isBeingDeleted, !pod.isFinished else { return }
     let start = ContinuousClock.now
-    let storage = PodStorage(
-      of: pod, claim: { claims.get(namespace: pod.namespace, name: $0) }, volume: { volumes.get(name: $0) },
-      volumesOfClass: { volumes.list(index: Self.byClass, $0) }, storageClass: { storageClasses.get(name: $0) })
+    let storage = volumes.storage(of: pod)
     let decision = state.withLock { state -> ScheduleResult? in
       state.snapshot.storage = storage
       // Decided already; the binding is on its way.
@@ -182,11 +168,9 @@ final class SchedulingLoop: Sendable {
       switch decision.outcome {
       case .bind(let node):
         state.unschedulable.remove(key)
-        let chosen = state.snapshot.node(named: node)?.object
-        let picks = chosen.flatMap(VolumeBinding(pod, state.snapshot).picks) ?? [:]
         state.snapshot.place(pod, on: node)
-        state.snapshot.assume(picks.values, for: pod)
-        state.picks[pod.uid] = (picks, .now)
+        state.snapshot.assume(volumes: decision.volumes.values, for: pod)
+        volumes.assume(decision.volumes, for: pod)
       // At once: a change that helps may come before the rest is done.
       case .unschedulable: state.unschedulable.add(key, isWaitingForPods: pod.hasPodAffinityOrSpread, now: .now)
       }
@@ -207,83 +191,32 @@ final class SchedulingLoop: Sendable {
       events.record(object, .warning, reason: "FailedScheduling", message: text)
       // One that may not make room now may be waiting for room that it has made.
       let nominee = obstacle == nil ? preemption?.node : pod.object["status"]["nominatedNodeName"].string
-      try await markUnschedulable(pod, text, nominated: nominee)
+      try await client.markUnschedulable(pod, text, nominated: nominee)
       if let preemption { try await evict(preemption, for: pod) }
     }
   }
 
-  /// How far a pod's volumes are.
-  private enum Provision { case ready, underWay, impossible }
-
-  /// Gives a pod's claims the volumes that were found for them, and says on the others where theirs are to be made.
-  private func provideVolumes(for pod: PodView, on node: String) async throws -> Provision {
-    var provision = Provision.ready
-    for (_, name, _) in pod.claims {
-      guard let claim = claims.get(namespace: pod.namespace, name: name).map(VolumeClaimView.init) else {
-        return .underWay
-      }
-      if claim.isBound {
-        state.withLock { $0.sent[claim.uid] = nil }
-        continue
-      }
-      provision = .underWay
-      let (pick, sent) = state.withLock { ($0.picks[pod.uid]?.volumes[name], $0.sent[claim.uid]) }
-      if let pick {
-        guard let volume = volumes.get(name: pick.name).map(VolumeView.init),
-          volume.claim.isNull || claim.isNamed(by: volume.claim)
-        else { return .impossible }
-        if volume.claim["uid"].string == claim.uid { continue }
-        // Only as it is known here: somebody else may have taken it.
-        try await client.patch(
-          .volumes, namespace: nil, name: volume.name, .merge,
-          ["metadata": ["resourceVersion": Value(volume.resourceVersion)], "spec": ["claimRef": claim.reference]])
-        continue
-      }
-      if claim.selectedNode == node { continue }
-      // Whoever makes the volumes takes the node away again where he can't make one there.
-      if let sent, Int64(claim.resourceVersion) ?? 0 >= sent {
-        state.withLock { $0.sent[claim.uid] = nil }
-        return .impossible
-      }
-      let written = try await client.patch(
-        .volumeClaims, namespace: pod.namespace, name: name, .merge,
-        ["metadata": ["annotations": [VolumeClaimView.selectedNodeKey: Value(node)]]])
-      state.withLock { $0.sent[claim.uid] = Int64(AnyObjectView(written).resourceVersion) }
-    }
-    return provision
-  }
+  // MARK: Binding
 
   private func bind(_ key: ObjectKey) async {
     guard let pod = pods.get(key).map(PodView.init), pod.nodeName.isEmpty,
       let node = state.withLock({ $0.snapshot.place(of: pod.uid) })
     else { return }
     do {
-      let provision = try await provideVolumes(for: pod, on: node)
-      if provision != .ready {
-        let start = state.withLock { $0.picks[pod.uid]?.at } ?? .now
-        let isLate = provision == .underWay && ContinuousClock.now - start > volumeWait
-        if provision == .underWay, !isLate, nodes.get(name: node) != nil {
-          return bindings.add(key, after: Limits.volumeInterval)
-        }
+      let progress = try await volumes.bind(for: pod, on: node)
+      if progress == .underWay, nodes.get(name: node) != nil { return bindings.add(key, after: Limits.volumeInterval) }
+      if progress != .ready {
         // Its node left before the volumes were there, or can't have them; or nobody makes them.
         state.withLock { $0.snapshot.remove(pod: pod.uid) }
-        if isLate { await tellOfVolumes(pod) }
+        if progress == .timedOut { await tellOfVolumes(pod) }
         return queue.retry(key)
       }
     } catch {
       log.debug("a claim couldn't be written", metadata: ["pod": "\(pod.key)", "error": "\(error)"])
       return bindings.add(key, after: .seconds(1))
     }
-    let binding: Value = [
-      "apiVersion": "v1", "kind": "Binding",
-      "metadata": [
-        "name": Value(pod.name), "namespace": Value(pod.namespace), "uid": Value(pod.uid),
-      ],
-      "target": ["apiVersion": "v1", "kind": "Node", "name": Value(node)],
-    ]
     do {
-      try await client.create(
-        .pods, namespace: pod.namespace, binding, name: pod.name, subresource: "binding")
+      try await client.bind(pod, to: node)
       events.record(
         pod.object, .normal, reason: "Scheduled",
         message: "Successfully assigned \(pod.namespace)/\(pod.name) to \(node)")
@@ -307,17 +240,16 @@ final class SchedulingLoop: Sendable {
     let text = "running PreBind plugin \"VolumeBinding\": binding volumes: context deadline exceeded"
     events.record(pod.object, .warning, reason: "FailedScheduling", message: text)
     let nominated = pod.object["status"]["nominatedNodeName"].string
-    try? await markUnschedulable(pod, text, reason: "SchedulerError", nominated: nominated)
+    try? await client.markUnschedulable(pod, text, reason: "SchedulerError", nominated: nominated)
   }
 
   // MARK: Preemption
 
   /// Finds room for a pod that fits nowhere, and keeps it for it; or says why the pod may have none made.
   private func preempt(for pod: PodView, among nodes: [String]) -> (found: Preemption?, obstacle: String?) {
-    let budgets = budgets.list()
-    return state.withLock { state -> (found: Preemption?, obstacle: String?) in
+    state.withLock { state -> (found: Preemption?, obstacle: String?) in
       if let obstacle = Preemption.obstacle(for: pod, state.snapshot, among: nodes) { return (nil, obstacle) }
-      let found = Preemption.decide(pod, state.snapshot, budgets: budgets, among: nodes)
+      let found = Preemption.decide(pod, state.snapshot, budgets: budgets.list(), among: nodes)
       // Where no room can be made any more, none is kept from others either.
       state.snapshot.nominate(pod, for: found?.node)
       return (found, nil)
@@ -328,52 +260,13 @@ final class SchedulingLoop: Sendable {
   private func evict(_ preemption: Preemption, for pod: PodView) async throws {
     for victim in preemption.victims {
       do {
-        try await client.patch(
-          .pods, namespace: victim.namespace, name: victim.name, .strategicMerge,
-          [
-            "metadata": ["uid": Value(victim.uid)],
-            "status": [
-              "conditions": [
-                [
-                  "type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler",
-                  "message": "default-scheduler: preempting to accommodate a higher priority pod",
-                  "lastTransitionTime": Value(Timestamp.now),
-                ]
-              ]
-            ],
-          ], subresource: "status")
-        try await client.delete(
-          .pods, namespace: victim.namespace, name: victim.name, uid: victim.uid)
+        try await client.disrupt(
+          victim, reason: "PreemptionByScheduler",
+          message: "default-scheduler: preempting to accommodate a higher priority pod")
         events.record(
           victim.object, .normal, reason: "Preempted",
           message: "Preempted by pod \(pod.uid) on node \(preemption.node)")
       } catch let error as StatusError where error.code == 404 || error.code == 409 {}
     }
-  }
-
-  /// - Parameter nominated: the node that has room for the pod soon; nil for none.
-  private func markUnschedulable(
-    _ pod: PodView, _ message: String, reason: String = "Unschedulable", nominated: String?
-  ) async throws {
-    let known = pod.condition("PodScheduled")
-    guard
-      known?["status"] != "False" || known?["message"].string != message
-        || pod.object["status"]["nominatedNodeName"].string != nominated
-    else { return }
-    try await client.patch(
-      .pods, namespace: pod.namespace, name: pod.name, .strategicMerge,
-      [
-        "metadata": ["uid": Value(pod.uid)],
-        "status": [
-          "nominatedNodeName": Value(nominated),
-          "conditions": [
-            [
-              "type": "PodScheduled", "status": "False", "reason": Value(reason),
-              "message": Value(message), "lastTransitionTime": Value(Timestamp.now),
-              "observedGeneration": pod.object["metadata"]["generation"],
-            ]
-          ],
-        ],
-      ], subresource: "status")
   }
 }

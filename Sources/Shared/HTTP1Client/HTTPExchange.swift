@@ -299,12 +299,9 @@ final class HTTPExchangeHandler: ChannelInboundHandler {
   func channelReadComplete(context: ChannelHandlerContext) {
     beginStream()
     switch state {
-    case .waitingForHead, .afterHead: context.read()
-    case .inBody: if wantsMore { context.read() }
-    case .idle:
-      // An idle connection is read so that its end is noticed.
-      context.read()
-    case .closed: break
+    case .inBody where !wantsMore, .closed: break
+    // An idle connection is read, too, so that its end is noticed.
+    default: context.read()
     }
     context.fireChannelReadComplete()
   }
@@ -330,11 +327,8 @@ final class HTTPExchangeHandler: ChannelInboundHandler {
   private func fail(_ error: HTTPClientError) {
     headTimer.stop()
     beginStream()
-    switch state {
-    case .waitingForHead(let continuation), .afterHead(let continuation, _): continuation.resume(throwing: error)
-    case .inBody(let source, _, _): source.finish(error)
-    case .idle, .closed: break
-    }
+    if case .waitingForHead(let continuation) = state { continuation.resume(throwing: error) }
+    if case .inBody(let source, _, _) = state { source.finish(error) }
     state = .closed
   }
 }

@@ -37,4 +37,13 @@ struct LargeClusterTests {
     #expect(trimmed["spec"]["volumes"] == [pod["spec"]["volumes"][1]])
     #expect(trimmed["status"]["containerStatuses"] == [["name": "web", "restartCount": 2]])
   }
+
+  @Test("cache all conditions only of pods that are a Job's, or may become so", arguments: ["ReplicaSet", "Job", nil])
+  func conditions(owner: String?) {
+    let types = ["Initialized", "Ready", "ContainersReady", "PodScheduled", "example.com/gate"]
+    var pod: Value = ["status": ["conditions": .array(types.map { ["type": Value($0), "status": "True"] })]]
+    if let owner { pod["metadata"]["ownerReferences"] = [["kind": Value(owner)]] }
+    let kept = PodView(PodTrimmer().trim(pod)).conditions.compactMap { $0["type"].string }
+    #expect(kept == (owner == "ReplicaSet" ? ["Ready", "PodScheduled", "example.com/gate"] : types))
+  }
 }

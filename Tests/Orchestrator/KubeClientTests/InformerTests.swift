@@ -75,6 +75,18 @@ struct InformerTests {
     #expect(names(on: "m") == ["a"])
   }
 
+  @Test("finds nothing of a deleted object at the one that came after it")
+  func slotReuse() {
+    informer.store(pod("a", uid: "1", version: 1))
+    informer.remove(pod("a", uid: "1", version: 2))
+    informer.store(pod("b", uid: "2", version: 3, node: "m"))
+    informer.addIndex("name") { [AnyObjectView($0).name] }
+    #expect(informer.get(name: "a") == .none)
+    #expect((names(on: "n"), names(on: "m")) == ([], ["b"]))
+    #expect(informer.list(index: "name", "b") == informer.list())
+    #expect(informer.list().count == 1)
+  }
+
   @Test("keeps its indexes in line with every change")
   func indexes() {
     informer.store(pod("b", uid: "2", version: 1))

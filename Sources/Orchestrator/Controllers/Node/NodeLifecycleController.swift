@@ -139,18 +139,8 @@ struct NodeLifecycleController: Sendable {
     for pod in context.informer(.pods).list(index: ControllerContext.byNode, node).map(PodView.init)
     where pod.isReady {
       do {
-        try await context.client.patch(
-          .pods, namespace: pod.namespace, name: pod.name, .strategicMerge,
-          [
-            "metadata": ["uid": Value(pod.uid)],
-            "status": [
-              "conditions": [
-                [
-                  "type": "Ready", "status": "False", "lastTransitionTime": Value(Timestamp.now),
-                ]
-              ]
-            ],
-          ], subresource: "status")
+        let condition: Value = ["type": "Ready", "status": "False", "lastTransitionTime": Value(Timestamp.now)]
+        try await context.client.patchStatus(of: pod, ["conditions": [condition]])
         context.events.record(
           pod.object, .warning, reason: "NodeNotReady", message: "Node is not ready")
       } catch let error as StatusError where error.code == 404 || error.code == 409 {}

@@ -36,31 +36,13 @@ public final class Informer: Sendable {
   public typealias IndexFunction = @Sendable (Value) -> [String]
 
   fileprivate struct State {
-    var objects: [ObjectKey: Value] = [:]
-    var indexes: [Index] = []
+    var cache = Indexer()
     var handlers: [Handler] = []
     var isSynced = false
     /// The resource version of the newest change that is in the cache.
     var version = "0"
     var waiters: [UInt64: CheckedContinuation<Void, Never>] = [:]
     var nextWaiter: UInt64 = 0
-  }
-
-  fileprivate struct Index {
-    let name: String
-    let function: IndexFunction
-    var keys: [String: Set<ObjectKey>] = [:]
-
-    mutating func insert(_ key: ObjectKey, under values: [String]) {
-      for value in values { keys[value, default: []].insert(key) }
-    }
-
-    mutating func remove(_ key: ObjectKey, under values: [String]) {
-      for value in values {
-        keys[value]?.remove(key)
-        if keys[value]?.isEmpty == true { keys[value] = nil }
-      }
-    }
   }
 
   public let type: ResourceType
@@ -92,19 +74,14 @@ public final class Informer: Sendable {
   public func addHandler(_ handler: @escaping Handler) {
     let known = state.withLock { state in
       state.handlers.append(handler)
-      return Array(state.objects.values)
+      return state.cache.all
     }
     for object in known { handler(.added(object)) }
   }
 
   /// Adds an index; `function` gives the values under which an object is found.
   public func addIndex(_ name: String, _ function: @escaping IndexFunction) {
-    state.withLock { state in
-      var index = Index(name: name, function: function)
-      for (key, object) in state.objects { index.insert(key, under: function(object)) }
-      state.indexes.removeAll { $0.name == name }
-      state.indexes.append(index)
-    }
+    state.withLock { $0.cache.addIndex(name, function) }
   }
 
   // MARK: Reading the cache
@@ -136,32 +113,30 @@ public final class Informer: Sendable {
   /// Up to where the cache has followed: what was written at a revision up to this and isn't here is gone again.
   public var revision: Int64 { state.withLock { Int64($0.version) ?? 0 } }
 
-  public func get(_ key: ObjectKey) -> Value? { state.withLock { $0.objects[key] } }
+  public func get(_ key: ObjectKey) -> Value? { state.withLock { $0.cache[key] } }
 
   public func get(namespace: String = "", name: String) -> Value? {
     get(ObjectKey(namespace: namespace, name: name))
   }
 
   /// All objects, in order of namespace and name. O(n log n).
-  public func list() -> [Value] {
-    state.withLock { state in state.objects.sorted { $0.key < $1.key }.map(\.value) }
-  }
+  public func list() -> [Value] { Self.sorted(unordered()) }
 
   /// As `list`, in no order: O(n).
-  public func unordered() -> [Value] { state.withLock { Array($0.objects.values) } }
+  public func unordered() -> [Value] { state.withLock { $0.cache.all } }
 
   /// The objects that an index has under `value`, in order of namespace and name.
-  public func list(index: String, _ value: String) -> [Value] {
-    state.withLock { state in
-      state.keys(index, value).sorted().compactMap { state.objects[$0] }
-    }
-  }
+  public func list(index: String, _ value: String) -> [Value] { Self.sorted(unordered(index: index, value)) }
 
   /// As `list`, in no order: O(n).
   public func unordered(index: String, _ value: String) -> [Value] {
-    state.withLock { state in
-      state.keys(index, value).compactMap { state.objects[$0] }
-    }
+    state.withLock { $0.cache.objects(index: index, value) }
+  }
+
+  private static func sorted(_ objects: [Value]) -> [Value] {
+    if objects.count < 2 { return objects }
+    let keys = objects.map(ObjectKey.init)
+    return objects.indices.sorted { keys[$0] < keys[$1] }.map { objects[$0] }
   }
 
   // MARK: Running
@@ -251,19 +226,16 @@ public final class Informer: Sendable {
     var changes: [Change] = []
     let (handlers, waiters) = state.withLock { state in
       state.version = version
-      var gone = state.objects
+      var gone = Set(state.cache.keys)
       for var object in objects {
         // A list's items leave out what the list says once.
         object.setDefault("kind", to: Value(type.kind.kind))
         object.setDefault("apiVersion", to: Value(type.kind.apiVersion))
         let key = ObjectKey(object)
-        gone[key] = nil
+        gone.remove(key)
         changes += state.put(object, key)
       }
-      for (key, object) in gone {
-        state.take(key)
-        changes.append(.deleted(object))
-      }
+      changes += gone.compactMap { state.cache.remove($0).map(Change.deleted) }
       state.isSynced = true
       defer { state.waiters = [:] }
       return (state.handlers, state.waiters)
@@ -283,7 +255,7 @@ public final class Informer: Sendable {
   func remove(_ object: Value) {
     let handlers = state.withLock { state in
       state.note(object)
-      state.take(ObjectKey(object))
+      state.cache.remove(ObjectKey(object))
       return state.handlers
     }
     for handler in handlers { handler(.deleted(object)) }
@@ -300,32 +272,10 @@ extension Informer.State {
   ///
   /// An object with another uid is another object that took the name of the one that is gone.
   fileprivate mutating func put(_ object: Value, _ key: ObjectKey) -> [Informer.Change] {
-    let old = objects.updateValue(object, forKey: key)
-    if let old, old["metadata"]["resourceVersion"] == object["metadata"]["resourceVersion"] {
-      return []
-    }
-    for index in indexes.indices {
-      let before = old.map(indexes[index].function) ?? []
-      let after = indexes[index].function(object)
-      // Most changes move an object in no index.
-      if before == after { continue }
-      indexes[index].remove(key, under: before)
-      indexes[index].insert(key, under: after)
-    }
-    guard let old else { return [.added(object)] }
+    guard let old = cache.update(object, at: key) else { return [.added(object)] }
+    if old["metadata"]["resourceVersion"] == object["metadata"]["resourceVersion"] { return [] }
     return old["metadata"]["uid"] == object["metadata"]["uid"]
       ? [.updated(old: old, new: object)] : [.deleted(old), .added(object)]
-  }
-
-  fileprivate mutating func take(_ key: ObjectKey) {
-    guard let old = objects.removeValue(forKey: key) else { return }
-    for index in indexes.indices {
-      indexes[index].remove(key, under: indexes[index].function(old))
-    }
-  }
-
-  func keys(_ index: String, _ value: String) -> Set<ObjectKey> {
-    indexes.first { $0.name == index }?.keys[value] ?? []
   }
 }
 
@@ -338,24 +288,4 @@ extension WatchEvent {
     case .bookmark(let version): version
     }
   }
-}
-
-/// Waits between attempts: doubling, with jitter, up to a limit.
-public struct Backoff: Sendable {
-  private let first: Duration
-  private let last: Duration
-  private var current: Duration
-
-  public init(first: Duration, last: Duration) {
-    self.first = first
-    self.last = last
-    current = first
-  }
-
-  public mutating func next() -> Duration {
-    defer { current = min(current * 2, last) }
-    return current * Double.random(in: 0.5...1)
-  }
-
-  public mutating func reset() { current = first }
 }

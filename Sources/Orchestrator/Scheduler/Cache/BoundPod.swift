@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeClient
 
 /// Cuts a pod that has its node down to what scheduling other pods reads of it. The scheduler caches every pod of the
 /// cluster, and nearly all are bound.
@@ -8,18 +9,21 @@ enum BoundPod {
     "deletionTimestamp",
   ]
   private static let spec = [
-    "nodeName", "priority", "affinity", "topologySpreadConstraints", "overhead", "resources",
+    "nodeName", "priority", "affinity", "topologySpreadConstraints", "overhead", "resources", "containers",
   ]
   private static let container = ["name", "resources", "allocatedResources", "ports", "restartPolicy"]
   private static let status = ["phase", "startTime"]
 
   /// Pods without a node stay whole.
-  @Sendable static func trim(_ pod: Value) -> Value {
+  ///
+  /// - Parameter interner: lets the pods of a template share their containers.
+  static func trim(_ pod: Value, interner: ValueInterner = ValueInterner()) -> Value {
     if PodView(pod).nodeName.isEmpty { return pod }
     var (spec, status) = (keeping(Self.spec, of: pod["spec"]), keeping(Self.status, of: pod["status"]))
     for name in ["containers", "initContainers"] {
       spec[name] = list(pod["spec"][name].elements.map { keeping(container, of: $0) })
     }
+    spec["containers"] = interner.intern(spec["containers"], for: pod["metadata"]["generateName"].string ?? "")
     spec["volumes"] = list(
       pod["spec"]["volumes"].elements.filter { $0.has("persistentVolumeClaim") || $0.has("ephemeral") })
     for name in ["containerStatuses", "initContainerStatuses"] {
@@ -35,7 +39,7 @@ enum BoundPod {
   }
 
   private static func keeping(_ names: [String], of value: Value) -> Value {
-    .object(Value.Object(names.compactMap { name in value.find(name).map { (name, $0) } }))
+    .object(value.object?.filter { names.contains($0.key) } ?? [:])
   }
 
   private static func list(_ elements: [Value]) -> Value { elements.isEmpty ? .null : .array(elements) }

@@ -1,4 +1,5 @@
 import KubeAPI
+import Primitives
 
 /// What the scheduler knows of nodes and of the pods on them, kept current change by change.
 ///
@@ -166,8 +167,8 @@ public struct ClusterSnapshot: Sendable {
   // MARK: Volumes
 
   /// Keeps free volumes for a pod that counts on a node already.
-  mutating func assume(_ volumes: some Sequence<VolumeView>, for pod: PodView) {
-    for volume in volumes { assumedVolumes[volume.name] = pod.uid }
+  mutating func assume(volumes names: some Sequence<String>, for pod: PodView) {
+    for name in names { assumedVolumes[name] = pod.uid }
   }
 
   /// Whether a free volume is another pod's already.

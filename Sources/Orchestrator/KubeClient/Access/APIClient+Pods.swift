@@ -1,0 +1,27 @@
+import KubeAPI
+
+/// The writes to pods that scheduler and controllers have in common.
+extension APIClient {
+  /// Merges fields and conditions into the status of this pod, and of no other that has taken its name.
+  public func patchStatus(of pod: PodView, _ status: Value) async throws {
+    try await patch(
+      .pods, namespace: pod.namespace, name: pod.name, .strategicMerge,
+      ["metadata": ["uid": Value(pod.uid)], "status": status], subresource: "status")
+  }
+
+  /// Says on a pod why the cluster ends it, and deletes it. No disruption budget is asked.
+  public func disrupt(_ pod: PodView, reason: String, message: String) async throws {
+    try await patchStatus(of: pod, ["conditions": [.disruptionTarget(reason: reason, message: message)]])
+    try await delete(.pods, namespace: pod.namespace, name: pod.name, uid: pod.uid)
+  }
+}
+
+extension Value {
+  /// The pod condition `DisruptionTarget`, true from now on.
+  public static func disruptionTarget(reason: String, message: String) -> Value {
+    [
+      "type": "DisruptionTarget", "status": "True", "reason": Value(reason), "message": Value(message),
+      "lastTransitionTime": Value(Timestamp.now),
+    ]
+  }
+}

@@ -1,0 +1,79 @@
+import KubeAPI
+
+/// An informer's objects, by key and by any number of indexes.
+///
+/// Each object has a slot in one array, and the indexes hold slots. That takes an eighth of the memory of keys, and
+/// reading an index hashes no names.
+struct Indexer {
+  private typealias Slot = Int32
+
+  private struct Index {
+    let name: String
+    let function: Informer.IndexFunction
+    var slots: [String: Set<Slot>] = [:]
+
+    /// Null stands for no object.
+    mutating func move(_ slot: Slot, from old: Value, to new: Value) {
+      let before = old.isNull ? [] : function(old)
+      let after = new.isNull ? [] : function(new)
+      // Most changes move an object in no index.
+      if before == after { return }
+      for value in before {
+        slots[value]?.remove(slot)
+        if slots[value]?.isEmpty == true { slots[value] = nil }
+      }
+      for value in after { slots[value, default: []].insert(slot) }
+    }
+  }
+
+  private var slots: [ObjectKey: Slot] = [:]
+  /// By slot; null for those in `freeSlots`.
+  private var objects: [Value] = []
+  private var freeSlots: [Slot] = []
+  private var indexes: [Index] = []
+
+  var keys: some Collection<ObjectKey> { slots.keys }
+
+  /// In no order.
+  var all: [Value] { slots.values.map { objects[Int($0)] } }
+
+  subscript(key: ObjectKey) -> Value? { slots[key].map { objects[Int($0)] } }
+
+  /// The objects that an index has under a value, in no order.
+  func objects(index name: String, _ value: String) -> [Value] {
+    indexes.first { $0.name == name }?.slots[value]?.map { objects[Int($0)] } ?? []
+  }
+
+  /// Adds an index, or replaces the one of that name.
+  mutating func addIndex(_ name: String, _ function: @escaping Informer.IndexFunction) {
+    var index = Index(name: name, function: function)
+    for slot in slots.values { index.move(slot, from: .null, to: objects[Int(slot)]) }
+    indexes.removeAll { $0.name == name }
+    indexes.append(index)
+  }
+
+  /// - Returns: the object that had the key.
+  mutating func update(_ object: Value, at key: ObjectKey) -> Value? {
+    if let slot = slots[key] { return .some(replace(slot, by: object)) }
+    let slot = freeSlots.popLast() ?? Slot(objects.count)
+    if slot == objects.count { objects.append(.null) }
+    slots[key] = slot
+    replace(slot, by: object)
+    return .none
+  }
+
+  @discardableResult
+  mutating func remove(_ key: ObjectKey) -> Value? {
+    guard let slot = slots.removeValue(forKey: key) else { return .none }
+    freeSlots.append(slot)
+    return .some(replace(slot, by: .null))
+  }
+
+  @discardableResult
+  private mutating func replace(_ slot: Slot, by object: Value) -> Value {
+    let old = objects[Int(slot)]
+    objects[Int(slot)] = object
+    for index in indexes.indices { indexes[index].move(slot, from: old, to: object) }
+    return old
+  }
+}

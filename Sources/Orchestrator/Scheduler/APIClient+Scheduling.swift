@@ -1,0 +1,32 @@
+import KubeAPI
+import KubeClient
+
+/// How the scheduler tells the API server what it has decided for a pod.
+extension APIClient {
+  func bind(_ pod: PodView, to node: String) async throws {
+    let binding: Value = [
+      "apiVersion": "v1", "kind": "Binding",
+      "metadata": ["name": Value(pod.name), "namespace": Value(pod.namespace), "uid": Value(pod.uid)],
+      "target": ["apiVersion": "v1", "kind": "Node", "name": Value(node)],
+    ]
+    try await create(.pods, namespace: pod.namespace, binding, name: pod.name, subresource: "binding")
+  }
+
+  /// Sets the condition `PodScheduled` to false, unless the pod says all that already.
+  ///
+  /// - Parameter nominated: the node that has room for the pod soon; nil for none.
+  func markUnschedulable(
+    _ pod: PodView, _ message: String, reason: String = "Unschedulable", nominated: String?
+  ) async throws {
+    let known = pod.condition("PodScheduled")
+    guard
+      known?["status"] != "False" || known?["message"].string != message
+        || pod.object["status"]["nominatedNodeName"].string != nominated
+    else { return }
+    let condition: Value = [
+      "type": "PodScheduled", "status": "False", "reason": Value(reason), "message": Value(message),
+      "lastTransitionTime": Value(Timestamp.now), "observedGeneration": pod.object["metadata"]["generation"],
+    ]
+    try await patchStatus(of: pod, ["nominatedNodeName": Value(nominated), "conditions": [condition]])
+  }
+}

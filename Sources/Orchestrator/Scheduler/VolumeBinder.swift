@@ -1,0 +1,104 @@
+import KubeAPI
+import KubeClient
+import Logging
+import Synchronization
+
+/// Gets a pod its volumes once it has a node, and before it is bound: the PreBind step of `VolumeBinding`.
+final class VolumeBinder: Sendable {
+  /// How far a pod's volumes are.
+  enum Progress { case ready, underWay, timedOut, impossible }
+
+  private struct State {
+    /// By the pod's uid: the free volume for each of its claims, by their names, and when that was decided.
+    var assumed: [String: (volumes: [String: String], at: ContinuousClock.Instant)] = [:]
+    /// The claims that were given a node to have their volumes made there, by uid, with the revision of that.
+    var sent: [String: Int64] = [:]
+  }
+
+  private static let byClass = "class"
+  private let client: APIClient
+  private let timeout: Duration
+  private let claims: Informer
+  private let volumes: Informer
+  private let storageClasses: Informer
+  private let state = Mutex(State())
+
+  /// - Parameter timeout: how long a pod waits for its volumes.
+  init(client: APIClient, timeout: Duration, log: Logger) {
+    self.client = client
+    self.timeout = timeout
+    claims = Informer(.volumeClaims, client: client, log: log)
+    volumes = Informer(.volumes, client: client, log: log)
+    storageClasses = Informer(.storageClasses, client: client, log: log)
+    volumes.addIndex(Self.byClass) { [VolumeView($0).className] }
+  }
+
+  /// The caller runs them.
+  var informers: [Informer] { [claims, volumes, storageClasses] }
+
+  func storage(of pod: PodView) -> PodStorage {
+    PodStorage(
+      of: pod, claim: { claims.get(namespace: pod.namespace, name: $0) }, volume: { volumes.get(name: $0) },
+      volumesOfClass: { volumes.list(index: Self.byClass, $0) }, storageClass: { storageClasses.get(name: $0) })
+  }
+
+  /// Notes `ScheduleResult.volumes`. The pod's wait begins here.
+  func assume(_ volumes: [String: String], for pod: PodView) {
+    state.withLock { $0.assumed[pod.uid] = (volumes, .now) }
+  }
+
+  /// The pod is bound, or gone.
+  func forget(_ pod: PodView) { state.withLock { $0.assumed[pod.uid] = nil } }
+
+  /// Gives a pod's claims the volumes that were found for them, and says on the others where theirs are to be made.
+  /// The caller asks again while that is under way.
+  func bind(for pod: PodView, on node: String) async throws -> Progress {
+    let assumed = state.withLock { $0.assumed[pod.uid] }
+    var isReady = true
+    for (_, name, _) in pod.claims {
+      guard let claim = claims.get(namespace: pod.namespace, name: name).map(VolumeClaimView.init) else {
+        isReady = false
+        break
+      }
+      if claim.isBound {
+        state.withLock { $0.sent[claim.uid] = nil }
+        continue
+      }
+      isReady = false
+      if let volume = assumed?.volumes[name] {
+        guard try await reserve(volume, for: claim) else { return .impossible }
+      } else {
+        guard try await provision(claim, on: node) else { return .impossible }
+      }
+    }
+    if isReady { return .ready }
+    return assumed.map { .now - $0.at > timeout } == true ? .timedOut : .underWay
+  }
+
+  /// - Returns: false where the volume is gone, or another claim's.
+  private func reserve(_ name: String, for claim: VolumeClaimView) async throws -> Bool {
+    guard let volume = volumes.get(name: name).map(VolumeView.init),
+      volume.claim.isNull || claim.isNamed(by: volume.claim)
+    else { return false }
+    if volume.claim["uid"].string == claim.uid { return true }
+    // Only as it is known here: somebody else may have taken it.
+    try await client.patch(
+      .volumes, name: name, .merge,
+      ["metadata": ["resourceVersion": Value(volume.resourceVersion)], "spec": ["claimRef": claim.reference]])
+    return true
+  }
+
+  /// - Returns: false where the provisioner has taken the node off the claim again: it can't make a volume there.
+  private func provision(_ claim: VolumeClaimView, on node: String) async throws -> Bool {
+    if claim.selectedNode == node { return true }
+    if let sent = state.withLock({ $0.sent[claim.uid] }), Int64(claim.resourceVersion) ?? 0 >= sent {
+      state.withLock { $0.sent[claim.uid] = nil }
+      return false
+    }
+    let written = try await client.patch(
+      .volumeClaims, namespace: claim.namespace, name: claim.name, .merge,
+      ["metadata": ["annotations": [VolumeClaimView.selectedNodeKey: Value(node)]]])
+    state.withLock { $0.sent[claim.uid] = Int64(AnyObjectView(written).resourceVersion) }
+    return true
+  }
+}
