@@ -6,12 +6,18 @@ import NIOWebSocket
 
 /// HTTP/1.1 on one connection: collects a request, runs the listener's handler, sends the response.
 ///
-/// NIOHTTP1's pipelining handler below holds back the next request until this one's response has
-/// ended, so there is at most one request in flight. All state belongs to the event loop; the
-/// request's task reaches it through `ConnectionOutput`.
-final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
+/// There is at most one request in flight: what a client pipelines behind it waits in `backlog`. All state belongs to the
+/// event loop; the request's task reaches it through `HTTP1Output`.
+final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
   typealias InboundIn = HTTPServerRequestPart
-  typealias OutboundOut = HTTPServerResponsePart
+  typealias OutboundIn = Never
+
+  private enum Input {
+    case part(HTTPServerRequestPart)
+    /// The client sends nothing more, and still listens.
+    case closed
+    case malformed
+  }
 
   private enum State {
     /// Between requests.
@@ -27,8 +33,8 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
   }
 
   private let core: ListenerCore
-  /// Takes the handlers that speak HTTP out of the pipeline, but for this one.
-  private let removeHTTP: (ChannelHandlerContext) -> Void
+  /// Responses are written from here, past the decoder: it takes no bytes on their way out.
+  private let decoder: ChannelHandlerContext
   private let facts: ConnectionFacts
   private var state = State.idle
   /// Closes the connection where the client is too slow in the current state.
@@ -38,22 +44,22 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
   private var incoming: RequestBody?
   /// Whether the client has said that nothing more comes; it still listens.
   private var isInputClosed = false
-  /// Whether a response is on its way whose end may be far.
-  private var isStreaming = false
-  /// Whether the socket has yet to take the last piece of that response.
-  private var isPieceWaiting = false
-  /// The field `Date` of the last response, and the second that it names.
-  private var date = (second: 0, text: "")
+  /// What the request in flight has asked of its response.
+  private var asked = (version: HTTPVersion.http1_1, isHead: false, mayKeepAlive: true)
+  /// Of a response that is on its way, and whose end may be far.
+  private var stream: HTTP1Framing?
+  /// That response's producer, while the connection has no room.
+  private var producer: CheckedContinuation<Void, any Error>?
+  /// No more than one read brings: the socket isn't read while anything waits here.
+  private var backlog: ArraySlice<Input> = []
+  private var isReadHeld = false
 
-  init(
-    core: ListenerCore, facts: ConnectionFacts, loop: any EventLoop,
-    removeHTTP: @escaping (ChannelHandlerContext) -> Void
-  ) {
+  init(core: ListenerCore, facts: ConnectionFacts, decoder: ChannelHandlerContext) {
     self.core = core
     self.facts = facts
-    self.removeHTTP = removeHTTP
-    timeout = DeadlineTimer(on: loop)
-    executor = EventLoopExecutor(loop)
+    self.decoder = decoder
+    timeout = DeadlineTimer(on: decoder.eventLoop)
+    executor = EventLoopExecutor(decoder.eventLoop)
   }
 
   func handlerAdded(context: ChannelHandlerContext) {
@@ -67,43 +73,94 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
     if case .responding(let task) = state { task.cancel() }
     abandonBody()
     state = .closed
+    producer.take()?.resume(throwing: HTTPServerError(.connectionClosed, "the client closed the connection"))
     context.fireChannelInactive()
   }
 
   func errorCaught(context: ChannelHandlerContext, error: any Error) {
     core.logger.debug("connection failed", metadata: ["error": "\(error)"])
-    context.close(promise: nil)
+    if error is HTTPParserError { receive(.malformed, context) } else { context.close(promise: nil) }
   }
 
   func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
     if event is DrainEvent, case .idle = state { context.close(promise: nil) }
     if case ChannelEvent.inputClosed? = event as? ChannelEvent {
-      // No further request comes; the answer to the last one leaves first. Who ends a stream so has left, as a rule: only
-      // the next piece would tell, and that may never come.
-      isInputClosed = true
-      switch state {
-      case .responding where incoming == nil && !isStreaming: break
-      case .leaving(_, hasEnded: true): break
-      default: context.close(promise: nil)
-      }
+      if backlog.isEmpty { take(.closed, context) } else { backlog.append(.closed) }
     }
     context.fireUserInboundEventTriggered(event)
   }
 
-  func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-    switch (unwrapInboundIn(data), state) {
+  func channelWritabilityChanged(context: ChannelHandlerContext) {
+    if context.channel.isWritable {
+      if let producer = producer.take() {
+        timeout.clear()
+        producer.resume()
+      }
+      if isReadHeld { read(context: context) }
+    }
+    context.fireChannelWritabilityChanged()
+  }
+
+  // MARK: Requests
+
+  /// Whether a request has ended, and its response hasn't.
+  private var isResponseDue: Bool {
+    if case .responding = state { incoming == nil } else { false }
+  }
+
+  /// Reading goes on during a response as long as nothing comes: to stop and start it would take two system calls.
+  func read(context: ChannelHandlerContext) {
+    if case .idle = state {
+      isReadHeld = !context.channel.isWritable
+    } else {
+      // Behind a request for another protocol, the decoder would collect bytes without end.
+      isReadHeld = isResponseDue && (!backlog.isEmpty || !asked.mayKeepAlive)
+    }
+    if !isReadHeld { context.read() }
+  }
+
+  func channelRead(context: ChannelHandlerContext, data: NIOAny) { receive(.part(unwrapInboundIn(data)), context) }
+
+  private func receive(_ input: Input, _ context: ChannelHandlerContext) {
+    if isResponseDue || !backlog.isEmpty { backlog.append(input) } else { take(input, context) }
+  }
+
+  private func take(_ input: Input, _ context: ChannelHandlerContext) {
+    switch (input, state) {
+    case (.part(let part), _): take(part, context)
+    case (_, .leaving(_, hasEnded: true)): break
+    // Who ends a stream so has left, as a rule: only the next piece would tell, and that may never come.
+    case (.closed, _) where isResponseDue && stream == nil: isInputClosed = true
+    case (.malformed, _) where stream == nil && !isLeaving:
+      if case .responding(let task) = state { task.cancel() }
+      asked = (.http1_1, isHead: false, mayKeepAlive: false)
+      abandonBody()
+      finish(context, HTTPResponse(status: 400), hasEnded: true)
+    case (.closed, _), (.malformed, _): context.close(promise: nil)
+    }
+  }
+
+  private var isLeaving: Bool {
+    switch state {
+    case .leaving, .closed, .upgraded: true
+    case .idle, .collecting, .responding: false
+    }
+  }
+
+  private func take(_ part: HTTPServerRequestPart, _ context: ChannelHandlerContext) {
+    switch (part, state) {
     case (.head(let head), .idle):
       restartTimeout(core.limits.requestRead, context.channel)
+      // NIO's parser stops behind a request that asks for another protocol, taken or not.
+      asked = (head.version, head.method == .HEAD, head.isKeepAlive && !head.headers.contains(name: "upgrade"))
       let isStreamed = isStreamed(head)
       if !isStreamed, let length = head.headers.first(name: "content-length").flatMap({ Int($0) }),
         length > core.limits.requestBodyBytes
       {
-        refuse(context, head, 413, "the request's body is too large")
+        refuse(context, 413, "the request's body is too large")
       } else {
         if head.headers.first(name: "expect")?.lowercased() == "100-continue" {
-          context.writeAndFlush(
-            wrapOutboundOut(.head(HTTPResponseHead(version: head.version, status: .continue))),
-            promise: nil)
+          write(ByteBuffer(staticString: "HTTP/1.1 100 Continue\r\n\r\n"))
         }
         if isStreamed { respondAtOnce(context, head) } else { state = .collecting(head, body: []) }
       }
@@ -115,7 +172,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
       context.channel.setOption(.autoRead, value: true).whenComplete { _ in }
     case (.body(let buffer), .collecting(let head, var body)):
       if body.count + buffer.readableBytes > core.limits.requestBodyBytes {
-        refuse(context, head, 413, "the request's body is too large")
+        refuse(context, 413, "the request's body is too large")
       } else {
         state = .idle  // Gives up the other reference, so that appending doesn't copy.
         buffer.withUnsafeReadableBytes { body.append(contentsOf: $0) }
@@ -129,7 +186,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
     case (_, .leaving), (_, .closed), (_, .upgraded):
       break
     case (_, .idle), (_, .collecting), (_, .responding):
-      // The decoder and the pipelining handler below exclude these orders.
+      // The decoder and the backlog exclude these orders.
       context.close(promise: nil)
     }
   }
@@ -156,15 +213,10 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
     timeout.set(in: TimeAmount(duration)) { channel.close(promise: nil) }
   }
 
-  private func refuse(
-    _ context: ChannelHandlerContext, _ head: HTTPRequestHead, _ status: Int, _ text: String,
-    hasEnded: Bool = false
-  ) {
+  private func refuse(_ context: ChannelHandlerContext, _ status: Int, _ text: String, hasEnded: Bool = false) {
     abandonBody()
-    state = .leaving(isSent: false, hasEnded: hasEnded)
-    var response = core.policy.refusal(status, text)
-    response.fields["Connection"] = "close"
-    writeWhole(context, response, isHead: false, keepAlive: false, version: head.version)
+    asked.mayKeepAlive = false
+    finish(context, core.policy.refusal(status, text), hasEnded: hasEnded)
   }
 
   /// Runs the handler though the body has yet to come.
@@ -183,7 +235,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
     _ context: ChannelHandlerContext, _ head: HTTPRequestHead, _ body: [UInt8], stream: RequestBody? = nil
   ) {
     guard let target = RequestTarget(head.uri) else {
-      refuse(context, head, 400, "the request's target is malformed", hasEnded: stream == nil)
+      refuse(context, 400, "the request's target is malformed", hasEnded: stream == nil)
       return
     }
     var request = HTTPRequest(
@@ -191,91 +243,56 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
       fields: HTTPFields(head.headers.map { HTTPFields.Field(name: $0.name, value: $0.value) }),
       body: body, connection: facts)
     request.stream = stream
-    let asked = request
-    let output = ConnectionOutput(
-      handler: NIOLoopBound(self, eventLoop: context.eventLoop),
-      context: NIOLoopBound(context, eventLoop: context.eventLoop),
-      loop: context.eventLoop, channel: context.channel, limits: core.limits)
-    let run = core.handler
-    let isHead = head.method == .HEAD
-    let version = head.version
-    // NIO's parser stops behind a request that asks for another protocol, taken or not.
-    let mayKeepAlive = head.isKeepAlive && !head.headers.contains(name: "upgrade")
-    let task = Task(executorPreference: core.policy.runsOnLoop(asked) ? executor : nil) {
-      let response = await run(asked)
-      await output.send(response, isHead: isHead, mayKeepAlive: mayKeepAlive, version: version)
+    let output = HTTP1Output(self, context, executor: core.policy.runsOnLoop(request) ? executor : nil)
+    let task = Task(executorPreference: output.executor) { [run = core.handler, request] in
+      await output.send(run(request))
     }
     state = .responding(task)
-    if let limit = core.policy.timeLimit(asked) { timeout.set(in: TimeAmount(limit)) { task.cancel() } }
+    if let limit = core.policy.timeLimit(request) { timeout.set(in: TimeAmount(limit)) { task.cancel() } }
   }
 
-  // MARK: Called by `ConnectionOutput`, on the event loop
+  // MARK: Responses; `HTTP1Output` calls these on the event loop
 
-  /// Writes a whole response and gets ready for the next request.
-  fileprivate func finishWhole(
-    _ context: ChannelHandlerContext, _ response: HTTPResponse, isHead: Bool, mayKeepAlive: Bool,
-    version: HTTPVersion
-  ) {
+  /// Writes a whole response, or the head of a streamed one and starts its producer.
+  func begin(_ context: ChannelHandlerContext, _ response: HTTPResponse, _ output: HTTP1Output) {
     guard case .responding = state else { return }
-    let hasEnded = incoming == nil
-    let keepAlive = mayKeepAlive && !core.isDraining && hasEnded && !isInputClosed
-    abandonBody()
-    state = keepAlive ? .idle : .leaving(isSent: false, hasEnded: hasEnded)
-    restartTimeout(keepAlive ? core.limits.idle : core.limits.writeStall, context.channel)
-    writeWhole(context, response, isHead: isHead, keepAlive: keepAlive, version: version)
-  }
-
-  /// Writes the head of a streamed response.
-  fileprivate func beginStream(
-    _ context: ChannelHandlerContext, _ response: HTTPResponse, version: HTTPVersion
-  ) -> Bool {
-    guard case .responding = state else { return false }
+    guard case .stream(let produce) = response.body else { return finish(context, response, hasEnded: incoming == nil) }
+    if asked.isHead {
+      return finish(context, HTTPResponse(status: response.status, fields: response.fields), hasEnded: incoming == nil)
+    }
+    let framing = HTTP1Framing(response, version: asked.version)
+    if asked.version != .http1_1 { asked.mayKeepAlive = false }
     timeout.clear()
-    isStreaming = true
-    var head = makeHead(response, version: version)
-    if version != .http1_1 { head.headers.replaceOrAdd(name: "Connection", value: "close") }
-    context.writeAndFlush(wrapOutboundOut(.head(head)), promise: nil)
-    return true
+    stream = framing
+    state = .responding(Task(executorPreference: output.executor) { await output.run(produce) })
+    write(framing.head(of: response, version: asked.version, closes: asked.version != .http1_1))
   }
 
-  fileprivate func writePiece(
-    _ context: ChannelHandlerContext, _ bytes: [UInt8], promise: EventLoopPromise<Void>
+  /// - Parameter producer: resumed when the connection has room for more.
+  func writePiece(
+    _ context: ChannelHandlerContext, _ bytes: [UInt8], _ producer: CheckedContinuation<Void, any Error>
   ) {
-    guard case .responding = state else {
-      promise.fail(HTTPServerError(.connectionClosed, "the client closed the connection"))
-      return
+    if let stream, case .responding = state { write(stream.piece(bytes)) }
+    guard stream != nil, case .responding = state else {
+      return producer.resume(throwing: HTTPServerError(.connectionClosed, "the client closed the connection"))
     }
-    let channel = context.channel
-    let me = NIOLoopBound(self, eventLoop: context.eventLoop)
-    isPieceWaiting = true
-    promise.futureResult.whenComplete { _ in
-      me.value.isPieceWaiting = false
-      me.value.timeout.clear()
-    }
-    let buffer = channel.allocator.buffer(bytes: bytes)
-    context.writeAndFlush(wrapOutboundOut(.body(.byteBuffer(buffer))), promise: promise)
-    if isPieceWaiting { restartTimeout(core.limits.writeStall, channel) }
+    if context.channel.isWritable { return producer.resume() }
+    self.producer = producer
+    restartTimeout(core.limits.writeStall, context.channel)
   }
 
-  fileprivate func endStream(
-    _ context: ChannelHandlerContext, mayKeepAlive: Bool, version: HTTPVersion
-  ) {
-    guard case .responding = state else { return }
-    isStreaming = false
-    let hasEnded = incoming == nil
-    let keepAlive = mayKeepAlive && version == .http1_1 && !core.isDraining && hasEnded && !isInputClosed
-    abandonBody()
-    state = keepAlive ? .idle : .leaving(isSent: false, hasEnded: hasEnded)
-    restartTimeout(keepAlive ? core.limits.idle : core.limits.writeStall, context.channel)
-    writeEnd(context, keepAlive: keepAlive)
+  func endStream(_ context: ChannelHandlerContext) {
+    guard let framing = stream.take(), case .responding = state else { return }
+    end(context, hasEnded: incoming == nil) { _ in framing.piece([]) }
   }
 
   /// Answers with 101 and hands the connection over; nil if it is gone.
-  fileprivate func upgrade(
-    _ context: ChannelHandlerContext, _ response: HTTPResponse, to framing: HTTPResponse.Framing,
-    version: HTTPVersion
+  func upgrade(
+    _ context: ChannelHandlerContext, _ response: HTTPResponse, to framing: HTTPResponse.Framing
   ) throws -> ByteStream? {
-    guard case .responding = state, version == .http1_1, context.channel.isActive else {
+    guard case .responding = state, asked.version == .http1_1, context.channel.isActive,
+      let head = HTTP1Framing.noBody.head(of: response, version: .http1_1, closes: false)
+    else {
       context.close(promise: nil)
       return nil
     }
@@ -283,8 +300,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
     state = .upgraded(nil)
     // Whoever takes the connection over knows one end of it.
     context.channel.setOption(.allowRemoteHalfClosure, value: false).whenComplete { _ in }
-    context.write(wrapOutboundOut(.head(makeHead(response, version: version))), promise: nil)
-    context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: nil)
+    write(head)
     let pipeline = context.pipeline.syncOperations
     if framing != .bytes {
       // The decoder comes last: it forwards what it has to what stands behind it.
@@ -299,50 +315,46 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
       try pipeline.addHandler(WebSocketMessages(sends: framing == .textWebSocket ? .text : .binary))
     }
     let stream = try ByteStream.attach(to: context.channel)
-    removeHTTP(context)
+    pipeline.removeHandler(context: decoder, promise: nil)
     pipeline.removeHandler(self, promise: nil)
     return stream
   }
 
-  private func makeHead(_ response: HTTPResponse, version: HTTPVersion) -> HTTPResponseHead {
-    let second = HTTPDate.second
-    if second != date.second { date = (second, HTTPDate.format(secondsSince1970: second)) }
-    var headers = HTTPHeaders()
-    headers.reserveCapacity(response.fields.fields.count + 3)
-    for field in response.fields.fields { headers.add(name: field.name, value: field.value) }
-    headers.add(name: "Date", value: date.text)
-    return HTTPResponseHead(
-      version: version, status: HTTPResponseStatus(statusCode: response.status), headers: headers)
-  }
-
-  private func writeWhole(
-    _ context: ChannelHandlerContext, _ response: HTTPResponse, isHead: Bool, keepAlive: Bool,
-    version: HTTPVersion
-  ) {
+  /// Writes a response whose body is bytes.
+  private func finish(_ context: ChannelHandlerContext, _ response: HTTPResponse, hasEnded: Bool) {
     guard case .bytes(let bytes) = response.body else { return }
-    var head = makeHead(response, version: version)
-    if response.status != 204, response.status != 304 {
-      head.headers.replaceOrAdd(name: "Content-Length", value: String(bytes.count))
+    let (version, body) = (asked.version, asked.isHead ? [] : bytes)
+    end(context, hasEnded: hasEnded) {
+      HTTP1Framing(response, version: version).head(of: response, version: version, closes: $0, body: body)
     }
-    if !keepAlive { head.headers.replaceOrAdd(name: "Connection", value: "close") }
-    context.write(wrapOutboundOut(.head(head)), promise: nil)
-    if !isHead, !bytes.isEmpty, response.status != 204, response.status != 304 {
-      let buffer = context.channel.allocator.buffer(bytes: bytes)
-      context.write(wrapOutboundOut(.body(.byteBuffer(buffer))), promise: nil)
-    }
-    writeEnd(context, keepAlive: keepAlive)
   }
 
-  private func writeEnd(_ context: ChannelHandlerContext, keepAlive: Bool) {
-    guard !keepAlive else {
-      context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: nil)
-      return
+  /// Writes a response's last bytes, and goes on to the next request or closes.
+  ///
+  /// - Parameter hasEnded: whether all of the request is here.
+  private func end(_ context: ChannelHandlerContext, hasEnded: Bool, bytes: (_ closes: Bool) -> ByteBuffer?) {
+    let keepAlive = asked.mayKeepAlive && !core.isDraining && hasEnded && !isInputClosed
+    abandonBody()
+    state = keepAlive ? .idle : .leaving(isSent: false, hasEnded: hasEnded)
+    restartTimeout(keepAlive ? core.limits.idle : core.limits.writeStall, context.channel)
+    guard keepAlive else {
+      let (me, channel) = (NIOLoopBound(self, eventLoop: context.eventLoop), context.channel)
+      let sent = context.eventLoop.makePromise(of: Void.self)
+      sent.futureResult.whenComplete { result in me.value.answerLeft(channel, result) }
+      return write(bytes(true), promise: sent)
     }
-    let me = NIOLoopBound(self, eventLoop: context.eventLoop)
-    let channel = context.channel
-    let sent = context.eventLoop.makePromise(of: Void.self)
-    sent.futureResult.whenComplete { result in me.value.answerLeft(channel, result) }
-    context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: sent)
+    write(bytes(false))
+    while !isResponseDue, let input = backlog.popFirst() { take(input, context) }
+    if backlog.isEmpty { backlog = [] }
+    if isReadHeld { read(context: context) }
+  }
+
+  /// - Parameter buffer: nil for a head that can't be written; the connection is cut then.
+  private func write(_ buffer: ByteBuffer?, promise: EventLoopPromise<Void>? = nil) {
+    if let buffer { return decoder.writeAndFlush(NIOAny(buffer), promise: promise) }
+    core.logger.warning("a response has a malformed header field, and its connection is closed")
+    state = .leaving(isSent: false, hasEnded: true)
+    decoder.close(promise: promise)
   }
 
   /// Closes the connection after its last answer.
@@ -356,60 +368,5 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler {
     state = .leaving(isSent: true, hasEnded: false)
     channel.setOption(.autoRead, value: true).whenComplete { _ in }
     restartTimeout(core.limits.linger, channel)
-  }
-}
-
-/// The way from a request's task to its connection.
-private struct ConnectionOutput: Sendable {
-  let handler: NIOLoopBound<HTTP1Handler>
-  let context: NIOLoopBound<ChannelHandlerContext>
-  let loop: any EventLoop
-  let channel: any Channel
-  let limits: HTTPLimits
-
-  func send(
-    _ response: HTTPResponse, isHead: Bool, mayKeepAlive: Bool, version: HTTPVersion
-  ) async {
-    switch response.body {
-    case .upgrade(let framing, let serve):
-      do {
-        let stream = try await loop.submit {
-          try handler.value.upgrade(context.value, response, to: framing, version: version)
-        }.get()
-        guard let stream else { return }
-        await serve(stream)
-        stream.close()
-      } catch {
-        channel.close(promise: nil)
-      }
-    case .stream(let produce) where !isHead:
-      do {
-        let begun = try await loop.submit {
-          handler.value.beginStream(context.value, response, version: version)
-        }.get()
-        guard begun else { return }
-        try await produce(ResponseWriter { bytes in try await write(bytes) })
-        loop.execute {
-          handler.value.endStream(context.value, mayKeepAlive: mayKeepAlive, version: version)
-        }
-      } catch {
-        // Cutting the connection is the only way to say "incomplete" once the head is out.
-        channel.close(promise: nil)
-      }
-    case .bytes, .stream:
-      var whole = response
-      if case .stream = response.body { whole.body = .bytes([]) }
-      let answer = whole
-      loop.enter {
-        handler.value.finishWhole(
-          context.value, answer, isHead: isHead, mayKeepAlive: mayKeepAlive, version: version)
-      }
-    }
-  }
-
-  private func write(_ bytes: [UInt8]) async throws {
-    let promise = loop.makePromise(of: Void.self)
-    loop.enter { handler.value.writePiece(context.value, bytes, promise: promise) }
-    try await promise.futureResult.get()
   }
 }

@@ -1,3 +1,4 @@
+import EventLoops
 import HTTP2
 import NIOCore
 
@@ -14,17 +15,26 @@ final class HTTP2Exchange: HTTP2Delegate {
     var task: Task<Void, Never>?
     /// A piece that waits for the client's window, and what ends the wait.
     var pending: EventLoopPromise<Void>?
-    /// What ends the handler, or the wait for the client, when it takes too long.
-    var timeout: Scheduled<Void>?
+    /// When the handler is cancelled; or, where the client is waited for, the stream reset.
+    var timeout: (deadline: NIODeadline, resets: Bool)?
   }
 
   private let core: ListenerCore
   private let facts: ConnectionFacts
   private var streams: [StreamID: Stream] = [:]
+  private let loop: any EventLoop
+  private let executor: EventLoopExecutor
+  /// Set to the earliest timeout of all streams, or earlier.
+  private let timer: DeadlineTimer
+  /// Handlers that have not returned yet.
+  private var runningHandlers = 0
 
-  init(core: ListenerCore, facts: ConnectionFacts) {
+  init(core: ListenerCore, facts: ConnectionFacts, loop: any EventLoop) {
     self.core = core
     self.facts = facts
+    self.loop = loop
+    executor = EventLoopExecutor(loop)
+    timer = DeadlineTimer(on: loop)
   }
 
   /// The handler for the channel. It keeps this object for as long as the channel lives.
@@ -63,7 +73,7 @@ final class HTTP2Exchange: HTTP2Delegate {
     if endStream || isStreamed {
       dispatch(handler, stream)
     } else {
-      cut(handler, stream, after: core.limits.requestRead)
+      limit(handler, stream, to: core.limits.requestRead, resets: true)
     }
   }
 
@@ -82,23 +92,38 @@ final class HTTP2Exchange: HTTP2Delegate {
     return fields
   }
 
-  /// Resets a stream that gets no further in time.
-  private func cut(_ handler: HTTP2Handler, _ stream: StreamID, after limit: Duration) {
-    guard let loop = handler.eventLoop else { return }
-    let exchange = NIOLoopBound(self, eventLoop: loop)
-    let bound = NIOLoopBound(handler, eventLoop: loop)
-    streams[stream]?.timeout = loop.scheduleTask(in: TimeAmount(limit)) {
-      bound.value.connection.reset(stream, .cancel)
-      exchange.value.drop(bound.value, stream)
-      bound.value.flush()
+  private func limit(_ handler: HTTP2Handler, _ stream: StreamID, to duration: Duration, resets: Bool) {
+    let deadline = loop.now + TimeAmount(duration)
+    streams[stream]?.timeout = (deadline, resets)
+    expire(handler, by: deadline)
+  }
+
+  private func expire(_ handler: HTTP2Handler, by deadline: NIODeadline) {
+    if deadline < timer.deadline ?? .distantFuture { timer.set(at: deadline) { self.expire(handler) } }
+  }
+
+  /// Ends what has taken too long.
+  private func expire(_ handler: HTTP2Handler) {
+    let now = loop.now
+    for (id, stream) in streams {
+      guard let (deadline, resets) = stream.timeout else { continue }
+      if deadline > now {
+        expire(handler, by: deadline)
+      } else if resets {
+        handler.connection.reset(id, .cancel)
+        drop(handler, id)
+      } else {
+        streams[id]?.timeout = nil
+        stream.task?.cancel()
+      }
     }
+    handler.flush()
   }
 
   /// A body that opens its stream's window as it is taken.
-  private func makeBody(_ handler: HTTP2Handler, _ stream: StreamID) -> RequestBody? {
-    guard let loop = handler.eventLoop else { return nil }
+  private func makeBody(_ handler: HTTP2Handler, _ stream: StreamID) -> RequestBody {
     let bound = NIOLoopBound(handler, eventLoop: loop)
-    return RequestBody { taken in
+    return RequestBody { [loop] taken in
       guard taken > 0 else { return }
       loop.execute {
         bound.value.connection.consume(taken, on: stream)
@@ -141,25 +166,20 @@ final class HTTP2Exchange: HTTP2Delegate {
   }
 
   private func dispatch(_ handler: HTTP2Handler, _ stream: StreamID) {
-    guard let loop = handler.eventLoop, var asked = streams[stream]?.request else { return }
-    handler.connection.unfinishedBytes -= asked.body.count
-    streams[stream]?.timeout?.cancel()
+    guard var request = streams[stream]?.request else { return }
+    handler.connection.unfinishedBytes -= request.body.count
+    streams[stream]?.timeout = nil
     streams[stream]?.request = nil
-    asked.stream = streams[stream]?.incoming
-    let request = asked
+    request.stream = streams[stream]?.incoming
     let output = StreamOutput(
-      exchange: NIOLoopBound(self, eventLoop: loop),
-      handler: NIOLoopBound(handler, eventLoop: loop), loop: loop, stream: stream)
-    let run = core.handler
-    let isHead = request.method == "HEAD"
-    let task = Task {
-      let response = await run(request)
-      await output.send(response, isHead: isHead)
+      exchange: NIOLoopBound(self, eventLoop: loop), handler: NIOLoopBound(handler, eventLoop: loop), stream: stream,
+      isHead: request.method == "HEAD", executor: core.policy.runsOnLoop(request) ? executor : nil)
+    let executor = runningHandlers == 0 ? output.executor : nil
+    runningHandlers += 1
+    streams[stream]?.task = Task(executorPreference: executor) { [run = core.handler, request] in
+      output.send(await run(request))
     }
-    streams[stream]?.task = task
-    if let limit = core.policy.timeLimit(request) {
-      streams[stream]?.timeout = loop.scheduleTask(in: TimeAmount(limit)) { task.cancel() }
-    }
+    if let duration = core.policy.timeLimit(request) { limit(handler, stream, to: duration, resets: false) }
   }
 
   private func refuse(_ handler: HTTP2Handler, _ stream: StreamID, _ status: Int, _ text: String) {
@@ -174,13 +194,13 @@ final class HTTP2Exchange: HTTP2Delegate {
 
   func http2Closed(_ handler: HTTP2Handler, error: (any Error)?) {
     for stream in Array(streams.keys) { drop(handler, stream) }
+    timer.stop()
   }
 
   private func drop(_ handler: HTTP2Handler, _ id: StreamID) {
     guard let stream = streams.removeValue(forKey: id) else { return }
     handler.connection.unfinishedBytes -= stream.request?.body.count ?? 0
     stream.task?.cancel()
-    stream.timeout?.cancel()
     stream.incoming?.abandon()
     stream.pending?.fail(
       HTTPServerError(.connectionClosed, "the client gave the request up"))
@@ -188,12 +208,27 @@ final class HTTP2Exchange: HTTP2Delegate {
 
   // MARK: Responses, on the event loop
 
-  fileprivate func finishWhole(
-    _ handler: HTTP2Handler, _ stream: StreamID, _ response: HTTPResponse, isHead: Bool
-  ) {
-    let ended = streams.removeValue(forKey: stream)
-    ended?.timeout?.cancel()
-    ended?.incoming?.abandon()
+  /// Sends a whole response, or the head of a streamed one and starts its producer.
+  fileprivate func begin(_ handler: HTTP2Handler, _ response: HTTPResponse, _ output: StreamOutput) {
+    runningHandlers -= 1
+    let stream = output.stream
+    var whole = response
+    switch response.body {
+    case .bytes: break
+    case .stream where output.isHead: whole.body = .bytes([])
+    // RFC 9113, section 8.6: HTTP/2 has no upgrade.
+    case .upgrade: whole = .text(400, "an upgrade needs HTTP/1.1")
+    case .stream(let produce):
+      guard streams[stream] != nil, handler.connection.sendHeaders(stream, head(response)) else { return }
+      streams[stream]?.timeout = nil
+      streams[stream]?.task = Task(executorPreference: output.executor) { await output.run(produce) }
+      return handler.flush()
+    }
+    finishWhole(handler, stream, whole, isHead: output.isHead)
+  }
+
+  private func finishWhole(_ handler: HTTP2Handler, _ stream: StreamID, _ response: HTTPResponse, isHead: Bool) {
+    streams.removeValue(forKey: stream)?.incoming?.abandon()
     guard case .bytes(let bytes) = response.body else { return }
     let hasBody = !isHead && !bytes.isEmpty && response.status != 204 && response.status != 304
     var response = response
@@ -203,17 +238,6 @@ final class HTTP2Exchange: HTTP2Delegate {
     handler.connection.sendHeaders(stream, head(response), endStream: !hasBody)
     if hasBody { handler.connection.sendData(stream, bytes, endStream: true) }
     handler.flush()
-  }
-
-  fileprivate func beginStream(
-    _ handler: HTTP2Handler, _ stream: StreamID, _ response: HTTPResponse
-  ) -> Bool {
-    guard streams[stream] != nil,
-      handler.connection.sendHeaders(stream, head(response))
-    else { return false }
-    streams[stream]?.timeout?.cancel()
-    handler.flush()
-    return true
   }
 
   fileprivate func writePiece(
@@ -229,7 +253,7 @@ final class HTTP2Exchange: HTTP2Delegate {
     }
     // Set before flushing, which may report the stream writable at once.
     streams[stream]?.pending = promise
-    cut(handler, stream, after: core.limits.writeStall)
+    limit(handler, stream, to: core.limits.writeStall, resets: true)
     handler.flush()
     if handler.connection.queuedBytes(on: stream) == 0, !handler.isCongested {
       http2(handler, writable: stream)
@@ -254,7 +278,6 @@ final class HTTP2Exchange: HTTP2Delegate {
   func http2(_ handler: HTTP2Handler, writable stream: StreamID) {
     guard let pending = streams[stream]?.pending else { return }
     streams[stream]?.pending = nil
-    streams[stream]?.timeout?.cancel()
     streams[stream]?.timeout = nil
     pending.succeed()
   }
@@ -288,46 +311,24 @@ final class HTTP2Exchange: HTTP2Delegate {
 private struct StreamOutput: Sendable {
   let exchange: NIOLoopBound<HTTP2Exchange>
   let handler: NIOLoopBound<HTTP2Handler>
-  let loop: any EventLoop
   let stream: StreamID
+  let isHead: Bool
+  /// Where a streamed body is produced; nil for any processor.
+  let executor: EventLoopExecutor?
 
-  func send(_ response: HTTPResponse, isHead: Bool) async {
-    switch response.body {
-    case .stream(let produce) where !isHead:
-      do {
-        let begun = try await loop.submit {
-          exchange.value.beginStream(handler.value, stream, response)
-        }.get()
-        guard begun else { return }
-        try await produce(ResponseWriter { bytes in try await write(bytes) })
-        end(isComplete: true)
-      } catch {
-        end(isComplete: false)
-      }
-    case .bytes, .stream, .upgrade:
-      var whole = response
-      switch response.body {
-      case .bytes: break
-      case .stream: whole.body = .bytes([])
-      // RFC 9113, section 8.6: HTTP/2 has no upgrade.
-      case .upgrade: whole = .text(400, "an upgrade needs HTTP/1.1")
-      }
-      let answer = whole
-      loop.execute {
-        exchange.value.finishWhole(handler.value, stream, answer, isHead: isHead)
-      }
-    }
-  }
+  private var loop: any EventLoop { exchange.eventLoop }
 
-  private func end(isComplete: Bool) {
-    loop.execute { exchange.value.endStream(handler.value, stream, isComplete: isComplete) }
+  func send(_ response: HTTPResponse) { loop.enter { exchange.value.begin(handler.value, response, self) } }
+
+  /// Runs the producer of a body whose head has left.
+  func run(_ produce: @Sendable (ResponseWriter) async throws -> Void) async {
+    let isComplete = (try? await produce(ResponseWriter { try await write($0) })) != nil
+    loop.enter { exchange.value.endStream(handler.value, stream, isComplete: isComplete) }
   }
 
   private func write(_ bytes: [UInt8]) async throws {
     let promise = loop.makePromise(of: Void.self)
-    loop.execute {
-      exchange.value.writePiece(handler.value, stream, bytes, promise: promise)
-    }
+    loop.enter { exchange.value.writePiece(handler.value, stream, bytes, promise: promise) }
     try await promise.futureResult.get()
   }
 }

@@ -1,4 +1,5 @@
 import NIOCore
+import Synchronization
 
 #if canImport(Glibc)
   import Glibc
@@ -13,9 +14,15 @@ enum HTTPDate {
     "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
   ]
 
-  static var second: Int { Int(time(nil)) }
+  private static let last = Mutex((second: 0, text: ""))
 
-  static func now() -> String { format(secondsSince1970: second) }
+  static func now() -> String {
+    let second = Int(time(nil))
+    return last.withLock { last in
+      if last.second != second { last = (second, format(secondsSince1970: second)) }
+      return last.text
+    }
+  }
 
   /// Source of the calendar arithmetic: the proleptic Gregorian calendar counted in eras of 400 years
   /// (146,097 days) that begin on 1 March, so that the leap day comes last.

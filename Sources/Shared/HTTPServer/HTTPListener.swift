@@ -22,7 +22,8 @@ import Synchronization
 /// decides between HTTP/2 and HTTP/1.1; without TLS it is HTTP/1.1. A request is collected, within
 /// bounds, and then handed to `handler` in one `Task` of its own, which is cancelled when its
 /// connection (or HTTP/2 stream) closes. The handler returns a response whose body is bytes, or is
-/// written piece by piece through a `ResponseWriter` that suspends until the piece is on its way.
+/// written piece by piece through a `ResponseWriter` that suspends while the reader is behind. Such a
+/// body gets a new task: a task keeps all the stack that it ever had, and a watch lives for hours.
 ///
 /// Stopping is orderly: cancel the task that runs `run()`. The port closes at once, idle connections
 /// close, requests in flight have `limits.drain` to finish and are then cancelled.
@@ -49,8 +50,8 @@ public final class HTTPListener: Sendable {
     /// Asked only for requests that have one, with the target as it was written.
     public var streamsBody: @Sendable (_ method: String, _ target: String) -> Bool = { _, _ in false }
     /// Whether a request's handler runs on its connection's event loop, which suits short work: while it computes, the
-    /// loop's other connections wait. Asked on HTTP/1.1 only, where a connection has one request at a time; those of
-    /// one HTTP/2 connection are spread over all processors.
+    /// loop's other connections wait. A request that finds another one of its HTTP/2 connection being handled goes
+    /// to any processor all the same.
     public var runsOnLoop: @Sendable (HTTPRequest) -> Bool = { _ in false }
     /// The answer to a request that is refused before the handler sees it: 400 or 413.
     public var refusal: @Sendable (_ status: Int, _ message: String) -> HTTPResponse = {
@@ -192,6 +193,7 @@ final class ListenerCore: Sendable {
     if let context {
       let handshake = NIOSSLServerHandler(context: context)
       try channel.pipeline.syncOperations.addHandler(handshake)
+      try channel.pipeline.syncOperations.addHandler(WriteSlicer())
       try channel.pipeline.syncOperations.addHandler(
         ProtocolChooser(core: self, tls: handshake))
     } else {
@@ -204,24 +206,14 @@ final class ListenerCore: Sendable {
 
   func installHTTP1(on channel: any Channel, facts: ConnectionFacts) throws {
     let pipeline = channel.pipeline.syncOperations
-    // As NIO's own arrangement, with a decoder that gives up its unread bytes: an upgraded connection
-    // may have sent some behind its request.
+    // A decoder that gives up its unread bytes: an upgraded connection may have sent some behind its request.
     let decoder = ByteToMessageHandler(HTTPRequestDecoder(leftOverBytesStrategy: .forwardBytes))
-    typealias Handlers = [any ChannelHandler & RemovableChannelHandler]
-    let before: Handlers = facts.isSecure ? [WriteCoalescer(), HTTPResponseEncoder()] : [HTTPResponseEncoder()]
-    let behind: Handlers = [
-      HTTPServerPipelineHandler(), NIOHTTPResponseHeadersValidator(), HTTPServerProtocolErrorHandler(),
-    ]
-    for handler in before + [decoder] + behind { try pipeline.addHandler(handler) }
-    let handler = HTTP1Handler(core: self, facts: facts, loop: channel.eventLoop) { context in
-      for handler in before + behind { context.pipeline.syncOperations.removeHandler(handler, promise: nil) }
-      context.pipeline.syncOperations.removeHandler(decoder, promise: nil)
-    }
-    try pipeline.addHandler(handler)
+    try pipeline.addHandler(decoder)
+    try pipeline.addHandler(HTTP1Handler(core: self, facts: facts, decoder: try pipeline.context(handler: decoder)))
   }
 
   func installHTTP2(on channel: any Channel, facts: ConnectionFacts) throws {
-    let exchange = HTTP2Exchange(core: self, facts: facts)
+    let exchange = HTTP2Exchange(core: self, facts: facts, loop: channel.eventLoop)
     let handler = exchange.makeHandler()
     let pipeline = channel.pipeline.syncOperations
     try pipeline.addHandler(handler)
@@ -239,11 +231,7 @@ final class ListenerCore: Sendable {
     while ContinuousClock.now < deadline {
       if state.withLock({ $0.connections.isEmpty }) { return }
       // Not `Task.sleep`: this runs in a cancelled task, where sleeping returns at once.
-      await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
-        MultiThreadedEventLoopGroup.singleton.any().scheduleTask(in: .milliseconds(20)) {
-          continuation.resume()
-        }
-      }
+      await MultiThreadedEventLoopGroup.singleton.pause(for: .milliseconds(20))
     }
     for channel in state.withLock({ Array($0.connections.values) }) { channel.close(promise: nil) }
   }

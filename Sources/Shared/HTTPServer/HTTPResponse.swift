@@ -43,8 +43,8 @@ public struct HTTPResponse: Sendable {
 
 /// The writing end of a streamed body.
 ///
-/// `write` returns when the bytes have been handed to the kernel (or to the peer's flow-control
-/// window), so a producer never runs ahead of a slow reader by more than one piece.
+/// `write` returns when the connection has room again (64 KiB, or the peer's flow-control window), so a
+/// producer never runs ahead of a slow reader by more than that and one piece.
 public struct ResponseWriter: Sendable {
   let send: @Sendable ([UInt8]) async throws -> Void
 

@@ -23,6 +23,69 @@ struct HTTPListenerTests {
     }
   }
 
+  @Test("answers pipelined requests in their order, and nonsense behind them last")
+  func pipelining() async throws {
+    try await withListener { request in
+      let path = request.target.path
+      if path == "/slow" { try? await Task.sleep(for: .milliseconds(100)) }
+      guard path == "/stream" else { return .text(200, "<\(path)>") }
+      return HTTPResponse(status: 200, body: .stream { try await $0.write(Array("<\(path)>".utf8)) })
+    } body: { port in
+      let client = try await RawClient(port: port)
+      func requests(_ paths: String...) -> String { paths.map { "GET \($0) HTTP/1.1\r\nHost: x\r\n\r\n" }.joined() }
+      try await client.send(requests("/slow", "/stream"))
+      try await Task.sleep(for: .milliseconds(20))
+      try await client.send(requests("/slow", "/last") + "\u{1} nonsense\r\n\r\n")
+      let answers = try await client.receiveToEnd().split(separator: "HTTP/1.1 ")
+      #expect(answers.map { $0.prefix(3) } == ["200", "200", "200", "200", "400"])
+      for (answer, path) in zip(answers, ["/slow", "/stream", "/slow", "/last"]) {
+        #expect(answer.contains("<\(path)>"))
+      }
+    }
+  }
+
+  @Test(
+    "frames each kind of response",
+    arguments: [
+      ("GET /bytes HTTP/1.1", "Content-Length: 2\r\nConnection: close\r\n\r\nab"),
+      ("HEAD /bytes HTTP/1.1", "Content-Length: 2\r\nConnection: close\r\n\r\n"),
+      ("GET /empty HTTP/1.1", "GMT\r\nConnection: close\r\n\r\n"),
+      ("GET /stream HTTP/1.1", "transfer-encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n"),
+      ("GET /stream HTTP/1.0", "GMT\r\nConnection: close\r\n\r\nab"),
+      ("GET /measured HTTP/1.1", "GMT\r\n\r\nab"),
+    ])
+  func framing(request: String, end: String) async throws {
+    let bytes = Array("ab".utf8)
+    try await withListener { request in
+      switch request.target.path {
+      case "/bytes": HTTPResponse(status: 200, fields: ["Content-Length": "7"], body: .bytes(bytes))
+      case "/empty": HTTPResponse(status: 204, body: .bytes(bytes))
+      case "/measured":
+        HTTPResponse(status: 200, fields: ["Content-Length": "2"], body: .stream { try await $0.write(bytes) })
+      default: HTTPResponse(status: 200, body: .stream { try await $0.write(bytes) })
+      }
+    } body: { port in
+      let client = try await RawClient(port: port)
+      try await client.send("\(request)\r\nHost: x\r\nConnection: close\r\n\r\n")
+      let answer = try await client.receiveToEnd()
+      #expect(answer.hasSuffix(end), "\(answer)")
+      #expect(!answer.contains("Content-Length: 7"))
+    }
+  }
+
+  @Test(
+    "sends nothing of a response whose field would end early",
+    arguments: [("Location", "/a\r\nSet-Cookie: b"), ("Location", "/a\nb"), ("A: b", "c"), ("", "c")])
+  func malformedField(name: String, value: String) async throws {
+    try await withListener { _ in
+      HTTPResponse(status: 302, fields: [name: value])
+    } body: { port in
+      let client = try await RawClient(port: port)
+      try await client.send("GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+      #expect(try await client.receiveToEnd() == "")
+    }
+  }
+
   @Test("refuses a body over its limit, by its length or as it comes, and closes")
   func bodyLimit() async throws {
     var limits = HTTPLimits()
@@ -126,8 +189,7 @@ struct HTTPListenerTests {
     try await withListener { _ in
       .text(200, "never")
     } body: { port in
-      for request in ["\u{16}\u{3}\u{1} nonsense\r\n\r\n", "GET /../x HTTP/1.1\r\nHost: x\r\n\r\n"]
-      {
+      for request in ["\u{16}\u{3}\u{1} nonsense\r\n\r\n", "GET /../x HTTP/1.1\r\nHost: x\r\n\r\n"] {
         let client = try await RawClient(port: port)
         try await client.send(request)
         #expect(try await client.receiveToEnd().hasPrefix("HTTP/1.1 400"))
