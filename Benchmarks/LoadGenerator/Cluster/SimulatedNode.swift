@@ -91,7 +91,8 @@ final class SimulatedNode: Sendable {
   func renew(every interval: Duration, counting renewals: RenewalCounter) async {
     var pause = interval * Double.random(in: 0...1)
     while (try? await Task.sleep(for: pause)) != nil {
-      pause = interval
+      // As much jitter as a node has.
+      pause = interval * Double.random(in: 0.98...1.02)
       let renewed = try? await client.patch(
         .leases, namespace: "kube-node-lease", name: name, .merge,
         ["spec": ["renewTime": Value(Timestamp.now.microDescription)]])

@@ -140,8 +140,8 @@ final class MemoryStore: ObjectStore {
 
   func grantLease(seconds: Int64) async throws(StoreError) -> LeaseID { LeaseID(seconds) }
 
-  func watch(
-    _ range: StoreRange, from revision: Revision, deliver: (StoreUpdate) async throws -> Void
+  nonisolated(nonsending) func watch(
+    _ range: StoreRange, from revision: Revision, deliver: nonisolated(nonsending) (StoreUpdate) async throws -> Void
   ) async throws {
     let (stream, continuation) = AsyncStream.makeStream(of: [StoreChange].self)
     let (id, compacted) = state.withLock { state in

@@ -13,6 +13,7 @@ import Synchronization
 final class ServerFixture: Sendable {
   let port: Int
   let directory: TemporaryDirectory
+  let cache: WatchCache
   private let running: Task<Void, any Error>
 
   /// - Parameter isTimeless: whether the clock stands still and identifiers count up.
@@ -42,6 +43,7 @@ final class ServerFixture: Sendable {
     logger.logLevel = .critical
     let server = try KubeAPIServer(
       configuration, store: store, environment: environment, logger: logger)
+    cache = server.cache
     port = try await server.bind()
     running = Task { try await server.runBound() }
     for _ in 0..<400 {

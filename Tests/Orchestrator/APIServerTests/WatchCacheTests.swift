@@ -40,6 +40,19 @@ struct WatchCacheTests {
     #expect(await cache.wait(for: try await store.currentRevision(), atMost: .seconds(5)))
   }
 
+  @Test("keeps a resource's last change current for who follows it")
+  func lastChange() async throws {
+    try await withCache { cache in
+      let (pods, leases) = (cache.followChanges(below: prefix), cache.followChanges(below: "/registry/leases/"))
+      let before = leases.revision
+      try await write(cache, "a")
+      #expect(pods.revision == cache.revision)
+      #expect(pods.revision == cache.lastChange(below: prefix))
+      #expect(leases.revision == before)
+      #expect(before < pods.revision)
+    }
+  }
+
   private func take(_ watcher: Watcher, _ count: Int) async -> [String] {
     var texts: [String] = []
     while texts.count < count, let notices = await watcher.next() {

@@ -36,8 +36,8 @@ public struct UserInfo: Sendable, Equatable {
 /// neither memory dumps nor timing tell them.
 final class Authenticator: Sendable {
   enum Limits {
-    /// Certificates whose subject is remembered.
-    static let rememberedCertificates = 4_096
+    /// Certificates whose subject is remembered: each of 5,000 nodes has its own, and more while they are renewed.
+    static let rememberedCertificates = 16_384
   }
 
   /// Finds the user of a token that isn't in a list: a service account's.

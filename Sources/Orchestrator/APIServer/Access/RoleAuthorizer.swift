@@ -66,8 +66,12 @@ final class RoleAuthorizer: Authorizer {
   private let cache: WatchCache
   private let components = ComponentAuthorizer()
   private let compiled = Mutex(Compiled())
+  private let changes: [WatchCache.LastChange]
 
-  init(cache: WatchCache) { self.cache = cache }
+  init(cache: WatchCache) {
+    self.cache = cache
+    changes = Place.allCases.map { cache.followChanges(below: $0.rawValue) }
+  }
 
   // MARK: Judging
 
@@ -155,7 +159,7 @@ final class RoleAuthorizer: Authorizer {
   // MARK: Compiling
 
   private func grants(of user: UserInfo) -> [Grant] {
-    let version = Place.allCases.map { cache.lastChange(below: $0.rawValue) }
+    let version = changes.map(\.revision)
     return compiled.withLock { compiled in
       if compiled.version != version { compiled = compile(version, reusing: compiled.readings) }
       return (["User:\(user.name)"] + user.groups.map { "Group:\($0)" })

@@ -78,7 +78,7 @@ struct Admission: Sendable {
 
   /// An update of a pod keeps what admission gave it, where the client sends the pod as it once created it.
   func mutateUpdate(_ pod: inout Value, from old: Value, of resource: ResourceDefinition) {
-    guard resource.plural == "pods", resource.kind.group.isEmpty else { return }
+    guard resource.isPod else { return }
     if pod["spec"]["tolerations"] != old["spec"]["tolerations"] { addTolerations(&pod) }
     for key in ["priority", "preemptionPolicy"] { pod["spec"].setDefault(key, to: old["spec"][key]) }
   }

@@ -36,15 +36,17 @@ final class Aggregation: Sendable {
     var expiry: ContinuousClock.Instant
   }
   let published = Mutex<Published?>(nil)
+  private let change: WatchCache.LastChange
 
   init(cache: WatchCache, connections: ExtensionConnections) {
     self.cache = cache
     self.connections = connections
+    change = cache.followChanges(below: Self.prefix)
   }
 
   /// Who serves what this server doesn't.
   var extensions: [GroupVersion: ExtensionAddress] {
-    let version = cache.lastChange(below: Self.prefix)
+    let version = change.revision
     return known.withLock { known in
       if known.version == version { return known.extensions }
       var extensions: [GroupVersion: ExtensionAddress] = [:]

@@ -49,7 +49,7 @@ struct Answers: Sendable {
     if let form = protobufForm(of: resource) {
       return bytes(form.body(object.message(in: form, servedBy: resource.storage)), status: status)
     }
-    return value(resource.storage.served(object.value), of: resource, status: status)
+    return value(resource.storage.served(object.value), printedBy: resource.printer, status: status)
   }
 
   /// An object that was just written. A conversion webhook may have to bring it into the request's version first.
@@ -60,10 +60,8 @@ struct Answers: Sendable {
   }
 
   /// One object in its served form.
-  func value(
-    _ value: Value, of resource: ResourceDefinition, status: Int = 200
-  ) -> HTTPResponse {
-    encode(convert(value, of: resource, hasColumns: true), status: status)
+  func value(_ value: Value, printedBy printer: TablePrinter, status: Int = 200) -> HTTPResponse {
+    encode(convert(value, printer, hasColumns: true), status: status)
   }
 
   /// Something that has one form only: Scale, Status.
@@ -103,7 +101,7 @@ struct Answers: Sendable {
     case .object:
       return encode(
         [
-          "kind": Value(resource.listKind), "apiVersion": Value(resource.kind.apiVersion),
+          "kind": Value(resource.listKind), "apiVersion": Value(resource.apiVersion),
           "metadata": metadata, "items": .array(values),
         ], status: 200)
     case .partialMetadata:
@@ -137,7 +135,7 @@ struct Answers: Sendable {
   /// A list's JSON up to its first item.
   static func listBeginning(of resource: ResourceDefinition, metadata: Value) -> [UInt8] {
     let head: Value = [
-      "kind": Value(resource.listKind), "apiVersion": Value(resource.kind.apiVersion), "metadata": metadata,
+      "kind": Value(resource.listKind), "apiVersion": Value(resource.apiVersion), "metadata": metadata,
     ]
     return head.json.dropLast() + ",\"items\":[".utf8
   }
@@ -147,17 +145,15 @@ struct Answers: Sendable {
     _ object: StoredObject, of resource: ResourceDefinition, hasColumns: Bool, to bytes: inout [UInt8]
   ) {
     if format.form == .object, resource.storage.isIdentity { return object.packed.append(to: &bytes) }
-    bytes += convert(resource.storage.served(object.value), of: resource, hasColumns: hasColumns).json
+    bytes += convert(resource.storage.served(object.value), resource.printer, hasColumns: hasColumns).json
   }
 
-  private func convert(
-    _ value: Value, of resource: ResourceDefinition, hasColumns: Bool
-  ) -> Value {
+  private func convert(_ value: Value, _ printer: TablePrinter, hasColumns: Bool) -> Value {
     switch format.form {
     case .object: return value
     case .partialMetadata: return value.partialMetadata
     case .table(let version):
-      var table = resource.printer.table(
+      var table = printer.table(
         [value], listMetadata: ["resourceVersion": value["metadata"]["resourceVersion"]],
         include: include, now: now(), hasColumns: hasColumns)
       table["apiVersion"] = Value("meta.k8s.io/\(version)")

@@ -76,12 +76,9 @@ struct BindingHandler: Sendable {
     guard let pods = reader.scheme().resource(call.resource.groupVersion, "pods") else {
       throw .unknownPath
     }
-    var pod = call
-    pod.resource = pods
-    pod.info.resource = pods.plural
-    pod.info.name = name
-    pod.info.subresource = "binding"
-    return try await bind(pod)
+    var info = call.info
+    (info.resource, info.name, info.subresource) = (pods.plural, name, "binding")
+    return try await bind(call.redirected(to: info, of: pods))
   }
 
   private static func setCondition(

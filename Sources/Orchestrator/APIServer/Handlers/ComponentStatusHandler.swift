@@ -27,7 +27,7 @@ struct ComponentStatusHandler: Sendable {
     else {
       throw call.notFound
     }
-    return answers.value(status, of: call.resource)
+    return answers.value(status, printedBy: call.resource.printer)
   }
 
   private func status(of component: String, trouble: String?) -> Value {

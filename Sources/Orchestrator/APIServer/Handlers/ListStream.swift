@@ -39,12 +39,10 @@ struct ListStream: Sendable {
   }
 
   var response: HTTPResponse {
-    var fields: HTTPFields = ["Content-Type": contentType]
-    if isCompressed {
-      fields.append("Content-Encoding", "gzip")
-      fields.append("Vary", "Accept-Encoding")
-    }
-    return HTTPResponse(status: 200, fields: fields, body: .stream { try await write(to: $0) })
+    var response = HTTPResponse(
+      status: 200, fields: ["Content-Type": contentType], body: .stream { try await write(to: $0) })
+    if isCompressed { AnswerEncoding.markAsGzip(&response.fields) }
+    return response
   }
 
   private func write(to writer: ResponseWriter) async throws {

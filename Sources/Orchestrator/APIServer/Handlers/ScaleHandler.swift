@@ -17,9 +17,7 @@ struct ScaleHandler: Sendable {
   func get(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
     let answers = try Answers(call.request, now: environment.now)
     guard let object = try await reader.current(call) else { throw call.notFound }
-    var resource = call.resource
-    resource.printer = .scale
-    return answers.value(scale(of: object, call.resource), of: resource)
+    return answers.value(scale(of: object, call.resource), printedBy: .scale)
   }
 
   /// Sets the number of replicas, by PUT of a Scale or by a patch of one.

@@ -58,20 +58,12 @@ struct WatchHandler: Sendable {
         try await writer.write(events.failure(error))
       }
     }
+    let duration = options.timeout ?? Self.defaultDuration()
+    let stream = WatchStream(watcher, of: reader, events: events, options, duration: duration)
     // Once the watcher is there: an object that becomes undecryptable later ends it.
-    do throws(StatusError) {
-      try reader.cache.checkDecrypted(
-        prefix: prefix, namespace: namespace, name: options.fields.exactValue(of: "metadata.name"))
-    } catch {
-      reader.cache.stop(watcher, prefix: prefix)
-      throw error
-    }
-    let stream = WatchStream(
-      cache: reader.cache, converter: reader.converter, watcher: watcher, prefix: prefix, events: events,
-      sendsInitialEventsEnd: options.sendsInitialEvents == true,
-      allowsBookmarks: options.allowsBookmarks,
-      duration: options.timeout ?? Self.defaultDuration())
-    return events.response(lasting: stream.duration) { writer in try await stream.run(writer) }
+    try reader.cache.checkDecrypted(
+      prefix: prefix, namespace: namespace, name: options.fields.exactValue(of: "metadata.name"))
+    return events.response(lasting: duration) { writer in try await stream.run(writer) }
   }
 
   private static func defaultDuration() -> Duration {

@@ -1,36 +1,52 @@
+import EventLoops
 import HTTPServer
 import KubeAPI
+import NIOCore
+import NIOPosix
 import Primitives
 
 /// One client's watch, from the queue to the response.
-struct WatchStream: Sendable {
+final class WatchStream: Sendable {
   enum Limits {
     /// How long a busy watch gathers events for one write. A quiet watch sends its event at once. The time doubles
     /// while each pause gathers several events.
     static let gathering: ClosedRange<Duration> = .milliseconds(4) ... .milliseconds(16)
     /// How often a watch that allows it gets a bookmark.
     static let bookmarkInterval: Duration = .seconds(60)
+    /// The last bookmark comes this long before the end, so that the next watch begins there.
+    static let lastBookmark: Duration = .seconds(2)
     /// How long a watch waits for the revision that it begins behind. Then its client is told to list again: the
     /// store may have been replaced by an older copy, and the client would miss all up to that revision.
     static let futureWait: Duration = .seconds(15)
   }
 
-  let cache: WatchCache
-  let converter: ObjectConverter
-  let watcher: Watcher
-  let prefix: String
-  let events: WatchEvents
-  let sendsInitialEventsEnd: Bool
-  let allowsBookmarks: Bool
-  let duration: Duration
+  private let cache: WatchCache
+  private let converter: ObjectConverter
+  private let watcher: Watcher
+  private let prefix: String
+  private let events: WatchEvents
+  private let sendsInitialEventsEnd: Bool
+  private let allowsBookmarks: Bool
+  private let duration: Duration
+
+  init(_ watcher: Watcher, of reader: ObjectReader, events: WatchEvents, _ options: ListOptions, duration: Duration) {
+    (cache, converter, prefix) = (reader.cache, reader.converter, events.resource.storageKeyPrefix())
+    (sendsInitialEventsEnd, allowsBookmarks) = (options.sendsInitialEvents == true, options.allowsBookmarks)
+    self.watcher = watcher
+    self.events = events
+    self.duration = duration
+  }
+
+  /// `run` is never called where the client has left before the response began.
+  deinit { cache.stop(watcher, prefix: prefix) }
 
   func run(_ writer: ResponseWriter) async throws {
-    let timers = startTimers()
+    let loop = MultiThreadedEventLoopGroup.singleton.any()
+    keepTime(until: .now + duration, on: loop, sendsBookmark: duration <= Limits.lastBookmark)
     let patience = cache.revision < watcher.start ? Task { await giveUpWaiting() } : nil
     defer {
-      timers.cancel()
       patience?.cancel()
-      cache.stop(watcher, prefix: prefix)
+      watcher.end()
     }
     var isFirst = true
     var gathering = Limits.gathering.lowerBound
@@ -52,7 +68,7 @@ struct WatchStream: Sendable {
       try await writer.write(bytes)
       // A busy watch is written to in batches: each piece costs both sides a wake-up.
       let isBusy = ContinuousClock.now - written < Limits.gathering.lowerBound
-      if isBusy { try await Task.sleep(for: gathering) }
+      if isBusy { await loop.pause(for: gathering) }
       gathering =
         isBusy && notices.count > 1 ? min(gathering * 2, Limits.gathering.upperBound) : Limits.gathering.lowerBound
       // Counted from the end of the pause: what has come in it doesn't follow a quiet time.
@@ -104,23 +120,16 @@ struct WatchStream: Sendable {
   }
 
   /// Sends bookmarks from time to time, and ends the watch when its time is over.
-  private func startTimers() -> Task<Void, Never> {
-    Task {
-      let end = ContinuousClock.now + duration
-      while true {
-        let left = end - ContinuousClock.now
-        // The last bookmark comes shortly before the end, so that the next watch begins there.
-        let lead: Duration = .seconds(2)
-        let pause = min(Limits.bookmarkInterval, max(left - lead, .zero))
-        if left <= lead {
-          if allowsBookmarks { cache.bookmark(watcher) }
-          try? await Task.sleep(for: max(left, .zero))
-          watcher.end()
-          return
-        }
-        do { try await Task.sleep(for: pause) } catch { return }
-        if allowsBookmarks, end - ContinuousClock.now > lead { cache.bookmark(watcher) }
-      }
+  ///
+  /// The timer is never cancelled: that would search the timers of all connections.
+  private func keepTime(until end: ContinuousClock.Instant, on loop: any EventLoop, sendsBookmark: Bool) {
+    let left = end - .now
+    if sendsBookmark, allowsBookmarks { cache.bookmark(watcher) }
+    if left <= .zero { return watcher.end() }
+    let isLast = left <= Limits.lastBookmark
+    let pause = isLast ? left : min(Limits.bookmarkInterval, left - Limits.lastBookmark)
+    loop.scheduleTask(in: TimeAmount(pause)) { [weak self] in
+      self?.keepTime(until: end, on: loop, sendsBookmark: !isLast)
     }
   }
 }

@@ -3,12 +3,19 @@ import KubeAPI
 import Primitives
 
 /// The verbs create, update and patch. They decode the request and hand an object to the `WritePipeline`.
-struct WriteHandler: Sendable {
+final class WriteHandler: Sendable {
   let reader: ObjectReader
   let pipeline: WritePipeline
   let authorizer: NodeAuthorizer
   let environment: ServerEnvironment
   let pods = RecentTemplates<SentPod, RequestBody>()
+
+  init(reader: ObjectReader, pipeline: WritePipeline, authorizer: NodeAuthorizer, environment: ServerEnvironment) {
+    self.reader = reader
+    self.pipeline = pipeline
+    self.authorizer = authorizer
+    self.environment = environment
+  }
 
   struct SentPod: Equatable {
     let contentType: [String]
@@ -35,9 +42,7 @@ struct WriteHandler: Sendable {
   }
 
   private func bodyToCreate(_ call: ResourceCall) throws(StatusError) -> RequestBody {
-    guard call.resource.kind.kind == "Pod", call.resource.kind.group.isEmpty else {
-      return try RequestBody(call.request, of: call.resource)
-    }
+    guard call.resource.isPod else { return try RequestBody(call.request, of: call.resource) }
     let sent = SentPod(
       contentType: call.request.fields.values(of: "Content-Type"), query: call.request.target.rawQuery,
       bytes: call.request.body)

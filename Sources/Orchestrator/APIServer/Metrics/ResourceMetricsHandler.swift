@@ -38,7 +38,7 @@ struct ResourceMetricsHandler: Sendable {
         GroupResource(group: call.resource.kind.group, resource: call.resource.plural),
         name: isOfNodes ? call.info.name : "\(call.namespace)/\(call.info.name)")
     }
-    return answers.value(only, of: call.resource)
+    return answers.value(only, printedBy: call.resource.printer)
   }
 
   /// The objects that have metrics.

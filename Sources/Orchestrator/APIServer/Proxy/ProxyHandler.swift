@@ -22,12 +22,13 @@ struct ProxyHandler: Sendable {
     guard let target = ProxyTarget(call.info.name) else {
       throw .badRequest("invalid \(call.resource.singular) request \(quoted(call.info.name))")
     }
-    var named = call
-    named.info.name = target.name
+    var info = call.info
+    info.name = target.name
+    let named = call.redirected(to: info, of: call.resource)
     guard let object = try await reader.current(named) else { throw named.notFound }
     try await dynamicAdmission.admitConnect(call)
     let address =
-      call.resource.plural == "pods"
+      call.resource.isPod
       ? try target.address(ofPod: object.value) : try podAddress(of: object, target)
     let exchange = ProxyExchange(
       call.request, to: address, behind: call.request.target.segments.count - call.info.rest.count)

@@ -55,11 +55,7 @@ final class StoreWriter: Sendable {
     }
     func stored(_ revision: Revision) throws(StatusError) -> Outcome {
       // The watch may have been faster than the answer.
-      if !options.isDryRun, let object = cache.get(key: key, prefix: resource.storageKeyPrefix()),
-        object.revision == revision
-      {
-        return .done(object)
-      }
+      if !options.isDryRun, let object = cache.told(of: key, at: revision) { return .done(object) }
       let object = try self.object(
         written: form, as: bytes, key: key, at: revision, of: resource, packer: options.isDryRun ? nil : cache.packer)
       if !options.isDryRun {

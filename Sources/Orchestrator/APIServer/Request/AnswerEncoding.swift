@@ -29,10 +29,14 @@ enum AnswerEncoding {
     guard request.method == "GET", isLarge, takesGzip(request.fields),
       !response.fields.contains("Content-Encoding"), let compressed = await Gzip.compress(bytes)
     else { return response }
-    response.fields["Content-Encoding"] = "gzip"
-    response.fields.append("Vary", "Accept-Encoding")
+    markAsGzip(&response.fields)
     response.body = .bytes(compressed)
     return response
+  }
+
+  static func markAsGzip(_ fields: inout HTTPFields) {
+    fields["Content-Encoding"] = "gzip"
+    fields.append("Vary", "Accept-Encoding")
   }
 
   /// Whether a client wants to see lines: it says so, or is one with which people look.

@@ -24,7 +24,7 @@ struct RequestInfo: Sendable, Equatable {
   /// The one name that a list or a watch is about, by its field selector. Who may read an object of a certain name may
   /// watch it by that.
   var selectedName = ""
-  /// The one node whose ResourceSlices a request is about, by its field selector.
+  /// The one node whose pods or ResourceSlices a request is about, by its field selector.
   var selectedNode = ""
   var subresource = ""
   /// What follows the subresource: `proxy/some/path`.
@@ -69,6 +69,7 @@ struct RequestInfo: Sendable, Equatable {
         verb = target.isTrue("watch") ? "watch" : "list"
         if let text = target.value(of: "fieldSelector"), let selector = try? FieldSelector(text) {
           selectedName = selector.exactValue(of: "metadata.name") ?? ""
+          selectedNode = selector.exactValue(of: "spec.nodeName") ?? ""
         }
       } else {
         verb = "get"
@@ -80,7 +81,7 @@ struct RequestInfo: Sendable, Equatable {
     // HTTP/2 lets any method through, `LIST` as well: the verbs are ours to give.
     default: verb = ""
     }
-    if resource == "resourceslices", let text = target.value(of: "fieldSelector") {
+    if verb == "deletecollection", let text = target.value(of: "fieldSelector") {
       selectedNode = (try? FieldSelector(text))?.exactValue(of: "spec.nodeName") ?? ""
     }
   }

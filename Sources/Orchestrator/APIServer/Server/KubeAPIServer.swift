@@ -127,7 +127,7 @@ public final class KubeAPIServer: Sendable {
   private let store: EncryptedStore
   private let encryptionFile: EncryptionFile
   private let auditLog: AuditLog?
-  private let cache: WatchCache
+  let cache: WatchCache
   private let registry: Registry
   private let serviceRange: AddressRange
   private let environment: ServerEnvironment
@@ -232,7 +232,7 @@ public final class KubeAPIServer: Sendable {
       cache: cache,
       requestTimeout: configuration.requestTimeout,
       flows: configuration.usesPriorityAndFairness ? flows : nil, maxInFlight: MaxInFlightLimiter(inFlight),
-      auditLog: auditLog,
+      heartbeats: HeartbeatBatcher(storeLoop: storeLoop), auditLog: auditLog,
       addMetrics: { [auditLog, cache, flows] page in
         flows.addMetrics(to: &page)
         accountTokens.addMetrics(to: &page)

@@ -49,9 +49,9 @@ final class RequestMetrics: Sendable {
 
     /// Streams, whose duration says nothing about the server.
     var isLongRunning: Bool {
-      verb == "WATCH" || ["log", "exec", "attach", "portforward", "proxy"].contains(subresource)
+      verb == "WATCH" || !subresource.isEmpty && RequestRouter.streams.contains(subresource)
     }
-    var isMutating: Bool { !["GET", "HEAD", "LIST", "WATCH"].contains(verb) }
+    var isMutating: Bool { verb != "GET" && verb != "HEAD" && verb != "LIST" && verb != "WATCH" }
   }
 
   struct Histogram {
@@ -65,30 +65,43 @@ final class RequestMetrics: Sendable {
     }
   }
 
+  private struct Series {
+    var totalsByCode: [Int: Int] = [:]
+    /// Stays empty for streams.
+    var durations = Histogram()
+
+    mutating func count(code: Int, seconds: Double?) {
+      totalsByCode[code, default: 0] += 1
+      if let seconds { durations.add(seconds) }
+    }
+  }
+
   private struct State {
-    var totals: [Key: [Int: Int]] = [:]
-    var durations: [Key: Histogram] = [:]
+    var series: [Key: Series] = [:]
     var longRunning: [Key: Int] = [:]
-    var inFlight = [false: 0, true: 0]
+    var inFlight = (mutating: 0, readOnly: 0)
+
+    mutating func addInFlight(_ count: Int, _ key: Key) {
+      if key.isMutating { inFlight.mutating += count } else { inFlight.readOnly += count }
+    }
   }
   private let state = Mutex(State())
 
   // MARK: Counting
 
   func begin(_ key: Key) {
-    if !key.isLongRunning { state.withLock { $0.inFlight[key.isMutating, default: 0] += 1 } }
+    if !key.isLongRunning { state.withLock { $0.addInFlight(1, key) } }
   }
 
   func end(_ key: Key, code: Int, after duration: Duration) {
     state.withLock { state in
       var series = key
-      if state.totals[key] == nil, state.totals.count >= Limits.series {
+      if state.series.count >= Limits.series, state.series[key] == nil {
         (series.group, series.version, series.resource, series.subresource) = ("", "", "other", "")
       }
-      state.totals[series, default: [:]][code, default: 0] += 1
-      if key.isLongRunning { return }
-      state.inFlight[key.isMutating, default: 0] -= 1
-      state.durations[series, default: Histogram()].add(duration / .seconds(1))
+      let seconds = key.isLongRunning ? nil : duration / .seconds(1)
+      state.series[series, default: Series()].count(code: code, seconds: seconds)
+      if seconds != nil { state.addInFlight(-1, key) }
     }
   }
 
@@ -107,21 +120,22 @@ final class RequestMetrics: Sendable {
     let state = state.withLock { $0 }
     var page = PrometheusText()
     page.family("apiserver_request_total", "counter", "Requests by verb, resource and code.")
-    for (key, codes) in state.totals.sorted(by: { $0.key.labels < $1.key.labels }) {
-      for (code, count) in codes.sorted(by: { $0.key < $1.key }) {
+    let all = state.series.sorted { $0.key.labels < $1.key.labels }
+    for (key, series) in all {
+      for (code, count) in series.totalsByCode.sorted(by: { $0.key < $1.key }) {
         page.sample("apiserver_request_total", "\(key.labels),code=\"\(code)\"", "\(count)")
       }
     }
     let duration = "apiserver_request_duration_seconds"
     page.family(duration, "histogram", "How long requests took, streams apart.")
-    for (key, histogram) in state.durations.sorted(by: { $0.key.labels < $1.key.labels }) {
+    for (key, series) in all where series.durations.counts.contains(where: { $0 > 0 }) {
       page.histogram(
-        duration, key.labels, bounds: Self.bounds, counts: histogram.counts, sum: histogram.sum)
+        duration, key.labels, bounds: Self.bounds, counts: series.durations.counts, sum: series.durations.sum)
     }
     let inFlight = "apiserver_current_inflight_requests"
     page.family(inFlight, "gauge", "Requests under way.")
-    page.sample(inFlight, "request_kind=\"mutating\"", "\(state.inFlight[true] ?? 0)")
-    page.sample(inFlight, "request_kind=\"readOnly\"", "\(state.inFlight[false] ?? 0)")
+    page.sample(inFlight, "request_kind=\"mutating\"", "\(state.inFlight.mutating)")
+    page.sample(inFlight, "request_kind=\"readOnly\"", "\(state.inFlight.readOnly)")
     page.family("apiserver_longrunning_requests", "gauge", "Watches and other streams.")
     for (key, count) in state.longRunning.sorted(by: { $0.key.labels < $1.key.labels }) {
       page.sample("apiserver_longrunning_requests", key.labels, "\(count)")

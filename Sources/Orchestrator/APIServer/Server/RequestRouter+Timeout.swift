@@ -1,3 +1,4 @@
+import Glibc
 import HTTPServer
 import KubeAPI
 import Primitives
@@ -6,7 +7,7 @@ import Primitives
 /// Source: Kubernetes, kube-apiserver's `--request-timeout`; API conventions, "Timeouts".
 extension RequestRouter {
   /// Subresources whose answers last as long as their clients want.
-  private static let streams: Set<String> = ["log", "exec", "attach", "portforward", "proxy"]
+  static let streams = ["log", "exec", "attach", "portforward", "proxy"]
 
   /// Nil for streams. A watch is none here: its answer begins at once, and the limit ends with that.
   func timeLimit(of request: HTTPRequest) -> Duration? {
@@ -23,16 +24,23 @@ extension RequestRouter {
 
   /// What goes to pods, Services and nodes may be of any size, and goes on as it comes.
   static func streamsBody(_ method: String, _ target: String) -> Bool {
-    guard target.contains("/proxy"), let target = RequestTarget(target) else { return false }
+    // `String.contains` would take a twentieth of a small write's time.
+    guard strstr(target, "/proxy") != nil, let target = RequestTarget(target) else { return false }
     let info = RequestInfo(method: method, target: target)
     return info.group.isEmpty && info.subresource == "proxy" && ["nodes", "pods", "services"].contains(info.resource)
   }
 
-  /// Whether a request takes little time at once: a write, or a watch that doesn't begin with all that there is.
+  /// Whether a request takes little time at once: a write, a read of one object or of one node's pods, or a watch
+  /// that doesn't begin with all that there is.
   static func isShort(_ request: HTTPRequest) -> Bool {
     if request.method != "GET" { return true }
-    guard request.target.isTrue("watch") else { return false }
-    return !["", "0"].contains(request.target.value(of: "resourceVersion") ?? "")
+    let target = request.target
+    if target.isTrue("watch"), !["", "0"].contains(target.value(of: "resourceVersion") ?? "") { return true }
+    let info = RequestInfo(method: request.method, target: target)
+    if info.verb == "get" { return info.isResource && info.subresource.isEmpty }
+    // The cache has an index for these. A list of an exact revision may have to read all pods from the store.
+    return info.resource == "pods" && !info.selectedNode.isEmpty && target.value(of: "resourceVersion") == "0"
+      && target.value(of: "continue") == nil
   }
 
   /// - Throws: 400 for a time-out that is no duration. Negative ones count as none.

@@ -26,6 +26,7 @@ final class RequestRouter: Sendable {
   private let addMetrics: @Sendable (inout PrometheusText) -> Void
   private let logger: Logger
   private let metrics = RequestMetrics()
+  private let heartbeats: HeartbeatBatcher
   /// Nil where priority and fairness is off: then `maxInFlight` lets requests in.
   private let flows: FlowController?
   private let maxInFlight: MaxInFlightLimiter
@@ -35,7 +36,7 @@ final class RequestRouter: Sendable {
     authenticator: Authenticator, authorizer: any Authorizer, nodeAuthorizer: NodeAuthorizer,
     resources: ResourceRouter, documents: APIDocuments, aggregation: Aggregation, health: HealthChecks,
     page: PageEndpoints, cache: WatchCache, requestTimeout: Duration, flows: FlowController?,
-    maxInFlight: MaxInFlightLimiter, auditLog: AuditLog?,
+    maxInFlight: MaxInFlightLimiter, heartbeats: HeartbeatBatcher, auditLog: AuditLog?,
     addMetrics: @escaping @Sendable (inout PrometheusText) -> Void, logger: Logger
   ) {
     self.auditLog = auditLog
@@ -52,6 +53,7 @@ final class RequestRouter: Sendable {
     self.requestTimeout = requestTimeout
     self.flows = flows
     self.maxInFlight = maxInFlight
+    self.heartbeats = heartbeats
     self.logger = logger
   }
 
@@ -65,12 +67,11 @@ final class RequestRouter: Sendable {
     metrics.begin(key)
     let warnings = Warnings()
     let audit = auditLog.map { RequestAudit(request, info, target: target, log: $0) }
-    var response: HTTPResponse
-    if let audit {
-      response = await RequestAudit.$current.withValue(audit) { await answer(request, info, key, warnings, audit) }
-    } else {
-      response = await answer(request, info, key, warnings, nil)
+    func audited() async -> HTTPResponse {
+      guard let audit else { return await answer(request, info, key, warnings, nil) }
+      return await RequestAudit.$current.withValue(audit) { await answer(request, info, key, warnings, audit) }
     }
+    var response = HeartbeatBatcher.isHeartbeat(info) ? await heartbeats.handle(audited) : await audited()
     response = response.warning(warnings.all)
     if Task.isCancelled, response.status >= 400 {
       // By its time limit: where the client has gone, nobody hears this.

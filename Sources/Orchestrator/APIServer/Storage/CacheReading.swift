@@ -7,11 +7,13 @@ import Synchronization
 final class CacheReading<Content: Sendable>: Sendable {
   private struct Known {
     let versions: [Revision]
-    let content: Content
+    /// Nil where the first kind has no objects.
+    let content: Content?
   }
 
   private let cache: WatchCache
   private let prefixes: [String]
+  private let changes: [WatchCache.LastChange]
   private let read: @Sendable ([[Value]]) -> Content
   private let known = Mutex<Known?>(nil)
 
@@ -24,6 +26,7 @@ final class CacheReading<Content: Sendable>: Sendable {
     self.cache = cache
     self.prefixes = prefixes
     self.read = read
+    changes = prefixes.map(cache.followChanges)
   }
 
   private func objects(_ prefix: String) -> [Value] {
@@ -32,11 +35,10 @@ final class CacheReading<Content: Sendable>: Sendable {
 
   /// What they say, as far as the cache knows; nil where there are none.
   var current: Content? {
-    if cache.list(prefix: prefixes[0], namespace: nil).objects.isEmpty { return nil }
-    let versions = prefixes.map(cache.lastChange)
-    return known.withLock { known in
-      if let known, known.versions == versions { return known.content }
-      let content = read(prefixes.map(objects))
+    known.withLock { known in
+      if let known, zip(known.versions, changes).allSatisfy({ $0 == $1.revision }) { return known.content }
+      let versions = changes.map(\.revision)
+      let content = cache.list(prefix: prefixes[0], namespace: nil).objects.isEmpty ? nil : read(prefixes.map(objects))
       known = Known(versions: versions, content: content)
       return content
     }
@@ -46,8 +48,7 @@ final class CacheReading<Content: Sendable>: Sendable {
   ///
   /// - Throws: 503 while the server starts and doesn't know: nothing slips through.
   func settled() async throws(StatusError) -> Content? {
-    let (objects, revision) = cache.list(prefix: prefixes[0], namespace: nil)
-    if objects.isEmpty, revision > .zero { return nil }
+    if changes[0].revision > .zero, current == nil { return nil }
     guard await cache.wait(for: .zero, atMost: WatchCache.Limits.revisionWait) else {
       throw .serviceUnavailable("the server is starting")
     }

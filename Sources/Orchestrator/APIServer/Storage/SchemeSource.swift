@@ -8,7 +8,7 @@ import Synchronization
 /// comparison.
 final class SchemeSource: Sendable {
   private struct State {
-    var cache: WatchCache?
+    var source: (cache: WatchCache, change: WatchCache.LastChange)?
     /// The definitions' last change that the scheme knows.
     var version = Revision.zero
     var scheme = Scheme.builtIn
@@ -26,12 +26,15 @@ final class SchemeSource: Sendable {
   private let state = Mutex(State())
 
   /// Begins to follow a cache, which needs the scheme itself.
-  func follow(_ cache: WatchCache) { state.withLock { $0.cache = cache } }
+  func follow(_ cache: WatchCache) {
+    let change = cache.followChanges(below: Self.definitions)
+    state.withLock { $0.source = (cache, change) }
+  }
 
   var current: Scheme {
     state.withLock { state in
-      guard let cache = state.cache else { return state.scheme }
-      let version = cache.lastChange(below: Self.definitions)
+      guard let (cache, change) = state.source else { return state.scheme }
+      let version = change.revision
       if version == state.version { return state.scheme }
       var scheme = Scheme.builtIn
       var custom: [String: Custom] = [:]

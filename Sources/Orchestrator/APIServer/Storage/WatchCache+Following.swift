@@ -105,6 +105,7 @@ extension WatchCache {
       state.isReady = true
       state.revision = revision
       state.beginning = revision
+      for change in state.followed.values { change.note(revision) }
       return (watchers, Self.takeWaiters(&state))
     }
     for watcher in watchers { watcher.end() }
@@ -125,6 +126,7 @@ extension WatchCache {
       let object = StoredObject(key: key, record: view, value: write.value, packer: packer, fields: fields)
     {
       recentValues.keep(write.value, of: object)
+      expected.withLock { $0[key]?.object = object }
       return object
     }
     let value = record.value.withUnsafeBytes {
@@ -143,6 +145,11 @@ extension WatchCache {
   /// Notes what this server is about to write, until `conclude`.
   func expect(_ value: Value, as json: [UInt8], at key: String) {
     expected.withLock { $0[key] = ExpectedWrite(value: value, json: json) }
+  }
+
+  /// The object that the watch has made of an expected write, if it has told of it already.
+  func told(of key: String, at revision: Revision) -> StoredObject? {
+    expected.withLock { $0[key]?.object }.flatMap { $0.revision == revision ? $0 : nil }
   }
 
   /// The write has its answer. Should another one of the same key be under way, its event is read like any other.
@@ -205,6 +212,7 @@ extension WatchCache {
         }
         state.resources[prefix, default: CachedResource(oldest: beginning)].apply(
           key: key, object: object, revision: revision, ended: &ended)
+        state.followed[prefix]?.note(state.lastChange(below: prefix))
       }
       if let last = changes.last, last.record.modRevision > state.revision {
         state.revision = last.record.modRevision

@@ -83,6 +83,8 @@ final class WatchCache: Sendable {
   struct ExpectedWrite {
     let value: Value
     let json: [UInt8]
+    /// What the watch has made of it, if that was faster than the answer.
+    var object: StoredObject?
   }
 
   /// What field selectors may ask for, per resource; the key is the storage prefix.
@@ -102,6 +104,8 @@ final class WatchCache: Sendable {
     /// Where the cache began: nothing older is known of resources that had no objects then.
     var beginning = Revision.zero
     var resources: [String: CachedResource] = [:]
+    /// By storage prefix.
+    var followed: [String: LastChange] = [:]
     /// Why objects can't be decrypted, by storage prefix and key. None of them is in `resources`; no prefix is empty.
     var undecryptable: [String: [String: String]] = [:]
     /// The store has not answered for a while: the cache may lie far behind without knowing it.
@@ -230,14 +234,6 @@ final class WatchCache: Sendable {
     // Asked last: a change that comes meanwhile counts.
     guard lastChange(below: prefix) <= revision else { return nil }
     return objects.drop { $0.key <= key }
-  }
-
-  /// When an object of a resource changed last, as far as is known: whoever computes something of them does it
-  /// anew when this is another revision than before.
-  func lastChange(below prefix: String) -> Revision {
-    state.withLock { state in
-      state.resources[prefix].map { $0.events.last?.revision ?? $0.oldest } ?? state.beginning
-    }
   }
 
   /// Reads anew what selectors may ask of a resource's objects.

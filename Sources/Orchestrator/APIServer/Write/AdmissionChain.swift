@@ -5,7 +5,7 @@ import Primitives
 ///
 /// The steps are cases of one `switch`, not objects in a list. A step that has nothing to do then costs a branch, with
 /// no allocation and no async call, and all steps change the object in place.
-struct AdmissionChain: Sendable {
+final class AdmissionChain: Sendable {
   let plugins: Admission
   let dynamicAdmission: DynamicAdmission
   let nodeRestriction: NodeRestriction
@@ -14,6 +14,21 @@ struct AdmissionChain: Sendable {
   let naming: CustomResourceNaming
   let allocator: ServiceAllocator
   let environment: ServerEnvironment
+
+  init(
+    plugins: Admission, dynamicAdmission: DynamicAdmission, nodeRestriction: NodeRestriction,
+    certificateSigner: CertificateSignerAdmission, escalation: EscalationCheck, naming: CustomResourceNaming,
+    allocator: ServiceAllocator, environment: ServerEnvironment
+  ) {
+    self.plugins = plugins
+    self.dynamicAdmission = dynamicAdmission
+    self.nodeRestriction = nodeRestriction
+    self.certificateSigner = certificateSigner
+    self.escalation = escalation
+    self.naming = naming
+    self.allocator = allocator
+    self.environment = environment
+  }
 
   func run(
     _ steps: ArraySlice<WriteStep>, _ write: WriteRequest, _ state: inout WriteState

@@ -8,9 +8,7 @@ enum PodStatusWrite {
     step: (inout Value) throws(Failure) -> Void
   ) throws(Failure) {
     let spec = object["spec"]
-    guard subresource == "status", resource.kind.kind == "Pod", resource.structure == nil, spec == old["spec"] else {
-      return try step(&object)
-    }
+    guard subresource == "status", resource.isPod, spec == old["spec"] else { return try step(&object) }
     object["spec"] = [:]
     defer { object["spec"] = spec }
     try step(&object)

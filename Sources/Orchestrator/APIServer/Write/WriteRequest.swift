@@ -1,7 +1,7 @@
 import KubeAPI
 
 /// What stays the same while a write takes its steps.
-struct WriteRequest: Sendable {
+final class WriteRequest: Sendable {
   let resource: ResourceDefinition
   /// Empty for a cluster-scoped resource.
   let namespace: String
@@ -13,6 +13,19 @@ struct WriteRequest: Sendable {
   let fields: FieldManager?
   let options: WriteOptions
   let now: Timestamp
+
+  init(
+    resource: ResourceDefinition, namespace: String, replaced: StoredObject?, subresource: String,
+    fields: FieldManager?, options: WriteOptions, now: Timestamp
+  ) {
+    self.resource = resource
+    self.namespace = namespace
+    self.replaced = replaced
+    self.subresource = subresource
+    self.fields = fields
+    self.options = options
+    self.now = now
+  }
 
   var isCreate: Bool { replaced == nil }
 }

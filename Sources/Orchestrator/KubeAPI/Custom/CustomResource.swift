@@ -51,21 +51,17 @@ public enum CustomResource {
     if hasStatus { subresources.append(Subresource(name: "status", kind: kind, verbs: verbs)) }
     let scale = version["subresources"]["scale"]
     if !scale.isNull { subresources.append(Subresource(name: "scale", kind: Scale.kind, verbs: verbs)) }
-    var resource = ResourceDefinition(
+    // Nothing new comes while all goes. What holds objects can still be taken out.
+    let served = ResourceDefinition.allVerbs.filter { $0 != "create" || !view.isBeingDeleted }
+    return ResourceDefinition(
       kind: kind, plural: view.plural, singular: names["singular"].string,
       shortNames: names["shortNames"].strings, categories: names["categories"].strings,
       isNamespaced: view.isNamespaced, storagePrefix: view.storagePrefix,
-      storage: storage(view, kind, webhook, structure), subresources: subresources, schema: schema,
+      storage: storage(view, kind, webhook, structure), verbs: served, subresources: subresources, schema: schema,
       selectableFields: version["selectableFields"].elements.compactMap(selectableField),
       printer: printer(version["additionalPrinterColumns"].elements),
-      strategy: CustomResourceStrategy(structure: structure, hasStatus: hasStatus, scale: scale))
-    resource.structure = structure
-    resource.listKind = view.listKind
-    resource.scale = Scale(scale)
-    // Nothing new comes while all goes. What holds objects can still be taken out.
-    if view.isBeingDeleted { resource.verbs.removeAll { $0 == "create" } }
-    resource.deprecation = deprecation(of: version, view)
-    return resource
+      strategy: CustomResourceStrategy(structure: structure, hasStatus: hasStatus, scale: scale),
+      listKind: view.listKind, scale: Scale(scale), structure: structure, deprecation: deprecation(of: version, view))
   }
 
   /// What clients of a deprecated version are told; nil for other versions.

@@ -32,12 +32,6 @@ extension ResourceDefinition {
   private static let scale = Subresource(
     name: "scale", kind: kind("autoscaling", "Scale"), verbs: readAndWrite)
 
-  private func deprecated(_ warning: String) -> ResourceDefinition {
-    var resource = self
-    resource.deprecation = warning
-    return resource
-  }
-
   // MARK: core/v1
 
   private static let core: [ResourceDefinition] = [
@@ -47,16 +41,16 @@ extension ResourceDefinition {
     ResourceDefinition(
       kind: kind("", "ComponentStatus"), plural: "componentstatuses", shortNames: ["cs"],
       isNamespaced: false, verbs: ["get", "list"], schema: schema("core.v1.ComponentStatus"),
-      printer: .componentStatus, isStored: false
-    ).deprecated("v1 ComponentStatus is deprecated in v1.19+"),
+      printer: .componentStatus, isStored: false,
+      deprecation: "v1 ComponentStatus is deprecated in v1.19+"),
     ResourceDefinition(
       kind: kind("", "ConfigMap"), plural: "configmaps", shortNames: ["cm"], isNamespaced: true,
       schema: schema("core.v1.ConfigMap"), printer: .configMap, strategy: ConfigMapStrategy()),
     ResourceDefinition(
       kind: kind("", "Endpoints"), plural: "endpoints", shortNames: ["ep"], isNamespaced: true,
       storagePrefix: "services/endpoints", schema: schema("core.v1.Endpoints"),
-      printer: .endpoints, strategy: EndpointsStrategy()
-    ).deprecated("v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"),
+      printer: .endpoints, strategy: EndpointsStrategy(),
+      deprecation: "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"),
     ResourceDefinition(
       kind: kind("", "Event"), plural: "events", shortNames: ["ev"], isNamespaced: true,
       schema: schema("core.v1.Event"), selectableFields: eventFields, printer: .event,

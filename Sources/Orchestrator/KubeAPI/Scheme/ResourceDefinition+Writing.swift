@@ -23,7 +23,7 @@ extension ResourceDefinition {
     var value = value
     let claimedVersion = value["apiVersion"].string ?? ""
     let claimedKind = value["kind"].string ?? ""
-    if !claimedVersion.isEmpty, claimedVersion != kind.apiVersion {
+    if !claimedVersion.isEmpty, claimedVersion != apiVersion {
       throw .badRequest(
         "the API version in the data (\(claimedVersion)) does not match the expected API version "
           + "(\(kind.apiVersion))")
@@ -36,7 +36,7 @@ extension ResourceDefinition {
     if claimedVersion.isEmpty || claimedKind.isEmpty {
       // Kubernetes puts them in front; keep that for whoever reads the bytes.
       var object = Value.Object([
-        ("kind", Value(kind.kind)), ("apiVersion", Value(kind.apiVersion)),
+        ("kind", Value(kind.kind)), ("apiVersion", Value(apiVersion)),
       ])
       for member in value.members where member.key != "kind" && member.key != "apiVersion" {
         object.set(member.key, to: member.value)
@@ -144,7 +144,7 @@ extension ResourceDefinition {
     object["metadata"]["deletionTimestamp"] = before["deletionTimestamp"]
     object["metadata"]["deletionGracePeriodSeconds"] = before["deletionGracePeriodSeconds"]
     // Pods' statuses are the most frequent writes, and nothing is dropped from them.
-    if structure == nil, subresource != "status" || plural != "pods" {
+    if structure == nil, subresource != "status" || !isPod {
       GatedFields.drop(from: &object, old: old, kind: kind.kind)
     }
     switch subresource {

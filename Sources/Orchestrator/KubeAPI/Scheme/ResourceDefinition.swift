@@ -2,42 +2,46 @@
 ///
 /// A kind is one declaration. Routing, discovery, OpenAPI, storage keys, printing and the write
 /// pipeline all read it and have no switch over kinds of their own.
-public struct ResourceDefinition: Sendable {
+///
+/// It is a class because every step of a request hands it on: a struct would count twenty references for each copy.
+public final class ResourceDefinition: Sendable {
   /// The version served here.
-  public var kind: GroupVersionKind
+  public let kind: GroupVersionKind
+  /// That of `kind`. Made once, as `keyPrefix` is.
+  public let apiVersion: String
   /// What lists are.
-  public var listKind: String
+  public let listKind: String
   /// The plural, as in URLs.
-  public var plural: String
-  public var singular: String
-  public var shortNames: [String]
+  public let plural: String
+  public let singular: String
+  public let shortNames: [String]
   /// `all` makes `kubectl get all` list it.
-  public var categories: [String]
-  public var isNamespaced: Bool
+  public let categories: [String]
+  public let isNamespaced: Bool
   /// The place below `/registry/`; differs from the plural for historical reasons in places
   /// (`minions`, `services/specs`).
-  public var storagePrefix: String {
-    didSet { keyPrefix = Self.keyPrefix(of: storagePrefix) }
-  }
+  public let storagePrefix: String
   /// Made once: a request asks for it several times.
-  private var keyPrefix: String
+  private let keyPrefix: String
   /// The form in which objects are stored: `kind` for most, v1 for events.k8s.io's Event.
-  public var storage: StorageForm
-  public var verbs: [String]
-  public var subresources: [Subresource]
+  public let storage: StorageForm
+  public let verbs: [String]
+  public let subresources: [Subresource]
   /// How objects look through the subresource `scale`, where there is one.
-  public var scale = Scale()
-  public var schema: Schema
+  public let scale: Scale
+  public let schema: Schema
   /// The fields that field selectors may name besides `metadata.name` and `metadata.namespace`.
-  public var selectableFields: [SelectableField]
-  public var printer: TablePrinter
-  public var strategy: any ResourceStrategy
+  public let selectableFields: [SelectableField]
+  public let printer: TablePrinter
+  public let strategy: any ResourceStrategy
   /// False for kinds that are only questions to the server.
-  public var isStored: Bool
+  public let isStored: Bool
   /// Of a custom kind: the schema that its definition gives. It takes the place of `schema` where objects come in.
-  public var structure: StructuralSchema?
+  public let structure: StructuralSchema?
   /// What every client of this version is told, where it is on its way out.
-  public var deprecation: String?
+  public let deprecation: String?
+  /// Whether these are the built-in pods: the objects that come by the thousand from one template.
+  public let isPod: Bool
 
   public init(
     kind: GroupVersionKind, plural: String, singular: String? = nil, shortNames: [String] = [],
@@ -45,17 +49,19 @@ public struct ResourceDefinition: Sendable {
     storage: StorageForm? = nil, verbs: [String] = ResourceDefinition.allVerbs,
     subresources: [Subresource] = [], schema: Schema, selectableFields: [SelectableField] = [],
     printer: TablePrinter = .standard, strategy: any ResourceStrategy = StandardStrategy(),
-    isStored: Bool = true
+    isStored: Bool = true, listKind: String? = nil, scale: Scale = Scale(), structure: StructuralSchema? = nil,
+    deprecation: String? = nil
   ) {
     self.kind = kind
-    listKind = kind.kind + "List"
+    apiVersion = kind.apiVersion
+    self.listKind = listKind ?? kind.kind + "List"
     self.plural = plural
     self.singular = singular ?? kind.kind.lowercased()
     self.shortNames = shortNames
     self.categories = categories
     self.isNamespaced = isNamespaced
     self.storagePrefix = storagePrefix ?? plural
-    keyPrefix = Self.keyPrefix(of: storagePrefix ?? plural)
+    keyPrefix = "/registry/\(storagePrefix ?? plural)/"
     self.storage = storage ?? StorageForm(kind: kind)
     self.verbs = verbs
     self.subresources = subresources
@@ -64,6 +70,10 @@ public struct ResourceDefinition: Sendable {
     self.printer = printer
     self.strategy = strategy
     self.isStored = isStored
+    self.scale = scale
+    self.structure = structure
+    self.deprecation = deprecation
+    isPod = kind.group.isEmpty && plural == "pods"
   }
 
   /// In the order in which discovery lists them.
@@ -91,8 +101,6 @@ public struct ResourceDefinition: Sendable {
   public func storageKeyPrefix(namespace: String = "") -> String {
     namespace.isEmpty ? keyPrefix : storageKey(namespace: namespace, name: "")
   }
-
-  private static func keyPrefix(of storagePrefix: String) -> String { "/registry/\(storagePrefix)/" }
 
   public func subresource(_ name: String) -> Subresource? {
     subresources.first { $0.name == name }

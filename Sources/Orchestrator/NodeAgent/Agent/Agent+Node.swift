@@ -253,7 +253,8 @@ extension Agent {
         logger.debug("the lease could not be renewed: \(error)")
         delay = Limits.retry
       }
-      try? await Task.sleep(for: delay)
+      // Jitter: nodes that were answered together must not all come back at one moment.
+      try? await Task.sleep(for: delay * Double.random(in: 0.96...1))
     }
   }
 

@@ -109,7 +109,7 @@ struct FieldManager: Sendable {
 extension FieldManager {
   init(of resource: ResourceDefinition, subresource: String, manager: String, reader: ObjectReader, now: Timestamp) {
     self.init(
-      manager: manager, apiVersion: resource.kind.apiVersion, subresource: subresource, shape: MergeShape(resource),
+      manager: manager, apiVersion: resource.apiVersion, subresource: subresource, shape: MergeShape(resource),
       unowned: UnownedFields(of: resource, subresource: subresource),
       versions: KindVersions(resource: resource, reader: reader), now: now)
   }

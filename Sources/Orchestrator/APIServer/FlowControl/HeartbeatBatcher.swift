@@ -1,0 +1,88 @@
+import EventLoops
+import NIOCore
+import Synchronization
+
+/// Lets the lease renewals of a large cluster wait for each other, and go on together.
+///
+/// A renewal that is handled alone wakes half a dozen threads, finds the processor's caches cold, and has the store sync
+/// for it. Together they share all that, and a node doesn't care: its lease lasts 40 s.
+final class HeartbeatBatcher: Sendable {
+  private struct State {
+    var window = HeartbeatWindow()
+    var waiting: [CheckedContinuation<Bool, Never>] = []
+  }
+
+  private let loop: any EventLoop
+  private let executor: EventLoopExecutor
+  private let state = Mutex(State())
+
+  /// - Parameter storeLoop: that of the connection to the store. A batch runs there, and leaves in one write.
+  init(storeLoop: any EventLoop) {
+    loop = storeLoop
+    executor = EventLoopExecutor(storeLoop)
+  }
+
+  /// Whether a request renews a node's lease.
+  static func isHeartbeat(_ info: RequestInfo) -> Bool {
+    info.namespace == "kube-node-lease" && info.resource == "leases" && (info.verb == "update" || info.verb == "patch")
+  }
+
+  /// Handles a renewal at once, or with others within `HeartbeatWindow.Limits.length`.
+  func handle<Answer: Sendable>(_ renewal: () async -> Answer) async -> Answer {
+    let isBatched = await withCheckedContinuation { continuation in
+      let decision = state.withLock { state in
+        let decision = state.window.arrive(at: .now)
+        if decision != .pass { state.waiting.append(continuation) }
+        return decision
+      }
+      if decision == .pass { continuation.resume(returning: false) }
+      if decision == .open { loop.scheduleTask(in: TimeAmount(HeartbeatWindow.Limits.length)) { self.closeWindow() } }
+    }
+    guard isBatched else { return await renewal() }
+    return await withTaskExecutorPreference(executor) { await renewal() }
+  }
+
+  private func closeWindow() {
+    let waiting = state.withLock { state in
+      state.window.close()
+      defer { state.waiting = [] }
+      return state.waiting
+    }
+    for continuation in waiting { continuation.resume(returning: true) }
+  }
+}
+
+/// Decides which renewals wait.
+///
+/// Waiting pays only where many nodes renew independently. A program that renews for many nodes with a few workers, as
+/// kwok does, sends no more until it has its answers. It shows by a window in whose second half nothing arrives. After
+/// such a window nobody waits for a while.
+struct HeartbeatWindow {
+  enum Limits {
+    static let length = Duration.milliseconds(50)
+    /// A window opens where two renewals are this close: from some thousand nodes on, most are.
+    static let gap = Duration.milliseconds(10)
+    /// Clients that wait for their answers lose one window in this time.
+    static let pause = Duration.seconds(2)
+  }
+
+  enum Decision { case pass, open, join }
+
+  private var lastArrival: ContinuousClock.Instant?
+  /// Nil while no window is open.
+  private var opened: ContinuousClock.Instant?
+  private var pausedUntil: ContinuousClock.Instant?
+
+  mutating func arrive(at now: ContinuousClock.Instant) -> Decision {
+    defer { lastArrival = now }
+    if opened != nil { return .join }
+    guard let lastArrival, now - lastArrival < Limits.gap, now >= pausedUntil ?? now else { return .pass }
+    opened = now
+    return .open
+  }
+
+  mutating func close() {
+    if let opened, let lastArrival, lastArrival - opened < Limits.length / 2 { pausedUntil = opened + Limits.pause }
+    opened = nil
+  }
+}
