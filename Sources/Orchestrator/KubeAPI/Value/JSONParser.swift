@@ -4,7 +4,8 @@
 /// made when it ends and its size is known: one allocation, and none too large.
 struct JSONParser {
   private let bytes: UnsafeRawBufferPointer
-  private var position = 0
+  /// How many bytes have been read.
+  private(set) var position = 0
   private var depth = 0
   private let tracksPath: Bool
   private var path: [PathStep] = []
@@ -35,13 +36,15 @@ struct JSONParser {
     self.managedDepth = managedDepth
   }
 
-  mutating func parse() throws(JSONError) -> Value {
+  /// - Parameter isPrefix: anything may follow the value.
+  mutating func parse(isPrefix: Bool = false) throws(JSONError) -> Value {
     defer {
       members.destroy()
       elements.destroy()
     }
     skipSpace()
     let value = try parseValue()
+    if isPrefix { return value }
     skipSpace()
     if position < bytes.count { throw unexpected("after top-level value") }
     return value

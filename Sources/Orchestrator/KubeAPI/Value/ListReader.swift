@@ -39,6 +39,13 @@ public struct ListReader {
     var done = 0
     while position < bytes.count {
       let byte = bytes[position]
+      // Most items are here whole. Only for the others is the end looked for first.
+      if isInItems, depth == 2, byte == UInt8(ascii: "{"), let (value, length) = try? parseItem(bytes[position...]) {
+        item(value)
+        position += length
+        done = position
+        continue
+      }
       let end = byte == UInt8(ascii: "\"") ? bytes.endOfString(from: position + 1) : position
       if end >= bytes.count { break }
       position = end + 1
@@ -48,12 +55,22 @@ public struct ListReader {
       let text = UnsafeRawBufferPointer(rebasing: bytes[done..<position])
       done = position
       if isInItems, depth == 2 {
-        if byte == UInt8(ascii: "}") { item(try Value(json: text, withoutManagers: .whole, cache: cache)) }
+        if byte == UInt8(ascii: "}") { item(try parseItem(text[...]).value) }
       } else {
         envelope += text
         isInItems = depth == 2 && byte == UInt8(ascii: "[")
       }
     }
     return done
+  }
+
+  /// The object that the bytes begin with.
+  private func parseItem(_ bytes: Slice<UnsafeRawBufferPointer>) throws(JSONError) -> (value: Value, length: Int) {
+    func parse(_ slots: SubtreeCache.Slots?) throws(JSONError) -> (value: Value, length: Int) {
+      var parser = JSONParser(.init(rebasing: bytes), managedDepth: Value.ObjectPlace.whole.rawValue, cache: slots)
+      return (try parser.parse(isPrefix: true), parser.position)
+    }
+    guard let cache else { return try parse(nil) }
+    return try cache.withSlots { slots throws(JSONError) in try parse(slots) }
   }
 }

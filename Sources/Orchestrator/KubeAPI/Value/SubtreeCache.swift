@@ -66,12 +66,16 @@ public final class SubtreeCache: Sendable {
   public func parse(_ bytes: UnsafeRawBufferPointer, withoutManagers place: Value.ObjectPlace?) throws(JSONError)
     -> Value
   {
+    try withSlots { slots throws(JSONError) in
+      var parser = JSONParser(bytes, managedDepth: place?.rawValue ?? 0, cache: slots)
+      return try parser.parse()
+    }
+  }
+
+  func withSlots<Parsed: Sendable>(_ body: (Slots) throws(JSONError) -> Parsed) throws(JSONError) -> Parsed {
     try slots.withLock { slots throws(JSONError) in
       if slots.isEmpty { slots = Array(repeating: Slots.Slot(), count: 1 << Limits.slotBits) }
-      return try slots.withUnsafeMutableBufferPointer { slots throws(JSONError) in
-        var parser = JSONParser(bytes, managedDepth: place?.rawValue ?? 0, cache: Slots(slots: slots))
-        return try parser.parse()
-      }
+      return try slots.withUnsafeMutableBufferPointer { slots throws(JSONError) in try body(Slots(slots: slots)) }
     }
   }
 }

@@ -41,8 +41,8 @@ public enum Value: Sendable, Equatable {
     public static let nestingDepth = 512
     /// How deep a stored object may nest: it is read again as part of lists, events and reviews.
     public static let objectDepth = nestingDepth - 12
-    /// Objects up to this size are searched linearly, larger ones through an index.
-    static let linearSearch = 16
+    /// Objects up to this size are searched linearly, larger ones through an index. A pod's spec has some 20 members.
+    static let linearSearch = 32
     /// How many duplicate keys or unknown fields are listed before the rest is left out.
     public static let strictErrors = 100
   }

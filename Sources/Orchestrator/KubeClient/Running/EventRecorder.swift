@@ -45,7 +45,7 @@ public final class EventRecorder: Sendable {
     let (stream, continuation) = AsyncStream.makeStream(
       of: (@Sendable () async -> Void).self, bufferingPolicy: .bufferingOldest(1000))
     pending = continuation
-    Task { for await write in stream { await write() } }
+    Task { await onEventLoops { for await write in stream { await write() } } }
   }
 
   deinit { pending.finish() }

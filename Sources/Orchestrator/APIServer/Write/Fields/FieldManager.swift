@@ -15,6 +15,7 @@ struct FieldManager: Sendable {
   /// Nil where there is only one version.
   let versions: KindVersions?
   let now: Timestamp
+  var isOfPods = false
 
   /// The `fieldsV1` of new pods.
   private static let createdPods = RecentTemplates<Value, Value>()
@@ -30,7 +31,7 @@ struct FieldManager: Sendable {
       given: subresource.isEmpty ? new["metadata"]["managedFields"] : .null, stored: old["metadata"]["managedFields"])
     // An object without managers gets none until somebody applies.
     if entries.isEmpty, !old.isNull { return .null }
-    if entries.isEmpty, apiVersion == "v1", new["kind"] == "Pod" {
+    if entries.isEmpty, isOfPods {
       let fields = Self.createdPods.result(for: new) {
         FieldChanges(from: old, to: new, shape, without: unowned).changed.value
       }
@@ -111,6 +112,6 @@ extension FieldManager {
     self.init(
       manager: manager, apiVersion: resource.apiVersion, subresource: subresource, shape: MergeShape(resource),
       unowned: UnownedFields(of: resource, subresource: subresource),
-      versions: KindVersions(resource: resource, reader: reader), now: now)
+      versions: KindVersions(resource: resource, reader: reader), now: now, isOfPods: resource.isPod)
   }
 }
