@@ -39,7 +39,11 @@ final class HeartbeatBatcher: Sendable {
       if decision == .open { loop.scheduleTask(in: TimeAmount(HeartbeatWindow.Limits.length)) { self.closeWindow() } }
     }
     guard isBatched else { return await renewal() }
-    return await withTaskExecutorPreference(executor) { await renewal() }
+    return await withTaskExecutorPreference(executor) {
+      // A task moves to its new executor only when it suspends.
+      await Task.yield()
+      return await renewal()
+    }
   }
 
   private func closeWindow() {
