@@ -42,7 +42,7 @@ final class SchedulingLoop: Sendable {
     self.log = log
     events = EventRecorder(client: client, component: PodScheduler.name, log: log)
     let interner = ValueInterner()
-    let pods = Informer(.pods, client: client, log: log) { BoundPod.trim($0, interner: interner) }
+    let pods = Informer(.pods, client: client, log: log) { CachedPod.trim($0, interner: interner) }
     self.pods = pods
     // What matters most goes first.
     queue = WorkQueue(firstRetry: .milliseconds(100), lastRetry: .seconds(10)) { key in

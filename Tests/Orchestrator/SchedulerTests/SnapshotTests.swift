@@ -98,7 +98,7 @@ struct SnapshotTests {
       guard case .bind(let chosen) = result.outcome else { continue }
       pod["spec"]["nodeName"] = Value(chosen)
       pods[uid] = pod
-      snapshot.place(PodView(BoundPod.trim(pod)), on: chosen)
+      snapshot.place(PodView(CachedPod.trim(pod)), on: chosen)
     }
   }
 

@@ -1,31 +1,38 @@
 import KubeAPI
 import KubeClient
 
-/// Cuts a pod that has its node down to what scheduling other pods reads of it. The scheduler caches every pod of the
-/// cluster, and nearly all are bound.
-enum BoundPod {
+/// Cuts a pod down to what the scheduler reads of it. The scheduler caches every pod of the cluster: nearly all are
+/// bound, but after a large rollout most of them wait.
+enum CachedPod {
   private static let metadata = [
     "name", "namespace", "uid", "resourceVersion", "labels", "ownerReferences", "creationTimestamp",
     "deletionTimestamp",
   ]
+  /// What scheduling other pods reads of a bound one.
   private static let spec = [
     "nodeName", "priority", "affinity", "topologySpreadConstraints", "overhead", "resources", "containers",
+    "initContainers", "volumes",
   ]
   private static let container = ["name", "resources", "allocatedResources", "ports", "restartPolicy"]
   private static let status = ["phase", "startTime"]
 
-  /// Pods without a node stay whole.
+  /// A pod without a node loses only its mounts, and what else of its containers and volumes decides nothing.
   ///
-  /// - Parameter interner: lets the pods of a template share their containers.
+  /// - Parameter interner: lets the pods of a template share their containers, and while they wait their whole spec.
   static func trim(_ pod: Value, interner: ValueInterner = ValueInterner()) -> Value {
-    if PodView(pod).nodeName.isEmpty { return pod }
-    var (spec, status) = (keeping(Self.spec, of: pod["spec"]), keeping(Self.status, of: pod["status"]))
+    var spec = pod["spec"]
     for name in ["containers", "initContainers"] {
-      spec[name] = list(pod["spec"][name].elements.map { keeping(container, of: $0) })
+      spec[name] = list(spec[name].elements.map { keeping(container, of: $0) })
     }
-    spec["containers"] = interner.intern(spec["containers"], for: pod["metadata"]["generateName"].string ?? "")
-    spec["volumes"] = list(
-      pod["spec"]["volumes"].elements.filter { $0.has("persistentVolumeClaim") || $0.has("ephemeral") })
+    spec["volumes"] = list(spec["volumes"].elements.filter { $0.has("persistentVolumeClaim") || $0.has("ephemeral") })
+    let template = pod["metadata"]["generateName"].string ?? ""
+    if PodView(pod).nodeName.isEmpty {
+      var pending = pod
+      pending["spec"] = interner.intern(spec, for: template + "/spec")
+      return pending
+    }
+    spec["containers"] = interner.intern(spec["containers"], for: template)
+    var status = keeping(Self.status, of: pod["status"])
     for name in ["containerStatuses", "initContainerStatuses"] {
       status[name] = list(
         pod["status"][name].elements.filter { $0.has("resources") }.map { keeping(container, of: $0) })
@@ -34,7 +41,7 @@ enum BoundPod {
       PodView(pod).conditions.filter { $0["type"] == "DisruptionTarget" || $0["type"] == "PodResizePending" })
     return [
       "kind": pod["kind"], "apiVersion": pod["apiVersion"], "metadata": keeping(metadata, of: pod["metadata"]),
-      "spec": spec, "status": status,
+      "spec": keeping(Self.spec, of: spec), "status": status,
     ]
   }
 
