@@ -91,7 +91,8 @@ struct SnapshotTests {
       }
       if chance(4) { pod["spec"]["containers"][0]["ports"] = [["hostPort": 80]] }
       let fresh = ClusterSnapshot(nodes: Array(nodes.values), pods: Array(pods.values), namespaces: [])
-      let (result, expected) = (ScheduleResult.decide(PodView(pod), snapshot), Explanation(PodView(pod), fresh))
+      let result = ScheduleResult.decide(PodView(CachedPod.trim(pod)), snapshot)
+      let expected = Explanation(PodView(pod), fresh)
       #expect(
         result.statuses.map(\.reasons) == expected.nodes.map { $0.filters.map(\.reasons).first { !$0.isEmpty } ?? [] })
       #expect(result.statuses.map(\.score) == expected.nodes.map(\.total))
