@@ -38,7 +38,7 @@ struct ClientChannel: Sendable {
     on eventLoop: any EventLoop, delegate: any HTTP2Delegate & Sendable
   ) -> EventLoopFuture<Void> {
     ClientBootstrap(group: eventLoop)
-      .channelOption(ChannelOptions.socketOption(.tcp_nodelay), value: 1)
+      .channelOption(ChannelOptions.tcpOption(.tcp_nodelay), value: 1)
       .channelOption(
         ChannelOptions.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: 64 << 10)
       )

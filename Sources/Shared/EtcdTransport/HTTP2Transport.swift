@@ -114,7 +114,7 @@ public final class HTTP2Transport: CallTransport {
     if let path = endpoint.socketPath {
       channel = try await bootstrap.connect(unixDomainSocketPath: path).get()
     } else {
-      channel = try await bootstrap.channelOption(.socketOption(.tcp_nodelay), value: 1)
+      channel = try await bootstrap.channelOption(.tcpOption(.tcp_nodelay), value: 1)
         .connect(host: endpoint.host, port: endpoint.port).get()
     }
     let usability = Usability()

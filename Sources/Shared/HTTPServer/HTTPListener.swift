@@ -101,7 +101,7 @@ public final class HTTPListener: Sendable {
     let bootstrap = ServerBootstrap(group: group)
       .serverChannelOption(.backlog, value: 4_096)
       .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
-      .childChannelOption(.socketOption(.tcp_nodelay), value: 1)
+      .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
       // Simple clients say so that their request is over. (TLS has a message of its own for it.)
       .childChannelOption(.allowRemoteHalfClosure, value: tls == nil)
       .childChannelInitializer { [self] channel in

@@ -122,7 +122,7 @@ final class NodeConnector: Sendable {
     let (context, identity) = trust(in: address)
     let channel = try await ClientBootstrap(group: group)
       .connectTimeout(Limits.connect)
-      .channelOption(.socketOption(.tcp_nodelay), value: 1)
+      .channelOption(.tcpOption(.tcp_nodelay), value: 1)
       .channelInitializer { channel in
         channel.eventLoop.makeCompletedFuture {
           let pipeline = channel.pipeline.syncOperations

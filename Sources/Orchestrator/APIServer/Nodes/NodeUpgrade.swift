@@ -75,7 +75,7 @@ extension NodeConnector {
     do {
       channel = try await ClientBootstrap(group: loop)
         .connectTimeout(Limits.connect)
-        .channelOption(.socketOption(.tcp_nodelay), value: 1)
+        .channelOption(.tcpOption(.tcp_nodelay), value: 1)
         .channelOption(.socketOption(.so_keepalive), value: 1)
         .channelInitializer { channel in
           channel.eventLoop.makeCompletedFuture {
