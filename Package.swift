@@ -249,6 +249,10 @@ let package = Package(
       path: "Sources/Orchestrator/Ingress", swiftSettings: strict),
 
     // MARK: Commands
+    .target(
+      name: "LoadGenerator",
+      dependencies: ["Primitives", "EtcdWire", "HTTP2", nioCore, nioPosix, nioSSL, arguments, histogram],
+      path: "Sources/Commands/LoadGenerator", swiftSettings: fastInside),
     .executableTarget(
       name: "martlet",
       dependencies: [
@@ -256,7 +260,7 @@ let package = Package(
         "HTTP1Client", "EtcdTransport", "EtcdMessages", "EtcdProto", "EtcdStorage", "HTTP2", "APIServer", "Scheduler",
         "Controllers", "NodeAgent", "ServiceProxy", "Netfilter", "PKI", "KubeAPI", "KubeClient", "HTTPServer", "CLinux",
         "Compression", "Spawn", "Prometheus", arguments, logging, crypto, protobuf, yams, nioCore, nioPosix, nioSSL,
-        "Manifests", "Ingress", "ReverseProxy",
+        "Manifests", "Ingress", "ReverseProxy", "LoadGenerator",
       ],
       path: "Sources/Commands/martlet", swiftSettings: commandLine, linkerSettings: selfContained),
     .executableTarget(
@@ -266,12 +270,8 @@ let package = Package(
     // MARK: Benchmarks
     .target(name: "CCounting", path: "Benchmarks/CCounting"),
     .executableTarget(
-      name: "martlet-bench",
-      dependencies: [
-        "Primitives", "EtcdWire", "HTTP2", "KubeAPI", "KubeClient", nioCore, nioPosix, nioSSL, arguments, histogram,
-        logging,
-      ],
-      path: "Benchmarks/LoadGenerator", swiftSettings: fastInside),
+      name: "martlet-bench", dependencies: ["LoadGenerator", "KubeAPI", "KubeClient", arguments, logging],
+      path: "Benchmarks/MartletBench", swiftSettings: fastInside),
     .executableTarget(
       name: "martlet-counts",
       dependencies: [
@@ -326,7 +326,7 @@ let package = Package(
       name: "EtcdWireTests", dependencies: ["Primitives", "EtcdWire", "EtcdProto", protobuf],
       path: "Tests/Shared/EtcdWireTests", swiftSettings: strict),
     .testTarget(
-      name: "HTTP2Tests", dependencies: ["Primitives", "HTTP2", nioCore, nioPosix, nioEmbedded],
+      name: "HTTP2Tests", dependencies: ["Primitives", "HTTP2", "TestKit", nioCore, nioPosix, nioEmbedded],
       path: "Tests/Shared/HTTP2Tests", exclude: ["Clients"], swiftSettings: strict),
     .testTarget(
       name: "EventLoopsTests", dependencies: ["EventLoops", nioCore, nioEmbedded], path: "Tests/Shared/EventLoopsTests",
@@ -423,10 +423,11 @@ let package = Package(
       path: "Tests/Commands/FaultRun", swiftSettings: strict),
     // Real processes and real clients.
     .testTarget(
-      name: "ConformanceTests", dependencies: ["TestKit", "martlet-faults"], path: "Tests/Commands/ConformanceTests",
+      name: "ConformanceTests", dependencies: ["TestKit", "martlet-faults", "martlet-client-example"],
+      path: "Tests/Commands/ConformanceTests",
       exclude: ["Store/Clients", "Store/Golden", "Orchestrator/Clients"], swiftSettings: strict),
     .testTarget(
-      name: "LoadGeneratorTests", dependencies: ["EtcdWire", "TestKit", "martlet-bench", histogram, nioCore, nioPosix],
+      name: "LoadGeneratorTests", dependencies: ["EtcdWire", "TestKit", "LoadGenerator", histogram, nioCore, nioPosix],
       path: "Tests/Commands/LoadGeneratorTests", swiftSettings: strict),
     .testTarget(
       name: "ArchitectureTests", dependencies: ["TestKit"], path: "Tests/ArchitectureTests", swiftSettings: strict),

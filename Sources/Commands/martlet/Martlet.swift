@@ -24,9 +24,9 @@ struct Martlet: AsyncParsableCommand {
     subcommands: [
       UpCommand.self, UICommand.self, DownCommand.self, TokenCommand.self, LeaveCommand.self, RemoveCommand.self,
       ClusterSnapshotCommand.self, SecretsEncryptCommand.self, ImageCommand.self, ExplainCommand.self,
-      StoreCommand.self, CtlCommand.self, UtilCommand.self, APIServerCommand.self, SchedulerCommand.self,
-      ControllersCommand.self, NodeCommand.self, ProxyCommand.self, DNSCommand.self, IngressCommand.self,
-      ShimCommand.self, NodeSpaceCommand.self, ServiceCommand.self,
+      BenchCommand.self, StoreCommand.self, CtlCommand.self, UtilCommand.self, APIServerCommand.self,
+      SchedulerCommand.self, ControllersCommand.self, NodeCommand.self, ProxyCommand.self, DNSCommand.self,
+      IngressCommand.self, ShimCommand.self, NodeSpaceCommand.self, ServiceCommand.self,
     ])
 }
 

@@ -110,6 +110,9 @@ public final class MessageClient: Sendable {
 
   public func close() { connections.withLock { $0.current.take() }?.close() }
 
+  /// The token that calls show; nil before a login, and where the store has no users.
+  public var currentToken: String? { settings.token ?? token.withLock { $0 } }
+
   /// Makes sure that there is a connection, logged in where there is a user.
   public func connect() async throws(StoreError) {
     _ = try await connected(until: ContinuousClock.now + settings.callTimeout)

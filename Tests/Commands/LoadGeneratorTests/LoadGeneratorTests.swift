@@ -7,7 +7,7 @@ import Synchronization
 import TestKit
 import Testing
 
-@testable import martlet_bench
+@testable import LoadGenerator
 
 @Suite("Keys and requests")
 struct RequestTests {

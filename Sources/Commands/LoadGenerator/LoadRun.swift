@@ -16,18 +16,23 @@ final class LoadRun {
   private let keyCount: UInt64
   /// Then there is no warm-up: every put that the file doesn't name would be in question later.
   private let isRecorded: Bool
+  /// Gets the progress in place of standard error, and returns whether the phase shall go on.
+  var observer: ((LoadProgress) -> Bool)?
 
   static let connectTime = 10.0
   /// How much later than now a phase starts, so that all connections know of it by then.
   static let startDelay: UInt64 = 20_000_000
 
+  /// - Parameters:
+  ///   - keys: nil for those of `options`.
+  ///   - servers: nil for those of `options`.
   init(
     command: String, options: RunOptions, serializable: Bool = false, record: String? = nil,
-    leaseSeconds: Int64 = 3_600
+    leaseSeconds: Int64 = 3_600, keys: KeySpace? = nil, servers: [ClientChannel]? = nil
   ) throws {
     self.command = command
     self.options = options
-    let keys = KeySpace(keySize: options.keySize)
+    let keys = keys ?? KeySpace(keySize: options.keySize)
     let values = ValueSource(kind: options.values, size: options.valueSize, seed: options.seed)
     templates = RequestTemplates(
       keys: keys, values: values, serializable: serializable, leaseSeconds: leaseSeconds)
@@ -48,7 +53,7 @@ final class LoadRun {
     }
     let observations = loops.map { LoopRecorder(eventLoop: $0) }
     self.observations = observations
-    let servers = try ClientChannel.all(options)
+    let servers = try servers ?? ClientChannel.all(options)
     connections = (0..<options.connections).map { index in
       LoadConnection(
         observations: observations[index % loops.count],
@@ -154,30 +159,34 @@ final class LoadRun {
     total / UInt64(count) + (UInt64(index) < total % UInt64(count) ? 1 : 0)
   }
 
-  /// Waits for a phase, telling each second how it goes; gives up on answers that don't come.
+  /// Waits for a phase, reporting its progress; gives up on answers that don't come.
   private func wait(for done: EventLoopFuture<Void>, end: UInt64, name: String) {
     let semaphore = DispatchSemaphore(value: 0)
     done.whenComplete { _ in semaphore.signal() }
     let start = monotonicNanoseconds()
     var reported = start
     let giveUp = end == .max ? UInt64.max : end + LoadConnection.drainTime
-    while semaphore.wait(timeout: .now() + 1) == .timedOut {
+    var completed: UInt64 = 0
+    while semaphore.wait(timeout: .now() + (observer == nil ? 1 : 0.25)) == .timedOut {
       let now = monotonicNanoseconds()
-      if now > giveUp {
+      var goesOn = now <= giveUp
+      if goesOn, !options.quiet {
+        var recent = Recorder.emptyHistogram
+        for part in observations.compactMap({ try? $0.takeRecent().wait() }) { recent.add(part) }
+        completed += recent.totalCount
+        let progress = LoadProgress(
+          seconds: Double(now - start) / 1e9, completed: completed,
+          rate: Double(recent.totalCount) / (Double(now - reported) / 1e9),
+          p50: Double(recent.valueAtPercentile(50)) / 1e6, p99: Double(recent.valueAtPercentile(99)) / 1e6)
+        reported = now
+        goesOn = observer?(progress) ?? true
+        if observer == nil { self.progress("\(name) \(progress)") }
+      }
+      guard goesOn else {
         for connection in connections { connection.abandon() }
         semaphore.wait()
         return
       }
-      if options.quiet { continue }
-      var recent = Recorder.emptyHistogram
-      for part in observations.compactMap({ try? $0.takeRecent().wait() }) { recent.add(part) }
-      let rate = Double(recent.totalCount) / (Double(now - reported) / 1e9)
-      reported = now
-      let milliseconds = [50.0, 99.0].map { Double(recent.valueAtPercentile($0)) / 1e6 }
-      progress(
-        String(
-          format: "%@ %5.0f s  %9.0f/s  p50 %8.3f ms  p99 %8.3f ms", name,
-          Double(now - start) / 1e9, rate, milliseconds[0], milliseconds[1]))
     }
   }
 

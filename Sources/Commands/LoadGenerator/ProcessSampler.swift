@@ -5,19 +5,19 @@ import Glibc
 ///
 /// Taken by the generator itself, at the first and the last instant of the measured part of a run, so
 /// that neither the warm-up nor the start of processes is counted.
-struct ResourceSample: Sendable {
+package struct ResourceSample: Sendable {
   /// CPU seconds, user and system, of each watched process.
-  var cpuSeconds: [Double]
+  package var cpuSeconds: [Double]
   /// Resident bytes of each watched process.
-  var residentBytes: [Int]
+  package var residentBytes: [Int]
   /// Flushes completed by the watched disk.
   var flushes: UInt64?
   /// CPU seconds of the generator.
-  var ownCPUSeconds: Double
+  package var ownCPUSeconds: Double
   /// Seconds on the monotonic clock.
-  var time: Double
+  package var time: Double
 
-  init(processes: [Int32], disk: String?) {
+  package init(processes: [Int32], disk: String?) {
     cpuSeconds = processes.map(Self.cpuSeconds)
     residentBytes = processes.map(Self.residentBytes)
     flushes = disk.flatMap(Self.flushes)

@@ -13,14 +13,12 @@ import ArgumentParser
 ///   and disk flushes are read at its beginning and its end, so they belong to its requests and no others.
 /// - *It must not believe.* `--record` notes what was acknowledged; `verify` reads it back later, after
 ///   servers were killed for instance.
-@main
-struct MartletBench: AsyncParsableCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "martlet-bench", abstract: "Loads an etcd, and measures.",
-    subcommands: [
-      Put.self, Get.self, Mixed.self, Txn.self, Scan.self, KeepAlive.self, Attach.self, Watch.self,
-      Verify.self, Noop.self, Hold.self, Probe.self, Cluster.self,
-    ])
+package enum LoadCommands {
+  /// The subcommands of `martlet-bench` that load a store.
+  package static let all: [any ParsableCommand.Type] = [
+    Put.self, Get.self, Mixed.self, Txn.self, Scan.self, KeepAlive.self, Attach.self, Watch.self,
+    Verify.self, Noop.self, Hold.self, Probe.self,
+  ]
 }
 
 /// The order in which keys are touched.

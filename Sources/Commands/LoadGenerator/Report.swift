@@ -2,7 +2,7 @@ import Foundation
 import Histogram
 
 /// The result of a run, for people and for programs.
-struct Report: Codable {
+package struct Report: Codable, Sendable {
   struct Latency: Codable {
     /// Milliseconds.
     var mean, p50, p90, p99, p999, max: Double
@@ -15,7 +15,7 @@ struct Report: Codable {
   }
 
   var command: String
-  var label: String
+  package var label: String
   var connections: Int
   var outstanding: Int
   var keySize: Int
@@ -27,6 +27,7 @@ struct Report: Codable {
   var requests: UInt64
   var requestsPerSecond: Double
   var latency: Latency
+  var histogram: [LatencyBucket]
   var errors: [String: UInt64]
   /// Transactions that took the other branch.
   var conflicts: UInt64
@@ -61,6 +62,7 @@ struct Report: Codable {
       mean: requests > 0 ? recorder.latencies.mean / 1e6 : 0, p50: milliseconds(50),
       p90: milliseconds(90), p99: milliseconds(99), p999: milliseconds(99.9),
       max: requests > 0 ? Double(recorder.latencies.max) / 1e6 : 0)
+    histogram = LatencyBucket.all(of: recorder.latencies)
     errors = recorder.errors
     conflicts = recorder.conflicts
     misses = recorder.misses
@@ -83,7 +85,7 @@ struct Report: Codable {
     }
   }
 
-  var failed: UInt64 { errors.values.reduce(0, +) }
+  package var failed: UInt64 { errors.values.reduce(0, +) }
 
   /// The result as a table.
   var table: String {

@@ -8,9 +8,12 @@ struct ClientChannel: Sendable {
   let endpoint: Endpoint
   /// See `RunOptions.likeGo`.
   let sendsLikeGo: Bool
+  /// What a store with users gave for a login.
+  let token: String?
   private let security: NIOSSLContext?
 
-  init(endpoint: Endpoint, security: NIOSSLContext? = nil, sendsLikeGo: Bool = false) {
+  init(endpoint: Endpoint, security: NIOSSLContext? = nil, sendsLikeGo: Bool = false, token: String? = nil) {
+    self.token = token
     self.sendsLikeGo = sendsLikeGo
     self.endpoint = endpoint
     self.security = security

@@ -7,11 +7,13 @@ struct KeySpace: Sendable {
   let keySize: Int
   /// Digits of the number, at the key's end.
   let digits: Int
+  /// What is repeated before the number.
+  private let filler: [UInt8]
 
-  static let filler = Array("bench/".utf8)
   static let maximumDigits = 12
 
-  init(keySize: Int) {
+  init(keySize: Int, filler: String = "bench/") {
+    self.filler = Array(filler.utf8)
     self.keySize = keySize
     digits = min(Self.maximumDigits, keySize)
   }
@@ -22,8 +24,8 @@ struct KeySpace: Sendable {
   /// The key with number zero.
   var template: [UInt8] {
     let fillerSize = keySize - digits
-    let filler = (0..<fillerSize).map { Self.filler[$0 % Self.filler.count] }
-    return filler + [UInt8](repeating: UInt8(ascii: "0"), count: digits)
+    let start = (0..<fillerSize).map { filler[$0 % filler.count] }
+    return start + [UInt8](repeating: UInt8(ascii: "0"), count: digits)
   }
 
   /// Writes `number` into the key that begins at `offset` of `bytes`.

@@ -1,4 +1,5 @@
 import Foundation
+import LoadGenerator
 
 /// What a run of `martlet-bench cluster` found, for people and for programs.
 struct ClusterReport: Codable, Sendable {

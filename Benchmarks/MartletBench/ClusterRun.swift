@@ -1,6 +1,7 @@
 import Foundation
 import KubeAPI
 import KubeClient
+import LoadGenerator
 import Logging
 import Synchronization
 

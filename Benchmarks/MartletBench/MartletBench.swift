@@ -1,0 +1,9 @@
+import ArgumentParser
+import LoadGenerator
+
+@main
+struct MartletBench: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "martlet-bench", abstract: "Loads an etcd, and measures.",
+    subcommands: LoadCommands.all + [Cluster.self])
+}
