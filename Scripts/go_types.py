@@ -1,0 +1,1 @@
+prepare/go_types.py

@@ -1,0 +1,1 @@
+prepare/real_kubernetes.py

@@ -1,0 +1,1 @@
+find-bugs/sanitize-runtime.c
