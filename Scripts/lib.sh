@@ -23,8 +23,18 @@ need() {
 
 command -v swift >/dev/null || { echo "Swift 6.3 is needed: https://www.swift.org/install" >&2; exit 1; }
 
-# What the product itself uses: LZ4, and for nodes crun, busybox for the demo image, nft and ip.
-need_product() { need liblz4-dev libcrypt-dev zlib1g-dev libzstd-dev pkg-config crun busybox-static iproute2 nftables; }
+c_libraries=(liblz4-dev libcrypt-dev zlib1g-dev libzstd-dev pkg-config)
+# What the build needs.
+need_libraries() { need "${c_libraries[@]}"; }
+# That, and what nodes use: crun, busybox for the demo image, nft and ip.
+need_product() { need "${c_libraries[@]}" crun busybox-static iproute2 nftables ca-certificates; }
+
+# fetch_clients: puts Debian's etcd, etcdctl, etcdutl and kubectl into .cache/peers, unless they are there.
+fetch_clients() {
+  [ -e .cache/peers/from-debian ] && return
+  say "fetching etcd, etcdctl and kubectl from Debian"
+  Scripts/prepare/fetch-debian-programs .cache/peers etcd-server etcd-client kubectl && touch .cache/peers/from-debian
+}
 
 # precompile_headers: makes the builds that follow faster. BoringSSL comes twice, for TLS and for certificates, and its 526
 # files spend half of their time on reading the standard library's headers. The C++ compiler gets the options from its
