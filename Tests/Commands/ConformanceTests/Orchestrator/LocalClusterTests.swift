@@ -43,6 +43,9 @@ struct LocalClusterTests {
 
     try cluster.readEveryWay(first.name)
 
+    // With a store of somebody else's, the store's rows are not Martlet's to answer.
+    if StoreCluster.Implementation.ofOrchestrator == .martlet { try HardeningAudit.check(cluster, pod: first.name) }
+
     // A process that dies is started again.
     let victim = try #require(cluster.containerProcesses().first)
     kill(victim, SIGKILL)
