@@ -95,7 +95,7 @@ class Host:
         return self.machine.run(["martlet", *arguments], check=check)
 
     def kubectl(self, *arguments: str, check: bool = True) -> Outcome:
-        kubectl = shutil.which("kubectl") or images.REPOSITORY / ".cache/peers/kubectl"
+        kubectl = shutil.which("kubectl", path=images.REPOSITORY / ".cache/peers") or shutil.which("kubectl")
         return self.machine.run([kubectl, "--kubeconfig", self.kubeconfig, *arguments], check=check)
 
     def launch(self, command: Sequence[str | Path], environment: Mapping[str, str] | None = None) -> Process:

@@ -74,6 +74,20 @@ enum Shell {
   /// The longest that a command may take, in seconds: one that hangs must fail its test, not stop the run.
   private static let patience = 120
 
+  /// The test's environment, with the folder of `Peers.kubectl` first on the PATH.
+  private static let inherited: [String: String] = {
+    var environment = ProcessInfo.processInfo.environment
+    let folder = Peers.kubectl.map { URL(fileURLWithPath: $0.path).deletingLastPathComponent().path }
+    environment["PATH"] = [folder, environment["PATH"]].compactMap { $0 }.joined(separator: ":")
+    return environment
+  }()
+
+  /// Runs a step of a test's set-up, whose failure ends the test with the command's own message.
+  static func setUp(_ command: String, environment: [String: String] = [:]) async throws {
+    let outcome = try await runApart(command, environment: environment)
+    guard outcome.code == 0 else { throw FixtureError("\(command) ended with \(outcome.code): \(outcome.output)") }
+  }
+
   /// Runs a command to its end; standard output and error come together. After two minutes it is ended,
   /// with code 124.
   static func run(
@@ -100,7 +114,7 @@ enum Shell {
     let process = Process()
     process.executableURL = URL(fileURLWithPath: launcher[0])
     process.arguments = launcher.dropFirst() + [command]
-    process.environment = ProcessInfo.processInfo.environment.merging(environment) { $1 }
+    process.environment = inherited.merging(environment) { $1 }
     let output = Pipe()
     let standardInput = Pipe()
     process.standardOutput = output

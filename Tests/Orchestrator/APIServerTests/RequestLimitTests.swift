@@ -90,7 +90,7 @@ struct RequestLimitTests {
         $0.makesStandardObjects = true
       }
     ) { (server) async throws in
-      _ = try await Shell.runApart(
+      try await Shell.setUp(
         "kubectl create clusterrolebinding readers --clusterrole=view --group=readers",
         environment: server.environment)
       let ann = "curl -sk -i --max-time 30 -H 'Authorization: Bearer secret'"

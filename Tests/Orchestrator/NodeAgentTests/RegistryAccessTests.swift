@@ -316,7 +316,7 @@ struct RegistryAccessTests {
   func `zstd layers: several frames, skippable ones, and damage`() async throws {
     func frame(_ bytes: ArraySlice<UInt8>) throws -> [UInt8] {
       try Disk.write(Array(bytes), to: node.path + "/part")
-      _ = try Program(path: "/usr/bin/zstd").run(["-qf", node.path + "/part"])
+      try Program(path: "/usr/bin/zstd").setUp(["-qf", node.path + "/part"])
       return try Disk.read(node.path + "/part.zst")
     }
     let skippable: [UInt8] = [0x50, 0x2A, 0x4D, 0x18, 2, 0, 0, 0, 7, 7]

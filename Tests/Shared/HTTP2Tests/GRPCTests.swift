@@ -1,6 +1,7 @@
 import Foundation
 import NIOCore
 import NIOPosix
+import TestKit
 import Testing
 
 @testable import HTTP2
@@ -165,18 +166,17 @@ import Testing
     try await server.close()
   }
 
-  static let hasGRPCIO = run("python3", ["-c", "import grpc"]).status == 0
   static let hasH2Load = run("h2load", ["--version"]).status == 0
   static let hasCurl = run("curl", ["--version"]).output.contains("HTTP2")
 
   @Test(
     "Python's grpcio: unary, errors, streams, cancellation, deadlines, flow control",
-    .enabled(if: hasGRPCIO, "needs Python's grpcio (pip install grpcio)"))
+    .enabled(if: Peers.python != nil, "needs Python with grpcio: Scripts/prepare/fetch-peers"))
   func grpcio() async throws {
     let server = try await EchoServer()
     let script = #filePath.replacingOccurrences(
       of: "GRPCTests.swift", with: "Clients/echo_client.py")
-    let result = await runAside("python3", [script, "\(server.port)"])
+    let result = await runAside(try #require(Peers.python).path, [script, "\(server.port)"])
     #expect(result.status == 0 && result.output.hasSuffix("all good\n"), "\(result.output)")
     try await server.close()
   }

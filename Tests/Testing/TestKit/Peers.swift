@@ -18,17 +18,17 @@ public enum Peers {
   ])
   /// An older build of `martlet`, which `Scripts/find-bugs/upgrade-run` makes; nil unless `MARTLET_OLDER_BINARY` names it.
   public static let olderMartlet = find([ProcessInfo.processInfo.environment["MARTLET_OLDER_BINARY"]])
-  /// The real etcd 3.5.1, which `Scripts/prepare/fetch-peers` fetches.
+  /// The real etcd 3.5, which `Scripts/prepare/fetch-peers` fetches.
   public static let etcd = find(["\(repository)/.cache/peers/etcd"])
-  /// etcdctl 3.5.1, from the same place.
+  /// etcdctl 3.5, from the same place.
   public static let etcdctl = find(["\(repository)/.cache/peers/etcdctl"])
-  /// etcdutl 3.5.1, from the same place.
+  /// etcdutl 3.5, from the same place.
   public static let etcdutl = find(["\(repository)/.cache/peers/etcdutl"])
   /// Debian's etcdctl, 3.4.
   public static let debianEtcdctl = find(["/usr/bin/etcdctl"])
-  /// kubectl: the system's, or the one that `Scripts/prepare/fetch-peers` fetches.
+  /// kubectl: the one that `Scripts/prepare/fetch-peers` fetches, or else the system's.
   public static let kubectl = find([
-    "/usr/bin/kubectl", "/usr/local/bin/kubectl", "\(repository)/.cache/peers/kubectl",
+    "\(repository)/.cache/peers/kubectl", "/usr/bin/kubectl", "/usr/local/bin/kubectl",
   ])
   /// The distribution project's registry of images.
   public static let imageRegistry = find(["\(repository)/.cache/peers/docker-registry", "/usr/bin/docker-registry"])

@@ -33,6 +33,14 @@ public struct Program: Sendable {
       output: running.output, errors: running.errors, status: running.status ?? -1)
   }
 
+  /// Runs a step of a test's set-up. A status other than 0 ends the test, with the program's own message.
+  public func setUp(_ arguments: [String]) throws {
+    let outcome = try run(arguments, seconds: 120)
+    guard outcome.status == 0 else {
+      throw ProgramError("\(path) \(arguments.joined(separator: " ")): \(outcome.output)\(outcome.errors)")
+    }
+  }
+
   /// Starts the program and leaves it running.
   ///
   /// - Parameter directory: its working directory; nil for the test's own.

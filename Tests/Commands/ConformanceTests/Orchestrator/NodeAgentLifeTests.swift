@@ -216,7 +216,7 @@ private final class SmallNode {
       "ip link add wire type bridge && ip link set wire up && ip address add 192.0.2.1/24 dev wire "
         + "&& ip address add 192.0.2.2/24 dev wire && mkdir \(data) && mount -t tmpfs -o size=64m tmpfs \(data)")
     others.append(try network.start(martlet, ["store", "--data-dir", path + "/store", "--unsafe-no-fsync"]))
-    _ = try martlet.run(
+    try martlet.setUp(
       ["image", "import", Peers.repository + "/.build/images/busybox", "--image-dir", data + "/images"])
     try startAPIServer()
     others.append(

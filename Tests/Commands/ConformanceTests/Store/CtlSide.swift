@@ -60,7 +60,7 @@ extension StoreConformance.CtlCommands {
     compaction x
     compaction 3
     compaction 2
-    comp 2
+    compac 2
     lease grant
     lease grant x
     lease grant 100 -w json

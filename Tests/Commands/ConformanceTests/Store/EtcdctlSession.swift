@@ -104,10 +104,12 @@ final class EtcdctlSession {
     return lines.map(String.init)
   }
 
-  /// Standard error without the client library's own log: its lines are JSON.
+  /// Standard error without the client library's own log: its lines are JSON. Nor does it matter to a store that etcdctl
+  /// announces a pause of its own later release.
   private func withoutClientLog(_ text: String) -> String {
     text.split(separator: "\n", omittingEmptySubsequences: false)
-      .filter { !$0.hasPrefix(#"{"level":"#) }.joined(separator: "\n")
+      .filter { !$0.hasPrefix(#"{"level":"#) && !$0.hasPrefix("In etcd v3.6, the operation will be") }
+      .joined(separator: "\n")
   }
 
   private func remember(_ output: String) {

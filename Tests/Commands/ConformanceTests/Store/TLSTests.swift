@@ -248,7 +248,7 @@ extension StoreConformance {
       defer { withExtendedLifetime(folder) {} }
       let (certificate, key) = (folder.path + "/crt", folder.path + "/key")
       // The suite is one for RSA.
-      _ = try Program(path: "/bin/sh").run([
+      try Program(path: "/bin/sh").setUp([
         "-c",
         "openssl req -x509 -newkey rsa:2048 -nodes -days 2 -subj /CN=server -keyout \(key) -out \(certificate)",
       ])
