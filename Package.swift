@@ -130,8 +130,10 @@ let package = Package(
     .target(
       name: "HTTP1Client", dependencies: ["EventLoops", nioCore, nioPosix, nioHTTP1, nioSSL],
       path: "Sources/Shared/HTTP1Client", swiftSettings: fast),
+    .target(name: "TextFiles", path: "Sources/Shared/TextFiles", swiftSettings: strict),
     .target(
-      name: "PKI", dependencies: [certificates, asn1, crypto], path: "Sources/Shared/PKI", swiftSettings: strict),
+      name: "PKI", dependencies: ["TextFiles", certificates, asn1, crypto], path: "Sources/Shared/PKI",
+      swiftSettings: strict),
     .target(name: "Compression", dependencies: ["CZlib"], path: "Sources/Shared/Compression", swiftSettings: strict),
     .target(name: "Spawn", dependencies: ["CLinux"], path: "Sources/Shared/Spawn", swiftSettings: strict),
     .target(name: "Prometheus", path: "Sources/Shared/Prometheus", swiftSettings: strict),
@@ -157,7 +159,7 @@ let package = Package(
       name: "SPDY", dependencies: ["Compression", "HTTPServer"], path: "Sources/Shared/SPDY", swiftSettings: strict),
     // A product: other packages build this target and what it needs.
     .target(
-      name: "EtcdClient", dependencies: ["Primitives", "EtcdWire", "EtcdTransport", "HTTP2"],
+      name: "EtcdClient", dependencies: ["Primitives", "EtcdWire", "EtcdTransport", "HTTP2", "TextFiles"],
       path: "Sources/Shared/EtcdClient", swiftSettings: strict + [.enableUpcomingFeature("InternalImportsByDefault")]),
     .target(
       name: "EtcdMessages", dependencies: ["Primitives", "EtcdProto", "EtcdTransport", "HTTP2", nioPosix, protobuf],
@@ -165,7 +167,8 @@ let package = Package(
 
     // MARK: Store
     .target(
-      name: "TransportSecurity", dependencies: [nioCore, nioTLS, nioSSL, certificates, asn1, crypto, logging],
+      name: "TransportSecurity",
+      dependencies: ["TextFiles", nioCore, nioTLS, nioSSL, certificates, asn1, crypto, logging],
       path: "Sources/Store/TransportSecurity", swiftSettings: strictBesideFoundation),
     .target(name: "Bolt", dependencies: ["Primitives"], path: "Sources/Store/Bolt", swiftSettings: strict),
     .target(name: "Raft", dependencies: ["Primitives"], path: "Sources/Store/Raft", swiftSettings: core),
@@ -186,7 +189,7 @@ let package = Package(
       dependencies: [
         "Primitives", "Compression", "EtcdWire", "EtcdProto", "MVCC", "Replica", "HTTP2", "TransportSecurity",
         "CCrypt", nioCore, nioPosix, nioHTTP1, nioWebSocket, certificates, asn1, crypto, cryptoExtras, logging,
-        protobuf, "Prometheus", "JWT",
+        protobuf, "Prometheus", "JWT", "TextFiles",
       ],
       path: "Sources/Store/EtcdServer", swiftSettings: fastInside + optimized),
     .target(
@@ -202,16 +205,20 @@ let package = Package(
       name: "KubeAPI", dependencies: ["Primitives", "CEL"], path: "Sources/Orchestrator/KubeAPI", swiftSettings: fast),
     .target(
       name: "KubeClient",
-      dependencies: ["KubeAPI", "EventLoops", "HTTP1Client", "Prometheus", nioCore, nioPosix, nioSSL, logging, yams],
+      dependencies: [
+        "KubeAPI", "KubeYAML", "EventLoops", "HTTP1Client", "Prometheus", "Spawn", "TextFiles", nioCore, nioPosix,
+        nioSSL, logging,
+      ],
       path: "Sources/Orchestrator/KubeClient", swiftSettings: fast),
     .target(
-      name: "KubeYAML", dependencies: ["KubeAPI", yams], path: "Sources/Orchestrator/KubeYAML", swiftSettings: strict),
+      name: "KubeYAML", dependencies: ["KubeAPI", "TextFiles", yams], path: "Sources/Orchestrator/KubeYAML",
+      swiftSettings: strict),
     .target(
       name: "APIServer",
       dependencies: [
         "Primitives", "KubeAPI", "KubeYAML", "PKI", "HTTP1Client", "EtcdTransport", "HTTPServer", "Compression",
         "Prometheus", "JWT", certificates, asn1, crypto, cryptoExtras, nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS,
-        logging, "IngressRules", "CWebPage", "EtcdWire", "Scheduler", "SPDY", "EventLoops", "CLZ4",
+        logging, "IngressRules", "CWebPage", "EtcdWire", "Scheduler", "SPDY", "EventLoops", "CLZ4", "TextFiles",
       ],
       path: "Sources/Orchestrator/APIServer", swiftSettings: fastInside + staysOnExecutor),
     .target(
@@ -219,14 +226,14 @@ let package = Package(
       dependencies: ["Primitives", "KubeAPI", "KubeClient", "IngressRules", "PKI", "JWT", crypto, logging],
       path: "Sources/Orchestrator/Controllers", swiftSettings: fastInside),
     .target(
-      name: "Manifests", dependencies: ["KubeAPI", "KubeYAML", "KubeClient", crypto, logging],
+      name: "Manifests", dependencies: ["KubeAPI", "KubeYAML", "KubeClient", "TextFiles", crypto, logging],
       path: "Sources/Orchestrator/Manifests", swiftSettings: strictBesideFoundation),
     .target(
       name: "NodeAgent",
       dependencies: [
         "Primitives", "KubeAPI", "KubeYAML", "KubeClient", "HTTP1Client", "HTTP2", "HTTPServer", "CLinux",
         "Compression", "Spawn", "Prometheus", "Netfilter", "PKI", "DNS", certificates, asn1, crypto, nioCore, nioPosix,
-        nioSSL, logging, "CZstd", "SPDY", yams,
+        nioSSL, logging, "CZstd", "SPDY", "TextFiles",
       ],
       path: "Sources/Orchestrator/NodeAgent", swiftSettings: strictBesideFoundation),
     .target(
@@ -239,7 +246,7 @@ let package = Package(
       name: "ReverseProxy", dependencies: ["CLinux", "HTTP2", nioCore, nioPosix, nioHTTP1, nioTLS, nioSSL, logging],
       path: "Sources/Orchestrator/ReverseProxy", swiftSettings: fastInside + optimized),
     .target(
-      name: "IngressRules", dependencies: ["KubeAPI", nioSSL], path: "Sources/Orchestrator/IngressRules",
+      name: "IngressRules", dependencies: ["KubeAPI", "TextFiles", nioSSL], path: "Sources/Orchestrator/IngressRules",
       swiftSettings: strict),
     .target(
       name: "Ingress",
@@ -260,7 +267,7 @@ let package = Package(
         "HTTP1Client", "EtcdTransport", "EtcdMessages", "EtcdProto", "EtcdStorage", "HTTP2", "APIServer", "Scheduler",
         "Controllers", "NodeAgent", "ServiceProxy", "Netfilter", "PKI", "KubeAPI", "KubeClient", "HTTPServer", "CLinux",
         "Compression", "Spawn", "Prometheus", arguments, logging, crypto, protobuf, yams, nioCore, nioPosix, nioSSL,
-        "Manifests", "Ingress", "ReverseProxy", "LoadGenerator",
+        "Manifests", "Ingress", "ReverseProxy", "TextFiles", "LoadGenerator",
       ],
       path: "Sources/Commands/martlet", swiftSettings: commandLine, linkerSettings: selfContained),
     .executableTarget(
@@ -302,6 +309,7 @@ let package = Package(
       dependencies: [
         "Primitives", "EtcdWire", "Raft", "MVCC", "Persistence", "Replica", "HTTP2", "SimulatedStorage", "EtcdStorage",
         "EtcdServer", "EtcdProto", "PeerTransport", nioCore, nioEmbedded, nioWebSocket, protobuf, yams,
+        "TextFiles",
       ],
       path: "Tests/Testing/FuzzTargets", swiftSettings: strict),
     .testTarget(
@@ -316,6 +324,9 @@ let package = Package(
     // MARK: Tests
     .testTarget(
       name: "CompressionTests", dependencies: ["Compression"], path: "Tests/Shared/CompressionTests",
+      swiftSettings: strict),
+    .testTarget(
+      name: "TextFilesTests", dependencies: ["TextFiles", "TestKit"], path: "Tests/Shared/TextFilesTests",
       swiftSettings: strict),
     .testTarget(
       name: "DNSTests", dependencies: ["Primitives", "DNS"], path: "Tests/Shared/DNSTests", swiftSettings: strict),
