@@ -1,12 +1,21 @@
 import KubeAPI
+import TextFiles
 
-/// Files as people save them: with a byte order mark, CRLF, comments and several documents, or as JSON.
+/// Files as people save them: in any encoding of `TextFile`, with comments and several documents, or as JSON.
 extension YAML {
   /// One document of a file.
   public struct Document: Sendable, Equatable {
     /// Its first line that is neither empty nor a comment, counted from 1.
     public var line: Int
     public var value: Value
+  }
+
+  /// What scalars without quotes stand for.
+  public enum Scalars: Sendable {
+    /// Numbers, booleans and texts, as in Kubernetes' objects.
+    case typed
+    /// All but null are texts as they are written: the password `007` is no number.
+    case text
   }
 
   /// Where a file is wrong. It quotes no value, as the file may hold keys and passwords.
@@ -23,47 +32,112 @@ extension YAML {
   }
 
   private static let lineFeed = UInt8(ascii: "\n")
-  private static let blanks = Array(" \t\r".utf8)
+  private static let blanks = Array(" \t".utf8)
 
-  /// Reads a file's documents, without the empty ones.
-  public static func documents(in file: [UInt8]) throws(FileFailure) -> [Document] {
-    var bytes: ArraySlice<UInt8> = file.starts(with: [0xEF, 0xBB, 0xBF]) ? file.dropFirst(3) : file[...]
+  /// Reads a file's documents, without the empty ones. JSON objects in a row are documents, too.
+  ///
+  /// - Throws: unless the file was understood to its last byte.
+  public static func documents(
+    in file: [UInt8], scalars: Scalars = .typed, allowsRepeatedKeys: Bool = false
+  ) throws(FileFailure) -> [Document] {
+    var bytes: [UInt8]
+    do throws(TextFile.EncodingFailure) { bytes = Array(try TextFile.decode(file).utf8) } catch {
+      throw FileFailure(line: error.line, problem: error.problem)
+    }
     if bytes.last == lineFeed { bytes.removeLast() }
-    var documents: [Document] = []
-    var lines: [ArraySlice<UInt8>] = []
-    var first = 1
+    var parts: [(first: Int, lines: [ArraySlice<UInt8>])] = [(1, [])]
     // As for kubectl, three dashes at the start of a line part documents wherever they stand.
     for (index, line) in bytes.split(separator: lineFeed, omittingEmptySubsequences: false).enumerated() {
-      guard line.starts(with: "---".utf8), line.dropFirst(3).first.map({ blanks.contains($0) }) ?? true else {
-        lines.append(line)
-        continue
+      if line.starts(with: "---".utf8), line.dropFirst(3).first.map({ " \t#".utf8.contains($0) }) ?? true {
+        // Directives such as `%YAML 1.1` belong to the dashes below them.
+        parts[parts.count - 1].lines = parts[parts.count - 1].lines.map { above in
+          above.starts(with: "%YAML ".utf8) || above.starts(with: "%TAG ".utf8) ? [] : above
+        }
+        parts.append((index + 1, [line.dropFirst(3).drop { blanks.contains($0) }]))
+      } else {
+        parts[parts.count - 1].lines.append(line)
       }
-      if let document = try document(of: lines, from: first) { documents.append(document) }
-      (lines, first) = ([line.dropFirst(4)], index + 1)
     }
-    if let document = try document(of: lines, from: first) { documents.append(document) }
+    var found: [Document] = []
+    for (first, lines) in parts { found += try documents(of: lines, from: first, scalars, allowsRepeatedKeys) }
+    return found
+  }
+
+  /// The one document of a file of settings; null where it has none.
+  public static func document(in file: [UInt8], scalars: Scalars = .typed) throws(FileFailure) -> Value {
+    let all = try documents(in: file, scalars: scalars)
+    guard all.count <= 1 else { throw FileFailure(line: all[1].line, problem: "a second document") }
+    return all.first?.value ?? .null
+  }
+
+  /// What stands between two lines of dashes.
+  private static func documents(
+    of lines: [ArraySlice<UInt8>], from first: Int, _ scalars: Scalars, _ allowsRepeatedKeys: Bool
+  ) throws(FileFailure) -> [Document] {
+    let starts: [UInt8?] = lines.map { line in line.first { !blanks.contains($0) } }
+    guard let offset = starts.firstIndex(where: { $0 != nil && $0 != UInt8(ascii: "#") }) else { return [] }
+    let bytes: [UInt8] = Array(lines.joined(separator: [lineFeed])) + [lineFeed]
+    if scalars == .typed, let objects = jsonObjects(in: bytes, from: first) { return objects }
+    var composer = YAMLComposer(YAMLEvents(bytes), scalars: scalars)
+    let value: Value
+    do throws(Failure) {
+      value = try composer.document()
+      try composer.expectEnd()
+    } catch {
+      // What is left open is noticed only behind the last line.
+      let last = starts.lastIndex { $0 != nil } ?? offset
+      let index = min(error.line - 1, last)
+      var problem = error.problem
+      if problem.contains("<document start>") { problem = "text follows the end of a document" }
+      // An editor shows neither of these, and libyaml names neither.
+      if lines[index].prefix(while: blanks.contains).contains(UInt8(ascii: "\t")) {
+        problem += " (the line is indented with a tab)"
+      } else if let odd = (max(index - 1, 0)...index).last(where: { lines[$0].contains("\u{A0}".utf8) }) {
+        problem += " (line \(first + odd) has a no-break space)"
+      }
+      throw FileFailure(line: first + index, problem: problem)
+    }
+    if !allowsRepeatedKeys, let again = composer.repeatedKeys.first(where: { !$0.isMerged }) {
+      throw FileFailure(line: first + again.line - 1, problem: "the key \(TextFile.quotedKey(again.key)) comes twice")
+    }
+    return value.isNull ? [] : [Document(line: first + offset, value: value)]
+  }
+
+  /// JSON objects one after the other, as `jq` writes them; nil where there is anything else but comments between them.
+  private static func jsonObjects(in bytes: [UInt8], from first: Int) -> [Document]? {
+    var documents: [Document] = []
+    var (index, line) = (0, first)
+    while index < bytes.count {
+      var end = index + 1
+      if bytes[index] == UInt8(ascii: "#") {
+        end = bytes[index...].firstIndex(of: lineFeed) ?? bytes.count
+      } else if bytes[index] == UInt8(ascii: "{") {
+        end = endOfObject(in: bytes, at: index)
+        guard let value = try? Value(json: Array(bytes[index..<end])) else { return nil }
+        documents.append(Document(line: line, value: value))
+      } else if bytes[index] != lineFeed, !blanks.contains(bytes[index]) {
+        return nil
+      }
+      line += bytes[index..<end].count { $0 == lineFeed }
+      index = end
+    }
     return documents
   }
 
-  private static func document(of lines: [ArraySlice<UInt8>], from first: Int) throws(FileFailure) -> Document? {
-    let starts: [UInt8?] = lines.map { line in line.first { !blanks.contains($0) } }
-    // Directives such as `%YAML 1.1` stand before the first dashes.
-    guard let offset = starts.firstIndex(where: { start in start.map { !"#%".utf8.contains($0) } ?? false }) else {
-      return nil
+  /// Behind the brace that closes the one at `start`, or the end of the bytes.
+  private static func endOfObject(in bytes: [UInt8], at start: Int) -> Int {
+    var (index, depth, isQuoted) = (start, 0, false)
+    while index < bytes.count {
+      switch bytes[index] {
+      case UInt8(ascii: "\\"): index += 1
+      case UInt8(ascii: "\""): isQuoted.toggle()
+      case UInt8(ascii: "{") where !isQuoted: depth += 1
+      case UInt8(ascii: "}") where !isQuoted: depth -= 1
+      default: break
+      }
+      index += 1
+      if depth == 0 { return index }
     }
-    let bytes: [UInt8] = Array(lines.joined(separator: [lineFeed])) + [lineFeed]
-    if starts[offset] == UInt8(ascii: "{"), let value = try? Value(json: bytes) {
-      return Document(line: first + offset, value: value)
-    }
-    let (value, repeatedKeys): (Value, [RepeatedKey])
-    do throws(Failure) { (value, repeatedKeys) = try read(bytes) } catch {
-      // What is left open is noticed only behind the last line.
-      let last = starts.lastIndex { $0 != nil } ?? offset
-      throw FileFailure(line: first + min(error.line - 1, last), problem: error.problem)
-    }
-    if let again = repeatedKeys.first(where: { !$0.isMerged }) {
-      throw FileFailure(line: first + again.line - 1, problem: "the key \(quoted(again.key)) comes twice")
-    }
-    return value.isNull ? nil : Document(line: first + offset, value: value)
+    return bytes.count
   }
 }

@@ -5,6 +5,7 @@ struct YAMLComposer {
   private typealias Event = YAMLEvents.Event
 
   private let events: YAMLEvents
+  private let scalars: YAML.Scalars
   private(set) var repeatedKeys: [YAML.RepeatedKey] = []
   /// What has a name, with its share of `size`.
   private var anchors: [String: (value: Value, size: Int)] = [:]
@@ -12,7 +13,10 @@ struct YAMLComposer {
   private var size = 0
   private var aliased = 0
 
-  init(_ events: YAMLEvents) { self.events = events }
+  init(_ events: YAMLEvents, scalars: YAML.Scalars = .typed) {
+    self.events = events
+    self.scalars = scalars
+  }
 
   /// The first document; null where there is none.
   mutating func document() throws(YAML.Failure) -> Value {
@@ -22,6 +26,12 @@ struct YAMLComposer {
     return value
   }
 
+  /// Refuses whatever follows the first document.
+  func expectEnd() throws(YAML.Failure) {
+    guard let event = try nextInside() else { return }
+    throw YAML.Failure(line: event.line, problem: "another document begins without a line of three dashes")
+  }
+
   private mutating func node(_ event: Event, _ path: FieldPath, depth: Int) throws(YAML.Failure) -> Value {
     guard depth < Value.Limits.nestingDepth else { throw Self.tooDeep(event) }
     let before = size
@@ -29,6 +39,9 @@ struct YAMLComposer {
     let value: Value
     switch event.kind {
     case .end: value = .null
+    case .scalar(let text, let isPlain) where scalars == .text:
+      size += text.utf8.count
+      value = isPlain && YAMLScalar.plain(text).isNull ? .null : .string(text)
     case .scalar(let text, let isPlain):
       size += text.utf8.count
       value = try YAMLScalar.value(text, tag: event.tag, isPlain: isPlain, line: event.line)
@@ -68,7 +81,8 @@ struct YAMLComposer {
     return .array(elements)
   }
 
-  /// Later keys replace earlier ones, as in Kubernetes: also those that `<<` brings.
+  /// Later keys replace earlier ones, as in Kubernetes: also those that `<<` brings. In files of texts a
+  /// mapping's own keys win wherever they stand, as YAML defines it.
   private mutating func mapping(_ path: FieldPath, depth: Int) throws(YAML.Failure) -> Value {
     var object = Value.Object()
     var merged: Set<String> = []
@@ -80,7 +94,8 @@ struct YAMLComposer {
           guard source.object != nil else {
             throw YAML.Failure(line: event.line, problem: "map merge requires map or sequence of maps as the value")
           }
-          for member in source.members {
+          for member in source.members
+          where scalars == .typed || merged.contains(member.key) || object.find(member.key) == nil {
             if object.find(member.key) != nil { noteRepeated(member.key, event, path, isMerged: true) }
             object.set(member.key, to: member.value)
             merged.insert(member.key)
