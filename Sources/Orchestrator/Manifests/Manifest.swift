@@ -1,6 +1,7 @@
 import Crypto
 import KubeAPI
 import KubeYAML
+import TextFiles
 
 /// An object as a file names it.
 struct ManifestReference: Sendable, Hashable, CustomStringConvertible {
@@ -29,6 +30,8 @@ struct Manifest: Sendable {
   enum Limits {
     /// Their names must fit into one ConfigMap.
     static let objects = 2_000
+    /// Shorter values are parts of ordinary words, and hiding those would give them away.
+    static let shortestSecret: Int = 4
   }
 
   /// What is wrong, after the file's name and the line.
@@ -42,6 +45,18 @@ struct Manifest: Sendable {
     var value: Value
     /// Where its document begins.
     var line: Int
+
+    /// A message about the object, without the values of a Secret: refusals quote them, and Events are read widely.
+    func hidingSecrets(in message: String) -> String {
+      guard reference.kind.group.isEmpty, reference.kind.kind == "Secret" else { return message }
+      func texts(_ value: Value) -> [String] {
+        if let text = value.string { return [text, String(quoted(text).dropFirst().dropLast())] }
+        guard value.object != nil || value.array != nil else { return value.isNull ? [] : [value.jsonString] }
+        return (value.members.map(\.value) + value.elements).flatMap(texts)
+      }
+      let secrets = (texts(value["data"]) + texts(value["stringData"])).filter { $0.count >= Limits.shortestSecret }
+      return secrets.sorted { $0.count > $1.count }.reduce(message) { $0.replacing($1, with: "(hidden)") }
+    }
   }
 
   /// What the API server sets, and `kubectl get -o yaml` prints.
@@ -53,12 +68,22 @@ struct Manifest: Sendable {
   /// Of the objects: comments and line ends don't count.
   private(set) var checksum = ""
 
+  /// What a deleted file stands for.
+  static let empty: Manifest = Manifest()
+
+  private init() { checksum = Self.hash(Value.array([]).json) }
+
   init(name: String, file: [UInt8]) throws(Failure) {
     do throws(YAML.FileFailure) {
       var lines: [ManifestReference: Int] = [:]
       for document in try YAML.documents(in: file) { try add(document.value, line: document.line, &lines) }
     } catch {
       throw Failure("\(name):\(error.line): \(error.problem)")
+    }
+    if objects.isEmpty, (try? TextFile.decode(file))?.allSatisfy(\.isWhitespace) == true {
+      throw Failure(
+        "\(name): it is empty, as a failed writer leaves it, so nothing is pruned. "
+          + "To delete its objects, delete the file or leave a comment in it")
     }
     checksum = Self.hash(Value.array(objects.map(\.value)).json)
   }
@@ -75,6 +100,7 @@ struct Manifest: Sendable {
       throw failure("an object needs apiVersion and kind")
     }
     if kind.kind == "List" || (kind.kind.hasSuffix("List") && given.has("items")) {
+      guard given.has("items") else { throw failure("a List needs items") }
       guard given["items"].isNull || given["items"].array != nil else { throw failure("items must be a list") }
       for var item in given["items"].elements {
         // The items of a PodList need not say that they are pods.

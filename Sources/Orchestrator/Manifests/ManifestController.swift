@@ -13,6 +13,10 @@ public actor ManifestController {
   public enum Limits {
     /// A changed file counts when it is the same at two ticks in a row: an editor may be halfway through.
     public static let tick: Duration = .seconds(1)
+    /// A deleted file is pruned after this many ticks: editors and deployment tools delete a file to replace it.
+    static let deletionTicks: Int = 5
+    /// A file that a program has open for writing is reported after this many ticks.
+    static let writerTicks: Int = 30
     /// A file that failed is tried again after one tick, then two, four, up to this many.
     static let longestPauseTicks = 16
     /// Events last an hour. A problem that stays is told again before.
@@ -26,6 +30,10 @@ public actor ManifestController {
     var version: ManifestFolder.Version
     /// Nil while it is broken.
     var manifest: Manifest?
+    /// The last content that could be read, which says what the file is responsible for.
+    var lastManifest: Manifest?
+    /// Set once the file is gone. Its manifest is the empty one then.
+    var deletion: Deletion?
     /// Why it is broken.
     var failure: String?
     /// It changed while this process ran, and the record doesn't know yet.
@@ -33,13 +41,22 @@ public actor ManifestController {
     var applied: [ManifestReference: ManifestSync.Applied] = [:]
     /// The tick of the next attempt; nil where none is needed until something changes.
     var dueTick: Int? = 0
+    /// It is applied, and its pruning waits for files that are being written.
+    var awaitsPruning: Bool = false
     /// In a row.
     var failedAttempts = 0
     var told: [String] = []
     var toldAt = ContinuousClock.now
   }
 
+  private struct Deletion {
+    var tick: Int
+    /// The last listing that had the file.
+    var listing: ManifestFolder.Listing
+  }
+
   private let folder: ManifestFolder
+  private let writers: WriterWatch = WriterWatch()
   private let client: APIClient
   private let tick: Duration
   private let log: Logger
@@ -49,6 +66,8 @@ public actor ManifestController {
   /// The files as they were at the start.
   private let initial: [String: ManifestFolder.Version]
   private var files: [String: File] = [:]
+  /// The files that are changing or open for writing, each with the tick since when.
+  private var unfinished: [String: Int] = [:]
   private var informers: [ResourceType: (informer: Informer, task: Task<Void, Never>)] = [:]
 
   public init(directory: String, client: APIClient, tick: Duration = Limits.tick, log: Logger) {
@@ -69,6 +88,7 @@ public actor ManifestController {
   public func run() async {
     log.info("applying a folder of manifests", metadata: ["folder": "\(folder.path)"])
     defer { for entry in informers.values { entry.task.cancel() } }
+    watchWriters()
     var isServed = false
     while true {
       do { try await Task.sleep(for: tick) } catch { return }
@@ -88,28 +108,70 @@ public actor ManifestController {
     let (previous, current) = (listing, folder.list())
     listing = current
     for problem in current.problems.subtracting(previous.problems) { log.error("\(problem)") }
-    // The objects of a file that is gone stay, and so does its record.
-    files = files.filter { current.files[$0.key] != nil }
-    for (name, version) in current.files where version == previous.files[name] && version != files[name]?.version {
-      guard let reading = folder.read(name, at: version) else { continue }
-      var file = File(version: version, isEdited: version != initial[name])
-      switch reading {
-      case .success(let manifest):
-        file.manifest = manifest
-        if let old = files[name], old.manifest?.checksum == manifest.checksum { file.applied = old.applied }
-      case .failure(let failure):
-        file.failure = failure.description
-      }
-      files[name] = file
+    watchWriters()
+    for name in files.keys where current.files[name] == nil { noteMissing(name, previous: previous) }
+    let since = unfinished
+    unfinished = [:]
+    for (name, version) in current.files where version != files[name]?.version || files[name]?.deletion != nil {
+      if version == previous.files[name], read(name, at: version) { continue }
+      unfinished[name] = since[name] ?? ticks
+      guard unfinished[name] == ticks - Limits.writerTicks else { continue }
+      let message = "\(name) is still being written: it is not applied, and nothing is pruned, until it is closed"
+      log.warning("\(message)")
+      events.record(ManifestRecord(file: name).configMap, .warning, reason: "ManifestBeingWritten", message: message)
     }
     for (name, file) in files {
       if let failure = file.failure { tell([failure], of: name, reason: "ApplyManifestFailed", record: .null) }
     }
   }
 
+  private func watchWriters() { writers.watch(listing.identities.keys.map { "\(folder.path)/\($0)" }) }
+
+  /// - Returns: false where somebody is still writing the file.
+  private func read(_ name: String, at version: ManifestFolder.Version) -> Bool {
+    let old = files[name]
+    var file = File(version: version, isEdited: version != initial[name] || old?.deletion != nil)
+    switch folder.read(name, at: version, writers: writers) {
+    case .unfinished: return false
+    case .manifest(let manifest):
+      file.manifest = manifest
+      if let old, old.manifest?.checksum == manifest.checksum { file.applied = old.applied }
+    case .broken(let failure):
+      file.failure = failure.description
+    }
+    file.lastManifest = file.manifest ?? old?.lastManifest
+    files[name] = file
+    return true
+  }
+
+  /// A deleted file becomes an empty one. The objects of a file that is missing for another reason stay.
+  private func noteMissing(_ name: String, previous: ManifestFolder.Listing) {
+    guard let old = files[name] else { return }
+    let deletion = old.deletion ?? Deletion(tick: ticks, listing: previous)
+    guard old.lastManifest != nil, folder.isDeleted(name, since: deletion.listing.identities) else {
+      files[name] = nil
+      return
+    }
+    guard old.deletion == nil else { return }
+    log.notice("the manifest \(name) was deleted: its objects will be pruned unless it comes back")
+    var file = File(
+      version: old.version, manifest: .empty, lastManifest: old.lastManifest, deletion: deletion, isEdited: true)
+    let now = Timestamp.now
+    file.version.written = now.secondsSinceEpoch * 1_000_000 + Int64(now.nanoseconds) / 1_000
+    files[name] = file
+  }
+
   private func isDue(_ name: String) -> Bool {
     // While it is being rewritten, its old content is not forced on anybody.
-    guard let file = files[name], file.manifest != nil, file.version == listing.files[name] else { return false }
+    guard let file = files[name], file.manifest != nil, unfinished[name] == nil else { return false }
+    if let deletion = file.deletion {
+      // Its objects may have moved into a file that was written since and can't be read.
+      let mayHaveMoved = files.contains { other, file in
+        file.failure != nil && deletion.listing.files[other] != file.version
+      }
+      guard ticks >= deletion.tick + Limits.deletionTicks, !mayHaveMoved else { return false }
+    }
+    if file.awaitsPruning, unfinished.isEmpty { return true }
     if let dueTick = file.dueTick, dueTick <= ticks { return true }
     return file.applied.contains { (reference, applied) in
       guard let informer = informers[applied.type]?.informer, informer.isSynced else { return false }
@@ -138,7 +200,7 @@ public actor ManifestController {
     if names.isEmpty { return }
     var attempts: [String: ManifestSync] = [:]
     for name in names { attempts[name] = await begin(name) }
-    let wanted = files.values.flatMap { file in file.manifest?.objects.map(\.reference) ?? [] }
+    let wanted = files.values.flatMap { file in (file.manifest ?? file.lastManifest)?.objects.map(\.reference) ?? [] }
     for prerequisites in [true, false] {
       for name in names {
         do { try await attempts[name]?.apply(prerequisites: prerequisites) } catch {
@@ -150,7 +212,8 @@ public actor ManifestController {
     for name in names {
       guard var attempt = attempts[name] else { continue }
       do {
-        try await attempt.prune(except: wanted)
+        // An object may be on its way into a file that is being written.
+        if unfinished.isEmpty { try await attempt.prune(except: wanted) }
         conclude(name, attempt)
       } catch {
         fail(name, error)
@@ -161,16 +224,22 @@ public actor ManifestController {
   /// - Returns: nil where the file stands by, or its record can't be had.
   private func begin(_ name: String) async -> ManifestSync? {
     guard let file = files[name], let manifest = file.manifest else { return nil }
+    files[name]?.awaitsPruning = false
     do {
       var attempt = try await ManifestSync(
         manifest, file: name, written: file.version.written, applied: file.applied, client: client)
+      // Deleting a file that stood by must not prune the objects of the one that counts.
+      if file.deletion != nil, ![file.lastManifest?.checksum, manifest.checksum].contains(attempt.recordedChecksum) {
+        files[name] = nil
+        return nil
+      }
       let isClaimed = try await attempt.claim(isEdited: file.isEdited)
       files[name]?.isEdited = false
       if isClaimed { return attempt }
       files[name]?.applied = [:]
       files[name]?.dueTick = ticks + Limits.longestPauseTicks
       let problem =
-        "\(name) is not applied from \(folder.path): a different file of this name was written later, as on another "
+        "\(name) is not applied from \(folder.path): a file of this name was written or deleted later, as on another "
         + "machine. Make them the same, or touch the one that is to count"
       tell([problem], of: name, reason: "ManifestSuperseded", record: attempt.stored)
     } catch {
@@ -189,7 +258,9 @@ public actor ManifestController {
     guard attempt.failures.isEmpty else { return retry(name, attempt.failures, record: attempt.stored) }
     files[name]?.failedAttempts = 0
     files[name]?.dueTick = attempt.conflicts.isEmpty ? nil : ticks + Limits.longestPauseTicks
+    files[name]?.awaitsPruning = attempt.hasLeftovers
     tell(attempt.conflicts, of: name, reason: "ManifestSuperseded", record: attempt.stored)
+    if files[name]?.deletion != nil, !attempt.hasLeftovers { files[name] = nil }
   }
 
   private func fail(_ name: String, _ error: any Error) {

@@ -1,4 +1,5 @@
 import Foundation
+import TextFiles
 
 /// Finds and reads the manifests below a folder: `.yaml`, `.yml` and `.json`, in subfolders too.
 ///
@@ -21,11 +22,23 @@ struct ManifestFolder: Sendable {
     var inode: UInt64
   }
 
+  /// A folder's device and inode.
+  typealias Identity = [UInt64]
+
+  enum Reading {
+    case manifest(Manifest)
+    case broken(Manifest.Failure)
+    /// A program has the file open for writing, or it is not at the expected version any more.
+    case unfinished
+  }
+
   struct Listing: Sendable {
     /// By their paths below the folder.
     var files: [String: Version] = [:]
     /// What could not be looked at.
     var problems: Set<String> = []
+    /// The folders that were read, by their paths below the top: `""`, `"apps/"`.
+    var identities: [String: Identity] = [:]
     fileprivate var entries = 0
     /// The folders seen, by device and inode: links may lead in a circle.
     fileprivate var folders: Set<[UInt64]> = []
@@ -49,6 +62,7 @@ struct ManifestFolder: Sendable {
       listing.problems.insert("\(path)/\(folder) can't be read as a folder of manifests, or lies too deep")
       return
     }
+    listing.identities[folder] = Self.identity(of: "\(path)/\(folder)")
     let all = Set(names)
     for name in names.sorted() where !name.hasPrefix(".") && !all.contains(name + ".skip") {
       listing.entries += 1
@@ -66,11 +80,7 @@ struct ManifestFolder: Sendable {
         guard listing.folders.insert([UInt64(status.st_dev), UInt64(status.st_ino)]).inserted else { continue }
         list("\(folder)\(name)/", depth: depth + 1, into: &listing)
       } else if isManifest, status.st_mode & S_IFMT == S_IFREG {
-        var link = status
-        _ = lstat(full, &link)
-        listing.files[folder + name] = Version(
-          written: max(Self.changeTime(status), Self.changeTime(link)), bytes: Int(status.st_size),
-          inode: UInt64(status.st_ino))
+        listing.files[folder + name] = Self.version(of: full, status)
       }
     }
   }
@@ -80,19 +90,51 @@ struct ManifestFolder: Sendable {
     return stat(path, &status) == 0 ? status : nil
   }
 
+  private static func identity(of path: String) -> Identity? {
+    status(of: path).map { [UInt64($0.st_dev), UInt64($0.st_ino)] }
+  }
+
+  private static func version(of path: String, _ status: stat) -> Version {
+    var link = status
+    _ = lstat(path, &link)
+    return Version(
+      written: max(changeTime(status), changeTime(link)), bytes: Int(status.st_size), inode: UInt64(status.st_ino))
+  }
+
   private static func changeTime(_ status: stat) -> Int64 {
     Int64(status.st_ctim.tv_sec) * 1_000_000 + Int64(status.st_ctim.tv_nsec) / 1_000
   }
 
-  /// - Returns: nil where the file is not at that version any more: somebody is writing it.
-  func read(_ name: String, at version: Version) -> Result<Manifest, Manifest.Failure>? {
-    guard version.bytes <= Limits.fileBytes else {
-      return .failure(Manifest.Failure("\(name): it is larger than \(Limits.fileBytes >> 20) MiB"))
+  func read(_ name: String, at version: Version, writers: WriterWatch) -> Reading {
+    let full = "\(path)/\(name)"
+    if TextFile.isOpenForWriting(full) ?? writers.isBeingWritten(full) { return .unfinished }
+    let bytes = Result { () throws(TextFile.Failure) in try TextFile.bytes(full, limit: Limits.fileBytes) }
+    // A writer that came after the check has changed the version.
+    guard Self.status(of: full).map({ Self.version(of: full, $0) }) == version else { return .unfinished }
+    switch bytes {
+    case .failure(let failure): return .broken(Manifest.Failure("\(name): \(failure.reason)"))
+    case .success(let bytes):
+      do throws(Manifest.Failure) { return .manifest(try Manifest(name: name, file: bytes)) } catch {
+        return .broken(error)
+      }
     }
-    guard let data = FileManager.default.contents(atPath: "\(path)/\(name)") else {
-      return .failure(Manifest.Failure("\(name): it can't be read"))
+  }
+
+  /// Whether somebody deleted a file, or a subfolder with it. A file is also missing from a listing when it is skipped,
+  /// when its link leads nowhere, and when a folder above it is unreadable, unmounted or replaced.
+  ///
+  /// - Parameter identities: of the last listing that had the file.
+  func isDeleted(_ name: String, since identities: [String: Identity]) -> Bool {
+    var folder = ""
+    for part in name.split(separator: "/") {
+      let full = "\(path)/\(folder)\(part)"
+      guard Self.identity(of: "\(path)/\(folder)") == identities[folder], access(full + ".skip", F_OK) != 0 else {
+        return false
+      }
+      var link = stat()
+      if lstat(full, &link) != 0 { return errno == ENOENT }
+      folder += "\(part)/"
     }
-    guard data.count == version.bytes else { return nil }
-    return Result { () throws(Manifest.Failure) in try Manifest(name: name, file: Array(data)) }
+    return false
   }
 }

@@ -64,6 +64,11 @@ struct ManifestSync: Sendable {
 
   // MARK: The record
 
+  /// The checksum of the content that counts in the cluster.
+  var recordedChecksum: String { record.checksum }
+  /// Whether objects that the file had are yet to be pruned.
+  var hasLeftovers: Bool { !record.leftovers.isEmpty }
+
   /// - Returns: false where another machine's file of this name counts.
   mutating func claim(isEdited: Bool) async throws -> Bool {
     guard let adopted = record.adopting(manifest, written: written, isEdited: isEdited) else { return false }
@@ -119,7 +124,7 @@ struct ManifestSync: Sendable {
         try await apply(object)
       } catch let error as StatusError {
         applied[object.reference] = nil
-        failures.append("\(file):\(object.line): \(object.reference): \(error.message)")
+        failures.append("\(file):\(object.line): \(object.reference): \(object.hidingSecrets(in: error.message))")
       }
     }
   }

@@ -50,16 +50,115 @@ struct ManifestTests {
       "apiVersion: v1\nkind: K\nmetadata: &m {name: a, x: b}\ndata: {<<: *m, x: c}\nt: |\n  l\n---\n")
     #expect(merged.objects[0].value["data"] == ["x": "c", "name": "a"])
     #expect(merged.objects[0].value["t"] == "l\n")
-    #expect(try manifest("").objects.isEmpty)
+    #expect(try manifest("# nothing\n").checksum == Manifest.empty.checksum)
+    for encoding in [String.Encoding.utf16, .utf16BigEndian, .utf8] {
+      let file = try #require(("# two\n" + map("a") + map("b")).replacing("\n", with: "\r").data(using: encoding))
+      #expect(try Manifest(name: "m.yaml", file: Array(file)).checksum == plain.checksum)
+    }
+    let json = plain.objects.map(\.value.jsonString)
+    for between in ["", "\n", " # next\n"] {
+      #expect(try manifest(json.joined(separator: between)).checksum == plain.checksum)
+    }
+    #expect(try manifest("%YAML 1.1\n" + map("a") + "...\n%YAML 1.1\n" + map("b")).checksum == plain.checksum)
 
     let broken = [
       map("a") + "---\nkind: Secret\ndata: sesame: x\n": "m.yaml:8: mapping values are not allowed in this context",
       map("a") + "---\n\nkind: Pod\n": "m.yaml:8: an object needs apiVersion and kind",
       map("a") + map("a"): "m.yaml:7: ConfigMap \"a\" is in line 2 already",
+      "a:\n\tb: 1": "m.yaml:2: found character that cannot start any token (the line is indented with a tab)",
+      "a:\u{A0}1\nb: 2": "m.yaml:2: mapping values are not allowed in this context (line 1 has a no-break space)",
+      "{}\n{},": "m.yaml:2: text follows the end of a document",
       "words": "m.yaml:1: this is no Kubernetes object",
     ]
     for (text, message) in broken {
       #expect(throws: Manifest.Failure(message)) { try manifest(text) }
+    }
+  }
+
+  @Test("a file that is not understood to its last byte is refused whole")
+  func remainders() throws {
+    let json = try manifest(map("a")).objects[0].value.jsonString
+    let other = String(map("b").dropFirst(4))
+    let texts = [
+      json + json.dropLast(), json + ",\n" + json, json + "\n" + other, map("a") + "...\n" + other,
+      String(map("a").dropFirst(4)).replacing(/(?m)^/, with: " ") + "\n" + other, "# lost\n\0\0\0", "%what",
+      "apiVersion: v1\nkind: List\nitem: [\(json)]", "", "\n", "\u{FEFF}",
+    ]
+    for text in texts { #expect(throws: Manifest.Failure.self, "\(text)") { try manifest(text) } }
+  }
+
+  @Test("messages about a Secret don't show its values")
+  func secrets() throws {
+    let secret = try manifest("{apiVersion: v1, kind: Secret, metadata: {name: s}, stringData: {a: 1234, b: sesame}}")
+    #expect(secret.objects[0].hidingSecrets(in: "a is 1234, b \"sesame\"") == "a is (hidden), b \"(hidden)\"")
+  }
+
+  @Test("another user's writer is known by inotify")
+  func writerWatch() async throws {
+    let (folder, writers) = (TemporaryDirectory(), WriterWatch())
+    let path = try folder.write("a.yaml", "old")
+    writers.watch([folder.path + "/"])
+    #expect(!writers.isBeingWritten(path))
+    let writer = open(path, O_WRONLY | O_TRUNC | O_CLOEXEC)
+    writers.watch([folder.path + "/"])
+    #expect(writers.isBeingWritten(path))
+    close(writer)
+    try await waitFor("the close") { !writers.isBeingWritten(path) }
+  }
+
+  @Test("a file that is skipped, dangles, or went with the whole folder is not deleted")
+  func missingFiles() throws {
+    let top = TemporaryDirectory()
+    let (files, folder) = (FileManager.default, ManifestFolder(path: top.path + "/m"))
+    let names = ["gone.yaml", "sub/gone.yaml", "skipped.yaml", "off/a.yaml", "link.yaml"]
+    for name in names { try top.write("m/" + name, "") }
+    let identities = folder.list().identities
+    for name in ["gone.yaml", "sub", "skipped.yaml", "link.yaml"] {
+      try files.removeItem(atPath: "\(folder.path)/\(name)")
+    }
+    for name in ["skipped.yaml", "off"] { try top.write("m/\(name).skip", "") }
+    try files.createSymbolicLink(atPath: folder.path + "/link.yaml", withDestinationPath: "nowhere")
+    #expect(names.filter { folder.isDeleted($0, since: identities) } == ["gone.yaml", "sub/gone.yaml"])
+    try files.moveItem(atPath: folder.path, toPath: top.path + "/away")
+    #expect(!folder.isDeleted("gone.yaml", since: identities))
+    try files.createDirectory(atPath: folder.path, withIntermediateDirectories: false)
+    #expect(!folder.isDeleted("gone.yaml", since: identities))
+  }
+
+  @Test("a slow or failed writer prunes nothing; comments alone and a deleted file do")
+  func writers() async throws {
+    let folder = TemporaryDirectory()
+    let path = try folder.write("app.yaml", map("one") + map("two"))
+    try await ServerFixture.with { server, admin in
+      let running = try start(folder, server)
+      defer { running.cancel() }
+      func uid() async throws -> Value {
+        try await admin.get(.configMaps, namespace: "default", name: "two")["metadata"]["uid"]
+      }
+      try await waitFor("the maps") { await value(of: "two", admin) == "1" }
+      let before = try await uid()
+
+      let writer = FileHandle(fileDescriptor: open(path, O_WRONLY | O_TRUNC | O_CLOEXEC))
+      try writer.write(contentsOf: Data(map("one", "2").utf8))
+      try await waitForEvent("app.yaml is still being written", admin)
+      #expect(await value(of: "one", admin) == "1")
+      try writer.write(contentsOf: Data(map("two", "2").utf8))
+      try writer.close()
+      try await waitFor("the new content") { await value(of: "two", admin) == "2" }
+
+      try folder.write("app.yaml", "")
+      try await waitForEvent("app.yaml: it is empty", admin)
+      try folder.write("app.yaml", map("one", "3") + map("two", "3"))
+      try await waitFor("the repair") { await value(of: "two", admin) == "3" }
+
+      // Renamed, and one object left out: the pruning of that one shows that the old name has been dealt with.
+      try folder.write("new.yaml", map("two", "4"))
+      try FileManager.default.removeItem(atPath: path)
+      try await waitFor("the deleted file's pruning") { await value(of: "one", admin) == nil }
+      try await waitFor("the move") { await value(of: "two", admin) == "4" }
+      #expect(try await uid() == before)
+      try folder.write("new.yaml", "# nothing\n")
+      try await waitFor("the comment's pruning") { await value(of: "two", admin) == nil }
     }
   }
 
@@ -117,9 +216,9 @@ struct ManifestTests {
       try await waitForEvent("web.yaml:7: ConfigMap \"Bad_Name\": ", admin)
       #expect(await value(of: "two", admin) == "1")
 
-      // One object moves to another file, one is taken out, and a whole file goes.
+      // One object moves to another file, one is taken out, and a whole file is skipped.
       let moved = try await admin.get(.configMaps, namespace: "default", name: "three")["metadata"]["uid"]
-      try FileManager.default.removeItem(atPath: folder.path + "/a/users.yml")
+      try folder.write("a/users.yml.skip", "")
       try folder.write("other.yaml", map("three", "2"))
       try folder.write("web.yaml", map("one", "2"))
       try await waitFor("the pruning") { await value(of: "two", admin) == nil }
@@ -158,6 +257,14 @@ struct ManifestTests {
       try await Task.sleep(for: .milliseconds(500))
       let after = try await admin.list(.configMaps)["items"]
       #expect(before.elements.filter { !after.elements.contains($0) }.map { ObjectKey($0).name } == ["own"])
+
+      // Deleting the file that stands by takes nothing from the one that counts.
+      for name in ["web.yaml", "a.yaml"] { try FileManager.default.removeItem(atPath: "\(first.path)/\(name)") }
+      try await waitFor("the pruning") { await value(of: "own", admin) == nil }
+      try first.write("last.yaml", map("last"))
+      try await waitFor("a later tick") { await value(of: "last", admin) == "1" }
+      #expect(await value(of: "web", admin) == "second")
+      #expect(await value(of: "shared", admin) == "second")
     }
   }
 }
