@@ -18,6 +18,8 @@ public final class HTTPConnectionPool: Sendable {
     public var tls: TLSConfiguration?
     /// The name to verify in the server's certificate and to ask for by SNI; nil for `host`.
     public var serverName: String?
+    /// Whether a certificate that has the server's address, but not `serverName`, is refused.
+    public var requiresServerName: Bool = false
     /// Nil to connect to the server itself.
     public var proxy: HTTPProxy?
     public var connectTimeout = TimeAmount.seconds(5)
@@ -152,7 +154,7 @@ public final class HTTPConnectionPool: Sendable {
       headers.replaceOrAdd(name: "content-length", value: "\(request.body.count)")
     }
     var target = request.target
-    if let proxy = settings.proxy, tlsContext == nil {
+    if let proxy = settings.proxy, !proxy.isSOCKS, tlsContext == nil {
       target = "http://\(headers.first(name: "host") ?? authority)\(target)"
       if let authorization = proxy.authorization { headers.add(name: "proxy-authorization", value: authorization) }
     }
@@ -201,7 +203,9 @@ public final class HTTPConnectionPool: Sendable {
     let pipeline = channel.pipeline.syncOperations
     if let proxy = settings.proxy {
       if let proxyContext { try pipeline.addHandler(Self.encryption(proxyContext, name: proxy.address.host)) }
-      if tlsContext != nil {
+      if proxy.isSOCKS {
+        try pipeline.addHandler(SOCKSTunnelHandler(host: settings.host, port: settings.port, login: proxy.login))
+      } else if tlsContext != nil {
         try pipeline.addHandler(ProxyTunnelHandler(to: authority, authorization: proxy.authorization))
       }
     }
@@ -234,7 +238,7 @@ public final class HTTPConnectionPool: Sendable {
 
   /// NIOSSL accepts a certificate that has the address of the socket's peer. Behind a proxy that is the wrong one.
   private static func checksNameItself(_ settings: Settings) -> Bool {
-    settings.proxy != nil && settings.tls?.certificateVerification == .fullVerification
+    (settings.proxy != nil || settings.requiresServerName) && settings.tls?.certificateVerification == .fullVerification
   }
 
   /// A wildcard stands for the whole first label of a name. Source: RFC 9525, section 6.3.

@@ -1,11 +1,32 @@
 import NIOCore
 
 /// A forward proxy. Encrypted connections go through it by `CONNECT`; plain requests are sent to it with their whole URL.
+/// A SOCKS5 proxy makes a tunnel for both.
 public struct HTTPProxy: Sendable, Equatable {
   /// Where it listens; the path doesn't count.
   public var address: HTTPTarget
   /// The value of `Proxy-Authorization`; nil where it wants none.
   public var authorization: String?
+
+  private(set) var isSOCKS: Bool = false
+  /// For a SOCKS5 proxy; nil where it wants none.
+  private(set) var login: Login?
+
+  public struct Login: Sendable, Equatable {
+    public var user: String
+    public var password: String
+
+    public init(user: String, password: String) {
+      self.user = user
+      self.password = password
+    }
+  }
+
+  public init(socks address: HTTPTarget, login: Login?) {
+    self.address = address
+    self.login = login
+    isSOCKS = true
+  }
 
   public init(address: HTTPTarget, authorization: String? = nil) {
     self.address = address
