@@ -1,4 +1,6 @@
+import Foundation
 import KubeAPI
+import TestKit
 import Testing
 
 @testable import KubeClient
@@ -79,13 +81,20 @@ struct KubeconfigTests {
       ),
       (
         text(cluster: "server: https://a, certificate-authority: ca.pem"),
-        "cannot read certificate-authority /nowhere/ca.pem"
+        "cannot read certificate-authority /nowhere/ca.pem: No such file or directory"
       ),
       (
         text(user: "client-certificate-data: QQ=="),
         "client-certificate and client-key need each other"
       ),
-      (text(user: "exec: {command: aws}"), "the user's exec is not supported"),
+      (text(user: "auth-provider: {name: oidc}"), "the user's auth-provider is not supported"),
+      (text(user: "exec: {args: [a]}"), "exec needs a command"),
+      (text(user: "as-groups: [a]"), "as-uid, as-groups and as-user-extra need a user name in 'as'"),
+      (text(user: "as: [a]"), "\"as\" of the user must be a string"),
+      (
+        text(cluster: "server: https://a, insecure-skip-tls-verify: maybe"),
+        "\"insecure-skip-tls-verify\" of the cluster must be true or false"
+      ),
     ])
   func errors(text: String, message: String) {
     #expect {
@@ -93,6 +102,43 @@ struct KubeconfigTests {
     } throws: {
       ($0 as? Kubeconfig.Failure)?.description == message
     }
+  }
+
+  @Test("may be saved on Windows, with wrapped base64, True, and dashes at its end")
+  func saved() throws {
+    let text = Self.text(
+      cluster: "server: https://a, insecure-skip-tls-verify: True",
+      user: "client-certificate-data: QU\n  JD, client-key-data: \"Qg==\\n\"")
+    let folder = TestFolder()
+    let data = try #require((text + "\n---\n").replacing("\n", with: "\r\n").data(using: .utf16))
+    try data.write(to: URL(fileURLWithPath: folder.path + "/config"))
+    let config = try Kubeconfig(path: folder.path + "/config")
+    #expect(config.skipsVerification && config.warnings.isEmpty)
+    #expect(config.certificatePEM == Array("ABC".utf8) && config.keyPEM == Array("B".utf8))
+  }
+
+  @Test("names every key that has no effect")
+  func warnings() throws {
+    let text = Self.text(user: "token: t, tokenFile: f, As: ann, exec: {command: a}") + "\ncolor: blue"
+    #expect(
+      try Kubeconfig(text: text, directory: "").warnings == [
+        "the key \"color\" of the file is unknown and has no effect",
+        "the key \"As\" of the user is unknown and has no effect", "tokenFile is not used, because there is a token",
+        "exec is not used, because the user has a token or a client certificate",
+      ])
+  }
+
+  @Test(
+    "shows no secret in an error",
+    arguments: [
+      text(user: "client-key-data: sesame, client-key-data: sesame"), text(user: "token: \"sesame"),
+      text(user: "token: *sesame"), text(user: "token: \"ses\\name sesame\""), text(user: "tokenFile: sesame"),
+      text(user: "client-key: LS0tLS1CRUdJTiBsesame"), text(user: "token:sesame, token:sesame"),
+      text(cluster: "server: https://a, proxy-url: 'ftp://a:sesame@b'"), text() + "\n---\ntoken: sesame",
+    ])
+  func secrets(text: String) {
+    let error = #expect(throws: Kubeconfig.Failure.self) { try Kubeconfig(text: text, directory: "/nowhere") }
+    #expect(error?.description.contains("sesame") == false)
   }
 
   @Test("that is no YAML or not there is a failure too")

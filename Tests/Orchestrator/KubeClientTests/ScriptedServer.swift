@@ -5,10 +5,10 @@ import NIOSSL
 import Synchronization
 
 /// Answers `GET /N` with N bytes and `GET /never` not at all; `/drop` closes the connection, `/busy` answers 503,
-/// and `/begin` begins an answer that doesn't end.
+/// `/refused` 401, and `/begin` begins an answer that doesn't end.
 final class ScriptedServer: Sendable {
   private let count = Mutex(0)
-  private let seen = Mutex<[(path: String, token: String)]>([])
+  private let seen = Mutex<[(path: String, token: String, head: String)]>([])
   private let listener = Mutex<(any Channel)?>(nil)
   private let tls: NIOSSLContext?
 
@@ -20,6 +20,7 @@ final class ScriptedServer: Sendable {
   var requests: [String] { seen.withLock { $0.map(\.path) } }
   /// What they were authorized by.
   var tokens: [String] { seen.withLock { $0.map(\.token) } }
+  var heads: [String] { seen.withLock { $0.map(\.head) } }
 
   func start() async throws -> Int {
     let channel = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
@@ -30,7 +31,7 @@ final class ScriptedServer: Sendable {
             try channel.pipeline.syncOperations.addHandler(NIOSSLServerHandler(context: tls))
           }
           try channel.pipeline.syncOperations.addHandler(
-            Answerer { path, token in self.seen.withLock { $0.append((path, token)) } })
+            Answerer { path, token, head in self.seen.withLock { $0.append((path, token, head)) } })
         }
       }
       .bind(host: "127.0.0.1", port: 0).get()
@@ -44,17 +45,17 @@ final class ScriptedServer: Sendable {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
     private var text = ""
-    private let seen: (_ path: String, _ token: String) -> Void
+    private let seen: (_ path: String, _ token: String, _ head: String) -> Void
 
-    init(seen: @escaping (String, String) -> Void) { self.seen = seen }
+    init(seen: @escaping (String, String, String) -> Void) { self.seen = seen }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
       text += String(buffer: unwrapInboundIn(data))
       guard text.contains("\r\n\r\n") else { return }
       let path = text.split(separator: " ")[1].dropFirst()
       let token = text.split(separator: "\r\n").first { $0.hasPrefix("authorization: ") }
+      seen(String(path), token.map { String($0.dropFirst("authorization: ".count)) } ?? "", text)
       text = ""
-      seen(String(path), token.map { String($0.dropFirst("authorization: ".count)) } ?? "")
       switch path {
       case "drop": context.close(promise: nil)
       case "busy":
@@ -62,6 +63,9 @@ final class ScriptedServer: Sendable {
           wrapOutboundOut(
             ByteBuffer(string: "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n")),
           promise: nil)
+      case "refused":
+        let head = ByteBuffer(string: "HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n")
+        context.writeAndFlush(wrapOutboundOut(head), promise: nil)
       case "begin":
         context.writeAndFlush(
           wrapOutboundOut(

@@ -22,6 +22,7 @@ extension APIClient {
         if !servers.isEmpty { found.servers = servers }
         guard found != known else { continue }
         try replaceConfiguration(by: found)
+        for warning in found.warnings where !known.warnings.contains(warning) { log.warning("\(warning)") }
         known = found
         log.info("took up the new credentials of \(path)")
       } catch {

@@ -1,5 +1,6 @@
 import HTTP1Client
 import KubeAPI
+import Logging
 import NIOCore
 
 /// Talks to an API server: objects in, objects out, errors as `StatusError`.
@@ -48,6 +49,9 @@ public final class APIClient: Sendable {
     servers = try ServerPool(configuration)
     self.userAgent = userAgent
     self.responseBytes = responseBytes
+    for warning in configuration.warnings {
+      Logger(label: "kubeconfig") { StreamLogHandler.standardError(label: $0) }.warning("\(warning)")
+    }
   }
 
   /// Goes on with other servers or credentials; requests under way end as they began.

@@ -24,7 +24,9 @@ final class ServerPool: Sendable {
   private struct State {
     var pools: [HTTPConnectionPool]
     var current = 0
-    var authorization: String?
+    /// With the credentials that the plug-in printed last, if there is one.
+    var configuration: Kubeconfig
+    var credentials: ExecCredentialCache?
   }
   private let state: Mutex<State>
   private let patience: TimeAmount?
@@ -37,13 +39,46 @@ final class ServerPool: Sendable {
   }
 
   private static func state(_ configuration: Kubeconfig) throws -> State {
+    State(
+      pools: try pools(configuration), configuration: configuration,
+      credentials: configuration.plugin.map { ExecCredentialCache($0) })
+  }
+
+  private static func pools(_ configuration: Kubeconfig) throws -> [HTTPConnectionPool] {
     let tls = try configuration.tlsConfiguration()
-    return State(
-      pools: try configuration.servers.map {
-        var settings = HTTPConnectionPool.Settings(host: $0.host, port: $0.port, tls: tls)
-        settings.idleConnections = Limits.idleConnections
-        return try HTTPConnectionPool(settings: settings)
-      }, authorization: configuration.token.map { "Bearer \($0)" })
+    return try configuration.servers.map {
+      var settings = HTTPConnectionPool.Settings(host: $0.host, port: $0.port, tls: tls)
+      settings.idleConnections = Limits.idleConnections
+      settings.serverName = configuration.serverName
+      settings.requiresServerName = configuration.serverName != nil
+      settings.proxy = configuration.proxy
+      return try HTTPConnectionPool(settings: settings)
+    }
+  }
+
+  /// Takes up the plug-in's present credential. Another certificate needs other connections.
+  ///
+  /// - Returns: nil where there is no plug-in.
+  private func refreshCredential() async throws -> ExecPlugin.Credential? {
+    while let cache = state.withLock({ $0.credentials }) {
+      let credential = try await cache.credential()
+      let retired = try state.withLock { state -> [HTTPConnectionPool]? in
+        // The configuration was replaced meanwhile.
+        guard state.credentials === cache else { return nil }
+        state.configuration.token = credential.token
+        guard state.configuration.certificatePEM != credential.certificatePEM else { return [] }
+        var configuration = state.configuration
+        (configuration.certificatePEM, configuration.keyPEM) = (credential.certificatePEM, credential.keyPEM)
+        let former = state.pools
+        state.pools = try Self.pools(configuration)
+        state.configuration = configuration
+        return former
+      }
+      guard let retired else { continue }
+      for pool in retired { pool.close() }
+      return credential
+    }
+    return nil
   }
 
   /// Goes on with other servers or other credentials. What is under way ends as it began.
@@ -82,17 +117,20 @@ final class ServerPool: Sendable {
   func send(_ request: OutgoingRequest, isRepeatable: Bool) async throws -> IncomingResponse {
     var attempts = 0
     while true {
-      let (pool, count, authorization) = state.withLock {
-        ($0.pools[$0.current], $0.pools.count, $0.authorization)
+      let credential = try await refreshCredential()
+      let (pool, count, token, impersonation) = state.withLock {
+        ($0.pools[$0.current], $0.pools.count, $0.configuration.token, $0.configuration.impersonation)
       }
       var request = request
-      if let authorization { request.headers.append(("authorization", authorization)) }
+      if let token { request.headers.append(("authorization", "Bearer \(token)")) }
+      for header in impersonation { request.headers.append((header.name, header.value)) }
       attempts += 1
       do {
         let response = try await pool.send(
           request,
           headTimeout: patience ?? (count > 1 ? Limits.patienceAmongSeveral : Limits.patience),
           isRepeatable: isRepeatable)
+        if response.status == 401, let credential { state.withLock { $0.credentials }?.discard(credential) }
         // Perhaps only this server has lost the store.
         if response.status == 503 { turn(from: pool) }
         return response
