@@ -105,9 +105,7 @@ public struct ControllerAccounts: Sendable {
     ]
     let answer = try await context.client.create(
       .serviceAccounts, namespace: Self.namespace, request, name: name, subresource: "token")
-    var credentials = try configuration()
-    (credentials.certificatePEM, credentials.keyPEM) = (nil, nil)
-    credentials.token = answer["status"]["token"].string
+    let credentials = try configuration().replacingUser(token: answer["status"]["token"].string)
     return (credentials, AnyObjectView(account).uid)
   }
 
