@@ -114,6 +114,14 @@ final class Authenticator: Sendable {
       let line = line.trimmingCharacters(in: .whitespaces)
       if line.isEmpty || line.hasPrefix("#") { continue }
       let columns = csvColumns(line)
+      // A spreadsheet's empty row, or its header: the word "token" must not become a token.
+      if columns.allSatisfy(\.isEmpty) { continue }
+      if tokens.isEmpty, columns.count >= 3, columns[0].lowercased() == "token", columns[2].lowercased() == "uid" {
+        continue
+      }
+      guard line.count(where: { $0 == "\"" }) % 2 == 0 else {
+        throw PKIError("\(path), line \(index + 1): a quotation mark is not closed")
+      }
       guard columns.count >= 3, !columns[0].isEmpty, !columns[1].isEmpty else {
         throw PKIError(
           "\(path), line \(index + 1): a token line is token,user,uid and perhaps \"group1,group2\""
