@@ -1,6 +1,7 @@
 import Crypto
 import Foundation
 import SwiftASN1
+import TextFiles
 import X509
 
 /// A private certificate authority: one key that signs the certificates of one cluster. A new one has a P-256 key;
@@ -17,8 +18,8 @@ public struct CertificateAuthority: Sendable {
   /// - Throws: ``CertificationError`` where the two are no certificate and its key.
   public init(certificatePEM: String, keyPEM: String) throws {
     do {
-      certificate = try Certificate(pemEncoded: certificatePEM)
-      key = try Certificate.PrivateKey(pemEncoded: keyPEM)
+      certificate = try Certificate(pemEncoded: PEM.first("CERTIFICATE", in: certificatePEM))
+      key = try Certificate.PrivateKey(pemEncoded: PEM.first("PRIVATE KEY", in: keyPEM))
     } catch {
       throw CertificationError("the authority's certificate or key can't be read: \(error)")
     }

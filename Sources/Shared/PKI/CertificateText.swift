@@ -1,6 +1,7 @@
 import Crypto
 import Foundation
 import SwiftASN1
+import TextFiles
 import X509
 
 /// Certificates as files name them.
@@ -12,7 +13,7 @@ public enum CertificateText {
   /// `sha256:` and the digest of the public key of the first certificate in a PEM text: what
   /// `--ca-cert-hash` compares. Source: kubeadm, "Token-based discovery with CA pinning".
   public static func publicKeyHash(_ pem: String) throws -> String {
-    do { return try hash(of: try Certificate(pemEncoded: pem).publicKey) } catch {
+    do { return try hash(of: try Certificate(pemEncoded: PEM.first("CERTIFICATE", in: pem)).publicKey) } catch {
       throw CertificationError("the authority's certificate can't be read: \(error)")
     }
   }

@@ -1,6 +1,7 @@
 import Crypto
 import Foundation
 import SwiftASN1
+import TextFiles
 import X509
 
 /// A request for a certificate (PKCS #10, RFC 2986), as nodes send them and the controllers judge them.
@@ -34,7 +35,7 @@ public struct SigningRequest: Sendable {
       throw CertificationError("the request is longer than \(Limits.bytes) bytes")
     }
     let request: CertificateSigningRequest
-    do { request = try CertificateSigningRequest(pemEncoded: pem) } catch {
+    do { request = try CertificateSigningRequest(pemEncoded: PEM.normalized(pem)) } catch {
       throw CertificationError("unable to parse csr: \(error)")
     }
     guard request.publicKey.isValidSignature(request.signature, for: request) else {

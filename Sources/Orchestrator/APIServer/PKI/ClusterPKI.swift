@@ -86,8 +86,8 @@ public struct ClusterPKI: Sendable {
     let files = SecretFiles(directory: folder)
     try SecretFiles(directory: directory).prepare()
     try files.prepare()
-    let certificateText = try files.read("ca.crt")
-    let keyText = try files.read("ca.key")
+    let certificateText = try files.readPEM("ca.crt")
+    let keyText = try files.readPEM("ca.key")
     if let certificateText, let keyText {
       do { authority = try CertificateAuthority(certificatePEM: certificateText, keyPEM: keyText) } catch {
         throw PKIError("\(folder)/ca.crt and ca.key: \(error)")
@@ -208,7 +208,7 @@ public struct ClusterPKI: Sendable {
   /// The key by which service account tokens are signed, in PEM. Servers of one cluster share it.
   public func ensureTokenKey() throws -> String {
     let files = SecretFiles(directory: folder)
-    if let text = try files.read("sa.key") { return text }
+    if let text = try files.readPEM("sa.key") { return text }
     let text = ServiceAccountTokens.newKey()
     try files.write("sa.key", text + "\n")
     return text
@@ -239,8 +239,8 @@ public struct ClusterPKI: Sendable {
         certificatePath: "\(folder)/\(name).crt", keyPath: "\(folder)/\(name).key",
         certificatePEM: certificate, keyPEM: key)
     }
-    if let certificateText = try files.read("\(name).crt"),
-      let keyText = try files.read("\(name).key"),
+    if let certificateText = try files.readPEM("\(name).crt"),
+      let keyText = try files.readPEM("\(name).key"),
       isUsable(certificateText, keyText, for: request)
     {
       return credential(certificateText, keyText)

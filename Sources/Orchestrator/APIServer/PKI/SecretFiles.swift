@@ -1,4 +1,5 @@
 import Foundation
+import TextFiles
 
 /// Files that only their owner may read, replaced atomically.
 public struct SecretFiles: Sendable {
@@ -21,11 +22,17 @@ public struct SecretFiles: Sendable {
   public func read(_ name: String) throws -> String? {
     let path = directory + "/" + name
     guard FileManager.default.fileExists(atPath: path) else { return nil }
-    guard let data = FileManager.default.contents(atPath: path),
-      let text = String(data: data, encoding: .utf8)
-    else { throw PKIError("can't read \(path)") }
+    let bytes: [UInt8]
+    do { bytes = try TextFile.bytes(path) } catch { throw PKIError(error.description) }
+    // A power loss may leave zeros. The caller knows whether such a file can be made again.
+    guard let text = (try? TextFile.decode(bytes)) ?? String(validating: bytes, as: UTF8.self) else {
+      throw PKIError("can't read \(path): it is neither UTF-8 nor UTF-16 text")
+    }
     return text
   }
+
+  /// The same for certificates and keys, which an operator may have put there.
+  func readPEM(_ name: String) throws -> String? { try read(name).map(PEM.normalized) }
 
   /// Writes to a temporary name, mode 0600 from its first byte on, syncs and renames.
   public func write(_ name: String, _ text: String) throws {

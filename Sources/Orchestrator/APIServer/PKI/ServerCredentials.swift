@@ -1,6 +1,7 @@
 import Foundation
 import HTTPServer
 import KubeAPI
+import TextFiles
 
 /// The certificates and keys that an API server works with: the files that its flags name, and for the rest those of
 /// its data directory.
@@ -29,7 +30,7 @@ struct ServerCredentials: Sendable {
     let pki = try configuration.dataDirectory.map {
       try ClusterPKI(directory: $0, validity: configuration.certificateValidity)
     }
-    let clientAuthorities = try configuration.clientAuthorityFile.map(Self.text)
+    let clientAuthorities = try configuration.clientAuthorityFile.map(Self.pem)
     let made = try pki?.ensureServer(hosts: hosts)
     guard let server = try Self.credential(configuration.certificateFiles) ?? made,
       let nodeClient = try Self.credential(configuration.nodeClientFiles) ?? pki?.ensureNodeClient(),
@@ -46,7 +47,7 @@ struct ServerCredentials: Sendable {
     let own = given.clientFiles == nil ? try pki?.frontProxy() : nil
     frontProxyClient = try Self.credential(given.clientFiles) ?? own?.ensureFrontProxyClient()
     var data: Value = ["client-ca-file": Value(tls.clientRoots)]
-    if let authority = try given.authorityFile.map(Self.text) ?? own?.authorityPEM {
+    if let authority = try given.authorityFile.map(Self.pem) ?? own?.authorityPEM {
       func list(_ names: [String]) -> Value { Value(String(decoding: Value(names).json, as: UTF8.self)) }
       data["requestheader-allowed-names"] = list(own == nil ? given.allowedNames : [ClusterPKI.frontProxyName])
       data["requestheader-client-ca-file"] = Value(authority)
@@ -60,18 +61,18 @@ struct ServerCredentials: Sendable {
   private static func credential(_ files: (certificate: String, key: String)?) throws -> ClusterPKI.Credential? {
     try files.map {
       ClusterPKI.Credential(
-        certificatePath: $0.certificate, keyPath: $0.key, certificatePEM: try text($0.certificate),
-        keyPEM: try text($0.key))
+        certificatePath: $0.certificate, keyPath: $0.key, certificatePEM: try pem($0.certificate),
+        keyPEM: try pem($0.key))
     }
   }
 
   /// The keys of service accounts' tokens.
   func accountTokens(_ configuration: KubeAPIServer.Configuration) throws -> ServiceAccountTokens {
-    guard let pem = try configuration.tokenKeyFile.map(Self.text) ?? pki?.ensureTokenKey() else {
+    guard let pem = try configuration.tokenKeyFile.map(Self.pem) ?? pki?.ensureTokenKey() else {
       throw PKIError("without a data directory the service account signing key must be given")
     }
     return try ServiceAccountTokens(
-      pem: pem, others: try configuration.tokenCheckFiles.flatMap { try TokenKey.all(in: Self.text($0), name: $0) },
+      pem: pem, others: try configuration.tokenCheckFiles.flatMap { try TokenKey.all(in: Self.pem($0), name: $0) },
       issuers: configuration.tokenIssuers, extendsExpiration: configuration.extendsTokenExpiration)
   }
 
@@ -86,9 +87,11 @@ struct ServerCredentials: Sendable {
   }
 
   private static func text(_ path: String) throws -> String {
-    guard let data = FileManager.default.contents(atPath: path), let text = String(data: data, encoding: .utf8)
-    else { throw PKIError("can't read \(path)") }
-    return text
+    do { return try TextFile.read(path) } catch { throw PKIError(error.description) }
+  }
+
+  private static func pem(_ path: String) throws -> String {
+    do { return try TextFile.readPEM(path) } catch { throw PKIError(error.description) }
   }
 }
 

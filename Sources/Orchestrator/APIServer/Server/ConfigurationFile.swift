@@ -1,6 +1,6 @@
-import Foundation
 import KubeAPI
 import KubeYAML
+import TextFiles
 
 /// Why a file of settings can't be used.
 struct ConfigurationError: Error, Equatable, CustomStringConvertible {
@@ -17,28 +17,22 @@ struct ConfigurationField {
   let value: Value
   let path: String
 
+  /// The file's text in UTF-8.
   static func bytes(ofFile path: String) throws(ConfigurationError) -> [UInt8] {
-    guard let file = FileHandle(forReadingAtPath: path) else {
-      throw ConfigurationError(String(cString: strerror(errno)))
+    do throws(TextFile.Failure) { return Array(try TextFile.read(path, limit: Limits.fileBytes).utf8) } catch {
+      throw ConfigurationError(error.reason)
     }
-    let data: Data
-    do { data = try file.read(upToCount: Limits.fileBytes + 1) ?? Data() } catch {
-      throw ConfigurationError("it can't be read as a file")
-    }
-    guard data.count <= Limits.fileBytes else { throw ConfigurationError("it is larger than 1 MiB") }
-    return Array(data)
   }
 
   /// The one document of a file, which must be of this kind.
   static func root(
     of bytes: [UInt8], kind: String, apiVersion: String
   ) throws(ConfigurationError) -> ConfigurationField {
-    let documents: [YAML.Document]
-    do throws(YAML.FileFailure) { documents = try YAML.documents(in: bytes) } catch {
+    let value: Value
+    do throws(YAML.FileFailure) { value = try YAML.document(in: bytes) } catch {
       throw ConfigurationError(error.description)
     }
-    guard documents.count <= 1 else { throw ConfigurationError("line \(documents[1].line): a second document") }
-    guard let value = documents.first?.value else { throw ConfigurationError("it is empty") }
+    guard !value.isNull else { throw ConfigurationError("it is empty") }
     guard value["kind"].string == kind, value["apiVersion"].string == apiVersion else {
       throw ConfigurationError("it must say `apiVersion: \(apiVersion)` and `kind: \(kind)`")
     }
@@ -57,7 +51,7 @@ struct ConfigurationField {
   func allow(_ names: String...) throws(ConfigurationError) {
     guard value.isNull || value.object != nil else { throw error("must be a mapping") }
     if let other = value.members.first(where: { !names.contains($0.key) }) {
-      throw error("unknown field \(quoted(other.key))")
+      throw error("unknown field \(TextFile.quotedKey(other.key))")
     }
   }
 
