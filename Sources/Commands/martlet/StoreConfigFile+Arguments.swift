@@ -1,13 +1,15 @@
 import Foundation
 import NodeAgent
+import TextFiles
 
 extension StoreConfigFile {
   /// The arguments that a file stands for.
   ///
   /// - Throws: `StartFailure` for a file that can't be read, `UsageFailure` for one that makes no sense.
   static func arguments(in path: String) throws -> [String] {
-    guard let data = FileManager.default.contents(atPath: path) else {
-      throw StartFailure("cannot read the configuration file \(path)")
+    let data: Data
+    do throws(TextFile.Failure) { data = Data(try TextFile.bytes(path)) } catch {
+      throw StartFailure("cannot read the configuration file \(path): \(error.reason)")
     }
     var file = try StoreConfigFile(data, path: path)
     file.advertiseMachine()

@@ -1,4 +1,5 @@
 import Foundation
+import TextFiles
 import Yams
 
 /// etcd's configuration file: YAML whose keys are flags, and sections for TLS and sockets.
@@ -63,7 +64,9 @@ struct StoreConfigFile {
   }
 
   private mutating func append(_ name: String, _ value: Node) throws {
-    guard Self.isFlagName(name) else { throw failure("\(name.debugDescription) is not the name of a flag") }
+    guard Self.isFlagName(name) else {
+      throw failure("the key that begins with \(TextFile.quotedKey(name)) is not the name of a flag")
+    }
     if StoreYAML.isNull(value) {
       try checkFolder(named: value.string ?? "", by: name)
     } else if let sequence = value.sequence {

@@ -1,4 +1,5 @@
 import Foundation
+import TextFiles
 import Yams
 
 /// A configuration file as people save it, read as etcd reads it.
@@ -20,22 +21,25 @@ struct StoreYAML {
 
   /// - Throws: `UsageFailure` for what is no YAML, or no mapping.
   init(_ data: Data, path: String) throws {
-    var text = Self.text(of: data)
+    var text: String
+    do { text = try TextFile.decode(Array(data), invalidBytes: .replace) } catch {
+      throw UsageFailure("--config-file \(path) is not YAML: \(error)")
+    }
     var root: Node?
     while true {
       do {
         let parser = try Parser(yaml: text)
         root = try parser.nextRoot()
-        if (try? parser.nextRoot()) != nil {
+        if Self.hasMore(parser) {
           passedOver.append(("what stands behind '---'", "only the first document of the file counts"))
         }
         break
       } catch YamlError.duplicatedKeysInMapping(let keys, let context) where passedOver.count < Self.mostRepeatedKeys {
         text = Self.renamingKey(at: context.mark, in: text)
-        passedOver.append(((keys.first ?? "").debugDescription, "it stands in the file again, and the last one counts"))
+        let key = TextFile.quotedKey(keys.first ?? "")
+        passedOver.append((key, "it stands in the file again, and the last one counts"))
       } catch {
-        let reason = "\(error)".split(separator: "\n").joined(separator: " ")
-        throw UsageFailure("--config-file \(path) is not YAML: \(reason)")
+        throw UsageFailure("--config-file \(path) is not YAML: \(Self.reason(error))")
       }
     }
     guard let root, !Self.isNull(root) else { return }
@@ -43,6 +47,16 @@ struct StoreYAML {
       throw UsageFailure("--config-file \(path) must be a mapping of flags to values")
     }
     entries = Self.entries(of: mapping)
+  }
+
+  /// Whether anything but empty documents follows, as a final `---` makes one.
+  private static func hasMore(_ parser: Parser) -> Bool {
+    do {
+      while let next = try parser.nextRoot() { if !isNull(next) { return true } }
+      return false
+    } catch {
+      return true
+    }
   }
 
   /// Null in every spelling of YAML: nothing at all, `~`, `null`, `Null`, `NULL`. In quotes each is text.
@@ -64,12 +78,16 @@ struct StoreYAML {
     return others.filter { other in !own.contains { $0.key == other.key } } + own
   }
 
-  /// Editors save as UTF-16 or with a byte order mark, and end lines in three ways.
-  private static func text(of data: Data) -> String {
-    let isUTF16 = data.starts(with: [0xFF, 0xFE]) || data.starts(with: [0xFE, 0xFF])
-    let text = (isUTF16 ? String(data: data, encoding: .utf16) : nil) ?? String(decoding: data, as: UTF8.self)
-    return text.replacingOccurrences(of: "\u{FEFF}", with: "")
-      .replacingOccurrences(of: "\r\n", with: "\n").replacingOccurrences(of: "\r", with: "\n")
+  /// The library's own description quotes the file, which may hold passwords.
+  private static func reason(_ error: any Error) -> String {
+    switch error as? YamlError {
+    case .scanner(_, let problem, let mark, _), .parser(_, let problem, let mark, _),
+      .composer(_, let problem, let mark, _):
+      "line \(mark.line), column \(mark.column): \(problem)"
+    case .reader(let problem, _, _, _): problem
+    case .duplicatedKeysInMapping(_, let context): "line \(context.mark.line): too many keys stand twice"
+    default: "it can't be parsed"
+    }
   }
 
   private static func renamingKey(at mark: Mark, in text: String) -> String {

@@ -63,7 +63,7 @@ struct LoadedFiles {
     client = try context(configuration)
 
     revoked = try options.revocationFile.map { file in
-      let bytes = try TLSFile.read(file)
+      let bytes = try TLSFile.read(file, mayBeDER: true)
       guard let list = try? RevocationList(bytes) else {
         throw TransportSecurityError("\(file) holds no list of revoked certificates in PEM or DER form")
       }

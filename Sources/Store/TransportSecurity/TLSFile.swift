@@ -1,5 +1,6 @@
 import Foundation
 import NIOSSL
+import TextFiles
 
 /// Reads files of certificates and keys. Every error names the file and what is wrong with it.
 public enum TLSFile {
@@ -42,24 +43,14 @@ public enum TLSFile {
     return "\(path) is no certificate for a TLS \(isServer ? "server" : "client"): \(refusal)"
   }
 
-  static func read(_ path: String) throws(TransportSecurityError) -> [UInt8] {
-    guard let file = fopen(path, "rb") else {
-      throw TransportSecurityError("cannot read \(path): \(String(cString: strerror(errno)))")
-    }
-    defer { fclose(file) }
-    var bytes: [UInt8] = []
-    var piece = [UInt8](repeating: 0, count: 64 << 10)
-    while true {
-      let count = fread(&piece, 1, piece.count, file)
-      bytes += piece[..<count]
-      guard bytes.count <= Limits.fileBytes else {
-        throw TransportSecurityError("\(path) is larger than \(Limits.fileBytes >> 20) MiB")
-      }
-      if count > 0 { continue }
-      guard ferror(file) == 0 else {
-        throw TransportSecurityError("cannot read \(path): \(String(cString: strerror(errno)))")
-      }
-      return bytes
+  /// - Parameter mayBeDER: whether bytes that are not text are handed on, or refused.
+  static func read(_ path: String, mayBeDER: Bool = false) throws(TransportSecurityError) -> [UInt8] {
+    do throws(TextFile.Failure) {
+      if mayBeDER { return PEM.normalized(bytes: try TextFile.bytes(path, limit: Limits.fileBytes)) }
+      return Array(try TextFile.readPEM(path, limit: Limits.fileBytes).utf8)
+    } catch {
+      let reason = error.number == 0 ? "it is not in PEM form (\(error.reason))" : error.reason
+      throw TransportSecurityError("cannot read \(error.path): \(reason)")
     }
   }
 }

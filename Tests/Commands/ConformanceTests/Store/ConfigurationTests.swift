@@ -202,6 +202,7 @@ extension StoreConformance {
 
     @Test(arguments: [
       ("- a\n- b\n", "a mapping"), ("name: [", "is not YAML"), ("name: {a: b}\n", "a value"),
+      ("discovery-password: sesame: x\n", "YAML: line 1, column 27: mapping values are not allowed in this context\n"),
       ("no-such-flag: 1\n", "no-such-flag"), ("cors: https://a.example\n", "--cors does not apply"),
       ("strict-reconfig-check: no\nmax-learners: 0\n", "--max-learners must be"),
       (
