@@ -12,7 +12,7 @@ struct RegistryFlags: ParsableArguments {
     help: ArgumentHelp(
       """
       Mirrors, passwords and authorities of registries, in the format of k3s (default: DATA-DIR/registries.yaml and \
-      /etc/martlet/registries.yaml).
+      /etc/martlet/registries.yaml, or .yml).
       """, valueName: "file"))
   var privateRegistry: String?
 
@@ -53,7 +53,7 @@ struct RegistryFlags: ParsableArguments {
     }
     let places = [directory] + registryConfigDir.map(NodeFiles.absolute) + ["/etc/martlet"]
     var settings = RegistrySettings()
-    settings.files = privateRegistry.map { [NodeFiles.absolute($0)] } ?? places.map { $0 + "/registries.yaml" }
+    settings.files = privateRegistry.map { [NodeFiles.absolute($0)] } ?? places.flatMap(RegistrySettings.files(in:))
     settings.hostsDirectories =
       hostsDir.map { [NodeFiles.absolute($0)] }
       ?? places.map { $0 + "/certs.d" } + [RegistrySettings.containerdHostsDirectory]

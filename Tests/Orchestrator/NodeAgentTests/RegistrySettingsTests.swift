@@ -1,3 +1,4 @@
+import Foundation
 import HTTP1Client
 import KubeAPI
 import Testing
@@ -41,6 +42,13 @@ import Testing
     node.settings.usesDefaultEndpoint = false
     #expect(try urls("d.example/app") == ["http://localhost:5000/v2/app"])
     #expect(try urls("c.example/app") == ["https://c.example:443/v2/app"])
+  }
+
+  @Test func `the file may be registries.yml, in UTF-16, with dashes at its end`() throws {
+    let text = "mirrors:\r\n  a.example:\r\n    endpoint: [m.example]\r\n---\r\n"
+    try text.write(toFile: node.path + "/registries.yml", atomically: true, encoding: .utf16)
+    node.settings.files = RegistrySettings.files(in: node.path)
+    #expect(try urls("a.example/app") == ["https://m.example:443/v2/app", "https://a.example:443/v2/app"])
   }
 
   @Test func `each endpoint gets the passwords of its own host`() throws {
@@ -118,6 +126,8 @@ import Testing
     ),
     ("registries.yaml", "mirrors: {a: {endpoint: [\"https://u:hunter2@h\"]}}", "mirrors.a.endpoint[0] must be an http"),
     ("registries.yaml", "mirrors: {a: {rewrite: {\"(\": x}}}", "is no regular expression"),
+    ("registries.yaml", "mirrors: {}\n---\nconfigs: {}", "line 3: a second document"),
+    ("registries.yaml", "auths: {a: {password:hunter2, password:hunter2}}", "the key \"password\" comes twice"),
     ("registries.yaml", "mirrors: [a]", "mirrors must be a mapping"),
     ("registries.yaml", "configs:\n  a:\n    auth: {password: \"hunter2}\n", "line "),
     ("registries.yaml", "configs: {a: {auth: {auth: hunter2}}}", "configs.a.auth.auth must be USERNAME:PASSWORD"),

@@ -1,5 +1,5 @@
-import Glibc
 import KubeAPI
+import TextFiles
 
 /// A value of a configuration file with the keys that lead to it, so that an error can say where it is.
 ///
@@ -9,8 +9,6 @@ struct ConfigurationValue {
     static let fileBytes = 1 << 20
     /// Lists and mappings within each other; the formats need five.
     static let depth = 16
-    /// Values of a file: YAML's aliases make a small text large.
-    static let values = 100_000
   }
 
   let value: Value
@@ -26,21 +24,14 @@ struct ConfigurationValue {
     _ path: String, _ parse: (_ text: String, _ directory: String) throws -> Content
   ) throws -> Content? {
     do {
-      let bytes = withoutByteOrderMark(try Disk.read(path, limit: Limits.fileBytes))
-      guard let text = String(validating: bytes, as: UTF8.self) else {
-        throw ImageError(.configuration, "the file is not UTF-8 text")
-      }
-      return try parse(text.replacing("\r\n", with: "\n"), String(path[..<(path.lastIndex(of: "/") ?? path.endIndex)]))
-    } catch let error as SystemError {
-      if error.number == ENOENT || error.number == ENOTDIR { return nil }
-      throw ImageError(.configuration, "\(SystemError("read", path, number: error.number))")
+      let text = try TextFile.read(path, limit: Limits.fileBytes)
+      return try parse(text, String(path[..<(path.lastIndex(of: "/") ?? path.endIndex)]))
+    } catch let error as TextFile.Failure {
+      if error.isMissing { return nil }
+      throw ImageError(.configuration, "\(path): \(error.reason)")
     } catch {
       throw ImageError(.configuration, "\(path): \(error)")
     }
-  }
-
-  static func withoutByteOrderMark(_ bytes: [UInt8]) -> [UInt8] {
-    bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? Array(bytes.dropFirst(3)) : bytes
   }
 
   func fault(_ problem: String) -> ImageError {
@@ -61,9 +52,7 @@ struct ConfigurationValue {
   /// Refuses other keys: a misspelt one would send pulls elsewhere than was meant.
   func allow(_ keys: [String]) throws {
     for (key, _) in try entries() where !keys.contains(key) {
-      // `password:secret`, without the space, may be taken for a key.
-      let shown = String(key.prefix { $0 != ":" }.prefix(64)).debugDescription
-      throw fault("has the unknown key \(shown); known are \(keys.joined(separator: ", "))")
+      throw fault("has the unknown key \(TextFile.quotedKey(key)); known are \(keys.joined(separator: ", "))")
     }
   }
 

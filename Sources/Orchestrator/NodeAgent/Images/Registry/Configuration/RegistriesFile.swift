@@ -1,5 +1,5 @@
 import KubeAPI
-import Yams
+import KubeYAML
 
 /// What a `registries.yaml` says. Source: K3s documentation, "Private Registry Configuration".
 struct RegistriesFile {
@@ -28,7 +28,7 @@ struct RegistriesFile {
   init() {}
 
   init(text: String, directory: String) throws {
-    let root = ConfigurationValue(value: try Self.parse(text), directory: directory)
+    let root = ConfigurationValue(value: try YAML.document(in: Array(text.utf8), scalars: .text), directory: directory)
     try root.allow(["mirrors", "configs", "auths"])
     for (key, entry) in try root["mirrors"].entries() {
       mirrors[RegistryEndpoint.canonical(key)] = try Self.mirror(entry)
@@ -85,54 +85,5 @@ struct RegistriesFile {
       clientKey: try entry["key_file"].path(), skipsVerification: try entry["insecure_skip_verify"].flag())
     if tls.clientKey != nil, tls.clientCertificate == nil { throw entry.fault("has a key_file but no cert_file") }
     return tls
-  }
-
-  // MARK: YAML
-
-  /// Unlike `KubeYAML`, this keeps every scalar as it is written (the password `007` is no number), and its errors quote
-  /// no line of the file.
-  private static func parse(_ text: String) throws -> Value {
-    var budget = ConfigurationValue.Limits.values
-    do {
-      return try Yams.compose(yaml: text).map { try value(of: $0, depth: 0, budget: &budget) } ?? .null
-    } catch let error as YamlError {
-      switch error {
-      case .scanner(_, let problem, let mark, _), .parser(_, let problem, let mark, _),
-        .composer(_, let problem, let mark, _):
-        throw ImageError(.configuration, "line \(mark.line), column \(mark.column): \(problem)")
-      case .duplicatedKeysInMapping(let keys, let context):
-        throw ImageError(.configuration, "line \(context.mark.line): the key \"\(keys.first ?? "")\" is there twice")
-      default: throw ImageError(.configuration, "the file is not YAML")
-      }
-    }
-  }
-
-  private static func value(of node: Yams.Node, depth: Int, budget: inout Int) throws -> Value {
-    budget -= 1
-    guard depth < ConfigurationValue.Limits.depth, budget > 0 else {
-      throw ImageError(.configuration, "the file is nested too deeply or too large")
-    }
-    switch node {
-    case .mapping(let mapping):
-      var object = Value.Object()
-      for (key, item) in mapping {
-        let content = try value(of: item, depth: depth + 1, budget: &budget)
-        let name = key.scalar?.string ?? ""
-        if name == "<<" {
-          for merged in (content.array ?? [content]).flatMap(\.members) where object.find(merged.key) == nil {
-            object.set(merged.key, to: merged.value)
-          }
-        } else {
-          object.set(name, to: content)
-        }
-      }
-      return .object(object)
-    case .sequence(let sequence):
-      var array: [Value] = []
-      for item in sequence { array.append(try value(of: item, depth: depth + 1, budget: &budget)) }
-      return .array(array)
-    case .scalar(let scalar): return node.null != nil ? .null : .string(scalar.string)
-    case .alias: throw ImageError(.configuration, "an alias refers to nothing")
-    }
   }
 }

@@ -19,6 +19,11 @@ public struct RegistrySettings: Sendable {
 
   public init() {}
 
+  /// The names that `registries.yaml` may have in a directory.
+  public static func files(in directory: String) -> [String] {
+    ["yaml", "yml"].map { "\(directory)/registries.\($0)" }
+  }
+
   /// Reads all files, as at a node's start.
   ///
   /// - Returns: warnings: certificates that can't be used, and so keep some registry from being reached.

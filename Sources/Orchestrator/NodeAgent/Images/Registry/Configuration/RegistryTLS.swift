@@ -1,4 +1,5 @@
 import NIOSSL
+import TextFiles
 
 /// Whom a node trusts to be a registry, and what it shows to it.
 struct RegistryTLS: Sendable, Equatable {
@@ -36,10 +37,11 @@ struct RegistryTLS: Sendable, Equatable {
   }
 
   private static func read(_ path: String) throws -> [UInt8] {
-    do throws(SystemError) {
-      return try ConfigurationValue.withoutByteOrderMark(Disk.read(path, limit: ConfigurationValue.Limits.fileBytes))
+    do throws(TextFile.Failure) {
+      return Array(try TextFile.readPEM(path, limit: ConfigurationValue.Limits.fileBytes).utf8)
     } catch {
-      throw ImageError(.configuration, "a TLS file of the registry settings can't be read: \(error)")
+      throw ImageError(
+        .configuration, "a TLS file of the registry settings can't be read: \(error.path): \(error.reason)")
     }
   }
 }
