@@ -2,6 +2,7 @@ import Foundation
 import HTTPServer
 import KubeAPI
 import Netfilter
+import TestKit
 import Testing
 
 @testable import NodeAgent
@@ -19,7 +20,9 @@ struct StaticPodTests {
     """
 
   private func manifest(_ text: String, path: String = "/m/web.yaml") throws -> StaticManifest {
-    try StaticManifest(Array(text.utf8), path: path, nodeName: "node-1", seenAt: now)
+    let (pods, problem) = StaticManifest.pods(in: Array(text.utf8), path: path, nodeName: "node-1", seenAt: now)
+    if let problem { throw StaticManifest.Failure(description: problem) }
+    return pods[0]
   }
 
   @Test("a manifest becomes a pod of this node, defaulted as the API server would")
@@ -38,7 +41,8 @@ struct StaticPodTests {
   @Test("what the file says, where it lies and the node make the uid")
   func identity() throws {
     let uid = try manifest(text).uid
-    #expect(uid.utf8.count == 32)
+    // As in earlier releases: another uid would restart the pod at an upgrade.
+    #expect(uid == "704d32a128172c350daf355dab91eb20")
     #expect(try manifest(text).uid == uid)
     #expect(try manifest(text + "\n# changed").uid != uid)
     #expect(try manifest(text, path: "/m/other.yaml").uid != uid)
@@ -69,10 +73,49 @@ struct StaticPodTests {
       ("a.yaml", text), ("b.yaml", text), (".hidden.yaml", "nonsense"), ("c.json", "[1]"),
       ("d.yaml", text.replacing("name: web", with: "name: other")),
     ] { try content.write(toFile: "\(folder)/\(name)", atomically: true, encoding: .utf8) }
-    let (pods, problems) = StaticManifest.read(folder, nodeName: "n", seenAt: now)
+    let reading = StaticManifest.read(folder, nodeName: "n", seenAt: now)
+    let (pods, problems) = (reading.pods, reading.problems)
     #expect(pods.map(\.key) == ["default/web-n", "default/other-n"])
     #expect(Set(problems.keys) == ["\(folder)/b.yaml", "\(folder)/c.json"])
     #expect(problems["\(folder)/b.yaml"] == "another manifest has the pod default/web-n")
+  }
+
+  @Test("every document is a pod, and a file that is being written, empty or broken keeps its pods")
+  func rewriting() throws {
+    let folder = TestFolder()
+    let path = folder.path + "/pods.yaml"
+    var reading = StaticManifest.Reading()
+    func read() -> [String] {
+      reading = StaticManifest.read(folder.path, nodeName: "n", seenAt: now, previous: reading)
+      return reading.pods.map(\.key)
+    }
+    func save(_ text: String, as encoding: String.Encoding = .utf8) throws -> [String] {
+      try text.write(toFile: path, atomically: true, encoding: encoding)
+      // A child that another test has forked holds the descriptor until its exec.
+      _ = waitUntil(seconds: 30) {
+        _ = read()
+        return !reading.isUnfinished
+      }
+      return reading.pods.map(\.key)
+    }
+    let both = ["default/web-n", "default/other-n"]
+    #expect(try save(text + "\n---\n" + text.replacing("name: web", with: "name: other"), as: .utf16) == both)
+    #expect(reading.problems.isEmpty && Set(reading.pods.map(\.uid)).count == 2)
+    for broken in ["", text + "\n---\n{", text + "\n---\nkind: Service"] {
+      #expect(try save(broken) == both)
+      #expect(reading.problems[path] != nil)
+    }
+    let writer = FileHandle(fileDescriptor: open(path, O_WRONLY | O_TRUNC | O_CLOEXEC))
+    try writer.write(contentsOf: Data(text.utf8))
+    #expect(read() == both && reading.isUnfinished)
+    try writer.close()
+    #expect(try save(text) == [both[0]])
+    #expect(try save("# none") == [])
+    // With nothing to keep, what can be used runs.
+    #expect(try save(text + "\n---\nkind: Service") == [both[0]])
+    #expect(reading.problems[path] == "line 7: it is no v1 Pod")
+    try FileManager.default.removeItem(atPath: path)
+    #expect(read() == [])
   }
 
   @Test("a mirror names the pod that it shows, and belongs to the node")

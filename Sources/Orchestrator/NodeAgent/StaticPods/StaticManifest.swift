@@ -1,6 +1,7 @@
 import Crypto
 import KubeAPI
 import KubeYAML
+import TextFiles
 
 /// A pod from a file on the node instead of from the API.
 ///
@@ -29,22 +30,18 @@ struct StaticManifest: Sendable {
     "\(object["metadata"]["namespace"].string ?? "")/\(object["metadata"]["name"].string ?? "")"
   }
 
-  /// - Parameter path: the file's, which is part of the pod's identity.
-  init(_ bytes: [UInt8], path: String, nodeName: String, seenAt: Timestamp) throws(Failure) {
+  /// - Parameter identity: what the uid is a digest of.
+  private init(_ parsed: Value, identity: [UInt8], nodeName: String, seenAt: Timestamp) throws(Failure) {
     guard let definition = Scheme.builtIn.resource(GroupVersion(group: "", version: "v1"), "pods")
     else { throw Failure(description: "this node knows no pods") }
     do {
-      let parsed = try YAML.parse(bytes)
       guard parsed["kind"].string == "Pod", parsed["apiVersion"].string == "v1" else {
         throw Failure(description: "it is no v1 Pod")
       }
       var pod = try definition.decode(parsed).value
       let name = pod["metadata"]["name"].string ?? ""
       guard !name.isEmpty else { throw Failure(description: "it has no metadata.name") }
-      var hash = Insecure.MD5()
-      hash.update(data: bytes)
-      hash.update(data: Array("host:\(nodeName)file:\(path)".utf8))
-      let uid = hash.finalize().map { byte in
+      let uid = Insecure.MD5.hash(data: identity).map { byte in
         let text = String(byte, radix: 16)
         return text.utf8.count < 2 ? "0" + text : text
       }.joined()
@@ -67,44 +64,96 @@ struct StaticManifest: Sendable {
       object = pod
     } catch let failure as Failure {
       throw failure
-    } catch let failure as YAML.Failure {
-      throw Failure(description: failure.message)
     } catch {
       throw Failure(description: "\((error as? StatusError)?.message ?? "\(error)")")
     }
   }
 
+  /// The pods of a file's documents, and what is wrong with the others; nil where nothing is.
+  ///
+  /// - Parameter path: the file's, which is part of the pods' identity.
+  static func pods(
+    in bytes: [UInt8], path: String, nodeName: String, seenAt: Timestamp
+  ) -> (pods: [StaticManifest], problem: String?) {
+    var problems: [String] = []
+    var documents: [(line: Int, value: Value)]
+    do throws(YAML.FileFailure) {
+      documents = try YAML.documents(in: bytes, allowsRepeatedKeys: true).map { ($0.line, $0.value) }
+    } catch {
+      problems.append("yaml: \(error)")
+      // Earlier releases read the first document alone, and its pod must outlive an upgrade.
+      documents = (try? YAML.parse(bytes)).map { [(1, $0)] } ?? []
+    }
+    if documents.count > Limits.files { problems.append("it has more than \(Limits.files) documents") }
+    var pods: [StaticManifest] = []
+    for (index, document) in documents.prefix(Limits.files).enumerated() {
+      let identity = bytes + Array("host:\(nodeName)file:\(path)\(index == 0 ? "" : "document:\(index)")".utf8)
+      do throws(Failure) {
+        pods.append(try StaticManifest(document.value, identity: identity, nodeName: nodeName, seenAt: seenAt))
+      } catch {
+        problems.append("line \(document.line): \(error)")
+      }
+    }
+    if problems.isEmpty, pods.isEmpty, (try? TextFile.decode(bytes))?.allSatisfy(\.isWhitespace) == true {
+      problems.append("it is empty; to stop its pods, delete the file or leave a comment in it")
+    }
+    return (pods, problems.first)
+  }
+
+  /// What the manifests of a node say.
+  struct Reading {
+    /// Of two that are called alike the first counts.
+    var pods: [StaticManifest] = []
+    /// The pods of each file, by its path.
+    var files: [String: [StaticManifest]] = [:]
+    /// By the file's path.
+    var problems: [String: String] = [:]
+    /// Whether a program has one of the files open for writing.
+    var isUnfinished: Bool = false
+  }
+
   /// Reads a manifest, or all in a directory whose names don't begin with a dot, in the order of their names.
   ///
-  /// - Returns: the pods, and what is wrong with the others by their path. Of two that are called alike the
-  ///   first counts.
-  static func read(
-    _ path: String, nodeName: String, seenAt: Timestamp
-  ) -> (pods: [StaticManifest], problems: [String: String]) {
+  /// - Parameter previous: a file that is being written, is empty or has a fault keeps the pods that it had then.
+  static func read(_ path: String, nodeName: String, seenAt: Timestamp, previous: Reading = Reading()) -> Reading {
     var files = [path]
     if Disk.kind(path) == .directory {
       files = Disk.names(in: path).filter { !$0.hasPrefix(".") }.sorted().map { "\(path)/\($0)" }
         .filter { Disk.kind($0) != .directory }
     }
-    var pods: [StaticManifest] = []
-    var problems: [String: String] = [:]
+    var reading = Reading()
     for (index, file) in files.enumerated() {
       guard index < Limits.files else {
-        problems[file] = "there are more than \(Limits.files) manifests"
+        reading.problems[file] = "there are more than \(Limits.files) manifests"
         continue
       }
-      do {
-        let bytes = try Disk.read(file, limit: Limits.bytes)
-        let pod = try StaticManifest(bytes, path: file, nodeName: nodeName, seenAt: seenAt)
-        if pods.contains(where: { $0.key == pod.key }) {
-          problems[file] = "another manifest has the pod \(pod.key)"
+      var pods = previous.files[file] ?? []
+      do throws(TextFile.Failure) {
+        let bytes = try TextFile.bytes(file, limit: Limits.bytes)
+        let isOpen = TextFile.isOpenForWriting(file) == true
+        // The second reading shows a writer that ended between the first and the check.
+        if try TextFile.bytes(file, limit: Limits.bytes) != bytes || isOpen {
+          reading.isUnfinished = true
+          // An editor's save is over by the next reading, and is no news.
+          if previous.isUnfinished { reading.problems[file] = "a program has it open for writing" }
         } else {
-          pods.append(pod)
+          let found = Self.pods(in: bytes, path: file, nodeName: nodeName, seenAt: seenAt)
+          reading.problems[file] = found.problem
+          if found.problem == nil || pods.isEmpty { pods = found.pods }
         }
       } catch {
-        problems[file] = "\(error)"
+        reading.problems[file] = error.reason
+        if error.isMissing { pods = [] }
+      }
+      reading.files[file] = pods
+      for pod in pods {
+        if reading.pods.contains(where: { $0.key == pod.key }) {
+          reading.problems[file] = "another manifest has the pod \(pod.key)"
+        } else {
+          reading.pods.append(pod)
+        }
       }
     }
-    return (pods, problems)
+    return reading
   }
 }

@@ -24,8 +24,10 @@ actor StaticPods {
   private let start: Start
   private let endOthers: EndOthers
   private var entries: [String: Entry] = [:]
-  private var wanted: [StaticManifest] = []
-  private var problems: [String: String] = [:]
+  private var reading: StaticManifest.Reading = StaticManifest.Reading()
+  private var wanted: [StaticManifest] { reading.pods }
+  /// Reads again soon while a file is being written: inotify reports the close before the kernel lets go of the file.
+  private var retry: Task<Void, Never>?
   private var hasRead = false
   private let changes: AsyncStream<Void>
   private let change: AsyncStream<Void>.Continuation
@@ -74,12 +76,19 @@ actor StaticPods {
   }
 
   private func read() {
-    let (pods, problems) = StaticManifest.read(path, nodeName: nodeName, seenAt: .wallClock())
-    for (file, problem) in problems where self.problems[file] != problem {
-      logger.error("the manifest \(file) can't be used: \(problem)")
+    let new = StaticManifest.read(path, nodeName: nodeName, seenAt: .wallClock(), previous: reading)
+    for (file, problem) in new.problems where reading.problems[file] != problem {
+      let running = new.files[file]?.filter { pod in new.pods.contains { $0.uid == pod.uid } }.map(\.key) ?? []
+      let consequence = running.isEmpty ? "" : "; it keeps \(running.joined(separator: ", "))"
+      logger.error("the manifest \(file) can't be used: \(problem)\(consequence)")
     }
-    self.problems = problems
-    wanted = pods
+    reading = new
+    retry?.cancel()
+    if new.isUnfinished {
+      retry = Task { [change] in
+        if (try? await Task.sleep(for: Self.patience)) != nil { change.yield() }
+      }
+    }
     hasRead = true
   }
 
