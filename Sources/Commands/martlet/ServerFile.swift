@@ -1,7 +1,7 @@
 import APIServer
 import KubeClient
 import Logging
-import NodeAgent
+import TextFiles
 
 /// A file of API servers' URLs, one a line. `martlet up` writes it as control-plane machines come; its parts follow it.
 struct ServerFile: Sendable {
@@ -17,8 +17,12 @@ struct ServerFile: Sendable {
   init(directory: String) { path = "\(directory)/\(Self.name)" }
 
   /// Empty where there is no file.
-  var servers: [Kubeconfig.Server] {
-    (NodeFiles.text(path) ?? "").split(whereSeparator: \.isWhitespace).compactMap { Kubeconfig.Server(url: String($0)) }
+  var servers: [Kubeconfig.Server] { words.compactMap { Kubeconfig.Server(url: $0) } }
+
+  /// Without comments.
+  private var words: [String] {
+    let lines = ((try? TextFile.read(path, invalidBytes: .replace)) ?? "").split(separator: "\n")
+    return lines.flatMap { $0.prefix { $0 != "#" }.split(whereSeparator: \.isWhitespace) }.map(String.init)
   }
 
   /// Puts `live` first, if one of them is new. Otherwise nothing changes: a change makes all clients connect anew.
@@ -41,6 +45,8 @@ struct ServerFile: Sendable {
     _ client: APIClient, kubeconfig: String, known: Kubeconfig, first: [Kubeconfig.Server], log: Logger
   ) async {
     var known = known
+    let others = words.count - servers.count
+    if others > 0 { log.warning("\(path) has \(others) entries that are not like https://HOST:PORT and are left out") }
     while !Task.isCancelled {
       let credentials = Task { [known] in
         await client.follow(kubeconfig, known: known, servers: known.servers, log: log)
