@@ -1,5 +1,6 @@
 import Glibc
 import Spawn
+import TextFiles
 
 /// The few things about files that a command line needs to hand its arguments on.
 public enum NodeFiles {
@@ -16,7 +17,7 @@ public enum NodeFiles {
 
   /// The content of a text file; nil if it can't be read.
   public static func text(_ path: String) -> String? {
-    (try? Disk.read(path)).map { String(decoding: $0, as: UTF8.self) }
+    (try? Disk.read(path)).map { (try? TextFile.decode($0)) ?? String(decoding: $0, as: UTF8.self) }
   }
 
   /// The path of the running program; where its file was replaced since, the way by which it can still

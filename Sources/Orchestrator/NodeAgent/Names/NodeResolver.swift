@@ -1,4 +1,5 @@
 import Synchronization
+import TextFiles
 
 /// The node's own name servers as its files tell them now: they change with its networks, and may not be known yet when
 /// the agent starts.
@@ -10,7 +11,7 @@ final class NodeResolver: Sendable {
 
   init(
     read: @escaping @Sendable (_ path: String) -> String? = { path in
-      (try? Disk.read(path, limit: 64 << 10)).map { String(decoding: $0, as: UTF8.self) }
+      try? TextFile.read(path, limit: 64 << 10, invalidBytes: .replace)
     }
   ) {
     self.read = read
