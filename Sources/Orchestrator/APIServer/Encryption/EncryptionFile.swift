@@ -1,5 +1,6 @@
 import Foundation
 import Logging
+import TextFiles
 
 /// The file that the encryption configuration comes from: read at the start, and followed if that is asked for.
 struct EncryptionFile: Sendable {
@@ -45,7 +46,7 @@ struct EncryptionFile: Sendable {
     while true {
       do { try await Task.sleep(for: Limits.interval) } catch { return }
       let found = Result { () throws(ConfigurationError) in try ConfigurationField.bytes(ofFile: path) }
-      if found == previous, found != handled {
+      if found == previous, found != handled, TextFile.isOpenForWriting(path) != true {
         handled = found
         takeUp(found, for: store)
       }
