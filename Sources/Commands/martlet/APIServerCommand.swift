@@ -223,9 +223,6 @@ struct APIServerCommand: AsyncParsableCommand {
   }
 
   private static func read(_ path: String, _ flag: String) throws -> String {
-    guard let data = FileManager.default.contents(atPath: path),
-      let text = String(data: data, encoding: .utf8)
-    else { throw StartFailure("\(flag): can't read \(path)") }
-    return text
+    try readPEMFile(path, flag: flag)
   }
 }

@@ -44,7 +44,8 @@ struct APIServerPeerFlags: ParsableArguments {
     configuration.nodeClientFiles = try keyPair(
       kubeletClientCertificate, kubeletClientKey, flags: "--kubelet-client-certificate and --kubelet-client-key")
     if let path = kubeletCertificateAuthority {
-      guard let text = NodeFiles.text(path), text.contains("-----BEGIN CERTIFICATE-----") else {
+      let text = try readPEMFile(path, flag: "--kubelet-certificate-authority")
+      guard text.contains("-----BEGIN CERTIFICATE-----") else {
         throw StartFailure("--kubelet-certificate-authority: can't read a certificate from \(path)")
       }
       configuration.kubelets.authorityPEM = text

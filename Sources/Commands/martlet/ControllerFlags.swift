@@ -27,7 +27,8 @@ struct ControllerFlags: ParsableArguments {
     guard let rootCaFile else {
       return kubeconfig.flatMap { try? Kubeconfig(path: $0).authorityPEM }.map { String(decoding: $0, as: UTF8.self) }
     }
-    guard let text = NodeFiles.text(rootCaFile), text.contains("-----BEGIN CERTIFICATE-----") else {
+    let text = try readPEMFile(rootCaFile, flag: "--root-ca-file")
+    guard text.contains("-----BEGIN CERTIFICATE-----") else {
       throw StartFailure("--root-ca-file: can't read a certificate from \(rootCaFile)")
     }
     return text

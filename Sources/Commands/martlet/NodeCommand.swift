@@ -262,12 +262,7 @@ struct NodeCommand: AsyncParsableCommand {
     var join: NodeJoin?
 
     func tls() throws -> TLSSettings {
-      func read(_ path: String, _ flag: String) throws -> String {
-        guard let text = NodeFiles.text(path) else {
-          throw StartFailure("\(flag): can't read \(path)")
-        }
-        return text
-      }
+      func read(_ path: String, _ flag: String) throws -> String { try readPEMFile(path, flag: flag) }
       return TLSSettings(
         certificateChain: try read(certificate, "--tls-cert-file"),
         privateKey: try read(key, "--tls-private-key-file"),

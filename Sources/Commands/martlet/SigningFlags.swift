@@ -1,6 +1,5 @@
 import ArgumentParser
 import PKI
-import NodeAgent
 
 /// The authority that signs the certificates of nodes that join, by kube-controller-manager's flags.
 struct SigningFlags: ParsableArguments {
@@ -18,14 +17,10 @@ struct SigningFlags: ParsableArguments {
       }
       return nil
     }
-    func read(_ path: String, _ flag: String) throws -> String {
-      guard let text = NodeFiles.text(path) else { throw StartFailure("\(flag): can't read \(path)") }
-      return text
-    }
     do {
       return try CertificateAuthority(
-        certificatePEM: try read(certificate, "--cluster-signing-cert-file"),
-        keyPEM: try read(key, "--cluster-signing-key-file"))
+        certificatePEM: try readPEMFile(certificate, flag: "--cluster-signing-cert-file"),
+        keyPEM: try readPEMFile(key, flag: "--cluster-signing-key-file"))
     } catch let error as CertificationError {
       throw StartFailure("\(error)")
     }

@@ -1,5 +1,6 @@
 import KubeAPI
 import NIOSSL
+import TextFiles
 
 /// The certificate in a Secret that an Ingress names.
 public struct TLSSecret: Sendable {
@@ -17,8 +18,7 @@ public struct TLSSecret: Sendable {
     let name = AnyObjectView(secret).name
     guard Self.hasKeyPair(secret) else { throw .badCertificate(secret: name, "it needs the keys tls.crt and tls.key") }
     func bytes(_ key: String) -> [UInt8] {
-      let bytes = secret["data"][key].string.flatMap(Base64.decode) ?? []
-      return bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? Array(bytes.dropFirst(3)) : bytes
+      PEM.normalized(bytes: secret["data"][key].string.flatMap(Base64.decode) ?? [])
     }
     let (certificatePEM, keyPEM) = (bytes("tls.crt"), bytes("tls.key"))
     guard !certificatePEM.isEmpty, let chain = try? NIOSSLCertificate.fromPEMBytes(certificatePEM), !chain.isEmpty

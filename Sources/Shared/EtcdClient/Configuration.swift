@@ -1,5 +1,5 @@
 import EtcdTransport
-import FoundationEssentials
+import TextFiles
 
 extension Etcd {
   /// Whom a client calls, and how. The names are those of etcd's own client.
@@ -34,10 +34,10 @@ extension Etcd {
 
       fileprivate func text() throws(EtcdClientError) -> String {
         switch self {
-        case .pem(let text): return text
+        case .pem(let text): return PEM.normalized(text)
         case .file(let path):
-          do { return try String(contentsOfFile: path, encoding: .utf8) } catch {
-            throw EtcdClientError(.invalidConfiguration, "\(path) can't be read: \(error)")
+          do { return try TextFile.readPEM(path) } catch {
+            throw EtcdClientError(.invalidConfiguration, "\(error.path) can't be read: \(error.reason)")
           }
         }
       }

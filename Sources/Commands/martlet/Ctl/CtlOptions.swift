@@ -5,6 +5,7 @@ import Foundation
 import NIOSSL
 import Primitives
 import Synchronization
+import TextFiles
 import TransportSecurity
 
 #if canImport(Glibc)
@@ -178,8 +179,9 @@ struct CtlSecurity {
     func isGiven(_ path: String?) -> Bool { path?.isEmpty == false }
     func read(_ path: String?) throws -> String? {
       guard let path, isGiven(path) else { return nil }
-      do { return try String(contentsOfFile: path, encoding: .utf8) } catch {
-        throw CtlFailure.arguments("open \(path): \(GoText.systemError())")
+      do { return try TextFile.readPEM(path) } catch {
+        let reason = error.reason.prefix(1).lowercased() + error.reason.dropFirst()
+        throw CtlFailure.arguments("open \(error.path): \(reason)")
       }
     }
     guard isGiven(certificate) == isGiven(key) else {

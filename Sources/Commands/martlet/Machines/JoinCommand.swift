@@ -2,6 +2,7 @@ import Foundation
 import KubeClient
 import NodeAgent
 import PKI
+import TextFiles
 
 /// What `martlet token create --print-join-command` prints.
 struct JoinCommand {
@@ -17,7 +18,7 @@ struct JoinCommand {
       throw StartFailure("the kubeconfig names no authority, so its hash can't be told")
     }
     do { authorityHash = try CertificateText.publicKeyHash(authority) } catch { throw StartFailure("\(error)") }
-    let isOwn = NodeFiles.text(directory + "/pki/ca.crt").map(authority.hasPrefix) ?? false
+    let isOwn = (try? TextFile.readPEM(directory + "/pki/ca.crt")).map(authority.hasPrefix) ?? false
     let state = isOwn ? try MachineState(directory: directory) : MachineState()
     server = state.apiServerURL.flatMap { Kubeconfig.Server(url: $0) } ?? kubeconfig.servers[0]
     if IPv4Address(server.host)?.isLoopback == true {

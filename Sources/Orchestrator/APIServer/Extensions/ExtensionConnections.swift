@@ -5,6 +5,7 @@ import NIOPosix
 import NIOSSL
 import Primitives
 import Synchronization
+import TextFiles
 
 /// Connections to programs that extend this server: webhooks, and servers of other API groups. All speak HTTPS.
 ///
@@ -140,7 +141,7 @@ final class ExtensionConnections: Sendable {
     tls.applicationProtocols = ["http/1.1"]
     if !server.authority.isEmpty {
       tls.trustRoots = .certificates(
-        try NIOSSLCertificate.fromPEMBytes(Array(server.authority.utf8)))
+        try NIOSSLCertificate.fromPEMBytes(PEM.normalized(bytes: Array(server.authority.utf8))))
     }
     if !server.isVerified { tls.certificateVerification = .none }
     if let credential {

@@ -4,6 +4,7 @@ import JWT
 import MVCC
 import Primitives
 import SwiftASN1
+import TextFiles
 import X509
 import _CryptoExtras
 
@@ -64,7 +65,7 @@ public struct JSONWebTokens: Sendable {
 
   /// The public key that a PEM file holds: as in etcd the file may be a certificate.
   private static func publicKey(in file: Data) throws -> Data {
-    let text = String(decoding: file, as: UTF8.self)
+    let text = String(decoding: PEM.normalized(bytes: Array(file)), as: UTF8.self)
     guard text.contains("-----BEGIN CERTIFICATE-----") else { return file }
     do {
       return Data((try Certificate(pemEncoded: text).publicKey.serializeAsPEM().pemString + "\n").utf8)
@@ -72,7 +73,7 @@ public struct JSONWebTokens: Sendable {
   }
 
   private static func makeKey(_ method: Method, _ secret: Data?, _ open: Data?) throws -> Key {
-    func text(_ data: Data) -> String { String(decoding: data, as: UTF8.self) }
+    func text(_ data: Data) -> String { String(decoding: PEM.normalized(bytes: Array(data)), as: UTF8.self) }
     switch method {
     case .HS256, .HS384, .HS512:
       guard let secret, !secret.isEmpty else {
