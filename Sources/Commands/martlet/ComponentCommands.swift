@@ -177,7 +177,7 @@ struct ComponentOptions: ParsableArguments {
       throw UsageFailure(
         "--log-level must be debug, info, warning, error or critical, not '\(logLevel)'")
     }
-    var log = Logger(label: name) { StreamLogHandler.standardError(label: $0) }
+    var log = Logger(label: name, factory: LogLines.standardError.handler)
     log.logLevel = level
     return log
   }

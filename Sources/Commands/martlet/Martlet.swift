@@ -99,7 +99,7 @@ enum EntryPoint {
 
   private static func complain(_ message: String) {
     let line = TLSFailure.plain(message).split(separator: "\n").joined(separator: " ")
-    let text = Array("martlet: \(line)\n".utf8)
+    let text = Array("martlet: \(LogLines.escaped(line))\n".utf8)
     _ = write(STDERR_FILENO, text, text.count)
   }
 }

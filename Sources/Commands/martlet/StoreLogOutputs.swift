@@ -54,11 +54,11 @@ struct StoreLogOutputs: Sendable {
 
   private func maker(for output: Output) throws -> @Sendable (String) -> any LogHandler {
     switch output {
-    case .standardError: return { StreamLogHandler.standardError(label: $0) }
-    case .standardOutput: return { StreamLogHandler.standardOutput(label: $0) }
+    case .standardError: return LogLines.standardError.handler
+    case .standardOutput: return LogLines.standardOutput.handler
     case .file(let path):
       let file = try LogFile(path, rotation: rotation)
-      return { StreamLogHandler(label: $0, stream: file) }
+      return LogLines { file.write($0) }.handler
     }
   }
 }

@@ -1,0 +1,30 @@
+import Glibc
+import Logging
+
+/// A log in which each entry is one line. Entries quote what clients send, and a line feed there would forge another
+/// entry; an escape sequence would reach the terminal of whoever reads the log.
+struct LogLines: TextOutputStream, Sendable {
+  static let standardError: LogLines = LogLines { _ = LogFile.write($0, to: STDERR_FILENO) }
+  static let standardOutput: LogLines = LogLines { _ = LogFile.write($0, to: STDOUT_FILENO) }
+
+  /// Writes one line with its line feed.
+  let output: @Sendable (String) -> Void
+
+  /// Makes the handler of a logger.
+  var handler: @Sendable (_ label: String) -> any LogHandler { { StreamLogHandler(label: $0, stream: self) } }
+
+  /// Takes one whole entry, as `StreamLogHandler` writes it.
+  func write(_ entry: String) {
+    let scalars = entry.unicodeScalars
+    output(Self.escaped(String(scalars.dropLast(scalars.last == "\n" ? 1 : 0))) + "\n")
+  }
+
+  /// The text with control characters and Unicode's line separators spelled out, as `\n` or `\u{1B}`.
+  static func escaped(_ text: String) -> String {
+    func isControl(_ scalar: Unicode.Scalar) -> Bool {
+      scalar.value < 0x20 || (0x7F...0x9F).contains(scalar.value) || (0x2028...0x2029).contains(scalar.value)
+    }
+    guard text.unicodeScalars.contains(where: isControl) else { return text }
+    return text.unicodeScalars.map { isControl($0) ? $0.escaped(asASCII: true) : String($0) }.joined()
+  }
+}
