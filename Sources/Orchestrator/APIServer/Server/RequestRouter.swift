@@ -84,21 +84,21 @@ final class RequestRouter: Sendable {
     if !response.fields.contains("Cache-Control") {
       response.fields.append("Cache-Control", "no-cache, private")
     }
-    metrics.end(key, code: response.status, after: .now - start)
+    let series = metrics.end(key, code: response.status, after: .now - start, scheme: nodeAuthorizer.reader.scheme)
     switch response.body {
     case .bytes: break
     case .stream where info.verb == "list": break
     case .stream(let produce):
       response.body = .stream { [metrics] writer in
-        metrics.beginStream(key)
-        defer { metrics.endStream(key) }
+        metrics.beginStream(series)
+        defer { metrics.endStream(series) }
         try await produce(writer)
       }
     case .upgrade(let framing, let serve):
       response.body = .upgrade(framing) { [metrics] stream in
-        metrics.beginStream(key)
+        metrics.beginStream(series)
         await serve(stream)
-        metrics.endStream(key)
+        metrics.endStream(series)
       }
     }
     return response
