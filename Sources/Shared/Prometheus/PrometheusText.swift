@@ -48,7 +48,16 @@ public struct PrometheusText: Sendable {
   /// A label's value: backslashes, quotes and line feeds escaped.
   public static func escaped(_ value: String) -> String {
     guard value.utf8.contains(where: { $0 == 0x5C || $0 == 0x22 || $0 == 0x0A }) else { return value }
-    return value.replacing("\\", with: "\\\\").replacing("\"", with: "\\\"").replacing("\n", with: "\\n")
+    // By bytes: CR LF is one `Character`, and so is a quote with a combining mark behind it.
+    var bytes: [UInt8] = []
+    for byte in value.utf8 {
+      switch byte {
+      case 0x0A: bytes += [0x5C, 0x6E]
+      case 0x22, 0x5C: bytes += [0x5C, byte]
+      default: bytes.append(byte)
+      }
+    }
+    return String(decoding: bytes, as: UTF8.self)
   }
 
   /// What every process tells of itself, and dashboards look for.

@@ -5,8 +5,9 @@ import Synchronization
 
 /// Counts requests for `/metrics`, under the names of Kubernetes' API server.
 ///
-/// A series is a combination of labels. Some come from clients, unknown resources' names for instance, so series are
-/// bounded: what goes beyond is counted under the resource `other`.
+/// A series is a combination of labels. Anybody can invent a path, so its parts become labels only if the scheme has
+/// them or the request succeeded, as with an aggregated API. All else, and what exceeds `Limits.series`, is counted
+/// under the resource `other`.
 /// Source: Kubernetes, "Kubernetes Metrics Reference"; Prometheus, "Text-based format".
 final class RequestMetrics: Sendable {
   enum Limits {
@@ -45,6 +46,14 @@ final class RequestMetrics: Sendable {
         ("verb", verb), ("group", group), ("version", version), ("resource", resource),
         ("subresource", subresource), ("scope", scope), ("component", "apiserver"),
       ])
+    }
+
+    fileprivate func isServed(by scheme: Scheme) -> Bool {
+      if scope.isEmpty { return true }
+      guard let definition = scheme.resource(GroupVersion(group: group, version: version), resource) else {
+        return false
+      }
+      return subresource.isEmpty || definition.subresource(subresource) != nil
     }
 
     /// Streams, whose duration says nothing about the server.
@@ -93,19 +102,22 @@ final class RequestMetrics: Sendable {
     if !key.isLongRunning { state.withLock { $0.addInFlight(1, key) } }
   }
 
-  func end(_ key: Key, code: Int, after duration: Duration) {
-    state.withLock { state in
+  /// - Returns: the series under which the request was counted.
+  func end(_ key: Key, code: Int, after duration: Duration, scheme: () -> Scheme) -> Key {
+    let isKnown = code < 300 || key.isServed(by: scheme())
+    return state.withLock { state in
       var series = key
-      if state.series.count >= Limits.series, state.series[key] == nil {
+      if !isKnown || state.series.count >= Limits.series && state.series[key] == nil {
         (series.group, series.version, series.resource, series.subresource) = ("", "", "other", "")
       }
       let seconds = key.isLongRunning ? nil : duration / .seconds(1)
       state.series[series, default: Series()].count(code: code, seconds: seconds)
       if seconds != nil { state.addInFlight(-1, key) }
+      return series
     }
   }
 
-  /// A stream that lasts until `endStream`.
+  /// A stream that lasts until `endStream`, under the series that `end` returned.
   func beginStream(_ key: Key) { state.withLock { $0.longRunning[key, default: 0] += 1 } }
   func endStream(_ key: Key) { state.withLock { $0.longRunning[key, default: 0] -= 1 } }
 
