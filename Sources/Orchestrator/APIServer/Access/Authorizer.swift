@@ -2,6 +2,8 @@ import KubeAPI
 
 /// Decides whether a user may do what a request asks.
 protocol Authorizer: Sendable {
+  /// Whether nodes have rights of their own: `Node` in `--authorization-mode`.
+  var authorizesNodes: Bool { get }
   /// - Returns: nil to allow; else why not, in the words that follow the refusal.
   func refusal(of info: RequestInfo, by user: UserInfo) -> String?
   /// What a user may do, as far as it can be told in rules.
@@ -45,6 +47,8 @@ struct ComponentAuthorizer: Authorizer {
       return true
     }
   }
+
+  var authorizesNodes: Bool = true
 
   /// Whether a request is about a kind that every cluster has: people may call theirs `nodes`, too.
   private static func isBuiltIn(_ info: RequestInfo) -> Bool {
@@ -168,7 +172,7 @@ struct ComponentAuthorizer: Authorizer {
     case Self.scheduler: return Self.electionRules
     case "system:kube-controller-manager": return Self.controllerRules
     default:
-      guard let node = user.nodeName else { return [] }
+      guard authorizesNodes, let node = user.nodeName else { return [] }
       return Self.nodeRules.map { rule in
         guard rule.name != nil else { return rule }
         var rule = rule

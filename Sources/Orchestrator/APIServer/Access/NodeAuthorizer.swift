@@ -27,7 +27,7 @@ struct NodeAuthorizer: Sendable {
     of info: RequestInfo, by user: UserInfo
   ) async -> String? {
     guard let refusal = authorizer.refusal(of: info, by: user) else { return nil }
-    guard let node = user.nodeName, info.isResource,
+    guard authorizer.authorizesNodes, let node = user.nodeName, info.isResource,
       Self.verbs["\(info.group)/\(info.resourceText)"]?.contains(info.verb) == true
     else { return refusal }
     return await isNeeded(by: node, info)

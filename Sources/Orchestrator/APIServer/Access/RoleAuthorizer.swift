@@ -64,16 +64,19 @@ final class RoleAuthorizer: Authorizer {
   }
 
   private let cache: WatchCache
-  private let components = ComponentAuthorizer()
+  private let components: ComponentAuthorizer
   private let compiled = Mutex(Compiled())
   private let changes: [WatchCache.LastChange]
 
-  init(cache: WatchCache) {
+  init(cache: WatchCache, authorizesNodes: Bool = true) {
+    components = ComponentAuthorizer(authorizesNodes: authorizesNodes)
     self.cache = cache
     changes = Place.allCases.map { cache.followChanges(below: $0.rawValue) }
   }
 
   // MARK: Judging
+
+  var authorizesNodes: Bool { components.authorizesNodes }
 
   func refusal(of info: RequestInfo, by user: UserInfo) -> String? {
     guard let refusal = components.refusal(of: info, by: user) else { return nil }

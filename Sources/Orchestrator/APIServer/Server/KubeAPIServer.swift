@@ -27,6 +27,8 @@ public final class KubeAPIServer: Sendable {
     public var storeEndpoints: [StoreClient.Endpoint]
     /// For `https` endpoints of the store.
     public var storeTLS: @Sendable () throws -> HTTP2Transport.TLS = { HTTP2Transport.TLS() }
+    /// Wraps how connections to the store are made, to check who listens there.
+    public var guardStore: @Sendable (@escaping StoreClient.Connect) -> StoreClient.Connect = { $0 }
     /// How much of its history the store keeps, at least; what is older is compacted. Zero: this server never does.
     public var compactionInterval: Duration = .seconds(300)
     public var bindAddress = "127.0.0.1"
@@ -68,6 +70,8 @@ public final class KubeAPIServer: Sendable {
     public var frontProxy = FrontProxyOptions()
     /// Whether a request without credentials is the user `system:anonymous`; else it gets 401.
     public var allowsAnonymous = true
+    /// Whether nodes have rights beyond those of their roles.
+    public var authorizesNodes: Bool = true
     public var acceptsBootstrapTokens = true
     /// Nodes to write credentials for.
     public var nodes: [Node] = []
@@ -168,7 +172,7 @@ public final class KubeAPIServer: Sendable {
       ?? StoreClient(
         endpoints: configuration.storeEndpoints,
         first: Int.random(in: 0..<configuration.storeEndpoints.count),
-        connect: HTTP2Transport.connector(group: storeLoop, tls: configuration.storeTLS))
+        connect: configuration.guardStore(HTTP2Transport.connector(group: storeLoop, tls: configuration.storeTLS)))
     encryptionFile = EncryptionFile(configuration, logger: logger)
     let store = EncryptedStore(backend, configuration: try encryptionFile.load())
     self.store = store
@@ -181,7 +185,7 @@ public final class KubeAPIServer: Sendable {
       fieldIndex: { prefix, value in scheme().storage.fields(of: value, prefix: prefix) },
       executor: EventLoopExecutor(storeLoop), logger: logger)
     source.follow(cache)
-    let roles = RoleAuthorizer(cache: cache)
+    let roles = RoleAuthorizer(cache: cache, authorizesNodes: configuration.authorizesNodes)
     let accountTokens = try credentials.accountTokens(configuration)
     registry = Registry(
       scheme: scheme, store: store, cache: cache, roles: roles,
