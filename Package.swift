@@ -168,7 +168,7 @@ let package = Package(
     // MARK: Store
     .target(
       name: "TransportSecurity",
-      dependencies: ["TextFiles", nioCore, nioTLS, nioSSL, certificates, asn1, crypto, logging],
+      dependencies: ["TextFiles", nioCore, nioPosix, nioTLS, nioSSL, certificates, asn1, crypto, logging],
       path: "Sources/Store/TransportSecurity", swiftSettings: strictBesideFoundation),
     .target(name: "Bolt", dependencies: ["Primitives"], path: "Sources/Store/Bolt", swiftSettings: strict),
     .target(name: "Raft", dependencies: ["Primitives"], path: "Sources/Store/Raft", swiftSettings: core),

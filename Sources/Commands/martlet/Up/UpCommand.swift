@@ -68,6 +68,9 @@ struct UpCommand: AsyncParsableCommand {
   @Flag(help: "Let pods, their routes, DNS and Ingress go on after SIGTERM. The next start takes them over.")
   var keepPods = false
 
+  @Flag(help: "Let every local user and hostNetwork pod read and write the whole store, Secrets included.")
+  var openStore: Bool = false
+
   @Flag(help: "Run this command as the systemd service 'martlet', now and at boot.")
   var service = false
 
