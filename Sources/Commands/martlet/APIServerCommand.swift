@@ -40,6 +40,9 @@ struct APIServerCommand: AsyncParsableCommand {
   @Option(help: "PEM file of that certificate's key.")
   var etcdKeyfile: String?
 
+  @Flag(help: "Use an http:// URL of the store only while root or this process's user listens there, on this machine.")
+  var etcdVerifyListener: Bool = false
+
   @Option(
     help: "How often the store's history is compacted, up to where it was an interval before; 0 for never.")
   var etcdCompactionInterval = "5m0s"
@@ -113,6 +116,7 @@ struct APIServerCommand: AsyncParsableCommand {
       throw UsageFailure("--log-level '\(logLevel)' is none of trace, debug, info, warning, error")
     }
     OpenFiles.raiseLimit()
+    LoggingSystem.bootstrap(LogLines.standardError.handler)
     var logger = Logger(label: "martlet.apiserver")
     logger.logLevel = level
     let server: KubeAPIServer
@@ -144,6 +148,9 @@ struct APIServerCommand: AsyncParsableCommand {
       throw UsageFailure("--secure-port \(securePort) is no port")
     }
     _ = try keyPair(etcdCertfile, etcdKeyfile, flags: "--etcd-certfile and --etcd-keyfile")
+    guard etcdCafile == nil && etcdCertfile == nil || endpoints.allSatisfy(\.isSecure) else {
+      throw UsageFailure("--etcd-cafile and --etcd-certfile don't secure http:// URLs: use https:// in --etcd-servers")
+    }
     let files = [
       identity.tlsCertFile, identity.clientCaFile, identity.serviceAccountSigningKeyFile,
       peers.kubeletClientCertificate,
@@ -160,6 +167,7 @@ struct APIServerCommand: AsyncParsableCommand {
         key: try etcdKeyfile.map { try Self.read($0, "--etcd-keyfile") })
     }
     _ = try configuration.storeTLS()
+    if etcdVerifyListener { configuration.guardStore = { StoreGuard.verifyingListeners($0) } }
     guard let compactionInterval = GoDuration.parse(etcdCompactionInterval),
       compactionInterval == .zero || compactionInterval >= .seconds(1)
     else {

@@ -77,11 +77,12 @@ struct StoreMember {
     // On two cores the loop of the clients serves the members as well: a reply to a lone client is then
     // written by the thread that read the acknowledgement, and more threads would not run at once anyway.
     let peerLoop = System.coreCount <= 2 ? group.next() : nil
-    let network = PeerNetwork(
-      settings: PeerNetwork.Settings(
-        cluster: identity.cluster, member: identity.member,
-        listen: configuration.listenPeers.map { ($0.host, $0.port) },
-        roster: roster, security: tls.peerSecurity), eventLoop: peerLoop, log: log)
+    let storeGuard = StoreGuard(configuration.security, log: log)
+    var peerSettings = PeerNetwork.Settings(
+      cluster: identity.cluster, member: identity.member, listen: configuration.listenPeers.map { ($0.host, $0.port) },
+      roster: roster, security: tls.peerSecurity)
+    peerSettings.admission = storeGuard?.peerAdmission
+    let network = PeerNetwork(settings: peerSettings, eventLoop: peerLoop, log: log)
     var random = SystemRandomNumberGenerator()
     // Proposals of this life must not be taken for those of an earlier one, whose entries may still be in the log. No
     // clock can tell them apart: a member may start twice in a second, and a machine without one begins at the same
@@ -122,6 +123,7 @@ struct StoreMember {
     settings.authTokens = configuration.security.authTokens
     settings.bcryptCost = configuration.security.bcryptCost
     settings.namesUsersByCertificate = configuration.security.namesUsersByCertificate
+    settings.protectedPrefixes = configuration.security.protectedPrefixes
     let server = try await EtcdListener(
       front: replica, settings: settings, group: group, logger: log, isServing: false)
     let operation = configuration.operation
@@ -131,14 +133,16 @@ struct StoreMember {
       (operation.listenMetrics, .metrics),
     ] {
       for (endpoint, alike) in Endpoint.byAddress(endpoints) {
+        let address: SocketAddress
         do {
-          try await server.listen(
+          address = try await server.listen(
             on: endpoint.socketPath.map { .unix(path: $0) }
               ?? .tcp(host: endpoint.host, port: endpoint.port),
-            serving: service, configure: tls.configure(alike))
+            serving: service, configure: tls.configure(alike), isTrusted: storeGuard?.check(alike))
         } catch {
           throw StartFailure("cannot listen for clients on \(endpoint.url): \(error)")
         }
+        try storeGuard?.checkKernel(listeningAt: address)
       }
     }
 

@@ -12,6 +12,9 @@ struct StoreSecurity: Sendable {
   /// `--client-cert-auth`: a client's certificate names its user.
   var namesUsersByCertificate: Bool
   var selfSignedYears: Int
+  /// Empty where all clients are equal, as in etcd.
+  var protectedPrefixes: [[UInt8]]
+  var trustedUsers: Set<UInt32>
 
   init(_ flags: StoreSecurityFlags) throws {
     do { authTokens = try AuthTokenSettings(flag: flags.authToken) } catch {
@@ -30,6 +33,15 @@ struct StoreSecurity: Sendable {
       throw UsageFailure("--self-signed-cert-validity must be 1 to 100 (years)")
     }
     selfSignedYears = flags.selfSignedCertValidity
+    protectedPrefixes = flags.protectedPrefixes.commaSeparated.map { Array($0.utf8) }
+    trustedUsers = Set(
+      try flags.trustedUids.commaSeparated.map { text in
+        guard let user = UInt32(text) else { throw UsageFailure("--trusted-uids: '\(text)' is no numeric user id") }
+        return user
+      })
+    guard trustedUsers.isEmpty || !protectedPrefixes.isEmpty else {
+      throw UsageFailure("--trusted-uids needs --protected-prefixes: without them every user is trusted")
+    }
 
     let shared = try Self.sharedOptions(flags)
     clients = shared
@@ -86,11 +98,29 @@ struct StoreSecurity: Sendable {
         throw UsageFailure("https:// URLs need a certificate (\(url.url)): give \(flags)")
       }
     }
+    try Self.checkDemands(of: clients, clientURLs, "--client-cert-auth and --trusted-ca-file", "--auto-tls")
+    try Self.checkDemands(of: peers, peerURLs, "--peer-client-cert-auth and --peer-trusted-ca-file", "--peer-auto-tls")
+    guard protectedPrefixes.isEmpty || peers.verifiesClients || !peerURLs.contains(where: \.isTLS) else {
+      throw UsageFailure("--protected-prefixes with https:// peer URLs needs --peer-trusted-ca-file")
+    }
     guard !clients.allowedCommonNames.isEmpty, !clients.verifiesClients else { return [] }
     let reason = Self.unasked(["--client-cert-allowed-cn"])
     // Where no client can show one, the name was never looked at by etcd either.
     if clientURLs.contains(where: \.isTLS) { throw UsageFailure(reason) }
     return [reason]
+  }
+
+  /// Refuses a demand for certificates that would keep nobody out. etcd starts with it, and lets everybody in.
+  private static func checkDemands(
+    of options: TLSOptions, _ urls: [Endpoint], _ flags: String, _ selfSignedFlag: String
+  ) throws {
+    guard options.requiresClientCertificate || options.trustedCAFile != nil else { return }
+    guard urls.contains(where: \.isTLS) else {
+      throw UsageFailure("\(flags) keep nobody out of http:// URLs: use https:// URLs, or remove them")
+    }
+    guard !options.isSelfSigned else {
+      throw UsageFailure("\(flags) keep nobody out with \(selfSignedFlag): give a certificate, or remove them")
+    }
   }
 
   private static func unasked(_ flags: [String]) -> String {
@@ -135,5 +165,5 @@ extension TLSOptions {
 
 extension String {
   var nilIfEmpty: String? { isEmpty ? nil : self }
-  fileprivate var commaSeparated: [String] { split(separator: ",").map(String.init) }
+  var commaSeparated: [String] { split(separator: ",").map(String.init) }
 }

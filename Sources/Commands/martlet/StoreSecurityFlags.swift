@@ -14,6 +14,16 @@ struct StoreSecurityFlags: ParsableArguments {
   @Option(help: "How slow password hashes are: the logarithm of bcrypt's rounds, 4 to 31.")
   var bcryptCost = 10
 
+  @Option(
+    help: """
+      Key prefixes, separated by commas, that only root outside of pods, this process's user and clients with a \
+      certificate reach. Only they administer the store.
+      """)
+  var protectedPrefixes: String = ""
+
+  @Option(help: "More users that reach --protected-prefixes: numeric ids, separated by commas.")
+  var trustedUids: String = ""
+
   // MARK: The client port
 
   @Option(help: "Certificate (PEM) for https:// client URLs.")

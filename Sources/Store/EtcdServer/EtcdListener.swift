@@ -37,6 +37,8 @@ public final class EtcdListener: Sendable {
   private struct Channels {
     var listeners: [any Channel] = []
     var connections: [ObjectIdentifier: any Channel] = [:]
+    /// How many of the connections are guests'.
+    var guests: Int = 0
     var isShutDown = false
   }
 
@@ -91,12 +93,15 @@ public final class EtcdListener: Sendable {
 
   /// Starts to accept connections.
   ///
-  /// - Parameter configure: adds handlers such as TLS to the pipeline of each new connection, before all others.
+  /// - Parameters:
+  ///   - isTrusted: asked before a connection is read; if not, it is a guest's (`GuestPolicy`). Nil trusts all.
+  ///   - configure: adds handlers such as TLS to the pipeline of each new connection, before all others.
   /// - Returns: the address bound.
   @discardableResult
   public func listen(
     on address: Address, serving service: Service = .everything,
-    configure: (@Sendable (any Channel) throws -> Void)? = nil
+    configure: (@Sendable (any Channel) throws -> Void)? = nil,
+    isTrusted: (@Sendable (any Channel) -> EventLoopFuture<Bool>)? = nil
   ) async throws -> SocketAddress {
     passwords.start()
     for bound in loops.values { try await bound.eventLoop.submit { bound.value.start() }.get() }
@@ -113,8 +118,13 @@ public final class EtcdListener: Sendable {
       )
       .childChannelInitializer { channel in
         channel.eventLoop.makeCompletedFuture {
+          try self.register(channel)
+        }.flatMap {
+          isTrusted?(channel) ?? channel.eventLoop.makeSucceededFuture(true)
+        }.flatMapThrowing { isTrusted in
+          if !isTrusted { try self.registerGuest(channel) }
           try configure?(channel)
-          try self.prepare(channel, service)
+          try self.prepare(channel, service, isGuest: !isTrusted)
         }
       }
     let listener: any Channel
@@ -200,7 +210,7 @@ public final class EtcdListener: Sendable {
 
   // MARK: Connections
 
-  private func prepare(_ channel: any Channel, _ service: Service) throws {
+  private func register(_ channel: any Channel) throws {
     let key = ObjectIdentifier(channel)
     let isUnwanted = channels.withLock { channels in
       channels.connections[key] = channel
@@ -210,6 +220,19 @@ public final class EtcdListener: Sendable {
       self.channels.withLock { $0.connections[key] = nil }
     }
     if isUnwanted { throw ChannelError.ioOnClosedChannel }
+  }
+
+  private func registerGuest(_ channel: any Channel) throws {
+    let guests = channels.withLock { channels in
+      channels.guests += 1
+      return channels.guests
+    }
+    channel.closeFuture.whenComplete { _ in self.channels.withLock { $0.guests -= 1 } }
+    let reserved = settings.maximumConnections / EtcdServerLimits.reservedConnectionsDivisor
+    if guests > settings.maximumConnections - reserved { throw ChannelError.ioOnClosedChannel }
+  }
+
+  private func prepare(_ channel: any Channel, _ service: Service, isGuest: Bool) throws {
     // Whoever connects and says nothing would otherwise hold a descriptor for good.
     let timeout = channel.eventLoop.scheduleTask(
       in: .nanoseconds(Int64(EtcdServerLimits.firstBytesTimeout.wholeNanoseconds))
@@ -224,9 +247,12 @@ public final class EtcdListener: Sendable {
       timeout.cancel()
       return detected == .http2 && service.hasGRPC ? gate.opening : nil
     } install: { channel, detected in
+      let endpoints = Endpoints(
+        server: self, front: self.front, loop: try self.loop(of: channel), isForMetrics: service == .metrics,
+        isGuest: isGuest)
       switch detected {
-      case .http2: try self.installHTTP2(channel, service)
-      case .http1 where service.hasHTTP: try self.installHTTP1(channel, service)
+      case .http2: try self.installHTTP2(channel, service, endpoints)
+      case .http1 where service.hasHTTP: try self.installHTTP1(channel, endpoints)
       case .http1: channel.close(promise: nil)
       }
     }
@@ -240,28 +266,24 @@ public final class EtcdListener: Sendable {
     return bound.value
   }
 
-  private func endpoints(_ loop: ServerLoop, _ service: Service) -> Endpoints {
-    Endpoints(server: self, front: front, loop: loop, isForMetrics: service == .metrics)
-  }
-
-  private func installHTTP2(_ channel: any Channel, _ service: Service) throws {
-    let loop = try self.loop(of: channel)
+  private func installHTTP2(_ channel: any Channel, _ service: Service, _ endpoints: Endpoints) throws {
     let handler =
       service.hasGRPC
-      ? makeGRPCHandler(channel, loop, service)
-      : loop.makeHandler(HTTP2Endpoints(endpoints(loop, service)))
+      ? makeGRPCHandler(channel, service, endpoints)
+      : endpoints.loop.makeHandler(HTTP2Endpoints(endpoints))
     handler.held = held
     try channel.pipeline.syncOperations.addHandler(handler)
   }
 
   private func makeGRPCHandler(
-    _ channel: any Channel, _ loop: ServerLoop, _ service: Service
+    _ channel: any Channel, _ service: Service, _ endpoints: Endpoints
   ) -> HTTP2Handler {
+    let loop = endpoints.loop
     loop.responder.metrics.connections += 1
     let bound = NIOLoopBound(loop, eventLoop: channel.eventLoop)
     channel.closeFuture.whenComplete { _ in bound.value.responder.metrics.connections -= 1 }
-    let (connection, handler) = loop.makeConnection()
-    if service.hasHTTP { connection.plainHTTP = HTTP2Endpoints(endpoints(loop, service)) }
+    let (connection, handler) = loop.makeConnection(isGuest: endpoints.isGuest)
+    if service.hasHTTP { connection.plainHTTP = HTTP2Endpoints(endpoints) }
     let peer = channel.remoteAddress
     connection.onFailure = { [connectionLog] in connectionLog.ended(peer, "\($0)") }
     let identity = try? channel.pipeline.syncOperations.handler(type: ConnectionIdentity.self)
@@ -272,8 +294,7 @@ public final class EtcdListener: Sendable {
     return handler
   }
 
-  private func installHTTP1(_ channel: any Channel, _ service: Service) throws {
-    let endpoints = self.endpoints(try loop(of: channel), service)
+  private func installHTTP1(_ channel: any Channel, _ endpoints: Endpoints) throws {
     let handler = HTTP1Endpoints(
       endpoints, timeout: .nanoseconds(Int64(settings.httpRequestTimeout.wholeNanoseconds)))
     let bound = NIOLoopBound(handler, eventLoop: channel.eventLoop)

@@ -49,6 +49,8 @@ public struct EtcdServerSettings: Sendable {
   public var maximumAuthBytes = 256 << 20
   /// `--client-cert-auth`: a verified certificate's common name is the user of a call without a token.
   public var namesUsersByCertificate = false
+  /// `--protected-prefixes`: the keys that guests can't reach (`GuestPolicy`).
+  public var protectedPrefixes: [[UInt8]] = []
   /// `--watch-progress-notify-interval`: how long a watcher that asked for it may be silent.
   public var watchProgressInterval = Duration.seconds(600)
   /// Gives memory that has fallen free back to the system, when a client asks to defragment. May take a while.
@@ -119,6 +121,9 @@ enum EtcdServerLimits {
   /// beyond, the connections that hold most of them end. Some thirty answers of the largest keys there are, and
   /// room beside the data on the smallest machine that anyone should run a store on.
   static let heldBytes = 1 << 30
+  /// Guests leave a quarter of the quota and half of the connections to trusted clients.
+  static let reservedQuotaDivisor: UInt64 = 4
+  static let reservedConnectionsDivisor: Int = 2
   /// How long a connection may be open without having said what it speaks.
   static let firstBytesTimeout = Duration.seconds(30)
   /// How long an HTTP/1.1 client may take over one request, and a connection be kept without any; etcd's

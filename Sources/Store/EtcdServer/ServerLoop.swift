@@ -30,6 +30,10 @@ final class ServerLoop {
   let sink: LoopSink
   let responder: Responder
   let backgroundJobs: BackgroundJobs
+  // `GuestGate` calls these three, too.
+  let watches: WatchService
+  let leases: LeaseService
+  let coordination: CoordinationService
 
   private let front: any ReplicaFront
   private let proposals: ProposalBatcher
@@ -39,13 +43,11 @@ final class ServerLoop {
   private let restrictionCheck: RestrictionCheck
 
   private let kv: KVService
-  private let watches: WatchService
-  private let leases: LeaseService
   private let cluster: ClusterService
   private let maintenance: MaintenanceService
   private let auth: AuthService
   private let health: HealthService
-  private let coordination: CoordinationService
+  private lazy var guests: GuestGate = GuestGate(server: self, front: front)
 
   private var requireLeaderStreams = RequireLeaderStreams()
   /// New streams are refused: a client reopens at once each stream that the shutdown ends.
@@ -121,10 +123,13 @@ final class ServerLoop {
 
   // MARK: Connections
 
+  /// What takes a client's calls.
+  func delegate(isGuest: Bool) -> any GRPCServerDelegate { isGuest ? guests : self }
+
   /// A new gRPC connection of this loop, and its handler for the channel.
-  func makeConnection() -> (connection: GRPCServerConnection, handler: HTTP2Handler) {
+  func makeConnection(isGuest: Bool = false) -> (connection: GRPCServerConnection, handler: HTTP2Handler) {
     let connection = GRPCServerConnection(
-      router: EtcdMethod.router, delegate: self,
+      router: EtcdMethod.router, delegate: delegate(isGuest: isGuest),
       maxMessageSize: settings.maxRequestBytes + EtcdServerLimits.messageOverheadBytes)
     return (connection, connection.makeHandler(limits: http2Limits, spare: answerSpace))
   }
@@ -239,22 +244,33 @@ extension ServerLoop: GRPCServerDelegate {
   }
 
   func grpc(_ connection: GRPCServerConnection, unary method: Int, stream: StreamID, message: UnsafeRawBufferPointer) {
-    guard let call = Call(connection, stream, methodNumber: method) else { return }
-    let version = connection.eventClientVersion
+    guard let call = Call(connection, stream, methodNumber: method), admit(call, message) else { return }
+    if front.isAuthEnabled { authenticateAndDispatch(call, message) } else { dispatch(call, message, .unchecked) }
+  }
+
+  /// Counts a unary call. If this member can't serve it now, fails it and returns false.
+  @inline(__always)
+  func admit(_ call: Call, _ message: UnsafeRawBufferPointer) -> Bool {
+    let version = call.connection.eventClientVersion
     responder.countStart(call)
     responder.metrics.clientRequests.unary[version] &+= 1
     responder.metrics.receivedBytes &+= UInt64(message.count)
-    if connection.eventRequiresLeader, front.status.leader == nil { return responder.fail(call, EtcdError.noLeader) }
+    if call.connection.eventRequiresLeader, front.status.leader == nil {
+      responder.fail(call, EtcdError.noLeader)
+      return false
+    }
     let restrictions = front.restrictions
     if !restrictions.isEmpty || message.count > settings.maxRequestBytes {
       if restrictions.contains(.learner), !restrictionCheck.isServedByLearners(call.method, message) {
-        return refuseAsLearner(call, clientVersion: version)
+        refuseAsLearner(call, clientVersion: version)
+        return false
       }
       if let error = restrictionCheck.refusal(of: call.method, message, restrictions) {
-        return responder.fail(call, error)
+        responder.fail(call, error)
+        return false
       }
     }
-    if front.isAuthEnabled { authenticateAndDispatch(call, message) } else { dispatch(call, message, .unchecked) }
+    return true
   }
 
   func grpc(_ connection: GRPCServerConnection, opened method: Int, stream: StreamID, headers: HeaderBlock) {

@@ -110,9 +110,15 @@ final class PeerLink {
     state = .connecting
     let bound = NIOLoopBound(self, eventLoop: loop)
     let address = address
+    let admission = address.isSecured ? nil : settings.admission
     PeerLink.diallers.runIfActive(eventLoop: loop) {
-      try PeerSocket.connect(
+      let descriptor = try PeerSocket.connect(
         host: address.host, port: address.port, timeout: Limits.connectTimeout)
+      do { try admission?.dialled(address.host, address.port) } catch {
+        close(descriptor)
+        throw error
+      }
+      return descriptor
     }.whenComplete { result in
       switch result {
       case .success(let descriptor): bound.value.adopt(descriptor, to: address)

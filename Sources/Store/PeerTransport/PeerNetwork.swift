@@ -28,6 +28,20 @@ public final class PeerNetwork: PeerSender {
     }
   }
 
+  /// Checks the other end of connections in the clear, where no certificate says who it is.
+  public struct Admission: Sendable {
+    /// For an accepted connection, before it is read. A failure closes it.
+    public typealias Accepting = @Sendable (any Channel) -> EventLoopFuture<Void>
+    /// For a dialled address, before anything is sent to it. May block.
+    public typealias Dialling = @Sendable (_ host: String, _ port: Int) throws -> Void
+    public var accepted: Accepting
+    public var dialled: Dialling
+    public init(accepted: @escaping Accepting, dialled: @escaping Dialling) {
+      self.accepted = accepted
+      self.dialled = dialled
+    }
+  }
+
   public struct Settings: Sendable {
     public var cluster: UInt64
     public var member: NodeID
@@ -37,6 +51,8 @@ public final class PeerNetwork: PeerSender {
     public var roster: ClusterRoster
     /// Nil for connections in the clear.
     public var security: Security?
+    /// Nil admits everybody.
+    public var admission: Admission?
     public init(
       cluster: UInt64, member: NodeID, listen: [(host: String, port: Int)], roster: ClusterRoster,
       security: Security? = nil
@@ -107,12 +123,15 @@ public final class PeerNetwork: PeerSender {
         .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
         .childChannelInitializer { channel in
           channel.eventLoop.makeCompletedFuture {
-            _ = try settings.security?.accepted(channel, address.host, address.port)
+            let isEncrypted = try settings.security?.accepted(channel, address.host, address.port) == true
             try channel.pipeline.syncOperations.addHandler(
               PeerAcceptor(
                 settings: settings, directory: directory, receiver: receiver,
                 meter: { [self] in meter(of: $0) }, plainHTTP: plainHTTP, log: log
               ) { [weak self] in self?.answer($0) })
+            return isEncrypted ? nil : settings.admission
+          }.flatMap { (admission: Admission?) in
+            admission?.accepted(channel) ?? channel.eventLoop.makeSucceededVoidFuture()
           }
         }
       do {

@@ -21,6 +21,7 @@ final class SynchronousFront: ReplicaFront {
     var alarms: [Alarm] = []
     var restrictions: Restrictions = []
     var quotaLeft = UInt64.max
+    var quotaBytes: UInt64?
     /// Reads that wait for `releaseReads`; nil where they are answered at once.
     var heldReads: [(token: UInt64, sink: any ReplySink)]?
 
@@ -45,6 +46,7 @@ final class SynchronousFront: ReplicaFront {
       status.appliedIndex = state.index
       status.commitIndex = state.index
       status.alarms = state.alarms
+      status.quotaBytes = state.quotaBytes
       status.stateBytes = UInt64(state.store.allocatedBytes)
       status.members = [
         ClusterMember(
@@ -181,6 +183,7 @@ final class SynchronousFront: ReplicaFront {
   }
 
   var quotaLeft: UInt64 { state.withLock { $0.quotaLeft } }
+  func setQuota(_ bytes: UInt64) { state.withLock { $0.quotaBytes = bytes } }
   func setQuotaLeft(_ bytes: UInt64) { state.withLock { $0.quotaLeft = bytes } }
   var restrictions: Restrictions { state.withLock { $0.restrictions } }
 

@@ -38,7 +38,14 @@ extension ClusterShape {
       "store", "--name", member.name, "--data-dir", storeDirectory(member.name),
       "--listen-client-urls", clients.joined(separator: ","), "--advertise-client-urls", advertisedClient,
       "--listen-peer-urls", peers.joined(separator: ","), "--initial-advertise-peer-urls", advertisedPeer,
-    ] + origin + security
+    ] + origin + security + storeProtection
+  }
+
+  /// The API server's keys are its objects, and the one by which API servers take turns to compact.
+  private var storeProtection: [String] {
+    if options.opensStore { return [] }
+    return ["--protected-prefixes", "/registry/,compact_rev_key"]
+      + (options.sudoUser.map { ["--trusted-uids", "\($0)"] } ?? [])
   }
 
   func apiServerArguments(_ index: Int) -> [String] {
@@ -46,6 +53,7 @@ extension ClusterShape {
       "apiserver", "--etcd-servers", endpoints, "--data-dir", apiServerDirectory(index),
       "--secure-port", "\(apiPorts[index])", "--service-cluster-ip-range", Self.serviceRange,
     ]
+    if !options.opensStore, options.foreignStore == nil { arguments.append("--etcd-verify-listener") }
     if isReachable { arguments += ["--bind-address", "0.0.0.0", "--advertise-address", "\(address)"] }
     // Pods' new connections go to the other machines before this one's port closes.
     if sharesStore { arguments += ["--shutdown-delay-duration", "1s"] }

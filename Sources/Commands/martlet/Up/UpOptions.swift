@@ -1,4 +1,5 @@
 import EtcdTransport
+import Glibc
 import NodeAgent
 
 /// The flags of `martlet up`, checked.
@@ -11,6 +12,10 @@ struct UpOptions: Sendable {
   let storePorts: [Int]
   /// The store, where it isn't this cluster's.
   let foreignStore: String?
+  /// Whether the store trusts everybody who reaches the loopback.
+  let opensStore: Bool
+  /// The user who ran `sudo martlet up`.
+  let sudoUser: UInt32?
   /// One for each API server.
   let apiPorts: [Int]
   let nodePort: Int
@@ -36,6 +41,8 @@ struct UpOptions: Sendable {
     }
     foreignStore = try flags.storeEndpoints.map(Self.checkedEndpoints)
     storePorts = foreignStore != nil ? [] : try Self.ports(flags.storePorts, "--store-ports", most: 65_534)
+    opensStore = flags.openStore
+    sudoUser = geteuid() == 0 ? getenv("SUDO_UID").flatMap { UInt32(String(cString: $0)) } : nil
     apiPorts = try Self.ports(flags.apiPort, "--api-port", most: 65_535)
     nodePort = try Self.ports("\(flags.nodePort)", "--node-port", most: 65_535)[0]
     let all = storePorts.flatMap { [$0, $0 + 1] } + apiPorts + [nodePort]

@@ -17,11 +17,21 @@ struct Endpoints {
   let loop: ServerLoop
   /// Whether the port is for observers, who see nothing of the data.
   let isForMetrics: Bool
+  /// Whether the connection is a guest's.
+  var isGuest: Bool = false
 
   /// Bytes of the largest request body taken: JSON's base 64 takes a third more than the bytes, and names some more.
   var largestBody: Int { 2 * loop.settings.maxRequestBytes + EtcdServerLimits.httpBodyBytes }
 
   var servesGateway: Bool { !isForMetrics && loop.settings.servesGateway }
+
+  /// A trusted process may send a request for somebody else: a browser for a web page, the API server for a user of
+  /// `pods/proxy`.
+  func isFromGuest(_ request: HTTPRequestHead) -> Bool {
+    if isGuest { return true }
+    return !loop.settings.protectedPrefixes.isEmpty
+      && ["origin", "x-forwarded-for", "x-forwarded-uri"].contains { request.headers.contains(name: $0) }
+  }
 
   func refuseBody(_ exchange: any EndpointExchange) {
     reply(exchange, .payloadTooLarge, "Request Entity Too Large\n")
@@ -57,7 +67,7 @@ struct Endpoints {
     }
     switch exchange.request.method {
     case .POST:
-      let call = GatewayCall(route, exchange, loop: loop)
+      let call = GatewayCall(route, exchange, self)
       guard let opening = server.gate.opening else {
         call.start(body)
         return call
@@ -83,6 +93,8 @@ struct Endpoints {
       return refuseMethod(exchange, allowed: "GET")
     }
     switch path {
+    case "/debug/vars" where isFromGuest(exchange.request):
+      reply(exchange, .forbidden, GuestGate.refusal.message + "\n")
     case "/debug/vars":
       reply(
         exchange, .ok, type: "application/json; charset=utf-8",

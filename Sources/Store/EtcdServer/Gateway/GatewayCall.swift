@@ -14,6 +14,8 @@ import Primitives
 /// Source: etcd's own gateway (grpc-gateway v1), asked by hand; the test compares.
 final class GatewayCall: LocalCallSink {
   private unowned let loop: ServerLoop
+  /// The loop, or its gate for guests.
+  private unowned let services: any GRPCServerDelegate
   private let exchange: any EndpointExchange
   private let route: GatewayRoute
   /// What the services take for a connection, with one stream.
@@ -34,14 +36,15 @@ final class GatewayCall: LocalCallSink {
   private var unanswered: Int?
 
   init(
-    _ route: GatewayRoute, _ exchange: any EndpointExchange, loop: ServerLoop, isOpenEnded: Bool = false
+    _ route: GatewayRoute, _ exchange: any EndpointExchange, _ endpoints: Endpoints, isOpenEnded: Bool = false
   ) {
     self.isOpenEnded = isOpenEnded
-    self.loop = loop
+    loop = endpoints.loop
+    services = loop.delegate(isGuest: endpoints.isFromGuest(exchange.request))
     self.exchange = exchange
     self.route = route
     connection = GRPCServerConnection(
-      local: self, router: EtcdMethod.router, delegate: loop, maxMessageSize: loop.settings.maxRequestBytes)
+      local: self, router: EtcdMethod.router, delegate: services, maxMessageSize: loop.settings.maxRequestBytes)
     exchange.caughtUp = { [weak self] in self?.clientCaughtUp() }
   }
 
@@ -67,7 +70,7 @@ final class GatewayCall: LocalCallSink {
       ?? headers.first(name: "authorization")
     if let credential, !credential.isEmpty {
       connection.localCredential =
-        Array(credential.utf8).withUnsafeBytes { loop.grpc(connection, credential: $0) }
+        Array(credential.utf8).withUnsafeBytes { services.grpc(connection, credential: $0) }
     }
     if route.method.isStreaming { startStream(body) } else { startCall(body) }
     loop.responder.flush()
@@ -86,7 +89,7 @@ final class GatewayCall: LocalCallSink {
   func cancel() {
     guard isBusy else { return }
     isBusy = false
-    if hasStarted, !isServed { loop.grpc(connection, cancelled: stream, method: route.method.rawValue) }
+    if hasStarted, !isServed { services.grpc(connection, cancelled: stream, method: route.method.rawValue) }
   }
 
   private func startCall(_ body: [UInt8]) {
@@ -97,7 +100,7 @@ final class GatewayCall: LocalCallSink {
       return
     }
     bytes.withUnsafeBytes {
-      loop.grpc(connection, unary: route.method.rawValue, stream: stream, message: $0)
+      services.grpc(connection, unary: route.method.rawValue, stream: stream, message: $0)
     }
   }
 
@@ -113,16 +116,16 @@ final class GatewayCall: LocalCallSink {
     }
     unanswered = isOpenEnded || route.method == .watch ? nil : requests.count
     let method = route.method.rawValue
-    loop.grpc(connection, opened: method, stream: stream, headers: HeaderBlock.empty)
+    services.grpc(connection, opened: method, stream: stream, headers: HeaderBlock.empty)
     for request in requests where isBusy { deliver(request) }
     if unanswered == 0, isBusy {
-      loop.grpc(connection, halfClosed: stream, method: method)
+      services.grpc(connection, halfClosed: stream, method: method)
     }
   }
 
   private func deliver(_ request: [UInt8]) {
     request.withUnsafeBytes {
-      loop.grpc(connection, received: $0, method: route.method.rawValue, stream: stream)
+      services.grpc(connection, received: $0, method: route.method.rawValue, stream: stream)
     }
   }
 
@@ -133,7 +136,7 @@ final class GatewayCall: LocalCallSink {
   func queuedBytes(on stream: StreamID) -> Int { exchange.queuedBytes }
 
   private func clientCaughtUp() {
-    if isBusy { loop.grpc(connection, writable: stream, method: route.method.rawValue) }
+    if isBusy { services.grpc(connection, writable: stream, method: route.method.rawValue) }
   }
 
   func received(_ message: [UInt8], on stream: StreamID) {
@@ -151,7 +154,7 @@ final class GatewayCall: LocalCallSink {
     if let left = unanswered {
       unanswered = left - 1
       if left == 1 {
-        loop.grpc(connection, halfClosed: stream, method: route.method.rawValue)
+        services.grpc(connection, halfClosed: stream, method: route.method.rawValue)
       }
     }
   }

@@ -61,7 +61,7 @@ final class WebSocketStream: ChannelInboundHandler, EndpointExchange {
   init(_ request: HTTPRequestHead, _ route: GatewayRoute, _ endpoints: Endpoints) {
     self.request = request
     inbox = WebSocketInbox(largestMessage: endpoints.largestBody)
-    call = GatewayCall(route, self, loop: endpoints.loop, isOpenEnded: true)
+    call = GatewayCall(route, self, endpoints, isOpenEnded: true)
   }
 
   /// The token that stands behind `Bearer` among the subprotocols on offer. Scripts in browsers can set no other header

@@ -30,12 +30,13 @@ final class LeaseService {
   private let authenticator: Authenticator
   private let minimumSeconds: Int64
 
-  private var ids = LeaseIDs()
+  private var ids: LeaseIDs
   private var streams: [StreamKey: KeepAliveStream] = [:]
   private var renewals = PendingReplies<(call: Call, id: LeaseID)>(for: .keepAlives)
 
   init(_ context: LoopContext) {
     minimumSeconds = context.settings.minimumLeaseSeconds
+    ids = LeaseIDs(reserves: !context.settings.protectedPrefixes.isEmpty)
     front = context.front
     sink = context.sink
     responder = context.responder
@@ -52,7 +53,7 @@ final class LeaseService {
       case .leaseGrant: grant(try LeaseGrantRequest(message), message, call, caller)
       case .leaseRevoke: proposals.propose(.leaseRevoke, try LeaseRevokeRequest(message), message, for: call, caller)
       case .leaseTimeToLive: timeToLive(try LeaseTimeToLiveRequest(message), call, caller)
-      case .leaseLeases: list(call, caller)
+      case .leaseLeases: list(call, caller) { _, _ in true }
       default: responder.failUnimplemented(call)
       }
     } catch {
@@ -110,7 +111,7 @@ final class LeaseService {
   }
 
   /// Lists leases by expiry, as etcd does. Only the leader knows expiries; other members list by id.
-  private func list(_ call: Call, _ caller: Caller) {
+  func list(_ call: Call, _ caller: Caller, where isListed: @escaping (LeaseID, StoreView) -> Bool) {
     let view = front.view
     if view.isAuthEnabled {
       do throws(ApplyError) { try view.authorizeLeaseList(caller.user) } catch {
@@ -125,7 +126,9 @@ final class LeaseService {
         ? view.leases().map(\.id)
         : deadlines.sorted { ($0.deadline, $0.id) < ($1.deadline, $1.id) }.map { $0.id }
       var body: [UInt8] = []
-      for lease in leases { body.append(field: 2, message: EtcdWire.LeaseStatus(id: lease.rawValue)) }
+      for lease in leases where isListed(lease, view) {
+        body.append(field: 2, message: EtcdWire.LeaseStatus(id: lease.rawValue))
+      }
       responder.respond(call, view.revision, front.term, body: body)
     }
   }

@@ -147,6 +147,11 @@ final class WatchService {
     start(watch, in: view)
   }
 
+  /// Answers a create request that never reached this service.
+  func refuseCreation(on call: Call, _ status: GRPCStatus) {
+    if let stream = streams[call.key] { sender.sendRefusal(status.goErrorText, to: stream) }
+  }
+
   /// The `cancel_reason` for a watcher that can't be created; nil if it can.
   private func refusal(of request: WatchCreateRequest, on stream: WatchStream) -> String? {
     if front.isAuthEnabled, let status = authorizationFailure(of: request, on: stream) { return status.goErrorText }

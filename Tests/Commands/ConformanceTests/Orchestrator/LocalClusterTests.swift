@@ -42,6 +42,7 @@ struct LocalClusterTests {
     }
 
     try cluster.readEveryWay(first.name)
+    try cluster.checkThatPodsAreGuestsOfTheStore()
 
     // With a store of somebody else's, the store's rows are not Martlet's to answer.
     if StoreCluster.Implementation.ofOrchestrator == .martlet { try HardeningAudit.check(cluster, pod: first.name) }
@@ -110,7 +111,7 @@ final class LocalClusterFixture {
   }
 
   private let folder = TestFolder()
-  private let storePorts: [Int]
+  let storePorts: [Int]
   /// The store, where it isn't the cluster's own.
   private let etcd: StoreCluster?
   private let up: RunningProgram
@@ -192,7 +193,7 @@ final class LocalClusterFixture {
   }
 
   /// kubectl that goes on until it is killed.
-  private func follow(_ arguments: String...) throws -> RunningProgram {
+  func follow(_ arguments: String...) throws -> RunningProgram {
     try Peers.kubectl!.start(arguments, environment: ["KUBECONFIG": kubeconfig])
   }
 
