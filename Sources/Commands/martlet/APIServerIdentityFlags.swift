@@ -42,10 +42,12 @@ struct APIServerIdentityFlags: ParsableArguments {
   @Option(help: "ServiceAccount: new pods get no service account, which none needs where no controllers run.")
   var disableAdmissionPlugins = ""
 
-  // What is always so here.
+  @Option(help: "Node,RBAC (the default), or RBAC: nodes have only the rights that roles give them.")
+  var authorizationMode: [String] = []
+
+  // What is always so here. Lists add up when they are repeated, as kube-apiserver's do.
   @Option(help: .hidden) var allowPrivileged = "true"
-  @Option(help: .hidden) var authorizationMode = "RBAC"
-  @Option(help: .hidden) var enableAdmissionPlugins = ""
+  @Option(help: .hidden) var enableAdmissionPlugins: [String] = []
 
   /// The admission plugins that are always on.
   private static let plugins = """
@@ -76,12 +78,20 @@ struct APIServerIdentityFlags: ParsableArguments {
       throw UsageFailure("--disable-admission-plugins: \(other) can't be left out, only ServiceAccount can")
     }
     configuration.givesServiceAccounts = disabled.isEmpty
-    if let other = enableAdmissionPlugins.split(separator: ",").first(where: { !Self.plugins.contains($0) }) {
+    let enabled = enableAdmissionPlugins.flatMap { $0.split(separator: ",") }
+    if let other = enabled.first(where: { !Self.plugins.contains($0) }) {
       throw UsageFailure("--enable-admission-plugins: there is no plugin \(other) here")
     }
-    guard authorizationMode.split(separator: ",").contains("RBAC") else {
-      throw UsageFailure("--authorization-mode \(authorizationMode): it is always Node,RBAC")
+    if let both = enabled.first(where: disabled.contains) {
+      throw UsageFailure("\(both) is in both --enable-admission-plugins and --disable-admission-plugins")
     }
+    let modes = (authorizationMode.isEmpty ? "Node,RBAC" : authorizationMode.joined(separator: ",")).commaSeparated
+    // AlwaysAllow restricts nothing, so nobody gets in because it is left out.
+    if let other = modes.first(where: { !["Node", "RBAC", "AlwaysAllow"].contains($0) }) {
+      throw UsageFailure("--authorization-mode: \(other) is not supported; use Node,RBAC or RBAC")
+    }
+    guard modes.contains("RBAC") else { throw UsageFailure("--authorization-mode: RBAC can't be left out") }
+    configuration.authorizesNodes = modes.contains("Node")
     guard allowPrivileged == "true" else {
       throw UsageFailure("--allow-privileged \(allowPrivileged): namespaces' labels say what pods may do")
     }

@@ -11,14 +11,15 @@ struct ControllerFlags: ParsableArguments {
   var rootCaFile: String?
 
   // All controllers run; the API server signs every token; the cluster's name is for cloud providers.
-  @Option(help: .hidden) var controllers = "*"
+  @Option(help: .hidden) var controllers: [String] = ["*"]
   @Option(help: .hidden) var serviceAccountPrivateKeyFile: String?
   @Option(help: .hidden) var clusterName: String?
 
   func validate() throws {
-    let names = controllers.split(separator: ",")
+    let names = controllers.flatMap { $0.split(separator: ",") }
     guard names.contains("*"), !names.contains(where: { $0.hasPrefix("-") }) else {
-      throw UsageFailure("--controllers \(controllers): all controllers always run, so it takes * and no exceptions")
+      let given = controllers.joined(separator: ",")
+      throw UsageFailure("--controllers \(given): all controllers always run, so it takes * and no exceptions")
     }
   }
 

@@ -77,6 +77,9 @@ struct ProxyCommand: AsyncParsableCommand {
       mode = await Self.mayUseNftables() ? .nftables : .userspace
     }
     if mode == .nftables { try Self.requireNftables() }
+    guard mode == .nftables || localhostNodeports else {
+      throw UsageFailure("--localhost-nodeports=false needs nftables: in userspace, node ports listen on all addresses")
+    }
     let (client, log) = try component.connect(as: "proxy")
     var settings = ServiceRouter.Settings(nodeName: (nodeName ?? Machine.hostname).lowercased())
     settings.removesRulesOnExit = removeRulesOnExit

@@ -33,7 +33,9 @@ struct SecurePortFlags: ParsableArguments {
   ///
   /// - Parameter usual: the component's port.
   func start(usual: Int, metrics: MetricsOptions, client: APIClient, log: Logger) async throws {
-    let isSecure = bindAddress != nil || securePort != nil
+    // Whoever names reviewers expects them to be asked, which the plain port never does.
+    let hasReviewers = authenticationKubeconfig != nil || authorizationKubeconfig != nil
+    let isSecure = bindAddress != nil || securePort != nil || hasReviewers && metrics.metricsBindAddress == nil
     let plain = metrics.metricsBindAddress ?? (isSecure ? "" : "127.0.0.1:\(usual)")
     Task { await MetricsPort.serve(plain, log: log) }
     let (address, port) = (bindAddress ?? "127.0.0.1", securePort ?? usual)

@@ -16,6 +16,8 @@ enum StoreFlagTable {
     var isSwitch = false
     /// The value that asks for nothing that is left out, and so needs no word.
     var usual: String?
+    /// The value that asks for a check which isn't made here, and so is refused.
+    var restricting: String?
     var treatment: Treatment
 
     static func withoutEffect(_ reason: String, isSwitch: Bool = false) -> Flag {
@@ -103,7 +105,8 @@ enum StoreFlagTable {
     "proxy-dial-timeout": .withoutEffect("the v2 proxy is not served"),
     "proxy-write-timeout": .withoutEffect("the v2 proxy is not served"),
     "proxy-read-timeout": .withoutEffect("the v2 proxy is not served"),
-    "peer-skip-client-san-verification": .withoutEffect(noAddressCheck, isSwitch: true),
+    "peer-skip-client-san-verification": Flag(
+      isSwitch: true, restricting: "false", treatment: .withoutEffect(noAddressCheck)),
     "skip-client-san-verification": .withoutEffect(noAddressCheck, isSwitch: true),
     "client-cert-file": .withoutEffect(noSelfCalls), "client-key-file": .withoutEffect(noSelfCalls),
     "set-member-localaddr": .always(false, "the system chooses the address that members are called from"),
@@ -146,7 +149,9 @@ enum StoreFlagTable {
   static func check(_ name: String, _ flag: Flag, value: String) throws -> String? {
     let value = flag.isSwitch ? try GoBool.parse(value, flag: name) : value
     switch flag.treatment {
-    case .withoutEffect(let reason): return value == flag.usual ? nil : reason
+    case .withoutEffect(let reason):
+      guard value != flag.restricting else { throw UsageFailure("--\(name)=\(value) does not apply: \(reason)") }
+      return value == flag.usual ? nil : reason
     case .only(let values, let reason):
       guard values.contains(value) else { throw UsageFailure("--\(name) does not apply: \(reason)") }
       return nil

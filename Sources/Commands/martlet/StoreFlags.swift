@@ -47,8 +47,31 @@ enum StoreFlags {
     }
     if let path = configFile(arguments, environment) {
       let flags = try StoreConfigFile.arguments(in: path).map(withPlainValue)
-      return try normalise(["store"] + flags, environment: [:]) + overruled(arguments, environment)
+      let fromFile = try normalise(["store"] + flags, environment: [:])
+      let dropped = try restrictions(in: rewritten(arguments, environment)).subtracting(restrictions(in: fromFile))
+      if let name = dropped.min() {
+        throw UsageFailure("--\(name) would be ignored, since \(isOverruled): set it in \(path)")
+      }
+      return fromFile + overruled(arguments, environment)
     }
+    return try rewritten(arguments, environment)
+  }
+
+  /// Flags that keep somebody out.
+  private static let restricting: Set<String> = [
+    "client-cert-auth", "trusted-ca-file", "client-crl-file", "client-cert-allowed-cn", "client-cert-allowed-hostname",
+    "peer-client-cert-auth", "peer-trusted-ca-file", "peer-crl-file", "peer-cert-allowed-cn",
+    "peer-cert-allowed-hostname", "cipher-suites", "tls-min-version", "protected-prefixes",
+  ]
+
+  /// The names of those that rewritten arguments turn on.
+  private static func restrictions(in arguments: [String]) -> Set<String> {
+    let given = arguments.filter { $0.hasPrefix("--") && !$0.hasSuffix("=false") && $0 != "--tls-min-version=TLS1.2" }
+    return restricting.intersection(given.map { String($0.dropFirst(2).prefix { $0 != "=" }) })
+  }
+
+  /// The flags of the command line, and those of the environment that it lacks.
+  private static func rewritten(_ arguments: [String], _ environment: [String: String]) throws -> [String] {
     var result = ["store"]
     var given: Set<String> = []
     var rest = arguments.dropFirst()

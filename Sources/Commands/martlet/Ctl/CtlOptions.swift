@@ -80,11 +80,12 @@ struct CtlOptions: ParsableArguments {
     return String(argumentBytes: Array(UnsafeRawBufferPointer(start: value, count: strlen(value))))
   }
 
-  private func isOn(_ flag: Bool, _ name: String) throws -> Bool {
+  /// - Parameter usual: the switch's default. A flag that differs from it wins over the environment.
+  private func isOn(_ flag: Bool, _ name: String, usual: Bool = false) throws -> Bool {
     guard let value = Self.environment(name) else { return flag }
     switch value {
-    case "true", "1", "t", "T", "TRUE", "True": return true
-    case "false", "0", "f", "F", "FALSE", "False": return flag
+    case "true", "1", "t", "T", "TRUE", "True": return usual ? flag : true
+    case "false", "0", "f", "F", "FALSE", "False": return usual ? false : flag
     default: throw CtlFailure.arguments("invalid value \(GoText.quoted(value)) for --\(name)")
     }
   }
@@ -111,7 +112,7 @@ struct CtlOptions: ParsableArguments {
       if let domain = discoverySrv ?? Self.environment("discovery-srv"), !domain.isEmpty {
         let found = try CtlDiscovery.endpoints(
           domain: domain, suffix: discoverySrvName ?? Self.environment("discovery-srv-name") ?? "",
-          takesInsecure: try isOn(insecureDiscovery, "insecure-discovery"))
+          takesInsecure: try isOn(insecureDiscovery, "insecure-discovery", usual: true))
         if !found.isEmpty { return found }
       }
       return (endpoints ?? Self.environment("endpoints") ?? "127.0.0.1:2379")
@@ -136,7 +137,7 @@ struct CtlOptions: ParsableArguments {
     let security = CtlSecurity(
       certificate: cert ?? Self.environment("cert"), key: key ?? Self.environment("key"),
       authorities: cacert ?? Self.environment("cacert"),
-      isPlain: try isOn(insecureTransport, "insecure-transport"),
+      isPlain: try isOn(insecureTransport, "insecure-transport", usual: true),
       skipsVerification: try isOn(insecureSkipTlsVerify, "insecure-skip-tls-verify"))
     var settings = try security.settings(try endpoints ?? endpointNames)
     settings.callTimeout = try commandTimeoutDuration
