@@ -23,6 +23,7 @@ struct ConversionTests {
       for field in fields { properties[field] = ["type": "string"] }
       return [
         "name": Value(name), "served": true, "storage": Value(name == "v2"),
+        "selectableFields": .array(fields.map { ["jsonPath": Value(".spec.\($0)")] }),
         "schema": [
           "openAPIV3Schema": [
             "type": "object",
@@ -45,7 +46,7 @@ struct ConversionTests {
     ]
   }
 
-  /// What the webhook does. A site on the moon has no address.
+  /// What the webhook does. A site on the moon has no address, and one on Mars has a label in `v1`.
   @Sendable private static func convert(_ request: Value) -> Value {
     var converted: [Value] = []
     for var object in request["objects"].elements {
@@ -55,6 +56,7 @@ struct ConversionTests {
       }
       object["apiVersion"] = request["desiredAPIVersion"]
       if request["desiredAPIVersion"] == "example.com/v1" {
+        if spec["host"] == "mars" { object["metadata"]["labels"]["far"] = "yes" }
         object["spec"] = [
           "address": Value("\(spec["host"].string ?? ""):\(spec["port"].string ?? "")")
         ]
@@ -67,9 +69,13 @@ struct ConversionTests {
     return ["result": ["status": "Success"], "convertedObjects": .array(converted)]
   }
 
+  private func with(_ body: (APIClient, WebhookFixture, MemoryStore) async throws -> Void) async throws {
+    try await withServer { client, webhook, store, _ in try await body(client, webhook, store) }
+  }
+
   /// Runs a server and a webhook, with the kind defined.
-  private func with(
-    _ body: (APIClient, WebhookFixture, MemoryStore) async throws -> Void
+  private func withServer(
+    _ body: (APIClient, WebhookFixture, MemoryStore, ServerFixture) async throws -> Void
   ) async throws {
     let store = MemoryStore()
     let server = try await ServerFixture(store: store, isTimeless: false)
@@ -80,7 +86,7 @@ struct ConversionTests {
         Kubeconfig(path: server.directory.path + "/kubeconfig"), userAgent: "test")
       try await client.create(
         .customResourceDefinitions, Self.definition(webhook.entry(about: [])["clientConfig"]))
-      try await body(client, webhook, store)
+      try await body(client, webhook, store, server)
       result = .success(())
     } catch { result = .failure(error) }
     await webhook.stop()
@@ -155,6 +161,80 @@ struct ConversionTests {
         #expect(list["items"].elements.map { $0["spec"]["address"] } == ["a:1", "b:1", "c:1"])
       }
       #expect(webhook.requests.map { $0["objects"].elements.count } == [3])
+    }
+  }
+
+  @Test("come before the selectors of lists, their pages and deletions of collections")
+  func selectors() async throws {
+    try await withServer { client, webhook, store, server in
+      // More than one chunk of the lister, with a match in each.
+      let count = ObjectLister.Limits.storePage + 10
+      for number in 0..<count {
+        let name = "s\(1_000 + number)"
+        let host: Value = [1, 2, count - 2].contains(number) ? "mars" : "earth"
+        let object: Value = [
+          "kind": "Site", "apiVersion": "example.com/v2", "metadata": ["name": Value(name), "namespace": "default"],
+          "spec": ["host": host, "port": "1"],
+        ]
+        try await store.set("/registry/example.com/sites/default/\(name)", object.jsonString)
+      }
+      func pages(_ type: ResourceType, _ query: String) async throws -> [[String]] {
+        var (pages, token) = ([[String]](), "")
+        repeat {
+          let path = type.path(namespace: "default") + "?\(query)&continue=\(token)"
+          let list = try Value(json: try await client.text(path).text)
+          pages.append(list["items"].elements.compactMap { $0["metadata"]["name"].string })
+          token = list["metadata"]["continue"].string ?? ""
+        } while !token.isEmpty
+        return pages
+      }
+      #expect(try await pages(Self.old, "fieldSelector=metadata.name=s1001,spec.address=mars:1") == [["s1001"]])
+      #expect(webhook.requests.map { $0["objects"].elements.count } == [1])
+      let far = ["s1001", "s1002", "s1508"]
+      #expect(try await pages(Self.new, "fieldSelector=spec.host=mars") == [far])
+      #expect(try await pages(Self.new, "labelSelector=far") == [[]])
+      for query in ["fieldSelector=spec.address=mars:1", "fieldSelector=spec.address!=earth:1", "labelSelector=far"] {
+        #expect(try await pages(Self.old, query) == [far], "\(query)")
+      }
+      #expect(try await pages(Self.old, "labelSelector=far&limit=1") == far.map { [$0] })
+      #expect(try await pages(Self.old, "labelSelector=far&limit=3") == [far])
+
+      let others = Self.old.path(namespace: "default") + "?fieldSelector=spec.address!=earth:1"
+      #expect(try await server.ask(others, "-X DELETE").status == 200)
+      let left = try await pages(Self.new, "").joined()
+      #expect(left.count == count - far.count && !left.contains(where: far.contains))
+    }
+  }
+
+  @Test("come before the selectors of watches, which see objects enter and leave")
+  func selectedWatches() async throws {
+    try await with { client, _, _ in
+      func move(_ name: String, to host: Value) async throws {
+        try await client.patch(Self.new, namespace: "default", name: name, .merge, ["spec": ["host": host]])
+      }
+      try await client.create(Self.new, namespace: "default", site("a", ["host": "mars", "port": "1"]))
+      try await client.create(Self.new, namespace: "default", site("b", ["host": "earth", "port": "1"]))
+      let watch = try await client.watch(
+        Self.old, namespace: "default", fieldSelector: "spec.address=mars:1", resourceVersion: "", timeoutSeconds: 60)
+      try await move("b", to: "venus")
+      try await move("b", to: "mars")
+      try await client.patch(Self.new, namespace: "default", name: "b", .merge, ["metadata": ["labels": ["a": "b"]]])
+      try await move("a", to: "earth")
+      for name in ["a", "b"] { try await client.delete(Self.new, namespace: "default", name: name) }
+      var seen: [String] = []
+      for try await event in watch {
+        let (type, object): (String, Value)
+        switch event {
+        case .added(let value): (type, object) = ("ADDED", value)
+        case .modified(let value): (type, object) = ("MODIFIED", value)
+        case .deleted(let value): (type, object) = ("DELETED", value)
+        default: continue
+        }
+        #expect(object["spec"]["address"] == "mars:1")
+        seen.append("\(type) \(object["metadata"]["name"].string ?? "")")
+        if seen.last == "DELETED b" { break }
+      }
+      #expect(seen == ["ADDED a", "ADDED b", "MODIFIED b", "DELETED a", "DELETED b"])
     }
   }
 

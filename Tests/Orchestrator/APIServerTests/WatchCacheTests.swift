@@ -60,6 +60,7 @@ struct WatchCacheTests {
         switch notice {
         case .object(let kind, let object):
           texts.append("\(kind.rawValue) \(object.name) \(object.revision)")
+        case .change(let previous, let object): texts.append("CHANGE \(previous.revision) \(object.revision)")
         case .bookmark(let revision, let ends): texts.append("BOOKMARK \(revision) \(ends)")
         }
       }

@@ -43,12 +43,13 @@ struct WatchHandler: Sendable {
     }
     let prefix = call.resource.storageKeyPrefix()
     let namespace = call.namespace
+    let stored = options.beforeConversion
     let watcher = reader.cache.watch(
       prefix: prefix,
       bucket: options.bucket(namespace: namespace, isNamespaced: call.resource.isNamespaced),
-      from: start
+      from: start, keepsPrevious: options.selectsConverted
     ) { object in
-      (namespace.isEmpty || object.namespace == namespace) && options.matches(object)
+      (namespace.isEmpty || object.namespace == namespace) && stored.matches(object)
     }
     guard let watcher else {
       // As an event on an open stream: some clients look only there.

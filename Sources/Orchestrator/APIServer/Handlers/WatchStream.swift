@@ -28,6 +28,8 @@ final class WatchStream: Sendable {
   private let sendsInitialEventsEnd: Bool
   private let allowsBookmarks: Bool
   private let duration: Duration
+  /// The selectors, where they can be matched only after conversion.
+  private let selection: ListOptions?
 
   init(_ watcher: Watcher, of reader: ObjectReader, events: WatchEvents, _ options: ListOptions, duration: Duration) {
     (cache, converter, prefix) = (reader.cache, reader.converter, events.resource.storageKeyPrefix())
@@ -35,6 +37,7 @@ final class WatchStream: Sendable {
     self.watcher = watcher
     self.events = events
     self.duration = duration
+    selection = options.selectsConverted ? options : nil
   }
 
   /// `run` is never called where the client has left before the response began.
@@ -93,18 +96,22 @@ final class WatchStream: Sendable {
     return true
   }
 
-  /// The same with objects in the version that is watched.
+  /// The same with objects in the version that is watched, as far as the selectors match them there.
   private func served(_ notices: [Watcher.Notice]) async throws(StatusError) -> [Watcher.Notice] {
     if events.resource.storage.webhook == nil { return notices }
-    let objects = notices.compactMap { notice in
-      if case .object(_, let object) = notice { object } else { nil }
-    }
-    var served = try await converter.served(objects, as: events.resource)[...]
-    return notices.map { notice in
-      guard case .object(let kind, _) = notice, let object = served.popFirst() else {
-        return notice
+    var served = try await converter.served(notices.flatMap(\.objects), as: events.resource)[...]
+    func isSelected(_ object: StoredObject) -> Bool { selection?.matches(object) ?? true }
+    return notices.compactMap { notice -> Watcher.Notice? in
+      switch notice {
+      case .bookmark: return notice
+      case .object(let kind, _):
+        let object = served.removeFirst()
+        return isSelected(object) ? .object(kind, object) : nil
+      case .change:
+        let (previous, object) = (served.removeFirst(), served.removeFirst())
+        if isSelected(object) { return .object(isSelected(previous) ? .modified : .added, object) }
+        return isSelected(previous) ? .object(.deleted, StoredObject(previous, revision: object.revision)) : nil
       }
-      return .object(kind, object)
     }
   }
 
@@ -113,6 +120,7 @@ final class WatchStream: Sendable {
     case .object(let kind, let object):
       events.append(kind, object, hasColumns: isFirst, to: &bytes)
       isFirst = false
+    case .change(_, let object): append(.object(.modified, object), isFirst: &isFirst, to: &bytes)
     case .bookmark(let revision, let endsInitialEvents):
       if endsInitialEvents && !sendsInitialEventsEnd { return }
       events.appendBookmark(revision, endsInitialEvents: endsInitialEvents, to: &bytes)
@@ -135,6 +143,14 @@ final class WatchStream: Sendable {
 }
 
 extension Watcher.Notice {
+  fileprivate var objects: [StoredObject] {
+    switch self {
+    case .object(_, let object): [object]
+    case .change(let previous, let object): [previous, object]
+    case .bookmark: []
+    }
+  }
+
   /// About how long its line is.
   fileprivate var estimatedBytes: Int {
     if case .object(_, let object) = self { object.packed.count + 32 } else { 128 }

@@ -13,7 +13,7 @@ struct PolicyContext: Sendable {
   let converter: ObjectConverter
   let logger: Logger
 
-  var parameters: PolicyParameters { PolicyParameters(cache: cache, scheme: scheme, find: find) }
+  var parameters: PolicyParameters { PolicyParameters(cache: cache, scheme: scheme, find: find, converter: converter) }
 }
 
 /// A compiled policy with the places where it applies.

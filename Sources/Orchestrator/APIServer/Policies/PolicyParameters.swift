@@ -15,6 +15,7 @@ struct PolicyParameters: Sendable {
   let cache: WatchCache
   let scheme: @Sendable () -> Scheme
   let find: Admission.Find
+  let converter: ObjectConverter
 
   /// - Parameter kind: the policy's `paramKind`.
   func find(
@@ -51,15 +52,15 @@ struct PolicyParameters: Sendable {
     if let name = reference["name"].string, !name.isEmpty {
       let (group, plural) = (resource.kind.group, resource.plural)
       guard let object = try await find(group, plural, namespace, name) else { return [] }
+      if resource.storage.webhook != nil { return [try await converter.converted(object, to: resource)] }
       // It comes in the version that the server prefers.
       let version = scheme().resource(resource.groupResource)
       return [resource.storage.served((version ?? resource).storage.stored(object))]
     }
     guard let selector = try? LabelSelector(object: reference["selector"]) else { return [] }
     try cache.checkDecrypted(prefix: resource.storageKeyPrefix(), namespace: resource.isNamespaced ? namespace : "")
-    return cache.list(
-      prefix: resource.storageKeyPrefix(), namespace: resource.isNamespaced ? namespace : nil
-    ).objects.map { resource.storage.served($0.value) }
-      .filter { selector.matches($0["metadata"]["labels"]) }
+    let stored = cache.list(prefix: resource.storageKeyPrefix(), namespace: resource.isNamespaced ? namespace : nil)
+    return try await converter.served(Array(stored.objects), as: resource)
+      .filter { selector.matches($0.labels) }.map { resource.storage.served($0.value) }
   }
 }

@@ -47,9 +47,29 @@ struct ObjectLister: Sendable {
     }
     // Before and after: the cache may take in such an object, or lose it, while the page is read.
     try checkDecrypted()
-    let page = try await read(resource, namespace, options)
+    let page =
+      options.selectsConverted
+      ? try await convertedPage(resource, namespace, options) : try await read(resource, namespace, options)
     try checkDecrypted()
     return page
+  }
+
+  /// The matches among objects that a webhook has converted, in the requested version. Reads and converts chunk after
+  /// chunk, all at one revision, until the page is full.
+  private func convertedPage(
+    _ resource: ResourceDefinition, _ namespace: String, _ options: ListOptions
+  ) async throws(StatusError) -> Page {
+    var candidates = options.beforeConversion
+    candidates.limit = options.limit.map { max($0, Limits.storePage) }
+    var matches: [StoredObject] = []
+    while true {
+      let chunk = try await read(resource, namespace, candidates)
+      matches += try await reader.converter.served(chunk.objects, as: resource).filter(options.matches)
+      guard let next = chunk.continuation, matches.count <= options.limit ?? .max else {
+        return page(of: matches[...], resource.storageKeyPrefix(), at: chunk.revision, options)
+      }
+      candidates.continuation = next
+    }
   }
 
   private func read(

@@ -21,6 +21,8 @@ struct ListOptions: Sendable {
   var timeout: Duration?
   var allowsBookmarks = false
   var sendsInitialEvents: Bool?
+  /// What the selectors are for; nil where there are none.
+  private var resource: ResourceDefinition?
 
   /// Where the next page of a list begins.
   struct Continuation: Sendable, Equatable {
@@ -62,6 +64,7 @@ struct ListOptions: Sendable {
   init(
     _ target: RequestTarget, resource: ResourceDefinition, isWatch: Bool
   ) throws(StatusError) {
+    self.resource = resource
     do throws(SelectorError) {
       if let text = target.value(of: "labelSelector") { labels = try LabelSelector(text) }
       if let text = target.value(of: "fieldSelector") {
@@ -149,6 +152,8 @@ struct ListOptions: Sendable {
   }
 
   /// Whether an object is selected.
+  ///
+  /// - Parameter object: where `selectsConverted`, in the requested version.
   func matches(_ object: StoredObject) -> Bool {
     labels.matches(object.labels)
       && fields.requirements.allSatisfy { requirement in
@@ -156,14 +161,31 @@ struct ListOptions: Sendable {
           switch requirement.field {
           case "metadata.name": object.name
           case "metadata.namespace": object.namespace
-          default: object.fields[requirement.field] ?? ""
+          default: object.fields[resource?.indexedName(of: requirement.field) ?? requirement.field] ?? ""
           }
         return (value == requirement.value) == requirement.isEqual
       }
   }
 
-  /// The one node whose objects are selected; nil where there is none.
-  var node: String? { fields.exactValue(of: "spec.nodeName").flatMap { $0.isEmpty ? nil : $0 } }
+  /// Whether the selectors need objects from a conversion webhook, which may change labels and all fields but the name
+  /// and the namespace.
+  var selectsConverted: Bool {
+    resource?.storage.webhook != nil && (!labels.isEverything || fields != fields.ofIdentity)
+  }
+
+  /// The same options with only the selectors that stored objects can be matched with.
+  var beforeConversion: ListOptions {
+    guard selectsConverted else { return self }
+    var options = self
+    options.labels = .everything
+    options.fields = fields.ofIdentity
+    return options
+  }
+
+  /// The one node whose objects are selected; nil where there is none. Only built-in kinds are indexed by node.
+  var node: String? {
+    resource?.structure == nil ? fields.exactValue(of: "spec.nodeName").flatMap { $0.isEmpty ? nil : $0 } : nil
+  }
 
   /// Where a watch with these options waits for events.
   func bucket(namespace: String, isNamespaced: Bool) -> WatchCache.Bucket {

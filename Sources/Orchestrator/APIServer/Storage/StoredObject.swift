@@ -94,14 +94,16 @@ public final class StoredObject: Sendable {
   }
 
   /// An object in another version.
-  init(_ other: StoredObject, as value: Value) {
+  ///
+  /// - Parameter fields: the selectable fields of `value`; nil where no selector will look at it.
+  init(_ other: StoredObject, as value: Value, fields: FieldValues? = nil) {
     key = other.key
     name = other.name
     namespace = other.namespace
     uid = other.uid
     revision = other.revision
     labels = value["metadata"]["labels"]
-    fields = other.fields
+    self.fields = fields ?? other.fields
     packed = PackedJSON(plain: value.json)
   }
 

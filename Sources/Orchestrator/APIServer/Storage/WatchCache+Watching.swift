@@ -13,14 +13,16 @@ extension WatchCache {
 
   /// Begins a watch.
   ///
-  /// - Parameter matches: the selectors, over what `StoredObject` keeps for them.
+  /// - Parameters:
+  ///   - keepsPrevious: modifications come as `Watcher.Notice.change`.
+  ///   - matches: the selectors, over what `StoredObject` keeps for them.
   /// - Returns: nil where the start lies before what is kept: the client must list again.
   func watch(
-    prefix: String, bucket: Bucket, from start: WatchStart,
+    prefix: String, bucket: Bucket, from start: WatchStart, keepsPrevious: Bool = false,
     matches: @escaping @Sendable (StoredObject) -> Bool
   ) -> Watcher? {
     let first: Revision = if case .after(let revision) = start { revision } else { .zero }
-    let watcher = Watcher(bucket: bucket, start: first, matches: matches)
+    let watcher = Watcher(bucket: bucket, start: first, keepsPrevious: keepsPrevious, matches: matches)
     return state.withLock { state in
       switch start {
       case .now:

@@ -6,6 +6,8 @@ final class Watcher: Sendable {
   /// What a client is told.
   enum Notice: Sendable {
     case object(WatchCache.EventKind, StoredObject)
+    /// An object was modified, and the watcher's reader decides what that is to its selectors.
+    case change(from: StoredObject, to: StoredObject)
     /// Every change up to this revision was told.
     case bookmark(Revision, endsInitialEvents: Bool)
   }
@@ -14,6 +16,8 @@ final class Watcher: Sendable {
   /// Nothing up to here is told. It may lie ahead of the cache.
   let start: Revision
   private let matches: @Sendable (StoredObject) -> Bool
+  /// Whether modifications are queued as `change`: the selectors need a conversion webhook, which the cache can't call.
+  private let keepsPrevious: Bool
 
   private struct State {
     var queue: [Notice] = []
@@ -24,7 +28,11 @@ final class Watcher: Sendable {
   }
   private let state = Mutex(State())
 
-  init(bucket: WatchCache.Bucket, start: Revision, matches: @escaping @Sendable (StoredObject) -> Bool) {
+  init(
+    bucket: WatchCache.Bucket, start: Revision, keepsPrevious: Bool = false,
+    matches: @escaping @Sendable (StoredObject) -> Bool
+  ) {
+    self.keepsPrevious = keepsPrevious
     self.bucket = bucket
     self.start = start
     self.matches = matches
@@ -45,7 +53,9 @@ final class Watcher: Sendable {
     switch (wasSeen, isSeen) {
     case (false, false): return nil
     case (false, true): return .object(.added, event.object)
-    case (true, true): return .object(.modified, event.object)
+    case (true, true):
+      if keepsPrevious, let previous = event.previous { return .change(from: previous, to: event.object) }
+      return .object(.modified, event.object)
     case (true, false):
       // The last state that the client knew of, at the revision of the change that took it away.
       if event.isDeletion { return .object(.deleted, event.object) }

@@ -16,7 +16,7 @@ import Synchronization
 /// client's version, and the pipeline behind it knows nothing of conversion. What is in that version already, as
 /// everything is that has no webhook, comes back as it is, without a look inside.
 ///
-/// A list goes in one question, and so do the events of a watch that wait together. What was converted is
+/// A list goes in few questions, and so do the events of a watch that wait together. What was converted is
 /// remembered until the object or any definition changes: a patch reads its object several times, and many clients may
 /// watch one version.
 ///
@@ -26,19 +26,20 @@ import Synchronization
 /// ConversionReview. `kubectl edit` then reads one of them (remembered), writes it in `v1`, which is converted to `v2`
 /// for the store, and is answered with that converted back, so that it sees what is lost on the way.
 ///
-/// # What is left out
-///
-/// Selectable fields are those of the stored form. Source: Kubernetes, "Versions in CustomResourceDefinitions".
+/// Selectors look at the converted objects (`ListOptions.selectsConverted`).
+/// Source: Kubernetes, "Versions in CustomResourceDefinitions".
 final class ObjectConverter: Sendable {
   enum Limits {
     /// How long a webhook may take.
     static let timeout: Duration = .seconds(30)
-    /// Objects in one question; a longer list goes in several.
+    /// Objects in one question, and their bytes unless it is one object; a longer list goes in several.
     static let questionObjects = 2_000
+    static let questionBytes = 1 << 20
     /// An answer: versions may differ in length.
-    static let answerBytes = 64 << 20
-    /// Objects that are remembered. Beyond it all are forgotten.
+    static let answerBytes = 16 << 20
+    /// Objects that are remembered, and their bytes. Beyond either all are forgotten.
     static let remembered = 20_000
+    static let rememberedBytes = 64 << 20
   }
 
   private struct Memory {
@@ -46,6 +47,8 @@ final class ObjectConverter: Sendable {
     var definitions: Int64 = 0
     /// By version and key.
     var objects: [String: (original: StoredObject, converted: StoredObject)] = [:]
+    /// Of the converted objects.
+    var bytes: Int = 0
   }
 
   private let client: WebhookClient
@@ -81,22 +84,39 @@ final class ObjectConverter: Sendable {
     let head = Self.head(of: resource.kind)
     var result = objects
     var places: [Int] = []
-    var values: [Value] = []
-    let definitions = scheme().revision
+    let current = scheme()
+    let definitions = current.revision
     for (index, object) in objects.enumerated() where !object.json.starts(with: head) {
       if let known = remembered(object, version, definitions) {
         result[index] = known
         continue
       }
       places.append(index)
-      values.append(object.value)
     }
-    let converted = try await convert(values, to: resource, of: resource.storage)
-    for (index, value) in zip(places, converted) {
-      result[index] = StoredObject(objects[index], as: value)
-      remember(result[index], for: objects[index], version, definitions)
+    for question in Self.questions(about: places, in: objects) {
+      let converted = try await convert(question.map { objects[$0].value }, to: resource, of: resource.storage)
+      for (index, value) in zip(question, converted) {
+        let fields = current.storage.fields(of: value, prefix: resource.storageKeyPrefix())
+        result[index] = StoredObject(objects[index], as: value, fields: fields)
+        remember(result[index], for: objects[index], version, definitions)
+      }
     }
     return result
+  }
+
+  /// Splits the indices of objects into those of each question. Only one question's objects are parsed at a time.
+  private static func questions(about places: [Int], in objects: [StoredObject]) -> [[Int]] {
+    var questions: [[Int]] = []
+    var bytes = 0
+    for place in places {
+      bytes += objects[place].packed.count
+      if questions.last?.count ?? .max >= Limits.questionObjects || bytes > Limits.questionBytes {
+        questions.append([])
+        bytes = objects[place].packed.count
+      }
+      questions[questions.count - 1].append(place)
+    }
+    return questions
   }
 
   /// How the JSON of an object begins that is of a kind in a version, if this server wrote it.
@@ -122,10 +142,10 @@ final class ObjectConverter: Sendable {
   ) {
     memory.withLock { memory in
       if memory.definitions > definitions { return }
-      if memory.definitions < definitions || memory.objects.count >= Limits.remembered {
-        memory = Memory(definitions: definitions)
-      }
-      memory.objects[version + object.key] = (object, converted)
+      let isFull = memory.objects.count >= Limits.remembered || memory.bytes > Limits.rememberedBytes
+      if memory.definitions < definitions || isFull { memory = Memory(definitions: definitions) }
+      let replaced = memory.objects.updateValue((object, converted), forKey: version + object.key)
+      memory.bytes += converted.packed.count - (replaced?.converted.packed.count ?? 0)
     }
   }
 
@@ -169,10 +189,7 @@ final class ObjectConverter: Sendable {
     let version = Value((resource?.kind ?? storage.kind).apiVersion)
     let places = objects.indices.filter { objects[$0]["apiVersion"] != version }
     var result = objects
-    for start in stride(from: 0, to: places.count, by: Limits.questionObjects) {
-      let some = places[start..<min(start + Limits.questionObjects, places.count)]
-      try await ask(about: some, in: &result, to: resource, of: storage)
-    }
+    if !places.isEmpty { try await ask(about: places[...], in: &result, to: resource, of: storage) }
     return result
   }
 

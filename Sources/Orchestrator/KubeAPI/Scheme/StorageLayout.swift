@@ -37,7 +37,9 @@ public struct StorageLayout: Sendable {
     if !resource.selectableFields.isEmpty {
       place.selecting.removeAll { $0.kind == resource.kind }
       place.selecting.append(resource)
-      place.names = place.selecting.flatMap { $0.selectableFields.map(\.name) }
+      place.names = place.selecting.flatMap { version in
+        version.selectableFields.map { version.indexedName(of: $0.name) }
+      }
     }
     places[prefix] = place
     depth = max(depth, Self.segments(prefix))
@@ -87,6 +89,12 @@ public struct StorageLayout: Sendable {
     }
     return FieldValues(names: place.names, values: values)
   }
+}
+
+extension ResourceDefinition {
+  /// The name of a selectable field in `FieldValues`. The versions of a custom resource may have different values in
+  /// fields of the same name: each has its own defaults, and a webhook may convert.
+  public func indexedName(of field: String) -> String { structure == nil ? field : "\(kind.version)/\(field)" }
 }
 
 /// The values of an object's selectable fields. All objects of a resource share the names.

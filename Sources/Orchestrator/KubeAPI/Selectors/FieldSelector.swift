@@ -88,6 +88,11 @@ public struct FieldSelector: Sendable, Equatable {
 
   public var isEverything: Bool { requirements.isEmpty }
 
+  /// The requirements on the name and the namespace, which are the same in all versions of an object.
+  public var ofIdentity: FieldSelector {
+    FieldSelector(requirements: requirements.filter { $0.field == "metadata.name" || $0.field == "metadata.namespace" })
+  }
+
   /// The value that `field` must have, if the selector demands one.
   public func exactValue(of field: String) -> String? {
     requirements.first { $0.field == field && $0.isEqual }?.value
