@@ -19,7 +19,7 @@
 /// thrown and caught where the language can do without a value (`&&`, `||`, `all`, `exists`).
 ///
 /// Everything is bounded: the text's length and nesting by `Parser.Limits`, the work by a `Meter`, and patterns are
-/// matched in linear time (`Pattern`).
+/// matched in linear time (`Pattern`). `CostEstimator` tells the greatest cost before any evaluation.
 ///
 /// # Worked example
 ///
@@ -33,7 +33,6 @@
 /// # What is left out
 ///
 /// Protocol buffers, which nothing here is made of: objects that an expression writes down are of the host's types.
-/// The estimate of an expression's greatest cost before it is ever evaluated.
 /// Source: the CEL specification (github.com/google/cel-spec); Kubernetes, "Common Expression Language in Kubernetes".
 public struct Environment: Sendable {
   public var functions: FunctionTable

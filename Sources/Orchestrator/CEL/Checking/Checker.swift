@@ -17,6 +17,8 @@ struct Checker {
   private let objectTypes: @Sendable (String) -> ObjectType?
   /// Within what a format is filled with, whose literals may have elements of several types.
   var allowsMixedLiterals = false
+  /// The checked parts whose parent isn't checked yet; nil unless a cost estimate needs them.
+  var typedNodes: [TypedNode]?
 
   init(_ environment: Environment) {
     functions = environment.functions
@@ -36,7 +38,12 @@ struct Checker {
   private static let typeParts = 1_000
 
   mutating func check(_ node: Node) -> Checked {
+    let firstPart = typedNodes?.count
     let checked = examine(node)
+    if let firstPart {
+      let typed = TypedNode(kind: node.kind, type: checked.type, parts: Array(typedNodes?[firstPart...] ?? []))
+      typedNodes?.replaceSubrange(firstPart..., with: [typed])
+    }
     guard types.isLarger(checked.type, than: Self.typeParts) else { return checked }
     report("the expression's type is too large", at: node)
     return Self.broken
