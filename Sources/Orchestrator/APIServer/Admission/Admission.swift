@@ -74,6 +74,8 @@ struct Admission: Sendable {
     try await setPriority(&object, resource)
     try await applyRuntimeClass(&object, resource)
     LimitRanges(limitRanges(namespace)).complete(&object)
+    // Each container has got a mount and amounts.
+    try object.checkGrowth("with what admission plugins add")
   }
 
   /// An update of a pod keeps what admission gave it, where the client sends the pod as it once created it.

@@ -97,24 +97,41 @@ struct Answers: Sendable {
     if let form = protobufForm(of: resource) {
       return bytes(form.list(values.map { form.message(json: $0.json) }, metadata: metadata), status: 200)
     }
+    return list(items: values.map { item($0, of: resource) }, of: resource, metadata: metadata)
+  }
+
+  /// A list of what `item` has made.
+  func list(items: [Value], of resource: ResourceDefinition, metadata: Value) -> HTTPResponse {
+    encode(listValue(items, of: resource, metadata: metadata), status: 200)
+  }
+
+  /// An object in its served form as a list has it: whole, as its metadata, or as a table's row.
+  func item(_ value: Value, of resource: ResourceDefinition) -> Value {
+    switch format.form {
+    case .object: value
+    case .partialMetadata: value.partialMetadata
+    case .table: resource.printer.row(value, include: include, now: now())
+    }
+  }
+
+  /// The items are the last member.
+  private func listValue(_ items: [Value], of resource: ResourceDefinition, metadata: Value) -> Value {
     switch format.form {
     case .object:
-      return encode(
-        [
-          "kind": Value(resource.listKind), "apiVersion": Value(resource.apiVersion),
-          "metadata": metadata, "items": .array(values),
-        ], status: 200)
+      return [
+        "kind": Value(resource.listKind), "apiVersion": Value(resource.apiVersion),
+        "metadata": metadata, "items": .array(items),
+      ]
     case .partialMetadata:
-      return encode(
-        [
-          "kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1",
-          "metadata": metadata, "items": .array(values.map(\.partialMetadata)),
-        ], status: 200)
+      return [
+        "kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1",
+        "metadata": metadata, "items": .array(items),
+      ]
     case .table(let version):
-      var table = resource.printer.table(
-        values, listMetadata: metadata, include: include, now: now())
+      var table = resource.printer.table([], listMetadata: metadata, include: include, now: now())
       table["apiVersion"] = Value("meta.k8s.io/\(version)")
-      return encode(table, status: 200)
+      table["rows"] = .array(items)
+      return table
     }
   }
 
@@ -122,7 +139,7 @@ struct Answers: Sendable {
   private func listJSON(
     _ objects: [StoredObject], of resource: ResourceDefinition, metadata: Value
   ) -> [UInt8] {
-    var bytes = Self.listBeginning(of: resource, metadata: metadata)
+    var bytes = listBeginning(of: resource, metadata: metadata)
     bytes.reserveCapacity(objects.reduce(bytes.count + 2) { $0 + $1.packed.count + 1 })
     for (index, object) in objects.enumerated() {
       if index > 0 { bytes.append(UInt8(ascii: ",")) }
@@ -133,11 +150,8 @@ struct Answers: Sendable {
   }
 
   /// A list's JSON up to its first item.
-  static func listBeginning(of resource: ResourceDefinition, metadata: Value) -> [UInt8] {
-    let head: Value = [
-      "kind": Value(resource.listKind), "apiVersion": Value(resource.apiVersion), "metadata": metadata,
-    ]
-    return head.json.dropLast() + ",\"items\":[".utf8
+  func listBeginning(of resource: ResourceDefinition, metadata: Value) -> [UInt8] {
+    Array(listValue([], of: resource, metadata: metadata).json.dropLast("]}".utf8.count))
   }
 
   /// Appends an object's JSON for a watch event.
@@ -164,7 +178,8 @@ struct Answers: Sendable {
   private func encode(_ value: Value, status: Int) -> HTTPResponse {
     switch format.encoding {
     case .json: bytes(value.json, status: status)
-    case .yaml: bytes(Array(YAML.text(of: value).utf8), status: status)
+    // JSON is YAML, too.
+    case .yaml: bytes(value.fitsYAMLWriter ? Array(YAML.text(of: value).utf8) : value.json, status: status)
     case .protobuf: .protobuf(value, status: status)
     }
   }
@@ -172,6 +187,25 @@ struct Answers: Sendable {
   private func bytes(_ bytes: [UInt8], status: Int) -> HTTPResponse {
     HTTPResponse(
       status: status, fields: ["Content-Type": format.contentType], body: .bytes(bytes))
+  }
+}
+
+extension Value {
+  /// Whether writing this in YAML's block style takes at most 128 MiB. The writer holds some hundred bytes for each key
+  /// and value, and indents each line of a text.
+  var fitsYAMLWriter: Bool { yamlWriterBytes(depth: 0) <= 128 << 20 }
+
+  private func yamlWriterBytes(depth: Int) -> Int {
+    let node = 400 + 2 * depth
+    switch self {
+    case .string(let text): return node + text.utf8.count * (1 + depth)
+    case .array(let elements): return elements.reduce(node) { $0 + $1.yamlWriterBytes(depth: depth + 1) }
+    case .object(let object):
+      return object.members.reduce(node) { bytes, member in
+        bytes + Value.string(member.key).yamlWriterBytes(depth: depth) + member.value.yamlWriterBytes(depth: depth + 1)
+      }
+    default: return node
+    }
   }
 }
 

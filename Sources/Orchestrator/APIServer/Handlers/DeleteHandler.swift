@@ -46,7 +46,7 @@ struct DeleteHandler: Sendable {
       if let written { deleted.append(written.object) }
     }
     let objects = try await reader.converter.served(deleted, as: call.resource)
-    return answers.list(objects, of: call.resource, metadata: page.metadata)
+    return ListStream.response(objects, call, metadata: page.metadata, answers)
   }
 
   private func options(

@@ -53,7 +53,6 @@ struct ReadHandler: Sendable {
       return answers.plain(status, status: error.code)
     }
     let objects = try await reader.converter.served(page.objects, as: call.resource)
-    if let stream = ListStream(objects, call, metadata: page.metadata, answers) { return stream.response }
-    return answers.list(objects, of: call.resource, metadata: page.metadata)
+    return ListStream.response(objects, call, metadata: page.metadata, answers)
   }
 }

@@ -46,7 +46,9 @@ final class WriteHandler: Sendable {
     let sent = SentPod(
       contentType: call.request.fields.values(of: "Content-Type"), query: call.request.target.rawQuery,
       bytes: call.request.body)
-    return try pods.result(for: sent) { () throws(StatusError) in try RequestBody(call.request, of: call.resource) }
+    return try pods.result(
+      for: sent, bytes: { _ in sent.bytes.count },
+      compute: { () throws(StatusError) in try RequestBody(call.request, of: call.resource) })
   }
 
   func update(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {

@@ -8,15 +8,19 @@ final class Warnings: Sendable {
     static let characters = 4_096
   }
 
-  private let texts = Mutex<[String]>([])
+  private let state = Mutex((texts: [String](), characters: 0))
 
   /// In the order in which they came, each once.
-  var all: [String] { texts.withLock { $0 } }
+  var all: [String] { state.withLock { $0.texts } }
 
   func add(_ new: [String]) {
-    texts.withLock { texts in
-      for text in new where !text.isEmpty && !texts.contains(text) {
-        if texts.reduce(text.count, { $0 + $1.count }) <= Limits.characters { texts.append(text) }
+    state.withLock { state in
+      for text in new where !text.isEmpty {
+        // Scalars: one `Character` may have any number of them.
+        let characters = state.characters + text.unicodeScalars.count
+        guard characters <= Limits.characters, !state.texts.contains(text) else { continue }
+        state.texts.append(text)
+        state.characters = characters
       }
     }
   }

@@ -78,7 +78,7 @@ struct AdmissionRequest: Sendable {
   ///
   /// - Parameter isStrict: unknown fields of built-in kinds are an error.
   /// - Returns: whether the object is another one now.
-  /// - Throws: 500 for what is no object of the kind.
+  /// - Throws: 500 for what is no object of the kind, 413 for one that has become too large.
   mutating func replaceObject(
     by changed: Value, in version: ResourceDefinition, isStrict: Bool = false
   ) throws(StatusError) -> Bool {
@@ -91,6 +91,7 @@ struct AdmissionRequest: Sendable {
       throw .internalError(StatusError.strictMessage(unknown: decoded.unknownFields, duplicates: []))
     }
     form.applyDefaults(&decoded.value)
+    try decoded.value.checkGrowth("after a mutating policy or webhook")
     let before = object
     object = converted(decoded.value, from: version, to: resource)
     return object != before

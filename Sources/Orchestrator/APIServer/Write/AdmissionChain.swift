@@ -38,6 +38,7 @@ final class AdmissionChain: Sendable {
       switch step {
       case .defaulting:
         Self.applyDefaults(write, &state)
+        try state.object.checkGrowth("with its defaults")
       case .ownerReferenceDeduplication:
         write.options.dropRepeatedOwners(of: &state.object)
       case .namespaceLifecycle:
@@ -66,6 +67,7 @@ final class AdmissionChain: Sendable {
       case .prepare:
         if write.isCreate {
           try prepareForCreate(&state.object, write)
+          if write.resource.isPod { try state.object.checkGrowth("with the selectors of its matchLabelKeys") }
         } else {
           Self.prepareForUpdate(&state.object, from: state.old, write)
         }

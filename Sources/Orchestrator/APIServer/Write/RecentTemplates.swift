@@ -7,12 +7,19 @@ final class RecentTemplates<Template: Equatable & Sendable, Result: Sendable>: S
   /// As many as a ReplicaSet controller has workers.
   private static var capacity: Int { 8 }
 
+  /// Larger templates aren't kept: parsed they take up to fifty times their bytes.
+  private static var templateBytes: Int { 64 << 10 }
+
   /// The newest last.
   private let entries = Mutex<[(template: Template, result: Result)]>([])
 
-  func result<Failure>(for template: Template, compute: () throws(Failure) -> Result) throws(Failure) -> Result {
+  /// - Parameter bytes: the size of the template. It is given the limit, beyond which it needn't count.
+  func result<Failure>(
+    for template: Template, bytes: (Int) -> Int, compute: () throws(Failure) -> Result
+  ) throws(Failure) -> Result {
     if let known = entries.withLock({ $0 }).last(where: { $0.template == template }) { return known.result }
     let result = try compute()
+    guard bytes(Self.templateBytes) <= Self.templateBytes else { return result }
     entries.withLock { $0 = $0.suffix(Self.capacity - 1) + [(template, result)] }
     return result
   }

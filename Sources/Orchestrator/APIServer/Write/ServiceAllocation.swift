@@ -150,7 +150,8 @@ struct ServiceAllocation: Sendable {
       ]
     }
     var errors: [FieldError] = []
-    for (index, name) in wanted.enumerated() where name != family {
+    // Validation refuses more than two.
+    for (index, name) in wanted.prefix(2).enumerated() where name != family {
       errors.append(
         .invalid(
           path.child("ipFamilies").index(index), .string(name), "not configured on this cluster"))

@@ -18,6 +18,8 @@ struct PatternParser {
   enum Limits {
     static let depth = 100
     static let repetitions = 1_000
+    /// Characters, classes and groups. Far more than a program has steps, and reached before they fill the memory.
+    static let parts = 200_000
   }
 
   private struct Flags {
@@ -33,6 +35,7 @@ struct PatternParser {
   private var depth = 0
   /// Repetitions of what is repeated already, as in `a*(?i)*`: they nest without brackets.
   private var stacked = 0
+  private var partCount: Int = 0
 
   init(_ source: String) {
     self.source = source.unicodeScalars[...]
@@ -76,6 +79,8 @@ struct PatternParser {
       let start = rest
       guard let (least, most) = try repetition() else {
         let new = try single()
+        partCount += new.count
+        if partCount > Limits.parts { throw PatternError("expression too large", "") }
         parts += new
         previous = nil
         if !new.isEmpty { isRepeated = false }

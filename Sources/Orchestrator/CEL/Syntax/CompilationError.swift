@@ -20,6 +20,9 @@ public struct CompilationError: Error, Sendable, Equatable {
 }
 
 extension CompilationError: CustomStringConvertible {
+  /// No issue is added to a text of this length: each repeats its line, and a line can have 50,000 of them.
+  private static let descriptionBytes: Int = 8 << 10
+
   /// Each issue with its line, and a mark below the place:
   ///
   ///     ERROR: <input>:1:5: undefined field 'foo'
@@ -27,16 +30,19 @@ extension CompilationError: CustomStringConvertible {
   ///      | ....^
   public var description: String {
     let lines = source.unicodeScalars.split(separator: "\n", omittingEmptySubsequences: false)
-    return issues.map { issue in
+    var text = ""
+    for issue in issues where text.utf8.count < Self.descriptionBytes {
       var column = issue.offset
       var line = 0
       while line < lines.count - 1, column > lines[line].count {
         column -= lines[line].count + 1
         line += 1
       }
-      return
+      if !text.isEmpty { text += "\n" }
+      text +=
         "ERROR: <input>:\(line + 1):\(column + 1): \(issue.message)\n | \(String(lines[line]))\n | "
         + String(repeating: ".", count: column) + "^"
-    }.joined(separator: "\n")
+    }
+    return text
   }
 }

@@ -100,8 +100,10 @@ public enum CustomResource {
         var object = object
         object["apiVersion"] = Value(kind.apiVersion)
         if !isLikeOthers { structure.dropUnknown(&object) }
-        if hasDefaults { structure.applyDefaults(&object) }
-        return object
+        guard hasDefaults else { return object }
+        // An object that a later default would make too large is served as it is stored, so it can still be deleted.
+        var defaulted = object
+        return structure.applyDefaults(&defaulted) ? defaulted : object
       })
   }
 
@@ -129,8 +131,12 @@ public enum CustomResource {
     }
     return TablePrinter(columns: [TablePrinter.Column.name] + own) { object, now in
       var cells = [Cell.name(object)]
+      // Any number of columns may show the same large field.
+      var budget = Value.Limits.requestBytes
       for (path, type) in zip(paths, types) {
-        cells.append(cell(path?.first(in: object) ?? .null, type, now))
+        let value = budget < 0 ? Value.null : path?.first(in: object) ?? .null
+        budget -= value.jsonLength(upTo: budget)
+        cells.append(budget < 0 ? .null : cell(value, type, now))
       }
       return cells
     }

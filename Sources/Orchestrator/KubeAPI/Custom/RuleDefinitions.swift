@@ -7,7 +7,7 @@ struct RuleDefinitions {
     "FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired",
   ]
 
-  private(set) var errors: [FieldError] = []
+  private(set) var errors: FieldErrors = FieldErrors()
 
   /// What is wrong with the schemas and rules of all versions of a custom kind.
   static func problems(_ view: CustomResourceDefinitionView) -> [FieldError] {
@@ -15,7 +15,7 @@ struct RuleDefinitions {
     for (version, path) in view.parts("schema", commonly: "validation") {
       definitions.check(version["schema"]["openAPIV3Schema"], path.child("openAPIV3Schema"))
     }
-    return definitions.errors
+    return definitions.errors.all
   }
 
   private mutating func check(_ schema: Value, _ path: FieldPath) {

@@ -24,13 +24,13 @@ struct SchemaDefinitions {
     "$ref", "$schema", "additionalItems", "definitions", "dependencies", "id", "patternProperties",
   ]
 
-  private var errors: [FieldError] = []
+  private var errors: FieldErrors = FieldErrors()
 
   /// What is wrong with a schema, in the order of the texts.
   static func problems(_ schema: Value, _ path: FieldPath) -> [FieldError] {
     var definitions = SchemaDefinitions()
     definitions.check(schema, .root, path)
-    return definitions.errors.sorted { $0.description < $1.description }
+    return definitions.errors.all.sorted { $0.description < $1.description }
   }
 
   private mutating func check(_ schema: Value, _ place: Place, _ path: FieldPath) {

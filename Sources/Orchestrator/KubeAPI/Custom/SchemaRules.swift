@@ -46,11 +46,11 @@ final class SchemaRules: Sendable {
     var judgement = Judgement()
     let pair = Pair(new: object, old: old.isNull ? nil : old)
     judge(object, old: pair.old, unchanged: pair, .root, &judgement)
-    return judgement.errors
+    return judgement.errors.all
   }
 
   fileprivate struct Judgement {
-    var errors: [FieldError] = []
+    var errors: FieldErrors = FieldErrors()
     var budget = Limits.budget
     /// The budget is used up; what has been found stands.
     var isOver = false
@@ -72,7 +72,7 @@ final class SchemaRules: Sendable {
   private func judge(
     _ value: Value, old: Value?, unchanged: Pair, _ path: FieldPath, _ judgement: inout Judgement
   ) {
-    if value.isNull || judgement.isOver { return }
+    if value.isNull || judgement.isOver || judgement.errors.isFull { return }
     let pair = old.map { Pair(new: value, old: $0) } ?? unchanged
     apply(value, old: old, pair, path, &judgement)
     switch value {

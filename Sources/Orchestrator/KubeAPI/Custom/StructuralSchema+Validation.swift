@@ -11,11 +11,12 @@ extension StructuralSchema {
       return [mistyped(value, path)] + validateChoice(value, path)
     }
     if value.isNull { return validateChoice(value, path) }
-    var errors = validateAlternatives(value, path) + validateScalar(value, path) + validateChoice(value, path)
+    var errors = FieldErrors(validateAlternatives(value, path) + validateScalar(value, path))
+    errors += validateChoice(value, path)
     switch value {
     case .object(let object):
       errors += validateCount(object.members.count, path, "Properties", "properties")
-      for member in object.members {
+      for member in object.members where !errors.isFull {
         let own = path.child(member.key)
         if let schema = property(member.key) ?? additional {
           errors += schema.validate(member.value, own, from: old?.find(member.key))
@@ -29,7 +30,7 @@ extension StructuralSchema {
       if isEmbedded { errors += Self.validateIdentity(of: value, path) }
     case .array(let elements):
       let before = old.map { self.elements(of: $0) } ?? [:]
-      for (index, element) in elements.enumerated() {
+      for (index, element) in elements.enumerated() where !errors.isFull {
         let old = identity(of: element).flatMap { before[$0] }
         errors += items?.validate(element, path.index(index), from: old) ?? []
       }
@@ -37,7 +38,7 @@ extension StructuralSchema {
       errors += duplicates(in: elements, path)
     default: break
     }
-    return errors
+    return errors.all
   }
 
   private func hasForm(_ value: Value) -> Bool {
@@ -74,7 +75,7 @@ extension StructuralSchema {
 
   /// Says of an object in an object whether it tells what it is, and has metadata such as objects may have.
   private static func validateIdentity(of object: Value, _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     for name in ["apiVersion", "kind"] {
       let (value, own) = (object[name], path.child(name))
       if !object.has(name) {
@@ -95,7 +96,7 @@ extension StructuralSchema {
     do {
       _ = try SchemaCatalog.kubernetes.schema(named: "meta.v1.ObjectMeta")?.decode(metadata.isNull ? [:] : metadata)
     } catch {
-      return errors + [.invalid(own, metadata, error.message)]
+      return errors.all + [.invalid(own, metadata, error.message)]
     }
     func check(_ field: String, _ problems: (String) -> [String]) {
       for text in metadata[field].array ?? [metadata[field]] where !text.isEmpty {
@@ -106,7 +107,7 @@ extension StructuralSchema {
     check("name") { Names.pathSegmentProblems($0) }
     check("namespace") { Names.labelProblems($0) }
     check("finalizers") { Names.qualifiedNameProblems($0) }
-    return errors + MetadataValidation.validateLabels(metadata["labels"], own.child("labels"))
+    return errors.all + MetadataValidation.validateLabels(metadata["labels"], own.child("labels"))
       + MetadataValidation.validateAnnotations(metadata["annotations"], own.child("annotations"))
   }
 
@@ -188,7 +189,7 @@ extension StructuralSchema {
       return []
     }
     var counts: [String: Int] = [:]
-    return elements.enumerated().compactMap { index, element in
+    return elements.enumerated().mapErrors { index, element in
       if isMap, element.object == nil { return nil }
       let identity: Value =
         isMap ? .object(Value.Object(keys.compactMap { key in element.find(key).map { (key, $0) } })) : element
@@ -201,27 +202,34 @@ extension StructuralSchema {
 
   /// `allOf`, `anyOf`, `oneOf` and `not`. Where no alternative fits, the errors of the nearest one are told, too.
   private func validateAlternatives(_ value: Value, _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     func refuse(_ what: String) { errors.append(.invalid(.missing, "", "\(quoted(path.description)) must \(what)")) }
-    func results(_ schemas: [StructuralSchema]) -> [[FieldError]] { schemas.map { $0.validate(value, path) } }
-    if let nearest = results(anyOf).min(by: { $0.count < $1.count }), !nearest.isEmpty {
+    /// How many alternatives fit, and the errors of the one that has the fewest.
+    func results(_ schemas: [StructuralSchema]) -> (fitting: Int, nearest: [FieldError]?) {
+      schemas.reduce(into: (fitting: 0, nearest: nil)) { result, schema in
+        let own = schema.validate(value, path)
+        if own.isEmpty { result.fitting += 1 }
+        if own.count < result.nearest?.count ?? .max { result.nearest = own }
+      }
+    }
+    if let nearest = results(anyOf).nearest, !nearest.isEmpty {
       refuse("validate at least one schema (anyOf)")
       errors += nearest
     }
-    let single = results(oneOf)
-    let fitting = single.count(where: \.isEmpty)
-    if let nearest = single.min(by: { $0.count < $1.count }), fitting != 1 {
+    if case (let fitting, let nearest?) = results(oneOf), fitting != 1 {
       let found = fitting == 0 ? "none valid" : "\(fitting) valid alternatives"
       refuse("validate one and only one schema (oneOf). Found \(found)")
       errors += nearest
     }
-    let all = results(allOf)
-    if !all.allSatisfy(\.isEmpty) {
-      errors += all.joined()
-      refuse("validate all the schemas (allOf)" + (all.contains(where: \.isEmpty) ? "" : ". None validated"))
+    var failed = 0
+    for schema in allOf {
+      let own = schema.validate(value, path)
+      if !own.isEmpty { failed += 1 }
+      errors += own
     }
+    if failed > 0 { refuse("validate all the schemas (allOf)" + (failed < allOf.count ? "" : ". None validated")) }
     if not?.validate(value, path).isEmpty == true { refuse("not validate the schema (not)") }
-    return errors
+    return errors.all
   }
 }
 

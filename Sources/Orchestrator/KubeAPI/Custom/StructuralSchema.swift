@@ -35,6 +35,10 @@ public final class StructuralSchema: Sendable {
   let isNullable: Bool
   /// What a missing value is replaced by; null for nothing.
   let preset: Value
+  /// What filling in `preset` adds to the JSON, at least.
+  private let presetBytes: Int
+  /// The properties that have a default.
+  private let defaulted: [(name: String, schema: StructuralSchema)]
   /// The schema as it was written, for what validation asks: `minimum`, `pattern` and so on.
   let source: Value
 
@@ -66,6 +70,8 @@ public final class StructuralSchema: Sendable {
     isEmbedded = source["x-kubernetes-embedded-resource"] == true
     isNullable = source["nullable"] == true
     preset = source["default"]
+    presetBytes = preset.jsonLength(upTo: Value.Limits.requestBytes)
+    defaulted = properties.filter { !$0.schema.preset.isNull }
   }
 
   func property(_ name: String) -> StructuralSchema? { byName[name] }
@@ -126,7 +132,7 @@ public final class StructuralSchema: Sendable {
           // Validation refuses what is forbidden, so it must see it.
           if isKept || forbidsUnknown {
             kept.appendNew(member.key, member.value)
-          } else {
+          } else if unknown.count < FieldErrors.Limits.collected {
             unknown.append(own.description)
           }
           continue
@@ -155,7 +161,7 @@ public final class StructuralSchema: Sendable {
     guard let schema = SchemaCatalog.kubernetes.schema(named: "meta.v1.ObjectMeta"),
       let decoded = try? schema.decode(metadata.isNull ? [:] : metadata)
     else { return metadata }
-    unknown += decoded.unknownFields.map { "\(path).\($0)" }
+    if unknown.count < FieldErrors.Limits.collected { unknown += decoded.unknownFields.map { "\(path).\($0)" } }
     return decoded.value
   }
 
@@ -182,23 +188,39 @@ public final class StructuralSchema: Sendable {
   }
 
   /// Fills in what is missing, and what is null where it may not be.
-  func applyDefaults(_ value: inout Value) {
-    if value.isNull, !isNullable { value = preset }
+  ///
+  /// A default is added once for each element of a list, and may have lists with defaults in it.
+  ///
+  /// - Returns: false where it stopped because it had added more than `Value.Limits.requestBytes`.
+  @discardableResult
+  func applyDefaults(_ value: inout Value) -> Bool {
+    var budget = Value.Limits.requestBytes
+    applyDefaults(&value, &budget)
+    return budget >= 0
+  }
+
+  private func applyDefaults(_ value: inout Value, _ budget: inout Int) {
+    if budget < 0 { return }
+    if value.isNull, !isNullable, !preset.isNull {
+      value = preset
+      budget -= presetBytes
+    }
     switch value {
     case .object:
-      for (name, schema) in properties {
-        if !value.has(name), !schema.preset.isNull { value[name] = schema.preset }
+      for (name, schema) in defaulted where !value.has(name) {
+        value[name] = schema.preset
+        budget -= name.utf8.count + 3 + schema.presetBytes
       }
       guard case .object(var object) = value else { return }
       value = .null
       object.mutateValues { key, member in
-        if let schema = property(key) ?? additional { schema.applyDefaults(&member) }
+        if let schema = property(key) ?? additional { schema.applyDefaults(&member, &budget) }
       }
       value = .object(object)
     case .array(var elements):
       guard let items else { return }
       value = .null
-      for index in elements.indices { items.applyDefaults(&elements[index]) }
+      for index in elements.indices { items.applyDefaults(&elements[index], &budget) }
       value = .array(elements)
     default: return
     }

@@ -13,7 +13,7 @@ struct RoleStrategy: ResourceStrategy {
 
   func validate(_ role: Value) -> [FieldError] {
     let isNamespaced = role["kind"] == "Role"
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     let (selectors, place) = (
       role["aggregationRule"]["clusterRoleSelectors"], FieldPath("aggregationRule.clusterRoleSelectors")
     )
@@ -52,7 +52,7 @@ struct RoleStrategy: ResourceStrategy {
           .required(path.child("resources"), "resource rules must supply at least one resource"))
       }
     }
-    return errors
+    return errors.all
   }
 }
 
@@ -92,7 +92,7 @@ struct RoleBindingStrategy: ResourceStrategy {
       default: validation.supported(subject["kind"], ["ServiceAccount", "User", "Group"], path.child("kind"))
       }
     }
-    return validation.errors
+    return validation.errors.all
   }
 
   func validateUpdate(_ binding: Value, from old: Value) -> [FieldError] {

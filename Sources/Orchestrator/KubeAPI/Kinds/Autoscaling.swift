@@ -45,7 +45,7 @@ struct HorizontalPodAutoscalerStrategy: ResourceStrategy {
   func validate(_ autoscaler: Value) -> [FieldError] {
     let spec = autoscaler["spec"]
     let path = FieldPath("spec")
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     let least = spec["minReplicas"].integer ?? 1
     let most = spec["maxReplicas"].integer ?? 0
     if least < 1 {
@@ -71,7 +71,7 @@ struct HorizontalPodAutoscalerStrategy: ResourceStrategy {
     for direction in ["scaleUp", "scaleDown"] where !spec["behavior"][direction].isNull {
       errors += Self.validate(rules: spec["behavior"][direction], path.child("behavior", direction))
     }
-    return errors
+    return errors.all
   }
 
   /// - Parameter isScaled: the object is the one to scale. Of the core group only ReplicationControllers can be.
@@ -86,7 +86,7 @@ struct HorizontalPodAutoscalerStrategy: ResourceStrategy {
       let needsGroup = isScaled && reference["kind"] != "ReplicationController"
       return needsGroup && (parts.count < 2 || parts[0].isEmpty) ? ["apiVersion must specify API group"] : []
     }
-    return validation.errors
+    return validation.errors.all
   }
 
   private static func validate(metric: Value, _ path: FieldPath) -> [FieldError] {
@@ -95,7 +95,7 @@ struct HorizontalPodAutoscalerStrategy: ResourceStrategy {
       validation.errors.append(.required(path.child("type"), "must specify a metric source type"))
     }
     validation.supported(metric["type"], sources.keys.sorted(), path.child("type"))
-    guard let member = sources[metric["type"].string ?? ""] else { return validation.errors }
+    guard let member = sources[metric["type"].string ?? ""] else { return validation.errors.all }
     let (source, place) = (metric[member], path.child(member))
     guard !source.isNull else { return [.required(place, "must populate information for the given metric source")] }
     for other in metric.members where other.key != "type" && other.key != member {
@@ -118,7 +118,7 @@ struct HorizontalPodAutoscalerStrategy: ResourceStrategy {
       validation.errors += validate(
         reference: source["describedObject"], isScaled: false, place.child("describedObject"))
     }
-    return validation.errors + validate(target: source["target"], of: member, place.child("target"))
+    return validation.errors.all + validate(target: source["target"], of: member, place.child("target"))
   }
 
   private static func validate(target: Value, of source: String, _ path: FieldPath) -> [FieldError] {
@@ -159,7 +159,7 @@ struct HorizontalPodAutoscalerStrategy: ResourceStrategy {
   }
 
   private static func validate(rules: Value, _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     func bound(_ value: Value, _ path: FieldPath, _ range: ClosedRange<Int64>) {
       guard let number = value.integer, !range.contains(number) else { return }
       errors.append(
@@ -185,7 +185,7 @@ struct HorizontalPodAutoscalerStrategy: ResourceStrategy {
       bound(.integer(policy["value"].integer ?? 0), path.child("value"), 1...Int64(Int32.max))
       bound(.integer(policy["periodSeconds"].integer ?? 0), path.child("periodSeconds"), 1...1_800)
     }
-    return errors
+    return errors.all
   }
 }
 

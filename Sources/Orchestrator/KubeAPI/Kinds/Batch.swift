@@ -64,7 +64,7 @@ struct JobStrategy: ResourceStrategy {
     JobStrategy.validate(job["spec"], FieldPath("spec"), &validation)
     validation.errors += SelectorValidation.validate(
       job["spec"], FieldPath("spec"), kind: "job")
-    return validation.errors
+    return validation.errors.all
   }
 
   static func validate(_ spec: Value, _ path: FieldPath, _ validation: inout PodValidation) {
@@ -189,7 +189,7 @@ struct CronJobStrategy: ResourceStrategy {
       validation.errors.append(
         .notSupported(templatePath.child("manualSelector"), true, ["nil", "false"]))
     }
-    return validation.errors
+    return validation.errors.all
   }
 
   /// What is wrong with the form of a time zone's name. Whether there is one of that name, the server finds out.

@@ -43,7 +43,7 @@ struct CertificateSigningRequestStrategy: ResourceStrategy {
   func validate(_ request: Value) -> [FieldError] {
     let path = FieldPath("spec")
     let spec = request["spec"]
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     let text = spec["request"].string.flatMap { Base64.decode($0) } ?? []
     if !String(decoding: text, as: UTF8.self).contains("-----BEGIN CERTIFICATE REQUEST-----") {
       errors.append(
@@ -64,7 +64,7 @@ struct CertificateSigningRequestStrategy: ResourceStrategy {
           path.child("expirationSeconds"), .integer(seconds),
           "may not specify a duration less than \(Self.shortestLife) seconds (10 minutes)"))
     }
-    return errors + validateConditions(request)
+    return errors.all + validateConditions(request)
   }
 
   private static func signerProblems(_ name: Value, _ path: FieldPath) -> [FieldError] {
@@ -86,7 +86,7 @@ struct CertificateSigningRequestStrategy: ResourceStrategy {
   private func validateConditions(_ request: Value) -> [FieldError] {
     let path = FieldPath("status").child("conditions")
     let types = request["status"]["conditions"].elements.compactMap { $0["type"].string }
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     for (index, type) in types.enumerated() where types[..<index].contains(type) {
       errors.append(.duplicate(path.index(index).child("type"), .string(type)))
     }
@@ -94,11 +94,11 @@ struct CertificateSigningRequestStrategy: ResourceStrategy {
       errors.append(
         .invalid(path, .string("Approved, Denied"), "Approved and Denied conditions are mutually exclusive"))
     }
-    return errors
+    return errors.all
   }
 
   func validateStatusUpdate(_ request: Value, from old: Value) -> [FieldError] {
-    var errors = validateConditions(request)
+    var errors = FieldErrors(validateConditions(request))
     let path = FieldPath("status").child("conditions")
     for condition in old["status"]["conditions"].elements where Self.isVerdict(condition) {
       let type = condition["type"]
@@ -107,7 +107,7 @@ struct CertificateSigningRequestStrategy: ResourceStrategy {
           .forbidden(path, "updates may not remove a condition of type \"\(type.string ?? "")\""))
       }
     }
-    return errors
+    return errors.all
   }
 }
 

@@ -42,7 +42,7 @@ struct NamespaceStrategy: ResourceStrategy {
             ? [] : ["name is neither a standard finalizer name nor is it fully qualified"])
       }
     }
-    return validation.errors
+    return validation.errors.all
   }
 
   func validateStatusUpdate(_ namespace: Value, from old: Value) -> [FieldError] {
@@ -84,7 +84,8 @@ struct NodeStrategy: ResourceStrategy {
 
   func validate(_ node: Value) -> [FieldError] {
     // Kubernetes reports taints under `metadata`.
-    var errors =
+    var errors = FieldErrors()
+    errors +=
       validateTaints(node["spec"]["taints"], FieldPath("metadata.taints")) + validateBlocks(node["spec"]["podCIDRs"])
     var addresses: Set<String> = []
     for (index, address) in node["status"]["addresses"].elements.enumerated()
@@ -92,7 +93,7 @@ struct NodeStrategy: ResourceStrategy {
       errors.append(
         .duplicate(FieldPath("status").child("addresses").index(index), address))
     }
-    return errors
+    return errors.all
   }
 
   func validateUpdate(_ node: Value, from old: Value) -> [FieldError] {
@@ -122,7 +123,7 @@ struct NodeStrategy: ResourceStrategy {
     if Set(families).count < families.count {
       validation.errors.append(.invalid(path, blocks, "may specify no more than one CIDR for each IP family"))
     }
-    return validation.errors
+    return validation.errors.all
   }
 
   private func validateTaints(_ taints: Value, _ path: FieldPath) -> [FieldError] {
@@ -147,7 +148,7 @@ struct NodeStrategy: ResourceStrategy {
             detail: "taints must be unique by key and effect pair"))
       }
     }
-    return validation.errors
+    return validation.errors.all
   }
 }
 
@@ -185,7 +186,7 @@ struct RegardingEventStrategy: ResourceStrategy {
     }
     var validation = PodValidation()
     validation.check(event["reportingController"], FieldPath("reportingController"), rule: Names.qualifiedNameProblems)
-    errors += validation.errors
+    errors += validation.errors.all
     if !event["series"].isNull {
       if event["series"]["count"].integer ?? 0 < 2 {
         errors.append(.invalid(FieldPath("series.count"), "", "should be at least 2"))
@@ -259,7 +260,7 @@ struct PriorityClassStrategy: ResourceStrategy {
     var validation = PodValidation()
     validation.supported(
       object["preemptionPolicy"], ["PreemptLowerPriority", "Never"], FieldPath("preemptionPolicy"))
-    return validation.errors
+    return validation.errors.all
   }
 
   func validateUpdate(_ object: Value, from old: Value) -> [FieldError] {

@@ -4,7 +4,7 @@ enum Configuration {
   static let size = 1024 * 1024
 
   static func validateKeys(_ map: Value, _ path: FieldPath) -> [FieldError] {
-    map.members.flatMap { member in
+    map.members.flatMapErrors { member in
       Names.configKeyProblems(member.key).map {
         FieldError.invalid(path.key(member.key), .string(member.key), $0)
       }
@@ -22,7 +22,7 @@ enum Configuration {
     _ object: Value, _ old: Value, keys: [String]
   ) -> [FieldError] {
     guard old["immutable"] == true else { return [] }
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     let why = "field is immutable when `immutable` is set"
     if object["immutable"] != true {
       errors.append(.forbidden(FieldPath("immutable"), why))
@@ -30,13 +30,13 @@ enum Configuration {
     for key in keys where object[key] != old[key] {
       errors.append(.forbidden(FieldPath(key), why))
     }
-    return errors
+    return errors.all
   }
 }
 
 struct ConfigMapStrategy: ResourceStrategy {
   func validate(_ map: Value) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     for member in map["data"].members where map["binaryData"].has(member.key) {
       errors.append(
         .invalid(
@@ -51,7 +51,7 @@ struct ConfigMapStrategy: ResourceStrategy {
       // What Go writes for a path without a name.
       errors.append(.tooLong(FieldPath("[]"), limit: Configuration.size))
     }
-    return errors
+    return errors.all
   }
 
   func validateUpdate(_ map: Value, from old: Value) -> [FieldError] {
@@ -77,7 +77,7 @@ struct SecretStrategy: ResourceStrategy {
   }
 
   func validate(_ secret: Value) -> [FieldError] {
-    var errors = Configuration.validateKeys(secret["data"], FieldPath("data"))
+    var errors = FieldErrors(Configuration.validateKeys(secret["data"], FieldPath("data")))
     let size = secret["data"].members.reduce(0) { $0 + Configuration.size(ofBase64: $1.value) }
     if size > Configuration.size {
       errors.append(.tooLong(FieldPath("data"), limit: Configuration.size))
@@ -103,7 +103,7 @@ struct SecretStrategy: ResourceStrategy {
       errors.append(.required(FieldPath("data").key("username")))
       errors.append(.required(FieldPath("data").key("password")))
     }
-    return errors
+    return errors.all
   }
 
   /// Why the logins for registries can't be read; nil for those that are missing, too.

@@ -31,7 +31,7 @@ enum CustomResourceConversion {
 
   private static func problems(ofVersions versions: Value, _ path: FieldPath) -> [FieldError] {
     if versions.isEmpty { return [.required(path)] }
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     var seen: Set<String> = []
     for (index, version) in versions.strings.enumerated() {
       let problems =
@@ -43,6 +43,6 @@ enum CustomResourceConversion {
       errors.append(
         .invalid(path, versions, "must include at least one of \(known.joined(separator: ", "))"))
     }
-    return errors
+    return errors.all
   }
 }

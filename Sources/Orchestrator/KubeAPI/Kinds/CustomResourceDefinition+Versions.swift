@@ -14,7 +14,7 @@ extension CustomResourceDefinitionView {
 // CustomResourceDefinitions".
 extension CustomResourceDefinitionStrategy {
   func versionProblems(_ view: CustomResourceDefinitionView, _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     let names = view.versions.map { $0["name"].string ?? "" }
     for (index, version) in view.versions.enumerated() {
       let path = path.index(index)
@@ -51,13 +51,14 @@ extension CustomResourceDefinitionStrategy {
     for (version, path) in view.parts("selectableFields") {
       errors += selectableFieldProblems(version, path)
     }
-    return errors
+    return errors.all
   }
 
   /// Objects may still lie in the store as such a version has them.
   private func unknownStoredVersions(_ view: CustomResourceDefinitionView) -> [FieldError] {
     let names = view.versions.map { $0["name"].string ?? "" }
-    return view.object["status"]["storedVersions"].strings.enumerated().filter { !names.contains($0.element) }.map {
+    let stored = view.object["status"]["storedVersions"].strings
+    return stored.enumerated().filter { !names.contains($0.element) }.mapErrors {
       .invalid(
         FieldPath("status.storedVersions").index($0.offset), .string($0.element), "must appear in spec.versions")
     }
@@ -68,14 +69,14 @@ extension CustomResourceDefinitionStrategy {
     let path = FieldPath("status.storedVersions")
     let stored = view.object["status"]["storedVersions"]
     if stored.isEmpty { return [.invalid(path, [], "must have at least one stored version")] }
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     for version in view.versions where version["storage"] == true {
       let name = version["name"].string ?? ""
       if !stored.strings.contains(name) {
         errors.append(.invalid(path, version, "must have the storage version \(name)"))
       }
     }
-    return errors + unknownStoredVersions(view)
+    return errors.all + unknownStoredVersions(view)
   }
 
   private func scaleProblems(_ scale: Value, _ path: FieldPath) -> [FieldError] {
@@ -143,7 +144,7 @@ extension CustomResourceDefinitionStrategy {
     let fields = version["selectableFields"].elements
     if fields.isEmpty { return [] }
     let schema = StructuralSchema(version["schema"]["openAPIV3Schema"])
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     var seen: Set<String> = []
     for (index, field) in fields.enumerated() {
       let path = path.index(index).child("jsonPath")
@@ -168,6 +169,6 @@ extension CustomResourceDefinitionStrategy {
     if seen.count > Self.selectableFields {
       errors.append(.tooMany(path, count: seen.count, limit: Self.selectableFields))
     }
-    return errors
+    return errors.all
   }
 }

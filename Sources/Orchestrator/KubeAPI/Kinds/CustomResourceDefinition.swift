@@ -55,7 +55,7 @@ public struct CustomResourceDefinitionStrategy: ResourceStrategy {
     var validation = PodValidation()
     validation.supported(
       definition["spec"]["scope"], ["Cluster", "Namespaced"], path.child("scope"), isRequired: true)
-    errors += validation.errors
+    errors += validation.errors.all
     if definition["spec"]["preserveUnknownFields"] == true {
       errors.append(
         .invalid(
@@ -70,7 +70,7 @@ public struct CustomResourceDefinitionStrategy: ResourceStrategy {
   }
 
   private func nameProblems(_ names: Value, _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     func check(_ name: Value, _ path: FieldPath, isKind: Bool = false) {
       let text = name.string ?? ""
       let problems = isKind ? Names.kindProblems(text) : Names.serviceNameProblems(text)
@@ -90,7 +90,7 @@ public struct CustomResourceDefinitionStrategy: ResourceStrategy {
       errors.append(
         .invalid(path.child("listKind"), names["listKind"], "kind and listKind may not be the same"))
     }
-    return errors
+    return errors.all
   }
 
   public func validateStatusUpdate(_ definition: Value, from old: Value) -> [FieldError] {
@@ -117,8 +117,7 @@ public struct CustomResourceDefinitionStrategy: ResourceStrategy {
     }
     let found = problems(definition)
     if found.isEmpty { return errors }
-    let tolerated = Set(problems(old).map(\.description))
-    return errors + found.filter { !tolerated.contains($0.description) }
+    return errors + found.tolerating(problems(old))
   }
 }
 

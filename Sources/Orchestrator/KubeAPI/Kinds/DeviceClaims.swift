@@ -27,7 +27,7 @@ struct DeviceClassStrategy: ResourceStrategy {
     let path = FieldPath("spec")
     validation.validate(deviceSelectors: object["spec"]["selectors"], path.child("selectors"))
     validation.validate(deviceConfigurations: object["spec"]["config"], path.child("config"))
-    return validation.errors
+    return validation.errors.all
   }
 }
 
@@ -39,7 +39,7 @@ struct ResourceClaimTemplateStrategy: ResourceStrategy {
     let (spec, path) = (template["spec"], FieldPath("spec"))
     validation.validate(templateMetadata: spec["metadata"], path.child("metadata"))
     validation.validate(deviceClaim: spec["spec"]["devices"], path.child("spec", "devices"))
-    return validation.errors
+    return validation.errors.all
   }
 
   func validateUpdate(_ template: Value, from old: Value) -> [FieldError] {
@@ -55,7 +55,7 @@ struct ResourceClaimStrategy: ResourceStrategy {
   func validate(_ claim: Value) -> [FieldError] {
     var validation = PodValidation()
     validation.validate(deviceClaim: claim["spec"]["devices"], FieldPath("spec.devices"))
-    return validation.errors
+    return validation.errors.all
   }
 
   func validateUpdate(_ claim: Value, from old: Value) -> [FieldError] {
@@ -105,7 +105,7 @@ struct ResourceClaimStrategy: ResourceStrategy {
     } else if !allocation.isNull {
       validation.validate(allocation: allocation, of: claim["spec"]["devices"], place)
     }
-    return validation.errors
+    return validation.errors.all
   }
 }
 

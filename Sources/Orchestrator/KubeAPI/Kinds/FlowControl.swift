@@ -67,7 +67,7 @@ public enum FlowControl {
 
   static func problems(ofStatus object: Value) -> [FieldError] {
     var seen: Set<String> = []
-    return object["status"]["conditions"].elements.enumerated().compactMap { index, condition in
+    return object["status"]["conditions"].elements.enumerated().mapErrors { index, condition in
       let path = FieldPath("status").child("conditions").index(index).child("type")
       let type = condition["type"].string ?? ""
       if type.isEmpty { return .required(path, "must not be empty") }

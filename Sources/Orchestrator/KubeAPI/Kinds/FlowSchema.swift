@@ -10,7 +10,8 @@ struct FlowSchemaStrategy: ResourceStrategy {
     let (name, spec, path) = (
       object["metadata"]["name"].string ?? "", object["spec"], FieldPath("spec")
     )
-    var errors = problems(
+    var errors = FieldErrors()
+    errors += problems(
       ofPrecedence: spec["matchingPrecedence"].integer ?? 0, name, path.child("matchingPrecedence"))
     if let method = spec["distinguisherMethod"]["type"].string,
       !["ByNamespace", "ByUser"].contains(method)
@@ -34,7 +35,7 @@ struct FlowSchemaStrategy: ResourceStrategy {
     if let wanted = FlowControl.fixedSpec(of: name, in: FlowControl.schemas), wanted != spec {
       errors.append(.invalid(path, spec, "spec of '\(name)' must equal the fixed value"))
     }
-    return errors
+    return errors.all
   }
 
   private func problems(ofPrecedence number: Int64, _ name: String, _ path: FieldPath)
@@ -58,7 +59,7 @@ struct FlowSchemaStrategy: ResourceStrategy {
   // MARK: Rules
 
   private func problems(ofRule rule: Value, _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     if rule["subjects"].isEmpty {
       errors.append(.required(path.child("subjects"), "subjects must contain at least one value"))
     }
@@ -77,7 +78,7 @@ struct FlowSchemaStrategy: ResourceStrategy {
       errors += problems(ofVerbs: part["verbs"], path.child("verbs"))
       errors += problems(ofPaths: part["nonResourceURLs"], path.child("nonResourceURLs"))
     }
-    return errors
+    return errors.all
   }
 
   /// The kinds of subjects, each with the field that holds one.
@@ -90,7 +91,7 @@ struct FlowSchemaStrategy: ResourceStrategy {
     guard let own = Self.subjects.first(where: { $0.0 == kind })?.1 else {
       return [.notSupported(path.child("kind"), .string(kind), Self.subjects.map(\.0))]
     }
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     if subject[own].isNull {
       errors.append(.required(path.child(own), "\(own) is required when subject kind is '\(kind)'"))
     } else {
@@ -105,11 +106,11 @@ struct FlowSchemaStrategy: ResourceStrategy {
       errors.append(
         .forbidden(path.child(field), "\(field) is forbidden when subject kind is not '\(name)'"))
     }
-    return errors
+    return errors.all
   }
 
   private func problems(ofResources rule: Value, _ path: FieldPath) -> [FieldError] {
-    var errors = problems(ofVerbs: rule["verbs"], path.child("verbs"))
+    var errors = FieldErrors(problems(ofVerbs: rule["verbs"], path.child("verbs")))
     for (field, noun) in [("apiGroups", "api group"), ("resources", "resource")] {
       errors += problems(
         ofList: rule[field], path.child(field),
@@ -133,7 +134,7 @@ struct FlowSchemaStrategy: ResourceStrategy {
         }
       }
     }
-    return errors
+    return errors.all
   }
 
   private static let verbs = [
@@ -163,7 +164,7 @@ struct FlowSchemaStrategy: ResourceStrategy {
       ofList: list, path, missing: "nonResourceURLs must contain at least one value",
       others: "non-resource URLs")
     if !errors.isEmpty || list == ["*"] { return errors }
-    return list.strings.enumerated().compactMap { index, text in
+    return list.strings.enumerated().mapErrors { index, text in
       Self.problem(ofPath: text).map { .invalid(path.index(index), .string(text), $0) }
     }
   }

@@ -25,7 +25,7 @@ struct IngressStrategy: ResourceStrategy {
   }
 
   private static func problems(in spec: Value, _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     if spec["rules"].isEmpty, spec["defaultBackend"].isNull {
       errors.append(.invalid(path, .null, "either `defaultBackend` or `rules` must be specified"))
     }
@@ -53,7 +53,7 @@ struct IngressStrategy: ResourceStrategy {
       }
       errors += problems(ofName: tls["secretName"], path.child("secretName"))
     }
-    return errors + problems(ofName: spec["ingressClassName"], path.child("ingressClassName"))
+    return errors.all + problems(ofName: spec["ingressClassName"], path.child("ingressClassName"))
   }
 
   /// Of another object's name, where there is one.
@@ -97,7 +97,7 @@ struct IngressStrategy: ResourceStrategy {
       for key in ["kind", "name"] {
         validation.required(resource[key], path.child(key), rule: Names.pathSegmentProblems)
       }
-      return validation.errors
+      return validation.errors.all
     case (false, true): break
     }
     let (name, port, place) = (service["name"], service["port"], path.child("service"))
@@ -117,7 +117,7 @@ struct IngressStrategy: ResourceStrategy {
         .invalid(place.child("port").child("name"), port["name"], $0)
       }
     }
-    return validation.errors
+    return validation.errors.all
   }
 }
 

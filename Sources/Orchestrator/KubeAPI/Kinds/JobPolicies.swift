@@ -96,7 +96,7 @@ enum JobPolicies {
 
   private static func failurePolicyProblems(_ spec: Value, _ path: FieldPath) -> [FieldError] {
     let rules = spec["podFailurePolicy"]["rules"].elements
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     if rules.count > Limits.rules { errors.append(.tooMany(path, count: rules.count, limit: Limits.rules)) }
     let pod = spec["template"]["spec"]
     let containers = (pod["containers"].elements + pod["initContainers"].elements).compactMap { $0["name"].string }
@@ -120,11 +120,11 @@ enum JobPolicies {
               : "specifying both OnExitCodes and OnPodConditions is not supported"))
       }
     }
-    return errors
+    return errors.all
   }
 
   private static func conditionProblems(_ patterns: [Value], _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     if patterns.count > Limits.conditions {
       errors.append(.tooMany(path, count: patterns.count, limit: Limits.conditions))
     }
@@ -135,13 +135,13 @@ enum JobPolicies {
       }
       errors += choiceProblems(pattern["status"], ["False", "True", "Unknown"], path.child("status"))
     }
-    return errors
+    return errors.all
   }
 
   private static func exitCodeProblems(
     _ requirement: Value, _ containers: [String], _ path: FieldPath
   ) -> [FieldError] {
-    var errors = choiceProblems(requirement["operator"], ["In", "NotIn"], path.child("operator"))
+    var errors = FieldErrors(choiceProblems(requirement["operator"], ["In", "NotIn"], path.child("operator")))
     if let name = requirement["containerName"].string, !containers.contains(name) {
       errors.append(
         .invalid(
@@ -163,7 +163,7 @@ enum JobPolicies {
       if !seen.insert(code).inserted { errors.append(.duplicate(path.index(number), .integer(code))) }
     }
     if codes != codes.sorted() { errors.append(.invalid(path, requirement["values"], "must be ordered")) }
-    return errors
+    return errors.all
   }
 
   /// - Parameter choices: in order, as the message names them.
@@ -187,12 +187,12 @@ enum JobPolicies {
     if rules.isEmpty {
       return [.required(path, "at least one rules must be specified when the successPolicy is specified")]
     }
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     if rules.count > Limits.rules { errors.append(.tooMany(path, count: rules.count, limit: Limits.rules)) }
     for (number, rule) in rules.enumerated() {
       errors += successProblems(rule, completions, path.index(number))
     }
-    return errors
+    return errors.all
   }
 
   private static func successProblems(_ rule: Value, _ completions: Int64, _ path: FieldPath) -> [FieldError] {

@@ -27,7 +27,7 @@ struct LimitRangeStrategy: ResourceStrategy {
   }
 
   func validate(_ range: Value) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     var types: Set<String> = []
     for (index, item) in range["spec"]["limits"].elements.enumerated() {
       let path = FieldPath("spec").child("limits").index(index)
@@ -37,7 +37,7 @@ struct LimitRangeStrategy: ResourceStrategy {
       errors += Self.problems(names: item, path)
       errors += Self.problems(amounts: item, path)
     }
-    return errors
+    return errors.all
   }
 
   private static func problems(type: String, _ path: FieldPath) -> [FieldError] {
@@ -56,7 +56,7 @@ struct LimitRangeStrategy: ResourceStrategy {
       ]
     }
     guard item["type"] == "Container" || item["type"] == "Pod" else { return [] }
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     for map in maps {
       if item["type"] == "Pod", map.hasPrefix("default"), !item[map].isEmpty {
         errors.append(.forbidden(path.child(map), "may not be specified when `type` is 'Pod'"))
@@ -67,12 +67,12 @@ struct LimitRangeStrategy: ResourceStrategy {
         }
       }
     }
-    return errors
+    return errors.all
   }
 
   private static func problems(amounts item: Value, _ path: FieldPath) -> [FieldError] {
     let amounts = item.members.reduce(into: [:]) { $0[$1.key] = ResourceAmounts($1.value) }
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     for (less, greater, field, nouns) in orders {
       for (resource, amount) in amounts[less]?.amounts ?? [] {
         guard let bound = amounts[greater]?.find(resource), amount > bound else { continue }
@@ -92,6 +92,6 @@ struct LimitRangeStrategy: ResourceStrategy {
         .invalid(
           path, Value(ratio), "ratio \(ratio) is greater than max/min = \(most.ratio(to: least).fixedPoint)"))
     }
-    return errors
+    return errors.all
   }
 }

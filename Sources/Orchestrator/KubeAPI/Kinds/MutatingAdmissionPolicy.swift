@@ -23,14 +23,14 @@ struct MutatingPolicyStrategy: ResourceStrategy {
 
   func validate(_ policy: Value) -> [FieldError] {
     let (spec, path, compiled) = (policy["spec"], FieldPath("spec"), MutatingPolicy(policy))
-    var errors = PolicyValidation.problems(ofSpec: spec, variables: compiled.variables)
+    var errors = FieldErrors(PolicyValidation.problems(ofSpec: spec, variables: compiled.variables))
     errors += MatchResources.mutationProblems(spec["matchConstraints"], path.child("matchConstraints"))
     let mutations = path.child("mutations")
     if compiled.mutations.isEmpty { errors.append(.required(mutations, "mutations must contain at least one item")) }
     for (index, mutation) in compiled.mutations.enumerated() {
       errors += problems(of: spec["mutations"][index], mutation.expression, mutations.index(index))
     }
-    return errors
+    return errors.all
       + problems(ofChoice: spec["reinvocationPolicy"], ["IfNeeded", "Never"], path.child("reinvocationPolicy"))
   }
 
@@ -44,7 +44,8 @@ struct MutatingPolicyStrategy: ResourceStrategy {
     guard let own = fields.first(where: { $0.key == type })?.value else {
       return problems(ofChoice: mutation["patchType"], fields.map(\.key), path.child("patchType"))
     }
-    var errors: [FieldError] =
+    var errors = FieldErrors()
+    errors +=
       mutation[own].isNull
       ? [.required(path.child(own), "must be specified when patchType is \(type)")]
       : expression.problems(path.child(own).child("expression"), "")
@@ -52,7 +53,7 @@ struct MutatingPolicyStrategy: ResourceStrategy {
       errors.append(
         .invalid(path.child(other), .string("{\(other)}"), "must not be specified when patchType is \(type)"))
     }
-    return errors
+    return errors.all
   }
 }
 
@@ -72,7 +73,7 @@ extension MatchResources {
   fileprivate static func mutationProblems(_ resources: Value, _ path: FieldPath) -> [FieldError] {
     let supported = ["*", "CONNECT", "CREATE", "UPDATE"]
     let operations: [String] = resources["resourceRules"].elements.flatMap { $0["operations"].strings }
-    return operations.filter { !supported.contains($0) }.map {
+    return operations.filter { !supported.contains($0) }.mapErrors {
       .notSupported(path.child("resourceRules", "operations"), .string($0), supported)
     }
   }

@@ -24,7 +24,7 @@ struct EndpointsStrategy: ResourceStrategy {
         validation.validate(endpointPort: port, path)
       }
     }
-    return validation.errors
+    return validation.errors.all
   }
 }
 
@@ -111,7 +111,7 @@ struct EndpointSliceStrategy: ResourceStrategy {
       }
     }
     validatePorts(slice["ports"].elements, &validation)
-    return validation.errors
+    return validation.errors.all
   }
 
   private func validatePorts(_ ports: [Value], _ validation: inout PodValidation) {

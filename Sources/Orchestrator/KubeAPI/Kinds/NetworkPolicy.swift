@@ -29,7 +29,7 @@ struct NetworkPolicyStrategy: ResourceStrategy {
       }
       validation.port(end, place)
     }
-    return validation.errors
+    return validation.errors.all
   }
 
   private static func problems(ofPeer peer: Value, _ path: FieldPath) -> [FieldError] {
@@ -50,7 +50,7 @@ struct NetworkPolicyStrategy: ResourceStrategy {
     let text = block["cidr"].string ?? ""
     if text.isEmpty { return [.required(path.child("cidr"))] }
     guard let whole = AddressBlock(text) else { return [.invalid(path.child("cidr"), block["cidr"], malformed)] }
-    return block["except"].elements.enumerated().compactMap { index, hole in
+    return block["except"].elements.enumerated().mapErrors { index, hole in
       let place = path.child("except").index(index)
       guard let part = hole.string.flatMap({ AddressBlock($0) }) else { return .invalid(place, hole, malformed) }
       let isSmaller = part.prefixLength > whole.prefixLength && whole.contains(part)
@@ -66,7 +66,7 @@ struct NetworkPolicyStrategy: ResourceStrategy {
 
   func validate(_ policy: Value) -> [FieldError] {
     let path = FieldPath("spec")
-    var errors = SelectorValidation.validate(policy["spec"]["podSelector"], path.child("podSelector"))
+    var errors = FieldErrors(SelectorValidation.validate(policy["spec"]["podSelector"], path.child("podSelector")))
     for (index, type) in policy["spec"]["policyTypes"].elements.enumerated()
     where type != "Ingress" && type != "Egress" {
       errors.append(
@@ -83,6 +83,6 @@ struct NetworkPolicyStrategy: ResourceStrategy {
         }
       }
     }
-    return errors
+    return errors.all
   }
 }

@@ -36,14 +36,16 @@ struct PodStrategy: ResourceStrategy {
   /// Source: Kubernetes, "Assigning Pods to Nodes", matchLabelKeys.
   private static func resolveLabelKeys(_ pod: inout Value) {
     let labels = pod["metadata"]["labels"]
+    // `Value.checkGrowth` refuses a pod that has used this up.
+    var budget = Value.Limits.requestBytes
     func resolve(_ term: inout Value) {
       guard !term["labelSelector"].isNull else { return }
       for (field, relation) in [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")] {
-        for key in term[field].strings {
+        for key in term[field].strings where budget >= 0 {
           guard let value = labels[key].string else { continue }
-          term["labelSelector"]["matchExpressions"].append([
-            "key": Value(key), "operator": Value(relation), "values": [Value(value)],
-          ])
+          let expression: Value = ["key": Value(key), "operator": Value(relation), "values": [Value(value)]]
+          budget -= expression.jsonLength(upTo: budget)
+          term["labelSelector"]["matchExpressions"].append(expression)
         }
       }
     }
@@ -105,12 +107,12 @@ struct PodStrategy: ResourceStrategy {
     }
     validation.validate(spec: pod["spec"], FieldPath("spec"), isPod: true)
     validation.validateSystemAnnotations(pod)
-    return validation.errors
+    return validation.errors.all
   }
 
   func validateUpdate(_ pod: Value, from old: Value) -> [FieldError] {
     let path = FieldPath("spec")
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     if pod["spec"]["containers"].elements.count != old["spec"]["containers"].elements.count {
       return [
         .forbidden(path.child("containers"), "pod updates may not add or remove containers")
@@ -127,7 +129,7 @@ struct PodStrategy: ResourceStrategy {
       for (index, container) in pod["spec"][list].elements.enumerated() {
         var validation = PodValidation(isPod: true)
         validation.validate(image: container["image"], path.child(list).index(index).child("image"))
-        errors += validation.errors
+        errors += validation.errors.all
       }
     }
     errors += deadlineProblems(pod, old, path.child("activeDeadlineSeconds"))
@@ -156,7 +158,7 @@ struct PodStrategy: ResourceStrategy {
             + "additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to "
             + "be set to 1 if it was previously negative)"))
     }
-    return errors
+    return errors.all
   }
 
   private func deadlineProblems(_ pod: Value, _ old: Value, _ path: FieldPath) -> [FieldError] {
@@ -191,7 +193,7 @@ struct PodStrategy: ResourceStrategy {
     }
     var validation = PodValidation()
     validation.validate(tolerations: pod["spec"]["tolerations"], path)
-    return validation.errors
+    return validation.errors.all
   }
 
   func validateStatusUpdate(_ pod: Value, from old: Value) -> [FieldError] {

@@ -5,7 +5,7 @@ enum PolicyValidation {
   static func problems(ofSpec spec: Value, variables: [(name: String, expression: AdmissionExpression)]) -> [FieldError]
   {
     let path = FieldPath("spec")
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     let policies = ["Fail", "Ignore"]
     if let word = spec["failurePolicy"].string, !policies.contains(word) {
       errors.append(.notSupported(path.child("failurePolicy"), .string(word), policies))
@@ -35,7 +35,7 @@ enum PolicyValidation {
       }
       errors += expression.problems(path.child("expression"), "expression is not specified")
     }
-    return errors
+    return errors.all
   }
 
   private static func problems(ofKind kind: Value, _ path: FieldPath) -> [FieldError] {
@@ -106,7 +106,7 @@ enum PolicyValidation {
 enum MatchResources {
   static func problems(_ resources: Value, _ path: FieldPath) -> [FieldError] {
     if resources.isNull { return [] }
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     let policies = ["Equivalent", "Exact"]
     if let word = resources["matchPolicy"].string, !policies.contains(word) {
       errors.append(.notSupported(path.child("matchPolicy"), .string(word), policies))
@@ -126,7 +126,7 @@ enum MatchResources {
         errors += WebhookConfigurationStrategy.problems(ofRule: rule, path)
       }
     }
-    return errors
+    return errors.all
   }
 }
 

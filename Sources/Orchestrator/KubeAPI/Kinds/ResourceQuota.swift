@@ -13,7 +13,7 @@ struct ResourceQuotaStrategy: ResourceStrategy {
       + Self.problems(scopes: spec["scopes"].strings, in: spec["scopes"], spec["hard"], Self.path.child("scopes"))
       + Self.problems(
         scopes: requirements.elements.map { $0["scopeName"].string ?? "" }, in: requirements, spec["hard"], place)
-      + requirements.elements.flatMap { Self.problems(requirement: $0, place) }
+      + requirements.elements.flatMapErrors { Self.problems(requirement: $0, place) }
   }
 
   func validateUpdate(_ quota: Value, from old: Value) -> [FieldError] {
@@ -29,7 +29,7 @@ struct ResourceQuotaStrategy: ResourceStrategy {
   // MARK: Amounts
 
   private static func problems(amounts: Value, _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     for member in amounts.members {
       let path = path.key(member.key)
       errors += QuotaResources.problems(of: member.key).map { .invalid(path, .string(member.key), $0) }
@@ -39,7 +39,7 @@ struct ResourceQuotaStrategy: ResourceStrategy {
         errors.append(.invalid(path, member.value, "must be an integer"))
       }
     }
-    return errors
+    return errors.all
   }
 
   // MARK: Scopes
@@ -55,7 +55,7 @@ struct ResourceQuotaStrategy: ResourceStrategy {
   private static func problems(
     scopes names: [String], in shown: Value, _ hard: Value, _ path: FieldPath
   ) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     for name in names {
       if !scopes.contains(name) {
         errors.append(.invalid(path, shown, "unsupported scope"))
@@ -66,7 +66,7 @@ struct ResourceQuotaStrategy: ResourceStrategy {
     for conflict in conflicts where conflict.isSubset(of: names) {
       errors.append(.invalid(path, shown, "conflicting scopes"))
     }
-    return errors
+    return errors.all
   }
 
   private static func problems(requirement: Value, _ path: FieldPath) -> [FieldError] {

@@ -6,7 +6,7 @@ struct ResourceSliceStrategy: ResourceStrategy {
   func validate(_ slice: Value) -> [FieldError] {
     var validation = PodValidation()
     let (spec, path) = (slice["spec"], FieldPath("spec"))
-    validation.errors = StorageDriver.problems(ofName: spec["driver"], path.child("driver"))
+    validation.errors += StorageDriver.problems(ofName: spec["driver"], path.child("driver"))
     let (pool, place) = (spec["pool"], path.child("pool"))
     validation.validate(poolName: pool["name"], place.child("name"))
     let count = pool["resourceSliceCount"].integer ?? 0
@@ -24,7 +24,7 @@ struct ResourceSliceStrategy: ResourceStrategy {
     {
       validation.validate(device: device, path)
     }
-    return validation.errors
+    return validation.errors.all
   }
 
   func validateUpdate(_ slice: Value, from old: Value) -> [FieldError] {

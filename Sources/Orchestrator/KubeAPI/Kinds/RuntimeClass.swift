@@ -5,7 +5,7 @@ struct RuntimeClassStrategy: ResourceStrategy {
   func validate(_ object: Value) -> [FieldError] {
     let handler = object["handler"].string ?? ""
     var validation = PodValidation()
-    validation.errors = Names.labelProblems(handler).map {
+    validation.errors += Names.labelProblems(handler).map {
       .invalid(FieldPath("handler"), .string(handler), $0)
     }
     validation.validateResources(["limits": object["overhead"]["podFixed"]], FieldPath("overhead"))
@@ -13,7 +13,7 @@ struct RuntimeClassStrategy: ResourceStrategy {
     validation.errors += MetadataValidation.validateLabels(
       scheduling["nodeSelector"], path.child("nodeSelector"))
     validation.validate(tolerations: scheduling["tolerations"], path.child("tolerations"))
-    return validation.errors
+    return validation.errors.all
   }
 
   func validateUpdate(_ object: Value, from old: Value) -> [FieldError] {

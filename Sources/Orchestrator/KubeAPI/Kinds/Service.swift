@@ -178,7 +178,7 @@ struct ServiceStrategy: ResourceStrategy {
     for (address, path) in validation.items(spec["externalIPs"], path.child("externalIPs")) {
       validation.check(address, path, rule: TextRule.targetAddress)
     }
-    return validation.errors
+    return validation.errors.all
   }
 
   private func validateAffinity(

@@ -5,7 +5,7 @@ enum AccessModes {
 
   static func problems(_ modes: Value, _ path: FieldPath) -> [FieldError] {
     if modes.isEmpty { return [.required(path, "at least 1 access mode is required")] }
-    let errors: [FieldError] = modes.elements.filter { !all.contains($0.string ?? "") }.map {
+    let errors: [FieldError] = modes.elements.filter { !all.contains($0.string ?? "") }.mapErrors {
       .notSupported(path, $0, all)
     }
     let isMixed = modes.strings.contains("ReadWriteOncePod") && Set(modes.strings).count > 1
@@ -51,7 +51,7 @@ struct PersistentVolumeClaimStrategy: ResourceStrategy {
   func validate(_ claim: Value) -> [FieldError] {
     var validation = PodValidation()
     validation.validate(volumeClaim: claim["spec"], FieldPath("spec"))
-    return validation.errors
+    return validation.errors.all
   }
 
   /// Once made, a claim only gets its volume's name and, if it had none, a class; with its volume it may change its
@@ -151,7 +151,7 @@ struct PersistentVolumeStrategy: ResourceStrategy {
           .required(path.child("csi"), "has to be specified when using volumeAttributesClassName"))
       }
     }
-    return validation.errors
+    return validation.errors.all
   }
 
   func validateUpdate(_ volume: Value, from old: Value) -> [FieldError] {
@@ -206,7 +206,7 @@ struct StorageClassStrategy: ResourceStrategy {
     validation.supported(
       object["volumeBindingMode"], ["Immediate", "WaitForFirstConsumer"],
       FieldPath("volumeBindingMode"))
-    return validation.errors
+    return validation.errors.all
   }
 
   func validateUpdate(_ object: Value, from old: Value) -> [FieldError] {

@@ -24,7 +24,7 @@ struct VolumeAttributesClassStrategy: ResourceStrategy {
     if object["parameters"].isEmpty {
       validation.errors.append(.required(FieldPath("parameters"), "must contain at least one key/value pair"))
     }
-    return validation.errors
+    return validation.errors.all
   }
 
   func validateUpdate(_ object: Value, from old: Value) -> [FieldError] {
@@ -68,7 +68,7 @@ struct CSIDriverStrategy: ResourceStrategy {
 
   func validate(_ driver: Value) -> [FieldError] {
     let (spec, path) = (driver["spec"], FieldPath("spec"))
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     if let policy = spec["fsGroupPolicy"].string, !Self.groupPolicies.contains(policy) {
       errors.append(.notSupported(path.child("fsGroupPolicy"), .string(policy), Self.groupPolicies))
     }
@@ -76,11 +76,11 @@ struct CSIDriverStrategy: ResourceStrategy {
     where !Self.lifecycles.contains(mode.string ?? "") {
       errors.append(.notSupported(path.child("volumeLifecycleModes"), mode, Self.lifecycles, keepsOrder: true))
     }
-    return errors + problems(ofTokens: spec["tokenRequests"], path.child("tokenRequests"))
+    return errors.all + problems(ofTokens: spec["tokenRequests"], path.child("tokenRequests"))
   }
 
   private func problems(ofTokens requests: Value, _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     var audiences: Set<String> = []
     for (index, request) in requests.elements.enumerated() {
       let (path, audience) = (path.index(index), request["audience"].string ?? "")
@@ -97,7 +97,7 @@ struct CSIDriverStrategy: ResourceStrategy {
           "may not specify a duration "
             + (isShort ? "less than 10 minutes" : "larger than 2^32 seconds")))
     }
-    return errors
+    return errors.all
   }
 
   func validateUpdate(_ driver: Value, from old: Value) -> [FieldError] {
@@ -121,7 +121,7 @@ struct CSINodeStrategy: ResourceStrategy {
   private static let identifierLength = 256
 
   func validate(_ node: Value) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     var names: Set<String> = []
     for (index, driver) in node["spec"]["drivers"].elements.enumerated() {
       let path = FieldPath("spec").child("drivers").index(index)
@@ -137,18 +137,18 @@ struct CSINodeStrategy: ResourceStrategy {
       var validation = PodValidation()
       validation.notNegative(
         driver["allocatable"]["count"], path.child("allocatable").child("count"))
-      errors += validation.errors
+      errors += validation.errors.all
       if !names.insert(driver["name"].string ?? "").inserted {
         errors.append(.duplicate(path.child("name"), driver["name"]))
       }
       errors += problems(ofTopology: driver["topologyKeys"].strings, path)
     }
-    return errors
+    return errors.all
   }
 
   private func problems(ofTopology keys: [String], _ path: FieldPath) -> [FieldError] {
     var seen: Set<String> = []
-    return keys.flatMap { key -> [FieldError] in
+    return keys.flatMapErrors { key -> [FieldError] in
       if key.isEmpty { return [.required(path)] }
       let repetition: [FieldError] =
         seen.insert(key).inserted ? [] : [.duplicate(path, .string(key))]
@@ -163,7 +163,7 @@ struct CSINodeStrategy: ResourceStrategy {
       before.contains { $0["name"] == driver["name"] && $0 != driver }
     }
     return validate(node)
-      + changed.map { .invalid(FieldPath("spec").child("drivers"), $0, "field is immutable") }
+      + changed.mapErrors { .invalid(FieldPath("spec").child("drivers"), $0, "field is immutable") }
   }
 }
 

@@ -36,10 +36,10 @@ struct ValidatingAdmissionPolicyStrategy: ResourceStrategy {
   // MARK: Expressions
 
   private func problems(ofExpressions compiled: AdmissionPolicy, _ spec: Value, _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     let (validations, annotations) = (path.child("validations"), path.child("auditAnnotations"))
     if compiled.validations.isEmpty, compiled.annotations.isEmpty {
-      return errors
+      return errors.all
         + [validations, annotations].map {
           .required($0, "validations or auditAnnotations must contain at least one item")
         }
@@ -64,7 +64,7 @@ struct ValidatingAdmissionPolicyStrategy: ResourceStrategy {
         limit: Limits.annotationBytes)
       if !keys.insert(key).inserted { errors.append(.duplicate(place, .string(key))) }
     }
-    return errors
+    return errors.all
   }
 
   private static let reasons = ["Forbidden", "Invalid", "RequestEntityTooLarge"]

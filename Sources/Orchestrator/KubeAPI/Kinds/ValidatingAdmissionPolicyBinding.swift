@@ -10,7 +10,7 @@ struct ValidatingAdmissionPolicyBindingStrategy: ResourceStrategy {
 
   private func problems(ofActions list: Value, _ path: FieldPath) -> [FieldError] {
     let actions = ["Audit", "Deny", "Warn"]
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     var seen: Set<String> = []
     for (index, action) in list.strings.enumerated() {
       if !actions.contains(action) {
@@ -28,6 +28,6 @@ struct ValidatingAdmissionPolicyBindingStrategy: ResourceStrategy {
             + "response and headers serves no purpose)"))
     }
     if seen.isEmpty { errors.append(.required(path, "at least one validation action is required")) }
-    return errors
+    return errors.all
   }
 }

@@ -8,7 +8,7 @@ struct WebhookConfigurationStrategy: ResourceStrategy {
   }
 
   func validate(_ configuration: Value) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     var names: Set<String> = []
     for (index, webhook) in configuration["webhooks"].elements.enumerated() {
       let path = FieldPath("webhooks").index(index)
@@ -18,7 +18,7 @@ struct WebhookConfigurationStrategy: ResourceStrategy {
       errors += Self.problems(of: webhook, path)
       errors += Self.problems(ofVersions: webhook["admissionReviewVersions"], path.child("admissionReviewVersions"))
     }
-    return errors
+    return errors.all
   }
 
   private static func problems(ofName name: String, _ path: FieldPath) -> [FieldError] {
@@ -39,7 +39,7 @@ struct WebhookConfigurationStrategy: ResourceStrategy {
   private static let harmless = ["None", "NoneOnDryRun"]
 
   private static func problems(of webhook: Value, _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     for (index, rule) in webhook["rules"].elements.enumerated() {
       errors += problems(ofRule: rule, path.child("rules").index(index))
     }
@@ -60,13 +60,13 @@ struct WebhookConfigurationStrategy: ResourceStrategy {
       errors += SelectorValidation.validate(webhook[selector], path.child(selector))
     }
     errors += MatchConditions.problems(webhook["matchConditions"], path.child("matchConditions"))
-    return errors + problems(ofClient: webhook["clientConfig"], path.child("clientConfig"))
+    return errors.all + problems(ofClient: webhook["clientConfig"], path.child("clientConfig"))
   }
 
   /// Of the versions in which a webhook understands what it is asked, this server must speak one.
   private static func problems(ofVersions versions: Value, _ path: FieldPath) -> [FieldError] {
     if versions.isEmpty { return [.required(path, "must specify one of v1, v1beta1")] }
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     var seen: Set<String> = []
     for (index, version) in versions.strings.enumerated() {
       let problems = seen.insert(version).inserted ? Names.serviceNameProblems(version) : ["duplicate version"]
@@ -75,7 +75,7 @@ struct WebhookConfigurationStrategy: ResourceStrategy {
     if seen.isDisjoint(with: ["v1", "v1beta1"]) {
       errors.append(.invalid(path, versions, "must include at least one of v1, v1beta1"))
     }
-    return errors
+    return errors.all
   }
 
   // MARK: Rules
@@ -83,7 +83,7 @@ struct WebhookConfigurationStrategy: ResourceStrategy {
   private static let operations = ["*", "CONNECT", "CREATE", "DELETE", "UPDATE"]
 
   static func problems(ofRule rule: Value, _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     for (field, noun) in [
       ("operations", "operations"), ("apiGroups", "API groups"), ("apiVersions", "API versions"),
     ] {
@@ -105,14 +105,14 @@ struct WebhookConfigurationStrategy: ResourceStrategy {
     if !scopes.contains(rule["scope"].string ?? "*") {
       errors.append(.notSupported(path.child("scope"), rule["scope"], scopes))
     }
-    return errors
+    return errors.all
   }
 
   /// Names as `pods`, `pods/status`, `pods/*`, `*/scale`, `*` and `*/*`: none may say again what another one says.
   private static func problems(ofResources list: Value, _ path: FieldPath) -> [FieldError] {
     let names = list.strings
     if names.isEmpty { return [.required(path)] }
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     for (index, name) in names.enumerated() {
       if name.isEmpty { errors.append(.required(path.index(index))) }
       let parts = name.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
@@ -129,7 +129,7 @@ struct WebhookConfigurationStrategy: ResourceStrategy {
       errors.append(
         .invalid(path, list, "if '*' is present, must not specify other resources without subresources"))
     }
-    return errors
+    return errors.all
   }
 
   // MARK: Where a webhook is
@@ -180,7 +180,7 @@ struct WebhookConfigurationStrategy: ResourceStrategy {
     var steps = text.dropFirst().split(separator: "/", omittingEmptySubsequences: false)
     // One slash may stand at the end.
     if steps.count > 1, steps.last == "" { steps.removeLast() }
-    return steps.enumerated().flatMap { index, step in
+    return steps.enumerated().flatMapErrors { index, step in
       let problems =
         step.isEmpty
         ? ["segment[\(index)] may not be empty"]

@@ -94,7 +94,7 @@ struct DeploymentStrategy: ResourceStrategy {
           path.child("progressDeadlineSeconds"), .integer(deadline),
           "must be greater than minReadySeconds"))
     }
-    return validation.errors
+    return validation.errors.all
   }
 
   private func validateStrategy(_ strategy: Value, _ path: FieldPath) -> [FieldError] {
@@ -150,7 +150,7 @@ struct ReplicaSetStrategy: ResourceStrategy {
   let hasStatus = true
 
   func validate(_ object: Value) -> [FieldError] {
-    Workload.validate(object, kind: "deployment").errors
+    Workload.validate(object, kind: "deployment").errors.all
   }
 
   func validateUpdate(_ object: Value, from old: Value) -> [FieldError] {
@@ -188,7 +188,7 @@ struct ReplicationControllerStrategy: ResourceStrategy {
     }
     let labels = spec["template"]["metadata"]["labels"]
     if spec["selector"].isEmpty { validation.errors.append(.required(path.child("selector"))) }
-    if spec["template"].isNull { return validation.errors + [.required(path.child("template"))] }
+    if spec["template"].isNull { return validation.errors.all + [.required(path.child("template"))] }
     if !spec["selector"].isEmpty, !LabelSelector(labels: spec["selector"]).matches(labels) {
       validation.errors.append(
         .invalid(
@@ -201,7 +201,7 @@ struct ReplicationControllerStrategy: ResourceStrategy {
       validation.errors.append(
         .notSupported(path.child("template", "spec", "restartPolicy"), policy, ["Always"]))
     }
-    return validation.errors
+    return validation.errors.all
   }
 
   func validateStatusUpdate(_ object: Value, from old: Value) -> [FieldError] {
@@ -234,7 +234,7 @@ struct DaemonSetStrategy: ResourceStrategy {
   }
 
   func validate(_ object: Value) -> [FieldError] {
-    Workload.validate(object, kind: "daemonset").errors
+    Workload.validate(object, kind: "daemonset").errors.all
       + strategyProblems(object["spec"]["updateStrategy"], FieldPath("spec").child("updateStrategy"))
   }
 
@@ -250,7 +250,7 @@ struct DaemonSetStrategy: ResourceStrategy {
     let rolling = strategy["rollingUpdate"]
     if rolling.isNull { return [.required(path)] }
     let keys = ["maxUnavailable", "maxSurge"]
-    var errors = keys.flatMap { Workload.amountProblems(rolling[$0], path.child($0)) }
+    var errors = FieldErrors(keys.flatMap { Workload.amountProblems(rolling[$0], path.child($0)) })
     for key in keys where Workload.isAboveAll(rolling[key]) {
       errors.append(.invalid(path.child(key), rolling[key], "must not be greater than 100%"))
     }
@@ -262,7 +262,7 @@ struct DaemonSetStrategy: ResourceStrategy {
       errors.append(.required(path.child("maxUnavailable"), "cannot be 0 when maxSurge is 0"))
     default: break
     }
-    return errors
+    return errors.all
   }
 
   func validateUpdate(_ object: Value, from old: Value) -> [FieldError] {
@@ -322,7 +322,7 @@ struct StatefulSetStrategy: ResourceStrategy {
       validation.validate(volumeClaim: claim["spec"], path.child("spec"))
     }
     validation.notNegative(spec["ordinals"]["start"], path.child("ordinals", "start"))
-    return validation.errors
+    return validation.errors.all
   }
 
   private func strategyProblems(_ strategy: Value, _ path: FieldPath) -> [FieldError] {
@@ -337,14 +337,14 @@ struct StatefulSetStrategy: ResourceStrategy {
       var validation = PodValidation()
       validation.notNegative(rolling["partition"], rollingPath.child("partition"))
       let unavailable = rolling["maxUnavailable"]
-      if unavailable.isNull { return validation.errors }
+      if unavailable.isNull { return validation.errors.all }
       let path = rollingPath.child("maxUnavailable")
       validation.errors += Workload.amountProblems(unavailable, path)
       if Workload.isZero(unavailable) { validation.errors.append(.invalid(path, unavailable, "cannot be 0")) }
       if Workload.isAboveAll(unavailable) {
         validation.errors.append(.invalid(path, unavailable, "must not be greater than 100%"))
       }
-      return validation.errors
+      return validation.errors.all
     default: return [.invalid(path, strategy, "must be 'RollingUpdate' or 'OnDelete'")]
     }
   }
@@ -368,7 +368,7 @@ struct ControllerRevisionStrategy: ResourceStrategy {
   func validate(_ object: Value) -> [FieldError] {
     var validation = PodValidation()
     validation.notNegative(object["revision"], FieldPath("revision"))
-    return validation.errors
+    return validation.errors.all
   }
 
   func validateUpdate(_ object: Value, from old: Value) -> [FieldError] {
@@ -391,7 +391,7 @@ enum StatusCounts {
       validation.errors.append(
         .invalid(path.child(part), status[part], "cannot be greater than status.\(whole)"))
     }
-    return validation.errors
+    return validation.errors.all
   }
 }
 
@@ -407,6 +407,6 @@ struct PodTemplateStrategy: ResourceStrategy {
   func validate(_ object: Value) -> [FieldError] {
     var validation = PodValidation()
     validation.validate(template: object["template"], FieldPath("template"))
-    return validation.errors
+    return validation.errors.all
   }
 }

@@ -140,10 +140,16 @@ public struct MergeShape: Sendable {
     }
   }
 
+  /// A key field with a longer default counts as having none.
+  private static let keyDefaultBytes: Int = 256
+
   /// What a key field of a list element counts as where it is left out; null for nothing.
   public func defaultKey(_ name: String) -> Value {
     switch source {
-    case .custom(let schema, _, _): return schema.property(name)?.preset ?? .null
+    case .custom(let schema, _, _):
+      // The default is copied into the name of each element, before anything bounds the object's growth.
+      let preset = schema.property(name)?.preset ?? .null
+      return preset.isLonger(than: Self.keyDefaultBytes) ? .null : preset
     case .builtIn(.object(let id), _):
       if let constant = SchemaDefaults.kubernetes.constant(name, of: id) { return constant }
       guard let field = SchemaCatalog.kubernetes[id].field(name), field.isRequired || field.omitsZero

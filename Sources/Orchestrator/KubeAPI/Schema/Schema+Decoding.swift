@@ -240,7 +240,7 @@ private struct SchemaDecoder {
       case .index(let index): text += "[\(index)]"
       }
     }
-    unknownFields.append(text)
+    unknownFields.append(text.abbreviatedPath)
   }
 
   private func kind(of value: Value, showsNumber: Bool = false) -> String {

@@ -51,8 +51,13 @@ public struct SchemaDefaults: Sendable {
   }
 
   /// Fills in what is missing in `object`, a value of type `schema`.
-  public func apply(to object: inout Value, schema: Schema) {
-    fill(&object, .object(schema.id))
+  ///
+  /// - Returns: false where it stopped because it had added more than `Value.Limits.requestBytes`.
+  @discardableResult
+  public func apply(to object: inout Value, schema: Schema) -> Bool {
+    var budget = Value.Limits.requestBytes
+    fill(&object, .object(schema.id), &budget)
+    return budget >= 0
   }
 
   /// The constant that fills a field of a type, if there is one.
@@ -61,32 +66,35 @@ public struct SchemaDefaults: Sendable {
       ? rules[type.index]?.constants.first { $0.field == field }?.value : nil
   }
 
-  private func fill(_ value: inout Value, _ type: FieldType) {
+  private func fill(_ value: inout Value, _ type: FieldType, _ budget: inout Int) {
     switch type {
     case .object(let id):
-      guard isConcerned[id.index], case .object = value else { return }
+      guard budget >= 0, isConcerned[id.index], case .object = value else { return }
       if let rule = rules[id.index] {
+        let given = value.members.count
         for (field, constant) in rule.constants where isUnset(value[field], rule) {
           value[field] = constant
         }
         rule.dependent?(&value)
+        // Values are short constants: the keys stand for the growth.
+        for member in value.members.dropFirst(given) { budget -= member.key.utf8.count + 4 }
       }
       guard case .object(var object) = value else { return }
       value = .null
       let schema = catalog[id]
       object.mutateValues { key, member in
-        if let field = schema.field(key) { fill(&member, field.type) }
+        if let field = schema.field(key) { fill(&member, field.type, &budget) }
       }
       value = .object(object)
     case .array(let element):
       guard isConcerned(element), case .array(var elements) = value else { return }
       value = .null
-      for index in elements.indices { fill(&elements[index], element) }
+      for index in elements.indices { fill(&elements[index], element, &budget) }
       value = .array(elements)
     case .map(let element):
       guard isConcerned(element), case .object(var object) = value else { return }
       value = .null
-      object.mutateValues { _, member in fill(&member, element) }
+      object.mutateValues { _, member in fill(&member, element, &budget) }
       value = .object(object)
     default: return
     }

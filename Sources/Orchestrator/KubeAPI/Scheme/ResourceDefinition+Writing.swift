@@ -52,9 +52,11 @@ extension ResourceDefinition {
   }
 
   /// Fills in documented defaults. Applying them twice changes nothing.
+  ///
+  /// It stops once it has added `Value.Limits.requestBytes`. `Value.checkGrowth` refuses such an object.
   public func applyDefaults(_ object: inout Value) {
     if schema.catalog === SchemaCatalog.kubernetes {
-      SchemaDefaults.kubernetes.apply(to: &object, schema: schema)
+      guard SchemaDefaults.kubernetes.apply(to: &object, schema: schema) else { return }
     }
     strategy.applyDefaults(&object)
   }
@@ -191,8 +193,7 @@ extension ResourceDefinition {
       // An earlier release may have stored the object in another form, and by fewer rules. What the stored object
       // already has wrong doesn't stop an update: else nobody could scale it or remove its finalizers.
       let old = subresource == nil ? current(old) : old
-      let known = Set(strategy.validate(old).map(\.description))
-      errors = problems(from: old).filter { !known.contains($0.description) }
+      errors = problems(from: old).tolerating(strategy.validate(old))
     }
     try report(metadata + errors, object)
   }

@@ -60,7 +60,7 @@ extension StatusError {
       code: 422, reason: .invalid, message: message,
       details: Details(
         name: name, group: kind.group, kind: kind.kind,
-        causes: errors.map {
+        causes: errors.listed.map {
           Cause(reason: $0.type.reason, message: $0.body, field: $0.field)
         }))
   }

@@ -10,7 +10,7 @@ enum EphemeralContainers {
   static func problems(_ spec: Value, from old: Value) -> [FieldError] {
     let path = FieldPath("spec").child("ephemeralContainers")
     let containers = spec["ephemeralContainers"].elements
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     for before in old["ephemeralContainers"].elements {
       let name = before["name"].string ?? ""
       let now = containers.first { $0["name"].string == name }
@@ -22,7 +22,7 @@ enum EphemeralContainers {
               + "\(now == nil ? "removed" : "changed")\n"))
       }
     }
-    if !errors.isEmpty { return errors }
+    if !errors.isEmpty { return errors.all }
     let others = (spec["initContainers"].elements + spec["containers"].elements)
       .compactMap { $0["name"].string }
     var taken = Set(others)
@@ -35,7 +35,7 @@ enum EphemeralContainers {
       if known.contains(name) { continue }
       var validation = PodValidation(hasOwnUsers: spec["hostUsers"] == false, isPod: true)
       validation.validateContainer(container, volumes, isHost: false, path)
-      errors += validation.errors
+      errors += validation.errors.all
       for key in forbidden where !container[key].isEmpty {
         errors.append(.forbidden(path.child(key), "cannot be set for an Ephemeral Container"))
       }
@@ -44,6 +44,6 @@ enum EphemeralContainers {
         errors.append(.notFound(path.child("targetContainerName"), .string(target)))
       }
     }
-    return errors
+    return errors.all
   }
 }

@@ -44,6 +44,21 @@ public struct FieldError: Sendable, Equatable, CustomStringConvertible {
   /// The offending value as shown; nil where the type shows none.
   let shown: String?
   let detail: String
+  /// Whether an update may keep this error where the stored object has one with the same text.
+  private(set) var isTolerable: Bool = true
+
+  init(type: ErrorType, field: String, shown: String?, detail: String) {
+    self.type = type
+    self.field = field
+    self.shown = shown
+    self.detail = detail.abbreviated(to: FieldErrors.Limits.detailBytes)
+  }
+
+  var neverTolerated: FieldError {
+    var error = self
+    error.isTolerable = false
+    return error
+  }
 
   /// The text without the path.
   public var body: String {
@@ -56,7 +71,7 @@ public struct FieldError: Sendable, Equatable, CustomStringConvertible {
   public var description: String { "\(field): \(body)" }
 
   public static func aggregate(_ errors: [FieldError]) -> String {
-    aggregate(errors.map(\.description))
+    aggregate(errors.listed.map(\.description))
   }
 
   /// Several errors in one message, each text once: bare if there is one, else `[a, b]`.
@@ -79,12 +94,12 @@ public struct FieldPath: Sendable, CustomStringConvertible {
 
     var text: String {
       switch self {
-      case .text(let text): return text
+      case .text(let text): return text.abbreviatedPath
       case .child(let parent, let name):
-        let path = parent.text
-        return path.isEmpty ? name : "\(path).\(name)"
-      case .index(let parent, let index): return "\(parent.text)[\(index)]"
-      case .key(let parent, let key): return "\(parent.text)[\(key)]"
+        let (path, name) = (parent.text, name.abbreviatedPath)
+        return path.isEmpty ? name : "\(path).\(name)".abbreviatedPath
+      case .index(let parent, let index): return "\(parent.text)[\(index)]".abbreviatedPath
+      case .key(let parent, let key): return "\(parent.text)[\(key.abbreviatedPath)]".abbreviatedPath
       }
     }
   }
@@ -156,9 +171,11 @@ extension FieldError {
       detail: "must have at most \(limit) items")
   }
 
-  /// Strings in quotes, the rest as JSON.
+  /// Strings in quotes, the rest as JSON; of a long one the beginning, or only its brackets.
   private static func show(_ value: Value) -> String {
-    if case .string(let text) = value { return quoted(text) }
+    let limit = FieldErrors.Limits.valueBytes
+    if case .string(let text) = value { return quoted(text.abbreviated(to: limit)) }
+    if value.isLonger(than: limit) { return value.array == nil ? "{...}" : "[...]" }
     return value.jsonString
   }
 }

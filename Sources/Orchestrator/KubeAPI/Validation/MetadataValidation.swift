@@ -40,7 +40,7 @@ enum MetadataValidation {
   }
 
   static func validateLabels(_ labels: Value, _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     for label in labels.members {
       errors += Names.qualifiedNameProblems(label.key).map {
         .invalid(path, .string(label.key), $0)
@@ -49,11 +49,11 @@ enum MetadataValidation {
         .invalid(path, label.value, $0)
       }
     }
-    return errors
+    return errors.all
   }
 
   static func validateAnnotations(_ annotations: Value, _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     var size = 0
     for annotation in annotations.members {
       errors += Names.qualifiedNameProblems(annotation.key.lowercased()).map {
@@ -64,11 +64,11 @@ enum MetadataValidation {
     if size > Names.annotationsSize {
       errors.append(.tooLong(path, limit: Names.annotationsSize))
     }
-    return errors
+    return errors.all
   }
 
   private static func validateOwners(_ owners: Value, _ path: FieldPath) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     var controller: Value?
     // Kubernetes has no index in these paths.
     for owner in owners.elements {
@@ -95,7 +95,7 @@ enum MetadataValidation {
         controller = owner
       }
     }
-    return errors
+    return errors.all
   }
 
   private static let extendingGroups = ["apiextensions.k8s.io", "apiregistration.k8s.io"]
@@ -104,7 +104,7 @@ enum MetadataValidation {
   private static func validateFinalizers(
     _ finalizers: Value, _ path: FieldPath, isStrict: Bool
   ) -> [FieldError] {
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     for (index, finalizer) in finalizers.elements.enumerated() {
       let name = finalizer.string ?? ""
       let problems = Names.qualifiedNameProblems(name)
@@ -122,7 +122,7 @@ enum MetadataValidation {
           path, finalizers,
           "finalizer orphan and foregroundDeletion cannot be both set"))
     }
-    return errors
+    return errors.all
   }
 
   static func validateUpdate(_ object: Value, from old: Value) -> [FieldError] {

@@ -37,7 +37,7 @@ public enum PodResize {
     if let obstacle = obstacle(old) { return [.forbidden(.root, obstacle)] }
     var validation = PodValidation()
     validation.validate(spec: spec, path, isPod: true)
-    var errors = validation.errors
+    var errors = FieldErrors(validation.errors.all)
     let qosClass = old["status"]["qosClass"].string ?? PodView(old).qosClass.rawValue
     if PodView(pod).qosClass.rawValue != qosClass {
       errors.append(.invalid(path, .string(qosClass), "Pod QOS Class may not change as a result of resizing"))
@@ -65,7 +65,7 @@ public enum PodResize {
         errors.append(.forbidden(path, "only cpu and memory resources for sidecar containers are mutable"))
       }
     }
-    return errors
+    return errors.all
   }
 
   /// Why a pod can't be resized at all; nil if it can.

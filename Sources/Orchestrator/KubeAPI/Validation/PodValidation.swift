@@ -3,7 +3,7 @@
 /// Source of rules and texts: the Kubernetes API reference and the error messages that its users
 /// know.
 struct PodValidation {
-  var errors: [FieldError] = []
+  var errors: FieldErrors = FieldErrors()
   /// What the pod's containers get to stop, in seconds; nothing that is done then may take longer.
   var graceSeconds: Int64 = 30
 

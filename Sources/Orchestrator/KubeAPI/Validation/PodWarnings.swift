@@ -75,7 +75,7 @@ public struct PodWarnings {
   mutating func add(_ path: FieldPath, _ text: String) { add("\(path): \(text)") }
 
   mutating func add(_ text: String) {
-    if texts.count < Limits.texts { texts.append(text) }
+    if texts.count < Limits.texts { texts.append(text.abbreviated(to: FieldErrors.Limits.detailBytes)) }
   }
 
   private mutating func checkAnnotations(_ annotations: Value, _ path: FieldPath) {

@@ -8,7 +8,7 @@ enum SchedulingGates {
   static func check(_ spec: inout Value, from old: Value, _ path: FieldPath) -> [FieldError] {
     let before = old["schedulingGates"]
     let known = Set(before.elements.compactMap { $0["name"].string })
-    var errors: [FieldError] = []
+    var errors = FieldErrors()
     for (index, gate) in spec["schedulingGates"].elements.enumerated() {
       let name = gate["name"].string ?? ""
       if known.contains(name) { continue }
@@ -18,7 +18,7 @@ enum SchedulingGates {
           "only deletion is allowed, but found new scheduling gate '\(name)'"))
     }
     spec["schedulingGates"] = before
-    if before.isEmpty { return errors }
+    if before.isEmpty { return errors.all }
     let selector = old["nodeSelector"]
     if selector.members.contains(where: { spec["nodeSelector"][$0.key] != $0.value }) {
       errors.append(
@@ -34,7 +34,7 @@ enum SchedulingGates {
       path.child("affinity", "nodeAffinity", required, "nodeSelectorTerms"))
     spec["affinity"]["nodeAffinity"] = affinity
     if spec["affinity"].isEmpty, old["affinity"].isEmpty { spec["affinity"] = old["affinity"] }
-    return errors
+    return errors.all
   }
 
   /// A node must meet one of the terms, so another term would widen the choice; more requirements in each narrow it.
@@ -49,7 +49,7 @@ enum SchedulingGates {
           path, terms, "no additions/deletions to non-empty NodeSelectorTerms list are allowed")
       ]
     }
-    return zip(terms.elements, before).enumerated().compactMap { index, pair in
+    return zip(terms.elements, before).enumerated().mapErrors { index, pair in
       let (term, known) = pair
       let isKept = ["matchExpressions", "matchFields"].allSatisfy {
         term[$0].elements.starts(with: known[$0].elements)

@@ -1,7 +1,8 @@
 /// What holds for label selectors in specifications.
 enum SelectorValidation {
   static func validate(_ selector: Value, _ path: FieldPath) -> [FieldError] {
-    var errors = MetadataValidation.validateLabels(
+    var errors = FieldErrors()
+    errors += MetadataValidation.validateLabels(
       selector["matchLabels"], path.child("matchLabels"))
     for (index, expression) in selector["matchExpressions"].elements.enumerated() {
       let path = path.child("matchExpressions").index(index)
@@ -35,7 +36,7 @@ enum SelectorValidation {
         }
       }
     }
-    return errors
+    return errors.all
   }
 
   /// A workload's selector and template, which must fit together.

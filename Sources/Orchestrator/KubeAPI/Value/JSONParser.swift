@@ -457,10 +457,11 @@ struct JSONParser {
     var text = ""
     for step in path {
       switch step {
-      case .key(let key): text += text.isEmpty ? key : ".\(key)"
+      case .key(let key): text += (text.isEmpty ? "" : ".") + key.abbreviatedPath
       case .index(let index): text += "[\(index)]"
       }
     }
+    text = text.abbreviatedPath
     if !duplicates.contains(text) { duplicates.append(text) }
   }
 }

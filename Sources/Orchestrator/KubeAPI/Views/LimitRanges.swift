@@ -11,17 +11,21 @@ public struct LimitRanges: Sendable {
   // MARK: Defaults
 
   /// Gives a pod's containers the requests and limits that they don't name, and notes in the pod which.
+  ///
+  /// It stops once it has added `Value.Limits.requestBytes`. `Value.checkGrowth` refuses such a pod.
   public func complete(_ pod: inout Value) {
     let defaults = [("requests", "request", defaults("defaultRequest")), ("limits", "limit", defaults("default"))]
     var notes: [String] = []
+    var budget = Value.Limits.requestBytes
     for (list, title) in [("containers", "container"), ("initContainers", "init container")] {
-      for index in pod["spec"][list].elements.indices {
+      for index in pod["spec"][list].elements.indices where budget >= 0 {
         let name = pod["spec"][list][index]["name"].string ?? ""
         for (map, noun, amounts) in defaults {
           let given = amounts.filter {
             pod["spec"][list][index]["resources"][map].setDefault($0.key, to: $0.value)
           }
           guard !given.isEmpty else { continue }
+          budget -= given.reduce(0) { $0 + $1.key.utf8.count + 4 }
           notes.append("\(given.map(\.key).sorted().joined(separator: ", ")) \(noun) for \(title) \(name)")
         }
       }
@@ -47,7 +51,7 @@ public struct LimitRanges: Sendable {
     refusal { item in
       switch item["type"] {
       case "Container":
-        (pod.containers + pod.initContainers).flatMap { container in
+        Self.bounded(pod.containers + pod.initContainers) { container in
           let resources = container["resources"]
           return Self.problems(
             item, requests: ResourceAmounts(resources["requests"]), limits: ResourceAmounts(resources["limits"]))
@@ -67,8 +71,17 @@ public struct LimitRanges: Sendable {
   }
 
   private func refusal(_ problems: (Value) -> [String]) -> String? {
-    let problems = items.flatMap(problems)
+    let problems = Self.bounded(items, problems)
     return problems.isEmpty ? nil : FieldError.aggregate(problems)
+  }
+
+  /// As `flatMap`, with as many problems as an answer lists: each container can break each bound.
+  private static func bounded<Element>(_ elements: [Element], _ problems: (Element) -> [String]) -> [String] {
+    var found: [String] = []
+    for element in elements where found.count < FieldErrors.Limits.listed {
+      found += problems(element).prefix(FieldErrors.Limits.listed - found.count)
+    }
+    return found
   }
 
   private static func problems(_ item: Value, requests: ResourceAmounts, limits: ResourceAmounts?) -> [String] {

@@ -2,6 +2,9 @@ import KubeAPI
 
 /// Fields that an apply would change and another manager owns.
 struct ApplyConflict {
+  /// How many fields an answer names.
+  fileprivate static let listed: Int = 1_000
+
   /// That manager's entry in `managedFields`.
   let entry: Value
   let fields: FieldSet
@@ -25,15 +28,17 @@ extension StatusError {
     var lines: [String] = []
     var causes: [Cause] = []
     let sorted = conflicts.sorted { $0.rank.lexicographicallyPrecedes($1.rank) }
-    for conflict in sorted where !conflict.fields.isEmpty {
-      let (owner, paths) = (conflict.owner, conflict.fields.paths)
+    for conflict in sorted where !conflict.fields.isEmpty && causes.count < ApplyConflict.listed {
+      let owner = conflict.owner.abbreviatedPath
+      let paths = conflict.fields.paths(atMost: ApplyConflict.listed - causes.count)
       lines += ["conflicts with \(owner):"] + paths.map { "- \($0)" }
       causes += paths.map { Cause(reason: "FieldManagerConflict", message: "conflict with \(owner)", field: $0) }
     }
     guard let first = causes.first else { return nil }
+    let count = conflicts.reduce(0) { $0 + $1.fields.count }
     let text =
-      causes.count == 1
-      ? "1 conflict: \(first.message): \(first.field)" : "\(causes.count) conflicts: \(lines.joined(separator: "\n"))"
+      count == 1
+      ? "1 conflict: \(first.message): \(first.field)" : "\(count) conflicts: \(lines.joined(separator: "\n"))"
     self.init(code: 409, reason: .conflict, message: "Apply failed with \(text)", details: Details(causes: causes))
   }
 }

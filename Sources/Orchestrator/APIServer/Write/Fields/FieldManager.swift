@@ -32,7 +32,7 @@ struct FieldManager: Sendable {
     // An object without managers gets none until somebody applies.
     if entries.isEmpty, !old.isNull { return .null }
     if entries.isEmpty, isOfPods {
-      let fields = Self.createdPods.result(for: new) {
+      let fields = Self.createdPods.result(for: new, bytes: new.jsonLength(upTo:)) {
         FieldChanges(from: old, to: new, shape, without: unowned).changed.value
       }
       return ManagedFields.arranged([entry(of: manager, "Update", published: fields)])

@@ -63,10 +63,19 @@ struct FieldSet: Sendable, Equatable {
   // MARK: Text
 
   /// The members as messages write them, `.spec.containers[name="web"].image`: on each level its own, then deeper ones.
-  var paths: [String] {
-    children.filter(\.set.isMember).map { Self.text(of: $0.key) }
-      + children.flatMap { key, child in child.paths.map { Self.text(of: key) + $0 } }
+  var paths: [String] { paths(atMost: .max) }
+
+  func paths(atMost limit: Int) -> [String] {
+    var paths = children.filter(\.set.isMember).prefix(limit).map { Self.text(of: $0.key).abbreviatedPath }
+    for (key, child) in children where paths.count < limit {
+      let step = Self.text(of: key).abbreviatedPath
+      paths += child.paths(atMost: limit - paths.count).map { (step + $0).abbreviatedPath }
+    }
+    return paths
   }
+
+  /// How many paths there are.
+  var count: Int { children.reduce(0) { $0 + ($1.set.isMember ? 1 : 0) + $1.set.count } }
 
   /// A path element as messages write it.
   static func text(of step: String) -> String {

@@ -82,7 +82,7 @@ enum StructuredMerge {
     private(set) var atomic: [String] = []
 
     private mutating func note(_ path: String, _ problem: String) {
-      if problems.count < Value.Limits.strictErrors { problems.append("\(path): \(problem)") }
+      if problems.count < Value.Limits.strictErrors { problems.append("\(path.abbreviatedPath): \(problem)") }
     }
 
     private mutating func noteAtomic(_ path: String) {
@@ -92,7 +92,7 @@ enum StructuredMerge {
     mutating func visit(_ value: Value, _ shape: MergeShape, _ path: @autoclosure () -> String) {
       switch (shape.form, value) {
       case (.map, .object(let object)), (.any, .object(let object)):
-        let path = path()
+        let path = path().abbreviatedPath
         if !shape.isGranular { noteAtomic(path) }
         // Anything may be in a built-in kind's raw JSON.
         if shape.form == .any, !shape.isGranular { return }
@@ -102,7 +102,7 @@ enum StructuredMerge {
           }
           visit(member.value, place, "\(path).\(member.key)")
         }
-      case (.list, .array(let items)), (.any, .array(let items)): visit(items, shape, path())
+      case (.list, .array(let items)), (.any, .array(let items)): visit(items, shape, path().abbreviatedPath)
       case (_, .null), (.any, _), (.string, .string), (.bool, .bool), (.number, .integer), (.number, .double): return
       case (.map, _): note(path(), "expected map, got &{\(value.goText)}")
       case (.list, _): note(path(), "expected list, got &{\(value.goText)}")

@@ -54,7 +54,8 @@ public struct MatchConditions: Sendable {
     _ conditions: Value, _ path: FieldPath, hasParameters: Bool = false
   ) -> [FieldError] {
     let count = conditions.elements.count
-    var errors: [FieldError] =
+    var errors = FieldErrors()
+    errors +=
       count > Limits.count ? [.tooMany(path, count: count, limit: Limits.count)] : []
     var names: Set<String> = []
     let compiled = MatchConditions(conditions, hasParameters: hasParameters).conditions
@@ -72,6 +73,6 @@ public struct MatchConditions: Sendable {
       errors += Names.qualifiedNameProblems(text).map { .invalid(name, .string(text), $0) }
       if !names.insert(text).inserted { errors.append(.duplicate(name, .string(text))) }
     }
-    return errors
+    return errors.all
   }
 }

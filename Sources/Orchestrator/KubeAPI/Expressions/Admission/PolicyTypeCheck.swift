@@ -7,6 +7,7 @@ import CEL
 enum PolicyTypeCheck {
   private enum Limits {
     static let kinds = 10
+    static let warnings = 100
   }
 
   /// `status.typeChecking` of a policy.
@@ -24,7 +25,7 @@ enum PolicyTypeCheck {
       return (kind: kind.kind, environment: environment.full)
     }
     var warnings: [Value] = []
-    for (index, validation) in spec["validations"].elements.enumerated() {
+    for (index, validation) in spec["validations"].elements.enumerated() where warnings.count < Limits.warnings {
       for field in ["expression", "messageExpression"] {
         guard let text = validation[field].string, !text.isEmpty else { continue }
         let problems = environments.compactMap { kind, environment -> String? in
@@ -36,7 +37,7 @@ enum PolicyTypeCheck {
         if problems.isEmpty { continue }
         warnings.append([
           "fieldRef": Value("spec.validations[\(index)].\(field)"),
-          "warning": Value(problems.joined(separator: "\n")),
+          "warning": Value(problems.joined(separator: "\n").abbreviated(to: FieldErrors.Limits.detailBytes)),
         ])
       }
     }
