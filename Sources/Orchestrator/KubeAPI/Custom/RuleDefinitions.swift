@@ -7,11 +7,19 @@ struct RuleDefinitions {
     "FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired",
   ]
 
-  private(set) var errors: FieldErrors = FieldErrors()
+  private var errors: FieldErrors = FieldErrors()
+  /// The definition that is being replaced; null for a new one.
+  private let stored: Value
+  /// Estimated only where a schema exceeds a budget.
+  private lazy var storedCosts: [RuleCosts] = CustomResourceDefinitionView(stored).parts("schema").map {
+    RuleCosts(StructuralSchema($0.version["schema"]["openAPIV3Schema"]))
+  }
+
+  private init(stored: Value) { self.stored = stored }
 
   /// What is wrong with the schemas and rules of all versions of a custom kind.
-  static func problems(_ view: CustomResourceDefinitionView) -> [FieldError] {
-    var definitions = RuleDefinitions()
+  static func problems(_ view: CustomResourceDefinitionView, from stored: Value = .null) -> [FieldError] {
+    var definitions = RuleDefinitions(stored: stored)
     for (version, path) in view.parts("schema", commonly: "validation") {
       definitions.check(version["schema"]["openAPIV3Schema"], path.child("openAPIV3Schema"))
     }
@@ -23,7 +31,13 @@ struct RuleDefinitions {
     let problems = SchemaDefinitions.problems(schema, path)
     errors += problems
     // Rules rely on what the schema says.
-    if problems.isEmpty { check(StructuralSchema(schema), isObject: true, path) }
+    guard problems.isEmpty else { return }
+    let structure = StructuralSchema(schema)
+    check(structure, isObject: true, path)
+    let costs = RuleCosts(structure)
+    if costs.isWithinBudget { return }
+    let excesses = costs.problems(path, stored: storedCosts)
+    errors += excesses
   }
 
   /// - Parameter list: the outermost list around the schema whose elements can't be told apart, so that nobody knows

@@ -18,10 +18,7 @@ struct ValidationRule: Sendable {
   ///   - schema: of `self`.
   init(_ source: Value, _ type: DataType, _ schema: StructuralSchema) {
     self.source = source
-    let isOptional = source["optionalOldSelf"] == true
-    let environment = Environment(
-      functions: .kubernetes,
-      variables: [("self", type), ("oldSelf", isOptional ? .optional(type) : type)])
+    let environment = Self.environment(of: source, type)
     (program, problem) = Self.compile(
       source["rule"], in: environment, .bool, failure: "compilation failed",
       mismatch: "cel expression must evaluate to a bool")
@@ -30,6 +27,14 @@ struct ValidationRule: Sendable {
       failure: "messageExpression compilation failed",
       mismatch: "messageExpression must evaluate to a string")
     field = source["fieldPath"].string.flatMap { FieldReference($0, in: schema)?.path } ?? ""
+  }
+
+  /// What a rule's expressions are written for.
+  static func environment(of source: Value, _ type: DataType) -> Environment {
+    let isOptional = source["optionalOldSelf"] == true
+    return Environment(
+      functions: .kubernetes,
+      variables: [("self", type), ("oldSelf", isOptional ? .optional(type) : type)])
   }
 
   private static func compile(

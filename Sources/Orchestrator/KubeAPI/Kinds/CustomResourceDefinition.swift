@@ -113,7 +113,7 @@ public struct CustomResourceDefinitionStrategy: ResourceStrategy {
     let hasNewSchemas = definition["spec"]["versions"] != old["spec"]["versions"]
     func problems(_ definition: Value) -> [FieldError] {
       shapeProblems(definition)
-        + (hasNewSchemas ? RuleDefinitions.problems(CustomResourceDefinitionView(definition)) : [])
+        + (hasNewSchemas ? RuleDefinitions.problems(CustomResourceDefinitionView(definition), from: old) : [])
     }
     let found = problems(definition)
     if found.isEmpty { return errors }

@@ -25,18 +25,18 @@ import Testing
     }
   }
 
-  /// Five thousand names, compared with each other.
+  /// A thousand names, compared with each other.
   @Test("may do so much work and no more") func budget() throws {
     var kind = CustomKind()
     try kind.define(spec: [
       "type": "object",
-      "properties": ["names": ["type": "array", "items": ["type": "string"]]],
+      "properties": ["names": ["type": "array", "maxItems": 1_000, "items": ["type": "string", "maxLength": 4]]],
       "x-kubernetes-validations": [
         ["rule": "self.names.all(name, self.names.exists_one(other, other == name))"],
         ["rule": "false"],
       ],
     ])
-    let names = (0..<5_000).map { Value("\($0)") }
+    let names = (0..<1_000).map { Value("\($0)") }
     let error = #expect(throws: StatusError.self) {
       try kind.create(spec: ["names": .array(names)])
     }
