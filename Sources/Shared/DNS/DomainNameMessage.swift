@@ -13,6 +13,8 @@ public enum DomainNameMessage {
   static let headerBytes = 12
   /// Of a name, with the lengths of its labels. Source: RFC 1035, section 2.3.4.
   static let longestName = 255
+  /// Pointers in one name: one for each label of the longest name, and one for its end.
+  static let mostPointers = 128
 
   /// The SRV records among the answers, in the order of the message.
   ///

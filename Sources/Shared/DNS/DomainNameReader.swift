@@ -22,20 +22,21 @@ struct DomainNameReader {
   /// A name with dots between its labels, and none at its end.
   ///
   /// A name may end with a pointer to an earlier one. Only those that point before the name's own beginning
-  /// are followed, so that each jump goes further back and there is an end.
+  /// are followed, so that each jump goes further back and there is an end. A chain of pointers to pointers adds no
+  /// label, so the jumps are counted too.
   mutating func name() throws(DomainNameMessageError) -> String {
     var labels: [String] = []
     var total = 1
     var next = position
     var earliest = position
-    var hasJumped = false
+    var jumps = 0
     while true {
       guard next < bytes.count else { throw failure("a name breaks off") }
       let length = Int(bytes[next])
       switch length & 0xC0 {
       case 0x00:
         if length == 0 {
-          if !hasJumped { position = next + 1 }
+          if jumps == 0 { position = next + 1 }
           return labels.joined(separator: ".")
         }
         total += length + 1
@@ -54,8 +55,9 @@ struct DomainNameReader {
         guard target < earliest, target >= DomainNameMessage.headerBytes else {
           throw failure("a name points forward, or at the header")
         }
-        if !hasJumped { position = next + 2 }
-        hasJumped = true
+        if jumps == 0 { position = next + 2 }
+        jumps += 1
+        guard jumps <= DomainNameMessage.mostPointers else { throw failure("a name has too many pointers") }
         earliest = target
         next = target
       default: throw failure("a label of an unknown kind")
