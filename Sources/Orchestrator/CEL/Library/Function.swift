@@ -39,7 +39,7 @@ public struct Function: Sendable {
     switch cost {
     case .one: try meter.pay(1)
     case .reading(let times): try meter.pay(reading: arguments.first?.size ?? 0, times: times)
-    case .elements: try meter.pay(arguments.first?.content ?? 0)
+    case .elements: try meter.pay(arguments.first?.readingCost() ?? 0)
     case .own: break
     }
     return try body(Arguments(all: arguments), &meter)
@@ -68,13 +68,27 @@ public struct Arguments: Sendable {
 }
 
 extension Datum {
-  /// What reading all that is in it costs.
-  fileprivate var content: Int {
+  /// What reading all that is in it costs. Short strings and empty lists are free in Kubernetes; here a hundred of them
+  /// cost one.
+  ///
+  /// - Throws: where there are too many values: a list that holds another one twice doubles them at no cost.
+  fileprivate func readingCost() throws(EvaluationError) -> Int {
+    var visited = 0
+    let cost = try content(&visited)
+    return max(cost, visited / 100)
+  }
+
+  private func content(_ visited: inout Int) throws(EvaluationError) -> Int {
+    visited += 1
+    if visited > Self.comparisons { throw .overBudget }
     switch self {
-    case .string(let text): text.utf8.count / 10
-    case .bytes(let bytes): bytes.count / 10
-    case .list(let list): (0..<list.count).reduce(0) { $0 + list.element(at: $1).content }
-    default: 1
+    case .string(let text): return text.utf8.count / 10
+    case .bytes(let bytes): return bytes.count / 10
+    case .list(let list):
+      var cost = 0
+      for index in 0..<list.count { cost += try list.element(at: index).content(&visited) }
+      return cost
+    default: return 1
     }
   }
 }

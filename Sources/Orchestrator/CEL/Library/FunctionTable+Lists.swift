@@ -194,10 +194,12 @@ extension FunctionTable {
     Function("optional.unwrap", .list(maybe), gives: all, cost: .elements, unwrap),
     Function("unwrapOpt", of: .list(maybe), gives: all, cost: .elements, unwrap),
     Function("first", of: all, gives: maybe) { arguments, _ in
-      .optional(arguments.list(0).elements.first)
+      let list = arguments.list(0)
+      return .optional(list.count == 0 ? nil : list.element(at: 0))
     },
     Function("last", of: all, gives: maybe) { arguments, _ in
-      .optional(arguments.list(0).elements.last)
+      let list = arguments.list(0)
+      return .optional(list.count == 0 ? nil : list.element(at: list.count - 1))
     },
   ]
 

@@ -103,7 +103,10 @@ struct TextFormat {
 
   private static func plain(_ value: Datum) throws(EvaluationError) -> String {
     switch value {
-    case .list, .map: return try literal(value)
+    case .list, .map:
+      // The caller pays for the finished text. This meter stops a text that nobody could pay for while it grows.
+      var bytes = Meter(limit: 10 * Meter.callLimit)
+      return try literal(value, &bytes)
     case .optional, .host:
       throw EvaluationError(
         "error during formatting: string clause can only be used on strings, bools, bytes, ints, doubles, maps, lists, "
@@ -113,26 +116,31 @@ struct TextFormat {
   }
 
   /// As it would be written in an expression.
-  private static func literal(_ value: Datum) throws(EvaluationError) -> String {
+  private static func literal(_ value: Datum, _ bytes: inout Meter) throws(EvaluationError) -> String {
+    let scalar: String
     switch value {
-    case .string(let text): return Datum.quoted(text)
-    case .bytes: return "b" + Datum.quoted(value.plainText)
-    case .timestamp: return "timestamp(\(Datum.quoted(value.plainText)))"
-    case .duration: return "duration(\(Datum.quoted(value.plainText)))"
-    case .double(let number): return DecimalText.fixed(number, places: 6)
+    case .string(let text): scalar = Datum.quoted(text)
+    case .bytes: scalar = "b" + Datum.quoted(value.plainText)
+    case .timestamp: scalar = "timestamp(\(Datum.quoted(value.plainText)))"
+    case .duration: scalar = "duration(\(Datum.quoted(value.plainText)))"
+    case .double(let number): scalar = DecimalText.fixed(number, places: 6)
     case .list(let list):
+      try bytes.pay(2 * max(1, list.count))
       var texts: [String] = []
-      for index in 0..<list.count { texts.append(try literal(list.element(at: index))) }
+      for index in 0..<list.count { texts.append(try literal(list.element(at: index), &bytes)) }
       return "[\(texts.joined(separator: ", "))]"
     case .map(let map):
+      try bytes.pay(2 * max(1, map.count))
       var texts: [(key: String, value: String)] = []
       for key in map.keys {
-        texts.append((try literal(key), try literal(try map.find(key) ?? .null)))
+        texts.append((try literal(key, &bytes), try literal(try map.find(key) ?? .null, &bytes)))
       }
       return "{"
         + texts.sorted { $0.key < $1.key }.map { "\($0.key):\($0.value)" }.joined(separator: ", ")
         + "}"
-    default: return try plain(value)
+    default: scalar = try plain(value)
     }
+    try bytes.pay(scalar.utf8.count)
+    return scalar
   }
 }

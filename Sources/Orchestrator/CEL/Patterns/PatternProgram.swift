@@ -15,7 +15,11 @@ struct PatternProgram {
   /// time all the same. The bound is RE2's.
   private static let mostRepetitions = 1_000
 
+  /// How many parts may be compiled, each repetition counted: empty groups make no steps either.
+  private static let mostParts: Int = 20 * limit
+
   private var steps: [Step] = []
+  private var compiledParts: Int = 0
 
   static func compile(_ part: PatternPart) throws(PatternError) -> [Step] {
     var program = PatternProgram()
@@ -26,7 +30,10 @@ struct PatternProgram {
 
   /// - Parameter times: how often what is around repeats the part.
   private mutating func add(_ part: PatternPart, times: Int = 1) throws(PatternError) {
-    guard steps.count < Self.limit else { throw PatternError("expression too large", "") }
+    compiledParts += 1
+    guard steps.count < Self.limit, compiledParts <= Self.mostParts else {
+      throw PatternError("expression too large", "")
+    }
     switch part {
     case .character(let own): steps.append(.character(own))
     case .place(let place): steps.append(.place(place))

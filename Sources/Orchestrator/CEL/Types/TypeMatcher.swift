@@ -1,6 +1,8 @@
 /// Finds out what the parameters of types stand for, while an expression is checked.
 struct TypeMatcher {
   private var known: [Int: DataType] = [:]
+  /// What the running `accept` has replaced in `known`. A copy of `known` for each call would take quadratic time.
+  private var replaced: [(number: Int, type: DataType?)] = []
   private var next = 0
 
   /// A type of which nothing is known yet.
@@ -49,9 +51,9 @@ struct TypeMatcher {
   /// Whether values of some types can be used where others are wanted. Remembers what follows from it, if so.
   mutating func accept(_ given: [DataType], as wanted: [DataType]) -> Bool {
     guard given.count == wanted.count else { return false }
-    let before = known
+    replaced.removeAll(keepingCapacity: true)
     for (given, wanted) in zip(given, wanted) where !fit(given, wanted) {
-      known = before
+      for (number, type) in replaced.reversed() { known[number] = type }
       return false
     }
     return true
@@ -84,13 +86,13 @@ struct TypeMatcher {
       guard fit(type, found) else { return false }
       let general = moreGeneral(type, found)
       // What was found out meanwhile may lead back here.
-      known[number] = nil
+      replaced.append((number, known.removeValue(forKey: number)))
       let isCyclic = resolved(general).mentions(number)
       known[number] = isCyclic ? found : general
       return isCyclic ? nil : true
     }
     if resolved(type).mentions(number) { return nil }
-    known[number] = type
+    replaced.append((number, known.updateValue(type, forKey: number)))
     return true
   }
 
