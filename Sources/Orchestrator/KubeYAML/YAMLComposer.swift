@@ -12,6 +12,8 @@ struct YAMLComposer {
   /// About the length of the JSON so far, and how much of it came by aliases.
   private var size = 0
   private var aliased = 0
+  /// Members that merge keys have copied. Nested merges copy the same members at every level.
+  private var copied: Int = 0
 
   init(_ events: YAMLEvents, scalars: YAML.Scalars = .typed) {
     self.events = events
@@ -91,6 +93,11 @@ struct YAMLComposer {
         let sources = try node(try events.next(), path, depth: depth)
         // Of several mappings the first one wins.
         for source in (sources.array ?? [sources]).reversed() {
+          copied += source.members.count
+          // A member has five bytes at least, so merged aliases reach their own limit first.
+          guard copied <= YAML.Limits.aliasedBytes / 5 else {
+            throw YAML.Failure(line: event.line, problem: "document contains excessive merging")
+          }
           guard source.object != nil else {
             throw YAML.Failure(line: event.line, problem: "map merge requires map or sequence of maps as the value")
           }

@@ -64,9 +64,12 @@ public struct StrategicMergePatch {
     if let keys = patch.remove(StrategicMergePatch.retainKeys) {
       try retain(keys, in: &result, patch)
     }
+    // Removed at once: each removal from a large object rebuilds its index.
+    var done: [String] = []
     for member in patch.members where member.key.hasPrefix(StrategicMergePatch.orderPrefix) {
-      try mergeOrdered(member, &result, &patch, as: type)
+      try mergeOrdered(member, &result, patch, &done, as: type)
     }
+    patch.remove(done)
     result.remove(
       patch.members.filter { $0.value.isNull && !$0.key.hasPrefix(StrategicMergePatch.deletePrefix) }.map(\.key))
     for member in patch.members {
@@ -217,11 +220,12 @@ public struct StrategicMergePatch {
     return (base, additions)
   }
 
+  /// - Parameter done: gets the keys of the patch that need no more merging.
   private func mergeOrdered(
-    _ order: Value.Object.Member, _ object: inout Value.Object, _ patch: inout Value.Object,
+    _ order: Value.Object.Member, _ object: inout Value.Object, _ patch: Value.Object, _ done: inout [String],
     as type: FieldType
   ) throws(PatchError) {
-    patch.remove(order.key)
+    done.append(order.key)
     // A list that is removed as a whole has no order.
     let key = String(order.key.dropFirst(StrategicMergePatch.orderPrefix.count))
     if let value = patch.find(key), value.isNull { return }
@@ -240,7 +244,7 @@ public struct StrategicMergePatch {
       merged = StrategicMergePatch.withoutDirectives(.array(additions))?.array ?? []
     case (let original?, let additions?): merged = try mergeList(original, additions, child)
     }
-    patch.remove(key)
+    done.append(key)
     object.set(
       key,
       to: .array(ordered(merged, by: wanted, server: originalList ?? [], key: child.mergeKey)))

@@ -26,7 +26,7 @@ public enum IPAddress {
           groups += 2
         } else {
           guard (1...4).contains(part.utf8.count), UInt16(part, radix: 16) != nil,
-            !part.hasPrefix("+")
+            !part.hasPrefix("+"), !part.hasPrefix("-")
           else { return false }
           groups += 1
         }

@@ -13,6 +13,8 @@ struct JSONParser {
   private var elements = MoveStack<Value>()
   private(set) var sawDuplicate = false
   private(set) var duplicates: [String] = []
+  /// How many more repeats get their path spelled out. The same path may come a million times, and be long.
+  private var repeatsLeft: Int = 10 * Value.Limits.strictErrors
   /// How deep the objects lie whose `metadata.managedFields` are left out; zero for none.
   private let managedDepth: Int
   /// Whether the member of such an object that was begun last is its metadata.
@@ -453,7 +455,8 @@ struct JSONParser {
 
   private mutating func noteDuplicate() {
     sawDuplicate = true
-    guard tracksPath, duplicates.count < Value.Limits.strictErrors else { return }
+    guard tracksPath, duplicates.count < Value.Limits.strictErrors, repeatsLeft > 0 else { return }
+    repeatsLeft -= 1
     var text = ""
     for step in path {
       switch step {

@@ -132,6 +132,8 @@ public struct CronSchedule: Equatable, Sendable {
       case "s": total += value
       default: return nil
       }
+      // Leaves room for the next part, and for adding the interval to a time.
+      guard total < 1 << 56 else { return nil }
       number = nil
     }
     return number == nil && total > 0 ? total : nil
