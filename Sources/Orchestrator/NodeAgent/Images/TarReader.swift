@@ -55,6 +55,8 @@ struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
     static var headerBytes: Int { 1 << 20 }
     /// Longest path, as in Linux.
     static var pathBytes: Int { 4_096 }
+    /// Longest value of a pax attribute that is used, in bytes. A global one is read again for each entry.
+    static var attributeBytes: Int { pathBytes }
     /// Largest file, in bytes.
     static var fileBytes: Int64 { 1 << 40 }
   }
@@ -123,11 +125,13 @@ struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
       guard let value = Int64(text) else { throw Self.malformed("pax \(key)") }
       return value
     }
+    let path = try Self.name(attributes["path"] ?? longPath ?? header.path)
     let kind: TarEntry.Kind
     switch header.kind {
     case 0, UInt8(ascii: "0"), UInt8(ascii: "7"):
-      // Old archives mark directories by a slash at the end alone.
-      kind = header.path.last == UInt8(ascii: "/") ? .directory : .file
+      // Old archives mark directories by a slash at the end alone. The header's own field doesn't decide: it holds
+      // the first 100 bytes of a long path, which may end in a slash.
+      kind = path.last == UInt8(ascii: "/") ? .directory : .file
     case UInt8(ascii: "1"): kind = .hardLink
     case UInt8(ascii: "2"): kind = .symbolicLink
     case UInt8(ascii: "3"): kind = .characterDevice
@@ -138,9 +142,6 @@ struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
       throw ImageError(
         .corrupt,
         "tar: entries of type '\(Character(Unicode.Scalar(header.kind)))' are not supported")
-    }
-    if attributes.keys.contains(where: { $0.hasPrefix("GNU.sparse") }) {
-      throw ImageError(.corrupt, "tar: sparse files are not supported")
     }
     let told = try number("size") ?? header.size
     guard told >= 0, told <= Limits.fileBytes else { throw Self.malformed("size") }
@@ -154,7 +155,7 @@ struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
     }
     return TarEntry(
       kind: kind,
-      path: try Self.name(attributes["path"] ?? longPath ?? header.path),
+      path: path,
       target: try Self.name(attributes["linkpath"] ?? longTarget ?? header.target),
       mode: try checked(header.mode, "mode") & 0o7777,
       user: try checked(number("uid") ?? header.user, "uid"),
@@ -214,6 +215,11 @@ struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
     return bytes
   }
 
+  /// The pax attributes that entries are made of. Others are dropped, or a run of headers could fill the memory.
+  private static var usedAttributes: [String] {
+    ["path", "linkpath", "size", "uid", "gid", "mtime", "SCHILY.xattr.security.capability"]
+  }
+
   /// Pax records: `<length> <key>=<value>\n`, the length counting itself.
   private mutating func readAttributes(_ size: Int64) throws -> [(String, [UInt8])] {
     let bytes = try readSmall(size)
@@ -234,8 +240,12 @@ struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
         let equals = bytes[next + 1..<end].firstIndex(of: UInt8(ascii: "="))
       else { throw Self.malformed("pax record") }
       let key = String(decoding: bytes[next + 1..<equals], as: UTF8.self)
-      records.append((key, Array(bytes[equals + 1..<end - 1])))
+      if key.hasPrefix("GNU.sparse") { throw ImageError(.corrupt, "tar: sparse files are not supported") }
       next = end
+      guard Self.usedAttributes.contains(key) else { continue }
+      let value = bytes[equals + 1..<end - 1]
+      guard value.count <= Limits.attributeBytes else { throw Self.malformed("pax \(key)") }
+      records.append((key, Array(value)))
     }
     return records
   }
