@@ -89,6 +89,11 @@ let cryptoExtras: Target.Dependency = .product(name: "_CryptoExtras", package: "
 let yams: Target.Dependency = .product(name: "Yams", package: "Yams")
 let histogram: Target.Dependency = .product(name: "Histogram", package: "hdrhistogram-swift")
 
+let orchestratorFuzzing: [Target.Dependency] = [
+  "Primitives", "Mutation", "Compression", "DNS", "HTTP2", "HTTPServer", "SPDY", "CEL", "KubeAPI", "KubeYAML",
+  "APIServer", "NodeAgent", "ReverseProxy", nioCore, nioEmbedded, nioHTTP1,
+]
+
 let package = Package(
   name: "martlet",
   platforms: [.macOS(.v15)],
@@ -303,12 +308,13 @@ let package = Package(
     .testTarget(
       name: "VerificationTests", dependencies: ["Verification"], path: "Tests/Testing/VerificationTests",
       swiftSettings: strict),
-    // What is fuzzed; its corpus is replayed by `FuzzTests`.
+    .target(name: "Mutation", dependencies: ["Primitives"], path: "Tests/Testing/Mutation", swiftSettings: strict),
+    // What is fuzzed of the store; its corpus is replayed by `FuzzTests`.
     .target(
       name: "FuzzTargets",
       dependencies: [
         "Primitives", "EtcdWire", "Raft", "MVCC", "Persistence", "Replica", "HTTP2", "SimulatedStorage", "EtcdStorage",
-        "EtcdServer", "EtcdProto", "PeerTransport", nioCore, nioEmbedded, nioWebSocket, protobuf, yams,
+        "EtcdServer", "EtcdProto", "PeerTransport", nioCore, nioEmbedded, nioWebSocket, protobuf, yams, "Mutation",
         "TextFiles",
       ],
       path: "Tests/Testing/FuzzTargets", swiftSettings: strict),
@@ -319,7 +325,11 @@ let package = Package(
       name: "FuzzTests", dependencies: ["Primitives", "FuzzTargets"], path: "Tests/Testing/FuzzTests",
       exclude: ["Corpus"], swiftSettings: strict),
     .executableTarget(
-      name: "martlet-fuzz", dependencies: ["FuzzTargets"], path: "Tests/Testing/Fuzzer", swiftSettings: strict),
+      name: "martlet-fuzz", dependencies: ["FuzzTargets", "Mutation"], path: "Tests/Testing/Fuzzer",
+      swiftSettings: strict),
+    .testTarget(
+      name: "OrchestratorFuzzTests", dependencies: orchestratorFuzzing, path: "Tests/Testing/OrchestratorFuzzTests",
+      exclude: ["Corpus"], swiftSettings: strict),
 
     // MARK: Tests
     .testTarget(
@@ -457,6 +467,15 @@ if isPackaged {
   for target in package.targets where seldom.contains(target.name) {
     target.swiftSettings = (target.swiftSettings ?? []) + [.unsafeFlags(["-Osize"])]
   }
+}
+
+// The orchestrator's fuzz targets import internal decoders with `@testable`, which a plain release build refuses. So their
+// driver exists only when `Scripts/find-bugs/fuzz` asks for it. Its sources are links to the tests' and to the store's.
+if Context.environment["ONLY_TARGETS"] == "martlet-fuzz-orchestrator" {
+  package.targets.append(
+    .executableTarget(
+      name: "martlet-fuzz-orchestrator", dependencies: orchestratorFuzzing, path: "Tests/Testing/OrchestratorFuzzer",
+      swiftSettings: strict + [.define("ORCHESTRATOR")]))
 }
 
 // Some targets alone, with what they need: a dependant's, or for builds that take long `Scripts/find-bugs/sanitize ci`.
