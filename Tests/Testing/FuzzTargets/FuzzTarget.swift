@@ -1,6 +1,7 @@
+import Mutation
 import Primitives
 
-/// What is fuzzed: every decoder that sees bytes of others, and `Store.apply` itself.
+/// What is fuzzed of the store: every decoder that sees bytes of others, and `Store.apply` itself.
 ///
 /// Each target takes any bytes and must come back. Beyond that each holds a property: what was read and
 /// written again reads the same, however the bytes are cut the outcome is one, and all members that apply the
@@ -79,24 +80,5 @@ public enum FuzzTarget: String, CaseIterable, Sendable {
   }
 
   /// A damaged copy of a seed, or noise.
-  public func input(_ random: inout RandomSource) -> [UInt8] {
-    let seeds = seeds
-    var bytes = seeds[Int(random.below(UInt64(seeds.count)))]
-    if random.oneIn(8) {
-      bytes = (0..<random.below(200)).map { _ in UInt8(truncatingIfNeeded: random.next()) }
-    }
-    if random.oneIn(4) { bytes += seeds[Int(random.below(UInt64(seeds.count)))] }
-    for _ in 0..<random.below(6) where !bytes.isEmpty {
-      let place = Int(random.below(UInt64(bytes.count)))
-      switch random.below(6) {
-      case 0: bytes[place] = UInt8(truncatingIfNeeded: random.next())
-      case 1: bytes[place] = [0, 0x7F, 0x80, 0xFF][Int(random.below(4))]
-      case 2: bytes[place] ^= 1 << UInt8(random.below(8))
-      case 3: bytes.remove(at: place)
-      case 4: bytes.insert(UInt8(truncatingIfNeeded: random.next()), at: place)
-      default: bytes.removeLast(Int(random.below(UInt64(bytes.count))))
-      }
-    }
-    return bytes
-  }
+  public func input(_ random: inout RandomSource) -> [UInt8] { Mutator.damaged(seeds, &random) }
 }

@@ -1,11 +1,17 @@
-import FuzzTargets
+import Mutation
 
+#if !ORCHESTRATOR
+  import FuzzTargets
+#endif
 #if canImport(Glibc)
   import Glibc
 #endif
 
 // `martlet-fuzz TARGET ...`. Built with `-sanitize=fuzzer -DLIBFUZZER` it is libFuzzer's driver of one target, with
 // libFuzzer's own arguments; built as usual it runs the target on the files that are named, as to look at a crash.
+// `martlet-fuzz TARGET --mutate SEED SECONDS FILE` runs it on mutated seeds; FILE holds the input that is running.
+//
+// `martlet-fuzz-orchestrator` is the same program with the orchestrator's targets.
 
 func fail(_ message: String) -> Never {
   _ = Array((message + "\n").utf8).withUnsafeBytes { write(2, $0.baseAddress, $0.count) }
@@ -53,6 +59,29 @@ guard CommandLine.arguments.count > 1, let target = FuzzTarget(rawValue: Command
   }
   exit(result)
 #else
+  if CommandLine.arguments.dropFirst(2).first == "--mutate" {
+    let options = Array(CommandLine.arguments.dropFirst(3))
+    guard options.count == 3, let seed = UInt64(options[0]), let seconds = Int(options[1]) else {
+      fail("usage: martlet-fuzz TARGET --mutate SEED SECONDS FILE")
+    }
+    let file = open(options[2], O_WRONLY | O_CREAT, 0o644)
+    var mutator = Mutator(seeds: target.seeds, seed: seed)
+    var count = 0
+    let end = ContinuousClock.now + .seconds(seconds)
+    while ContinuousClock.now < end {
+      let input = mutator.next()
+      guard pwrite(file, input, input.count, 0) == input.count, ftruncate(file, input.count) == 0 else {
+        fail("can't write \(options[2])")
+      }
+      // SIGALRM ends an input that hangs.
+      alarm(60)
+      target.run(input)
+      count += 1
+    }
+    unlink(options[2])
+    print("\(target.rawValue): \(count) inputs, nothing broken")
+    exit(0)
+  }
   for path in CommandLine.arguments.dropFirst(2) {
     guard let file = fopen(path, "r") else { fail("can't read \(path)") }
     var bytes: [UInt8] = []
