@@ -248,7 +248,8 @@ let package = Package(
       name: "ServiceProxy", dependencies: ["KubeAPI", "KubeClient", "Netfilter", nioCore, nioPosix, logging],
       path: "Sources/Orchestrator/ServiceProxy", swiftSettings: strict),
     .target(
-      name: "ReverseProxy", dependencies: ["CLinux", "HTTP2", nioCore, nioPosix, nioHTTP1, nioTLS, nioSSL, logging],
+      name: "ReverseProxy",
+      dependencies: ["CLinux", "Primitives", "HTTP2", nioCore, nioPosix, nioHTTP1, nioTLS, nioSSL, logging],
       path: "Sources/Orchestrator/ReverseProxy", swiftSettings: fastInside + optimized),
     .target(
       name: "IngressRules", dependencies: ["KubeAPI", "TextFiles", nioSSL], path: "Sources/Orchestrator/IngressRules",
@@ -257,6 +258,7 @@ let package = Package(
       name: "Ingress",
       dependencies: [
         "KubeAPI", "KubeClient", "IngressRules", "ReverseProxy", "PKI", certificates, asn1, crypto, nioSSL, logging,
+        "Primitives",
       ],
       path: "Sources/Orchestrator/Ingress", swiftSettings: strict),
 
@@ -411,7 +413,8 @@ let package = Package(
       ],
       path: "Tests/Orchestrator/APIServerTests", exclude: ["Golden", "ControlPlane/Golden"], swiftSettings: strict),
     .testTarget(
-      name: "ControllersTests", dependencies: ["KubeAPI", "KubeClient", "PKI", "Controllers", "TestKit", logging],
+      name: "ControllersTests",
+      dependencies: ["KubeAPI", "KubeClient", "PKI", "Controllers", "IngressRules", "TestKit", logging],
       path: "Tests/Orchestrator/ControllersTests", exclude: ["Golden"], swiftSettings: strict),
     // The pods' shim alone, which the tests of the runtime start.
     .executableTarget(
@@ -422,7 +425,7 @@ let package = Package(
       path: "Tests/Orchestrator/SchedulerTests", exclude: ["Golden"], swiftSettings: strict),
     .testTarget(
       name: "ServiceProxyTests",
-      dependencies: ["KubeAPI", "Netfilter", "ServiceProxy", "TestKit", nioCore, nioPosix, logging],
+      dependencies: ["KubeAPI", "KubeClient", "Netfilter", "ServiceProxy", "TestKit", nioCore, nioPosix, logging],
       path: "Tests/Orchestrator/ServiceProxyTests", exclude: ["Golden"], swiftSettings: strict),
     .testTarget(
       name: "IngressTests",
