@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeClient
 import TestKit
 import Testing
 
@@ -14,18 +15,29 @@ import Testing
 /// | `change` | what changes since the last `change` |
 struct PolicyWorld {
   var pods: [String: Value] = [:]
-  var policies: [String: Value] = [:]
+  var plan: PolicyPlan = PolicyPlan()
   var written = PolicyRules()
   private var clock = 100
 
   var rules: PolicyRules {
+    mutating get {
+      if hasNewPods { plan.update(compiler) }
+      hasNewPods = false
+      return plan.rules()
+    }
+  }
+
+  private var compiler: PolicyCompiler {
     let namespaces: [Value] = ["kube-system", "shop", "tools"].map { (name: String) in
       ["metadata": ["name": Value(name), "labels": ["kubernetes.io/metadata.name": Value(name)]]]
     }
-    return PolicyCompiler.compile(
-      policies: policies.sorted { $0.key < $1.key }.map(\.value), pods: pods.values.compactMap { PolicyPod($0) },
-      namespaces: namespaces, node: "n1", podCIDR: PodCIDR(of: ["spec": ["podCIDR": "10.244.1.0/24"]]))
+    return PolicyCompiler(
+      pods: pods.values.compactMap { PolicyPod($0) }, namespaces: namespaces, node: "n1",
+      podCIDR: PodCIDR(of: ["spec": ["podCIDR": "10.244.1.0/24"]]))
   }
+
+  /// Whether pods have changed since the plan heard of them.
+  private var hasNewPods: Bool = false
 
   mutating func perform(_ command: GoldenCommand) throws -> String {
     let key = command.arguments.first ?? "-/-"
@@ -43,12 +55,13 @@ struct PolicyWorld {
       }
       object["status"] = ["podIP": Value(command.value("ip")), "phase": Value(command.value("phase"))]
       pods[key] = object
+      hasNewPods = true
     case "policy":
       object["spec"] = try Value(json: Array(command.input.utf8))
-      policies[key] = object
+      plan.update(ObjectKey(object), to: object)
     case "remove":
-      pods[key] = nil
-      policies[key] = nil
+      if pods.removeValue(forKey: key) != nil { hasNewPods = true }
+      plan.update(ObjectKey(object), to: nil)
     case "change":
       let new = rules
       defer { written = new }
@@ -76,8 +89,33 @@ struct PolicyWorld {
       let address = "10.244.\(2 + number / 200).\(2 + number % 200)"
       _ = try world.perform(GoldenCommand(text: "pod shop/p\(number) node=n2 ip=\(address) app=web"))
     }
-    let lines = PolicyScript.change(from: before, to: world.rules).split(separator: "\n")
-    #expect(lines.count == 1 && lines[0].hasPrefix("add element") && world.rules.podSets["from-all-0"]?.count == 501)
+    let after = world.rules
+    let lines = PolicyScript.change(from: before, to: after).split(separator: "\n")
+    #expect(lines.count == 1 && lines[0].hasPrefix("add element") && after.podSets["from-all-0"]?.count == 501)
+  }
+
+  @Test(arguments: [100, 5_000])
+  func `a change of one policy takes the same steps among any number`(count: Int) throws {
+    var world = PolicyWorld()
+    func write(_ name: String, app: String, port: Int) throws {
+      let spec =
+        #"{"podSelector": {"matchLabels": {"app": "\#(app)"}}, "policyTypes": ["Ingress"], "#
+        + #""ingress": [{"ports": [{"port": \#(port)}]}]}"#
+      _ = try world.perform(GoldenCommand(text: "policy shop/\(name)\n\(spec)"))
+    }
+    func cost(_ name: String, app: String) throws -> (steps: Int, lines: Int) {
+      let before = world.plan.steps
+      try write(name, app: app, port: 81)
+      let script = try world.perform(GoldenCommand(text: "change"))
+      return (world.plan.steps - before, script.split(separator: "\n").count)
+    }
+    for number in 0..<count { try write("p\(number)", app: "a\(number)", port: 80) }
+    for number in 0..<3 {
+      _ = try world.perform(GoldenCommand(text: "pod shop/a\(number) node=n1 ip=10.244.1.\(number + 2) app=a\(number)"))
+    }
+    _ = try world.perform(GoldenCommand(text: "change"))
+    #expect(try cost("p50", app: "a50") == (1, 0), "it selects no pod of this node")
+    #expect(try cost("p0", app: "a0") == (4, 4), "one is compiled, three are joined, and one chain is written")
   }
 
   @Test func `ranges reach the ends of the address space`() {

@@ -20,9 +20,11 @@ struct NetworkPolicyAdvice {
 
   private(set) var findings: [Finding] = []
 
-  /// - Parameter pods: those of a namespace.
-  init(_ policy: Value, namespaces: [Value], pods: (String) -> [Value]) {
-    let namespaces = namespaces.map { AnyObjectView($0) }
+  /// - Parameters:
+  ///   - all: the namespaces; read only for a rule that looks beyond the policy's own.
+  ///   - pods: those of a namespace.
+  init(_ policy: Value, namespaces all: @autoclosure () -> [Value], pods: (String) -> [Value]) {
+    func namespaces() -> [AnyObjectView] { all().map { AnyObjectView($0) } }
     let home = AnyObjectView(policy).namespace
     let spec = policy["spec"]
     let selector = Self.selector(spec["podSelector"])
@@ -49,7 +51,7 @@ struct NetworkPolicyAdvice {
         let isOpen = rule[list].isEmpty || rule[list].elements.contains { !$0["ipBlock"].isNull }
         for (index, port) in rule["ports"].elements.enumerated() where port["port"].string != nil {
           let receivers =
-            direction == "ingress" ? selected : isOpen ? namespaces.flatMap { candidates($0.name) } : peers
+            direction == "ingress" ? selected : isOpen ? namespaces().flatMap { candidates($0.name) } : peers
           check(port, "\(path).ports[\(index)]", receivers: receivers)
         }
       }
@@ -66,13 +68,13 @@ struct NetworkPolicyAdvice {
 
   /// - Returns: the pods that the peer matches.
   private mutating func check(
-    _ peer: Value, _ path: String, home: String, _ namespaces: [AnyObjectView], _ pods: (String) -> [Value]
+    _ peer: Value, _ path: String, home: String, _ namespaces: () -> [AnyObjectView], _ pods: (String) -> [Value]
   ) -> [Value] {
     guard peer["ipBlock"].isNull else { return [] }
     var names = [home]
     if !peer["namespaceSelector"].isNull {
       let selector = Self.selector(peer["namespaceSelector"])
-      names = namespaces.filter { selector.matches($0.labels) }.map(\.name)
+      names = namespaces().filter { selector.matches($0.labels) }.map(\.name)
       if names.isEmpty {
         note("NoPeerSelected", "\(path).namespaceSelector (\(selector)) matches no namespace")
         return []

@@ -17,7 +17,7 @@ struct NetworkPolicyController: Sendable {
     let (pods, namespaces) = (context.informer(.pods), context.informer(.namespaces))
     reconciler = Reconciler(name: "network-policies", queue: queue, workers: 1, log: context.log) { key in
       guard let policy = policies.get(key) else { return }
-      let advice = NetworkPolicyAdvice(policy, namespaces: namespaces.list()) {
+      let advice = NetworkPolicyAdvice(policy, namespaces: namespaces.unordered()) {
         pods.unordered(index: ControllerContext.byNamespace, $0)
       }
       for finding in advice.findings {

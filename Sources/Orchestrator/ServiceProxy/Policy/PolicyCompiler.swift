@@ -29,33 +29,44 @@ struct PolicyCompiler {
     .init(name: "dns", transport: .udp), .init(name: "dns-tcp", transport: .tcp),
   ]
 
+  /// What one policy adds to the node's rules.
+  struct Fragment: Equatable {
+    /// `namespace/name`.
+    fileprivate var policy: String
+    /// By direction and index in `own`, what each selected pod is allowed.
+    fileprivate var allowed: [PolicyRules.Direction: [Int: [PolicyRules.Allowance]]] = [:]
+    fileprivate var podSets: [String: Set<UInt32>] = [:]
+    fileprivate var portSets: [String: Set<ServicePort.Target>] = [:]
+  }
+
   /// By namespace. No two have the same address.
   private let pods: [String: [PolicyPod]]
+  /// This node's pods, the oldest first.
+  private let own: [PolicyPod]
+  /// Indexes of `own`.
+  private let ownByNamespace: [String: [Int]]
   /// Each namespace's labels.
   private let namespaces: [String: Value]
-  private var rules = PolicyRules()
+  let podCIDR: PodCIDR?
+  /// The port sets made so far. Each takes a look at every pod, and policies share them.
+  private var portSets: [String: Set<ServicePort.Target>] = [:]
 
-  /// - Parameters:
-  ///   - policies: NetworkPolicy objects, in a fixed order.
-  ///   - namespaces: Namespace objects.
-  /// - Complexity: O(pods) for each rule of a policy that selects a pod of this node.
-  static func compile(
-    policies: [Value], pods: some Sequence<PolicyPod>, namespaces: [Value], node: String, podCIDR: PodCIDR?
-  ) -> PolicyRules {
-    let pods = withoutOutdatedAddresses(pods)
+  /// - Parameter namespaces: Namespace objects.
+  init(pods: [PolicyPod], namespaces: [Value], node: String, podCIDR: PodCIDR?) {
+    let pods = Self.withoutOutdatedAddresses(pods)
     var labels: [String: Value] = [:]
     for namespace in namespaces { labels[namespace["metadata"]["name"].string ?? ""] = namespace["metadata"]["labels"] }
-    var compiler = PolicyCompiler(pods: Dictionary(grouping: pods, by: \.namespace), namespaces: labels)
-    compiler.rules.podCIDR = podCIDR
     // Without a block the node has no pod network, or none yet.
-    compiler.isolate(pods.filter { $0.node == node && ($0.address != nil || podCIDR != nil) }, by: policies)
-    return compiler.rules.isEmpty ? PolicyRules() : compiler.rules
+    let own = pods.filter { $0.node == node && ($0.address != nil || podCIDR != nil) }
+    self.pods = Dictionary(grouping: pods, by: \.namespace)
+    self.own = own
+    ownByNamespace = Dictionary(grouping: own.indices) { own[$0].namespace }
+    self.namespaces = labels
+    self.podCIDR = podCIDR
   }
 
-  private init(pods: [String: [PolicyPod]], namespaces: [String: Value]) {
-    self.pods = pods
-    self.namespaces = namespaces
-  }
+  /// The namespaces that have a pod on this node. Only their policies can select one.
+  var ownNamespaces: [String] { Array(ownByNamespace.keys) }
 
   /// A pod's object may outlast its sandbox. An address is the youngest pod's that names it. Oldest first.
   private static func withoutOutdatedAddresses(_ pods: some Sequence<PolicyPod>) -> [PolicyPod] {
@@ -64,29 +75,50 @@ struct PolicyCompiler {
     return youngestFirst.filter { pod in pod.address.map { taken.insert($0).inserted } ?? true }.reversed()
   }
 
-  private mutating func isolate(_ own: [PolicyPod], by policies: [Value]) {
-    let byNamespace = Dictionary(grouping: own.indices) { own[$0].namespace }
+  /// Nil for a policy that isolates no pod of this node.
+  ///
+  /// - Complexity: for a policy that does, O(pods of the peers' namespaces) for each rule.
+  mutating func compile(_ object: Value) -> Fragment? {
+    let policy = Policy(object)
+    guard let near = ownByNamespace[policy.namespace] else { return nil }
+    // What can't be read isolates all pods and, as a peer, admits none.
+    let selector = Self.selector(object["spec"]["podSelector"], or: .everything)
+    let selected = near.filter { selector.matches(own[$0].labels) }
+    if selected.isEmpty { return nil }
+    var fragment = Fragment(policy: policy.name)
+    for direction in Direction.allCases {
+      let (type, list) = direction == .ingress ? ("Ingress", "from") : ("Egress", "to")
+      guard object["spec"]["policyTypes"].strings.contains(type) else { continue }
+      var allowed: [Int: [Allowance]] = Dictionary(uniqueKeysWithValues: selected.map { ($0, []) })
+      for (number, rule) in object["spec"][direction.rawValue].elements.enumerated() {
+        let peers = peers(rule[list].elements, policy, set: "\(list)-\(policy.id)-\(number)", &fragment)
+        for index in selected {
+          let ports = ports(rule["ports"].elements, of: direction == .ingress ? own[index] : nil)
+          for case .named(_, let set) in ports { fragment.portSets[set] = portSets[set] }
+          allowed[index]?.append(
+            contentsOf: peers.flatMap { peer in ports.map { Allowance(peer: peer, ports: $0, policy: policy.name) } })
+          if direction == .egress { allowed[index]?.append(contentsOf: nameServer(allowedBy: rule, policy)) }
+        }
+      }
+      fragment.allowed[direction] = allowed
+    }
+    return fragment.allowed.isEmpty ? nil : fragment
+  }
+
+  /// - Parameter fragments: made by this compiler, in a fixed order.
+  func join(_ fragments: [Fragment]) -> PolicyRules {
+    var rules = PolicyRules()
+    if fragments.isEmpty { return rules }
+    rules.podCIDR = podCIDR
+    for fragment in fragments {
+      rules.policies.insert(fragment.policy)
+      rules.podSets.merge(fragment.podSets) { $1 }
+      rules.portSets.merge(fragment.portSets) { $1 }
+    }
     for direction in Direction.allCases {
       var allowed: [Int: [Allowance]] = [:]
-      let type = direction == .ingress ? "Ingress" : "Egress"
-      for object in policies where object["spec"]["policyTypes"].strings.contains(type) {
-        let policy = Policy(object)
-        // What can't be read isolates all pods and, as a peer, admits none.
-        let selector = Self.selector(object["spec"]["podSelector"], or: .everything)
-        let selected = (byNamespace[policy.namespace] ?? []).filter { selector.matches(own[$0].labels) }
-        if selected.isEmpty { continue }
-        rules.policies.insert(policy.name)
-        for index in selected where allowed[index] == nil { allowed[index] = [] }
-        for (number, rule) in object["spec"][direction.rawValue].elements.enumerated() {
-          let list = direction == .ingress ? "from" : "to"
-          let peers = peers(rule[list].elements, policy, set: "\(list)-\(policy.id)-\(number)")
-          for index in selected {
-            let ports = ports(rule["ports"].elements, of: direction == .ingress ? own[index] : nil)
-            allowed[index]?.append(
-              contentsOf: peers.flatMap { peer in ports.map { Allowance(peer: peer, ports: $0, policy: policy.name) } })
-            if direction == .egress { allowed[index]?.append(contentsOf: nameServer(allowedBy: rule, policy)) }
-          }
-        }
+      for fragment in fragments {
+        for (index, allowances) in fragment.allowed[direction] ?? [:] { allowed[index, default: []] += allowances }
       }
       var side = PolicyRules.Side()
       for (index, allowances) in allowed.sorted(by: { $0.key < $1.key }) {
@@ -99,6 +131,7 @@ struct PolicyCompiler {
       if !side.starting.isEmpty { rules.known = Set(own.compactMap(\.address)) }
       rules.sides[direction] = side
     }
+    return rules
   }
 
   private struct Policy {
@@ -123,7 +156,7 @@ struct PolicyCompiler {
   // MARK: Peers
 
   /// No peer at all where the list names only addresses of IPv6.
-  private mutating func peers(_ list: [Value], _ policy: Policy, set: String) -> [PolicyRules.Peer] {
+  private func peers(_ list: [Value], _ policy: Policy, set: String, _ fragment: inout Fragment) -> [PolicyRules.Peer] {
     if list.isEmpty { return [.anybody] }
     var peers: [PolicyRules.Peer] = []
     let selecting = list.filter { $0["ipBlock"].isNull }
@@ -137,7 +170,7 @@ struct PolicyCompiler {
           }
         }
       }
-      rules.podSets[set] = addresses
+      fragment.podSets[set] = addresses
       peers.append(.pods(set))
     }
     let ranges = list.flatMap { Self.addresses($0["ipBlock"]) }.merged
@@ -192,13 +225,13 @@ struct PolicyCompiler {
 
   private mutating func portSet(_ name: PolicyPod.PortName) -> String {
     let set = "port-\(name.transport.rawValue)-\(name.name)"
-    if rules.portSets[set] != nil { return set }
+    if portSets[set] != nil { return set }
     var targets: Set<ServicePort.Target> = []
     for pod in pods.values.joined() {
       guard let address = pod.address else { continue }
       for number in pod.ports[name] ?? [] { targets.insert(.init(address: RuleSet.text(address), port: number)) }
     }
-    rules.portSets[set] = targets
+    portSets[set] = targets
     return set
   }
 
@@ -213,7 +246,7 @@ struct PolicyCompiler {
         peer["ipBlock"].isNull && Self.selector(peer["podSelector"], or: .nothing).matches(Self.dnsLabels)
           && namespaces(of: peer, policy).contains(Self.dnsNamespace)
       }
-    guard isPeer, let gateway = rules.podCIDR?.gateway else { return [] }
+    guard isPeer, let gateway = podCIDR?.gateway else { return [] }
     return Self.dnsPorts.filter { own in
       ports.isEmpty
         || ports.contains { port in

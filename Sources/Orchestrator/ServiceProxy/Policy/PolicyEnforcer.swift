@@ -7,7 +7,7 @@ import Synchronization
 /// Keeps a node's packet filter what the cluster's network policies say.
 ///
 /// ```
-/// policies, pods, namespaces ──▶ PolicyCompiler ──▶ compare ──▶ PolicyScript: one transaction
+/// policies, pods, namespaces ──▶ PolicyPlan ──▶ compare ──▶ PolicyScript: one transaction
 /// ```
 ///
 /// Pods and namespaces are watched only while there is a policy. Nothing is written before all caches are filled, so
@@ -38,6 +38,8 @@ public final class PolicyEnforcer: Sendable {
   private let nodes: Informer
   /// Whether a table was removed since the rules were last looked for.
   private let isInDoubt = Atomic(false)
+  /// The policies that have changed since the last compilation.
+  private let changedPolicies: Mutex<Set<ObjectKey>> = Mutex([])
   private let signals: AsyncStream<Void>
   private let signal: AsyncStream<Void>.Continuation
 
@@ -55,7 +57,6 @@ public final class PolicyEnforcer: Sendable {
 
   /// Runs until the task is cancelled.
   public func run(removesRulesOnExit: Bool = false) async {
-    policies.addHandler { [signal] _ in signal.yield() }
     nodes.addHandler { [signal] change in
       if case .updated(let old, let new) = change, PodCIDR(of: old) == PodCIDR(of: new) { return }
       signal.yield()
@@ -84,12 +85,18 @@ public final class PolicyEnforcer: Sendable {
   private func keepRules() async {
     await policies.waitUntilSynced()
     await nodes.waitUntilSynced()
+    // Only now: a handler hears of all known objects at once, so the first compilation has every policy.
+    policies.addHandler { change in
+      self.changedPolicies.withLock { _ = $0.insert(ObjectKey(change.object)) }
+      self.signal.yield()
+    }
+    var plan = PolicyPlan()
     var subjects: PolicySubjects?
     var written: PolicyRules?
     var backoff = Backoff(first: .milliseconds(100), last: Limits.retry)
     signal.yield()
     for await _ in signals {
-      let rules = await compile(&subjects)
+      let rules = await compile(&plan, &subjects)
       // A wait that was cancelled leaves half a picture.
       if Task.isCancelled { return }
       if isInDoubt.exchange(false, ordering: .sequentiallyConsistent), written?.isEmpty == false,
@@ -127,18 +134,24 @@ public final class PolicyEnforcer: Sendable {
   }
 
   /// - Parameter subjects: made for the first policy, and given up with the last.
-  private func compile(_ subjects: inout PolicySubjects?) async -> PolicyRules {
-    let all = policies.list()
-    if all.isEmpty {
-      subjects = nil
+  private func compile(_ plan: inout PolicyPlan, _ subjects: inout PolicySubjects?) async -> PolicyRules {
+    let changed = changedPolicies.withLock { keys in
+      defer { keys = [] }
+      return keys
+    }
+    for key in changed { plan.update(key, to: policies.get(key)) }
+    guard plan.hasPolicies else {
+      (plan, subjects) = (PolicyPlan(), nil)
       return PolicyRules()
     }
     let current = subjects ?? PolicySubjects(client: client, log: log) { [signal] in signal.yield() }
     subjects = current
-    let (pods, namespaces) = await current.snapshot()
-    return PolicyCompiler.compile(
-      policies: all, pods: pods, namespaces: namespaces, node: nodeName,
-      podCIDR: nodes.list().first.flatMap { PodCIDR(of: $0) })
+    let podCIDR = nodes.list().first.flatMap { PodCIDR(of: $0) }
+    if current.hasChanged || podCIDR != plan.podCIDR {
+      let (pods, namespaces) = await current.snapshot()
+      plan.update(PolicyCompiler(pods: pods, namespaces: namespaces, node: nodeName, podCIDR: podCIDR))
+    }
+    return plan.rules()
   }
 
   private func write(_ rules: PolicyRules, after old: PolicyRules?) async throws {
@@ -159,7 +172,8 @@ public final class PolicyEnforcer: Sendable {
 
   /// - Parameter names: policies, as `namespace/name`.
   private func complain(of names: Set<String>, _ message: String) {
-    for policy in policies.list() where names.contains("\(ObjectKey(policy))") {
+    for parts in names.sorted().map({ $0.split(separator: "/").map(String.init) }) where parts.count == 2 {
+      guard let policy = policies.get(namespace: parts[0], name: parts[1]) else { continue }
       log.error("network policy \(ObjectKey(policy)): \(message)")
       events.record(policy, .warning, reason: "NotEnforced", message: String(message.prefix(Limits.eventCharacters)))
     }

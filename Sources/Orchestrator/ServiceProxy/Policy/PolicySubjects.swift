@@ -7,6 +7,8 @@ import Synchronization
 final class PolicySubjects {
   private final class Changes: Sendable {
     let keys = Mutex<Set<ObjectKey>>([])
+    /// Whether a pod or a namespace has changed since the last snapshot, or there was none.
+    let isPending: Atomic<Bool> = Atomic(true)
   }
 
   private let podInformer: Informer
@@ -25,18 +27,26 @@ final class PolicySubjects {
     podInformer.addHandler { change in
       if case .updated(let old, let new) = change, PolicyPod(old) == PolicyPod(new) { return }
       changes.keys.withLock { _ = $0.insert(ObjectKey(change.object)) }
+      changes.isPending.store(true, ordering: .sequentiallyConsistent)
       changed()
     }
-    namespaceInformer.addHandler { _ in changed() }
+    namespaceInformer.addHandler { _ in
+      changes.isPending.store(true, ordering: .sequentiallyConsistent)
+      changed()
+    }
     tasks = [podInformer, namespaceInformer].map { informer in Task { await informer.run() } }
   }
 
   deinit { for task in tasks { task.cancel() } }
 
+  /// Whether `snapshot` would differ from the last one.
+  var hasChanged: Bool { changes.isPending.load(ordering: .sequentiallyConsistent) }
+
   /// Waits until both caches are filled, or the task is cancelled.
   func snapshot() async -> (pods: [PolicyPod], namespaces: [Value]) {
     await podInformer.waitUntilSynced()
     await namespaceInformer.waitUntilSynced()
+    changes.isPending.store(false, ordering: .sequentiallyConsistent)
     var keys = changes.keys.withLock { keys in
       defer { keys = [] }
       return keys
@@ -47,6 +57,6 @@ final class PolicySubjects {
       keys = Set(podInformer.list().map { ObjectKey($0) })
     }
     for key in keys { pods?[key] = podInformer.get(key).flatMap { PolicyPod($0) } }
-    return (pods.map { Array($0.values) } ?? [], namespaceInformer.list())
+    return (pods.map { Array($0.values) } ?? [], namespaceInformer.unordered())
   }
 }

@@ -1,0 +1,53 @@
+import KubeAPI
+import KubeClient
+
+/// Keeps one node's policy rules through changes, and compiles only what a change concerns. Pure.
+///
+/// A changed policy is compiled alone. If it selects no pod of this node, and selected none before, that is all.
+/// Changed pods or namespaces may move any selector, so the policies of the namespaces that have a pod on this node are
+/// compiled again. Neither case looks at the cluster's other policies.
+struct PolicyPlan {
+  /// By namespace and name; no namespace is empty.
+  private var policies: [String: [String: Value]] = [:]
+  private var compiler: PolicyCompiler = PolicyCompiler(pods: [], namespaces: [], node: "", podCIDR: nil)
+  /// Of the policies that select a pod of this node.
+  private var fragments: [ObjectKey: PolicyCompiler.Fragment] = [:]
+  /// What the fragments make together; nil after one has changed.
+  private var joined: PolicyRules?
+  /// How often a policy was compiled or its fragment joined with the others.
+  private(set) var steps: Int = 0
+
+  var hasPolicies: Bool { !policies.isEmpty }
+  var podCIDR: PodCIDR? { compiler.podCIDR }
+
+  /// - Parameter policy: nil for one that is gone.
+  mutating func update(_ key: ObjectKey, to policy: Value?) {
+    policies[key.namespace, default: [:]][key.name] = policy
+    if policies[key.namespace]?.isEmpty == true { policies[key.namespace] = nil }
+    compile(key, policy)
+  }
+
+  /// Goes on with other pods, namespaces or another pod CIDR.
+  mutating func update(_ compiler: PolicyCompiler) {
+    self.compiler = compiler
+    (fragments, joined) = ([:], nil)
+    for namespace in compiler.ownNamespaces {
+      for (name, policy) in policies[namespace] ?? [:] { compile(ObjectKey(namespace: namespace, name: name), policy) }
+    }
+  }
+
+  mutating func rules() -> PolicyRules {
+    if let joined { return joined }
+    steps += fragments.count
+    let rules = compiler.join(fragments.sorted { $0.key < $1.key }.map(\.value))
+    joined = rules
+    return rules
+  }
+
+  private mutating func compile(_ key: ObjectKey, _ policy: Value?) {
+    steps += 1
+    let fragment = policy.flatMap { compiler.compile($0) }
+    if fragment != fragments[key] { joined = nil }
+    fragments[key] = fragment
+  }
+}
