@@ -10,15 +10,19 @@ struct NamespaceRemains {
   private var finalizers: [String: Int] = [:]
   /// What the API server said where it refused; one answer a kind.
   private var refusals: [String: StatusError] = [:]
+  /// The types that have objects left, or that the API server refused to list.
+  private(set) var types: Set<ResourceType> = []
   var refusal: StatusError? { refusals.min { $0.key < $1.key }?.value }
 
   /// Notes that something of a type could not be deleted.
   mutating func add(_ refusal: StatusError, of type: ResourceType) {
+    types.insert(type)
     if refusals[type.plural] == nil { refusals[type.plural] = refusal }
   }
 
   /// Takes in the objects of a type that were found in the namespace. Those that nobody has deleted yet don't count.
   mutating func add(_ objects: [Value], of type: ResourceType) {
+    if !objects.isEmpty { types.insert(type) }
     for object in objects.map(AnyObjectView.init) where object.isBeingDeleted {
       resources["\(type.plural).\(type.kind.group)", default: 0] += 1
       for finalizer in object.finalizers { finalizers[finalizer, default: 0] += 1 }
