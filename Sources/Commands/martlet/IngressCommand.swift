@@ -22,7 +22,7 @@ struct IngressCommand: AsyncParsableCommand {
 
   @OptionGroup var component: ComponentOptions
 
-  @Option(help: "Name of the node, for the log.")
+  @Option(help: "Name of the node, for the log. Ports other than 80 and 443 are recorded on that Node.")
   var nodeName: String?
 
   @Option(help: "Port for HTTP; 0 for none.")
@@ -55,7 +55,8 @@ struct IngressCommand: AsyncParsableCommand {
         throw StartFailure("--handover-socket \(path) can't be used: \(error)")
       }
     }
-    let server = try await IngressServer(settings, ports: ports, handover: handover, client: client, log: log)
+    let server = try await IngressServer(
+      settings, ports: ports, handover: handover, nodeName: nodeName, client: client, log: log)
     await component.runUntilStopped { await server.run() }
   }
 

@@ -13,12 +13,20 @@ import Primitives
 /// | volumeattachments | get | its own |
 /// | resourceslices | get, delete; list, watch and deletecollection by `spec.nodeName` | its own |
 ///
-/// Every node also serves Ingresses. So it may read, by name, the TLS Secrets that those of our class name.
+/// Every node also serves Ingresses. So it may read the TLS Secrets that those of our class name: each by its name, or
+/// all of them through `IngressCertificateHandler`.
 ///
 /// `NodeRestriction` limits what nodes write. Source: Kubernetes, "Using Node Authorization".
 struct NodeAuthorizer: Sendable {
   let authorizer: any Authorizer
   let reader: ObjectReader
+  let certificates: IngressCertificates
+
+  init(authorizer: any Authorizer, reader: ObjectReader) {
+    self.authorizer = authorizer
+    self.reader = reader
+    certificates = IngressCertificates(reader.cache)
+  }
 
   /// Why a user may not do what a request asks; nil where nothing is against it. A node may read what its pods need.
   ///
@@ -43,6 +51,7 @@ struct NodeAuthorizer: Sendable {
   ]
 
   private func isNeeded(by node: String, _ info: RequestInfo) async -> Bool {
+    if info.selectsIngressCertificates { return true }
     if info.resource == "resourceslices", info.name.isEmpty { return info.selectedNode == node }
     let name = info.name.isEmpty ? info.selectedName : info.name
     guard !name.isEmpty else { return false }
@@ -105,11 +114,7 @@ struct NodeAuthorizer: Sendable {
 
   /// A Secret that doesn't exist yet may be watched: cert-manager makes it after the Ingress.
   private func isIngressCertificate(_ name: String, in namespace: String) -> Bool {
-    let naming = reader.cache.values(prefix: "/registry/ingress/", namespace: namespace).map(IngressView.init)
-      .filter { $0.certificates.contains { $0.secret == name } }
-    guard !naming.isEmpty,
-      naming.contains(where: IngressClasses(reader.cache.values(prefix: "/registry/ingressclasses/")).serves)
-    else { return false }
+    guard certificates.isNamed(name, in: namespace) else { return false }
     let secret = reader.cache.get(key: "/registry/secrets/\(namespace)/\(name)", prefix: "/registry/secrets/")
     return secret.map { TLSSecret.hasKeyPair($0.value) } ?? true
   }

@@ -43,7 +43,8 @@ final class WatchStream: Sendable {
   /// `run` is never called where the client has left before the response began.
   deinit { cache.stop(watcher, prefix: prefix) }
 
-  func run(_ writer: ResponseWriter) async throws {
+  /// - Parameter filter: what the client gets of each notice. Unlike the watcher's selectors, it may read the cache.
+  func run(_ writer: ResponseWriter, filter: ((Watcher.Notice) -> Watcher.Notice?)? = nil) async throws {
     let loop = MultiThreadedEventLoopGroup.singleton.any()
     keepTime(until: .now + duration, on: loop, sendsBookmark: duration <= Limits.lastBookmark)
     let patience = cache.revision < watcher.start ? Task { await giveUpWaiting() } : nil
@@ -55,6 +56,10 @@ final class WatchStream: Sendable {
     var gathering = Limits.gathering.lowerBound
     var written = ContinuousClock.now - gathering
     while var notices = await watcher.next() {
+      if let filter {
+        notices = notices.compactMap(filter)
+        if notices.isEmpty { continue }
+      }
       do throws(StatusError) { notices = try await served(notices) } catch {
         // The client watches again, and is told so again until there is an answer.
         return try await writer.write(events.failure(error))

@@ -1,4 +1,5 @@
 import HTTPServer
+import IngressRules
 import KubeAPI
 
 /// What a request wants: the form in which authorization, audit and fairness see it.
@@ -26,6 +27,8 @@ struct RequestInfo: Sendable, Equatable {
   var selectedName = ""
   /// The one node whose pods or ResourceSlices a request is about, by its field selector.
   var selectedNode = ""
+  /// Whether it lists or watches the Secrets that Ingresses name, by its label selector.
+  var selectsIngressCertificates: Bool = false
   var subresource = ""
   /// What follows the subresource: `proxy/some/path`.
   var rest: [String] = []
@@ -67,6 +70,8 @@ struct RequestInfo: Sendable, Equatable {
     case "GET", "HEAD":
       if name.isEmpty {
         verb = target.isTrue("watch") ? "watch" : "list"
+        selectsIngressCertificates =
+          resource == "secrets" && group.isEmpty && target.value(of: "labelSelector") == TLSSecret.selector
         if let text = target.value(of: "fieldSelector"), let selector = try? FieldSelector(text) {
           selectedName = selector.exactValue(of: "metadata.name") ?? ""
           selectedNode = selector.exactValue(of: "spec.nodeName") ?? ""

@@ -27,6 +27,7 @@ final class ResourceRouter: Sendable {
   private let nodeProxy: NodeProxyHandler
   private let metrics: ResourceMetricsHandler
   private let componentStatuses: ComponentStatusHandler
+  private let ingressCertificates: IngressCertificateHandler
 
   init(
     registry: Registry, authorizer: NodeAuthorizer, tokens: ServiceAccountTokens, reviews: Reviews,
@@ -58,6 +59,8 @@ final class ResourceRouter: Sendable {
     nodeProxy = NodeProxyHandler(reader: reader, dynamicAdmission: dynamicAdmission, nodes: nodes)
     metrics = ResourceMetricsHandler(reader: reader, nodes: nodes, environment: environment)
     componentStatuses = ComponentStatusHandler(reader: reader, environment: environment)
+    ingressCertificates = IngressCertificateHandler(
+      reader: reader, certificates: authorizer.certificates, environment: environment)
   }
 
   func dispatch(
@@ -94,6 +97,7 @@ final class ResourceRouter: Sendable {
     }
     if resource.kind.kind == "Binding" { return try await bindings.bindByName(call) }
     if resource.kind.kind == "ComponentStatus" { return try await componentStatuses.read(call) }
+    if info.selectsIngressCertificates { return try await ingressCertificates.read(call) }
     if !resource.isStored { return try await reviews.answer(call) }
     switch info.verb {
     case "get": return try await reads.get(call)

@@ -101,7 +101,7 @@ final class AdmissionChain: Sendable {
           state.object, from: state.old, of: write.resource, subresource: write.subresource,
           namespace: write.namespace, write.options.warnings)
       case .warnings:
-        Admission.advise(
+        plugins.advise(
           on: state.object, from: state.old, of: write.resource, subresource: write.subresource, write.options.warnings)
       case .policiesAndWebhooks:
         try await dynamicAdmission.validate(state.object, from: state.old, write)
