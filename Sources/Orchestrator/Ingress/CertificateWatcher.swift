@@ -5,101 +5,144 @@ import Logging
 import ReverseProxy
 import Synchronization
 
-/// Follows the Secrets that Ingresses name, each by its name: a node may list no others.
-struct CertificateWatcher {
-  private final class Watch: Sendable {
-    let informer: Informer
-    /// The API server won't show it, because it is no TLS Secret.
-    let isRefused = Atomic<Bool>(false)
-
-    init(_ informer: Informer) { self.informer = informer }
-
-    var isKnown: Bool { informer.isSynced || isRefused.load(ordering: .relaxed) }
+/// Keeps the proxy's certificates what the Secrets of Ingresses say, over three connections for any number of Secrets.
+///
+/// One list and one watch (`TLSSecret.selector`) bring the Secrets that Ingresses name. The watch has no event for an
+/// existing Secret that an Ingress begins to name, so that one is read by its name. To keep one order between the two,
+/// an event only queues such a read, too. The list's content counts only at the start, where it spares a request for
+/// each Secret.
+///
+/// An API server that refuses the list (an earlier release, or kube-apiserver without a role for it) is polled.
+final class CertificateWatcher: Sendable {
+  enum Limits {
+    /// Reads under way, each on a connection.
+    static let readers: Int = 2
+    /// Between the reads of one round of polling.
+    static let pollingPace: Duration = .milliseconds(20)
   }
 
-  private struct Entry {
-    let watch: Watch
-    let task: Task<Void, Never>
-    /// Of the Secret as it was last read.
-    var version: String?
-    /// The last one that was valid: a broken update must not take a site down.
-    var certificate: ProxyServer.Certificate?
+  private typealias Certificates = HostCertificates<ProxyServer.Certificate>
+
+  private struct State {
+    var certificates: Certificates = Certificates()
+    /// Until all Secrets of the first Ingresses are read.
+    var isStarting: Bool = true
+    var hasLoggedPolling: Bool = false
   }
 
+  private let proxy: ProxyServer
   private let client: APIClient
   private let log: Logger
-  private let changed: @Sendable () -> Void
-  private var entries: [ObjectKey: Entry] = [:]
-  private(set) var byHost: [String: ProxyServer.Certificate] = [:]
+  private let secrets: Informer
+  private let loaded: @Sendable () -> Void
+  private let queue: WorkQueue<ObjectKey> = WorkQueue(firstRetry: .milliseconds(250), lastRetry: .seconds(10))
+  private let state: Mutex<State> = Mutex(State())
 
-  /// - Parameter changed: asks for a call of `update`.
-  init(client: APIClient, log: Logger, changed: @escaping @Sendable () -> Void) {
+  /// - Parameter loaded: called when `isLoaded` becomes true.
+  init(_ proxy: ProxyServer, client: APIClient, log: Logger, loaded: @escaping @Sendable () -> Void) {
+    self.proxy = proxy
     self.client = client
     self.log = log
-    self.changed = changed
+    self.loaded = loaded
+    // `poll` logs a refusal once; the informer would every few seconds.
+    var quiet = log
+    quiet.logLevel = max(log.logLevel, .error)
+    secrets = Informer(.secrets, client: client, labelSelector: TLSSecret.selector, log: quiet) { secret in
+      // Another API server sends all Secrets.
+      if TLSSecret.hasKeyPair(secret) { return secret }
+      return ["metadata": secret["metadata"]]
+    }
   }
 
-  /// Whether the API server has answered for every Secret.
-  private(set) var isLoaded = false
+  /// Whether the API server has answered for every Secret that the first Ingresses name.
+  var isLoaded: Bool { state.withLock { !$0.isStarting } }
 
-  /// - Parameter secrets: as `RoutePlan` gives them.
-  mutating func update(_ secrets: [String: [ObjectKey]]) {
-    let wanted = Set(secrets.values.joined())
-    for key in entries.keys where !wanted.contains(key) { entries.removeValue(forKey: key)?.task.cancel() }
-    var awaited: Set<ObjectKey> = []
-    for key in wanted {
-      var entry = entries[key] ?? follow(key)
-      if !entry.watch.isKnown { awaited.insert(key) }
-      read(entry.watch.informer.get(key), key, into: &entry)
-      entries[key] = entry
-    }
-    isLoaded = awaited.isEmpty
-    var certificates: [String: ProxyServer.Certificate] = [:]
-    for (host, keys) in secrets {
-      // A host that moves to another Secret keeps its certificate until that one is read.
-      certificates[host] =
-        keys.compactMap { entries[$0]?.certificate }.first ?? (awaited.isDisjoint(with: keys) ? nil : byHost[host])
-    }
-    byHost = certificates
+  /// - Parameter ingresses: those that have changed; nil for one that is gone, or not ours.
+  func update(_ ingresses: [(key: ObjectKey, ingress: IngressView?)]) {
+    var named: Set<ObjectKey> = []
+    change { for (key, ingress) in ingresses { named.formUnion($0.update(key, to: ingress)) } }
+    // Known ones too: the Ingress may have named another for a moment, in which the watch left this one out.
+    for key in named { queue.add(key) }
   }
 
-  private func read(_ secret: Value?, _ key: ObjectKey, into entry: inout Entry) {
-    let version = secret.map { AnyObjectView($0).resourceVersion }
-    guard version != entry.version else { return }
-    entry.version = version
-    guard let secret else {
-      entry.certificate = nil
-      return
+  /// Runs until the task is cancelled.
+  func run() async {
+    secrets.addHandler { change in
+      let key = ObjectKey(change.object)
+      var version: String? = AnyObjectView(change.object).resourceVersion
+      if case .deleted = change { version = nil }
+      if self.state.withLock({ $0.certificates.needs(key, version: version) }) { self.queue.add(key) }
     }
+    let (answers, answer) = AsyncStream.makeStream(of: Never.self)
+    await withDiscardingTaskGroup { group in
+      group.addTask {
+        await self.secrets.run {
+          self.readUnlisted()
+          answer.finish()
+        } failed: { error in
+          guard let refusal = error as? StatusError, refusal.code != 410, refusal.code != 503 else { return }
+          self.poll(after: refusal)
+          answer.finish()
+        }
+      }
+      for await _ in answers {}
+      await Reconciler(name: "certificates", queue: queue, workers: Limits.readers, log: log) {
+        try await self.read($0)
+      }
+      .run()
+    }
+  }
+
+  /// The informer reports no deletion of a Secret that it never had, such as one that was read by its name.
+  private func readUnlisted() {
+    for key in state.withLock({ Array($0.certificates.named) }) where secrets.get(key) == nil { queue.add(key) }
+  }
+
+  /// One round. The informer tries again within ten seconds, and its next failure starts the next round.
+  private func poll(after refusal: StatusError) {
+    let (named, isLogged) = state.withLock { state in
+      defer { state.hasLoggedPolling = true }
+      return (Array(state.certificates.named), state.hasLoggedPolling)
+    }
+    if !isLogged { log.notice("TLS Secrets are polled while they can't be watched: \(refusal.message)") }
+    for (index, key) in named.enumerated() { queue.add(key, after: Limits.pollingPace * index) }
+  }
+
+  private func read(_ key: ObjectKey) async throws {
+    let (isNamed, isStarting) = state.withLock { ($0.certificates.needs(key), $0.isStarting) }
+    guard isNamed else { return }
+    if isStarting, let listed = secrets.get(key) { return take(listed, key) }
+    do {
+      take(try await client.get(.secrets, namespace: key.namespace, name: key.name), key)
+    } catch let error as StatusError where [403, 404, 500].contains(error.code) {
+      // 403: it is no TLS Secret. 500: it can't be decrypted. Neither may keep the ports closed.
+      change { $0.update(secret: key, error.code == 404 ? .missing : .unusable(version: nil)) }
+      if error.code == 500 { throw error }
+    }
+  }
+
+  private func take(_ secret: Value, _ key: ObjectKey) {
+    let version = AnyObjectView(secret).resourceVersion
+    guard state.withLock({ $0.certificates.needs(key, version: version) }) else { return }
+    var reading = Certificates.Reading.unusable(version: version)
     do {
       let pair = try TLSSecret(secret)
-      entry.certificate = ProxyServer.Certificate(chain: pair.chain, key: pair.key)
+      reading = .valid(ProxyServer.Certificate(chain: pair.chain, key: pair.key), version: version)
     } catch {
       log.warning("namespace \(key.namespace): \(error.message)")
     }
+    change { $0.update(secret: key, reading) }
   }
 
-  private func follow(_ key: ObjectKey) -> Entry {
-    let watch = Watch(
-      Informer(.secrets, client: client, namespace: key.namespace, fieldSelector: "metadata.name=\(key.name)", log: log)
-    )
-    watch.informer.addHandler { [changed] _ in changed() }
-    let task = Task { [client, changed] in
-      await withDiscardingTaskGroup { group in
-        group.addTask { await watch.informer.run() }
-        group.addTask {
-          // A list that is empty calls no handler.
-          await watch.informer.waitUntilSynced()
-          changed()
-        }
-        while (try? await Task.sleep(for: .seconds(1))) != nil, !watch.isKnown {
-          do { _ = try await client.get(.secrets, namespace: key.namespace, name: key.name) } catch {
-            watch.isRefused.store((error as? StatusError)?.code == 403, ordering: .relaxed)
-            changed()
-          }
-        }
-      }
+  private func change(_ body: (inout Certificates) -> Void) {
+    let hasLoaded = state.withLock { state in
+      body(&state.certificates)
+      // Under the lock, so that the proxy gets the changes in their order.
+      for (host, certificate) in state.certificates.takeChanges() { proxy.setCertificate(certificate, for: host) }
+      guard state.isStarting, state.certificates.isLoaded else { return false }
+      state.isStarting = false
+      return true
     }
-    return Entry(watch: watch, task: task)
+    if hasLoaded { loaded() }
   }
 }

@@ -1,6 +1,8 @@
 import Crypto
 import Dispatch
 import Foundation
+import IngressRules
+import KubeAPI
 import KubeClient
 import Logging
 import NIOSSL
@@ -23,22 +25,29 @@ public struct IngressServer: Sendable {
 
   /// Between attempts to open a port that is taken.
   private static let retryInterval = Duration.seconds(2)
+  /// Between records of the ports. A Node that is deleted and registers again has lost the record.
+  private static let recordInterval: Duration = .seconds(600)
 
   private let proxy: ProxyServer
   private let ports: [ProxyPorts.Port]
   private let handover: HandoverSocket?
   private let watcher: RouteWatcher
+  private let nodeName: String?
+  private let client: APIClient
   private let log: Logger
 
+  /// - Parameter nodeName: the Node on which the ports are recorded; nil for none.
   public init(
-    _ settings: ProxyServer.Settings, ports: [ProxyPorts.Port], handover: HandoverSocket?, client: APIClient,
-    log: Logger
+    _ settings: ProxyServer.Settings, ports: [ProxyPorts.Port], handover: HandoverSocket?, nodeName: String? = nil,
+    client: APIClient, log: Logger
   ) async throws {
     let (chain, key) = try Self.defaultCertificate()
     proxy = try await ProxyServer(settings, chain: chain, key: key, log: log)
     watcher = RouteWatcher(client: client, log: log)
     self.ports = ports
     self.handover = handover
+    self.nodeName = nodeName
+    self.client = client
     self.log = log
   }
 
@@ -48,13 +57,28 @@ public struct IngressServer: Sendable {
     await withDiscardingTaskGroup { group in
       // Also while draining: the requests that still come must find endpoints that live.
       group.addTask { await watcher.run(proxy) { sink.yield(.loaded(needsPorts: $0)) } }
-      if await serve(events, sink) {
+      let record = Task { await recordPorts() }
+      let isHandedOver = await serve(events, sink)
+      record.cancel()
+      if isHandedOver {
         log.info("a successor has taken the ports; waiting for the clients to follow")
         await proxy.drain()
       }
       // A task of its own: this one may be cancelled.
       await Task { await proxy.stop() }.value
       group.cancelAll()
+    }
+  }
+
+  /// Records the ports on the Node, where the controller looks for Services and pods that take them.
+  private func recordPorts() async {
+    guard let nodeName else { return }
+    let own = IngressPorts(
+      http: ports.first { !$0.isTLS }?.number ?? 0, https: ports.first(where: \.isTLS)?.number ?? 0)
+    var backoff = Backoff(first: .seconds(1), last: Self.recordInterval)
+    while !Task.isCancelled {
+      let isRecorded = (try? await client.patch(.nodes, name: nodeName, .merge, own.nodePatch)) != nil
+      try? await Task.sleep(for: isRecorded ? Self.recordInterval : backoff.next())
     }
   }
 

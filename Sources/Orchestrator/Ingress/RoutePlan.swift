@@ -3,73 +3,133 @@ import KubeAPI
 import KubeClient
 import ReverseProxy
 
-/// Turns Ingresses, Services and EndpointSlices into the proxy's routes. Pure.
+/// Turns Ingresses, Services and EndpointSlices into changes of the proxy's routes. Pure.
 ///
-/// Where Ingresses claim the same host and path, or a certificate for the same host, the oldest wins. A backend that
-/// can't be resolved keeps its rule and has no endpoints: its requests must not fall to another rule.
+/// The plan remembers what each Ingress claims, so a change costs as much as the changed Ingress or Service holds.
+/// Where Ingresses claim the same host and path, the oldest wins. A backend that can't be resolved keeps its route and
+/// has no endpoints, and so does an Ingress that asks for access control (`ForeignAnnotations`): their requests get
+/// 503 and must not fall to another route.
 struct RoutePlan {
-  /// Ours, the oldest first.
-  let ingresses: [IngressView]
-  /// False while another controller is the default and we have nothing to serve: it may need the ports.
-  let needsPorts: Bool
+  private typealias Route = RouteChange.Route
 
-  init(ingresses all: [Value], classes: IngressClasses) {
-    let unknown = Timestamp(secondsSinceEpoch: 0)
-    ingresses = all.map(IngressView.init).filter(classes.serves).sorted {
-      ($0.creationTime ?? unknown, $0.key) < ($1.creationTime ?? unknown, $1.key)
-    }
-    needsPorts = !ingresses.isEmpty || !classes.hasForeignDefault
+  /// A Service's port, and the protocol that an Ingress declares for it.
+  private struct Target {
+    let service: ObjectKey
+    let backend: IngressView.Backend
+    let declared: String?
+
+    var name: String { "\(service):\(backend.port)" + (declared.map { " (\($0))" } ?? "") }
   }
 
-  var services: Set<ObjectKey> {
-    Set(
-      ingresses.flatMap { ingress in ingress.backends.map { ObjectKey(namespace: ingress.namespace, name: $0.service) }
-      })
+  /// The name of a backend that never has endpoints. The names of targets contain a slash.
+  static let closed: String = "closed"
+
+  /// Nil for a route that is closed.
+  private var claims: Claims<Route, Target?> = Claims()
+  /// By Service and name, the targets of all claims, and how many claims each has.
+  private var targets: [ObjectKey: [String: (target: Target, claims: Int)]] = [:]
+  private var changedRoutes: Set<Route> = []
+  /// By name.
+  private var changedTargets: [String: Target] = [:]
+
+  /// Whether no Ingress is ours.
+  var isEmpty: Bool { claims.isEmpty }
+
+  /// - Parameter ingress: nil if it is gone, or not ours.
+  mutating func update(_ key: ObjectKey, to ingress: IngressView?) {
+    let new = ingress.map(Self.claims) ?? []
+    let old = claims.replace(of: key, by: new, age: ingress.map(Age.init))
+    for claim in new { count(claim, by: 1) }
+    for claim in old { count(claim, by: -1) }
   }
 
-  /// For each host the Secrets that may hold its certificate, in their order of precedence.
-  var secrets: [String: [ObjectKey]] {
-    var secrets: [String: [ObjectKey]] = [:]
-    for ingress in ingresses {
-      for (name, hosts) in ingress.certificates {
-        for host in hosts { secrets[host, default: []].append(ObjectKey(namespace: ingress.namespace, name: name)) }
+  /// Notes that a Service or one of its EndpointSlices has changed.
+  mutating func update(service: ObjectKey) {
+    for (name, entry) in targets[service] ?? [:] { changedTargets[name] = entry.target }
+  }
+
+  /// What the proxy must apply after the updates since the last call.
+  mutating func takeChange(service: (ObjectKey) -> Value?, slices: (ObjectKey) -> [Value]) -> RouteChange {
+    var change = RouteChange()
+    for route in changedRoutes {
+      if let winner = claims[route].first {
+        change.routes[route] = winner.value?.name ?? Self.closed
+      } else {
+        change.removedRoutes.append(route)
       }
     }
-    return secrets
-  }
-
-  func table(service: (ObjectKey) -> Value?, slices: (ObjectKey) -> [Value]) -> RouteTable {
-    var table = RouteTable()
-    func add(_ backend: IngressView.Backend, of ingress: IngressView) -> String {
-      let key = ObjectKey(namespace: ingress.namespace, name: backend.service)
-      let declared = ingress.annotations[IngressView.protocolAnnotation].string
-      let name = "\(key):\(backend.port)" + (declared.map { " (\($0.lowercased()))" } ?? "")
-      if table.backends[name] != nil { return name }
-      table.backends[name] = RouteTable.Backend()
-      guard let object = service(key), let port = try? backend.port(of: object) else { return name }
-      let scheme = Self.scheme(of: port, in: ServiceView(object), declared: declared)
-      table.backends[name] = RouteTable.Backend(
-        endpoints: Self.endpoints(of: port, in: slices(key)), isTLS: scheme.isTLS, isHTTP2: scheme.isHTTP2)
-      return name
-    }
-    for ingress in ingresses {
-      for path in ingress.paths { table.rules.append(Self.rule(path, backend: add(path.backend, of: ingress))) }
-    }
-    // An Ingress that has nothing but a default backend is made for all hosts, so it comes first.
-    for ingress in ingresses.filter(\.hosts.isEmpty) + ingresses {
-      guard let backend = ingress.defaultBackend else { continue }
-      for host in ingress.hosts + [""] where table.defaults[host] == nil {
-        table.defaults[host] = add(backend, of: ingress)
+    for (name, target) in changedTargets {
+      guard targets[target.service]?[name] != nil else {
+        change.removedBackends.append(name)
+        continue
       }
+      change.backends[name] = RouteChange.Backend()
+      guard let object = service(target.service), let port = try? target.backend.port(of: object) else { continue }
+      let scheme = Self.scheme(of: port, in: ServiceView(object), declared: target.declared)
+      change.backends[name] = RouteChange.Backend(
+        endpoints: Self.endpoints(of: port, in: slices(target.service)), isTLS: scheme.isTLS, isHTTP2: scheme.isHTTP2)
     }
-    return table
+    (changedRoutes, changedTargets) = ([], [:])
+    return change
   }
 
-  private static func rule(_ path: IngressView.Path, backend: String) -> RouteTable.Rule {
-    let match: RouteTable.PathMatch = path.type == "Exact" ? .exact : path.type == "Prefix" ? .segments : .characters
+  private mutating func count(_ claim: Claims<Route, Target?>.Claim, by step: Int) {
+    changedRoutes.insert(claim.subject)
+    guard let target = claim.value else { return }
+    let name = target.name
+    let before = targets[target.service]?[name]?.claims ?? 0
+    if before == 0 || before + step == 0 { changedTargets[name] = target }
+    targets[target.service, default: [:]][name] = before + step == 0 ? nil : (target, before + step)
+    if targets[target.service]?.isEmpty == true { targets[target.service] = nil }
+  }
+
+  private static func claims(of ingress: IngressView) -> [Claims<Route, Target?>.Claim] {
+    let foreign = ForeignAnnotations(ingress.annotations)
+    let isClosed = !foreign.protections.isEmpty
+    let declared = ingress.annotations[IngressView.protocolAnnotation].string?.lowercased()
+    // An Ingress that has nothing but a default backend is made for all hosts, so it comes first. A canary relies on
+    // the access control of its main Ingress, so it must not take that one's routes.
+    let tier = ingress.hosts.isEmpty ? 0 : ingress.annotations["nginx.ingress.kubernetes.io/canary"] == "true" ? 2 : 1
+    var claims: [Claims<Route, Target?>.Claim] = []
+    func claim(_ route: Route?, _ backend: IngressView.Backend?) {
+      guard let route else { return }
+      let target = (isClosed ? nil : backend).map {
+        Target(service: ObjectKey(namespace: ingress.namespace, name: $0.service), backend: $0, declared: declared)
+      }
+      claims.append(.init(subject: route, value: target, tier: tier))
+    }
+    for path in ingress.paths {
+      claim(route(path), path.backend)
+      guard isClosed, let start = literalStart(ofPattern: path.path) else { continue }
+      // The other controller may read the path as a pattern. What that matches must not reach another route.
+      claim(Route(host: path.host, path: start, match: .patternStart), nil)
+    }
+    if let backend = ingress.defaultBackend {
+      for host in Set(ingress.hosts + [""]) { claim(Route(host: host, match: .fallback), backend) }
+    }
+    if foreign.closesHosts { for host in Set(ingress.hosts) { claim(Route(host: host, match: .wholeHost), nil) } }
+    return claims
+  }
+
+  private static func route(_ path: IngressView.Path) -> Route? {
+    let match: RouteChange.PathMatch = path.type == "Exact" ? .exact : path.type == "Prefix" ? .segments : .characters
     // Manifests for clouds' load balancers say `/*`.
     let text = match == .characters && path.path.hasSuffix("/*") ? String(path.path.dropLast()) : path.path
-    return RouteTable.Rule(host: path.host, path: text, match: match, backend: backend)
+    return Route(host: path.host, path: text, match: match)
+  }
+
+  /// What every path that a regular expression or a glob matches starts with; nil for a path that is neither.
+  private static func literalStart(ofPattern path: String) -> String? {
+    guard let first = path.firstIndex(where: { "()[]{}*+?|^$\\".contains($0) }) else { return nil }
+    var depth = 0
+    for character in path {
+      depth += character == "(" ? 1 : character == ")" ? -1 : 0
+      if character == "|", depth == 0 { return "/" }
+    }
+    // These repeat the character before them, perhaps zero times. After a slash they are globs or placeholders.
+    let isOptional = path[first] == "?" || "*{".contains(path[first]) && !path[..<first].hasSuffix("/")
+    let start = path[..<first].dropLast(isOptional ? 1 : 0).prefix { $0 != "." && $0 != "%" }
+    return start.isEmpty ? "/" : String(start)
   }
 
   /// The first that names a known protocol counts. The last is Traefik's rule, on which manifests for k3s rely.
@@ -89,9 +149,9 @@ struct RoutePlan {
   }
 
   /// The ready endpoints; if there is none, those that terminate and still serve. Source: Kubernetes, "EndpointSlices".
-  private static func endpoints(of port: Value, in slices: [Value]) -> [RouteTable.Address] {
-    var ready: Set<RouteTable.Address> = []
-    var terminating: Set<RouteTable.Address> = []
+  private static func endpoints(of port: Value, in slices: [Value]) -> [RouteChange.Address] {
+    var ready: Set<RouteChange.Address> = []
+    var terminating: Set<RouteChange.Address> = []
     for slice in slices where slice["addressType"] != "FQDN" {
       let target = slice["ports"].elements.first { $0["name"].string ?? "" == port["name"].string ?? "" }
       guard let number = target?["port"].int else { continue }
@@ -99,9 +159,9 @@ struct RoutePlan {
         guard let ip = endpoint["addresses"].strings.first else { continue }
         let conditions = endpoint["conditions"]
         if conditions["ready"] != false {
-          ready.insert(RouteTable.Address(ip: ip, port: number))
+          ready.insert(RouteChange.Address(ip: ip, port: number))
         } else if conditions["serving"] == true, conditions["terminating"] == true {
-          terminating.insert(RouteTable.Address(ip: ip, port: number))
+          terminating.insert(RouteChange.Address(ip: ip, port: number))
         }
       }
     }

@@ -8,6 +8,13 @@ import Synchronization
 /// Keeps the proxy's routes and certificates what the cluster's objects say. While the API server is away the caches
 /// keep what they have, and so does the proxy.
 final class RouteWatcher: Sendable {
+  /// What has changed since the routes were last made.
+  private struct Pending {
+    var ingresses: Set<ObjectKey> = []
+    var services: Set<ObjectKey> = []
+    var hasClasses: Bool = false
+  }
+
   private static let byService = "service"
 
   private let client: APIClient
@@ -16,8 +23,7 @@ final class RouteWatcher: Sendable {
   private let classes: Informer
   private let services: Informer
   private let slices: Informer
-  /// Those that Ingresses name. Changes of others wake nobody.
-  private let namedServices = Mutex<Set<ObjectKey>>([])
+  private let pending: Mutex<Pending> = Mutex(Pending())
 
   init(client: APIClient, log: Logger) {
     func networking(_ kind: String, _ plural: String, isNamespaced: Bool) -> Informer {
@@ -39,41 +45,69 @@ final class RouteWatcher: Sendable {
   func run(_ proxy: ProxyServer, loaded: @Sendable (_ needsPorts: Bool) -> Void) async {
     // Changes that come while routes are made count as one.
     let (changes, change) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
-    addHandlers { change.yield() }
+    let certificates = CertificateWatcher(proxy, client: client, log: log) { change.yield() }
     await withDiscardingTaskGroup { group in
       for informer in [ingresses, classes, services, slices] { group.addTask { await informer.run() } }
+      group.addTask { await certificates.run() }
       for informer in [ingresses, classes, services, slices] { await informer.waitUntilSynced() }
       if Task.isCancelled { return }
+      // Only now: a handler hears of all known objects at once, so the first round has every Ingress.
+      addHandlers { change.yield() }
       change.yield()
-      var certificates = CertificateWatcher(client: client, log: log) { change.yield() }
-      defer { certificates.update([:]) }
-      var (routes, told): (RouteTable?, Bool?) = (nil, nil)
+      var (plan, reported): (RoutePlan, Bool?) = (RoutePlan(), nil)
       for await _ in changes {
-        let plan = RoutePlan(ingresses: ingresses.list(), classes: IngressClasses(classes.list()))
-        namedServices.withLock { $0 = plan.services }
-        certificates.update(plan.secrets)
-        proxy.update(certificates: certificates.byHost)
-        let table = plan.table(service: { services.get($0) }, slices: { slices.list(index: Self.byService, "\($0)") })
-        if table != routes { await proxy.update(table) }
-        routes = table
-        guard told != nil || certificates.isLoaded, told != plan.needsPorts else { continue }
-        told = plan.needsPorts
-        loaded(plan.needsPorts)
+        let needsPorts = await update(&plan, certificates, proxy)
+        guard certificates.isLoaded, reported != needsPorts else { continue }
+        reported = needsPorts
+        loaded(needsPorts)
       }
     }
   }
 
-  private func addHandlers(_ changed: @escaping @Sendable () -> Void) {
-    ingresses.addHandler { _ in changed() }
-    classes.addHandler { _ in changed() }
-    services.addHandler { if self.isNamed(ObjectKey($0.object)) { changed() } }
-    slices.addHandler { change in
-      if case .updated(let old, _) = change, self.isNamed(Self.service(of: old)) { return changed() }
-      if self.isNamed(Self.service(of: change.object)) { changed() }
+  /// Applies what is pending.
+  ///
+  /// - Returns: false while another controller is the default and we have nothing to serve: it may need the ports.
+  private func update(_ plan: inout RoutePlan, _ certificates: CertificateWatcher, _ proxy: ProxyServer) async -> Bool {
+    var changed = pending.withLock { pending in
+      defer { pending = Pending() }
+      return pending
     }
+    if changed.hasClasses { changed.ingresses.formUnion(ingresses.unordered().map { ObjectKey($0) }) }
+    let known = IngressClasses(classes.list())
+    let updates: [(key: ObjectKey, ingress: IngressView?)] = changed.ingresses.map { key in
+      (key, ingresses.get(key).map(IngressView.init).flatMap { known.serves($0) ? $0 : nil })
+    }
+    certificates.update(updates)
+    for (key, ingress) in updates { plan.update(key, to: ingress) }
+    for key in changed.services { plan.update(service: key) }
+    let change = plan.takeChange(service: { services.get($0) }, slices: { slices.list(index: Self.byService, "\($0)") })
+    if change.count > 0 { await proxy.apply(change) }
+    return !plan.isEmpty || !known.hasForeignDefault
   }
 
-  private func isNamed(_ service: ObjectKey) -> Bool { namedServices.withLock { $0.contains(service) } }
+  private func addHandlers(_ changed: @escaping @Sendable () -> Void) {
+    @Sendable func note(_ body: (inout Pending) -> Void) {
+      pending.withLock { body(&$0) }
+      changed()
+    }
+    ingresses.addHandler { change in
+      // The controller writes the status of every Ingress when a node comes or goes.
+      if case .updated(let old, let new) = change, old["spec"] == new["spec"],
+        old["metadata"]["annotations"] == new["metadata"]["annotations"]
+      {
+        return
+      }
+      note { $0.ingresses.insert(ObjectKey(change.object)) }
+    }
+    classes.addHandler { _ in note { $0.hasClasses = true } }
+    services.addHandler { change in note { $0.services.insert(ObjectKey(change.object)) } }
+    slices.addHandler { change in
+      note { pending in
+        if case .updated(let old, _) = change { pending.services.insert(Self.service(of: old)) }
+        pending.services.insert(Self.service(of: change.object))
+      }
+    }
+  }
 
   private static func service(of slice: Value) -> ObjectKey {
     let view = AnyObjectView(slice)

@@ -18,9 +18,11 @@ public struct IngressClasses: Sendable {
   /// Whether another controller's class is the default.
   public var hasForeignDefault: Bool { classes.contains { Self.isDefault($0) && !Self.isOurs($0) } }
 
+  public func serves(_ ingress: IngressView) -> Bool { serves(className: ingress.className) }
+
   /// Any class that names our controller counts. Until the class `martlet` is made, it counts as it will be.
-  public func serves(_ ingress: IngressView) -> Bool {
-    guard let name = ingress.className else {
+  public func serves(className: String?) -> Bool {
+    guard let name = className else {
       return !hasForeignDefault && (classes.contains(where: Self.isDefault) || !contains(Self.name))
     }
     return classes.first { $0.name == name }.map(Self.isOurs) ?? (name == Self.name)

@@ -11,6 +11,11 @@ public enum IngressProblem: Error, Hashable, Sendable {
   case badCertificate(secret: String, String)
   case expiredCertificate(secret: String)
   case ignoredAnnotations([String])
+  /// Annotations of the Ingress.
+  case missingProtection([String], closesHosts: Bool)
+  case missingServiceProtection(service: String, [String])
+  /// - Parameter holder: as `Service kube-system/traefik`.
+  case portTaken(Int, holder: String, addresses: Int, of: Int)
 
   public var reason: String {
     switch self {
@@ -22,6 +27,8 @@ public enum IngressProblem: Error, Hashable, Sendable {
     case .badCertificate: "InvalidCertificate"
     case .expiredCertificate: "ExpiredCertificate"
     case .ignoredAnnotations: "UnsupportedAnnotation"
+    case .missingProtection, .missingServiceProtection: "UnsupportedProtection"
+    case .portTaken: "IngressPortTaken"
     }
   }
 
@@ -39,7 +46,20 @@ public enum IngressProblem: Error, Hashable, Sendable {
     case .badCertificate(let secret, let cause): "Secret \"\(secret)\" can't be used for TLS: \(cause)"
     case .expiredCertificate(let secret): "The certificate in Secret \"\(secret)\" has expired"
     case .ignoredAnnotations(let keys): "These annotations have no effect here: \(keys.joined(separator: ", "))"
+    case .missingProtection(let keys, let closesHosts):
+      (closesHosts ? "All paths of this Ingress's hosts answer 503: it" : "This Ingress answers 503: it")
+        + Self.unprotected(keys, owner: "the Ingress")
+    case .missingServiceProtection(let service, let keys):
+      "The paths of Service \"\(service)\" answer 503: it" + Self.unprotected(keys, owner: "the Service")
+    case .portTaken(let port, let holder, let addresses, let all):
+      "\(holder) takes port \(port) at \(addresses) of \(all) node addresses: requests to that port don't reach this "
+        + "Ingress"
     }
+  }
+
+  private static func unprotected(_ keys: [String], owner: String) -> String {
+    " asks for access control that Martlet doesn't enforce. To serve it unprotected, list these keys in \(owner)'s "
+      + "annotation \(ForeignAnnotations.waiver): \(keys.joined(separator: ","))"
   }
 }
 
@@ -54,7 +74,8 @@ extension IngressView {
   ///   - service: finds a Service in its namespace.
   ///   - secret: finds a Secret there.
   public func problems(now: Timestamp, service: (String) -> Value?, secret: (String) -> Value?) -> [IngressProblem] {
-    var problems: [IngressProblem] = []
+    let foreign = ForeignAnnotations(annotations)
+    var problems: [IngressProblem] = [foreign.problem].compactMap { $0 }
     for backend in backends {
       do { _ = try backend.port(of: service(backend.service)) } catch { problems.append(error) }
     }
@@ -66,11 +87,7 @@ extension IngressView {
         problems.append(error)
       }
     }
-    // Some of them would restrict who gets in, so silence would be dangerous.
-    let ignored = annotations.members.map(\.key).filter { key in
-      key != Self.protocolAnnotation && ["nginx", "traefik"].contains { key.hasPrefix("\($0).ingress.kubernetes.io/") }
-    }
-    if !ignored.isEmpty { problems.append(.ignoredAnnotations(ignored.sorted())) }
+    if !foreign.ignored.isEmpty { problems.append(.ignoredAnnotations(foreign.ignored)) }
     var seen: Set<IngressProblem> = []
     return problems.filter { seen.insert($0).inserted }
   }

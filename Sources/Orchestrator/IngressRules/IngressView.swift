@@ -26,6 +26,9 @@ public struct IngressView: ObjectView {
       guard let view = object.map(ServiceView.init) else { throw .missingService(service) }
       // It would let whoever writes a Service reach any address from the node (CVE-2021-25740).
       guard view.type != "ExternalName" else { throw .externalName(service) }
+      // Kong, HAProxy and GKE take access control from the Service, too.
+      let protections = ForeignAnnotations(view.annotations).protections
+      guard protections.isEmpty else { throw .missingServiceProtection(service: service, protections) }
       let found = view.ports.first {
         ($0["protocol"].string ?? "TCP") == "TCP"
           && (portName.isEmpty ? $0["port"].integer == portNumber : $0["name"].string == portName)

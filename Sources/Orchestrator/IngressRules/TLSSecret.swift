@@ -4,6 +4,10 @@ import TextFiles
 
 /// The certificate in a Secret that an Ingress names.
 public struct TLSSecret: Sendable {
+  /// The label selector with which a node may list and watch Secrets. Martlet's API server answers as if every Secret
+  /// that none of our Ingresses names had this label. To other API servers it selects all Secrets.
+  public static let selector: String = "!martlet.io/unused-by-ingress"
+
   /// The leaf comes first.
   public let chain: [NIOSSLCertificate]
   public let key: NIOSSLPrivateKey

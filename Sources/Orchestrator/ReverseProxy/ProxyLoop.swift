@@ -35,21 +35,12 @@ final class ProxyLoop {
   let http2Fields = HTTP2Fields()
   let pipe = SplicePipe()
 
-  private var table = RouteTable()
-  private var router = Router()
-  /// In the order of `router.backends`.
-  private var services: [Service] = []
-  private var endpoints: [EndpointKey: Endpoint] = [:]
+  private var routes = Routes()
 
   private var links: [ObjectIdentifier: Link] = [:]
   private var unflushed: [Link] = []
   private var isTicking = false
   private var lastWarning = -1
-
-  private struct EndpointKey: Hashable {
-    var address: RouteTable.Address
-    var isTLS: Bool
-  }
 
   init(on eventLoop: any EventLoop, settings: ProxyServer.Settings, tls: BackendTLS, unread: HeldBytes, log: Logger) {
     self.eventLoop = eventLoop
@@ -61,29 +52,9 @@ final class ProxyLoop {
 
   // MARK: Routes
 
-  func service(host: Bytes, path: Bytes) -> Service? { router.backend(host: host, path: path).map { services[$0] } }
+  func service(host: Bytes, path: Bytes) -> Service? { routes.router.service(host: host, path: path) }
 
-  func update(_ new: RouteTable) {
-    if new.rules != table.rules || new.defaults != table.defaults { router = Router(new) }
-    table = new
-    let known = Dictionary(uniqueKeysWithValues: services.map { ($0.name, $0) })
-    let before = endpoints
-    endpoints = [:]
-    for service in services { service.endpoints = [] }
-    services = router.backends.map { name in
-      let (service, backend) = (known[name] ?? Service(name: name), new.backends[name] ?? RouteTable.Backend())
-      service.isHTTP2 = backend.isHTTP2
-      service.endpoints = backend.endpoints.compactMap { address in
-        let key = EndpointKey(address: address, isTLS: backend.isTLS)
-        endpoints[key] =
-          endpoints[key] ?? before[key]
-          ?? (try? Endpoint(address: SocketAddress(ipAddress: address.ip, port: address.port), isTLS: backend.isTLS))
-        return endpoints[key]
-      }
-      return service
-    }
-    for (key, endpoint) in before where endpoints[key] == nil { endpoint.retire() }
-  }
+  func apply(_ change: RouteChange) { routes.apply(change) }
 
   // MARK: Connections
 

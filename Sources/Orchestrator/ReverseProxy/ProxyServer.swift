@@ -31,7 +31,7 @@ public final class ProxyServer: Sendable {
     }
   }
 
-  /// By host, as in `RouteTable.Rule`.
+  /// By host, as in `RouteChange.Route`.
   private final class Certificates: Sendable {
     let byHost = Mutex<[String: Certificate]>([:])
 
@@ -82,11 +82,13 @@ public final class ProxyServer: Sendable {
     self.loops = loops
   }
 
-  /// Returns when new requests go by the table. Those in flight go on.
-  public func update(_ table: RouteTable) async { _ = await onEachLoop { $0.update(table) } }
+  /// Returns when new requests go by the changed routes. Those in flight go on.
+  public func apply(_ change: RouteChange) async { _ = await onEachLoop { $0.apply(change) } }
 
-  /// For handshakes from now on. The empty host stands for names that have no other certificate.
-  public func update(certificates new: [String: Certificate]) { certificates.byHost.withLock { $0 = new } }
+  /// For handshakes from now on; nil removes it. The empty host stands for names that have no other certificate.
+  public func setCertificate(_ certificate: Certificate?, for host: String) {
+    certificates.byHost.withLock { $0[host] = certificate }
+  }
 
   /// Sends clients to the successor, and returns when all have left, or after `Settings.drainSeconds`.
   public func drain() async { await wait(in: .handingOver, seconds: settings.drainSeconds) }

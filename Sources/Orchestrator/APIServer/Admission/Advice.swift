@@ -1,10 +1,11 @@
+import IngressRules
 import KubeAPI
 
 extension Admission {
   /// Tells an author what is odd about an object: about the pods that it is or makes, most of all.
   ///
   /// - Parameter old: null for a new object.
-  static func advise(
+  func advise(
     on object: Value, from old: Value, of resource: ResourceDefinition, subresource: String, _ warnings: Warnings?
   ) {
     guard let warnings, subresource.isEmpty else { return }
@@ -23,7 +24,7 @@ extension Admission {
     if resource.groupResource == GroupResource(group: "", resource: "pods") {
       // Programs change pods, often; people make them.
       guard old.isNull else { return }
-      warnings.add(hostnameProblems(name, "the Pod's hostname") + PodWarnings.about(object))
+      warnings.add(Self.hostnameProblems(name, "the Pod's hostname") + PodWarnings.about(object))
       return
     }
     if resource.groupResource == GroupResource(group: "networking.k8s.io", resource: "ingresses") {
@@ -31,10 +32,16 @@ extension Admission {
       if old.isNull, object["metadata"]["annotations"].has(annotation), object["spec"]["ingressClassName"].isNull {
         warnings.add(["annotation \(quoted(annotation)) is deprecated, please use 'spec.ingressClassName' instead"])
       }
+      let ingress = IngressView(object)
+      if let problem = ForeignAnnotations(ingress.annotations).problem, IngressClasses(ingressClasses()).serves(ingress)
+      {
+        warnings.add([String(problem.message.prefix(Warnings.Limits.characters / 2))])
+      }
       return
     }
     warnings.add(PodWarnings.about(object, ofKind: resource.kind.kind))
-    guard let template = template(of: object, resource), old.isNull || template != self.template(of: old, resource)
+    guard let template = Self.template(of: object, resource),
+      old.isNull || template != Self.template(of: old, resource)
     else { return }
     let path =
       switch resource.plural {
@@ -42,7 +49,9 @@ extension Admission {
       case "cronjobs": FieldPath("spec.jobTemplate.spec.template")
       default: FieldPath("spec.template")
       }
-    if old.isNull, resource.plural != "podtemplates" { warnings.add(hostnameProblems(name, "Pod names and hostnames")) }
+    if old.isNull, resource.plural != "podtemplates" {
+      warnings.add(Self.hostnameProblems(name, "Pod names and hostnames"))
+    }
     warnings.add(PodWarnings.about(template, at: path))
   }
 

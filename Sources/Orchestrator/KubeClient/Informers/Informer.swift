@@ -142,13 +142,18 @@ public final class Informer: Sendable {
   // MARK: Running
 
   /// Keeps the cache current until the task is cancelled. To be called once.
-  public func run() async {
+  ///
+  /// - Parameters:
+  ///   - listed: called after each list is in the cache.
+  ///   - failed: called with each error after which the informer pauses and lists again.
+  public func run(listed: () -> Void = {}, failed: (any Error) -> Void = { _ in }) async {
     // They may hold what holds this.
     defer { state.withLock { $0.handlers = [] } }
     var backoff = Backoff(first: .milliseconds(100), last: .seconds(10))
     while !Task.isCancelled {
       do {
         let version = try await relist()
+        listed()
         let started = ContinuousClock.now
         defer { if .now - started > Self.steady { backoff.reset() } }
         try await follow(from: version)
@@ -156,6 +161,7 @@ public final class Informer: Sendable {
         return
       } catch {
         if Task.isCancelled { return }
+        failed(error)
         log.log(
           level: error is HTTPClientError || (error as? StatusError)?.code == 410 ? .debug : .warning,
           "list and watch start anew", metadata: ["kind": "\(type.plural)", "error": "\(error)"])

@@ -35,7 +35,7 @@ enum Refusal: Int, Error {
     case .headTooLarge: "431 the request's head is too large\n"
     case .unknownEncoding: "501 the only transfer encoding is chunked\n"
     case .badGateway: "502 the service gave no valid response\n"
-    case .noEndpoints: "503 the service has no ready endpoint\n"
+    case .noEndpoints: "503 the service has no ready endpoint, or its route is closed\n"
     case .gatewayTimeout: "504 the service did not respond in time\n"
     case .unknownVersion: "505 the versions of HTTP are 1.0, 1.1 and 2\n"
     }

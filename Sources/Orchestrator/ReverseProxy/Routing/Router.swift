@@ -1,4 +1,6 @@
-/// A route table in the form that matches borrowed bytes. Pure.
+import Primitives
+
+/// One event loop's routes, in the form that matches borrowed bytes. Pure.
 ///
 /// The rules of the request's own host come first, then those of its wildcard, then those without a host; only then the
 /// default backends, in the same order. Within a host the longest path wins, and of equal ones the exact.
@@ -6,8 +8,8 @@
 struct Router {
   private struct Path {
     var bytes: [UInt8]
-    var match: RouteTable.PathMatch
-    var backend: Int
+    var match: RouteChange.PathMatch
+    var service: Service
 
     @inline(__always)
     func matches(_ path: Bytes) -> Bool {
@@ -16,56 +18,61 @@ struct Router {
       switch match {
       case .exact: return path.count == bytes.count
       case .segments: return path.count == bytes.count || path[bytes.count] == .slash
-      case .characters: return true
+      case .characters, .patternStart, .wholeHost, .fallback: return true
       }
     }
+
+    func precedes(_ route: RouteChange.Route) -> Bool {
+      // The root is one character long, however it is matched.
+      let own = (match == .wholeHost ? Int.min : -max(bytes.count, 1), match)
+      let other = (route.match == .wholeHost ? Int.min : -max(route.path.count, 1), route.match)
+      return own == other ? bytes.lexicographicallyPrecedes(route.path) : own < other
+    }
   }
 
-  private struct Site {
+  private final class Site {
     /// A wildcard's starts with its dot.
-    var name: [UInt8]
+    let name: [UInt8]
     /// In the order of precedence.
     var paths: [Path] = []
-    var defaultBackend: Int?
+    var fallback: Service?
+
+    init(name: [UInt8]) { self.name = name }
   }
 
-  /// The names of the backends that `backend(host:path:)` counts.
-  private(set) var backends: [String] = []
-  /// The first has no host.
-  private var sites = [Site(name: [])]
-  /// Indexes of `sites` by the hash of their names.
-  private var buckets: [UInt64: [Int]] = [:]
+  private let anyHost = Site(name: [])
+  /// The sites that have a route, by the hash of their names.
+  private var buckets: [UInt64: [Site]] = [:]
 
-  init(_ table: RouteTable = RouteTable()) {
-    backends = Set(table.rules.map(\.backend) + table.defaults.values).sorted()
-    let numbers = Dictionary(uniqueKeysWithValues: zip(backends, backends.indices))
-    for rule in table.rules {
-      guard var bytes = RequestPath.comparable(rule.path), let backend = numbers[rule.backend] else { continue }
-      if rule.match == .segments, bytes.last == .slash { bytes.removeLast() }
-      let site = addSite(rule.host)
-      sites[site].paths.append(Path(bytes: bytes, match: rule.match, backend: backend))
+  /// Adds a route, changes it, or removes it for nil.
+  mutating func lead(_ route: RouteChange.Route, to service: Service?) {
+    let name = Array(route.host.utf8.drop { $0 == UInt8(ascii: "*") })
+    let (known, hash) = name.withUnsafeBytes { (name.isEmpty ? anyHost : self.site($0), Self.hash($0)) }
+    let site = known ?? Site(name: name)
+    if known == nil { buckets[hash, default: []].append(site) }
+    if route.match == .fallback {
+      site.fallback = service
+    } else {
+      let place = site.paths.partitioningIndex { !$0.precedes(route) }
+      let isThere =
+        place < site.paths.count && (site.paths[place].bytes, site.paths[place].match) == (route.path, route.match)
+      let path = service.map { [Path(bytes: route.path, match: route.match, service: $0)] } ?? []
+      site.paths.replaceSubrange(place..<place + (isThere ? 1 : 0), with: path)
     }
-    for (host, backend) in table.defaults {
-      let site = addSite(host)
-      sites[site].defaultBackend = numbers[backend]
-    }
-    // The sort is stable. The root is one character long, however it is matched.
-    for site in sites.indices {
-      sites[site].paths.sort { (max($1.bytes.count, 1), $0.match) < (max($0.bytes.count, 1), $1.match) }
-    }
+    guard site.paths.isEmpty, site.fallback == nil else { return }
+    buckets[hash]?.removeAll { $0 === site }
+    if buckets[hash]?.isEmpty == true { buckets[hash] = nil }
   }
 
   /// - Parameters:
   ///   - host: from `host(in:)`.
   ///   - path: from `RequestPath`.
-  /// - Returns: an index of `backends`.
-  func backend(host: Bytes, path: Bytes) -> Int? {
+  func service(host: Bytes, path: Bytes) -> Service? {
     let own = site(host)
-    if let own, let backend = backend(of: own, path) { return backend }
+    if let own, let service = service(of: own, path) { return service }
     let wildcard = host.firstIndex(of: UInt8(ascii: ".")).flatMap { site(host.part($0, host.count)) }
-    if let wildcard, let backend = backend(of: wildcard, path) { return backend }
-    if let backend = backend(of: 0, path) { return backend }
-    return [own, wildcard, 0].lazy.compactMap { $0.flatMap { sites[$0].defaultBackend } }.first
+    if let wildcard, let service = service(of: wildcard, path) { return service }
+    return service(of: anyHost, path) ?? own?.fallback ?? wildcard?.fallback ?? anyHost.fallback
   }
 
   /// The name in a `Host` field, without its port and its final dot.
@@ -89,23 +96,13 @@ struct Router {
   }
 
   @inline(__always)
-  private func backend(of site: Int, _ path: Bytes) -> Int? {
-    for candidate in sites[site].paths where candidate.matches(path) { return candidate.backend }
+  private func service(of site: Site, _ path: Bytes) -> Service? {
+    for candidate in site.paths where candidate.matches(path) { return candidate.service }
     return nil
   }
 
-  private func site(_ name: Bytes) -> Int? {
-    buckets[Self.hash(name)]?.first { sites[$0].name.elementsEqual(name) { $0 == $1.lowercased } }
-  }
-
-  private mutating func addSite(_ host: String) -> Int {
-    if host.isEmpty { return 0 }
-    let name = Array(host.utf8.drop { $0 == UInt8(ascii: "*") })
-    let (known, hash) = name.withUnsafeBytes { (site($0), Self.hash($0)) }
-    if let known { return known }
-    buckets[hash, default: []].append(sites.count)
-    sites.append(Site(name: name))
-    return sites.count - 1
+  private func site(_ name: Bytes) -> Site? {
+    buckets[Self.hash(name)]?.first { $0.name.elementsEqual(name) { $0 == $1.lowercased } }
   }
 
   /// FNV-1a of the name in lower case. Clients only look up, so they can't make buckets long.

@@ -1,0 +1,60 @@
+import EtcdTransport
+import HTTPServer
+import IngressRules
+import KubeAPI
+import Primitives
+
+/// Lists and watches the Secrets that Ingresses of our classes name, for the label selector `TLSSecret.selector`. It
+/// gives a node in one request what `NodeAuthorizer` lets it read by name, and nothing more.
+///
+/// A named Secret without a key pair comes as its name alone. A watch judges each event when it sends it; it has no
+/// event for a Secret that becomes named or unnamed. Lists come whole: a continue token would reveal another's name.
+/// Secrets that can't be decrypted are left out, so that they don't stop the renewal of certificates.
+struct IngressCertificateHandler: Sendable {
+  let reader: ObjectReader
+  let certificates: IngressCertificates
+  let environment: ServerEnvironment
+
+  func read(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
+    let isWatch = call.info.verb == "watch"
+    let options = try ListOptions(call.request.target, resource: call.resource, isWatch: isWatch)
+    if reader.cache.isCutOff { throw .serviceUnavailable("the store can't be reached") }
+    try await reader.waitForCache(try await storing { () throws(StoreError) in try await reader.revisions.read() })
+    if isWatch { return try watch(call, options) }
+    let (secrets, revision) = reader.cache.list(
+      prefix: call.resource.storageKeyPrefix(), namespace: call.namespace.isEmpty ? nil : call.namespace)
+    return try Answers(call.request, now: environment.now).list(
+      secrets.filter(options.matches).compactMap(shown), of: call.resource,
+      metadata: ["resourceVersion": Value(String(revision.rawValue))])
+  }
+
+  private func watch(_ call: ResourceCall, _ options: ListOptions) throws(StatusError) -> HTTPResponse {
+    let events = try WatchEvents(call, now: environment.now)
+    let (start, namespace) = (options.revision ?? .zero, call.namespace)
+    let watcher = reader.cache.watch(
+      prefix: call.resource.storageKeyPrefix(), bucket: namespace.isEmpty ? .everything : .namespace(namespace),
+      from: start == .zero || options.sendsInitialEvents == true ? .now : .after(start)
+    ) { options.matches($0) }
+    guard let watcher else { throw .expired("too old resource version: \(start.rawValue)") }
+    let duration = options.timeout ?? .seconds(WatchHandler.Limits.watchSeconds)
+    let stream = WatchStream(watcher, of: reader, events: events, options, duration: duration)
+    return events.response(lasting: duration) { writer in
+      try await stream.run(writer) { notice in
+        guard case .object(let kind, let secret) = notice else { return notice }
+        return shown(secret).map { .object(kind, $0) }
+      }
+    }
+  }
+
+  /// What a node may see of a Secret; nil for nothing.
+  private func shown(_ secret: StoredObject) -> StoredObject? {
+    guard certificates.isNamed(secret.name, in: secret.namespace) else { return nil }
+    if TLSSecret.hasKeyPair(secret.value) { return secret }
+    let bare: Value = [
+      "kind": "Secret", "apiVersion": "v1",
+      "metadata": ["name": Value(secret.name), "namespace": Value(secret.namespace)],
+    ]
+    let record = StoreRecordView(value: bare.json, revision: secret.revision)
+    return StoredObject(key: secret.key, record: record) { _ in secret.fields }
+  }
+}

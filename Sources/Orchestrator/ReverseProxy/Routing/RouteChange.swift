@@ -1,0 +1,71 @@
+/// What is different about where requests go. Applying it costs as much as it holds, however many routes there are.
+public struct RouteChange: Sendable, Equatable {
+  /// How a route's path is compared with a request's. Among paths of one length, the order here is the precedence.
+  public enum PathMatch: Sendable, Comparable {
+    /// Every path, and before all other routes of the host.
+    case wholeHost
+    case exact
+    /// By characters. It is the literal start of a longer pattern, so it comes before a prefix of its length.
+    case patternStart
+    /// By whole segments: `/a` matches `/a` and `/a/b`, and not `/ab`.
+    case segments
+    /// By characters: `/a` matches `/ab` too.
+    case characters
+    /// The host's default backend, for requests that no other route matches.
+    case fallback
+  }
+
+  /// A set of requests. Two spellings of one path make equal routes.
+  public struct Route: Sendable, Hashable {
+    /// In lower case. `*.example.com` matches one label; empty matches every host.
+    let host: String
+    /// As `RequestPath` makes it.
+    let path: [UInt8]
+    let match: PathMatch
+
+    /// Nil if no request can have the path.
+    public init?(host: String, path: String = "/", match: PathMatch) {
+      guard var bytes = RequestPath.comparable(path) else { return nil }
+      if match == .segments, bytes.last == .slash { bytes.removeLast() }
+      self.host = host
+      self.path = bytes
+      self.match = match
+    }
+  }
+
+  public struct Address: Sendable, Hashable {
+    public var ip: String
+    public var port: Int
+
+    public init(ip: String, port: Int) {
+      self.ip = ip
+      self.port = port
+    }
+  }
+
+  /// Endpoints that serve the same, and how they are spoken to.
+  public struct Backend: Sendable, Equatable {
+    public var endpoints: [Address]
+    public var isTLS: Bool
+    public var isHTTP2: Bool
+
+    public init(endpoints: [Address] = [], isTLS: Bool = false, isHTTP2: Bool = false) {
+      self.endpoints = endpoints
+      self.isTLS = isTLS
+      self.isHTTP2 = isHTTP2
+    }
+  }
+
+  /// New and changed routes, each with the name of its backend.
+  public var routes: [Route: String] = [:]
+  public var removedRoutes: [Route] = []
+  /// New and changed backends, by name.
+  public var backends: [String: Backend] = [:]
+  /// No route leads to them any more.
+  public var removedBackends: [String] = []
+
+  public init() {}
+
+  /// How many routes and backends it names.
+  public var count: Int { routes.count + removedRoutes.count + backends.count + removedBackends.count }
+}

@@ -1,0 +1,47 @@
+import NIOCore
+
+/// One event loop's routes, with the services and endpoints that they lead to.
+struct Routes {
+  private struct EndpointKey: Hashable {
+    var address: RouteChange.Address
+    var isTLS: Bool
+  }
+
+  private(set) var router: Router = Router()
+  /// By name, each with the keys of its endpoints.
+  private var services: [String: (service: Service, keys: [EndpointKey])] = [:]
+  /// Services share an endpoint and its connections. `users` counts the services that list it.
+  private var endpoints: [EndpointKey: (endpoint: Endpoint, users: Int)] = [:]
+
+  mutating func apply(_ change: RouteChange) {
+    // Released last: an endpoint that moves from one service to another keeps its connections.
+    var released: [EndpointKey] = []
+    for (name, backend) in change.backends {
+      let service = services[name]?.service ?? Service(name: name)
+      let keys = backend.endpoints.map { EndpointKey(address: $0, isTLS: backend.isTLS) }
+      service.isHTTP2 = backend.isHTTP2
+      service.endpoints = keys.compactMap { retain($0) }
+      released += services.updateValue((service, keys), forKey: name)?.keys ?? []
+    }
+    for name in change.removedBackends {
+      guard let removed = services.removeValue(forKey: name) else { continue }
+      removed.service.endpoints = []
+      released += removed.keys
+    }
+    for (route, name) in change.routes { router.lead(route, to: services[name]?.service ?? Service(name: name)) }
+    for route in change.removedRoutes { router.lead(route, to: nil) }
+    for key in released {
+      endpoints[key]?.users -= 1
+      if endpoints[key]?.users == 0 { endpoints.removeValue(forKey: key)?.endpoint.retire() }
+    }
+  }
+
+  /// Nil for an address that is no IP address.
+  private mutating func retain(_ key: EndpointKey) -> Endpoint? {
+    if endpoints[key] == nil, let address = try? SocketAddress(ipAddress: key.address.ip, port: key.address.port) {
+      endpoints[key] = (Endpoint(address: address, isTLS: key.isTLS), 0)
+    }
+    endpoints[key]?.users += 1
+    return endpoints[key]?.endpoint
+  }
+}
