@@ -18,6 +18,8 @@ extension ControllerContext {
   static let byClass = "class"
   /// Pods that use the claim with this key.
   static let byClaim = "claim"
+  /// Pods to which their node leads this host port, as `80/TCP`.
+  static let byHostPort: String = "host port"
 
   /// Every kind gets `byController` and `byNamespace`; some get more.
   static func addIndexes(to informer: Informer) {
@@ -51,6 +53,7 @@ extension ControllerContext {
       let view = AnyObjectView(pod)
       return JobController.trackingJob(of: view).map { ["\(view.namespace)/\($0)"] } ?? []
     }
+    pods.addIndex(byHostPort) { PodView($0).translatedPorts.map(\.port) }
     pods.addIndex(byNode) { pod in
       let node = PodView(pod).nodeName
       return node.isEmpty ? [] : [node]

@@ -11,19 +11,22 @@ import Testing
 /// | `node n1 192.0.2.11 [down]` | a node, whose agent listens at 10350 |
 /// | `service web 80 53/UDP [local] [type=] [class=] [nodePort=]` | a Service's spec; its age and status stay |
 /// | `pods web n1 …` | the nodes with a ready pod of it |
+/// | `hostport agent n1 80 [app=web]` | a pod with a host port; a Service selects the pods with its name as `app` |
 /// | `foreign web 198.51.100.1` | another controller writes its address |
 /// | `remove web`, `disable` | |
 struct LoadBalancerWorld {
   private var nodes: [String: Value] = [:]
   private var services: [String: Value] = [:]
   private var slices: [String: [Value]] = ["default/kubernetes": [["ports": [["port": 7_443]]]]]
+  private var pods: [String: Value] = [:]
   private var settings = LoadBalancerSettings()
   private var revision = 0
 
   private var plan: LoadBalancerPlan {
     LoadBalancerPlan(
       services: services.sorted { $0.key < $1.key }.map(\.value), nodes: Array(nodes.values),
-      slices: { slices[$0] ?? [] }, settings: settings, now: Timestamp(secondsSinceEpoch: 0, nanoseconds: 0))
+      slices: { slices[$0] ?? [] }, pods: { _ in pods.sorted { $0.key < $1.key }.map(\.value) }, settings: settings,
+      now: Timestamp(secondsSinceEpoch: 0, nanoseconds: 0))
   }
 
   mutating func perform(_ command: GoldenCommand) throws -> String {
@@ -41,6 +44,7 @@ struct LoadBalancerWorld {
       var service = services[name] ?? ["metadata": ["namespace": "shop", "name": Value(name)]]
       service["metadata"].setDefault("resourceVersion", to: Value("\(revision)"))
       service["spec"] = ["type": Value(command.value("type") ?? "LoadBalancer")]
+      service["spec"]["selector"] = ["app": Value(name)]
       service["spec"]["loadBalancerClass"] = Value(command.value("class"))
       if command.has("local") { service["spec"]["externalTrafficPolicy"] = "Local" }
       for parts in words.map({ $0.split(separator: "/").map(String.init) }) {
@@ -51,8 +55,15 @@ struct LoadBalancerWorld {
       }
       services[name] = service
     case "pods": slices["shop/\(name)"] = [["endpoints": .array(words.map { ["nodeName": Value($0)] })]]
+    case "hostport":
+      let labels: Value = ["app": Value(command.value("app") ?? "other")]
+      let container: Value = ["ports": [["hostPort": Value(Int(words[1]) ?? 0)]]]
+      pods[name] = [
+        "metadata": ["namespace": "shop", "name": Value(name), "labels": labels],
+        "spec": ["nodeName": Value(words[0]), "containers": [container]],
+      ]
     case "foreign": services[name]?["status"]["loadBalancer"]["ingress"] = [["ip": Value(words[0])]]
-    case "remove": services[name] = nil
+    case "remove": (services[name], pods[name]) = (nil, nil)
     case "disable": settings.isEnabled = false
     default: throw GoldenError(message: "unknown command \(command.name)")
     }
@@ -71,6 +82,9 @@ struct LoadBalancerWorld {
       let condition = service.condition(LoadBalancerPlan.conditionType)?["message"].string ?? "no condition"
       text += "\(service.name) [\(addresses.joined(separator: " "))]: \(condition)\n"
       if let refusal = change.refusal { text += "  warning: \(refusal)\n" }
+      for (port, pod) in change.takers.sorted(by: { $0.key < $1.key }) {
+        text += "  warning on pod \(AnyObjectView(pod).name): \(port)\n"
+      }
     }
     return text
   }

@@ -8,6 +8,7 @@ import Synchronization
 final class IngressController: Sendable {
   private enum Key: Hashable {
     case ownClass
+    case reach
     case ingress(ObjectKey)
   }
 
@@ -24,12 +25,18 @@ final class IngressController: Sendable {
   private static let patience = Duration.milliseconds(500)
   /// Events expire after an hour, and certificates with time.
   private static let repetition = Duration.seconds(1_800)
+  /// Services, by `IngressReach.outsidePorts`.
+  private static let byOutsidePort: String = "outside port"
 
   private let context: ControllerContext
   private let ingresses: Informer
   private let classes: Informer
   private let queue = WorkQueue<Key>()
   private let reports = Mutex<[ObjectKey: Report]>([:])
+  /// Nil until it is first needed.
+  private let reach: Mutex<IngressReach?> = Mutex(nil)
+  /// When each holder of a port last got an event, by its uid and the port. Entries go after `repetition`.
+  private let warnedHolders: Mutex<[String: ContinuousClock.Instant]> = Mutex([:])
 
   init(_ context: ControllerContext) {
     func networking(_ kind: String, _ plural: String, isNamespaced: Bool) -> Informer {
@@ -45,10 +52,7 @@ final class IngressController: Sendable {
       self.queue.add(.ownClass)
       self.look(at: self.ingresses.list())
     }
-    context.informer(.nodes).addHandler { change in
-      if case .updated(let old, let new) = change, Self.addresses(of: [old]) == Self.addresses(of: [new]) { return }
-      self.look(at: self.ingresses.list())
-    }
+    followReach()
     follow(.services) { $0.backends.map(\.service) }
     follow(.secrets) { $0.certificates.map(\.secret) }
   }
@@ -57,25 +61,52 @@ final class IngressController: Sendable {
     let reconciler = Reconciler(name: "ingress", queue: queue, workers: 1, log: context.log) { key in
       switch key {
       case .ownClass: try await self.keepClass()
+      case .reach: self.updateReach()
       case .ingress(let key): try await self.reconcile(key)
       }
     }
     await reconciler.run()
   }
 
-  /// `status.loadBalancer.ingress`: the addresses of the nodes that are ready, external ones where a node has one.
-  static func addresses(of nodes: [Value]) -> Value {
-    let addresses = nodes.map(NodeView.init).filter(\.isReady).compactMap {
-      $0.address("ExternalIP") ?? $0.address("InternalIP")
+  private func followReach() {
+    @Sendable func changed() { queue.add(.reach, after: Self.patience) }
+    context.informer(.nodes).addHandler { change in
+      if case .updated(let old, let new) = change, IngressPorts(node: old) == IngressPorts(node: new),
+        IngressReach.address(of: NodeView(old)) == IngressReach.address(of: NodeView(new))
+      {
+        return
+      }
+      changed()
     }
-    return .array(Set(addresses).sorted().map { ["ip": Value($0)] })
+    context.informer(.services).addIndex(Self.byOutsidePort) { IngressReach.outsidePorts(of: $0) }
+    context.informer(.services).addHandler { change in
+      if case .updated(let old, _) = change, !IngressReach.outsidePorts(of: old).isEmpty { return changed() }
+      if !IngressReach.outsidePorts(of: change.object).isEmpty { changed() }
+    }
+    context.informer(.pods).addHandler { if $0.movesHostPort { changed() } }
+  }
+
+  @discardableResult
+  private func updateReach() -> IngressReach {
+    let new = IngressReach(
+      nodes: context.informer(.nodes).list(),
+      services: { context.informer(.services).list(index: Self.byOutsidePort, $0) },
+      pods: { context.informer(.pods).list(index: ControllerContext.byHostPort, $0) })
+    let old = reach.withLock { known in
+      defer { known = new }
+      return known
+    }
+    if let old, old != new { look(at: ingresses.list()) }
+    return new
   }
 
   private func follow(_ type: ResourceType, names: @escaping @Sendable (IngressView) -> [String]) {
+    ingresses.addIndex(type.plural) { object in
+      let ingress = IngressView(object)
+      return names(ingress).map { "\(ingress.namespace)/\($0)" }
+    }
     context.informer(type).addHandler { change in
-      let key = ObjectKey(change.object)
-      let near = self.ingresses.list(index: ControllerContext.byNamespace, key.namespace)
-      self.look(at: near.filter { names(IngressView($0)).contains(key.name) })
+      self.look(at: self.ingresses.unordered(index: type.plural, "\(ObjectKey(change.object))"))
     }
   }
 
@@ -102,11 +133,13 @@ final class IngressController: Sendable {
     let isOurs = known.serves(ingress)
     var report = reports.withLock { $0[key] }.flatMap { $0.uid == ingress.uid ? $0 : nil } ?? Report(uid: ingress.uid)
     defer { reports.withLock { $0[key] = report } }
-    tell(isOurs ? problems(of: ingress) : classProblems(of: ingress, known), of: ingress, &report)
+    let outcome = (reach.withLock { $0 } ?? updateReach()).outcome(for: ingress)
+    tell(isOurs ? problems(of: ingress) + outcome.problems : classProblems(of: ingress, known), of: ingress, &report)
+    if isOurs { for holder in outcome.holders { warn(holder, about: ingress) } }
     if isOurs || !report.problems.isEmpty { queue.add(.ingress(key), after: Self.repetition) }
 
     let current = Value.array(ingress.object["status"]["loadBalancer"]["ingress"].elements)
-    let wanted = isOurs ? Self.addresses(of: context.informer(.nodes).list()) : []
+    let wanted = isOurs ? outcome.status : []
     // Of an Ingress that has left us, only our own addresses are taken back.
     if current != wanted, isOurs || current == report.addresses {
       var changed = ingress.object
@@ -128,6 +161,22 @@ final class IngressController: Sendable {
       return []
     }
     return [.missingClass(name)]
+  }
+
+  /// One event for all the Ingresses that it cuts off.
+  private func warn(_ holder: IngressReach.Holder, about ingress: IngressView) {
+    let key = "\(AnyObjectView(holder.object).uid):\(holder.port)"
+    let isDue = warnedHolders.withLock { warned in
+      warned = warned.filter { .now - $0.value < Self.repetition }
+      guard warned[key] == nil else { return false }
+      warned[key] = .now
+      return true
+    }
+    guard isDue else { return }
+    context.events.record(
+      holder.object, .warning, reason: "IngressPortTaken",
+      message: "Takes port \(holder.port) from the built-in Ingress: requests to that port no longer reach Ingress "
+        + "\(ingress.key), nor any other that Martlet serves")
   }
 
   private func tell(_ problems: [IngressProblem], of ingress: IngressView, _ report: inout Report) {

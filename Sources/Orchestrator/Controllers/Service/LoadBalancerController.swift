@@ -24,6 +24,7 @@ struct LoadBalancerController: Sendable {
       }
       queue.add(0, after: Self.nodeBatching)
     }
+    context.informer(.pods).addHandler { if $0.movesHostPort { queue.add(0, after: Self.nodeBatching) } }
     context.informer(.endpointSlices).addHandler { change in
       let slice = AnyObjectView(change.object)
       let service = services.get(
@@ -40,7 +41,7 @@ struct LoadBalancerController: Sendable {
     let plan = LoadBalancerPlan(
       services: services, nodes: hasBalancers ? context.informer(.nodes).list() : [],
       slices: { context.informer(.endpointSlices).unordered(index: ControllerContext.byService, $0) },
-      settings: settings, now: .now)
+      pods: { context.informer(.pods).list(index: ControllerContext.byHostPort, $0) }, settings: settings, now: .now)
     // One Service that can't be written must not hold up the others.
     var failure: (any Error)?
     for change in plan.changes {
@@ -57,6 +58,11 @@ struct LoadBalancerController: Sendable {
         context.events.record(
           change.service, .warning, reason: "SyncLoadBalancerFailed", message: "Error syncing load balancer: \(refusal)"
         )
+      }
+      for (port, pod) in change.takers {
+        context.events.record(
+          pod, .warning, reason: "LoadBalancerPortTaken",
+          message: "Host port \(port) takes that port on this node from Service \(ObjectKey(change.service))")
       }
     }
     if let failure { throw failure }

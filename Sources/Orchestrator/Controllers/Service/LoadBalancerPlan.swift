@@ -14,7 +14,8 @@ public struct LoadBalancerSettings: Sendable {
 ///
 /// All such Services share the nodes' addresses, so a port has one owner. Who holds a port keeps it, and a free one
 /// goes to the oldest Service that asks. A new Service gets all of its ports or none. One that is served goes on being
-/// served if a port that it adds is refused.
+/// served if a port that it adds is refused. A pod's host port wins over the Service on that pod's node; the status says
+/// so, and leaves out a node where no port is left.
 ///
 /// The only record is a condition, written together with the addresses:
 ///
@@ -33,6 +34,8 @@ struct LoadBalancerPlan {
     var isNewlyServed = false
     /// Why a port is refused; nil where none is, or that was told before.
     var refusal: String?
+    /// By port, the pod that the refusal names for it.
+    var takers: [String: Value] = [:]
   }
 
   static let conditionType = "NodeLoadBalancer"
@@ -40,8 +43,13 @@ struct LoadBalancerPlan {
 
   private(set) var changes: [Change] = []
 
-  /// - Parameter slices: the EndpointSlices of a Service, by `namespace/name`.
-  init(services: [Value], nodes: [Value], slices: (String) -> [Value], settings: LoadBalancerSettings, now: Timestamp) {
+  /// - Parameters:
+  ///   - slices: the EndpointSlices of a Service, by `namespace/name`.
+  ///   - pods: those with a host port, by `80/TCP`, in a fixed order.
+  init(
+    services: [Value], nodes: [Value], slices: (String) -> [Value], pods: (String) -> [Value],
+    settings: LoadBalancerSettings, now: Timestamp
+  ) {
     let services = services.map { AnyObjectView($0) }
     let nodes = nodes.map { NodeView($0) }
     var reserved = settings.reservedPorts
@@ -79,15 +87,26 @@ struct LoadBalancerPlan {
       }
       if !refusals.isEmpty, Self.grantedWords(service).isEmpty { granted = [] }
       for port in granted { owners[port] = service.key }
-      let addresses = granted.isEmpty ? [] : Self.addresses(for: service, nodes, slices)
-      write(service, granted: granted, addresses: addresses, refusals: refusals, now: now)
+      let serving = granted.isEmpty ? [:] : Self.addresses(for: service, nodes, slices)
+      var takers: [String: Value] = [:]
+      var portsLost: [String: Int] = [:]
+      for port in granted {
+        let taking = Self.pods(pods(port), taking: port, from: service, at: serving)
+        guard let first = taking.first else { continue }
+        let lost = Set(taking.map(\.nodeName))
+        for node in lost { portsLost[node, default: 0] += 1 }
+        takers[port] = first.object
+        refusals.append("host ports take \(port) on \(lost.count) of \(serving.count) nodes (Pod \(first.key))")
+      }
+      let addresses = Set(serving.filter { portsLost[$0.key] != granted.count }.values).sorted()
+      write(service, granted: granted, addresses: addresses, refusals: refusals, takers: takers, now: now)
     }
   }
 
   // MARK: Reading
 
   /// As `80/TCP`.
-  private static func ports(_ service: AnyObjectView, _ field: String = "port") -> [String] {
+  static func ports(_ service: AnyObjectView, _ field: String = "port") -> [String] {
     service.object["spec"]["ports"].elements.compactMap { port in
       port[field].int.map { "\($0)/\(port["protocol"].string ?? "TCP")" }
     }
@@ -104,7 +123,7 @@ struct LoadBalancerPlan {
   }
 
   /// The ports and addresses that this controller has given, among other words; none where it has given nothing.
-  private static func grantedWords(_ service: AnyObjectView) -> Set<String> {
+  static func grantedWords(_ service: AnyObjectView) -> Set<String> {
     guard let condition = service.condition(conditionType), condition["status"] == "True" else { return [] }
     let message = condition["message"].string ?? ""
     return Set(message.prefix { $0 != ";" }.split { $0 == " " || $0 == "," }.map(String.init))
@@ -132,9 +151,10 @@ struct LoadBalancerPlan {
     return best?["address"].string
   }
 
+  /// By node name.
   private static func addresses(
     for service: AnyObjectView, _ nodes: [NodeView], _ slices: (String) -> [Value]
-  ) -> [String] {
+  ) -> [String: String] {
     var nodes = nodes
     if service.object["spec"]["externalTrafficPolicy"] == "Local" {
       // The others drop what comes from outside.
@@ -142,7 +162,19 @@ struct LoadBalancerPlan {
       let hosts = Set(ready.compactMap { $0["nodeName"].string })
       nodes = nodes.filter { hosts.contains($0.name) }
     }
-    return Set(nodes.compactMap(address)).sorted()
+    return Dictionary(nodes.compactMap { node in address(of: node).map { (node.name, $0) } }) { first, _ in first }
+  }
+
+  /// The Service's own pods don't count: ingress controllers often have a host port besides their Service.
+  private static func pods(
+    _ pods: [Value], taking port: String, from service: AnyObjectView, at addresses: [String: String]
+  ) -> [PodView] {
+    let labels = service.object["spec"]["selector"]
+    let selector = labels.isEmpty ? LabelSelector.nothing : LabelSelector(labels: labels)
+    return pods.map(PodView.init).filter { pod in
+      addresses[pod.nodeName].map { pod.takes(port, at: $0) } == true
+        && !(pod.namespace == service.namespace && selector.matches(pod.labels))
+    }
   }
 
   // MARK: Writing
@@ -157,7 +189,8 @@ struct LoadBalancerPlan {
   }
 
   private mutating func write(
-    _ service: AnyObjectView, granted: [String], addresses: [String], refusals: [String], now: Timestamp
+    _ service: AnyObjectView, granted: [String], addresses: [String], refusals: [String], takers: [String: Value],
+    now: Timestamp
   ) {
     let refusal = refusals.joined(separator: ", ")
     var message = refusal
@@ -181,6 +214,8 @@ struct LoadBalancerPlan {
     }
     let isTold = refusals.isEmpty || old["message"].string?.hasSuffix(refusal) == true
     changes.append(
-      Change(service: object, isNewlyServed: listed.isEmpty && !addresses.isEmpty, refusal: isTold ? nil : refusal))
+      Change(
+        service: object, isNewlyServed: listed.isEmpty && !addresses.isEmpty, refusal: isTold ? nil : refusal,
+        takers: isTold ? [:] : takers))
   }
 }

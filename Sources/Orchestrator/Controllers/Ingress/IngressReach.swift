@@ -1,0 +1,124 @@
+import IngressRules
+import KubeAPI
+
+/// At which of the nodes' addresses requests reach the built-in Ingress. Pure.
+///
+/// The kernel leads a packet to a host port or a Service before any socket sees it. So the LoadBalancer of a second
+/// ingress controller takes ports 80 and 443, while `martlet ingress` goes on listening there and notices nothing.
+/// An Ingress's status leaves out an address where all its ports are taken, and marks the port where one of two is.
+struct IngressReach: Equatable {
+  /// A Service or a pod that takes a port.
+  struct Holder: Equatable {
+    /// Its kind and identity, which is all that an event needs.
+    let object: Value
+    let port: Int
+
+    fileprivate init(_ view: some ObjectView, kind: String, port: Int) {
+      let metadata: Value = ["namespace": Value(view.namespace), "name": Value(view.name), "uid": Value(view.uid)]
+      object = ["apiVersion": "v1", "kind": Value(kind), "metadata": metadata]
+      self.port = port
+    }
+
+    var name: String { "\(object["kind"].string ?? "") \(AnyObjectView(object).key)" }
+  }
+
+  /// What holds for one Ingress.
+  struct Outcome: Equatable {
+    /// `status.loadBalancer.ingress`.
+    var status: Value = []
+    var problems: [IngressProblem] = []
+    /// The one that each problem names.
+    var holders: [Holder] = []
+  }
+
+  /// A ready node's address, and who takes which of its ports.
+  private struct Entrance {
+    let address: String
+    let ports: IngressPorts
+    var holders: [Int: Holder] = [:]
+  }
+
+  private let plain: Outcome
+  private let secure: Outcome
+
+  /// - Parameters:
+  ///   - services: those that have a port among their `outsidePorts`, in a fixed order.
+  ///   - pods: those that have a port among their `translatedPorts`, in a fixed order.
+  init(nodes: [Value], services: (String) -> [Value], pods: (String) -> [Value]) {
+    var entrances: [String: Entrance] = [:]
+    var rivals: [Int: (services: [ServiceView], podsByNode: [String: [PodView]])] = [:]
+    for node in nodes {
+      guard let address = Self.address(of: NodeView(node)) else { continue }
+      var entrance = Entrance(address: address, ports: IngressPorts(node: node))
+      for port in [entrance.ports.http, entrance.ports.https] where port != 0 && IPAddress.isV4(address) {
+        let text = "\(port)/TCP"
+        let found =
+          rivals[port]
+          ?? (services(text).map(ServiceView.init), Dictionary(grouping: pods(text).map(PodView.init), by: \.nodeName))
+        rivals[port] = found
+        let pod = found.podsByNode[NodeView(node).name]?.first { $0.takes(text, at: address) }
+        let service = found.services.first { Self.takes($0, port, at: address) }
+        entrance.holders[port] =
+          pod.map { Holder($0, kind: "Pod", port: port) } ?? service.map { Holder($0, kind: "Service", port: port) }
+      }
+      entrances[address] = entrance
+    }
+    let sorted = entrances.values.sorted { $0.address < $1.address }
+    plain = Self.outcome(sorted) { [$0.http == 0 ? $0.https : $0.http] }
+    secure = Self.outcome(sorted) { [$0.http, $0.https] }
+  }
+
+  func outcome(for ingress: IngressView) -> Outcome { ingress.object["spec"]["tls"].isEmpty ? plain : secure }
+
+  /// A node's address for clients: an external one where it has one. Nil while it isn't ready.
+  static func address(of node: NodeView) -> String? {
+    node.isReady ? node.address("ExternalIP") ?? node.address("InternalIP") : nil
+  }
+
+  /// The ports, as `80/TCP`, that a Service may have at a node's address.
+  static func outsidePorts(of service: Value) -> [String] {
+    let spec = service["spec"]
+    let isOutside = spec["type"] == "LoadBalancer" || !spec["externalIPs"].isEmpty
+    return (isOutside ? LoadBalancerPlan.ports(AnyObjectView(service)) : [])
+      + LoadBalancerPlan.ports(AnyObjectView(service), "nodePort")
+  }
+
+  /// Follows `RuleSet.compile`, which makes the rules.
+  private static func takes(_ service: ServiceView, _ port: Int, at address: String) -> Bool {
+    let (view, text) = (AnyObjectView(service.object), "\(port)/TCP")
+    if LoadBalancerPlan.ports(view, "nodePort").contains(text) { return true }
+    guard LoadBalancerPlan.ports(view).contains(text) else { return false }
+    if service.object["spec"]["externalIPs"].strings.contains(address) { return true }
+    guard service.type == "LoadBalancer" else { return false }
+    // The built-in load balancer has its ports on every node, also on those that its status doesn't list.
+    let granted = LoadBalancerPlan.grantedWords(view)
+    if !granted.isEmpty { return granted.contains(text) }
+    return service.object["status"]["loadBalancer"]["ingress"].elements.contains {
+      $0["ip"].string == address && $0["ipMode"] != "Proxy"
+    }
+  }
+
+  /// - Parameter needed: the ports of a node at which the Ingress is meant to be reached.
+  private static func outcome(_ entrances: [Entrance], needed: (IngressPorts) -> [Int]) -> Outcome {
+    var outcome = Outcome()
+    var taken: [Int: (first: Holder, count: Int)] = [:]
+    for entrance in entrances {
+      let ports = needed(entrance.ports).filter { $0 != 0 }
+      let holders = ports.compactMap { entrance.holders[$0] }
+      for holder in holders { taken[holder.port, default: (holder, 0)].count += 1 }
+      guard holders.count < ports.count else { continue }
+      var entry: Value = ["ip": Value(entrance.address)]
+      for port in ports where !holders.isEmpty {
+        var status: Value = ["port": Value(port), "protocol": "TCP"]
+        if entrance.holders[port] != nil { status["error"] = "martlet.io/PortTaken" }
+        entry["ports"].append(status)
+      }
+      outcome.status.append(entry)
+    }
+    for (port, (holder, count)) in taken.sorted(by: { $0.key < $1.key }) {
+      outcome.problems.append(.portTaken(port, holder: holder.name, addresses: count, of: entrances.count))
+      outcome.holders.append(holder)
+    }
+    return outcome
+  }
+}
