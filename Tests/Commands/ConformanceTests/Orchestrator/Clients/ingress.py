@@ -15,7 +15,7 @@ import threading
 import time
 
 import grpc
-from ingress_cluster import PATHS, POD, Cluster, backend, eventually, rule, run
+from ingress_cluster import PATHS, POD, Cluster, api_connections, backend, eventually, rule, run
 
 MEGABYTE = os.urandom(1 << 20)
 DEFAULT_MARK = "ingressclass.kubernetes.io/is-default-class"
@@ -115,14 +115,14 @@ TRUSTING.check_hostname, TRUSTING.verify_mode = False, ssl.CERT_NONE
 
 
 class Client(http.client.HTTPConnection):
-    """Keeps its connection, and never repeats a request."""
+    """Keeps its connection, and never repeats a request. `tls` may be the number of a port."""
 
     def __init__(self, host="web.test", tls=False):
         super().__init__(host, timeout=30)
         self.tls = tls
 
     def connect(self):
-        self.sock = socket.create_connection(("127.0.0.1", 443 if self.tls else 80), 30)
+        self.sock = socket.create_connection(("127.0.0.1", {False: 80, True: 443}.get(self.tls, self.tls)), 30)
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if self.tls:
             self.sock = TRUSTING.wrap_socket(self.sock, server_hostname=self.host)
@@ -412,6 +412,21 @@ def check_rights_and_status():
         for path in ("/ours", "/foreign", "/unnamed", "/password", "")
     ]
     assert codes == [200, 403, 403, 403, 403], codes
+    selected = "/api/v1/secrets?labelSelector=!martlet.io/unused-by-ingress"
+    listed = cluster.call("GET", selected + "&limit=1", user="node")[1]
+    secrets = {secret["metadata"]["name"]: secret for secret in listed["items"]}
+    assert set(secrets) - {"site", "wild"} == {"ours", "password"} and "continue" not in listed["metadata"], secrets
+    assert "data" in secrets["ours"] and set(secrets["password"]) == {"kind", "apiVersion", "metadata"}, secrets
+    for name in "foreign", "unnamed", "password", "ours":
+        cluster.apply("Secret", name, {"annotations": {"changed": "yes"}})
+    watch = http.client.HTTPSConnection("127.0.0.1", 6443, context=cluster.identities["node"], timeout=30)
+    watch.request("GET", f"{selected}&watch=true&resourceVersion={listed['metadata']['resourceVersion']}")
+    with watch.getresponse() as response:
+        events = [json.loads(response.readline())["object"] for _ in range(2)]
+    assert [(each["metadata"]["name"], "data" in each) for each in events] == [("password", False), ("ours", True)]
+    cluster.sign("stranger", "/CN=stranger")
+    refused = [(selected, "stranger"), (selected + "x", "node"), (selected.replace("secrets", "configmaps"), "node")]
+    assert [cluster.call("GET", path, user=user)[0] for path, user in refused] == [403] * 3
     eventually(
         "the problems are told",
         lambda: warnings("broken") == {"ServiceNotFound", "SecretNotFound", "InvalidCertificate"},
@@ -425,6 +440,86 @@ def check_rights_and_status():
         "loadBalancer": {}
     }
     cluster.delete("Ingress", "broken")
+    eventually("the right ends", lambda: cluster.call("GET", PATHS["Secret"] + "/ours", user="node")[0] == 403)
+
+
+def check_many_certificates():
+    first, second = (cluster.key_pair(name, "-subj", f"/CN={name}") for name in ("many", "renewed"))
+    names = [f"many-{number}" for number in range(20)]
+    for name in names:
+        cluster.tls_secret(name, *first)
+        cluster.apply("Ingress", name, spec={"tls": [{"hosts": [f"{name}.test"], "secretName": name}]})
+    eventually("all are served", lambda: all(Client(f"{name}.test", True).certificate() == der(first) for name in names))
+    assert 5 <= api_connections(ingress) <= 10, api_connections(ingress)
+
+    # A user who may read Secrets only by name, as a node at an earlier API server.
+    reads = {"apiGroups": ["*"], "resources": ["ingresses", "ingressclasses", "services", "endpointslices"]}
+    rules = [{**reads, "verbs": ["list", "watch"]}, {"apiGroups": [""], "resources": ["secrets"], "verbs": ["get"]}]
+    cluster.apply("ClusterRole", "poller", rules=rules)
+    role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "poller"}
+    cluster.apply("ClusterRoleBinding", "poller", roleRef=role, subjects=[{"kind": "User", "name": "poller"}])
+    cluster.sign("poller", "/CN=poller")
+    kubeconfig = cluster.folder / "poller.kubeconfig"
+    kubeconfig.write_text((cluster.folder / "node.kubeconfig").read_text().replace("/node.", "/poller."))
+    flags = "--kubeconfig", kubeconfig, "--http-port", 0, "--https-port", 9443
+    poller = cluster.start("poller", cluster.martlet, "ingress", *flags)
+
+    def served(name):
+        return {Client(f"{name}.test", port).certificate() for port in (443, 9443)}
+
+    assert eventually("its port opens", lambda: served(names[-1])) == {der(first)}
+    cluster.tls_secret(names[0], *second)
+    cluster.delete("Secret", names[1])
+    eventually("both have the new certificate", lambda: served(names[0]) == {der(second)})
+    eventually("both drop a deleted one", lambda: der(first) not in served(names[1]))
+    assert "are polled" in poller.log.read_text() and "are polled" not in ingress.log.read_text()
+    poller.terminate()
+    for name in names:
+        cluster.delete("Ingress", name)
+
+
+def check_protections():
+    key, spec = "nginx.ingress.kubernetes.io/auth-type", {"rules": [rule("web.test", "web", "/admin")]}
+    cluster.apply("Ingress", "theirs", {"annotations": {key: "basic"}}, spec={**spec, "ingressClassName": "other"})
+    assert cluster.warnings == [], cluster.warnings
+    cluster.apply("Ingress", "admin", {"annotations": {key: "basic"}}, spec=spec)
+    assert len(cluster.warnings) == 1 and key in cluster.warnings[0] and "503" in cluster.warnings[0], cluster.warnings
+    eventually("its path is closed", lambda: Client().ask("/admin/users")[0] == 503)
+    assert Client().ask("/")[0] == 200
+    eventually("the event", lambda: warnings("admin") == {"UnsupportedProtection"})
+    cluster.apply("Ingress", "admin", {"annotations": {"martlet.io/ignore-annotations": key}})
+    assert cluster.warnings == [], cluster.warnings
+    eventually("the risk is accepted", lambda: Client().ask("/admin/users")[0] == 200)
+
+
+def check_taken_ports():
+    address = "192.0.2.2"
+    ready = {
+        "addresses": [{"type": "InternalIP", "address": address}],
+        "conditions": [{"type": "Ready", "status": "True"}],
+    }
+    cluster.apply("Node", "a")
+    cluster.apply("Node", "b", status=ready)
+
+    def is_listed():
+        return {"ip": address} in cluster.get("Ingress", "web")["status"]["loadBalancer"].get("ingress", [])
+
+    eventually("the node is listed", is_listed)
+    cluster.apply("Service", "rival", spec={"type": "LoadBalancer", "ports": [{"port": 80}]})
+    eventually("an event on both", lambda: "IngressPortTaken" in warnings("web") & warnings("rival"))
+    eventually("no address leads to the Ingress", lambda: cluster.get("Ingress", "web")["status"]["loadBalancer"] == {})
+    container = {"name": "a", "image": "a", "ports": [{"containerPort": 80, "hostPort": 80}]}
+    cluster.apply("Pod", "taker", spec={"nodeName": "b", "containers": [container]})
+    eventually("a host port wins over both", lambda: "LoadBalancerPortTaken" in warnings("taker"))
+    cluster.delete("Service", "rival")
+    moved = cluster.start_ingress("--node-name", "a", "--http-port", 8081, "--https-port", 0)
+    eventually(
+        "other ports are recorded",
+        lambda: cluster.get("Node", "a")["metadata"].get("annotations", {}).get("martlet.io/ingress-ports") == "8081,0",
+    )
+    moved.terminate()
+    cluster.call("DELETE", PATHS["Pod"] + "/taker?gracePeriodSeconds=0")
+    eventually("the node is listed again", is_listed)
 
 
 def check_failing_pods():

@@ -20,6 +20,10 @@ PATHS = {
     "Secret": "/api/v1/namespaces/default/secrets",
     "Event": "/api/v1/namespaces/default/events",
     "Node": "/api/v1/nodes",
+    "Pod": "/api/v1/namespaces/default/pods",
+    "NetworkPolicy": "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies",
+    "ClusterRole": "/apis/rbac.authorization.k8s.io/v1/clusterroles",
+    "ClusterRoleBinding": "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings",
 }
 # Endpoints can't be in 127.0.0.0/8. All of this /24 is local.
 POD = "192.0.2.10"
@@ -47,6 +51,11 @@ def backend(service, port=80):
 
 def rule(host, service, path="/"):
     return {"host": host, "http": {"paths": [{"path": path, "pathType": "Prefix", "backend": backend(service)}]}}
+
+
+def api_connections(process):
+    lines = run("ss", "-Htnp", "state", "established", "dport", "=", ":6443").decode().splitlines()
+    return sum(f"pid={process.pid}," in line for line in lines)
 
 
 class Cluster:
@@ -152,6 +161,7 @@ class Cluster:
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         connection.request(method, path, body and json.dumps(body), {"Content-Type": kind})
         with connection.getresponse() as response:
+            self.warnings = response.headers.get_all("Warning", [])
             return response.status, json.load(response)
 
     def get(self, kind, name=""):
