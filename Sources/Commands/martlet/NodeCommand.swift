@@ -220,7 +220,13 @@ struct NodeCommand: AsyncParsableCommand {
       try await withThrowingTaskGroup(of: Void.self) { group in
         group.addTask { try await agent.run() }
         if let join = credentials.join { group.addTask { await join.keepRenewed() } }
-        group.addTask { await TerminationSignal.wait() }
+        group.addTask { [shutdown] in
+          await TerminationSignal.wait()
+          if Task.isCancelled { return }
+          let isMachineShutdown = MachineShutdown.isUnderway
+          guard isMachineShutdown || shutdown.stopPodsOnExit else { return }
+          await agent.shutDownPods(grace: try shutdown.grace(isMachineShutdown: isMachineShutdown))
+        }
         try await group.next()
         group.cancelAll()
         // The agent still ends its pods, if it is to.
@@ -283,6 +289,9 @@ struct NodeCommand: AsyncParsableCommand {
     }
     guard join.hasPrefix("https://"), !join.dropFirst("https://".count).contains("/") else {
       throw UsageFailure("--join must be a URL such as https://10.0.0.1:6443, not '\(join)'")
+    }
+    if clientCaFile != nil {
+      throw UsageFailure("--client-ca-file can't be used with --join: the node trusts the CA of the cluster it joins")
     }
     if let caCertHash {
       let digits = caCertHash.lowercased().dropFirst("sha256:".count)

@@ -15,10 +15,16 @@ struct NodeShutdownOptions: ParsableArguments {
       """)
   var cleanup = false
 
-  @Option(help: "The longest that containers get to stop, for --cleanup and --stop-pods-on-exit.")
-  var shutdownGracePeriod = "10s"
+  @Option(
+    help: """
+      The longest that containers get to stop (default: 90s when the machine shuts down, 10s for --cleanup and \
+      --stop-pods-on-exit).
+      """)
+  var shutdownGracePeriod: String?
 
-  func grace() throws -> Duration {
+  func grace(isMachineShutdown: Bool = false) throws -> Duration {
+    // The unit's TimeoutStopSec leaves 30 s more for the rest.
+    guard let shutdownGracePeriod else { return .seconds(isMachineShutdown ? 90 : 10) }
     guard let grace = GoDuration.parse(shutdownGracePeriod) else {
       throw UsageFailure("--shutdown-grace-period must be a duration such as 0s or 1m30s, not '\(shutdownGracePeriod)'")
     }

@@ -23,6 +23,7 @@ import Testing
 /// | `restart agent` | the lifecycle's memory is lost |
 /// | `restart machine` | so are the sandboxes |
 /// | `advance 10s` | the clock |
+/// | `shutdown grace=20` | the node shuts down, and gives pods so long |
 /// | `evict` | the node doesn't keep the pod |
 /// | `delete grace=30` | the API marks the pod |
 /// | `prepared s` | its preStop hook has ended (`prestop=s` in `pod` gives it one) |
@@ -62,6 +63,7 @@ struct LifecycleWorld {
     case "advance":
       now = now.adding(.seconds(Int(command.arguments[0].dropLast()) ?? 0))
     case "evict": lifecycle.evicted("too large")
+    case "shutdown": lifecycle.nodeIsShuttingDown(graceSeconds: Int64(command.integer("grace") ?? 90))
     case "prepared":
       for container in sandboxes.flatMap(\.containers) where container.name == command.arguments[0] {
         lifecycle.preparationEnded(container.id)

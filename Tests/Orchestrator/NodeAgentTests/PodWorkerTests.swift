@@ -308,7 +308,8 @@ struct PodWorkerTests {
       manifest(
         "lacking",
         [
-          "restartPolicy": "Never", "terminationGracePeriodSeconds": 0, "hostUsers": false,
+          "restartPolicy": "Never", "terminationGracePeriodSeconds": 0,
+          "securityContext": ["seLinuxOptions": ["level": "s0:c1"]],
           "volumes": [["name": "v", "configMap": ["name": "late"]]],
           "containers": [
             [
@@ -329,6 +330,126 @@ struct PodWorkerTests {
       #expect(
         api.pod["status"]["conditions"].elements.first { $0["type"].string == "Ready" }?["reason"]
           .string == "PodCompleted")
+    }
+  }
+
+  @Test func `Secrets and tokens never reach the disk, and are there again in a new sandbox`() async throws {
+    let fixture = try RuntimeFixture()
+    let script = "echo $KEY $(cat /s/k /part /t/token) $(stat -f -c %T /s /t) ran; exec sleep 1000"
+    let container: Value = [
+      "name": "c", "image": "busybox", "imagePullPolicy": "Never", "command": ["sh", "-c", Value(script)],
+      "env": [["name": "KEY", "valueFrom": ["secretKeyRef": ["name": "s", "key": "k"]]]],
+      "volumeMounts": [
+        ["name": "s", "mountPath": "/s"], ["name": "s", "mountPath": "/part", "subPath": "k"],
+        ["name": "t", "mountPath": "/t"],
+      ],
+    ]
+    let volumes: Value = [
+      ["name": "s", "secret": ["secretName": "s"]],
+      ["name": "t", "projected": ["sources": [["serviceAccountToken": ["audience": "sesame"]]]]],
+    ]
+    let api = ScriptedAPI(manifest("secret", ["volumes": volumes, "containers": [container]]))
+    api.state.withLock { $0.secrets["s"] = ["kind": "Secret", "data": ["k": "c2VzYW1l"]] }
+    // As an earlier release has left it.
+    try Disk.makeDirectories(fixture.root + "/agent/pods/uid-secret/volumes/s/..old")
+    try Disk.write(Array("sesame".utf8), to: fixture.root + "/agent/pods/uid-secret/volumes/s/..old/k")
+    try await run(api, fixture) { _ in
+      for attempt in 0..<2 {
+        let log = fixture.root + "/agent/logs/default_secret_uid-secret/c/\(attempt).log"
+        try await wait("the output of attempt \(attempt)") { NodeFiles.text(log)?.contains(" ran") == true }
+        let text = try #require(NodeFiles.text(log))
+        #expect(text.contains("F sesame sesamesesametoken ") && text.contains(" for sesame tmpfs tmpfs ran"))
+        try await wait("running") { fixture.runtime.pods().last?.hasRunningContainers == true }
+        let sandbox = try #require(fixture.runtime.pods().last)
+        // The disk is searched during an exec, whose specification has the environment, too.
+        let exec = Task { [runtime = fixture.runtime] in
+          try await runtime.run(
+            ["sh", "-c", "touch /searching; exec sleep 1000"], in: sandbox.containers[0].id, timeout: .seconds(60),
+            outputLimit: 100)
+        }
+        let written = try #require(fixture.runtime.writtenPath(sandbox.containers[0].id))
+        try await wait("the exec") { Disk.exists(written + "/searching") }
+        try shell("! grep -rq -D skip sesame \(fixture.root)/runtime \(fixture.root)/agent/pods")
+        let directory = fixture.runtime.directory(sandbox.id)
+        for file in [SandboxFiles.holder(directory), SandboxFiles.shim(directory)] where attempt == 0 {
+          ProcessIdentity(file: file)?.end()
+        }
+        exec.cancel()
+        _ = await exec.result
+      }
+    }
+  }
+
+  @Test func `a shutdown runs hooks, stops sidecars last, and completes no Job`() async throws {
+    let fixture = try RuntimeFixture()
+    func container(_ name: String, _ script: String) -> Value {
+      [
+        "name": Value(name), "image": "busybox", "imagePullPolicy": "Never",
+        "command": ["sh", "-c", Value(script)], "volumeMounts": [["name": "v", "mountPath": "/v"]],
+      ]
+    }
+    func polite(_ name: String) -> Value {
+      container(name, "trap 'echo \(name) >> /v/order; exit 0' TERM; touch /v/\(name); sleep 1000 & wait")
+    }
+    var (work, sidecar) = (polite("work"), polite("sidecar"))
+    work["lifecycle"] = ["preStop": ["exec": ["command": ["sh", "-c", "echo hook >> /v/order"]]]]
+    sidecar["restartPolicy"] = "Always"
+    let spec: Value = [
+      "restartPolicy": "Never", "terminationGracePeriodSeconds": 600, "volumes": [["name": "v", "emptyDir": [:]]],
+      "initContainers": [sidecar], "containers": [work],
+    ]
+    let api = ScriptedAPI(manifest("job", spec))
+    try await run(api, fixture) { worker in
+      let volume = fixture.root + "/agent/pods/uid-job/volumes/v"
+      try await wait("running") { Disk.names(in: volume).count == 2 && api.pod["status"]["phase"] == "Running" }
+      await fixture.runtime.beginShutdown()
+      await worker.shutDown(graceSeconds: 600)
+      try await wait("the end") { api.pod["status"]["phase"] != "Running" }
+      #expect(NodeFiles.text(volume + "/order") == "hook\nwork\nsidecar\n")
+      let status = api.pod["status"]
+      #expect(status["phase"] == "Failed" && status["reason"] == "Terminated")
+      #expect(status["containerStatuses"][0]["state"]["terminated"]["exitCode"] == 143)
+      #expect(status["conditions"].elements.contains { $0["type"] == "DisruptionTarget" })
+    }
+  }
+
+  @Test func `a container whose log is all that is left of it does not run twice`() async throws {
+    let fixture = try RuntimeFixture()
+    let container: Value = ["name": "c", "image": "busybox", "imagePullPolicy": "Never", "command": ["true"]]
+    let api = ScriptedAPI(manifest("once", ["restartPolicy": "Never", "containers": [container]]))
+    try Disk.makeDirectories(fixture.root + "/agent/logs/default_once_uid-once/c")
+    try Disk.write([], to: fixture.root + "/agent/logs/default_once_uid-once/c/0.log")
+    try await run(api, fixture) { _ in
+      try await wait("the end") { api.pod["status"]["phase"] == "Failed" }
+      #expect(api.pod["status"]["containerStatuses"][0]["state"]["terminated"]["reason"] == "ContainerStatusUnknown")
+      #expect(!api.events.contains("Created"))
+    }
+  }
+
+  @Test func `a pod that asks for a user namespace does not start`() async throws {
+    let fixture = try RuntimeFixture()
+    let api = ScriptedAPI(manifest("users", ["hostUsers": false, "containers": [["name": "c", "image": "busybox"]]]))
+    try await run(api, fixture) { _ in
+      try await wait("the refusal") { api.messages.contains { $0.contains("asks for a user namespace") } }
+      #expect(fixture.runtime.pods().isEmpty)
+    }
+  }
+
+  @Test func `a volume's mount options restrict its containers`() async throws {
+    let fixture = try RuntimeFixture()
+    try Disk.makeDirectories(fixture.root + "/disk")
+    let container: Value = [
+      "name": "c", "image": "busybox", "imagePullPolicy": "Never", "volumeMounts": [["name": "v", "mountPath": "/v"]],
+      "command": ["grep", " /v [^ ]* ro,.*noexec", "/proc/mounts"],
+    ]
+    let volume: Value = ["name": "v", "persistentVolumeClaim": ["claimName": "data"]]
+    let spec: Value = ["restartPolicy": "Never", "volumes": [volume], "containers": [container]]
+    let api = ScriptedAPI(manifest("claim", spec))
+    let source: Value = ["local": ["path": Value(fixture.root + "/disk")], "mountOptions": ["noatime,noexec", "ro"]]
+    api.state.withLock { $0.volumes["data"] = ["spec": source] }
+    try await run(api, fixture) { _ in
+      try await wait("the end") { PodView(api.pod).isFinished }
+      #expect(api.pod["status"]["phase"] == "Succeeded")
     }
   }
 
@@ -792,7 +913,10 @@ extension PodWorkerTests {
       ]
     }
     try await run(api, fixture) { worker in
-      let volume = fixture.root + "/agent/pods/uid-live/volumes/all"
+      var volume: String {
+        let sandbox = fixture.runtime.pods().last?.id ?? SandboxID(rawValue: "")
+        return fixture.runtime.path(fixture.root + "/agent/pods/uid-live/volumes/all", in: sandbox) ?? ""
+      }
       func text(_ name: String) -> String {
         String(decoding: (try? Disk.read("\(volume)/\(name)")) ?? [], as: UTF8.self)
       }

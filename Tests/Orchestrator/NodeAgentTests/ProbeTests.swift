@@ -53,6 +53,11 @@ import Testing
       #expect(try await get("ok") == .success)
       // An empty host is the pod's own.
       #expect(try await outcome(["httpGet": ["host": "", "path": "/ok", "port": Value(port)]]) == .success)
+      #expect(try await get("/ok?wer=Jürgen K") == .success)
+      #expect(try await get("/größe prüfen") == .failure("HTTP probe failed with statuscode: 503"))
+      #expect(
+        try await get("/ok", [["name": "A", "value": "b\r\nC: d"]])
+          == .failure("Get \"http://127.0.0.1:\(port)/ok\": net/http: invalid header field value for \"A\""))
       #expect(try await get("/agent") == .success)
       #expect(try await get("/named", [["name": "Host", "value": "inside.test"]]) == .success)
       #expect(try await get("/moved") == .success)
@@ -79,6 +84,15 @@ import Testing
       #expect(try await outcome(["httpGet": ["port": Value(server.port)]]) == expected)
       #expect(server.visitors == 1)
     }
+  }
+
+  @Test(arguments: [
+    ("", "/"), ("/a b/ü", "/a%20b/%C3%BC"), ("/a%20b", "/a%20b"), ("/100%", "/100%25"), ("/a\r\nb", "/a%0D%0Ab"),
+    ("/{a}?b={c d}&e=%#f", "/%7Ba%7D?b={c%20d}&e=%"),
+  ])
+  func `a path is escaped once`(path: String, expected: String) {
+    #expect(HandlerRunner.requestTarget(path) == expected)
+    #expect(HandlerRunner.requestTarget(expected) == expected)
   }
 
   @Test func `nobody listens`() async throws {
@@ -224,6 +238,7 @@ struct NoRuntime: ContainerRuntime {
   func usage(of _: [SandboxStatus], now _: Timestamp) async -> RuntimeUsage { RuntimeUsage() }
   func logPath(_: ContainerID) -> String? { nil }
   func writtenPath(_: ContainerID) -> String? { nil }
+  func path(_: String, in _: SandboxID) -> String? { nil }
   func imageStatus(_: String) async throws -> Image? { nil }
   func listImages() async throws -> [Image] { [] }
   func pullImage(_: String, secrets: [Value]) async throws -> Image { throw Unused() }

@@ -85,6 +85,12 @@ import Testing
     #expect(SeccompProfile.refused(["CAP_BPF"]).contains("mount"))
     #expect(!SeccompProfile.refused(["CAP_BPF"]).contains("bpf"))
     #expect(SeccompProfile.refused(RuntimeBundle.allCapabilities).contains("kexec_load"))
+    for capabilities in [[], RuntimeBundle.defaultCapabilities, RuntimeBundle.allCapabilities] {
+      let allowed = Set(SeccompProfile.allowed(capabilities))
+      #expect(allowed.isDisjoint(with: SeccompProfile.refused(capabilities) + ["socket", "personality"]))
+      #expect(allowed.contains("chroot") == !capabilities.isEmpty)
+      #expect(allowed.contains("clone3") == capabilities.contains("CAP_SYS_ADMIN"))
+    }
   }
 
   @Test func `a profile of system calls may be a file of the node`() throws {
@@ -100,6 +106,8 @@ import Testing
     }
     #expect(try profile("own.json") == written)
     #expect(throws: PreparationError.self) { try profile("other.json") }
+    try Disk.write(Array("null".utf8), to: folder.path + "/none.json")
+    #expect(throws: PreparationError.self) { try profile("none.json") }
   }
 
   @Test func `privileged containers get the machine's devices, but for what is their own`() {

@@ -349,6 +349,92 @@ struct RuntimeTests {
     try await fixture.end()
   }
 
+  @Test func `a container whose status was lost has ended, unless its shim knows better`() async throws {
+    let fixture = try RuntimeFixture()
+    let pod = try await fixture.runtime.runPodSandbox(sandbox("doubt"))
+    var ids: [ContainerID] = []
+    for name in ["emptied", "removed", "unstarted"] {
+      ids.append(try await fixture.runtime.createContainer(in: pod, fixture.container(name, "sleep 1000")))
+    }
+    for id in ids.prefix(2) { try await fixture.runtime.startContainer(id) }
+    func loseStatuses() throws {
+      let files = ids.map { SandboxFiles.status(SandboxFiles.container(fixture.runtime.directory(pod), $0)) }
+      try Disk.write([], to: files[0])
+      unlink(files[1])
+    }
+    try loseStatuses()
+    try await fixture.restart()
+    for id in ids.prefix(2) {
+      guard case .running? = fixture.status(id)?.state else { throw ProgramError("\(id) doesn't run") }
+    }
+    try await fixture.runtime.stopPodSandbox(pod)
+    try loseStatuses()
+    try await fixture.restart()
+    for id in ids.prefix(2) { #expect(try await fixture.waitForExit(id).reason == "ContainerStatusUnknown") }
+    #expect(fixture.status(ids[2])?.state == .created)
+    try await fixture.end()
+  }
+
+  @Test func `a sandbox whose record is damaged does not run on unseen`() async throws {
+    let fixture = try RuntimeFixture()
+    let pod = try await fixture.runtime.runPodSandbox(sandbox("damaged"))
+    let id = try await fixture.runtime.createContainer(in: pod, fixture.container("c", "sleep 1000"))
+    try await fixture.runtime.startContainer(id)
+    let directory = fixture.runtime.directory(pod)
+    let process = try #require(ProcessIdentity(file: SandboxFiles.process(SandboxFiles.container(directory, id))))
+    let shim = try #require(ProcessIdentity(file: SandboxFiles.shim(directory)))
+    try Disk.write([], to: SandboxFiles.record(directory))
+    try await fixture.restart()
+    #expect(!process.isAlive && fixture.runtime.pods().isEmpty)
+    shim.end(afterMilliseconds: 20_000)
+    fixture.runtime.removeSharedParts()
+    try await fixture.end()
+  }
+
+  @Test func `a shim without an agent ends with the machine, and takes nothing for done`() async throws {
+    let fixture = try RuntimeFixture()
+    let pod = try await fixture.runtime.runPodSandbox(sandbox("alone"))
+    let script = "trap 'exit 0' TERM; echo up; sleep 1000 & wait"
+    let id = try await fixture.runtime.createContainer(in: pod, fixture.container("c", script))
+    try await fixture.runtime.startContainer(id)
+    _ = try await fixture.waitForLog("c", containing: "up")
+    let shim = try #require(ProcessIdentity(file: SandboxFiles.shim(fixture.runtime.directory(pod))))
+    // Not from init, so it means nothing: the shim still starts containers.
+    kill(shim.pid, SIGTERM)
+    let other = try await fixture.runtime.createContainer(in: pod, fixture.container("other", "true"))
+    try await fixture.runtime.startContainer(other)
+    _ = try await fixture.waitForExit(other)
+
+    await fixture.runtime.shutDown()
+    kill(shim.pid, SIGPWR)
+    // A shim that had to be killed would leave the exit code unknown.
+    shim.end(afterMilliseconds: 30_000)
+    try await fixture.restart()
+    #expect(try await fixture.waitForExit(id).code == 143)
+    #expect(try await fixture.waitForExit(other).code == 0)
+    try await fixture.end()
+  }
+
+  @Test(.enabled(if: Executable.find("perl") != nil, "needs perl"))
+  func `the default seccomp profile refuses what it doesn't know`() async throws {
+    let fixture = try RuntimeFixture()
+    let pod = try await fixture.runtime.runPodSandbox(sandbox("seccomp"))
+    let clone = Machine.architecture == "amd64" ? 56 : 220
+    // AF_INET, AF_VSOCK, clone for a user namespace, clone3, io_uring_setup, and open_tree_attr of Linux 6.15.
+    let calls = [
+      "socket(A, 2, 1, 0) ? 0 : -1", "socket(B, 40, 1, 0) ? 0 : -1", "syscall(\(clone), 0x10000011, 0, 0, 0, 0)",
+      "syscall(435, 0, 0)", "syscall(425, 0, 0)", "syscall(467, -1, 0, 0, 0, 0)",
+    ]
+    let program = calls.map { "print((\($0)) < 0 ? $! + 0 : 0, q( ));" }.joined()
+    var configuration = try await fixture.container("c", "chroot /host perl -e '\(program)'; echo end")
+    configuration.mounts = [.init(source: "/", target: "/host", isReadOnly: true)]
+    configuration.security.filtersSystemCalls = true
+    try await fixture.runtime.startContainer(fixture.runtime.createContainer(in: pod, configuration))
+    let log = try await fixture.waitForLog("c", containing: "end")
+    #expect(log.contains("F 0 \(EPERM) \(EPERM) \(ENOSYS) \(EPERM) \(ENOSYS) end"))
+    try await fixture.end()
+  }
+
   @Test func `without its shim and its holder a sandbox is lost, and nothing is left of it`() async throws {
     let fixture = try RuntimeFixture()
     let runtime = fixture.runtime

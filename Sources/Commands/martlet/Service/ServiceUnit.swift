@@ -20,7 +20,8 @@ enum ServiceUnit {
       Description=Martlet, a Kubernetes cluster's machine
       Documentation=man:martlet(1)
       Wants=network-online.target
-      After=network-online.target time-sync.target nftables.service
+      # At a shutdown the order is reversed: pods stop while the network and its file systems are there.
+      After=network.target network-online.target remote-fs.target time-sync.target nftables.service
       StartLimitIntervalSec=0
 
       [Service]
@@ -35,7 +36,7 @@ enum ServiceUnit {
       TimeoutStopSec=120
       Restart=always
       RestartSec=2
-      # Pods outlive the service, and the next one takes them over. 'martlet down' ends them.
+      # Pods outlive the service, and the next one takes them over. 'martlet down' and a shutdown end them.
       KillMode=process
       Delegate=yes
       OOMPolicy=continue

@@ -45,11 +45,20 @@ extension Agent {
     _ uid: String, _ worker: PodWorker, ended: @escaping @Sendable () -> Void = {}
   ) -> Running {
     let task = Task { [weak self] in
+      await self?.prepare(worker)
       await worker.run()
       self?.workers.withLock { _ = $0.removeValue(forKey: uid) }
       ended()
     }
     return Running(worker: worker, task: task)
+  }
+
+  private func prepare(_ worker: PodWorker) async {
+    if let left = shutdownTimeLeft { await worker.shutDown(graceSeconds: left.components.seconds) }
+    let pod = await worker.pod
+    do { try await runtime.closeHostPorts(ofPod: pod.uid, except: HostPort.wanted(pod)) } catch {
+      logger.error("pod \(pod.namespace)/\(pod.name): \(error)")
+    }
   }
 
   // MARK: Static pods
@@ -151,7 +160,7 @@ extension Agent {
 
   /// Ends every pod on this node, as ``NodeCleanup`` does.
   func stopPods() async {
-    await runtime.stopAllPods(grace: settings.shutdownGrace)
+    await runtime.stopAllPods(grace: shutdownTimeLeft ?? settings.shutdownGrace)
     do {
       try await NodeCleanup.removeSharedParts(
         directory: settings.directory, runtime.settings, sandboxes: runtime.pods().map(\.id))

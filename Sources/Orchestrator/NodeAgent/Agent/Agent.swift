@@ -98,6 +98,8 @@ public final class Agent: Sendable {
   /// What the port shows, in PEM.
   let servedCertificate: Mutex<String>
   let routeRecord: Mutex<RouteRecord>
+  /// When the pods must have stopped; nil until the node shuts down.
+  let shutdownDeadline: Mutex<ContinuousClock.Instant?> = Mutex(nil)
   let workers = Mutex<[String: Running]>([:])
 
   var podWorkers: [PodWorker] { workers.withLock { $0.values.map(\.worker) } }
@@ -169,6 +171,10 @@ public final class Agent: Sendable {
   public func run() async throws {
     let lock = try await AgentLock(directory: settings.directory)
     defer { withExtendedLifetime(lock) {} }
+    // Earlier releases left claims' files open to all users of the machine.
+    for directory in [settings.directory + "/volumes", environment.paths.pods] {
+      do { try Disk.closeToOthers(directory) } catch { logger.error("pods' files are open to all users: \(error)") }
+    }
     try await runtime.recover()
     try runtime.network?.prepare()
     await runtime.reconnectPods()
@@ -228,7 +234,7 @@ public final class Agent: Sendable {
     }
     await stopWorkers()
     // In a task of its own: this one is cancelled, and the calls would only hear that.
-    if settings.stopsPodsOnExit { await Task { await self.stopPods() }.value }
+    if settings.stopsPodsOnExit || shutdownTimeLeft != nil { await Task { await self.stopPods() }.value }
     await runtime.shutDown()
   }
 }

@@ -17,6 +17,7 @@ struct RouteRecord: Sendable {
       unlink(path)
       return
     }
-    try Disk.write(Array(blocks.map { "\($0)\n" }.sorted().joined().utf8), to: path, mode: 0o644)
+    // No route outlives a reboot.
+    try Disk.write(Array(blocks.map { "\($0)\n" }.sorted().joined().utf8), to: path, mode: 0o644, isDurable: false)
   }
 }

@@ -70,9 +70,9 @@ extension ImageStore {
   private var staging: String { root + "/staging" }
 
   func prepare() throws(SystemError) {
-    try Disk.makeDirectories(root, mode: 0o700)
+    try Disk.makeDirectories(root, mode: 0o700, isDurable: true)
     for name in ["blobs/sha256", "layers", "staging", "incoming"] {
-      try Disk.makeDirectories("\(root)/\(name)", mode: 0o700)
+      try Disk.makeDirectories("\(root)/\(name)", mode: 0o700, isDurable: true)
     }
     if !Disk.exists(root + "/oci-layout") {
       try writeBeside((["imageLayoutVersion": "1.0.0"] as Value).json, to: root + "/oci-layout", mode: 0o644)
@@ -233,7 +233,7 @@ extension ImageStore {
       guard actual == diffID else {
         throw ImageError(.corrupt, "layer \(digest) unpacks to \(actual) instead of \(diffID)")
       }
-      sync(temporary)
+      try sync(temporary)
       guard rename(temporary, layerPath(name)) == 0 else {
         throw SystemError("rename", temporary)
       }
@@ -245,9 +245,9 @@ extension ImageStore {
 
   /// Makes a whole tree durable before its name appears: a layer with empty files after a power cut
   /// would otherwise pass for a good one.
-  private func sync(_ path: String) {
-    guard let directory = try? Descriptor(opening: path, O_RDONLY | O_DIRECTORY) else { return }
-    _ = clinux_syncfs(directory.number)
+  private func sync(_ path: String) throws(SystemError) {
+    let directory = try Descriptor(opening: path, O_RDONLY | O_DIRECTORY)
+    try SystemError.check(clinux_syncfs(directory.number), "sync", path)
   }
 
   /// Adds the entries to `index.json`; one of the same name replaces the old.
@@ -264,9 +264,8 @@ extension ImageStore {
       "schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json",
       "manifests": .array(manifests + entries),
     ]
+    // The index must not name a blob or a layer whose rename a power loss takes back.
+    for directory in [root + "/blobs/sha256", layersDirectory] { try Disk.syncDirectory(directory) }
     try Disk.write(index.json, to: path, mode: 0o644, isDurable: true)
-    if let directory = try? Descriptor(opening: root, O_RDONLY | O_DIRECTORY) {
-      fsync(directory.number)
-    }
   }
 }

@@ -40,8 +40,8 @@ public struct ImageStoreReader: Sendable, Equatable {
   }
 
   func register(with store: ImageStore) throws -> Presence {
-    try Disk.makeDirectories(directory)
-    try Disk.makeDirectories(store.root, mode: 0o700)
+    try Disk.makeDirectories(directory, isDurable: true)
+    try Disk.makeDirectories(store.root, mode: 0o700, isDurable: true)
     try Disk.makeDirectories(store.root + "/nodes", mode: 0o700)
     let home = Disk.realPath(directory) ?? directory
     let path = "\(store.root)/nodes/\(Digest(of: Array(home.utf8)).hex.prefix(16))"

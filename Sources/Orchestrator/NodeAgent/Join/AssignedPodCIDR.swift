@@ -58,7 +58,7 @@ public struct AssignedPodCIDR: Sendable {
     while true {
       if let block = try await ask() {
         if block != kept {
-          try Disk.makeDirectories(directory, mode: 0o755)
+          try Disk.makeDirectories(directory, mode: 0o755, isDurable: true)
           try Disk.write(Array("\(block)\n".utf8), to: path, mode: 0o644, isDurable: true)
           logger.info("the pods of this node have the addresses \(block)")
         }

@@ -87,7 +87,7 @@ public struct NodeJoin: Sendable {
 
   /// - Throws: ``Failure`` with what to do about it.
   public func run() async throws -> Credentials {
-    try Disk.makeDirectories(credentials.directory + "/pki", mode: 0o700)
+    try Disk.makeDirectories(credentials.directory + "/pki", mode: 0o700, isDurable: true)
     let authority = try await self.authority()
     let clientLife = life(credentials.clientCertificate, credentials.clientKey)
     if clientLife <= 0 {

@@ -49,9 +49,10 @@ enum Disk {
 
   /// Replaces a file in one step: readers see the old or the new content, never a part.
   ///
-  /// - Parameter isDurable: whether the content is synced to the disk before the rename.
+  /// - Parameter isDurable: whether content and name are on the disk when this returns. False only for files that
+  ///   nobody reads after a reboot: a power loss may leave them empty.
   static func write(
-    _ bytes: [UInt8], to path: String, mode: mode_t = 0o600, isDurable: Bool = false
+    _ bytes: [UInt8], to path: String, mode: mode_t = 0o600, isDurable: Bool = true
   ) throws(SystemError) {
     let temporary = path + ".new"
     unlink(temporary)
@@ -63,20 +64,47 @@ enum Disk {
       if isDurable, fdatasync(file.number) != 0 { throw SystemError("sync", temporary) }
     }
     guard rename(temporary, path) == 0 else { throw SystemError("rename", path) }
+    if isDurable { try syncName(of: path) }
   }
 
-  static func write(_ value: Value, to path: String, mode: mode_t = 0o600) throws(SystemError) {
-    try write(value.json, to: path, mode: mode)
+  static func write(
+    _ value: Value, to path: String, mode: mode_t = 0o600, isDurable: Bool = true
+  ) throws(SystemError) {
+    try write(value.json, to: path, mode: mode, isDurable: isDurable)
+  }
+
+  /// Makes the names in a directory outlive a power loss. Syncing a file does not sync its name.
+  static func syncDirectory(_ path: String) throws(SystemError) {
+    let directory = try Descriptor(opening: path, O_RDONLY | O_DIRECTORY)
+    // EINVAL: the file system has no such operation.
+    guard fsync(directory.number) == 0 || errno == EINVAL else { throw SystemError("sync", path) }
+  }
+
+  /// Syncs the directory that contains `path`.
+  static func syncName(of path: String) throws(SystemError) {
+    try syncDirectory(path.lastIndex(of: "/").map { String(path[...$0]) } ?? ".")
+  }
+
+  /// Takes all permissions from group and others, if others have any. A directory that is missing stays so.
+  static func closeToOthers(_ path: String) throws(SystemError) {
+    var info = stat()
+    guard stat(path, &info) == 0, info.st_mode & 0o007 != 0 else { return }
+    guard chmod(path, 0o700) == 0 else { throw SystemError("chmod", path) }
   }
 
   /// Creates a directory and those above it; existing ones stay as they are.
-  static func makeDirectories(_ path: String, mode: mode_t = 0o755) throws(SystemError) {
-    if mkdir(path, mode) == 0 || errno == EEXIST { return }
-    guard errno == ENOENT, let slash = path.lastIndex(of: "/"), slash != path.startIndex else {
-      throw SystemError("mkdir", path)
+  ///
+  /// - Parameter isDurable: whether the new names are synced.
+  static func makeDirectories(_ path: String, mode: mode_t = 0o755, isDurable: Bool = false) throws(SystemError) {
+    if mkdir(path, mode) != 0 {
+      if errno == EEXIST { return }
+      guard errno == ENOENT, let slash = path.lastIndex(of: "/"), slash != path.startIndex else {
+        throw SystemError("mkdir", path)
+      }
+      try makeDirectories(String(path[..<slash]), mode: mode, isDurable: isDurable)
+      guard mkdir(path, mode) == 0 || errno == EEXIST else { throw SystemError("mkdir", path) }
     }
-    try makeDirectories(String(path[..<slash]), mode: mode)
-    guard mkdir(path, mode) == 0 || errno == EEXIST else { throw SystemError("mkdir", path) }
+    if isDurable { try syncName(of: path) }
   }
 
   /// The names in a directory, sorted; none if it can't be read.
@@ -251,5 +279,13 @@ extension String {
     while let first = text.first, first.isWhitespace { text.removeFirst() }
     while let last = text.last, last.isWhitespace { text.removeLast() }
     return String(text)
+  }
+
+  /// With control characters written as `\x0a`, for files in which a line feed would begin another entry.
+  var escapingControls: String {
+    unicodeScalars.map { scalar -> String in
+      guard scalar.value < 0x20 || scalar.value == 0x7F else { return String(scalar) }
+      return (scalar.value < 0x10 ? "\\x0" : "\\x") + String(scalar.value, radix: 16)
+    }.joined()
   }
 }

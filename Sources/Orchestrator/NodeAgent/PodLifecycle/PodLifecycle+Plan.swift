@@ -21,7 +21,9 @@ extension PodLifecycle {
     var isReplacing = false
     var decision = Decision()
 
-    init(_ pod: PodManifest, _ sandboxes: [SandboxStatus], now: Timestamp, startTime: Timestamp) {
+    init(
+      _ pod: PodManifest, _ sandboxes: [SandboxStatus], now: Timestamp, startTime: Timestamp, unrecorded: Set<String>
+    ) {
       self.pod = pod
       self.sandboxes = sandboxes
       self.now = now
@@ -34,7 +36,14 @@ extension PodLifecycle {
       // What the node has no records of any more, the API still knows: a container that has ended there has ended.
       for container in pod.initContainers + pod.containers + pod.ephemeralContainers
       where attempts[container.name] == nil {
-        if let ended = pod.recordedEnd(of: container.name) { attempts[container.name] = [ended] }
+        if let ended = pod.recordedEnd(of: container.name) {
+          attempts[container.name] = [ended]
+        } else if pod.restartPolicy == .never,
+          unrecorded.contains(container.name) || pod.recordedStatus(container.name)["state"].has("running")
+        {
+          // It has begun, and must not run twice.
+          attempts[container.name] = [pod.unknownEnd(of: container, now: now)]
+        }
       }
       self.attempts = attempts.mapValues { containers in
         containers.sorted { ($0.attempt, $0.createdAt) > ($1.attempt, $1.createdAt) }
@@ -57,6 +66,14 @@ extension PodLifecycle {
 
     static let deadlineReason = "DeadlineExceeded"
     static let deadlineMessage = "Pod was active on the node longer than the specified deadline"
+
+    static let shutdownMessage: String = "Pod was terminated in response to imminent node shutdown."
+
+    /// Whether the node's shutdown cut the pod's work short. A sidecar's end says nothing about that work.
+    var wasInterrupted: Bool {
+      !pod.isDeleted
+        && (pod.initContainers + pod.containers).contains { !$0.isSidecar && latest($0)?.isInterrupted == true }
+    }
 
     /// Whether the pod has been active for longer than it may.
     var isOverdue: Bool {

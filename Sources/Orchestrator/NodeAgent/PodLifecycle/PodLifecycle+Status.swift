@@ -8,6 +8,9 @@ extension PodLifecycle {
     let initStatuses = pod.initContainers.map { containerStatus($0, plan, isInit: true) }
     let statuses = pod.containers.map { containerStatus($0, plan, isInit: false) }
     var (phase, reason, message) = phase(plan, initStatuses, statuses)
+    if phase == "Failed", reason == nil, plan.wasInterrupted {
+      (reason, message) = ("Terminated", Plan.shutdownMessage)
+    }
     if ["Succeeded", "Failed"].contains(pod.recordedPhase) {
       // A final phase is final.
       phase = pod.recordedPhase
@@ -84,7 +87,7 @@ extension PodLifecycle {
     status["lastState"] = last.map { ["terminated": Self.terminated($0)] } ?? .object([:])
     let hasSucceeded =
       isInit && !container.isSidecar && latest.map { Self.exit($0)?.code == 0 } ?? false
-    let isReady = isRunning && (latest.map { probes.isReady($0.id) } ?? false)
+    let isReady = isRunning && shutdownGraceSeconds == nil && (latest.map { probes.isReady($0.id) } ?? false)
     status["ready"] = Value(isReady && (!isInit || container.isSidecar) || hasSucceeded)
     status["restartCount"] = Value(
       latest?.attempt ?? plan.pod.recordedRestarts(container.name, isInit: isInit) ?? 0)
@@ -252,8 +255,8 @@ extension PodLifecycle {
       condition(
         "ContainersReady", notReady == nil, reason: notReady?.reason, message: notReady?.message),
     ]
-    if let eviction, phase == "Failed" {
-      own.append(condition("DisruptionTarget", true, reason: "TerminationByKubelet", message: eviction))
+    if phase == "Failed", let message = eviction ?? (plan.wasInterrupted ? Plan.shutdownMessage : nil) {
+      own.append(condition("DisruptionTarget", true, reason: "TerminationByKubelet", message: message))
     }
     if let pendingResize, !isFinal {
       own.append(

@@ -121,6 +121,10 @@ public struct PodLifecycle: Sendable {
   private(set) var eviction: String?
   /// What its containers then get to stop, in seconds.
   private(set) var evictionGraceSeconds = Limits.evictionGraceSeconds
+  /// The most that its containers get to stop because the node is shutting down, in seconds; nil until it is.
+  private(set) var shutdownGraceSeconds: Int64?
+  /// The names of containers that have left traces of a run on this node, but no record.
+  private var unrecorded: Set<String> = []
   /// When the agent first saw the pod, unless the API has it.
   private var startTime: Timestamp?
   var probes = ProbeTracker()
@@ -212,6 +216,15 @@ public struct PodLifecycle: Sendable {
     evictionGraceSeconds = graceSeconds ?? Limits.evictionGraceSeconds
   }
 
+  /// The node is shutting down: the containers stop as for a deletion, and none starts. The pod stays, and after the
+  /// boot its restart policy decides.
+  public mutating func nodeIsShuttingDown(graceSeconds: Int64) {
+    shutdownGraceSeconds = min(shutdownGraceSeconds ?? graceSeconds, graceSeconds)
+  }
+
+  /// These containers have run here, and their records are lost.
+  public mutating func recordsLost(of containers: Set<String>) { unrecorded = containers }
+
   public mutating func filesRemoved() { hasRemovedFiles = true }
   public mutating func objectDeleted() { hasDeletedObject = true }
 
@@ -258,12 +271,17 @@ public struct PodLifecycle: Sendable {
         sandboxes[sandbox].containers[index].isStopping = true
       }
     }
-    var plan = Plan(pod, sandboxes, now: now, startTime: startTime ?? now)
+    var plan = Plan(pod, sandboxes, now: now, startTime: startTime ?? now, unrecorded: unrecorded)
     followProbes(plan)
     noteAllocation(of: pod, sandboxes)
     followResize(&plan)
     let hasFinished = ["Succeeded", "Failed"].contains(pod.recordedPhase)
-    if pod.isDeleted {
+    if let limit = shutdownGraceSeconds, !plan.running.isEmpty || !pod.isDeleted {
+      plan.isFinal = pod.isDeleted || plan.isOverdue || hasFinished || eviction != nil
+      plan.hasInitialized = pod.containers.contains { plan.latest($0) != nil }
+      let own = pod.deletionGraceSeconds ?? (eviction == nil ? pod.graceSeconds : evictionGraceSeconds)
+      stop(plan.running, grace: min(own, limit), &plan)
+    } else if pod.isDeleted {
       terminate(&plan)
     } else if plan.isOverdue || hasFinished || eviction != nil {
       plan.isFinal = true

@@ -142,6 +142,22 @@ public struct PodManifest: Sendable {
       isStopping: false)
   }
 
+  /// The end of a container that has run, and of which the node has no record.
+  func unknownEnd(of container: Container, now: Timestamp) -> ContainerStatus {
+    let status = recordedStatus(container.name)
+    let id = status["containerID"].string?.split(separator: "/").last ?? "unknown"
+    let startedAt = status["state"]["running"]["startedAt"].timestamp
+    return ContainerStatus(
+      id: ContainerID(rawValue: String(id)), name: container.name, attempt: status["restartCount"].int ?? 0,
+      backOffStep: 0, imageReference: container.image, imageID: status["imageID"].string ?? "",
+      createdAt: startedAt ?? now,
+      state: .exited(
+        ContainerStatus.Exit(
+          code: 137, startedAt: startedAt, finishedAt: now, reason: "ContainerStatusUnknown",
+          message: "the node has lost its record of the container; its exit code is not known")),
+      isStopping: false)
+  }
+
   /// The specification of one container, of whatever kind.
   func specification(of name: String) -> Value {
     ["initContainers", "containers", "ephemeralContainers"]

@@ -43,6 +43,13 @@ struct ContainerPreparation: Sendable {
     configuration.security = Self.security(pod, spec)
     configuration.security.systemCallProfile = try Self.systemCallProfile(
       pod, spec, from: paths.systemCallProfiles)
+    configuration.security.appArmorProfile = try await Disk.onThread {
+      let confinement = Confinement.ofMachine
+      try confinement.checkSELinux(pod, spec)
+      let profile = try confinement.appArmorProfile(pod, spec)
+      if profile == AppArmorProfile.name { try AppArmorProfile.load() }
+      return profile
+    }
     if let path = spec["terminationMessagePath"].string, !path.isEmpty {
       configuration.terminationMessagePath = path
     }
@@ -229,14 +236,17 @@ struct ContainerPreparation: Sendable {
         try mount["subPathExpr"].string.map { try Self.expandPath($0, environment) } ?? mount["subPath"].string
       var part = ""
       if let subPath, !subPath.isEmpty { (source, part) = try Self.resolve(subPath, in: source) }
-      return ContainerConfiguration.Mount(
+      let options = PodVolumes.mountOptions(of: paths.volume(pod.uid, name))
+      var result = ContainerConfiguration.Mount(
         source: source, part: part, target: target.hasPrefix("/") ? target : "/" + target,
-        isReadOnly: (mount["readOnly"].bool ?? false)
+        isReadOnly: (mount["readOnly"].bool ?? false) || options.contains("ro")
           || volume["persistentVolumeClaim"]["readOnly"] == true || volume.has("configMap")
           || volume.has("secret") || volume.has("projected") || volume.has("downwardAPI"),
         isReadOnlyBelow: Self.isReadOnlyBelow(mount),
         propagation: mount["mountPropagation"].string.flatMap(ContainerConfiguration.MountPropagation.init)
           ?? .separate)
+      result.options = options.filter { $0 != "ro" }
+      return result
     }
   }
 
@@ -364,13 +374,13 @@ struct ContainerPreparation: Sendable {
     let profile = seccompProfile(pod, spec)
     guard profile["type"] == "Localhost" else { return nil }
     let path = "\(directory)/\(profile["localhostProfile"].string ?? "")"
-    do { return try Disk.readJSON(path) } catch {
+    do {
+      let document = try Disk.readJSON(path)
+      // A file that says `null` would leave the container without a filter.
+      guard document["defaultAction"].string != nil else { throw PreparationError("it has no defaultAction") }
+      return document
+    } catch {
       throw PreparationError("cannot load seccomp profile \"\(path)\": \(error)")
     }
-  }
-
-  /// Fields of the manifest that this node stores but does not act on, to be told in an event.
-  static func unsupported(_ pod: PodManifest) -> [String] {
-    pod.object["spec"]["hostUsers"].bool == false ? ["spec.hostUsers"] : []
   }
 }

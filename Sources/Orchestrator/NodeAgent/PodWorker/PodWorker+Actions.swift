@@ -20,6 +20,7 @@ extension PodWorker {
       try await AgentMetrics.operation("remove_container") { try await runtime.removeContainer(id) }
     case .stopSandbox(let id):
       try await AgentMetrics.operation("stop_podsandbox") { try await runtime.stopPodSandbox(id) }
+      await removeSecretsFromDisk()
     case .removeSandbox(let id):
       try await AgentMetrics.operation("remove_podsandbox") { try await runtime.removePodSandbox(id) }
     case .removeFiles:
@@ -108,10 +109,18 @@ extension PodWorker {
     }
   }
 
+  /// Removes the Secrets and tokens that an earlier release wrote to the disk, once no sandbox shows them.
+  func removeSecretsFromDisk() async {
+    guard !environment.runtime.pods(uid: pod.uid).contains(where: \.isReady) else { return }
+    do { try await Disk.onThread { [volumes, pod] in try volumes.removeSecretsFromDisk(pod) } } catch {
+      if !Task.isCancelled { environment.logger.warning("pod \(pod.namespace)/\(pod.name): \(error)") }
+    }
+  }
+
   func prepareVolumes() async {
     if !hasAnnouncedLimits {
       hasAnnouncedLimits = true
-      let missing = ContainerPreparation.unsupported(pod) + PodVolumes.omissions(pod)
+      let missing = Confinement.unsupported(pod) + PodVolumes.omissions(pod) + HostPort.omissions(pod)
       if !missing.isEmpty {
         announce(
           "NotSupported", "this node does not act on: " + missing.joined(separator: ", "),

@@ -17,16 +17,18 @@ extension PodWorker {
       ResolverConfiguration.ofPod(
         spec, namespace: pod.namespace,
         node: ResolverConfiguration(environment.resolver.text), cluster: environment.names
-      ).text
+      ).escapingControls.text
     configuration.hostAliases = spec["hostAliases"].elements.map {
       .init(address: $0["ip"].string ?? "", names: $0["hostnames"].strings)
     }
-    configuration.memoryVolumes = volumes.memoryVolumes(pod)
+    configuration.memoryVolumes = volumes.memoryVolumes(pod) + volumes.secretVolumes(pod)
     configuration.hostPorts = HostPort.wanted(pod)
     for sysctl in spec["securityContext"]["sysctls"].elements {
       if let name = sysctl["name"].string { configuration.sysctls[name] = sysctl["value"].string ?? "" }
     }
+    await removeSecretsFromDisk()
     do {
+      try Confinement.checkSandbox(of: pod)
       configuration.sharedPaths = try await Disk.onThread { [preparation, pod] in preparation.sharedPaths(pod) }
       // What the node allows may have changed since it took the pod.
       if let problem = environment.admission?.forbiddenSysctl(of: pod) {
@@ -79,5 +81,16 @@ extension PodWorker {
       .invalidConfiguration,
       "failed to construct FQDN from pod hostname and cluster domain, FQDN \(name) is too long "
         + "(\(most) characters is the max, \(name.utf8.count) characters requested)")
+  }
+}
+
+extension ResolverConfiguration {
+  /// The API takes any text as the name or value of an option.
+  var escapingControls: ResolverConfiguration {
+    var result = self
+    result.servers = servers.map(\.escapingControls)
+    result.searches = searches.map(\.escapingControls)
+    result.options = options.map(\.escapingControls)
+    return result
   }
 }

@@ -15,6 +15,7 @@ extension PodWorker {
     // A resize that the node hasn't agreed to doesn't come in by a restart.
     let allocated = lifecycle.allocated(pod)
     do {
+      try await Disk.onThread { [volumes, pod] in try volumes.fillSecretVolumes(pod) }
       var configuration = try await preparation.configuration(
         allocated, container, image: image, attempt: attempt, backOffStep: backOffStep,
         addresses: environment.addresses,

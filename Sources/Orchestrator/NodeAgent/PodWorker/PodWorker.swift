@@ -28,6 +28,8 @@ actor PodWorker {
     static let retry: Duration = .seconds(1)
     /// How long the pod's containers wait for the API to take a status.
     static let publication: Duration = .seconds(10)
+    /// The same while the node shuts down: the other machines may be off already.
+    static let shutdownPublication: Duration = .seconds(1)
     /// How long after a failed request for a token the next one comes.
     static let tokenRetry: Duration = .seconds(10)
     /// How often is looked at what a pod has written, where there is a limit to it.
@@ -42,6 +44,8 @@ actor PodWorker {
   /// The object is gone from the API: nothing is published any more.
   var isGone: Bool
   var hasAnnouncedLimits = false
+  /// Whether the node is shutting down, no container runs any more, and the API was given its chance to hear of it.
+  private(set) var hasShutDown: Bool = false
   /// The node has said whether it takes the pod.
   private var hasBeenJudged = false
   let volumes: PodVolumes
@@ -76,7 +80,9 @@ actor PodWorker {
     self.isGone = isGone
     pod = PodManifest(object)
     lifecycle = PodLifecycle(node: .init(addresses: environment.addresses))
-    volumes = PodVolumes(paths: environment.paths, api: environment.api)
+    volumes = PodVolumes(paths: environment.paths, api: environment.api) { [runtime = environment.runtime] uid, path in
+      runtime.pods(uid: uid).last(where: \.isReady).flatMap { runtime.path(path, in: $0.id) }
+    }
     preparation = ContainerPreparation(paths: environment.paths, api: environment.api)
     handlers = HandlerRunner(runtime: environment.runtime)
     // Signals say only "look again": one that waits is as good as many.
@@ -140,7 +146,16 @@ actor PodWorker {
   }
 
   /// Whether the pod is on its way out, and starts nothing more.
-  var isLeaving: Bool { pod.isDeleted || lifecycle.eviction != nil }
+  var isLeaving: Bool { pod.isDeleted || lifecycle.eviction != nil || isShuttingDown }
+
+  private var isShuttingDown: Bool { lifecycle.shutdownGraceSeconds != nil }
+
+  /// Stops the pod's containers because the node is shutting down.
+  func shutDown(graceSeconds: Int64) {
+    lifecycle.nodeIsShuttingDown(graceSeconds: graceSeconds)
+    cancelStart()
+    poke()
+  }
 
   /// Ends what the start of a container waits for.
   func cancelStart() {
@@ -154,9 +169,21 @@ actor PodWorker {
 
   /// Runs until the pod is gone from here and from the API, or the task is cancelled.
   func run() async {
+    await findLostRecords()
+    await removeSecretsFromDisk()
     await runPod()
     await probes?.stop()
     environment.api.follow([], for: pod) {}
+  }
+
+  /// A log file tells that a container was started, also where a damaged record no longer does.
+  private func findLostRecords() async {
+    guard pod.restartPolicy == .never else { return }
+    let recorded = Set(environment.runtime.pods(uid: pod.uid).flatMap(\.containers).map(\.name))
+    let logged = try? await Disk.onThread { [logs = environment.paths.logs(pod)] in
+      Disk.names(in: logs).filter { !Disk.names(in: "\(logs)/\($0)").isEmpty }
+    }
+    lifecycle.recordsLost(of: Set(logged ?? []).subtracting(recorded))
   }
 
   private func runPod() async {
@@ -171,19 +198,23 @@ actor PodWorker {
       var wakeAt = hasActed ? nil : Timestamp.wallClock().adding(Limits.retry)
       while hasActed, !Task.isCancelled {
         hasActed = false
-        var decision = lifecycle.decide(
-          pod, environment.runtime.pods(uid: pod.uid), now: .wallClock())
+        let sandboxes = environment.runtime.pods(uid: pod.uid)
+        let isLastDecision = isShuttingDown && !sandboxes.contains(where: \.hasRunningContainers)
+        var decision = lifecycle.decide(pod, sandboxes, now: .wallClock())
         wakeAt = decision.wakeAt
         if let since = firstSight, decision.status?["phase"] == "Running" {
           AgentMetrics.observePodStart(.now - since)
           firstSight = nil
         }
         for announcement in decision.announcements { announce(announcement) }
+        // A start time in the status would tell the next agent that the pod was admitted.
+        if isShuttingDown, sandboxes.isEmpty { decision.status = nil }
         if let status = decision.status, !isGone, differs(status), await !publish(status) {
           wakeAt = Timestamp.wallClock().adding(Limits.retry)
           // A status that matters may be lost with what it reports: first tell, then remove.
           if pod.isDeleted { decision.actions.removeAll { $0.isRemoval } }
         }
+        hasShutDown = isLastDecision
         for action in decision.actions {
           if action == .deleteObject, isGone || lifecycle.hasDeletedObject { return }
           do {
@@ -211,7 +242,7 @@ actor PodWorker {
   ///
   /// - Returns: false if that can't be said now, or not be told to the API.
   private func settleAdmission() async -> Bool {
-    guard let admission = environment.admission, !hasBeenJudged, !isGone, !pod.isDeleted else {
+    guard let admission = environment.admission, !hasBeenJudged, !isGone, !pod.isDeleted, !isShuttingDown else {
       return true
     }
     let status = pod.object["status"]
@@ -234,7 +265,7 @@ actor PodWorker {
 
   /// Brings volumes up to date that may show something old. Returns when to do so again.
   private func refreshVolumes() async -> Timestamp? {
-    guard lifecycle.hasVolumes, !pod.isDeleted else { return nil }
+    guard lifecycle.hasVolumes, !pod.isDeleted, !isShuttingDown else { return nil }
     if ["Succeeded", "Failed"].contains(pod.recordedPhase) {
       // Nobody reads them any more; the pod may stay for weeks.
       environment.api.follow([], for: pod) {}
@@ -328,7 +359,8 @@ actor PodWorker {
   private func publish(_ status: Value) async -> Bool {
     do {
       let (api, pod) = (environment.api, pod)
-      let published = try await within(Limits.publication) { try await api.publish(status, of: pod) }
+      let limit = isShuttingDown ? Limits.shutdownPublication : Limits.publication
+      let published = try await within(limit) { try await api.publish(status, of: pod) }
       guard let published else { throw PreparationError("no answer in time") }
       guard let object = published else {
         markGone()

@@ -70,9 +70,7 @@ struct HandlerRunner: Sendable {
   private func http(
     _ get: ContainerHandler.HTTPGet, host: String, port: Int, _ timeout: Duration
   ) async -> ProbeTracker.Outcome {
-    var target = HTTPTarget(
-      isSecure: get.isSecure, host: host, port: port,
-      path: get.path.hasPrefix("/") ? get.path : "/" + get.path)
+    var target = HTTPTarget(isSecure: get.isSecure, host: host, port: port, path: Self.requestTarget(get.path))
     let deadline = ContinuousClock.now + timeout
     for _ in 0...Limits.redirects {
       do {
@@ -110,6 +108,9 @@ struct HandlerRunner: Sendable {
     _ target: HTTPTarget, _ headers: [ContainerHandler.Header], userAgent: String, connectTimeout: Duration,
     timeout: Duration
   ) async throws -> IncomingResponse {
+    if let header = headers.first(where: { $0.value.utf8.contains { $0 < 0x20 && $0 != 0x09 } }) {
+      throw HookFailure(description: "net/http: invalid header field value for \"\(header.name)\"")
+    }
     var tls: TLSConfiguration?
     if target.isSecure {
       // A probe asks whether somebody answers, not who it is.
@@ -130,8 +131,27 @@ struct HandlerRunner: Sendable {
     setDefault("Accept", "*/*")
     setDefault("Connection", "close")
     return try await pool.send(
-      OutgoingRequest(method: "GET", target: target.path, headers: fields),
+      // A redirect's location may be unescaped, too.
+      OutgoingRequest(method: "GET", target: Self.requestTarget(target.path), headers: fields),
       headTimeout: TimeAmount(max(timeout, .milliseconds(1))), isRepeatable: false)
+  }
+
+  /// A path and query as a request line may have them (RFC 3986). Escapes stay as they are, and a fragment is dropped.
+  static func requestTarget(_ path: String) -> String {
+    let bytes = Array(path.utf8.prefix { $0 != UInt8(ascii: "#") })
+    var target = bytes.first == UInt8(ascii: "/") ? "" : "/"
+    var isQuery = false
+    for (index, byte) in bytes.enumerated() {
+      isQuery = isQuery || byte == UInt8(ascii: "?")
+      let hexDigits = bytes.dropFirst(index + 1).prefix(2).count { Character(Unicode.Scalar($0)).isHexDigit }
+      let isUnfitForPath = byte == UInt8(ascii: "%") ? hexDigits < 2 : "\"<>\\^`{|}".utf8.contains(byte)
+      if byte <= 0x20 || byte >= 0x7F || isUnfitForPath && !isQuery {
+        target += (byte < 0x10 ? "%0" : "%") + String(byte, radix: 16, uppercase: true)
+      } else {
+        target.unicodeScalars.append(Unicode.Scalar(byte))
+      }
+    }
+    return target
   }
 
   /// The body of a response; empty if it is too long, or doesn't come in time.
@@ -156,6 +176,7 @@ struct HandlerRunner: Sendable {
   static func words(_ error: any Error, host: String, port: Int) -> String {
     let place = host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
     let text = "\(error)"
+    if error is HookFailure { return text }
     if let error = error as? HTTPClientError, error.code == .timedOut {
       return "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
     }
@@ -196,7 +217,7 @@ struct HandlerRunner: Sendable {
       }
       var target = HTTPTarget(
         isSecure: get.isSecure, host: get.host ?? address ?? "127.0.0.1", port: port,
-        path: get.path.hasPrefix("/") ? get.path : "/" + get.path)
+        path: Self.requestTarget(get.path))
       for _ in 0...Limits.redirects {
         let response = try await ask(
           target, get.headers, userAgent: Self.hookUserAgent, connectTimeout: Limits.hookConnection,

@@ -59,6 +59,9 @@ public protocol ContainerRuntime: Sendable {
   func logPath(_ id: ContainerID) -> String?
   /// Where that lies what a container writes outside of volumes.
   func writtenPath(_ id: ContainerID) -> String?
+  /// The path by which the agent reaches a directory as a sandbox sees it, with the sandbox's memory volumes. Nil if
+  /// the sandbox doesn't run. Blocks on the disk.
+  func path(_ directory: String, in sandbox: SandboxID) -> String?
 
   /// The image of a reference, or nil if the node hasn't got it.
   func imageStatus(_ reference: String) async throws -> Image?
@@ -182,6 +185,8 @@ public struct ContainerConfiguration: Sendable, Equatable {
     /// Whether what is mounted below `source` is read-only, too, where `isReadOnly` is set.
     public var isReadOnlyBelow: Bool
     public var propagation: MountPropagation
+    /// Further flags of the mount, such as `noexec`.
+    public var options: [String] = []
     public init(
       source: String, part: String = "", target: String, isReadOnly: Bool, isReadOnlyBelow: Bool = false,
       propagation: MountPropagation = .separate
@@ -230,6 +235,8 @@ public struct ContainerConfiguration: Sendable, Equatable {
     public var filtersSystemCalls = false
     /// Which calls the kernel refuses instead: the part `linux.seccomp` of an OCI configuration.
     public var systemCallProfile: Value?
+    /// The name of an AppArmor profile that the kernel has loaded; nil for none.
+    public var appArmorProfile: String?
     /// Without the prefix `CAP_`; `ALL` stands for all.
     public var addedCapabilities: [String] = []
     public var droppedCapabilities: [String] = []
@@ -303,6 +310,8 @@ public struct SandboxStatus: Sendable, Equatable {
   /// All attempts of all containers that were not removed, oldest first.
   public var containers: [ContainerStatus]
 
+  var hasRunningContainers: Bool { containers.contains { if case .running = $0.state { true } else { false } } }
+
   public init(
     id: SandboxID, podUID: String, podName: String, podNamespace: String, attempt: Int,
     isReady: Bool, createdAt: Timestamp, address: String?, containers: [ContainerStatus]
@@ -358,6 +367,8 @@ public struct ContainerStatus: Sendable, Equatable {
   public var state: State
   /// Whether it was asked to stop.
   public var isStopping: Bool
+  /// Whether the node's shutdown ended it. Its exit code is never 0 then.
+  public var isInterrupted: Bool = false
   /// The `resources` of the manifest that it has; nil if that was never noted.
   public var resources: Value?
 

@@ -87,12 +87,17 @@ extension CrunRuntime {
     }
     let json = try bundle.json()
     do {
-      try Disk.makeDirectories(directory, mode: 0o700)
+      try Disk.makeDirectories(directory, mode: 0o700, isDurable: true)
       if let slash = container.logPath.lastIndex(of: "/") {
         try Disk.makeDirectories(String(container.logPath[..<slash]), mode: 0o755)
       }
-      try Disk.write([], to: directory + "/termination-log", mode: 0o666)
-      try Disk.write(json, to: directory + "/config.json")
+      try Disk.write([], to: directory + "/termination-log", mode: 0o666, isDurable: false)
+      // The environment may hold Secrets. A shim of an earlier release has not made the directory.
+      let inside = shim.path(self.directory(sandbox.id))
+      let name = SandboxFiles.configuration(container.id)
+      try Disk.makeDirectories(SandboxFiles.memory(inside), mode: 0o700)
+      try Disk.write(json, to: "\(inside)/\(name)", isDurable: false)
+      guard symlink("../../" + name, directory + "/config.json") == 0 else { throw SystemError("link", name) }
       var record = container
       record.imageVolumes = bundle.imageVolumes
       record.parts = Array(RuntimeBundle.parts(of: configuration, in: directory).values)
@@ -107,6 +112,7 @@ extension CrunRuntime {
     guard let client = await client(of: id) else {
       throw RuntimeError(.notFound, "container \(id) has no running sandbox")
     }
+    if state.withLock({ $0.isShuttingDown }) { await beginShutdown() }
     try await client.perform(.start(id))
     await shareProcessors(of: id)
   }
@@ -129,7 +135,7 @@ extension CrunRuntime {
 
   public func stopContainer(_ id: ContainerID, timeout: Duration) async throws {
     guard let client = await client(of: id) else { return }
-    let (seconds, attoseconds) = timeout.components
+    let (seconds, attoseconds) = (delaysShutdownInVain(id) ? .zero : timeout).components
     let milliseconds = seconds.multipliedReportingOverflow(by: 1_000)
     try await client.perform(
       .stop(
@@ -166,7 +172,10 @@ extension CrunRuntime {
     if let client = await client(of: id) { try await client.perform(.forget(id)) }
     let directory = SandboxFiles.container(directory(sandbox), id)
     let log = logPath(id)
-    try await blocking {
+    try await blocking { [self] in
+      if let inside = path(self.directory(sandbox), in: sandbox) {
+        unlink("\(inside)/\(SandboxFiles.configuration(id))")
+      }
       unlink(directory + "/container.json")
       try Disk.removeTree(directory)
       if let log { for path in [log] + ContainerLog.oldFiles(of: log) { unlink(path) } }

@@ -29,10 +29,10 @@ extension CrunRuntime {
     guard let (sandbox, shim) = found else {
       throw RuntimeError(.notFound, "container \(id) is not running")
     }
-    let files = ExecFiles(SandboxFiles.container(directory(sandbox.id), id))
-    let started = try await blocking { [self] in
+    let (files, started) = try await blocking { [self] in
+      let files = ExecFiles(id, sandbox: directory(sandbox.id), shim: shim)
       do {
-        return try startExec(id, request, sandbox, shim, files)
+        return (files, try startExec(id, request, sandbox, shim, files))
       } catch {
         files.remove()
         throw error
@@ -76,7 +76,7 @@ extension CrunRuntime {
     _ files: ExecFiles
   ) throws -> StartedExec {
     // Everything but the command is the container's own: user, groups, environment, capabilities.
-    var process = try Disk.readJSON(files.container + "/config.json")["process"]
+    var process = try Disk.readJSON(files.configuration)["process"]
     process["args"] = Value(request.command)
     process["terminal"] = Value(request.hasTerminal)
     if request.hasTerminal,
@@ -84,11 +84,12 @@ extension CrunRuntime {
     {
       process["env"].append("TERM=xterm")
     }
-    try Disk.write(process, to: files.process)
+    try Disk.makeDirectories(files.memory, mode: 0o700)
+    try Disk.write(process, to: files.process, isDurable: false)
     let namespace = try Descriptor(opening: "/proc/\(shim.pid)/ns/mnt", O_RDONLY)
     var arguments = [
       "--root", sandbox.crunRoot, "--cgroup-manager", cgroups == .none ? "disabled" : "cgroupfs",
-      "--log", files.log, "exec", "--process", files.process, "--pid-file", files.pidFile,
+      "--log", files.log, "exec", "--process", files.processInSandbox, "--pid-file", files.pidFile,
     ]
     var listener: Int32 = -1
     defer { if listener >= 0 { close(listener) } }
@@ -203,14 +204,26 @@ extension CrunRuntime {
   }
 }
 
-/// The short-lived files of one program in a container, in the container's directory.
+/// The short-lived files of one program in a container, in the container's directory. Its specification has the
+/// container's environment, and so lies in the sandbox's tmpfs.
 private struct ExecFiles: Sendable {
   let container: String
+  /// The container's configuration and the tmpfs, as the agent reaches them.
+  let configuration: String
+  let memory: String
+  private let sandbox: String
   private let name = "exec-" + CrunRuntime.newID().prefix(16)
 
-  init(_ container: String) { self.container = container }
+  init(_ id: ContainerID, sandbox: String, shim: ProcessIdentity) {
+    self.sandbox = sandbox
+    container = SandboxFiles.container(sandbox, id)
+    let inside = shim.path(sandbox)
+    configuration = SandboxFiles.container(inside, id) + "/config.json"
+    memory = SandboxFiles.memory(inside)
+  }
 
-  var process: String { "\(container)/\(name).json" }
+  var process: String { "\(memory)/\(name).json" }
+  var processInSandbox: String { "\(SandboxFiles.memory(sandbox))/\(name).json" }
   var pidFile: String { "\(container)/\(name).pid" }
   var log: String { "\(container)/\(name).log" }
   var socketName: String { "\(name).sock" }

@@ -23,7 +23,12 @@ extension CrunRuntime {
           SandboxRecord($0)
         })
       else {
-        // The agent died while it prepared the directory: nothing ran yet.
+        // The agent died while it prepared the directory, or the record is damaged. Nothing may run on without one.
+        if let shim = try? await ShimClient.connect(directory: directory, group: group, onEvent: { _, _ in }, onEnd: {})
+        {
+          _ = try? await shim.perform(.end)
+          shim.close()
+        }
         try? await blocking { try Disk.removeTree(directory) }
         continue
       }
@@ -37,12 +42,16 @@ extension CrunRuntime {
         if let container = (try? Disk.readJSON(own + "/container.json")).flatMap({
           ContainerRecord($0)
         }) {
-          var last = (try? Disk.readJSON(own + "/status.json")).flatMap { ContainerState($0) } ?? .created
+          var last = ContainerState(in: own, container)
           // Its end may not have been written, on a full disk say.
           if hasEnded { last = lastState(id, container.id, last) }
           sandbox.containers[container.id] = (container, last)
+          if Disk.exists(SandboxFiles.interrupted(own)) { sandbox.interrupted.insert(container.id) }
         } else {
-          try? await blocking { try Disk.removeTree(own) }
+          try? await blocking {
+            ProcessIdentity(file: SandboxFiles.process(own))?.end()
+            try Disk.removeTree(own)
+          }
         }
       }
       state.withLock { state in
@@ -68,6 +77,7 @@ extension CrunRuntime {
         await abandon(record)
       }
     }
+    removeConfigurationsOfEndedContainers()
     guard let network else { return }
     for record in state.withLock({ $0.sandboxes.values.map(\.record) }).sorted(by: { $0.createdAt < $1.createdAt }) {
       if let address = record.address { network.remember(address, of: record.uid) }
@@ -77,10 +87,26 @@ extension CrunRuntime {
       ready.compactMap { record in record.address.map { (record.id, $0, record.hostPorts) } })
   }
 
+  /// Earlier releases kept configurations on the disk, and with them the Secrets in containers' environments.
+  private func removeConfigurationsOfEndedContainers() {
+    for sandbox in pods() {
+      for container in sandbox.containers {
+        guard case .exited = container.state else { continue }
+        unlink(SandboxFiles.container(directory(sandbox.id), container.id) + "/config.json")
+      }
+    }
+  }
+
   /// Takes over what a shim says of its containers.
   private func update(_ record: SandboxRecord, by client: ShimClient) async {
     do {
+      let assumed = runningContainers(in: record.id)
       let states = try await client.perform(.list)
+      for id in assumed where !states.has(id.rawValue) {
+        guard let known = state.withLock({ $0.sandboxes[record.id]?.containers[id]?.state }) else { continue }
+        let last = lastState(record.id, id, known)
+        state.withLock { $0.sandboxes[record.id]?.containers[id]?.state = last }
+      }
       state.withLock { state in
         for member in states.members {
           let id = ContainerID(rawValue: member.key)
@@ -181,7 +207,7 @@ extension CrunRuntime {
       gateway: address == nil ? nil : network?.gateway,
       prefixLength: network?.settings.block.prefixLength ?? 32, cgroups: cgroups,
       cgroupPath: "\(settings.cgroupParent)/pod\(configuration.uid)", crunPath: crunPath,
-      crunRoot: settings.root + "/crun", layersDirectory: settings.images.layersDirectory)
+      crunRoot: SandboxFiles.memory(directory(id)) + "/crun", layersDirectory: settings.images.layersDirectory)
     var process: ProcessIdentity?
     do {
       let started = try await blocking { [self] in
@@ -224,17 +250,20 @@ extension CrunRuntime {
     _ configuration: SandboxConfiguration, _ record: SandboxRecord
   ) throws {
     let directory = directory(record.id)
+    try Disk.makeDirectories(directory, mode: 0o700, isDurable: true)
     try Disk.makeDirectories(directory + "/containers", mode: 0o700)
     let hosts = HostsFile.content(
       configuration, address: record.address, node: (try? Disk.read("/etc/hosts")) ?? [])
-    try Disk.write(hosts, to: directory + "/hosts", mode: 0o644)
-    try Disk.write(Array((record.hostname + "\n").utf8), to: directory + "/hostname", mode: 0o644)
-    try Disk.write(
-      Array(configuration.resolverConfiguration.utf8), to: directory + "/resolv.conf", mode: 0o644)
+    for (name, content) in [
+      ("hosts", hosts), ("hostname", Array((record.hostname.escapingControls + "\n").utf8)),
+      ("resolv.conf", Array(configuration.resolverConfiguration.utf8)),
+    ] {
+      try Disk.write(content, to: "\(directory)/\(name)", mode: 0o644, isDurable: false)
+    }
     for volume in configuration.memoryVolumes {
       try Disk.makeDirectories(volume.path, mode: 0o755)
     }
-    try Disk.write([], to: SandboxFiles.unfinished(directory))
+    try Disk.write([], to: SandboxFiles.unfinished(directory), isDurable: false)
     // Last: a directory with a record is a sandbox.
     try Disk.write(record.json, to: SandboxFiles.record(directory))
   }
@@ -343,6 +372,21 @@ extension CrunRuntime {
       await abandon(sandbox.record)
     }
     notify(sandbox.record.uid)
+  }
+
+  /// Closes host ports of a running pod that are not among `wanted`. Earlier releases opened a port on all addresses
+  /// where its `hostIP` was no IPv4 address.
+  func closeHostPorts(ofPod uid: String, except wanted: [HostPort]) async throws {
+    let records = state.withLock { $0.sandboxes.values.filter { $0.isReady && $0.record.uid == uid }.map(\.record) }
+    for var record in records where !record.hostPorts.allSatisfy(wanted.contains) {
+      guard let address = record.address else { continue }
+      record.hostPorts = record.hostPorts.filter(wanted.contains)
+      state.withLock { $0.sandboxes[record.id]?.record = record }
+      await hostPorts.close(record.id)
+      try await hostPorts.open(record.hostPorts, to: address, for: record.id)
+      let path = SandboxFiles.record(directory(record.id))
+      try await blocking { [record] in try Disk.write(record.json, to: path) }
+    }
   }
 
   public func removePodSandbox(_ id: SandboxID) async throws {

@@ -5,9 +5,34 @@ import Synchronization
 
 /// The end of all pods, when their node is shut down.
 extension CrunRuntime {
+  /// Marks every container that has not ended as interrupted, and those that start from now on. Comes before the first
+  /// hook or signal: a container may also exit because another one has.
+  func beginShutdown() async {
+    let directories = state.withLock { state in
+      state.isShuttingDown = true
+      var directories: [String] = []
+      for (sandbox, known) in state.sandboxes where known.isReady {
+        for (id, container) in known.containers where !known.interrupted.contains(id) {
+          if case .exited = container.state.state { continue }
+          state.sandboxes[sandbox]?.interrupted.insert(id)
+          directories.append(SandboxFiles.container(directory(sandbox), id))
+        }
+      }
+      return directories
+    }
+    try? await blocking { [logger] in
+      for directory in directories {
+        do { try Disk.write([], to: SandboxFiles.interrupted(directory)) } catch {
+          logger.error("a container that exits with code 0 may count as complete after the boot: \(error)")
+        }
+      }
+    }
+  }
+
   /// Stops all pods together. Containers get their stop signal and their pod's grace period, but no more than `grace`.
   /// Their records stay.
   func stopAllPods(grace: Duration) async {
+    await beginShutdown()
     let sandboxes = state.withLock { Array($0.sandboxes.values) }
     await withTaskGroup(of: Void.self) { group in
       for sandbox in sandboxes {
@@ -16,7 +41,7 @@ extension CrunRuntime {
           let own = record.graceSeconds.map { Duration.seconds($0) } ?? grace
           let running = runningContainers(in: record.id)
           // Beside it: a shim that doesn't answer must not hold the shutdown up.
-          let asking = Task { await askToStop(running, in: record.id, grace: min(own, grace)) }
+          let asking = Task { for id in running { try? await stopContainer(id, timeout: min(own, grace)) } }
           let deadline = ContinuousClock.now + min(own, grace)
           while !runningContainers(in: record.id).isEmpty, ContinuousClock.now < deadline {
             try? await Task.sleep(for: .milliseconds(10))
@@ -30,29 +55,35 @@ extension CrunRuntime {
           }
           watchdog.cancel()
           await asking.value
-          for id in running { noteInterruption(of: id, in: record.id) }
           cgroups.remove(record.cgroupPath)
         }
       }
     }
   }
 
-  private func runningContainers(in sandbox: SandboxID) -> [ContainerID] {
+  func runningContainers(in sandbox: SandboxID) -> [ContainerID] {
     (state.withLock { $0.sandboxes[sandbox]?.containers } ?? [:]).compactMap { id, container in
       if case .running = container.state.state { id } else { nil }
     }
   }
 
-  private func askToStop(_ containers: [ContainerID], in sandbox: SandboxID, grace: Duration) async {
-    for id in containers {
-      let signal = state.withLock { $0.sandboxes[sandbox]?.containers[id]?.record.stopSignal } ?? SIGTERM
-      let pid = Disk.readLine(SandboxFiles.container(directory(sandbox), id) + "/pid") ?? ""
-      // Twice: the two files aren't read at one moment.
-      let isDeaf = (0..<2).allSatisfy { _ in
-        Self.discards(
-          signal, status: Disk.readLine("/proc/\(pid)/status") ?? "", waitsIn: Disk.readLine("/proc/\(pid)/wchan"))
-      }
-      try? await stopContainer(id, timeout: isDeaf ? .zero : grace)
+  /// Whether the node is shutting down, and the container would not see its stop signal.
+  func delaysShutdownInVain(_ id: ContainerID) -> Bool {
+    let found = state.withLock { state -> (sandbox: SandboxID, signal: Int32)? in
+      guard state.isShuttingDown, let sandbox = state.owners[id],
+        let container = state.sandboxes[sandbox]?.containers[id], !container.state.isStopping
+      else { return nil }
+      return (sandbox, container.record.stopSignal)
+    }
+    guard let found else { return false }
+    let files = SandboxFiles.container(directory(found.sandbox), id)
+    return Disk.readLine(files + "/pid").flatMap { pid_t($0) }.map { Self.discards(found.signal, pid: $0) } ?? false
+  }
+
+  static func discards(_ signal: Int32, pid: pid_t) -> Bool {
+    // Twice: the two files aren't read at one moment.
+    (0..<2).allSatisfy { _ in
+      discards(signal, status: Disk.readLine("/proc/\(pid)/status") ?? "", waitsIn: Disk.readLine("/proc/\(pid)/wchan"))
     }
   }
 
@@ -73,17 +104,5 @@ extension CrunRuntime {
       guard let mask = fields[name]?.first.flatMap({ UInt64($0, radix: 16) }) else { return false }
       return mask & (1 << UInt64(signal - 1)) == 0
     }
-  }
-
-  /// A program that leaves politely has not done its work: with code 0 a Job would count it as complete.
-  private func noteInterruption(of id: ContainerID, in sandbox: SandboxID) {
-    guard var last = state.withLock({ $0.sandboxes[sandbox]?.containers[id]?.state }), last.isStopping,
-      case .exited(var exit) = last.state, exit.code == 0
-    else { return }
-    exit.code = 128 + Int(SIGTERM)
-    exit.reason = "Error"
-    exit.message = "the node was shut down; the container was asked to stop, and exited with code 0"
-    last.state = .exited(exit)
-    try? Disk.write(last.json, to: SandboxFiles.container(directory(sandbox), id) + "/status.json")
   }
 }

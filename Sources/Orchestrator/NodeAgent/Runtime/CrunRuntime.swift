@@ -75,10 +75,11 @@ public final class CrunRuntime: ContainerRuntime {
   struct State {
     var sandboxes: [SandboxID: Sandbox] = [:]
     var owners: [ContainerID: SandboxID] = [:]
+    var isShuttingDown: Bool = false
   }
 
   struct Sandbox {
-    let record: SandboxRecord
+    var record: SandboxRecord
     var isReady: Bool
     /// Nil once the shim has ended.
     var client: ShimClient?
@@ -90,6 +91,8 @@ public final class CrunRuntime: ContainerRuntime {
     /// What holds for its containers together, as the last one that was made has told.
     var resources = ContainerConfiguration.Resources()
     var containers: [ContainerID: (record: ContainerRecord, state: ContainerState)] = [:]
+    /// The containers that had not ended when a shutdown of the node began.
+    var interrupted: Set<ContainerID> = []
   }
 
   /// Checks that the machine has what it takes.
@@ -122,8 +125,7 @@ public final class CrunRuntime: ContainerRuntime {
     // The consumer looks at everything again at each event: if it is slow, one is enough.
     (events, eventSink) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(4_096))
     do {
-      try Disk.makeDirectories(sandboxesDirectory, mode: 0o700)
-      try Disk.makeDirectories(settings.root + "/crun", mode: 0o700)
+      try Disk.makeDirectories(sandboxesDirectory, mode: 0o700, isDurable: true)
     } catch {
       throw RuntimeError(.system, error.description)
     }
@@ -212,13 +214,21 @@ public final class CrunRuntime: ContainerRuntime {
     state.withLock { $0.owners[id] }.map { SandboxFiles.container(directory($0), id) + "/upper" }
   }
 
+  public func path(_ directory: String, in sandbox: SandboxID) -> String? {
+    state.withLock { state in state.sandboxes[sandbox].flatMap { $0.isReady ? $0.shim : nil } }?.path(directory)
+  }
+
   private static func status(_ sandbox: Sandbox) -> SandboxStatus {
     let record = sandbox.record
+    let containers = sandbox.containers.map { id, container in
+      // A shim of an earlier release reports the exit code as it is.
+      container.record.status(sandbox.interrupted.contains(id) ? container.state.interrupted : container.state)
+    }
     return SandboxStatus(
       id: record.id, podUID: record.uid, podName: record.name, podNamespace: record.namespace,
       attempt: record.attempt, isReady: sandbox.isReady, createdAt: record.createdAt,
       address: record.address?.description,
-      containers: sandbox.containers.values.map { $0.record.status($0.state) }.sorted {
+      containers: containers.sorted {
         ($0.createdAt, $0.id.rawValue) < ($1.createdAt, $1.id.rawValue)
       })
   }
@@ -309,7 +319,7 @@ public final class CrunRuntime: ContainerRuntime {
   func lastState(
     _ sandbox: SandboxID, _ id: ContainerID, _ known: ContainerState
   ) -> ContainerState {
-    let path = SandboxFiles.container(directory(sandbox), id) + "/status.json"
+    let path = SandboxFiles.status(SandboxFiles.container(directory(sandbox), id))
     var last = (try? Disk.readJSON(path)).flatMap { ContainerState($0) } ?? known
     if case .running(let since) = last.state {
       last.state = .exited(

@@ -37,6 +37,6 @@ enum HostsFile {
   }
 
   private static func line(_ address: String, _ names: [String]) -> [UInt8] {
-    Array("\(address)\t\(names.joined(separator: "\t"))\n".utf8)
+    Array("\(address.escapingControls)\t\(names.map(\.escapingControls).joined(separator: "\t"))\n".utf8)
   }
 }

@@ -26,6 +26,12 @@ struct ProcessIdentity: Sendable {
 
   var json: Value { ["pid": Value(pid), "startTime": Value(startTime), "bootID": Value(Machine.bootID)] }
 
+  /// The path of a directory in this process's mount namespace.
+  func path(_ directory: String) -> String {
+    // Without links: an absolute one would lead back into the caller's namespace.
+    "/proc/\(pid)/root" + (Disk.realPath(directory) ?? directory)
+  }
+
   /// A pidfd, which the caller closes; nil if the process has ended.
   func open() -> Int32? {
     let process = clinux_pidfd_open(pid)

@@ -123,6 +123,7 @@ struct RuntimeBundle {
       ],
       "noNewPrivileges": Value(!security.allowsPrivilegeEscalation && !security.isPrivileged),
     ]
+    if let profile = security.appArmorProfile { process["apparmorProfile"] = Value(profile) }
     // The first is named again, as Kubernetes' other runtimes do: a program may ask for the list alone.
     let primary = Int64(identity.group)
     let ofImage = security.joinsGroupsOfImage ? identity.groups.map(Int64.init) : []
@@ -250,8 +251,9 @@ struct RuntimeBundle {
     for volume in configuration.mounts {
       let source = parts[volume.target]?.place ?? volume.source
       let access = !volume.isReadOnly ? "rw" : volume.isReadOnlyBelow ? "rro" : "ro"
+      let options = [access] + volume.options
       binds.append(
-        (volume.target, bind(source, volume.target, [access], propagation: Self.option(volume.propagation))))
+        (volume.target, bind(source, volume.target, options, propagation: Self.option(volume.propagation))))
     }
     // Parents before what lies in them: a volume at `/etc` has the pod's own `hosts`, too.
     return mounts + binds.sorted { depth($0.target) < depth($1.target) }.map(\.mount)

@@ -12,11 +12,14 @@ import KubeAPI
 /// shim.log                       the shim's own complaints
 /// hosts, hostname, resolv.conf   mounted into all containers
 /// shm/                           their /dev/shm (seen only in the shim's mount namespace)
+/// memory/                        a tmpfs for files that hold a container's environment (the same): ID.json, the
+///                                specifications of execs, and crun/, where crun keeps a copy of each configuration
 /// processes/                     the bundle of the process that holds a shared process namespace, if there is one
 /// containers/ID/container.json   what the agent asked for; written anew when it is resized
-///               config.json      the OCI runtime configuration
+///               config.json      a link to the OCI runtime configuration, memory/ID.json
 ///               status.json      how it stands, written by the shim at each change
-///               process.json     which process it is
+///               process.json     which process it is; on the disk before that process runs
+///               interrupted      there if the node's shutdown began while it ran
 ///               stdout stderr    named pipes
 ///               volumes/         its image's volumes, by number
 ///               termination-log  mounted into the container
@@ -30,6 +33,10 @@ enum SandboxFiles {
   static func shim(_ directory: String) -> String { directory + "/shim.json" }
   static func holder(_ directory: String) -> String { directory + "/holder.json" }
   static func process(_ container: String) -> String { container + "/process.json" }
+  static func status(_ container: String) -> String { container + "/status.json" }
+  static func interrupted(_ container: String) -> String { container + "/interrupted" }
+  static func memory(_ directory: String) -> String { directory + "/memory" }
+  static func configuration(_ id: ContainerID) -> String { "memory/\(id).json" }
   static func pipe(_ container: String, _ stream: Int) -> String { container + (stream == 0 ? "/stdout" : "/stderr") }
   static func imageVolumes(_ container: String) -> String { container + "/volumes" }
   static func unfinished(_ directory: String) -> String { directory + "/unfinished" }
@@ -259,10 +266,12 @@ struct ContainerRecord: Sendable {
   }
 
   func status(_ state: ContainerState) -> ContainerStatus {
-    ContainerStatus(
+    var status = ContainerStatus(
       id: id, name: name, attempt: attempt, backOffStep: backOffStep,
       imageReference: imageReference, imageID: imageID, createdAt: createdAt, state: state.state,
       isStopping: state.isStopping, resources: resources)
+    status.isInterrupted = state.isInterrupted
+    return status
   }
 }
 
@@ -270,11 +279,28 @@ struct ContainerRecord: Sendable {
 struct ContainerState: Sendable, Equatable {
   var state: ContainerStatus.State
   var isStopping = false
+  /// Whether it ended after the node's shutdown had begun.
+  var isInterrupted: Bool = false
 
   static let created = ContainerState(state: .created)
 
+  /// The state of a container that ran when the node's shutdown began. A program that exits cleanly on its stop signal
+  /// has not done its work: with code 0 a Job would count it as complete.
+  var interrupted: ContainerState {
+    guard case .exited(var exit) = state else { return self }
+    if exit.code == 0 {
+      exit.code = 128 + Int(SIGTERM)
+      exit.reason = "Error"
+      exit.message = "the node was shut down; the container was asked to stop, and exited with code 0"
+    }
+    var result = ContainerState(state: .exited(exit), isStopping: isStopping)
+    result.isInterrupted = true
+    return result
+  }
+
   var json: Value {
     var value: Value = ["stopping": Value(isStopping)]
+    if isInterrupted { value["interrupted"] = true }
     switch state {
     case .created: value["state"] = "created"
     case .running(let since):
@@ -314,5 +340,18 @@ struct ContainerState: Sendable, Equatable {
     default: return nil
     }
     isStopping = value["stopping"].bool ?? false
+    isInterrupted = value["interrupted"].bool ?? false
+  }
+
+  /// Reads the state from a container's directory. Without a readable `status.json`, a container that may have been
+  /// started counts as running: it then ends with its sandbox, and is never started a second time.
+  init(in directory: String, _ record: ContainerRecord) {
+    if let written = (try? Disk.readJSON(SandboxFiles.status(directory))).flatMap({ ContainerState($0) }) {
+      self = written
+    } else if Disk.exists(SandboxFiles.status(directory)) || Disk.exists(SandboxFiles.process(directory)) {
+      self.init(state: .running(since: record.createdAt))
+    } else {
+      self = .created
+    }
   }
 }

@@ -1,9 +1,15 @@
+import Glibc
 import KubeAPI
 
-/// The seccomp profile `RuntimeDefault`: the system calls that a container may not make.
+/// The seccomp profile `RuntimeDefault`: an allow list, which lets through what containerd's does.
 ///
-/// Refused are calls that reach out of the container, or into parts of the kernel that programs in containers have no use
-/// for. Where a capability is what permits a call, whoever has it may make it.
+/// | call | result |
+/// |---|---|
+/// | ``ordinary``, and those that the container has the capability for | allowed |
+/// | `socket`, `clone`, `personality` | allowed with harmless arguments |
+/// | known to reach out of the container, or into parts of the kernel that containers have no use for | `EPERM` |
+/// | all others, future ones included | `ENOSYS`, on which programs fall back to older calls |
+///
 /// Source: Kubernetes, "Restrict a Container's Syscalls with seccomp"; capabilities(7).
 enum SeccompProfile {
   /// Calls, and the capabilities of which one is enough.
@@ -28,14 +34,22 @@ enum SeccompProfile {
     (["open_by_handle_at"], ["CAP_DAC_READ_SEARCH"]), (["reboot"], ["CAP_SYS_BOOT"]),
     (["delete_module", "finit_module", "init_module"], ["CAP_SYS_MODULE"]),
     (["get_mempolicy", "mbind", "set_mempolicy", "set_mempolicy_home_node"], ["CAP_SYS_NICE"]),
-    (
-      ["kcmp", "pidfd_getfd", "process_madvise", "process_vm_readv", "process_vm_writev"], ["CAP_SYS_PTRACE"]
-    ),
+    (["kcmp", "pidfd_getfd", "process_madvise"], ["CAP_SYS_PTRACE"]), (["chroot"], ["CAP_SYS_CHROOT"]),
     (["ioperm", "iopl"], ["CAP_SYS_RAWIO"]),
     (["clock_settime", "clock_settime64", "settimeofday", "stime"], ["CAP_SYS_TIME"]),
     (["vhangup"], ["CAP_SYS_TTY_CONFIG"]),
   ]
   private static let administrator = "CAP_SYS_ADMIN"
+
+  /// The address families that Linux has. Each is named: the kernel ignores the upper half of the argument, so a test
+  /// for "all but these" could be passed with a refused one.
+  private static let families: ClosedRange<Int> = 0...45
+  /// AF_ALG, the kernel's cryptography, and AF_VSOCK, which leads to the hypervisor past all network namespaces.
+  private static let refusedFamilies: Set<Int> = [38, 40]
+  /// Linux, 32-bit Linux, both with a 2.6 version number, and the query. None turns off address randomization.
+  private static let personalities: [Int] = [0, 0x8, 0x2_0000, 0x2_0008, 0xFFFF_FFFF]
+  /// The flags of `clone` for new mount, cgroup, UTS, IPC, user, PID and network namespaces.
+  private static let namespaceFlags: [Int] = [17, 25, 26, 27, 28, 29, 30].map { 1 << $0 }
 
   #if arch(arm64)
     private static let architectures: Value = ["SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"]
@@ -43,30 +57,41 @@ enum SeccompProfile {
     private static let architectures: Value = ["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32"]
   #endif
 
-  /// The calls that are refused to a process with these capabilities.
+  /// The calls that a process with these capabilities may make, with any arguments.
+  static func allowed(_ capabilities: [String]) -> [String] {
+    // The flags of `clone3` lie in memory, where a filter can't see them. On ENOSYS programs use `clone`.
+    ordinary + rules.filter { !$0.capabilities.isDisjoint(with: capabilities) }.flatMap(\.calls)
+      + (capabilities.contains(administrator) ? ["clone", "clone3"] : [])
+  }
+
+  /// The calls that fail with EPERM for a process with these capabilities.
   static func refused(_ capabilities: [String]) -> [String] {
     rules.filter { $0.capabilities.isDisjoint(with: capabilities) }.flatMap(\.calls)
   }
 
   /// The part `linux.seccomp` of an OCI configuration.
   static func json(_ capabilities: [String]) -> Value {
-    func refuse(_ calls: [String], _ error: Int) -> Value {
-      ["names": Value(calls), "action": "SCMP_ACT_ERRNO", "errnoRet": Value(error)]
+    /// With a condition: where the first argument, or the bits `mask` of it, equal `value`.
+    func rule(_ calls: [String], allows: Bool, value: Int? = nil, mask: Int? = nil) -> Value {
+      var rule: Value = ["names": Value(calls), "action": allows ? "SCMP_ACT_ALLOW" : "SCMP_ACT_ERRNO"]
+      if !allows { rule["errnoRet"] = Value(EPERM) }
+      if let value, let mask {
+        rule["args"] = [["index": 0, "value": Value(mask), "valueTwo": Value(value), "op": "SCMP_CMP_MASKED_EQ"]]
+      } else if let value {
+        rule["args"] = [["index": 0, "value": Value(value), "op": "SCMP_CMP_EQ"]]
+      }
+      return rule
     }
-    let (notPermitted, notImplemented) = (1, 38)
-    var calls = [refuse(refused(capabilities), notPermitted)]
+    var calls = [rule(allowed(capabilities), allows: true), rule(refused(capabilities), allows: false)]
+    calls += families.map { rule(["socket"], allows: !refusedFamilies.contains($0), value: $0) }
+    calls += personalities.map { rule(["personality"], allows: true, value: $0) }
     if !capabilities.contains(administrator) {
-      // In user namespaces of their own processes would have all capabilities again.
-      let newUsers = 0x1000_0000
-      var clone = refuse(["clone"], notPermitted)
-      clone["args"] = [
-        ["index": 0, "value": Value(newUsers), "valueTwo": Value(newUsers), "op": "SCMP_CMP_MASKED_EQ"]
-      ]
-      // Its flags can't be seen; programs fall back to `clone` where it is missing.
-      calls += [clone, refuse(["clone3"], notImplemented)]
+      calls.append(rule(["clone"], allows: true, value: 0, mask: namespaceFlags.reduce(0, |)))
+      calls += namespaceFlags.map { rule(["clone"], allows: false, value: $0, mask: $0) }
     }
     return [
-      "defaultAction": "SCMP_ACT_ALLOW", "architectures": architectures, "syscalls": .array(calls),
+      "defaultAction": "SCMP_ACT_ERRNO", "defaultErrnoRet": Value(ENOSYS), "architectures": architectures,
+      "syscalls": .array(calls),
     ]
   }
 }

@@ -45,7 +45,7 @@ struct VolumePart: Sendable, Equatable {
     if info.st_mode & S_IFMT == S_IFDIR {
       try Disk.makeDirectories(place, mode: 0o700)
     } else {
-      try Disk.write([], to: place)
+      try Disk.write([], to: place, isDurable: false)
     }
     try SystemError.check(
       clinux_mount(

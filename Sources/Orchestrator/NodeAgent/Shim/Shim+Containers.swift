@@ -35,6 +35,7 @@ extension Shim {
   /// code 128, so that every attempt leaves the same kind of trace.
   mutating func start(_ id: ContainerID) throws {
     let directory = SandboxFiles.container(self.directory, id)
+    guard !isShuttingDown else { throw RuntimeError(.unavailable, "the machine is shutting down") }
     guard states[id] == nil,
       let record = ContainerRecord(
         try Disk.readJSON(directory + "/container.json"))
@@ -126,6 +127,7 @@ extension Shim {
     guard let pid = Disk.readLine(pidFile).flatMap({ pid_t($0) }) else {
       throw RuntimeError(.startFailed, "crun left no process id")
     }
+    // Synced before the start: after a power loss it tells that the container may have run.
     try Disk.write(ProcessIdentity(pid).json, to: SandboxFiles.process(directory))
     let process = try SystemError.check(clinux_pidfd_open(pid), "open process", "\(pid)")
     let started = crun.run(["start", id.rawValue], log: errors)
@@ -318,10 +320,11 @@ extension Shim {
   }
 
   mutating func set(_ id: ContainerID, _ state: ContainerState) {
+    let files = SandboxFiles.container(directory, id)
+    let state = isShuttingDown || Disk.exists(SandboxFiles.interrupted(files)) ? state.interrupted : state
     states[id] = state
-    let path = SandboxFiles.container(directory, id) + "/status.json"
     do {
-      try Disk.write(state.json, to: path)
+      try Disk.write(state.json, to: SandboxFiles.status(files))
     } catch {
       // Only an agent that starts after this shim's end would miss it.
       Self.complain("\(error)")

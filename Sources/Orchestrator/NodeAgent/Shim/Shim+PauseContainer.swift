@@ -20,10 +20,10 @@ extension Shim {
     }
     let own = SandboxFiles.processes(directory)
     try Disk.makeDirectories(own + "/rootfs", mode: 0o755)
-    try Disk.write(program, to: own + "/rootfs/pause", mode: 0o555)
+    try Disk.write(program, to: own + "/rootfs/pause", mode: 0o555, isDurable: false)
     try Disk.write(
       PauseContainer.bundle(record.cgroups, cgroupPath: "\(record.cgroupPath)/\(record.id)"),
-      to: own + "/config.json")
+      to: own + "/config.json", isDurable: false)
     let errors = own + "/crun.log"
     let code = Crun(record).run(
       ["run", "--detach", "--bundle", own, "--pid-file", own + "/pid", record.id.rawValue],
@@ -32,7 +32,7 @@ extension Shim {
     guard let pid = Disk.readLine(own + "/pid").flatMap({ pid_t($0) }) else {
       throw RuntimeError(.startFailed, "crun wrote no process id")
     }
-    try Disk.write(ProcessIdentity(pid).json, to: SandboxFiles.process(own))
+    try Disk.write(ProcessIdentity(pid).json, to: SandboxFiles.process(own), isDurable: false)
     // When memory runs out, all others go before it, for with it they go too. Not everywhere may the shim ask
     // for that, so it isn't in the bundle, where a refusal would fail the pod.
     _ = try? Descriptor(opening: "/proc/\(pid)/oom_score_adj", O_WRONLY).writeAll(

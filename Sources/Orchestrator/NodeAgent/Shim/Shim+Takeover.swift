@@ -21,11 +21,11 @@ extension Shim {
   static func startHolder(_ directory: String) {
     guard let program = PauseContainer.program else { return }
     do {
-      try Disk.write(program, to: directory + "/pause", mode: 0o500)
+      try Disk.write(program, to: directory + "/pause", mode: 0o500, isDurable: false)
       var holder = ChildProcess(directory + "/pause", [])
       holder.directory = "/"
       let process = ProcessIdentity(try holder.start())
-      do { try Disk.write(process.json, to: SandboxFiles.holder(directory)) } catch {
+      do { try Disk.write(process.json, to: SandboxFiles.holder(directory), isDurable: false) } catch {
         process.end()
         throw error
       }
@@ -64,8 +64,9 @@ extension Shim {
       guard let container = (try? Disk.readJSON(files + "/container.json")).flatMap({ ContainerRecord($0) }) else {
         continue
       }
-      guard let state = (try? Disk.readJSON(files + "/status.json")).flatMap({ ContainerState($0) }) else {
-        // That shim may have died in the middle of its start. The agent makes it anew.
+      let state = ContainerState(in: files, container)
+      guard state.state != .created else {
+        // That shim may have died while it prepared the start. Nothing ran, so the agent recreates the container.
         remove(id, container)
         continue
       }
@@ -86,6 +87,9 @@ extension Shim {
     let files = SandboxFiles.container(directory, id)
     guard !container.hasTerminal else {
       throw RuntimeError(.notFound, "the container's terminal ended with its supervisor")
+    }
+    guard Disk.exists(SandboxFiles.status(files)) else {
+      throw RuntimeError(.notFound, "the container's supervisor ended while it started the container")
     }
     let log = try ContainerLog(container.logPath)
     guard let identity = ProcessIdentity(file: SandboxFiles.process(files)), let process = identity.open() else {

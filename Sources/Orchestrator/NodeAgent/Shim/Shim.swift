@@ -28,6 +28,7 @@ import Spawn
 ///   the cgroup goes.
 /// - It owns the pipes and writes the log.
 /// - It holds the deadline of a graceful stop, so that the SIGKILL comes without an agent.
+/// - If the machine shuts down without an agent, it stops its containers and exits (`Shim+Shutdown.swift`).
 ///
 /// The agent talks to it over a Unix socket, in lines of JSON (``ShimRequest``); any number of
 /// connections may come and go. What a container's state is, the shim also keeps in `status.json`,
@@ -55,6 +56,8 @@ public struct Shim: ~Copyable {
     static let readBytes = 64 << 10
     /// How long crun may take, in milliseconds.
     static let crunMilliseconds: Int32 = 60_000
+    /// The longest that containers get to stop once init has signalled all processes. The network is gone by then.
+    static let shutdownSeconds: Int64 = 10
   }
 
   let directory: String
@@ -67,6 +70,7 @@ public struct Shim: ~Copyable {
   let pauseProcess: PauseProcess?
   private let listener: Descriptor
   var hasEnded = false
+  var isShuttingDown: Bool = false
   var listenerNumber: Int32 { listener.number }
 
   /// Runs the shim of a sandbox directory until the sandbox is stopped. Standard output tells the parent
@@ -95,7 +99,10 @@ public struct Shim: ~Copyable {
     record.cgroups.prepareForCrun()
     ProcessIdentity(file: SandboxFiles.holder(directory))?.end()
     record.cgroups.killAll(record.cgroupPath)
+    // crun's state may have gone with the sandbox's tmpfs, and there may be no cgroups.
+    ProcessIdentity(file: SandboxFiles.process(SandboxFiles.processes(directory)))?.end()
     for name in Disk.names(in: directory + "/containers") {
+      ProcessIdentity(file: SandboxFiles.process("\(directory)/containers/\(name)"))?.end()
       _ = Crun(record).run(["delete", "--force", name])
     }
     if record.sharesProcesses { _ = Crun(record).run(["delete", "--force", record.id.rawValue]) }
@@ -117,8 +124,9 @@ public struct Shim: ~Copyable {
     guard let record = SandboxRecord(try Disk.readJSON(SandboxFiles.record(directory))) else {
       throw RuntimeError(.invalidConfiguration, "\(directory)/sandbox.json is not a sandbox record")
     }
-    // Only a request ends a sandbox; a terminal's or a service manager's signals are not meant for it.
-    for number in [SIGHUP, SIGINT, SIGTERM, SIGPIPE] { signal(number, SIG_IGN) }
+    // Only a request or the machine's shutdown ends a sandbox; a terminal's signals are not meant for it.
+    for number in [SIGHUP, SIGINT, SIGPIPE] { signal(number, SIG_IGN) }
+    try ShutdownSignal.install()
     try SystemError.check(clinux_become_subreaper(), "become a subreaper")
     let holder = ProcessIdentity(file: SandboxFiles.holder(directory))
     if let holder {
@@ -130,7 +138,7 @@ public struct Shim: ~Copyable {
     }
     var own = ProcessIdentity(getpid()).json
     own[ImageVolumes.shimFeature] = true
-    try Disk.write(own, to: SandboxFiles.shim(directory))
+    try Disk.write(own, to: SandboxFiles.shim(directory), isDurable: false)
     unlink("\(directory)/\(SandboxFiles.socketName)")
     let listener = Descriptor(
       owning: try SystemError.check(
@@ -158,6 +166,8 @@ public struct Shim: ~Copyable {
       clinux_mount(
         "shm", memory, "tmpfs", CLINUX_MOUNT_NOSUID | CLINUX_MOUNT_NODEV | CLINUX_MOUNT_NOEXEC,
         "mode=1777,size=67108864"), "mount", memory)
+    try Disk.makeDirectories(SandboxFiles.memory(directory), mode: 0o700)
+    try mountMemory(at: SandboxFiles.memory(directory), "mode=700")
     for volume in record.memoryVolumes {
       // It looks like the directory that it covers, which was made for the pod's group; but sticky, as kubelet's.
       var info = stat()
@@ -165,11 +175,15 @@ public struct Shim: ~Copyable {
       let options =
         "mode=\(String(info.st_mode & 0o7777 | 0o1000, radix: 8)),gid=\(info.st_gid)"
         + (volume.sizeBytes.map { ",size=\($0)" } ?? "")
-      try SystemError.check(
-        clinux_mount(
-          "tmpfs", volume.path, "tmpfs", CLINUX_MOUNT_NOSUID | CLINUX_MOUNT_NODEV, options),
-        "mount", volume.path)
+      try mountMemory(at: volume.path, options)
     }
+  }
+
+  /// Mounts a tmpfs, which stays out of the swap where the kernel can do that (Linux 6.4).
+  private static func mountMemory(at path: String, _ options: String) throws(SystemError) {
+    let flags = CLINUX_MOUNT_NOSUID | CLINUX_MOUNT_NODEV
+    if clinux_mount("tmpfs", path, "tmpfs", flags, options + ",noswap") == 0 { return }
+    try SystemError.check(clinux_mount("tmpfs", path, "tmpfs", flags, options), "mount", path)
   }
 
   // MARK: The loop
@@ -193,9 +207,12 @@ public struct Shim: ~Copyable {
       if let pauseProcess, !hasEnded {
         polls.append(pollfd(fd: pauseProcess.process, events: Int16(POLLIN), revents: 0))
       }
+      if !isShuttingDown { polls.append(pollfd(fd: ShutdownSignal.descriptor, events: Int16(POLLIN), revents: 0)) }
       let count = poll(&polls, nfds_t(polls.count), timeout())
       if count < 0, errno != EINTR { return }
       let ready = Set(polls.filter { $0.revents != 0 }.map(\.fd))
+      // Before any exit is recorded.
+      if ShutdownSignal.hasArrived, !isShuttingDown { beginShutdown() }
 
       for id in Array(containers.keys) { serve(id, ready) }
       for descriptor in Array(connections.keys) where ready.contains(descriptor) {
@@ -205,6 +222,7 @@ public struct Shim: ~Copyable {
       enforceDeadlines()
       // Nothing can start in a process namespace whose first process has ended.
       if let pauseProcess, !hasEnded, ready.contains(pauseProcess.process) { end() }
+      if isShuttingDown, containers.isEmpty, !hasEnded { end() }
       reapOrphans()
     }
   }

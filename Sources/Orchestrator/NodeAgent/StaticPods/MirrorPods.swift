@@ -108,7 +108,10 @@ final class MirrorPods: PodAPI {
       }
       note(published, of: pod.uid)
       // It fails before the pod has files, when there is nothing to go on from.
-      try? await Disk.onThread { [file = statusFile(pod.uid)] in try Disk.write(published["status"], to: file) }
+      try? await Disk.onThread { [file = statusFile(pod.uid)] in
+        // Read only while the pod's sandbox runs.
+        try Disk.write(published["status"], to: file, isDurable: false)
+      }
       var object = pod.object
       object["status"] = published["status"]
       return object

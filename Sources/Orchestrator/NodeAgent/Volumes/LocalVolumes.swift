@@ -80,9 +80,7 @@ public final class LocalVolumes: Sendable {
     }
     let name = "pvc-\(claim.uid)"
     let path = path(of: name)
-    try Disk.makeDirectories(path, mode: 0o777)
-    // Whoever a pod runs as may write, as with its empty directories.
-    guard chmod(path, 0o777) == 0 else { throw SystemError("chmod", path) }
+    try await Disk.onThread { [directory] in try Self.makeVolume(at: path, in: directory) }
     do {
       try await client.create(
         .volumes, Self.volume(name, at: path, on: nodeName, for: claim, StorageClassView(kind)))
@@ -92,6 +90,20 @@ public final class LocalVolumes: Sendable {
     events.record(
       claim.object, .normal, reason: "ProvisioningSucceeded",
       message: "Successfully provisioned volume \(name)")
+  }
+
+  static func makeVolume(at path: String, in directory: String) throws(SystemError) {
+    try makeParent(directory)
+    try Disk.makeDirectories(path, mode: 0o777, isDurable: true)
+    // Whoever a pod runs as may write, as with its empty directories.
+    guard chmod(path, 0o777) == 0 else { throw SystemError("chmod", path) }
+    try Disk.syncDirectory(path)
+  }
+
+  /// Volumes are open to all users of their pods, so it is their parent that keeps the machine's users out.
+  private static func makeParent(_ directory: String) throws(SystemError) {
+    try Disk.makeDirectories(directory, mode: 0o700, isDurable: true)
+    try Disk.closeToOthers(directory)
   }
 
   /// What can't be had of a directory on one node.
@@ -107,7 +119,7 @@ public final class LocalVolumes: Sendable {
   static func volume(
     _ name: String, at path: String, on node: String, for claim: VolumeClaimView, _ kind: StorageClassView
   ) -> Value {
-    [
+    var volume: Value = [
       "apiVersion": "v1", "kind": "PersistentVolume",
       "metadata": [
         "name": Value(name), "labels": [hostKey: Value(node)],
@@ -122,6 +134,8 @@ public final class LocalVolumes: Sendable {
         "nodeAffinity": affinity(to: node),
       ],
     ]
+    if let options = kind.object.find("mountOptions") { volume["spec"]["mountOptions"] = options }
+    return volume
   }
 
   private static func affinity(to node: String) -> Value {
@@ -150,11 +164,10 @@ public final class LocalVolumes: Sendable {
         parts[0].hasPrefix("node"), old.hasPrefix(machine + "/"), parts[1] == "volumes", parts[2] == name
       else { continue }
       let new = "\(folder)/volumes/\(name)"
-      try Disk.makeDirectories(folder + "/volumes", mode: 0o777)
+      try makeParent(folder + "/volumes")
       guard rename(old, new) == 0 || errno == ENOENT && Disk.exists(new) else { throw SystemError("rename", old) }
       // The store must not name a path that a power loss takes back.
-      let descriptor = try Descriptor(opening: folder + "/volumes", O_RDONLY)
-      guard fsync(descriptor.number) == 0 else { throw SystemError("fsync", new) }
+      try Disk.syncName(of: new)
       let patch: Value = [
         "metadata": ["labels": [hostKey: Value(heir)]],
         "spec": ["local": ["path": Value(new)], "nodeAffinity": affinity(to: heir)],

@@ -6,7 +6,7 @@ extension PodVolumes {
   /// Writes the files into a fresh directory and switches the volume to it in one step.
   func publish(_ files: Files, to volume: String, group: UInt32?) throws {
     try Disk.makeDirectories(volume, mode: 0o755)
-    if isShown(files, by: volume) { return }
+    if isShown(files, by: volume) || files.isIncomplete && Disk.kind(volume + "/..data") != nil { return }
     let before = Disk.target(ofLink: volume + "/..data")
     let version = "..\(Timestamp.wallClock().nanosecondText)"
     let directory = "\(volume)/\(version)"
@@ -18,7 +18,8 @@ extension PodVolumes {
       if let slash = target.lastIndex(of: "/") {
         try Disk.makeDirectories(String(target[..<slash]), mode: 0o755)
       }
-      try Disk.write(file.content, to: target, mode: file.mode)
+      // After a reboot the content is compared with the API's before a container starts.
+      try Disk.write(file.content, to: target, mode: file.mode, isDurable: false)
       if group != nil || file.owner != nil { chown(target, file.owner ?? 0, group ?? 0) }
       // Nobody writes here. Source: Kubernetes, `fsGroup` of volumes that are only read.
       if group != nil { chmod(target, file.mode | 0o440) }

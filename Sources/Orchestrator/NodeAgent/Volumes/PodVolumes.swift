@@ -22,10 +22,17 @@ struct PodVolumes: Sendable {
   let paths: PodPaths
   let api: any PodAPI
   let tokens = TokenCache()
+  let secrets: SecretContent = SecretContent()
+  /// How the agent reaches a directory in the running sandbox of a pod; nil while there is none.
+  let pathInSandbox: @Sendable (_ uid: String, _ directory: String) -> String?
 
-  init(paths: PodPaths, api: any PodAPI) {
+  init(
+    paths: PodPaths, api: any PodAPI,
+    pathInSandbox: @escaping @Sendable (_ uid: String, _ directory: String) -> String? = { _, _ in nil }
+  ) {
     self.paths = paths
     self.api = api
+    self.pathInSandbox = pathInSandbox
   }
 
   enum Limits {
@@ -141,8 +148,11 @@ struct PodVolumes: Sendable {
           try await collect(pod, member.key, member.value, mode, &files)
         }
       }
-      if files.isIncomplete, Disk.kind(paths.volume(pod.uid, name) + "/..data") != nil { return }
-      try publish(files, to: paths.volume(pod.uid, name), group: fsGroup(pod))
+      if Self.secretKinds.contains(kind) {
+        try keep(files, inSecretVolume: name, of: pod)
+      } else {
+        try publish(files, to: paths.volume(pod.uid, name), group: fsGroup(pod))
+      }
     default:
       throw PreparationError("volumes of type \(kind) are not supported by this node")
     }
@@ -199,9 +209,25 @@ struct PodVolumes: Sendable {
     } else {
       throw PreparationError("its volume is neither a hostPath nor local: this node can't mount it")
     }
+    let options = Self.restrictions(among: source["mountOptions"].strings)
+    if options != Self.mountOptions(of: link) { try Disk.write(Value(options), to: link + Self.optionsSuffix) }
     if Disk.exists(link) { return }
     unlink(link)
     guard symlink(path, link) == 0 else { throw SystemError("symlink", link) }
+  }
+
+  /// No volume's name has a dot.
+  private static let optionsSuffix: String = ".options"
+
+  /// Those of a PersistentVolume's `mountOptions` that restrict a bind mount. The others concern a file system.
+  static func restrictions(among options: [String]) -> [String] {
+    let given = options.flatMap { $0.split(separator: ",") }.map { String($0).trimmingSpace }
+    return ["ro", "noexec", "nosuid", "nodev"].filter(given.contains)
+  }
+
+  /// The restrictions with which containers mount the claim that a pod's volume leads to.
+  static func mountOptions(of volume: String) -> [String] {
+    (try? Disk.readJSON(volume + optionsSuffix))?.strings ?? []
   }
 
   private func isOnlyRead(_ name: String, _ pod: PodManifest) -> Bool {

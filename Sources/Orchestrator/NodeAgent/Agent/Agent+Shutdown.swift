@@ -1,0 +1,49 @@
+import KubeAPI
+import Logging
+import Synchronization
+
+/// The orderly end of all pods, while the agent still serves their names and runs their hooks.
+/// Source: Kubernetes, "Node Shutdowns".
+extension Agent {
+  /// What containers may still take to stop; nil until the node shuts down.
+  var shutdownTimeLeft: Duration? {
+    shutdownDeadline.withLock { $0 }.map { max($0 - .now, .seconds(PodLifecycle.Limits.leastGraceSeconds)) }
+  }
+
+  /// Stops the pods as a deletion would, with preStop hooks, stop signals and sidecars last; their objects stay. Call
+  /// it while ``run()`` runs, and cancel that afterwards: it then ends the sandboxes, and pods that have no worker.
+  ///
+  /// Static pods and those of the critical classes may serve the others. They stop last, and the last third of `grace`
+  /// is kept for them.
+  public func shutDownPods(grace: Duration) async {
+    let deadline = ContinuousClock.now + grace
+    shutdownDeadline.withLock { $0 = deadline }
+    await runtime.beginShutdown()
+    var ordinary: [PodWorker] = []
+    var critical: [PodWorker] = []
+    for worker in podWorkers {
+      let pod = await worker.pod
+      let isStatic = worker.environment.api is MirrorPods
+      if isStatic || EvictionRanking.isCritical(PodView(pod.object)) {
+        critical.append(worker)
+      } else {
+        ordinary.append(worker)
+      }
+    }
+    logger.info("the node shuts down: stopping \(ordinary.count + critical.count) pods within \(grace)")
+    await shutDown(ordinary, by: critical.isEmpty ? deadline : deadline - grace / 3)
+    await shutDown(critical, by: deadline)
+  }
+
+  private func shutDown(_ group: [PodWorker], by deadline: ContinuousClock.Instant) async {
+    let seconds = max(0, (deadline - .now + .milliseconds(500)).components.seconds)
+    for worker in group { await worker.shutDown(graceSeconds: seconds) }
+    // A container whose hook has used up its time still gets a moment, and its end is still to be published.
+    let end = deadline + .seconds(PodLifecycle.Limits.leastGraceSeconds) + PodWorker.Limits.shutdownPublication
+    for worker in group {
+      while await !worker.hasShutDown, podWorkers.contains(where: { $0 === worker }), ContinuousClock.now < end {
+        guard (try? await Task.sleep(for: .milliseconds(20))) != nil else { return }
+      }
+    }
+  }
+}
