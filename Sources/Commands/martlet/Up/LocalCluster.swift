@@ -207,6 +207,11 @@ final class LocalCluster {
   /// Stops each part before those that it needs.
   private func stop() {
     follower?.cancel()
+    if MachineShutdown.isUnderway {
+      // The agents stop their pods, which may need services and the API until the end.
+      let agents = processes.filter { $0.part == "node" }
+      RunDirectory.end(agents.compactMap(\.record), patience: MachineShutdown.agentTimeout)
+    }
     for parts in [["node", "proxy", "snapshot"], ["controllers", "scheduler"], ["apiserver"], ["store"]] {
       let group = processes.filter { parts.contains($0.part) }
       RunDirectory.end(group.compactMap(\.record), patience: Teardown.patience)

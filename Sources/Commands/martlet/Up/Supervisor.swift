@@ -43,7 +43,7 @@ final class Supervisor {
       if !hasPods { try? await teardown.all() }
       throw error
     }
-    if options.keepsPods, signals.isTermination, !runDirectory.nodes.isEmpty {
+    if options.keepsPods, signals.isTermination, !runDirectory.nodes.isEmpty, !MachineShutdown.isUnderway {
       return say("stopped; the pods go on until 'martlet down --data-dir \(options.directory)'")
     }
     try await teardown.all()
