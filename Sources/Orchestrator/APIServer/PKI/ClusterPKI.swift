@@ -86,8 +86,8 @@ public struct ClusterPKI: Sendable {
     let files = SecretFiles(directory: folder)
     try SecretFiles(directory: directory).prepare()
     try files.prepare()
-    let certificateText = try files.readPEM("ca.crt")
-    let keyText = try files.readPEM("ca.key")
+    let certificateText = try files.readOriginal("ca.crt").map(PEM.normalized)
+    let keyText = try files.readOriginal("ca.key").map(PEM.normalized)
     if let certificateText, let keyText {
       do { authority = try CertificateAuthority(certificatePEM: certificateText, keyPEM: keyText) } catch {
         throw PKIError("\(folder)/ca.crt and ca.key: \(error)")
@@ -208,16 +208,23 @@ public struct ClusterPKI: Sendable {
   /// The key by which service account tokens are signed, in PEM. Servers of one cluster share it.
   public func ensureTokenKey() throws -> String {
     let files = SecretFiles(directory: folder)
-    if let text = try files.readPEM("sa.key") { return text }
+    if let text = try files.readOriginal("sa.key").map(PEM.normalized) { return text }
     let text = ServiceAccountTokens.newKey()
     try files.write("sa.key", text + "\n")
     return text
   }
 
+  /// 32 bytes that every holder of the CA's key derives alike, and nobody else can: HKDF-SHA256 of that key's DER.
+  func derivedSecret(for purpose: String) throws -> [UInt8] {
+    let material = SymmetricKey(data: try authority.key.serializeAsPEM().derBytes)
+    return HKDF<SHA256>.deriveKey(inputKeyMaterial: material, info: Array(purpose.utf8), outputByteCount: 32)
+      .withUnsafeBytes { Array($0) }
+  }
+
   /// A random token that stands for the administrator; made once.
   public func ensureAdminToken() throws -> String {
     let files = SecretFiles(directory: folder)
-    if let text = try files.read("admin.token") {
+    if let text = try files.readOriginal("admin.token") {
       let token = text.trimmingCharacters(in: .whitespacesAndNewlines)
       guard token.utf8.count >= 16 else {
         throw PKIError("\(folder)/admin.token is shorter than 16 characters")

@@ -1,21 +1,43 @@
 import Foundation
 import TextFiles
 
-/// Files that only their owner may read, replaced atomically.
+/// Files that only their owner may read, replaced atomically. What a call has made survives a power loss.
 public struct SecretFiles: Sendable {
   let directory: String
 
   public init(directory: String) { self.directory = directory }
 
-  /// Makes the directory, mode 0700, if it isn't there.
-  public func prepare() throws {
-    do {
-      try FileManager.default.createDirectory(
-        atPath: directory, withIntermediateDirectories: true,
-        attributes: [.posixPermissions: 0o700])
-    } catch {
-      throw PKIError("can't make the directory \(directory): \(error.localizedDescription)")
+  /// Makes the directory and its parents where they are missing.
+  public func prepare(mode: mode_t = 0o700) throws {
+    var isDirectory: ObjCBool = false
+    if FileManager.default.fileExists(atPath: directory, isDirectory: &isDirectory), isDirectory.boolValue { return }
+    let above = URL(filePath: directory, directoryHint: .notDirectory).deletingLastPathComponent().path
+    let parent = SecretFiles(directory: above)
+    if !FileManager.default.fileExists(atPath: above), above != directory { try parent.prepare(mode: mode) }
+    // Another process may have made it meanwhile.
+    guard mkdir(directory, mode) == 0 || errno == EEXIST && access(directory + "/.", F_OK) == 0 else {
+      throw PKIError("can't make the directory \(directory): \(reason())")
     }
+    // A parent that may be written and not read can't be opened for a sync.
+    if access(above, R_OK) == 0 { try parent.sync() }
+  }
+
+  /// Makes the names in the directory durable, after a rename or a removal.
+  public func sync() throws {
+    let descriptor = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+    guard descriptor >= 0 else { throw PKIError("can't sync \(directory): \(reason())") }
+    defer { close(descriptor) }
+    // EINVAL: the file system has no sync for directories.
+    guard fsync(descriptor) == 0 || errno == EINVAL else { throw PKIError("can't sync \(directory): \(reason())") }
+  }
+
+  /// As `read`, for a file that must not be made again when it has lost its content, since others rely on it.
+  public func readOriginal(_ name: String) throws -> String? {
+    let text = try read(name)
+    // After a power loss some file systems show zeros in place of what wasn't synced.
+    guard text?.allSatisfy({ $0.isWhitespace || $0 == "\0" }) == true else { return text }
+    throw PKIError(
+      "\(directory)/\(name) is empty: copy it from another control-plane machine, or from a snapshot ('tar -xf')")
   }
 
   /// The file's text, or nil where there is no such file.
@@ -34,15 +56,19 @@ public struct SecretFiles: Sendable {
   /// The same for certificates and keys, which an operator may have put there.
   func readPEM(_ name: String) throws -> String? { try read(name).map(PEM.normalized) }
 
-  /// Writes to a temporary name, mode 0600 from its first byte on, syncs and renames.
-  public func write(_ name: String, _ text: String) throws {
+  public func write(_ name: String, _ text: String, mode: mode_t = 0o600) throws {
+    try write(name, bytes: Array(text.utf8), mode: mode)
+  }
+
+  /// Writes to a temporary name, mode 0600 from its first byte on; syncs it, renames it and syncs the directory.
+  func write(_ name: String, bytes content: [UInt8], mode: mode_t = 0o600) throws {
     let path = directory + "/" + name
     // Two servers in containers that share the directory may have the same pid.
     let temporary = "\(path).\(UInt64.random(in: .min ... .max)).tmp"
     let descriptor = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
     guard descriptor >= 0 else { throw PKIError("can't write \(path): \(reason())") }
     defer { close(descriptor) }
-    var bytes = Array(text.utf8)[...]
+    var bytes = content[...]
     while !bytes.isEmpty {
       let written = bytes.withUnsafeBytes { Foundation.write(descriptor, $0.baseAddress, $0.count) }
       if written < 0 {
@@ -53,11 +79,12 @@ public struct SecretFiles: Sendable {
       }
       bytes = bytes.dropFirst(written)
     }
-    guard fsync(descriptor) == 0, rename(temporary, path) == 0 else {
+    guard mode == 0o600 || fchmod(descriptor, mode) == 0, fsync(descriptor) == 0, rename(temporary, path) == 0 else {
       let message = reason()
       unlink(temporary)
       throw PKIError("can't write \(path): \(message)")
     }
+    try sync()
   }
 
   private func reason() -> String { String(cString: strerror(errno)) }
