@@ -174,7 +174,7 @@ public final class KubeAPIServer: Sendable {
         first: Int.random(in: 0..<configuration.storeEndpoints.count),
         connect: configuration.guardStore(HTTP2Transport.connector(group: storeLoop, tls: configuration.storeTLS)))
     encryptionFile = EncryptionFile(configuration, logger: logger)
-    let store = EncryptedStore(backend, configuration: try encryptionFile.load())
+    let store = EncryptedStore(backend, keys: try encryptionFile.load(sharedIn: backend, pki: credentials.pki))
     self.store = store
     auditLog = try configuration.audit.map { try KubeAPIServer.makeAuditLog($0, environment, logger) }
     let source = SchemeSource()
@@ -282,6 +282,8 @@ public final class KubeAPIServer: Sendable {
     let undecryptable = "apiserver_storage_undecryptable_objects"
     page.family(undecryptable, "gauge", "Objects in the store that this server has no key for.")
     page.sample(undecryptable, "", "\(cache.undecryptableCount)")
+    page.family(SecretsKeyFile.sharingMetric, "gauge", "Whether the encryption configuration is shared by the store.")
+    page.sample(SecretsKeyFile.sharingMetric, "", store.keys.sharing == nil ? "0" : "1")
     let hash = store.configuration.hash
     guard !hash.isEmpty else { return }
     let information = "apiserver_encryption_config_controller_last_config_info"
