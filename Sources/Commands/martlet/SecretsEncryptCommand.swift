@@ -10,11 +10,11 @@ struct SecretsEncryptCommand: ParsableCommand {
     commandName: "secrets-encrypt",
     abstract: "Encrypt Secrets in the store, and rotate their key.",
     discussion: """
-      Run it on a control-plane machine while the cluster runs. It changes DATA-DIR/pki/encryption-config.yaml in two \
-      steps, and after each waits until every API server uses that file: copy it to the other control-plane machines \
-      when it says so. It may be interrupted and begun again. Old keys stay in the file, for backups.
+      Run it on one control-plane machine while the cluster runs. It changes DATA-DIR/pki/encryption-config.yaml, \
+      which reaches the other machines through the store, also those that are down now. It may be interrupted and \
+      begun again. Old keys stay in the file, for backups.
       """,
-    subcommands: [Status.self, Enable.self, RotateKeys.self, Reencrypt.self])
+    subcommands: [Status.self, Enable.self, Disable.self, RotateKeys.self, Reencrypt.self])
 
   struct Place: ParsableArguments {
     @Option(help: ArgumentHelp(DataDirectory.controlPlaneHelp))
@@ -43,7 +43,20 @@ struct SecretsEncryptCommand: ParsableCommand {
 
     func run() async throws {
       var encryption = try SecretsEncryption(dataDirectory: place.directory)
+      try await encryption.catchUp()
       if !encryption.file.encryptsSecrets { try await encryption.introduceKey(cipher: key.provider) }
+      try await encryption.rewriteSecrets()
+    }
+  }
+
+  struct Disable: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(abstract: "Store all Secrets in the clear again. The keys stay.")
+    @OptionGroup var place: Place
+
+    func run() async throws {
+      var encryption = try SecretsEncryption(dataDirectory: place.directory)
+      try await encryption.catchUp()
+      if encryption.file.encryptsSecrets { try await encryption.introduceIdentity() }
       try await encryption.rewriteSecrets()
     }
   }
@@ -55,6 +68,7 @@ struct SecretsEncryptCommand: ParsableCommand {
 
     func run() async throws {
       var encryption = try SecretsEncryption(dataDirectory: place.directory)
+      try await encryption.catchUp()
       try await encryption.introduceKey(cipher: key.provider)
       try await encryption.rewriteSecrets()
     }
@@ -64,27 +78,25 @@ struct SecretsEncryptCommand: ParsableCommand {
     static let configuration = CommandConfiguration(abstract: "Store all Secrets anew by the file's first provider.")
     @OptionGroup var place: Place
 
-    func run() async throws { try await SecretsEncryption(dataDirectory: place.directory).rewriteSecrets() }
+    func run() async throws {
+      var encryption = try SecretsEncryption(dataDirectory: place.directory)
+      try await encryption.catchUp()
+      try await encryption.rewriteSecrets()
+    }
   }
 }
 
 /// The steps of `martlet secrets-encrypt`.
 private struct SecretsEncryption {
-  /// What an API server tells in its metrics.
-  private struct Report {
-    var server: Kubeconfig.Server
-    /// Of its encryption configuration; empty for none.
-    var hash = ""
-    var undecryptable = 0
-    /// Why it told nothing.
-    var failure: String?
-  }
+  private typealias Reports = [(server: Kubeconfig.Server, report: EncryptionReport)]
 
   private(set) var file: SecretsKeyFile
+  private let dataDirectory: String
   private let kubeconfig: Kubeconfig
   private let client: APIClient
 
   init(dataDirectory: String) throws {
+    self.dataDirectory = dataDirectory
     do {
       kubeconfig = try Kubeconfig(path: dataDirectory + "/kubeconfig")
       client = try APIClient(kubeconfig, userAgent: "martlet-secrets-encrypt")
@@ -100,9 +112,19 @@ private struct SecretsEncryption {
     for (position, provider) in file.providers.enumerated() {
       print("  \(provider): \(position == 0 ? "writes and reads" : "reads")")
     }
-    for report in reports {
+    for (server, report) in reports {
       let lost = report.undecryptable > 0 ? "; it can't decrypt \(report.undecryptable) objects" : ""
-      print("\(report.server): \(difference(report) ?? "has this configuration")\(lost)")
+      print("\(server): \(difference(report) ?? "has this configuration")\(lost)")
+    }
+  }
+
+  /// Waits until this machine's file is the cluster's. A machine that has just started may be about to replace it.
+  mutating func catchUp() async throws {
+    var pause = Pause()
+    while let (server, own) = try await reports().first, own.isSharing {
+      file = try SecretsKeyFile(dataDirectory: dataDirectory)
+      if own.hash == file.hash, file.isPublished { return }
+      try await pause.wait(for: ["\(server) hasn't taken up \(file.path); its log says why"])
     }
   }
 
@@ -110,17 +132,32 @@ private struct SecretsEncryption {
     guard SecretsKeyFile.ciphers.contains(cipher) else {
       throw UsageFailure("--provider must be one of \(SecretsKeyFile.ciphers.joined(separator: ", "))")
     }
-    // This file would replace the others: it must not lack a key that they have.
-    if let other = try await reports().first(where: { !$0.hash.isEmpty && $0.hash != file.hash }) {
-      throw StartFailure(
-        "\(other.server) uses another encryption configuration than \(file.path). Give all control-plane machines the "
-          + "file that has every key. A file named by --encryption-provider-config has to be edited instead")
-    }
+    try await checkOtherFiles()
     let name = "key-\(Int(Date().timeIntervalSince1970))-\(UInt16.random(in: 1_000...9_999))"
     try file.addKey(named: name, cipher: cipher)
     try await waitForServers("Step 1 of 2: the key \(cipher):\(name) reads.")
     try file.promoteLastKey()
     try await waitForServers("Step 2 of 2: it writes.")
+  }
+
+  mutating func introduceIdentity() async throws {
+    try await checkOtherFiles()
+    try file.addIdentity()
+    try await waitForServers("Step 1 of 2: Secrets in the clear are read.")
+    try file.promoteLastKey()
+    try await waitForServers("Step 2 of 2: they are written in the clear.")
+  }
+
+  /// This file would be copied over those of servers that don't share theirs: it must not lack a key that they have.
+  private func checkOtherFiles() async throws {
+    let reports = try await reports()
+    let isShared = reports.first?.report.isSharing == true
+    for (server, report) in reports
+    where !(isShared && report.isSharing) && !report.hash.isEmpty && report.hash != file.hash {
+      throw StartFailure(
+        "\(server) uses another encryption configuration than \(file.path). Give all control-plane machines the "
+          + "file that has every key. A file named by --encryption-provider-config has to be edited instead")
+    }
   }
 
   /// Reads and writes every Secret: the API server stores those anew that another key has written.
@@ -135,40 +172,60 @@ private struct SecretsEncryption {
       } catch let error as StatusError {
         if error.code == 404 { continue }
         failures += 1
-        say("The Secret \(key) was not stored anew: \(error.message)")
+        printNow("The Secret \(key) was not stored anew: \(error.message)")
       }
     }
-    say("\(count) Secrets are stored by \(file.providers.first ?? "identity").")
+    printNow("\(count) Secrets are stored by \(file.providers.first ?? "identity").")
     guard failures == 0 else {
       throw StartFailure("\(failures) Secrets are as they were; `martlet secrets-encrypt reencrypt` tries again")
     }
-    if file.encryptsSecrets { say("Keep a copy of \(file.path): without it they are lost.") }
+    if file.encryptsSecrets { printNow("A backup must hold the keys in \(file.path); 'martlet snapshot save' does.") }
   }
 
   private func waitForServers(_ step: String?) async throws {
-    if let step { say(step) }
-    var told: [String] = []
-    var rounds = 0
+    if let step { printNow(step) }
+    var pause = Pause()
     while true {
-      let waiting = try await reports().compactMap { report in difference(report).map { "\(report.server) \($0)" } }
-      if waiting.isEmpty { return }
+      guard try SecretsKeyFile(dataDirectory: dataDirectory).hash == file.hash else {
+        throw StartFailure("somebody else has changed the encryption configuration meanwhile; begin again")
+      }
+      let reports = try await reports()
+      let isShared = reports.first?.report.isSharing == true
+      var waiting: [String] = []
+      for (server, report) in reports {
+        guard let difference = difference(report) else { continue }
+        let needsCopy = report.failure == nil && !(isShared && report.isSharing)
+        let advice = " and doesn't share it: upgrade that machine, or copy \(file.path) into pki/ of its data directory"
+        waiting.append("\(server) \(difference)\(needsCopy ? advice : "")")
+      }
+      if waiting.isEmpty, !isShared || file.isPublished { return }
+      try await pause.wait(for: waiting)
+    }
+  }
+
+  /// Pauses between two looks, and says what is waited for when that takes long or changes.
+  private struct Pause {
+    private var rounds: Int = 0
+    private var reported: [String] = []
+
+    mutating func wait(for reasons: [String]) async throws {
       rounds += 1
       // This machine's server takes a second by itself.
-      if rounds > 8, waiting != told {
-        told = waiting
-        say("Waiting: \(waiting.joined(separator: "; ")). Copy \(file.path) into pki/ of its data directory.")
+      if rounds > 8, !reasons.isEmpty, reasons != reported {
+        reported = reasons
+        printNow("Waiting: \(reasons.joined(separator: "; ")).")
       }
       try await Task.sleep(for: .milliseconds(250))
     }
   }
 
-  private func difference(_ report: Report) -> String? {
+  private func difference(_ report: EncryptionReport) -> String? {
     if let failure = report.failure { return "doesn't answer (\(failure))" }
     return report.hash == file.hash ? nil : "has another configuration"
   }
 
   /// Of this machine's API server, and of all behind the Service `kubernetes`.
-  private func reports() async throws -> [Report] {
+  private func reports() async throws -> Reports {
     var servers = Array(kubeconfig.servers.prefix(1))
     let endpoints: Value
     do {
@@ -182,33 +239,16 @@ private struct SecretsEncryption {
         if !servers.contains(server) { servers.append(server) }
       }
     }
-    var reports: [Report] = []
-    for server in servers { reports.append(await report(of: server)) }
+    var reports: Reports = []
+    for server in servers {
+      var configuration = kubeconfig
+      configuration.servers = [server]
+      let report = await EncryptionReport { try APIClient(configuration, userAgent: "martlet-secrets-encrypt") }
+      reports.append((server, report))
+    }
     return reports
   }
-
-  private func report(of server: Kubeconfig.Server) async -> Report {
-    var report = Report(server: server)
-    var configuration = kubeconfig
-    configuration.servers = [server]
-    do {
-      let client = try APIClient(configuration, userAgent: "martlet-secrets-encrypt")
-      defer { client.reconnect() }
-      let (status, text) = try await client.text("/metrics")
-      if status != 200 { report.failure = "status \(status)" }
-      for line in text.split(separator: "\n") {
-        if line.hasPrefix("apiserver_encryption_config_controller_last_config_info{") {
-          report.hash = line.split(separator: "\"").dropFirst().first.map(String.init) ?? ""
-        } else if line.hasPrefix("apiserver_storage_undecryptable_objects ") {
-          report.undecryptable = line.split(separator: " ").last.flatMap { Int($0) } ?? 0
-        }
-      }
-    } catch {
-      report.failure = "\(error)"
-    }
-    return report
-  }
-
-  /// At once, also into a pipe: whoever reads it may have to act before the next line comes.
-  private func say(_ line: String) { _ = LogFile.write(line + "\n", to: STDOUT_FILENO) }
 }
+
+/// At once, also into a pipe: whoever reads it may have to act before the next line comes.
+private func printNow(_ line: String) { _ = LogFile.write(line + "\n", to: STDOUT_FILENO) }

@@ -1,7 +1,6 @@
 import EtcdTransport
 import KubeAPI
 import Primitives
-import Synchronization
 
 /// The store as the rest of the server sees it: values are encrypted on their way in, and decrypted on their way out.
 /// What kube-apiserver wrote comes out as this server would have written it (`ForeignRecord`).
@@ -12,17 +11,17 @@ final class EncryptedStore: ObjectStore {
   /// What the reason stands behind. No JSON begins so.
   fileprivate static let failureMarker = Array("\0undecryptable:".utf8)
 
-  private let store: any ObjectStore
-  private let current: Mutex<EncryptionConfiguration>
+  private static let secretsPrefix: [UInt8] = Array("/registry/secrets/".utf8)
 
-  init(_ store: any ObjectStore, configuration: EncryptionConfiguration) {
+  private let store: any ObjectStore
+  let keys: EncryptionKeys
+
+  init(_ store: any ObjectStore, keys: EncryptionKeys) {
     self.store = store
-    current = Mutex(configuration)
+    self.keys = keys
   }
 
-  var configuration: EncryptionConfiguration { current.withLock { $0 } }
-
-  func replaceConfiguration(by configuration: EncryptionConfiguration) { current.withLock { $0 = configuration } }
+  var configuration: EncryptionConfiguration { keys.current.configuration }
 
   /// Whether the value at a key was written by another provider than the one that writes now. It asks the store only
   /// for resources that a rule names.
@@ -39,29 +38,50 @@ final class EncryptedStore: ObjectStore {
 
   func read(_ query: StoreQuery) async throws(StoreError) -> StorePage {
     var page = try await store.read(query)
-    if query.keysOnly { return page }
-    let configuration = self.configuration
-    for index in page.records.indices { Self.decrypt(&page.records[index], configuration) }
+    if !query.keysOnly { try await decrypt(&page.records) }
     return page
   }
 
   func swap(_ swap: StoreSwap) async throws(StoreError) -> StoreSwapOutcome {
-    let configuration = self.configuration
-    let sent = configuration.isEmpty ? swap : try Self.encrypted(swap, configuration)
-    let outcome = try await store.swap(sent)
-    guard case .conflict(var record?) = outcome else { return outcome }
-    Self.decrypt(&record, configuration)
-    return .conflict(current: record)
+    var current = keys.current
+    if !current.isReady { current = try await keys.becomeReady() }
+    // Each further round follows a change of the cluster's configuration.
+    while true {
+      var sent = current.configuration.isEmpty ? swap : try Self.encrypted(swap, current.configuration)
+      let fence = try fence(for: swap, current)
+      if let fence { sent.companions.append(fence) }
+      let outcome = try await store.swap(sent)
+      switch outcome {
+      case .conflict(let record?):
+        var records = [record]
+        try await decrypt(&records)
+        return .conflict(current: records[0])
+      case .taken(let taken) where taken.isEmpty && fence != nil:
+        let latest = try await keys.refresh()
+        if latest.recordRevision == current.recordRevision { return outcome }
+        current = latest
+      default: return outcome
+      }
+    }
   }
 
   func watch(
     _ range: StoreRange, from revision: Revision, deliver: (StoreUpdate) async throws -> Void
   ) async throws {
+    // The cache's watch includes the record, and brings a new key before the first value that was written with it.
+    let recordKey = (keys.sharing?.record.key).flatMap { $0.starts(with: range.first) ? $0 : nil }
+    if recordKey != nil { try await keys.refresh() }
     try await store.watch(range, from: revision) { update in
       guard case .changes(var changes) = update else { return try await deliver(update) }
-      let configuration = self.configuration
-      for index in changes.indices where changes[index].kind == .put {
-        if Self.mayDiffer(changes[index].record, configuration) { Self.decrypt(&changes[index].record, configuration) }
+      var configuration = self.configuration
+      for index in changes.indices {
+        if changes[index].record.key == recordKey {
+          let record = changes[index].record
+          keys.note(changes[index].kind == .put ? record : nil, at: record.modRevision)
+          configuration = self.configuration
+        } else if changes[index].kind == .put, Self.mayDiffer(changes[index].record, configuration) {
+          Self.decrypt(&changes[index].record, configuration)
+        }
       }
       try await deliver(.changes(changes))
     }
@@ -70,6 +90,38 @@ final class EncryptedStore: ObjectStore {
   func currentRevision() async throws(StoreError) -> Revision { try await store.currentRevision() }
   func grantLease(seconds: Int64) async throws(StoreError) -> LeaseID { try await store.grantLease(seconds: seconds) }
   func compact(to revision: Revision) async throws(StoreError) { try await store.compact(to: revision) }
+
+  // MARK: Keys that other servers change
+
+  /// The condition that the cluster's configuration is still the one that encrypts this write. Nil for the many writes
+  /// that are neither Secrets nor named by a rule.
+  private func fence(
+    for swap: StoreSwap, _ current: EncryptionKeys.Current
+  ) throws(StoreError) -> StoreSwap.Companion? {
+    guard case .put = swap.change, let record = keys.sharing?.record.key else { return nil }
+    let isSecret = swap.key.starts(with: Self.secretsPrefix)
+    if isSecret, let failure = current.failure, !current.configuration.encryptsSecrets {
+      throw StoreError(.refused, "the Secret is not stored, since it might have to be encrypted: \(failure)")
+    }
+    guard isSecret || current.configuration.covers(swap.key) else { return nil }
+    return .unwritten(prefix: record, since: current.recordRevision)
+  }
+
+  /// Decrypts what was read. At the first unknown key it asks the store for newer keys.
+  private func decrypt(_ records: inout [StoreRecord]) async throws(StoreError) {
+    var current = keys.current
+    if !current.isReady { current = try await keys.becomeReady() }
+    var mayRefresh = keys.sharing != nil
+    for index in records.indices where Self.mayDiffer(records[index], current.configuration) {
+      let stored = records[index]
+      Self.decrypt(&records[index], current.configuration)
+      guard mayRefresh, records[index].value.starts(with: Self.failureMarker) else { continue }
+      mayRefresh = false
+      current = try await keys.refresh()
+      records[index] = stored
+      Self.decrypt(&records[index], current.configuration)
+    }
+  }
 
   // MARK: Values
 

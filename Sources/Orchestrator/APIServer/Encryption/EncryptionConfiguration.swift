@@ -42,6 +42,13 @@ struct EncryptionConfiguration: Sendable {
     providers.map { "\(Self.text(of: $0.key))=\($0.value[0].name)" }.sorted().joined(separator: ",")
   }
 
+  /// Whether this configuration has every provider that `other` has, for the same resources.
+  func readsAll(of other: EncryptionConfiguration) -> Bool {
+    other.providers.allSatisfy { resource, wanted in
+      wanted.allSatisfy((providers(of: resource) ?? [.identity]).contains)
+    }
+  }
+
   // MARK: Values
 
   /// Whether a rule names the object at a key.
@@ -96,7 +103,11 @@ struct EncryptionConfiguration: Sendable {
     let rules = try root["resources"].items()
     guard !rules.isEmpty else { throw root["resources"].error("at least one entry is required") }
     for rule in rules { try add(rule) }
-    hash = "sha256:" + SHA256.hash(data: file).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+    hash = Self.hash(of: file)
+  }
+
+  static func hash(of file: [UInt8]) -> String {
+    "sha256:" + SHA256.hash(data: file).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
   }
 
   private mutating func add(_ rule: ConfigurationField) throws(ConfigurationError) {

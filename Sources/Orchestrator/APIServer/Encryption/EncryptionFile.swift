@@ -1,5 +1,5 @@
-import Foundation
 import Logging
+import Primitives
 import TextFiles
 
 /// The file that the encryption configuration comes from: read at the start, and followed if that is asked for.
@@ -9,46 +9,67 @@ struct EncryptionFile: Sendable {
     static let interval: Duration = .milliseconds(500)
   }
 
+  /// All that a reload depends on.
+  private struct Sighting: Equatable {
+    var disk: Result<KeyFolder.Reading, ConfigurationError>
+    var recordRevision: Revision
+  }
+
   /// Empty where there is neither a flag nor a data directory.
   private let path: String
-  /// The file in the data directory need not be there, and is always followed.
-  private let isDefault: Bool
+  /// Of the data directory's file, which need not be there, is always followed, and is shared with the other machines.
+  private let folder: KeyFolder?
   private let isFollowed: Bool
   private let logger: Logger
 
   init(_ configuration: KubeAPIServer.Configuration, logger: Logger) {
-    path = configuration.encryptionFile ?? configuration.dataDirectory.map { "\($0)/pki/\(SecretsKeyFile.name)" } ?? ""
-    isDefault = configuration.encryptionFile == nil
-    isFollowed = !path.isEmpty && (isDefault || configuration.reloadsEncryptionFile)
+    folder = configuration.encryptionFile == nil ? configuration.dataDirectory.map(KeyFolder.init) : nil
+    path = configuration.encryptionFile ?? folder?.path ?? ""
+    isFollowed = folder != nil || !path.isEmpty && configuration.reloadsEncryptionFile
     self.logger = logger
   }
 
-  /// Reads the configuration to start with, and says in the log what it means.
-  func load() throws(ConfigurationError) -> EncryptionConfiguration {
+  /// Reads the configuration to start with.
+  func load(sharedIn store: any ObjectStore, pki: ClusterPKI?) throws -> EncryptionKeys {
     var configuration = EncryptionConfiguration()
-    if !isDefault || FileManager.default.fileExists(atPath: path) {
-      do throws(ConfigurationError) {
-        configuration = try EncryptionConfiguration(file: try ConfigurationField.bytes(ofFile: path))
-      } catch {
-        throw ConfigurationError("--encryption-provider-config \(path): \(error)")
+    do throws(ConfigurationError) {
+      let disk = try read()
+      // A file that has lost its content comes back from the store.
+      if let file = disk.file, !file.isEmpty || disk.base == nil {
+        configuration = try EncryptionConfiguration(file: file)
       }
+    } catch {
+      throw ConfigurationError("--encryption-provider-config \(path): \(error)")
     }
-    tell(configuration)
-    return configuration
+    var sharing: EncryptionKeys.Sharing?
+    if let folder, let pki { sharing = .init(record: try KeyRecord(pki), folder: folder, store: store) }
+    return EncryptionKeys(configuration, path: path, sharing: sharing, logger: logger)
   }
 
-  /// Takes up changes of the file until cancelled. A file that is wrong or gone leaves the keys as they are.
+  /// Takes up changes of the file and of the store's record until cancelled. A wrong file leaves the keys as they are.
   func follow(for store: EncryptedStore, cache: WatchCache) async {
     guard isFollowed else { return }
-    var previous: Result<[UInt8], ConfigurationError>?
-    var handled: Result<[UInt8], ConfigurationError>?
+    var previous: Sighting?
+    var handled: Sighting?
+    var lastFailure: String?
     var refilledFor = store.configuration.hash
     while true {
       do { try await Task.sleep(for: Limits.interval) } catch { return }
-      let found = Result { () throws(ConfigurationError) in try ConfigurationField.bytes(ofFile: path) }
+      let disk = Result { () throws(ConfigurationError) in try read() }
+      let found = Sighting(disk: disk, recordRevision: store.keys.current.recordRevision)
       if found == previous, found != handled, TextFile.isOpenForWriting(path) != true {
-        handled = found
-        takeUp(found, for: store)
+        do {
+          try await takeUp(disk.get(), into: store.keys)
+          (handled, lastFailure) = (found, nil)
+        } catch {
+          if Task.isCancelled { return }
+          // A store or a disk may recover; a wrong file stays wrong.
+          if error is ConfigurationError { (handled, lastFailure) = (found, nil) }
+          if "\(error)" != lastFailure {
+            logger.error("the encryption configuration \(path) can't be used, and the one before it stays: \(error)")
+          }
+          lastFailure = "\(error)"
+        }
       }
       previous = found
       // The new keys may be the ones that were missing.
@@ -60,26 +81,13 @@ struct EncryptionFile: Sendable {
     }
   }
 
-  private func takeUp(_ file: Result<[UInt8], ConfigurationError>, for store: EncryptedStore) {
-    if store.configuration.isEmpty, !FileManager.default.fileExists(atPath: path) { return }
-    do throws(ConfigurationError) {
-      let configuration = try EncryptionConfiguration(file: try file.get())
-      guard configuration.hash != store.configuration.hash else { return }
-      store.replaceConfiguration(by: configuration)
-      tell(configuration)
-    } catch {
-      logger.error("the encryption configuration \(path) can't be used, and the one before it stays: \(error)")
-    }
+  private func read() throws(ConfigurationError) -> KeyFolder.Reading {
+    if let folder { return try folder.read() }
+    return KeyFolder.Reading(base: nil, file: path.isEmpty ? nil : try ConfigurationField.bytes(ofFile: path))
   }
 
-  private func tell(_ configuration: EncryptionConfiguration) {
-    guard !configuration.isEmpty else {
-      return logger.notice(
-        "encryption at rest is off: Secrets are stored in the clear. `martlet secrets-encrypt enable` turns it on")
-    }
-    logger.notice(
-      configuration.encryptsSecrets
-        ? "encryption at rest is on" : "encryption at rest is off for Secrets: they are written in the clear",
-      metadata: ["file": "\(path)", "hash": "\(configuration.hash)", "writes": "\(configuration.summary)"])
+  private func takeUp(_ disk: KeyFolder.Reading, into keys: EncryptionKeys) async throws {
+    guard keys.sharing == nil else { return try await keys.reconcile(isStarting: !keys.current.isReady) }
+    keys.use(try EncryptionConfiguration(file: disk.file ?? []))
   }
 }

@@ -3,32 +3,48 @@ import KubeYAML
 
 /// The data directory's encryption configuration, as `martlet secrets-encrypt` changes it.
 ///
-/// A key is first added for reading, and made the one that writes only when every server has it. No key is ever taken
-/// away: backups, and servers that come back with an older file, may need it.
+/// A key is first added for reading, and made the one that writes only when every server has it: servers of an earlier
+/// release, and those with a file of their own, don't look for keys in the store. No key is ever taken away: backups
+/// may need it.
 public struct SecretsKeyFile: Sendable {
-  static let name = "encryption-config.yaml"
   public static let ciphers = EncryptionProvider.Cipher.allCases.map(\.rawValue)
+  /// The gauge by which an API server says that it shares this file with the others.
+  public static let sharingMetric: String = "martlet_encryption_config_shared"
 
-  private let files: SecretFiles
+  private let folder: KeyFolder
+  /// As this value has read or written it; nil where there is no file.
+  private var bytes: [UInt8]?
   private var document: Value
   private var configuration = EncryptionConfiguration()
 
-  public var path: String { "\(files.directory)/\(Self.name)" }
+  public var path: String { folder.path }
   /// As API servers tell it in their metrics; empty where there is no file.
   public var hash: String { configuration.hash }
   public var encryptsSecrets: Bool { configuration.encryptsSecrets }
   /// The providers of Secrets, the one that writes first: `aescbc:key1`.
   public var providers: [String] { configuration.secretsProviders.map(\.name) }
+  /// Whether this machine's API server has found the file equal to the store's copy. Only then is the next edit sure to
+  /// count as one.
+  public var isPublished: Bool { bytes == nil || (try? folder.read())?.base?.hash == hash }
+
+  public static func hash(of file: [UInt8]) -> String { EncryptionConfiguration.hash(of: file) }
 
   /// Reads the file; it need not be there.
   public init(dataDirectory: String) throws {
-    files = SecretFiles(directory: dataDirectory + "/pki")
+    folder = KeyFolder(dataDirectory: dataDirectory)
     document = ["apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": []]
-    guard let text = try files.read(Self.name) else { return }
-    do throws(ConfigurationError) { configuration = try EncryptionConfiguration(file: Array(text.utf8)) } catch {
+    do throws(ConfigurationError) {
+      bytes = try folder.read().file
+      if let bytes { configuration = try EncryptionConfiguration(file: bytes) }
+    } catch {
       throw ConfigurationError("\(path): \(error)")
     }
-    document = try YAML.documents(in: Array(text.utf8))[0].value
+    if let bytes { document = try YAML.documents(in: bytes)[0].value }
+  }
+
+  /// Records that the file is a copy of unknown age, as from a join command: the store's configuration replaces it.
+  public func markAsCopy() throws {
+    if bytes != nil { try folder.setBase(KeyFolder.Version(generation: 0, hash: hash), after: folder.read()) }
   }
 
   /// The entry whose first provider writes Secrets. Those that a wildcard would mask can't exist, so it is the first.
@@ -50,6 +66,11 @@ public struct SecretsKeyFile: Sendable {
     try changeProviders { $0.append([cipher: ["keys": [key]]]) }
   }
 
+  /// Writes the file with `identity` as the last provider of Secrets.
+  public mutating func addIdentity() throws {
+    try changeProviders { $0 = $0.filter { $0["identity"].isNull } + [["identity": [:]]] }
+  }
+
   /// Writes the file with the last provider of Secrets as the first.
   public mutating func promoteLastKey() throws { try changeProviders { $0.insert($0.removeLast(), at: 0) } }
 
@@ -60,12 +81,13 @@ public struct SecretsKeyFile: Sendable {
     change(&providers)
     entries[rule]["providers"] = .array(providers)
     document["resources"] = .array(entries)
-    let text = YAML.text(of: document)
-    let changed = try EncryptionConfiguration(file: Array(text.utf8))
+    let text = Array(YAML.text(of: document).utf8)
+    let changed = try EncryptionConfiguration(file: text)
     // Another command's key may be in use already.
-    let found = try files.read(Self.name).map { try EncryptionConfiguration(file: Array($0.utf8)).hash }
-    guard (found ?? "") == hash else { throw ConfigurationError("somebody else has changed \(path); begin again") }
-    try files.write(Self.name, text)
+    guard try folder.replaceFile(by: text, base: nil, if: { [bytes] in $0.file == bytes }) else {
+      throw ConfigurationError("somebody else has changed \(path); begin again")
+    }
+    bytes = text
     configuration = changed
   }
 }
