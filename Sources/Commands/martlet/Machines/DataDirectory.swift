@@ -43,8 +43,12 @@ enum DataDirectory {
 
   /// The client URLs of the machine's store.
   static func storeEndpoints(_ directory: String) throws -> [String] {
-    guard let line = NodeFiles.text("\(directory)/\(storeEndpointsFile)")?.split(separator: "\n").first else {
+    let path = "\(directory)/\(storeEndpointsFile)"
+    guard let text = NodeFiles.text(path) else {
       throw StartFailure("\(directory) is no control-plane machine's data directory: give one's --data-dir")
+    }
+    guard let line = text.split(separator: "\n").first else {
+      throw StartFailure("\(path) is empty: the next start of 'martlet up' writes it again")
     }
     return line.split(separator: ",").map(String.init)
   }

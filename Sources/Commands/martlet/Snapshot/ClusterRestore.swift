@@ -37,9 +37,7 @@ struct ClusterRestore {
       revision = try foundMembers(from: archive == nil ? path : extracted, in: staging.path + "/store")
       try keys?.write(dataDirectory: staging.path)
       if let machine { try SecretFiles(directory: staging.path).write(MachineState.fileName, machine) }
-      for name in ["store", "pki", "pki/etcd", "pki/front-proxy"] where access("\(staging.path)/\(name)", F_OK) == 0 {
-        try StagingFolder.sync("\(staging.path)/\(name)")
-      }
+      try SecretFiles(directory: staging.path + "/store").sync()
     } catch {
       throw StartFailure("cannot restore \(path): \(StagingFolder.reason(error)); nothing was changed")
     }
@@ -151,8 +149,8 @@ struct ClusterRestore {
       rmdir(aside)
       throw StartFailure("cannot move \(move.from) to \(move.to): \(reason); nothing was changed")
     }
-    if !old.isEmpty { try StagingFolder.sync(aside) }
-    try StagingFolder.sync(directory)
+    if !old.isEmpty { try SecretFiles(directory: aside).sync() }
+    try SecretFiles(directory: directory).sync()
     return old.isEmpty ? nil : aside
   }
 }

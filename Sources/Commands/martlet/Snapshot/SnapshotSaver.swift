@@ -1,3 +1,4 @@
+import APIServer
 import EtcdMessages
 import EtcdProto
 import EtcdStorage
@@ -39,7 +40,7 @@ struct SnapshotSaver: Sendable {
       try SnapshotArchive.pack(folder: staging.path, keys: keys, manifest: manifest, to: archive)
       try SnapshotArchive(path: archive).verify()
       guard rename(archive, path) == 0 else { throw StartFailure(errorText(errno)) }
-      try StagingFolder.sync(folder)
+      try SecretFiles(directory: folder).sync()
       return manifest
     } catch {
       throw StartFailure("cannot save \(path): \(StagingFolder.reason(error))")

@@ -1,5 +1,5 @@
+import APIServer
 import Foundation
-import Persistence
 
 /// A hidden folder of mode 0700 in which something is made whole before it is renamed into place.
 struct StagingFolder {
@@ -11,10 +11,7 @@ struct StagingFolder {
   /// Makes `parent` where it is missing, and removes what dead processes left there.
   init(in parent: String) throws {
     let files = FileManager.default
-    do {
-      try files.createDirectory(
-        atPath: parent, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
-    } catch { throw StartFailure("cannot create \(parent): \(Self.reason(error))") }
+    do { try SecretFiles(directory: parent).prepare() } catch { throw StartFailure("\(error)") }
     for name in (try? files.contentsOfDirectory(atPath: parent)) ?? [] where name.hasPrefix(Self.prefix) {
       let lock = "\(parent)/\(name)/lock"
       if access(lock, F_OK) == 0, !Self.isLocked(lock) { try? files.removeItem(atPath: "\(parent)/\(name)") }
@@ -37,11 +34,6 @@ struct StagingFolder {
     guard file >= 0 else { return false }
     defer { close(file) }
     return flock(file, LOCK_SH | LOCK_NB) != 0
-  }
-
-  /// Makes the names in a directory durable.
-  static func sync(_ directory: String) throws {
-    try LinuxFileSystem().perform([.syncDirectory(path: directory)])
   }
 
   /// The system's words for an error of Foundation, which prints a dump; other errors as they are.

@@ -24,7 +24,7 @@ struct ClusterKeys: Sendable, Equatable {
     let folder = SecretFiles(directory: dataDirectory + "/pki")
     var files: [String: String] = [:]
     do {
-      for name in Self.required + Self.optional { files[name] = try folder.read(name) }
+      for name in Self.required + Self.optional { files[name] = try folder.readOriginal(name) }
     } catch { throw StartFailure("\(error)") }
     if let missing = Self.required.first(where: { files[$0] == nil }) {
       throw StartFailure("there is no \(dataDirectory)/pki/\(missing): this is no control-plane machine's directory")

@@ -54,9 +54,18 @@ struct RunDirectory: Sendable {
     return process
   }
 
-  var nodes: [Node] {
+  var nodes: [Node] { readNodes() ?? [] }
+
+  /// - Throws: where nobody can tell which nodes' pods may still run.
+  func checkNodes() throws {
+    guard readNodes() == nil else { return }
+    throw StartFailure(
+      "\(path)/nodes.json is damaged or can't be read, so the pods can't be found: 'martlet up' writes it again")
+  }
+
+  private func readNodes() -> [Node]? {
     FileManager.default.contents(atPath: path + "/nodes.json")
-      .flatMap { try? JSONDecoder().decode([Node].self, from: $0) } ?? []
+      .flatMap { try? JSONDecoder().decode([Node].self, from: $0) }
   }
 
   func prepare(nodes: [Node]) throws {

@@ -14,6 +14,7 @@ struct Teardown {
   func all() async throws {
     guard run.exists else { return }
     RunDirectory.end(run.processes().filter { !PartName.isLasting($0.name) }, patience: Self.patience)
+    try run.checkNodes()
     try end(run.nodes)
     RunDirectory.end(run.processes(), patience: Self.patience)
     if geteuid() == 0, !run.nodes.isEmpty {
