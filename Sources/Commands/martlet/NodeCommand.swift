@@ -57,8 +57,11 @@ struct NodeCommand: AsyncParsableCommand {
   @Option(help: "URL of the API server of a cluster to join, instead of a kubeconfig and certificates.")
   var join: String?
 
-  @Option(help: "Bootstrap token for --join; not needed any more once the node has joined.")
+  @Option(help: "Bootstrap token for --join (default: $MARTLET_TOKEN); not needed any more once the node has joined.")
   var token: String?
+
+  @Option(help: ArgumentHelp("File that holds the token, in place of --token.", valueName: "file"))
+  var tokenFile: String?
 
   @Option(help: "Hash of the cluster's authority for --join: sha256: and 64 hexadecimal digits.")
   var caCertHash: String?
@@ -124,6 +127,7 @@ struct NodeCommand: AsyncParsableCommand {
   @OptionGroup var shutdown: NodeShutdownOptions
 
   func run() async throws {
+    JoinCredential.hideInThisProcess()
     guard (0...65_535).contains(port) else { throw UsageFailure("--port \(port) is no port") }
     if let podCidr, IPv4Block(podCidr).map({ $0.prefixLength > 29 }) ?? true {
       throw UsageFailure(
@@ -162,7 +166,8 @@ struct NodeCommand: AsyncParsableCommand {
     let evictionPolicy = try eviction.policy()
     let directory = NodeFiles.absolute(dataDir)
     if shutdown.cleanup { return try await cleanUp(directory) }
-    let name = (nodeName ?? Machine.hostname).lowercased()
+    let name = try nodeName?.lowercased() ?? NodeName.ofThisMachine()
+    try NodeName.check(name, origin: "--node-name")
     let credentials = try await credentials(name: name, directory: directory)
     let tls = try credentials.tls()
     try checkKeyPair(certificate: credentials.certificate, key: credentials.key)
@@ -298,6 +303,9 @@ struct NodeCommand: AsyncParsableCommand {
       guard caCertHash.hasPrefix("sha256:"), digits.utf8.count == 64, digits.allSatisfy(\.isHexDigit)
       else { throw UsageFailure("--ca-cert-hash must be sha256: and 64 hexadecimal digits") }
     }
+    // The token's file may be deleted once the node has joined.
+    let isFileGone = access(directory + "/node.kubeconfig", F_OK) == 0 && access(tokenFile ?? "", R_OK) != 0
+    let token = try JoinCredential.token.value(given: token, file: isFileGone ? nil : tokenFile)
     do {
       var join = NodeJoin(
         server: join, token: token, authorityHash: caCertHash, nodeName: name, directory: directory,

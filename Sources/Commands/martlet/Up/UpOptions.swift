@@ -69,7 +69,7 @@ struct UpOptions: Sendable {
       contentsOf: Self.values(of: ["--cluster-domain", "--pod-cidr"], in: extra["node"] ?? []), at: 0)
     self.extra = extra
     join = try flags.join.request()
-    if let join, nodeCount > 1 || nodeCount == 0 && join.certificateKey == nil {
+    if let join, nodeCount > 1 || nodeCount == 0 && !join.isControlPlane {
       throw UsageFailure("a machine that joins runs one node; only with --control-plane may it have --no-node")
     }
   }
