@@ -48,7 +48,7 @@ struct DNSCommand: AsyncParsableCommand {
     do { handover = try handoverSocket.map { try NameServerHandover(path: $0) } } catch {
       throw StartFailure("--handover-socket: \(error)")
     }
-    let name = (nodeName ?? Machine.hostname).lowercased()
+    let name = try nodeName?.lowercased() ?? NodeName.ofThisMachine()
     let services = Informer(.services, client: client, log: log)
     let names = ClusterNameService(domain: clusterDomain.lowercased(), services: services, client: client, logger: log)
     let (opened, sink) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))

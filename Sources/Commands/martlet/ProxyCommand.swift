@@ -81,7 +81,7 @@ struct ProxyCommand: AsyncParsableCommand {
       throw UsageFailure("--localhost-nodeports=false needs nftables: in userspace, node ports listen on all addresses")
     }
     let (client, log) = try component.connect(as: "proxy")
-    var settings = ServiceRouter.Settings(nodeName: (nodeName ?? Machine.hostname).lowercased())
+    var settings = ServiceRouter.Settings(nodeName: try nodeName?.lowercased() ?? NodeName.ofThisMachine())
     settings.removesRulesOnExit = removeRulesOnExit
     settings.servesLoopback = localhostNodeports
     settings.reservedPorts = reserved

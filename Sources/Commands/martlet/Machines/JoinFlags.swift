@@ -6,8 +6,11 @@ struct JoinFlags: ParsableArguments {
   @Option(help: ArgumentHelp("URL of an API server of the cluster to join. Needed once.", valueName: "url"))
   var join: String?
 
-  @Option(help: "Bootstrap token for --join.")
+  @Option(help: "Bootstrap token for --join (default: $MARTLET_TOKEN).")
   var token: String?
+
+  @Option(help: ArgumentHelp("File that holds the token, in place of --token.", valueName: "file"))
+  var tokenFile: String?
 
   @Option(help: "Hash of the cluster's authority for --join: sha256: and 64 hexadecimal digits.")
   var caCertHash: String?
@@ -15,13 +18,16 @@ struct JoinFlags: ParsableArguments {
   @Flag(help: "Join as a full member: store, API server, scheduler and controllers besides the node.")
   var controlPlane = false
 
-  @Option(help: "For --control-plane: the key that opens the cluster's keys, 64 hexadecimal digits.")
+  @Option(help: "For --control-plane: the key that opens the cluster's keys (default: $MARTLET_CERTIFICATE_KEY).")
   var certificateKey: String?
+
+  @Option(help: ArgumentHelp("File that holds that key, in place of --certificate-key.", valueName: "file"))
+  var certificateKeyFile: String?
 
   /// - Returns: nil without `--join`.
   func request() throws -> JoinRequest? {
     guard let join else {
-      guard token == nil, caCertHash == nil, !controlPlane, certificateKey == nil else {
+      guard (token ?? tokenFile ?? caCertHash ?? certificateKey ?? certificateKeyFile) == nil, !controlPlane else {
         throw UsageFailure("--token, --ca-cert-hash, --control-plane and --certificate-key need --join")
       }
       return nil
@@ -32,23 +38,34 @@ struct JoinFlags: ParsableArguments {
     if let caCertHash, !caCertHash.hasPrefix("sha256:") || Self.bytes(String(caCertHash.dropFirst(7))) == nil {
       throw UsageFailure("--ca-cert-hash must be sha256: and 64 hexadecimal digits")
     }
-    if let token, token.split(separator: ".").map(\.count) != [6, 16] || !token.allSatisfy(Self.tokenLetters.contains) {
-      throw UsageFailure("--token must be 6 letters or digits, a dot and 16 more, as 'martlet token create' prints it")
-    }
-    guard controlPlane == (certificateKey != nil) else {
+    guard controlPlane || (certificateKey ?? certificateKeyFile) == nil else {
       throw UsageFailure("--control-plane and --certificate-key go together")
     }
-    let key = try certificateKey.map { text in
-      guard let bytes = Self.bytes(text) else { throw UsageFailure("--certificate-key must be 64 hexadecimal digits") }
-      return bytes
+    var request = JoinRequest(server: server, authorityHash: caCertHash?.lowercased(), isControlPlane: controlPlane)
+    do {
+      request.token = try JoinCredential.token.value(given: token, file: tokenFile)
+      if controlPlane {
+        request.certificateKey = try JoinCredential.certificateKey.value(
+          given: certificateKey, file: certificateKeyFile)
+      }
+    } catch let failure as StartFailure {
+      request.fileFailure = failure
     }
-    return JoinRequest(server: server, token: token, authorityHash: caCertHash?.lowercased(), certificateKey: key)
+    if let token = request.token,
+      token.split(separator: ".").map(\.count) != [6, 16] || !token.allSatisfy(Self.tokenLetters.contains)
+    {
+      throw UsageFailure("--token must be 6 letters or digits, a dot and 16 more, as 'martlet token create' prints it")
+    }
+    if let key = request.certificateKey, Self.bytes(key) == nil {
+      throw UsageFailure("--certificate-key must be 64 hexadecimal digits")
+    }
+    return request
   }
 
   private static let tokenLetters = Set("abcdefghijklmnopqrstuvwxyz0123456789.")
 
   /// 32 bytes; nil for other text.
-  private static func bytes(_ text: String) -> [UInt8]? {
+  fileprivate static func bytes(_ text: String) -> [UInt8]? {
     let digits = text.compactMap(\.hexDigitValue)
     guard text.utf8.count == 64, digits.count == 64 else { return nil }
     return stride(from: 0, to: 64, by: 2).map { UInt8(digits[$0] << 4 | digits[$0 + 1]) }
@@ -58,8 +75,20 @@ struct JoinFlags: ParsableArguments {
 /// What a join command says.
 struct JoinRequest: Sendable {
   var server: Kubeconfig.Server
-  var token: String?
   var authorityHash: String?
-  /// Nil for a machine that is to be a node alone.
-  var certificateKey: [UInt8]?
+  /// False for a machine that is to be a node alone.
+  var isControlPlane: Bool
+  var token: String?
+  /// In hexadecimal digits.
+  var certificateKey: String?
+  /// Why a secret's file can't be used. That matters only before the join: the file may be deleted afterwards.
+  var fileFailure: StartFailure?
+
+  var certificateKeyBytes: [UInt8]? { certificateKey.flatMap(JoinFlags.bytes) }
+
+  /// Refuses a command that lacks what a machine needs to join.
+  func checkSecrets() throws {
+    if let fileFailure { throw fileFailure }
+    if isControlPlane, certificateKey == nil { throw UsageFailure("--control-plane and --certificate-key go together") }
+  }
 }

@@ -1,3 +1,4 @@
+import APIServer
 import Glibc
 import KubeAPI
 import KubeClient
@@ -24,25 +25,29 @@ struct MachineJoin: Sendable {
 
   func run() async throws {
     var state = try MachineState(directory: directory)
-    let authority = NodeFiles.text(directory + "/pki/ca.crt")
+    let authority: String?
+    do { authority = try SecretFiles(directory: directory + "/pki").readOriginal("ca.crt") } catch {
+      throw StartFailure("\(error)")
+    }
     if let authority, let hash = request.authorityHash, (try? CertificateText.publicKeyHash(authority)) != hash {
       throw StartFailure(
         "\(directory) belongs to another cluster than \(request.server): give another --data-dir, or take this machine "
           + "out of that cluster first, by 'martlet leave' or 'martlet down --purge'")
     }
-    let isControlPlane = access(directory + "/pki/ca.key", F_OK) == 0
-    if isControlPlane && state.isJoining != true { return }
-    if state.workerOf != nil, request.certificateKey != nil {
+    if state.hasJoined(directory: directory), state.workerOf == nil { return }
+    if state.workerOf != nil, request.isControlPlane {
       throw StartFailure("this machine is a node of the cluster: run 'martlet leave' before it joins the control plane")
     }
-    let name = options.nodeName ?? state.firstNode?.name ?? Machine.hostname.lowercased()
+    if state.workerOf == nil { try request.checkSecrets() }
+    let known = state.firstNode.flatMap { NodeName.isValid($0.name) || state.workerOf != nil ? $0.name : nil }
+    let name = try options.nodeName ?? known ?? NodeName.ofThisMachine()
     if state.workerOf != nil, let first = state.firstNode, first.name != name {
       throw StartFailure("this machine has joined as \(first.name), not \(name): run 'martlet leave' to join anew")
     }
-    let folder = state.firstNode?.folder ?? (request.certificateKey == nil ? "" : "node")
+    let folder = state.firstNode?.folder ?? (request.isControlPlane ? "node" : "")
     state.firstNode = MachineState.FirstNode(baseName: name, name: name, folder: folder)
     do {
-      if let key = request.certificateKey {
+      if let key = request.certificateKeyBytes {
         try await joinControlPlane(&state, name: name, key: key)
       } else {
         try await joinAsNode(name: name, directory: folder.isEmpty ? directory : "\(directory)/\(folder)")
@@ -81,11 +86,15 @@ struct MachineJoin: Sendable {
     }
     let keys = try ClusterKeys(files: secret.files)
     if let adminToken = keys.files["admin.token"]?.split(separator: "\n").first {
-      try await checkName(name, by: try discovery.client(authority: authority, token: String(adminToken)))
+      func connect() throws -> APIClient { try discovery.client(authority: authority, token: String(adminToken)) }
+      try await checkName(name, by: try connect())
+      try checkEncryption(keys, against: await EncryptionReport(connect))
     }
     state.isJoining = true
     try state.save(directory: directory)
     try keys.write(dataDirectory: directory)
+    // The command may be older than the last rotation: the API server takes today's keys from the store.
+    try SecretsKeyFile(dataDirectory: directory).markAsCopy()
     if let port = secret.storePort, let ownPort = options.storePorts.first {
       try StoreCredentials(directory: directory).ensure(address: address)
       let host = request.server.host
@@ -116,6 +125,17 @@ struct MachineJoin: Sendable {
         "--certificate-key doesn't open the cluster's keys: it must be the one printed with this token")
     }
     return opened
+  }
+
+  /// Refuses outdated encryption keys where the store has no newer ones, since an earlier release runs the cluster.
+  private func checkEncryption(_ keys: ClusterKeys, against server: EncryptionReport) throws {
+    let own = keys.files["encryption-config.yaml"].map { SecretsKeyFile.hash(of: Array($0.utf8)) }
+    guard !server.isSharing, !server.hash.isEmpty, server.hash != own,
+      !options.overrides("--encryption-provider-config", of: "apiserver")
+    else { return }
+    throw StartFailure(
+      "\(request.server) encrypts Secrets with keys that this join command lacks: make a new command, or, if that "
+        + "server has --encryption-provider-config, give this machine the same file by --extra-config")
   }
 
   /// Refuses the name of a node that lives. Its status can't tell: after a restore every node looks ready for a while.

@@ -4,7 +4,7 @@ enum SupervisedNode {
   private static let valued: [String: String] = [
     "--join": "--join", "--token": "--token", "--ca-cert-hash": "--ca-cert-hash", "--data-dir": "--data-dir",
     "--node-name": "--node-name", "--address": "--advertise-address", "--advertise-address": "--advertise-address",
-    "--preload-image": "--preload-image", "--extra-config": "--extra-config",
+    "--preload-image": "--preload-image", "--extra-config": "--extra-config", "--token-file": "--token-file",
   ]
 
   /// Returns other command lines as they are.

@@ -27,8 +27,11 @@ struct ServiceCommand: ParsableCommand {
       var none = sigset_t()
       sigemptyset(&none)
       pthread_sigmask(SIG_SETMASK, &none, nil)
+      // Every user can read a process's arguments.
+      let (arguments, secrets) = JoinCredential.extract(from: settings.arguments)
+      for (credential, value) in secrets { setenv(credential.variable, value, 1) }
       let executable = NodeFiles.ownExecutable
-      var words: [UnsafeMutablePointer<CChar>?] = ([executable] + settings.arguments).map { strdup($0) }
+      var words: [UnsafeMutablePointer<CChar>?] = ([executable] + arguments).map { strdup($0) }
       words.append(nil)
       execv(executable, words)
       throw StartFailure("cannot start \(executable): \(errorText(errno))")

@@ -2,8 +2,8 @@ import APIServer
 import Foundation
 import NodeAgent
 
-/// What the systemd service runs. It lies in a file that only root reads: a join command holds a token, and what
-/// stands in a unit every user may ask systemd for.
+/// What the systemd service runs. It lies in a file that only root reads: a join command holds a token until
+/// the machine has joined, and what stands in a unit every user may ask systemd for.
 struct ServiceSettings: Codable, Equatable, Sendable {
   static let folder = "/etc/martlet"
   static let path = folder + "/service.json"
@@ -24,6 +24,21 @@ struct ServiceSettings: Codable, Equatable, Sendable {
     self.environment = environment.filter { ["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"].contains($0.key.uppercased()) }
     if !arguments.contains("--keep-pods") { arguments.append("--keep-pods") }
     if givenDataDirectory == nil { arguments += ["--data-dir", DataDirectory.system] }
+  }
+
+  /// Puts a join's secrets in the place of their flags: the service may not reach the user's files and variables.
+  mutating func setJoinCredentials(of join: JoinRequest?) {
+    arguments = JoinCredential.extract(from: arguments).rest
+    if let token = join?.token { arguments += [JoinCredential.token.flag, token] }
+    if let key = join?.certificateKey { arguments += [JoinCredential.certificateKey.flag, key] }
+  }
+
+  /// Takes the secrets out of the stored command, if that runs `directory`. For a machine that has joined.
+  static func forgetJoinCredentials(of directory: String) throws {
+    guard let stored = try? load(), stored.runs(directory) else { return }
+    var settings = stored
+    settings.setJoinCredentials(of: nil)
+    if settings != stored { try settings.store() }
   }
 
   /// The last one counts, as for the parser.
@@ -65,15 +80,16 @@ struct ServiceSettings: Codable, Equatable, Sendable {
   func store() throws {
     let encoder = JSONEncoder()
     encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
-    mkdir(Self.folder, 0o755)
+    let files = SecretFiles(directory: Self.folder)
     do {
-      try SecretFiles(directory: Self.folder)
-        .write("service.json", String(decoding: try encoder.encode(self), as: UTF8.self) + "\n")
+      try files.prepare(mode: 0o755)
+      try files.write("service.json", String(decoding: try encoder.encode(self), as: UTF8.self) + "\n")
     } catch { throw StartFailure("\(error)") }
   }
 
   static func remove() {
     unlink(path)
+    try? SecretFiles(directory: folder).sync()
     // The operator's own files keep the folder.
     rmdir(folder)
   }

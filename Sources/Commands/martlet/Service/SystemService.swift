@@ -1,3 +1,4 @@
+import APIServer
 import Foundation
 import NodeAgent
 import Synchronization
@@ -22,16 +23,19 @@ enum SystemService {
   /// Where the start fails, the machine goes back to what it had: the former command line, or no service.
   ///
   /// - Parameter arguments: the whole command line without the program's name.
-  static func install(arguments: [String]) async throws {
+  static func install(arguments: [String], join: JoinRequest?) async throws {
     guard hasSystemd else {
       throw StartFailure(
         "--service needs systemd, which does not run this machine; let your init system run the same command "
           + "with --keep-pods instead of --service")
     }
     guard geteuid() == 0 else { throw StartFailure("--service installs a system service and needs root") }
-    let settings = ServiceSettings(
+    var settings = ServiceSettings(
       commandLine: arguments, workingDirectory: FileManager.default.currentDirectoryPath,
       environment: ProcessInfo.processInfo.environment)
+    settings.setJoinCredentials(of: join)
+    let directory = settings.dataDirectory
+    if let join, try !MachineState(directory: directory).hasJoined(directory: directory) { try join.checkSecrets() }
     let former = try? ServiceSettings.load()
     let wasRunning = !["inactive", "failed"].contains(try property("ActiveState"))
     let wasEnabled = try property("UnitFileState") == "enabled"
@@ -45,6 +49,8 @@ enum SystemService {
     do {
       try settings.store()
       try control("enable")
+      // systemctl doesn't sync the link that starts the service at boot.
+      try? SecretFiles(directory: "/etc/systemd/system/multi-user.target.wants").sync()
       CtlOutput.line("martlet: starting \(ServiceUnit.name); Ctrl-C ends only the waiting")
       try await restartAndShow()
     } catch {
@@ -94,9 +100,9 @@ enum SystemService {
       return
     }
     let text = try ServiceUnit.ownMark + "\n" + ServiceUnit.text(executable: NodeFiles.ownExecutable)
-    do { try text.write(toFile: ServiceUnit.ownPath, atomically: true, encoding: .utf8) } catch {
-      throw StartFailure("cannot write \(ServiceUnit.ownPath): \(error.localizedDescription)")
-    }
+    let path = URL(filePath: ServiceUnit.ownPath)
+    let folder = SecretFiles(directory: path.deletingLastPathComponent().path)
+    do { try folder.write(path.lastPathComponent, text, mode: 0o644) } catch { throw StartFailure("\(error)") }
     try reload()
   }
 

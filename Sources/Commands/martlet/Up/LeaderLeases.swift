@@ -13,9 +13,10 @@ enum LeaderLeases {
     for name in names {
       guard var lease = try? await api.get(.leases, namespace: "kube-system", name: name) else { continue }
       // See `ComponentOptions.identity`.
-      let words = (lease["spec"]["holderIdentity"].string ?? "").split(separator: "_")
-      guard words.count == 3, words[0].lowercased() == Machine.hostname.lowercased(), let pid = pid_t(words[1]),
-        pid > 0, kill(pid, 0) != 0, errno == ESRCH
+      let words = (lease["spec"]["holderIdentity"].string ?? "").split(separator: "_", omittingEmptySubsequences: false)
+      let host = words.dropLast(2).joined(separator: "_")
+      guard words.count >= 3, host.lowercased() == Machine.hostname.lowercased(),
+        let pid = pid_t(words[words.count - 2]), pid > 0, kill(pid, 0) != 0, errno == ESRCH
       else { continue }
       lease["spec"].set("holderIdentity", to: "")
       _ = try? await api.update(.leases, lease)

@@ -32,7 +32,8 @@ extension LocalCluster {
       }
     }
     for node in shape.nodes {
-      try await wait("node \(node.name)", "ready") {
+      func cause() async -> String? { await lastWords(of: node, api) }
+      try await wait("node \(node.name)", "ready", cause: cause) {
         guard let view = await find(node) else { return false }
         // New nodes are tainted until the controllers have seen that they are ready.
         guard view.isReady, !view.taints.contains(where: { $0["key"] == "node.kubernetes.io/not-ready" }) else {
@@ -42,6 +43,14 @@ extension LocalCluster {
       }
     }
     routeToIsolatedNodes(podCIDRs)
+  }
+
+  /// What a node's agent has logged last; nil where the API doesn't answer, which is the likelier cause.
+  private func lastWords(of node: ClusterShape.Node, _ api: APIClient) async -> String? {
+    guard (try? await api.text("/readyz"))?.status == 200,
+      let agent = processes.first(where: { $0.name == PartName.of("node", node: node.name) })
+    else { return nil }
+    return "the API answers; the node's last lines (\(agent.logPath)): \(agent.logTail(lines: 3))"
   }
 
   /// Takes away the nodes that an earlier start made here and this one doesn't, so that their pods and volumes

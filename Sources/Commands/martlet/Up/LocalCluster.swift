@@ -147,15 +147,18 @@ final class LocalCluster {
 
   private func importImages() throws {
     guard !shape.nodes.isEmpty else { return }
-    for image in shape.options.images {
+    let packaged = PackagedImages.missing(in: ImageStore(root: shape.imageDirectory))
+    for image in packaged + shape.options.images {
       let importer = ManagedProcess(
         name: "image", arguments: ["image", "import", image, "--image-dir", shape.imageDirectory],
         logPath: shape.logPath("image"))
       try importer.start()
       importer.waitForEnd()
-      guard importer.end == .code(0) else {
-        throw StartFailure("image \(image) could not be imported: \(importer.logTail())")
-      }
+      if importer.end == .code(0) { continue }
+      let problem = "image \(image) could not be imported: \(importer.logTail())"
+      // A machine must start on a full disk, too.
+      guard !shape.options.images.contains(image) else { throw StartFailure(problem) }
+      say(problem)
     }
   }
 
@@ -173,7 +176,11 @@ final class LocalCluster {
   }
 
   /// Waits for `isReady`, showing how long it takes; fails with a part's last words if one dies.
-  func wait(_ what: String, _ detail: String, _ isReady: () async -> Bool) async throws {
+  ///
+  /// - Parameter cause: why it takes long, where that is this machine's fault.
+  func wait(
+    _ what: String, _ detail: String, cause: () async -> String? = { nil }, _ isReady: () async -> Bool
+  ) async throws {
     let began = ContinuousClock.now
     // After a power loss the other machines may take any time to come back.
     let needsOthers = shape.sharesStore || shape.isWorker
@@ -189,12 +196,13 @@ final class LocalCluster {
       }
       if needsOthers, !hasTold, .now - began > Self.quietWait {
         hasTold = true
-        say("still waiting for \(what): most control-plane machines must be up; logs are in \(shape.directory)/logs")
+        let others = "most control-plane machines must be up; logs are in \(shape.directory)/logs"
+        say("still waiting for \(what): \(await cause() ?? others)")
       }
       guard needsOthers || .now - began < Self.startTimeout else {
         throw StartFailure(
-          "\(what) was not ready after \(Self.startTimeout.components.seconds) s; see the logs in "
-            + "\(shape.directory)/logs")
+          "\(what) was not ready after \(Self.startTimeout.components.seconds) s; "
+            + (await cause() ?? "see the logs in \(shape.directory)/logs"))
       }
       try? await Task.sleep(for: .milliseconds(hasTold ? 500 : 50))
     }
@@ -221,7 +229,7 @@ final class LocalCluster {
 }
 
 extension String {
-  fileprivate func padded(to width: Int) -> String {
+  func padded(to width: Int) -> String {
     count >= width ? self : self + String(repeating: " ", count: width - count)
   }
 }

@@ -62,8 +62,16 @@ struct MachineState: Codable, Equatable, Sendable {
       return
     }
     do { self = try JSONDecoder().decode(Self.self, from: data) } catch {
-      throw StartFailure("\(path) is damaged: restore it from a copy, or remove this machine and join it anew")
+      // Without it, a member of a larger cluster would found a store of its own.
+      throw StartFailure(
+        "\(path) is \(data.isEmpty ? "empty" : "damaged"): restore it from a copy, or remove this machine and join it "
+          + "again. On a machine that no other has ever joined, delete the file")
     }
+  }
+
+  /// Whether the directory is that of a member of a cluster, so that a join command needs no secrets.
+  func hasJoined(directory: String) -> Bool {
+    workerOf != nil || isJoining != true && access(directory + "/pki/ca.key", F_OK) == 0
   }
 
   func save(directory: String) throws {
@@ -78,12 +86,11 @@ struct MachineState: Codable, Equatable, Sendable {
   /// The first node of a start with `count` nodes.
   ///
   /// - Parameters:
-  ///   - givenName: `--node-name`.
+  ///   - base: `--node-name`, or its default.
   ///   - hasFolder: whether the data directory has a folder. A release without this file used `node` for a single node
   ///     and `node-1` for the first of several.
-  func firstNode(count: Int, givenName: String?, hostname: String, hasFolder: (String) -> Bool) -> FirstNode {
-    if let firstNode, givenName == nil || givenName == firstNode.baseName { return firstNode }
-    let base = givenName ?? hostname
+  func firstNode(count: Int, baseName base: String, hasFolder: (String) -> Bool) -> FirstNode {
+    if let firstNode, base == firstNode.baseName { return firstNode }
     if workerOf != nil { return FirstNode(baseName: base, name: base, folder: "") }
     let beganAlone = hasFolder("node") == hasFolder("node-1") ? count == 1 : hasFolder("node")
     let isAlone = firstNode == nil ? beganAlone : count == 1

@@ -1,3 +1,5 @@
+import APIServer
+
 #if canImport(Glibc)
   import Glibc
 #endif
@@ -9,9 +11,12 @@ enum Preflight {
 
   /// Takes the data directory for this process. The lock goes with the process.
   static func lock(_ directory: String) throws {
+    // Missing parents are not made: the data may belong on a disk that isn't mounted.
     if mkdir(directory, 0o755) != 0 && errno != EEXIST {
       throw StartFailure("cannot create \(directory): \(errorText(errno))")
     }
+    // The parent may be one that this user can't read.
+    try? SecretFiles(directory: directory + "/..").sync()
     if let owner = try tryLock(directory) {
       throw StartFailure(
         "a cluster is already running in \(directory) (pid \(owner)); stop it first, "
@@ -92,7 +97,14 @@ extension Preflight {
     }
   }
 
+  /// Also makes the parts' folders. Saving the `MachineState` afterwards syncs their names.
   static func check(_ shape: ClusterShape) throws {
+    for node in shape.nodes where !NodeName.isValid(node.name) {
+      guard !shape.isWorker else {
+        throw StartFailure("this machine has joined as '\(node.name)', no valid node name. \(LocalCluster.rejoinHint)")
+      }
+      try NodeName.check(node.name, origin: "the name")
+    }
     if !shape.members.isEmpty { mkdir(shape.directory + "/store", 0o755) }
     for node in shape.nodes { mkdir(node.directory, 0o755) }
     // Where a single node's images have always been, and where `--image-dir` in users' scripts points.

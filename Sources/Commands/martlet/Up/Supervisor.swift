@@ -56,6 +56,9 @@ final class Supervisor {
       request: request, options: options,
       address: try options.advertiseAddress.map(Self.checked) ?? MachineNetwork.routedAddress(toward: peer))
     try await signals.cancelling { try await join.run() }
+    do { try ServiceSettings.forgetJoinCredentials(of: options.directory) } catch {
+      say("the join token stays in \(ServiceSettings.path): \(error)")
+    }
   }
 
   /// Decides what runs, and remembers what the next start must decide alike.
@@ -65,9 +68,12 @@ final class Supervisor {
       throw StartFailure("this machine has not finished joining its cluster: run the join command again")
     }
     if options.nodeCount > 0 {
-      state.firstNode = state.firstNode(
-        count: options.nodeCount, givenName: options.nodeName, hostname: Machine.hostname.lowercased()
-      ) { access("\(options.directory)/\($0)", F_OK) == 0 }
+      // A remembered name may be invalid: an earlier release took any host name.
+      let known = state.firstNode.flatMap { NodeName.isValid($0.name) || state.workerOf != nil ? $0.baseName : nil }
+      let name = try options.nodeName ?? known ?? NodeName.ofThisMachine()
+      state.firstNode = state.firstNode(count: options.nodeCount, baseName: name) {
+        access("\(options.directory)/\($0)", F_OK) == 0
+      }
     }
     let isIsolated = self.isIsolated ?? decideIsolation()
     self.isIsolated = isIsolated

@@ -91,8 +91,12 @@ struct UpCommand: AsyncParsableCommand {
   @OptionGroup(title: "Snapshots") var snapshots: SnapshotScheduleFlags
 
   func run() async throws {
+    JoinCredential.hideInThisProcess()
     let options = try UpOptions(self)
-    if service { return try await SystemService.install(arguments: Array(CommandLine.arguments.dropFirst())) }
+    if let name = options.nodeName, options.nodeCount > 0 { try NodeName.check(name, origin: "--node-name") }
+    if service {
+      return try await SystemService.install(arguments: Array(CommandLine.arguments.dropFirst()), join: options.join)
+    }
     try Preflight.checkMachine(options)
     Readiness.keepNotificationsOwn()
     try await Supervisor(options, signals: StopSignals()).run()
