@@ -1,4 +1,7 @@
-import Glibc
+import APIServer
+import Foundation
+import NodeAgent
+import Spawn
 
 /// What the user reads.
 extension LocalCluster {
@@ -8,32 +11,71 @@ extension LocalCluster {
       "Logs are in \(shape.directory)/logs. "
       + (shape.options.keepsPods ? "'martlet down'" : "Ctrl-C")
       + " stops \(shape.isWorker || shape.sharesStore ? "this machine's part" : "the cluster"); its data stays."
-    guard !shape.isWorker else { return "\nThe node is ready (\(time) s). \(ending)" }
-    var lines = [
-      "", "The cluster is ready (\(time) s). In another terminal:", "", "  export KUBECONFIG=\(shape.kubeconfig)",
-      "  kubectl get nodes",
-    ]
-    let example = "Docs/Examples/hello.yaml"
-    if !shape.nodes.isEmpty, access(example, R_OK) == 0 {
-      lines += ["  kubectl apply -f \(example)", "  kubectl get pods -w"]
+    guard !shape.isWorker else {
+      return (["", "The node is ready (\(time) s).", ""] + exposureLines + [ending]).joined(separator: "\n")
     }
-    lines += [
-      "", "  export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=\(shape.endpoints)", "  etcdctl put hello world",
-      "  etcdctl endpoint status -w table", "", await UICommand.invitation(kubeconfig: shape.kubeconfig),
-    ]
+    var lines = ["", "The cluster is ready (\(time) s). In another terminal:", ""]
+    lines += commandLines + [""] + exposureLines
+    lines.append(await UICommand.invitation(kubeconfig: shape.kubeconfig))
     if shape.isReachable {
-      lines.append("To add a machine: martlet token create --kubeconfig \(shape.kubeconfig) --print-join-command")
+      lines.append(
+        "To add a machine: martlet token create --kubeconfig \(shellWord(shape.kubeconfig)) --print-join-command")
     }
     if state.store?.peers.count == 1 {
       lines.append("With two control-plane machines the cluster needs both. Add a third, and any one may fail.")
     }
     if !shape.options.overrides("--encryption-provider-config", of: "apiserver"),
-      access(shape.directory + "/pki/encryption-config.yaml", F_OK) != 0
+      (try? SecretsKeyFile(dataDirectory: shape.directory))?.encryptsSecrets == false
     {
       lines.append("Secrets are not encrypted at rest; see 'martlet secrets-encrypt --help'.")
     }
     return (lines + [ending]).joined(separator: "\n")
   }
+
+  /// What to type first. Each line works as printed: it names no program that isn't there.
+  private var commandLines: [String] {
+    // Scripts/run names a folder with martlet, etcdctl and kubectl.
+    let given = ProcessInfo.processInfo.environment["MARTLET_TOOLS"] ?? ""
+    let tools = given.isEmpty ? nil : NodeFiles.absolute(given)
+    func has(_ name: String) -> Bool {
+      tools.map { access("\($0)/\(name)", X_OK) == 0 } == true || Executable.find(name) != nil
+    }
+    let martlet = has("martlet") ? "martlet" : shellWord(NodeFiles.ownExecutable)
+    var lines = tools.map { ["export PATH=\(shellWord($0)):$PATH", ""] } ?? []
+    lines.append("export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=\(shellWord(shape.endpoints))")
+    lines.append("\(martlet) ctl put greeting hello")
+    lines.append("\(has("etcdctl") ? "etcdctl" : "\(martlet) ctl") endpoint status -w table")
+    // A store of somebody else's is no place for a load test.
+    if shape.options.foreignStore == nil { lines.append("\(martlet) bench") }
+    lines += ["", "export KUBECONFIG=\(shellWord(shape.kubeconfig))"]
+    if has("kubectl") {
+      lines.append(shape.nodes.isEmpty ? "kubectl get namespaces" : "kubectl get nodes")
+      let example = "Docs/Examples/hello.yaml"
+      if !shape.nodes.isEmpty, access(example, R_OK) == 0 {
+        lines += ["kubectl apply -f \(example)", "kubectl get pods -w"]
+      }
+    } else {
+      lines.append("# kubectl is not installed; Debian has it in the package kubernetes-client")
+    }
+    return lines.map { $0.isEmpty ? $0 : "  " + $0 }
+  }
+
+  private var exposureLines: [String] {
+    let exposures = shape.exposures
+    let (part, place) = (exposures.map(\.part.count).max() ?? 0, exposures.map(\.place.count).max() ?? 0)
+    var lines = ["Who can reach what:", ""]
+    lines += exposures.map { "  \($0.part.padded(to: part))  \($0.place.padded(to: place))  \($0.admitted)" }
+    if shape.nodes.isEmpty, shape.isReachable, !shape.sharesStore {
+      lines += ["", "  --advertise-address 127.0.0.1 keeps these on the loopback; no machine can join then."]
+    }
+    return lines + [""]
+  }
+}
+
+/// Quotes text for a POSIX shell, where it needs that.
+private func shellWord(_ text: String) -> String {
+  let isPlain = text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "/._-:,+@%".contains($0)) }
+  return isPlain ? text : "'" + text.replacingOccurrences(of: "'", with: #"'\''"#) + "'"
 }
 
 /// To a tenth.
