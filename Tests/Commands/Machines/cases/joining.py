@@ -1,16 +1,19 @@
 """Machines that join a cluster of one, and machines that must not."""
 
 import hashlib
+import json
 import shutil
 import signal
 import time
 from pathlib import Path
 from typing import Callable, ClassVar
 
+import images
 import shop
-from cluster import NODE_READY, Host, ready_nodes
+from cluster import CLUSTER_READY, NODE_READY, Host, ready_nodes
 
 from .case import NAMESPACE, Case, ask, quick, run_back, traces
+from .encryption import encrypt, password, put_secret
 
 ROLES = {"worker": [], "control plane": ["--control-plane"]}
 
@@ -20,6 +23,13 @@ def changed(command: list[str], flag: str) -> list[str]:
     index = command.index(flag) + 1
     wrong = command[index][:-1] + ("1" if command[index][-1] == "0" else "0")
     return [*command[:index], wrong, *command[index + 1:]]
+
+
+def take(command: list[str], flag: str) -> str:
+    """Removes a flag from the command, and returns its value."""
+    index = command.index(flag)
+    command.pop(index)
+    return command.pop(index)
 
 
 def credentials(directory: Path) -> dict[str, str]:
@@ -52,6 +62,13 @@ class Joining(Case):
         self.assertEqual(ready_nodes(self.first.api), nodes)
         self.assertEqual({node["metadata"]["name"] for node in self.first.api.items("Node")}, set(nodes))
         self.assertEqual(self.first.store_members(), members)
+
+    def assert_hidden(self, host: Host, *secrets: str) -> None:
+        shown = f"{host.machine.processes()} {host.machine.environments()}"
+        self.assertIn("--join", shown)
+        self.assertIn("PATH=", shown)
+        for secret in secrets:
+            self.assertNotIn(secret, shown)
 
     def assert_both_refused(self, spoil: Callable[[list[str]], list[str]], cause: str, *flags: str) -> None:
         for role, role_flags in ROLES.items():
@@ -126,9 +143,15 @@ class Joining(Case):
 
     @quick
     def test_a_worker_that_was_refused_joins_and_runs_pods(self) -> None:
-        worker = self.cluster.install("worker")
+        # Its host name is no valid node name, and its package has brought an image.
+        worker = self.cluster.install("_Worker")
+        worker.name = "worker"
         self.assert_refused(worker, changed(self.first.join_command(), "--token"), "token")
+        worker.machine.run(["mkdir", "-p", "/usr/share/martlet/images"])
+        worker.machine.run(["cp", "-r", images.layout("front", 2), "/usr/share/martlet/images/front"])
         self.cluster.join_worker(worker)
+        self.assertIn(images.reference("front", 2), worker.martlet("image", "list", "--data-dir", worker.data).output)
+        self.assert_hidden(worker, take(list(worker.joined_by), "--token"))
         self.cluster.wait_until_whole()
         run_back(self.first.api, "there", "worker", 30080)
         run_back(self.first.api, "here", "first", 30081)
@@ -138,3 +161,26 @@ class Joining(Case):
         self.assertEqual(self.first.kubectl("logs", "-n", NAMESPACE, "there").output, "back is listening\n")
         fetch = ["wget", "-qO-", f"http://here:8080{shop.PATH}"]
         self.assertEqual(self.first.kubectl("exec", "-n", NAMESPACE, "there", "--", *fetch).output, "back\n")
+
+    @quick
+    def test_a_command_from_before_encryption_gets_todays_keys_and_its_secrets_are_forgotten(self) -> None:
+        command = [*self.first.join_command("--control-plane"), "--no-node"]
+        encrypt(self.first, "enable")
+        key = put_secret(self.first, "old")
+        late = self.newcomer("late")
+        # The service's command, as an earlier release stored it.
+        stored = json.dumps({"arguments": [*command[1:], "--data-dir", str(late.data)]})
+        late.machine.run(["sh", "-c", 'mkdir -p /etc/martlet && echo "$0" >/etc/martlet/service.json', stored])
+        token, certificate_key = take(command, "--token"), take(command, "--certificate-key")
+        key_file = late.machine.disk / "key"
+        key_file.write_text(f"\ufeff{certificate_key}\r\n")
+        command += ["--certificate-key-file", str(key_file)]
+        late.launch(command, {"MARTLET_TOKEN": token}).wait_for_text(CLUSTER_READY)
+
+        self.assertNotEqual(key, "identity")
+        self.assertEqual((password(late, "old"), put_secret(late, "new")), ("old", key))
+        self.assert_hidden(late, token, certificate_key)
+        kept = json.loads(late.machine.run(["cat", "/etc/martlet/service.json"]).output)["arguments"]
+        self.assertEqual(kept, [*command[1:-2], "--data-dir", str(late.data)])
+        late.stop(signal.SIGTERM)
+        late.machine.start(["martlet", "service", "run"], "service").wait_for_text(CLUSTER_READY)

@@ -1,5 +1,6 @@
 """A cluster of one machine: what it serves, how it grows, and how it ends."""
 
+import re
 import signal
 from typing import Callable, ClassVar
 
@@ -33,6 +34,18 @@ class Running(Case):
             f"{event['reason']}: {event['message']}" for event in self.host.api.items("Event", NAMESPACE)
             if event["involvedObject"]["name"] == name and event["type"] == "Warning"
         )
+
+    @quick
+    def test_the_greeting_names_every_port_that_other_machines_reach(self) -> None:
+        assert self.host.service
+        table = self.host.service.text.split("Who can reach what:")[1].split("\n\n")[1]
+        named = {port for ports in re.findall(r":([0-9,]+)", table) for port in ports.split(",")}
+        listening = self.host.machine.run(["ss", "--no-header", "--listening", "--tcp", "--numeric"]).output
+        places = [line.split()[3].rsplit(":", 1) for line in listening.splitlines()]
+        reached = {port for host, port in places if host in (self.host.address, "0.0.0.0", "*", "[::]")}
+        self.assertIn("6443", reached)
+        self.assertEqual(reached - named - {str(NODE_PORT)}, set(), table)
+        self.assertIn("martlet ctl put greeting hello", self.host.service.text)
 
     @quick
     def test_a_node_port_answers_at_the_address_and_the_loopback(self) -> None:

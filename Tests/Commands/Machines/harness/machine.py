@@ -207,6 +207,10 @@ class Machine:
                     found[int(entry.name)] = line.decode(errors="replace").rstrip("\0").split("\0")
         return found
 
+    def environments(self) -> str:
+        """The environments with which all processes started."""
+        return self.run(["sh", "-c", "cat /proc/[0-9]*/environ"], check=False).output
+
     def kill(self, pid: int, number: int = signal.SIGKILL) -> None:
         self.run(["sh", "-c", f"kill -{int(number)} {pid}"])
 
