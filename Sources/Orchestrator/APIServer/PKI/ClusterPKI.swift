@@ -3,6 +3,7 @@ import Crypto
 import Foundation
 import KubeAPI
 import SwiftASN1
+import TextFiles
 import X509
 
 /// The certificates, keys and kubeconfig files of one cluster, in one directory.
