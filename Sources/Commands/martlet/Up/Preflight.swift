@@ -28,7 +28,8 @@ enum Preflight {
   static func tryLock(_ directory: String) throws -> pid_t? {
     try OwnFiles.noteForeign(in: directory)
     let path = "\(directory)/\(DataDirectory.lockFile)"
-    let file = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o644)
+    // Whoever can read the file can lock it, and so keep the cluster from starting.
+    let file = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
     guard file >= 0 else { throw StartFailure("cannot open \(path): \(errorText(errno))") }
     if flock(file, LOCK_EX | LOCK_NB) != 0 {
       defer { close(file) }
@@ -36,6 +37,7 @@ enum Preflight {
       let count = max(0, read(file, &bytes, bytes.count))
       return pid_t(String(decoding: bytes[..<count], as: UTF8.self).filter(\.isNumber)) ?? 0
     }
+    fchmod(file, 0o600)
     ftruncate(file, 0)
     let text = "\(getpid())\n"
     _ = text.withCString { write(file, $0, strlen($0)) }
@@ -85,7 +87,8 @@ extension Preflight {
   /// What doesn't depend on the machine's place in a cluster, in the order in which a user would want to hear of it.
   static func checkMachine(_ options: UpOptions) throws {
     try lock(options.directory)
-    mkdir(options.directory + "/logs", 0o755)
+    // Logs name users and objects. An existing folder keeps its mode: a log shipper may depend on it.
+    mkdir(options.directory + "/logs", 0o750)
     // A machine that has run must start on a full disk, too: its node then makes room.
     if access("\(options.directory)/\(MachineState.fileName)", F_OK) != 0 { try checkSpace(options.directory) }
     guard options.nodeCount > 0 else { return }
