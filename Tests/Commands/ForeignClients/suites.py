@@ -83,7 +83,7 @@ class PythonSuite:
         (programs / "etcdctl").symlink_to(etcdctl)
         url = f"http://localhost:{ports[0]}"
         environment = os.environ | {
-            "PATH": f"{programs}:{os.environ['PATH']}", "ETCDCTL_API": "3", "TEST_ETCD_VERSION": "v3.5.1",
+            "PATH": f"{programs}:{os.environ['PATH']}", "ETCDCTL_API": "3", "TEST_ETCD_VERSION": "v3.5.16",
             "PYTHON_ETCD_HTTP_URL": url, "TEST_ETCD_HTTP_URL": url, "TOOZ_TEST_URL": f"etcd3+{url}",
             "PYTHONDONTWRITEBYTECODE": "1"} | self.environment
         with open(work / "log", "w") as log:

@@ -67,7 +67,7 @@ extension StoreConformance.CtlCommands {
     #expect(nobody.errors.hasSuffix("Error: etcdserver: user name is empty\n"), "without a password there is no login")
   }
 
-  /// What etcdctl 3.5.1 says; it prints the command's usage besides.
+  /// What etcdctl 3.5 says; it prints the command's usage besides.
   @Test(
     "A flag that makes no sense is refused in etcdctl's words",
     arguments: [

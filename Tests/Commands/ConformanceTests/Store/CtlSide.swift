@@ -219,7 +219,7 @@ extension StoreConformance {
         text = text.replacingOccurrences(of: "\(member.clientPort)", with: "PORT1")
           .replacingOccurrences(of: "\(member.peerPort)", with: "PORT2")
       }
-      // What etcdctl 3.5.1 doesn't know yet, and what we call ourselves.
+      // What etcdctl 3.5 doesn't know yet, and what we call ourselves.
       text.replace(/,"hash_revision":[0-9]+/) { _ in "" }
       text.replace(/etcdctl version: [0-9.]+/) { _ in "etcdctl version: *" }
       text.replace(/[ -]{3,}/) { _ in "   " }

@@ -7,7 +7,7 @@ import Testing
 #endif
 
 extension StoreConformance {
-  /// `martlet ctl` prints what etcdctl 3.5.1 prints.
+  /// `martlet ctl` prints what etcdctl 3.5 prints.
   @Suite(.serialized) struct CtlCommands {
     @Test(
       "The transcripts that etcd and etcdctl made hold for our store and client, too",

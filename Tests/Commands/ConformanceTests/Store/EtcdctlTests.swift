@@ -5,7 +5,7 @@ import Testing
 extension StoreConformance {
   /// etcdctl's commands print on our store what they print on etcd.
   ///
-  /// The transcripts in `Golden` are etcd's own answers: `REWRITE=1` records them from the real etcd 3.5.1,
+  /// The transcripts in `Golden` are etcd's own answers: `REWRITE=1` records them from the real etcd 3.5,
   /// never from ours. Nothing in them is specific to us: there are no deliberate differences.
   @Suite(.serialized) struct EtcdctlTranscripts {
     static let files = GoldenRunner().files

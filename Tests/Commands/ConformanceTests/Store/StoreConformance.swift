@@ -13,7 +13,7 @@ enum StoreConformance {}
 /// Reasons of skipped tests.
 enum Missing {
   static let etcd: Comment = "needs the real etcd: Scripts/prepare/fetch-peers"
-  static let etcdctl: Comment = "needs etcdctl 3.5.1: Scripts/prepare/fetch-peers"
+  static let etcdctl: Comment = "needs etcdctl 3.5: Scripts/prepare/fetch-peers"
   static let debianEtcdctl: Comment = "needs Debian's etcd-client"
   static let python: Comment = "needs Python with grpcio: Scripts/prepare/fetch-peers"
 }

@@ -6,7 +6,7 @@ extension StoreConformance {
   /// The same requests, made to the real etcd and to us, get the same answers, field by field.
   ///
   /// Each section of `Clients/surface.py` runs against a fresh store. What may differ (ids, terms, times) is masked
-  /// there. Where we are other than etcd 3.5.1 on purpose, a row of the table in `Docs/Compatibility.md` says
+  /// there. Where we are other than etcd 3.5 on purpose, a row of the table in `Docs/Compatibility.md` says
   /// so; a row that nothing differs by is wrong, too.
   @Suite(
     .serialized, .enabled(if: Peers.python != nil, Missing.python),
