@@ -63,7 +63,7 @@ struct MachineJoin: Sendable {
   private func joinAsNode(name: String, directory nodeDirectory: String) async throws {
     var join = NodeJoin(
       server: "\(request.server)", token: request.token, authorityHash: request.authorityHash, nodeName: name,
-      directory: nodeDirectory, logger: Logger(label: "join") { StreamLogHandler.standardOutput(label: $0) })
+      directory: nodeDirectory, logger: Logger(label: "join", factory: LogLines.standardOutput.handler))
     join.patience = Self.approvalPatience
     join.servers = { ServerFile(directory: directory).servers }
     _ = try await join.run()

@@ -33,7 +33,7 @@ struct SnapshotScheduleCommand: AsyncParsableCommand {
       schedule: try SnapshotScheduleFlags.schedule(cron, flag: "--cron"), saver: saver,
       retention: SnapshotRetention(machine: saver.machine, count: retention),
       folder: place.dir.map(NodeFiles.absolute) ?? place.usualFolder,
-      log: Logger(label: "snapshot") { StreamLogHandler.standardError(label: $0) })
+      log: Logger(label: "snapshot", factory: LogLines.standardError.handler))
     if let dir = place.dir {
       // A folder that can't be written is said now, not in twelve hours.
       try StagingFolder(in: NodeFiles.absolute(dir)).remove()
