@@ -16,6 +16,8 @@ import Testing
     "spec.service", "spec.version", "spec.cidrs", "spec.parentRef",
     // AdmissionReview, ConversionReview
     "requestResource.group", "requestResource.resource", "result.status", "result.message",
+    // ExecCredential
+    "spec.cluster",
     // OpenAPI documents
     "components.schemas", "responses.201",
     // Claims of service account tokens
