@@ -23,11 +23,11 @@ need() {
 
 command -v swift >/dev/null || { echo "Swift 6.3 is needed: https://www.swift.org/install" >&2; exit 1; }
 
-c_libraries=(liblz4-dev libcrypt-dev zlib1g-dev libzstd-dev pkg-config)
+build_packages=(liblz4-dev libcrypt-dev zlib1g-dev libzstd-dev pkg-config python3)
 # What the build needs.
-need_libraries() { need "${c_libraries[@]}"; }
+need_for_build() { need "${build_packages[@]}"; }
 # That, and what nodes use: crun, busybox for the demo image, nft and ip.
-need_product() { need "${c_libraries[@]}" crun busybox-static iproute2 nftables ca-certificates; }
+need_product() { need "${build_packages[@]}" crun busybox-static iproute2 nftables ca-certificates; }
 
 # fetch_clients: puts Debian's etcd, etcdctl, etcdutl and kubectl into .cache/peers, unless they are there.
 fetch_clients() {
