@@ -448,7 +448,7 @@ def check_many_certificates():
     names = [f"many-{number}" for number in range(20)]
     for name in names:
         cluster.tls_secret(name, *first)
-        cluster.apply("Ingress", name, spec={"tls": [{"hosts": [f"{name}.test"], "secretName": name}]})
+        cluster.apply("Ingress", name, spec={"rules": [rule(f"{name}.test", "web")], "tls": [{"secretName": name}]})
     eventually("all are served", lambda: all(Client(f"{name}.test", True).certificate() == der(first) for name in names))
     assert 5 <= api_connections(ingress) <= 10, api_connections(ingress)
 
@@ -487,7 +487,7 @@ def check_protections():
     eventually("its path is closed", lambda: Client().ask("/admin/users")[0] == 503)
     assert Client().ask("/")[0] == 200
     eventually("the event", lambda: warnings("admin") == {"UnsupportedProtection"})
-    cluster.apply("Ingress", "admin", {"annotations": {"martlet.io/ignore-annotations": key}})
+    cluster.apply("Ingress", "admin", {"annotations": {"martlet.io/ignore-annotations": key}}, spec=spec)
     assert cluster.warnings == [], cluster.warnings
     eventually("the risk is accepted", lambda: Client().ask("/admin/users")[0] == 200)
 
