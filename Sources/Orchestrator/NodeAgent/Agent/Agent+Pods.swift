@@ -48,7 +48,8 @@ extension Agent {
       await self?.prepare(worker)
       await worker.run()
       self?.workers.withLock { _ = $0.removeValue(forKey: uid) }
-      ended()
+      // If it is the agent that ends, a static pod's mirror stays.
+      if !Task.isCancelled { ended() }
     }
     return Running(worker: worker, task: task)
   }

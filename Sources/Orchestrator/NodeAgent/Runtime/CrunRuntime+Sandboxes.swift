@@ -93,6 +93,8 @@ extension CrunRuntime {
       for container in sandbox.containers {
         guard case .exited = container.state else { continue }
         unlink(SandboxFiles.container(directory(sandbox.id), container.id) + "/config.json")
+        // Under one of their shims this directory is no tmpfs.
+        unlink("\(directory(sandbox.id))/\(SandboxFiles.configuration(container.id))")
       }
     }
   }

@@ -31,7 +31,13 @@ struct NodeAgentLifeTests {
   @Test func podsOutliveTheirAgentUntilTheNodeIsCleanedUpOrFull() throws {
     let node = try SmallNode(staticPod: Self.pod("file", Self.server, Self.probe))
     defer { node.end() }
-    let more = "\n    ports: [{containerPort: 80, hostPort: 8080}]\n    resources: {limits: {cpu: 500m, memory: 64Mi}}"
+    let hook = "sleep 1; wget -O /disk/farewell $(cat /disk/peer)"
+    let more = """
+
+          ports: [{containerPort: 80, hostPort: 8080}]
+          resources: {limits: {cpu: 500m, memory: 64Mi}}
+          lifecycle: {preStop: {exec: {command: [sh, -c, "\(hook)"]}}}
+      """
     try node.eventually("the pod is made") { try node.apply(Self.pod("web", Self.server, Self.probe + more)) }
     try node.apply(
       """
@@ -50,6 +56,26 @@ struct NodeAgentLifeTests {
     try aCleanupLeavesOnlyFiles(node)
     try podsComeBackAfterAPowerLoss(node)
     try aFullDiskEvicts(node)
+    try aShutdownStopsPodsInOrder(node)
+  }
+
+  private func aShutdownStopsPodsInOrder(_ node: SmallNode) throws {
+    node.stopAgent(SIGTERM)
+    // As an earlier release has made it.
+    try node.shell("mkdir -m 755 \(node.data)/volumes")
+    try node.startAgent(flags: ["--stop-pods-on-exit", "--shutdown-grace-period", "90s"])
+    try node.eventually("the agent runs") { node.agent?.errors.contains("serving on") == true }
+    #expect(try node.shell("stat -c %a \(node.data)/volumes") == "700\n")
+    // A probe runs only once the pod has its worker.
+    let metrics = "curl -sk --cert \(node.pki)/admin.crt --key \(node.pki)/admin.key https://192.0.2.1:10250/metrics"
+    try node.eventually("the pod is probed") { try node.shell(metrics + "/probes").contains(#"pod="web""#) }
+    let peer = try node.kubectl("get", "pod", "file-n", "-o", "jsonpath={.status.podIP}")
+    try node.kubectl("exec", "web", "--", "sh", "-c", "echo \(peer) > /disk/peer")
+    node.stopAgent(SIGTERM)
+    // The hook has fetched a page from the static pod, which stops later.
+    #expect(try node.shell("cat \(node.data)/pods/*/volumes/disk/farewell") == "1777\n")
+    #expect(node.processes("").isEmpty)
+    #expect(try node.kubectl("get", "pod", "file-n", "-o", "name") == "pod/file-n\n")
   }
 
   private func thePortTakesTokens(_ node: SmallNode) throws {
@@ -243,7 +269,7 @@ private final class SmallNode {
       + ["--data-dir", data, "--cgroup-root", cgroupRoot] + flags
   }
 
-  func startAgent(address: String = "192.0.2.1") throws {
+  func startAgent(address: String = "192.0.2.1", flags: [String] = []) throws {
     agent = try network.start(
       Program(path: "/usr/bin/unshare"),
       command([
@@ -252,7 +278,7 @@ private final class SmallNode {
         "--tls-private-key-file", pki + "/node-n.key", "--client-ca-file", pki + "/ca.crt",
         "--pod-manifest-path", path + "/static.yaml", "--housekeeping-interval", "500ms",
         "--eviction-hard", "nodefs.available<50%",
-      ]))
+      ]) + flags)
   }
 
   func stopAgent(_ signal: Int32) {
