@@ -309,7 +309,8 @@ public final class KubeAPIServer: Sendable {
       "kubernetes.default.svc", "kubernetes.default.svc.cluster.local",
     ]
     if let range = AddressRange(configuration.serviceRange) { hosts.append(range.address(0)) }
-    hosts.append(ProcessInfo.processInfo.hostName)
+    // A certificate can't hold a name outside ASCII.
+    hosts += [ProcessInfo.processInfo.hostName].filter { $0.allSatisfy(\.isASCII) }
     hosts.append(advertised(configuration))
     hosts += configuration.extraHosts
     var seen: Set<String> = []
