@@ -3,7 +3,7 @@ import TestKit
 import Testing
 
 extension StoreConformance {
-  /// The JSON gateway: one script of requests to real etcd and to ours, and the answers compared.
+  /// The JSON gateway: one script of requests, and our answers compared with etcd's (`UpstreamGateway`).
   ///
   /// Deliberate differences: what is wrong with malformed JSON is said in other words; `hashkv` has a path, as
   /// in later releases; a watch that nobody logged in for is refused as "user name is empty", as in later
@@ -114,29 +114,31 @@ extension StoreConformance {
     ]
 
     @Test func theScriptGivesTheSame() throws {
-      let etcd = try StoreCluster(.etcd)
-      let martlet = try StoreCluster(.martlet)
-      func compare(_ call: Call, tokens: (String, String)? = nil) throws {
+      let expected = try UpstreamGateway.answers("script") { try runScript(on: $0, expecting: []) }
+      let actual = try runScript(on: try StoreCluster(.martlet), expecting: expected)
+      #expect(actual.count == expected.count)
+      for (ours, etcds) in zip(actual, expected) { #expect(ours == etcds) }
+    }
+
+    /// Each request with its answer.
+    ///
+    /// - Parameter expected: tells when all of a stream has been seen; without it, streams get the longest time.
+    private func runScript(on store: StoreCluster, expecting expected: [String]) throws -> [String] {
+      var answers: [String] = []
+      func ask(_ call: Call, token: String? = nil) throws {
         var call = call
-        var (expected, actual) = ("", "")
         while true {
-          expected = try perform(call, on: etcd, token: tokens?.0)
-          actual = try perform(call, on: martlet, token: tokens?.1)
-          // Of a stream one may not have seen all yet.
-          guard actual != expected, let seconds = call.seconds, seconds < 8 else { break }
+          let answer = "\(call.path) \(call.body)\n" + (try perform(call, on: store, token: token))
+          guard answer != expected.dropFirst(answers.count).first, let seconds = call.seconds, seconds < 8 else {
+            return answers.append(answer)
+          }
           call.seconds = seconds * 4
         }
-        #expect(actual == expected, "\(call.path) \(call.body)")
       }
-      for call in Self.script { try compare(call) }
-      let tokens = (try logIn(etcd), try logIn(martlet))
-      for call in Self.afterLogin { try compare(call, tokens: tokens) }
-      for method in ["GET", "PUT"] {
-        let answers = try [etcd, martlet].map {
-          try curl($0, "kv/range", ["-X", method])
-        }
-        #expect(answers[1] == answers[0], "\(method)")
-      }
+      for call in Self.script { try ask(call) }
+      let token = try logIn(store)
+      for call in Self.afterLogin { try ask(call, token: token) }
+      return answers + (try ["GET", "PUT"].map { "\($0)\n" + (try curl(store, "kv/range", ["-X", $0])) })
     }
 
     /// Some proxies ask by HTTP/1.0, others by HTTP/2; etcd answers the latter behind TLS alone.

@@ -14,6 +14,8 @@ extension StoreConformance {
   struct Surface {
     /// Sections whose answers don't depend on which member is asked.
     static let anyMember = ["transactions", "leases", "locks", "elections", "auth-rights"]
+    /// Sections that go through the JSON gateway; see `UpstreamGateway`.
+    static let recorded = ["gateway", "websocket", "clients"]
     static let sections =
       [
         "ranges", "writes", "compactions", "comparisons", "transactions", "sizes", "random-1", "random-2",
@@ -42,10 +44,16 @@ extension StoreConformance {
     private func answers(
       of implementation: StoreCluster.Implementation, members: Int, _ section: String
     ) throws -> [SurfaceAnswers.Answer] {
-      let cluster = try StoreCluster(implementation, members: members)
-      let output = try PythonClient.run(
-        "surface.py", [section, cluster.endpoints], seconds: 90)
-      return try SurfaceAnswers.parse(output)
+      func ask(_ cluster: StoreCluster) throws -> String {
+        try withExtendedLifetime(cluster) {
+          try PythonClient.run("surface.py", [section, cluster.endpoints], seconds: 90)
+        }
+      }
+      guard implementation == .etcd, Self.recorded.contains(section) else {
+        return try SurfaceAnswers.parse(try ask(try StoreCluster(implementation, members: members)))
+      }
+      let lines = try UpstreamGateway.answers(section) { try ask($0).split(separator: "\n").map(String.init) }
+      return try SurfaceAnswers.parse(lines.joined(separator: "\n"))
     }
 
     private func check(_ section: String, _ differences: [SurfaceAnswers.Difference]) throws {
