@@ -108,6 +108,9 @@ struct SnapshotTool: ParsableCommand {
     @Flag(help: "Ignore the SHA-256 at the snapshot's end.")
     var skipHashCheck = false
 
+    @Option(help: .init("Taken for etcdutl's sake; no file is mapped.", visibility: .hidden))
+    var initialMemoryMapSize: UInt64?
+
     func run() throws {
       guard bumpRevision >= 0 else { throw UsageFailure("--bump-revision must not be negative") }
       guard markCompacted || bumpRevision == 0 else {

@@ -41,7 +41,7 @@ extension StoreConformance {
         .components(separatedBy: "OPTIONS:").first
       let commands = (list ?? "").split(separator: "\n")
         .compactMap { $0.split(separator: "\t").first.map(String.init) }
-        .filter { !$0.allSatisfy(\.isWhitespace) && $0 != "help" }
+        .filter { !$0.allSatisfy(\.isWhitespace) && $0 != "help" && !$0.hasPrefix("completion") }
       #expect(commands.count > 40)
       for command in commands {
         guard let ours = Self.rows.first(where: { $0.theirs == "etcdctl \(command)" })?.ours else {
