@@ -23,8 +23,8 @@ struct ServiceAccountTests {
         image: busybox
         imagePullPolicy: IfNotPresent
         command: [sleep, "100000"]
-        volumeMounts: [{name: kubectl, mountPath: /kubectl}]
-      volumes: [{name: kubectl, hostPath: {path: KUBECTL, type: File}}]
+        volumeMounts: [{name: kubectl, mountPath: /kubectl}, {name: lib, mountPath: /lib, readOnly: true}]
+      volumes: [{name: kubectl, hostPath: {path: KUBECTL, type: File}}, {name: lib, hostPath: {path: /lib}}]
     ---
     apiVersion: v1
     kind: Pod
@@ -63,11 +63,13 @@ struct ServiceAccountTests {
     #expect(anonymous.errors.contains("403 Forbidden"), "\(anonymous)")
 
     // A real client, which verifies the server by ca.crt and finds the rest by itself.
-    let user = try inside("/kubectl auth whoami -o yaml")
+    // Debian's kubectl needs the machine's C library.
+    let client = "/lib/$(uname -m)-linux-gnu/ld-linux* /kubectl"
+    let user = try inside("\(client) auth whoami -o yaml")
     #expect(user.output.contains("username: system:serviceaccount:default:reader"), "\(user)")
     #expect(user.output.contains("authentication.kubernetes.io/pod-name"), "\(user)")
     // Without rules that say otherwise an account may look at nothing.
-    let pods = try inside("/kubectl get pods")
+    let pods = try inside("\(client) get pods")
     #expect(
       pods.errors.contains(
         "User \"system:serviceaccount:default:reader\" cannot list resource \"pods\" in API group "
