@@ -274,7 +274,7 @@ let package = Package(
         "HTTP1Client", "EtcdTransport", "EtcdMessages", "EtcdProto", "EtcdStorage", "HTTP2", "APIServer", "Scheduler",
         "Controllers", "NodeAgent", "ServiceProxy", "Netfilter", "PKI", "KubeAPI", "KubeClient", "HTTPServer", "CLinux",
         "Compression", "Spawn", "Prometheus", arguments, logging, crypto, protobuf, yams, nioCore, nioPosix, nioSSL,
-        "Manifests", "Ingress", "ReverseProxy", "TextFiles", "LoadGenerator",
+        "Manifests", "Ingress", "ReverseProxy", "LoadGenerator", "TextFiles",
       ],
       path: "Sources/Commands/martlet", swiftSettings: commandLine, linkerSettings: selfContained),
     .executableTarget(
