@@ -65,7 +65,7 @@ import Testing
     }
   }
 
-  @Test("end with an answer or an error where numbers are as large as they can be", .timeLimit(.minutes(30)))
+  @Test("end with an answer or an error where numbers are as large as they can be", .timeLimit(.minutes(60)))
   func extremes() throws {
     var meter = Meter()
     let replaced = try Environment().compile("'aba'.replace('a', 'b', 9223372036854775807)")

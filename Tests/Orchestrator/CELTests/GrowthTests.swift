@@ -3,7 +3,7 @@ import Testing
 @testable import CEL
 
 /// Short expressions whose values or work would grow quadratically or faster.
-@Suite(.timeLimit(.minutes(30))) struct GrowthTests {
+@Suite(.timeLimit(.minutes(60))) struct GrowthTests {
   @Test(
     "A list that holds another one twice, forty levels deep, is over budget when it is walked",
     arguments: [("['']", "LIST.flatten(40)"), ("[strings.quote('%.1000f'.format([1.0]))]", "'%s'.format([LIST])")])

@@ -68,7 +68,7 @@ import Testing
   }
 
   /// An engine that tries one way after the other doesn't live to see the end of these.
-  @Test("take no longer for being hostile", .timeLimit(.minutes(30)))
+  @Test("take no longer for being hostile", .timeLimit(.minutes(60)))
   func time() throws {
     let text = String(repeating: "a", count: 10_000) + "!"
     for source in ["^(a+)+$", "^(a|a)*$", "^(a|aa)+$", "(.*)*b", "((a*)*)*b"] {

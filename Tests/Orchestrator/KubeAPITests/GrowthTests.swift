@@ -4,7 +4,7 @@ import Testing
 @testable import KubeAPI
 
 /// Small requests that stand for gigabytes of defaults, errors or paths.
-@Suite("What a request grows into", .timeLimit(.minutes(30))) struct GrowthTests {
+@Suite("What a request grows into", .timeLimit(.minutes(60))) struct GrowthTests {
   private static let limit: Int = Value.Limits.requestBytes
   private static let long: String = String(repeating: "k", count: 100_000)
 

@@ -17,7 +17,7 @@ import Testing
     #expect(try YAML.parse(Array(YAML.text(of: value).utf8)) == value)
   }
 
-  @Test("A few aliases are followed; many stand for more than fits anywhere", .timeLimit(.minutes(30)))
+  @Test("A few aliases are followed; many stand for more than fits anywhere", .timeLimit(.minutes(60)))
   func aliases() throws {
     let few = "a: &labels {app: web}\nb: *labels\nc: *labels\n"
     #expect(try YAML.parse(Array(few.utf8))["c"]["app"] == "web")

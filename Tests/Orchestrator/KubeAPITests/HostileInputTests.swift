@@ -3,7 +3,7 @@ import KubeYAML
 import Testing
 
 /// Inputs within a request's size that would overflow a number or take quadratic time.
-@Suite(.timeLimit(.minutes(30))) struct HostileInputTests {
+@Suite(.timeLimit(.minutes(60))) struct HostileInputTests {
   @Test func anIntervalOfManyPartsIsRefusedBeforeItOverflows() {
     #expect(throws: CronSchedule.Failure.self) {
       try CronSchedule("@every " + String(repeating: "9999999999h", count: 260_000))

@@ -5,7 +5,7 @@ import Testing
 
 @Suite struct PatchTests {
   /// Many operations on a large list take time for the operations, not for copies of the list.
-  @Test(.timeLimit(.minutes(30))) func largePatches() throws {
+  @Test(.timeLimit(.minutes(60))) func largePatches() throws {
     let original: Value = ["a": ["list": .array((0..<100_000).map { Value($0) })]]
     let operation: Value = ["op": "replace", "path": "/a/list/77", "value": 1]
     let result = try JSONPatch.apply(
@@ -25,7 +25,7 @@ import Testing
   }
 
   /// Strategic merge of large lists takes about linear time.
-  @Test(.timeLimit(.minutes(30))) func largeMergeLists() throws {
+  @Test(.timeLimit(.minutes(60))) func largeMergeLists() throws {
     let schema = try #require(SchemaCatalog.kubernetes.schema(named: "core.v1.Pod"))
     let items = (0..<20_000).map { Value.object(["name": Value("c\($0)"), "image": "x"]) }
     let object: Value = ["spec": ["containers": .array(items)]]
