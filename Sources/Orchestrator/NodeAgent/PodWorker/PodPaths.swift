@@ -40,7 +40,8 @@ struct PodPaths: Sendable {
 
   /// The uids of pods that have files here.
   func knownUIDs() -> Set<String> {
-    let logged = Disk.names(in: logs).compactMap { $0.split(separator: "_").last.map(String.init) }
+    // A pod's folder is NAMESPACE_NAME_UID. On a worker machine the logs of `martlet up` lie beside these.
+    let logged = Disk.names(in: logs).compactMap { $0.split(separator: "_").dropFirst(2).last.map(String.init) }
     return Set(Disk.names(in: pods) + logged)
   }
 }
