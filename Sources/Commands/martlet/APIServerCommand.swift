@@ -111,12 +111,13 @@ struct APIServerCommand: AsyncParsableCommand {
   @Option(help: "trace, debug, info, notice, warning, error or critical.")
   var logLevel = "info"
 
+  @OptionGroup var logFormat: LogFormatOption
+
   func run() async throws {
     guard let level = Logger.Level(rawValue: logLevel) else {
       throw UsageFailure("--log-level '\(logLevel)' is none of trace, debug, info, warning, error")
     }
     OpenFiles.raiseLimit()
-    LoggingSystem.bootstrap(LogLines.standardError.handler)
     var logger = Logger(label: "martlet.apiserver")
     logger.logLevel = level
     let server: KubeAPIServer

@@ -171,6 +171,8 @@ struct ComponentOptions: ParsableArguments {
   @Option(help: "debug, info, warning, error or critical.")
   var logLevel = "info"
 
+  @OptionGroup var logFormat: LogFormatOption
+
   /// The log of this process; asked for once.
   func logger(for name: String) throws -> Logger {
     guard let level = Logger.Level(rawValue: logLevel) else {

@@ -66,7 +66,9 @@ struct DNSCommand: AsyncParsableCommand {
         for await _ in opened {
           do { try await handover.takeOver() } catch {
             // Two that serve do less harm than none.
-            log.error("--handover-socket: \(error); this process serves on, and no successor can end it")
+            log.error(
+              "--handover-socket: {error}; this process serves on, and no successor can end it",
+              metadata: ["error": "\(error)"])
             return
           }
           if !Task.isCancelled { log.info("another process serves the names now; leaving") }

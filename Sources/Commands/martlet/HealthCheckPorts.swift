@@ -42,7 +42,9 @@ final class HealthCheckPorts: Sendable {
     while !Task.isCancelled {
       do { return try await listener.run() } catch {
         // Another proxy that is about to leave may have it.
-        log.warning("load balancers get no answer on port \(port) yet: \(error)")
+        log.warning(
+          "load balancers get no answer on port {port} yet: {error}",
+          metadata: ["port": "\(port)", "error": "\(error)"])
         try? await Task.sleep(for: .seconds(5))
       }
     }

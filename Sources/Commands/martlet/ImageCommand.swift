@@ -1,4 +1,5 @@
 import ArgumentParser
+import Logging
 import NodeAgent
 
 #if canImport(Glibc)
@@ -64,6 +65,8 @@ struct ImageCommand: ParsableCommand {
 
     @OptionGroup var location: Location
 
+    @OptionGroup(visibility: .hidden) var logFormat: LogFormatOption
+
     @Option(help: "Name for the image, if the layout has none or another one is wanted.")
     var name: String?
 
@@ -83,6 +86,13 @@ struct ImageCommand: ParsableCommand {
           let done = stores[..<index].map(\.root).joined(separator: ", ")
           throw StartFailure("\(error)" + (done.isEmpty ? "" : "; imported into \(done), but not into \(store.root)"))
         }
+      }
+      guard LogFormat.current == .text else {
+        // For the log of `martlet up`.
+        for image in images {
+          say("imported an image", metadata: ["names": "\(image.names.joined(separator: ", "))", "id": "\(image.id)"])
+        }
+        return
       }
       for image in images { print("\(image.names.joined(separator: ", ")) \(image.id)") }
       fflush(nil)

@@ -11,7 +11,12 @@ struct LogLines: TextOutputStream, Sendable {
   let output: @Sendable (String) -> Void
 
   /// Makes the handler of a logger.
-  var handler: @Sendable (_ label: String) -> any LogHandler { { StreamLogHandler(label: $0, stream: self) } }
+  var handler: @Sendable (_ label: String) -> any LogHandler {
+    { label in
+      guard LogFormat.current == .text else { return JSONLogHandler(label: label, format: .current, output: output) }
+      return TextLogHandler(stream: StreamLogHandler(label: label, stream: self))
+    }
+  }
 
   /// Takes one whole entry, as `StreamLogHandler` writes it.
   func write(_ entry: String) {
@@ -21,10 +26,11 @@ struct LogLines: TextOutputStream, Sendable {
 
   /// The text with control characters and Unicode's line separators spelled out, as `\n` or `\u{1B}`.
   static func escaped(_ text: String) -> String {
-    func isControl(_ scalar: Unicode.Scalar) -> Bool {
-      scalar.value < 0x20 || (0x7F...0x9F).contains(scalar.value) || (0x2028...0x2029).contains(scalar.value)
-    }
     guard text.unicodeScalars.contains(where: isControl) else { return text }
     return text.unicodeScalars.map { isControl($0) ? $0.escaped(asASCII: true) : String($0) }.joined()
+  }
+
+  static func isControl(_ scalar: Unicode.Scalar) -> Bool {
+    scalar.value < 0x20 || (0x7F...0x9F).contains(scalar.value) || (0x2028...0x2029).contains(scalar.value)
   }
 }

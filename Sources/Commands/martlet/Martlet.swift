@@ -1,4 +1,6 @@
 import ArgumentParser
+import Foundation
+import Logging
 import Primitives
 import TransportSecurity
 
@@ -37,6 +39,9 @@ enum EntryPoint {
     signal(SIGPIPE, SIG_IGN)
     Supervision.follow()
     let given = givenArguments()
+    LogFormat.choose(arguments: given, environment: ProcessInfo.processInfo.environment)
+    // A member's flags say where its log goes.
+    if given.first != "store" { LoggingSystem.bootstrap(LogLines.standardError.handler) }
     do {
       try checkArguments(given)
       #if PLANTED_BUGS
@@ -99,6 +104,10 @@ enum EntryPoint {
 
   private static func complain(_ message: String) {
     let line = TLSFailure.plain(message).split(separator: "\n").joined(separator: " ")
+    guard LogFormat.current == .text else {
+      return Logger(label: "martlet", factory: LogLines.standardError.handler)
+        .critical("exiting", metadata: ["error": "\(line)"])
+    }
     let text = Array("martlet: \(LogLines.escaped(line))\n".utf8)
     _ = write(STDERR_FILENO, text, text.count)
   }

@@ -38,7 +38,7 @@ enum MetricsPort {
     do {
       try await listener.run()
     } catch {
-      log.warning("no metrics on \(place): \(error)")
+      log.warning("no metrics on {address}: {error}", metadata: ["address": "\(place)", "error": "\(error)"])
     }
   }
 

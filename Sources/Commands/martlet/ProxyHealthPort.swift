@@ -43,7 +43,11 @@ struct ProxyHealthPort: Sendable {
     var hasWarned = false
     while !Task.isCancelled {
       do { return try await listener.run() } catch {
-        if !hasWarned { log.warning("no health port at \(address):\(port) yet (--healthz-bind-address): \(error)") }
+        if !hasWarned {
+          log.warning(
+            "no health port at {address}:{port} yet (--healthz-bind-address): {error}",
+            metadata: ["address": "\(address)", "port": "\(port)", "error": "\(error)"])
+        }
         hasWarned = true
         try? await Task.sleep(for: Self.retry)
       }

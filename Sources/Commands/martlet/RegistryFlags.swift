@@ -61,7 +61,9 @@ struct RegistryFlags: ParsableArguments {
     settings.usesDefaultEndpoint = disablesDefaultEndpoint != true
     do {
       settings.proxies = try ProxySettings(direct: direct) { name in getenv(name).map { String(cString: $0) } }
-      for warning in try settings.check() { log.warning("\(warning)") }
+      for warning in try settings.check() {
+        log.warning("{warning}", metadata: ["msg": "check the registry configuration", "warning": "\(warning)"])
+      }
     } catch {
       throw StartFailure("\(error)")
     }

@@ -46,7 +46,11 @@ struct ServerFile: Sendable {
   ) async {
     var known = known
     let others = words.count - servers.count
-    if others > 0 { log.warning("\(path) has \(others) entries that are not like https://HOST:PORT and are left out") }
+    if others > 0 {
+      log.warning(
+        "{path} has {count} entries that are not like https://HOST:PORT and are left out",
+        metadata: ["path": "\(path)", "count": "\(others)"])
+    }
     while !Task.isCancelled {
       let credentials = Task { [known] in
         await client.follow(kubeconfig, known: known, servers: known.servers, log: log)
@@ -66,9 +70,11 @@ struct ServerFile: Sendable {
         client.reconnect()
         try client.replaceConfiguration(by: configuration)
         known = configuration
-        log.info("the API servers are \(found.map(\.description).joined(separator: ", "))")
+        log.info(
+          "the API servers are {servers}", metadata: ["servers": "\(found.map(\.description).joined(separator: ", "))"])
       } catch {
-        log.debug("the API servers of \(path) can't be used yet: \(error)")
+        log.debug(
+          "the API servers of {path} can't be used yet: {error}", metadata: ["path": "\(path)", "error": "\(error)"])
       }
     }
   }

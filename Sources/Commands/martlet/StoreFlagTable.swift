@@ -127,13 +127,11 @@ enum StoreFlagTable {
 
     // MARK: Observing
     "enable-pprof": .withoutEffect("there is no Go runtime to look into; use perf", isSwitch: true),
-    "logger": .only("zap", "capnslog", because: "the log has one form"),
-    "log-format": .withoutEffect("the log has one form"),
+    "logger": .only("zap", "capnslog", because: "--log-format chooses the form of the log"),
     "log-package-levels": .withoutEffect("--log-level is for all of the log"),
     "debug": .withoutEffect("the level is that of --log-level", isSwitch: true),
     "log-output": .withoutEffect("the log goes where --log-outputs says"),
-    "disable-log-sampling": .withoutEffect("no line of the log is ever left out", isSwitch: true),
-    "warning-apply-duration": .withoutEffect("how long applying takes is told by /metrics"),
+    "disable-log-sampling": .withoutEffect("only repeated warnings are left out, and counted", isSwitch: true),
     "warning-unary-request-duration": .withoutEffect("how long calls take is told by /metrics"),
     "enable-distributed-tracing": .always(false, noTraces),
     "distributed-tracing-address": .withoutEffect(noTraces),

@@ -47,6 +47,7 @@ enum StoreFlags {
     }
     if let path = configFile(arguments, environment) {
       let flags = try StoreConfigFile.arguments(in: path).map(withPlainValue)
+      LogFormat.choose(arguments: ["store"] + flags, environment: [:])
       let fromFile = try normalise(["store"] + flags, environment: [:])
       let dropped = try restrictions(in: rewritten(arguments, environment)).subtracting(restrictions(in: fromFile))
       if let name = dropped.min() {

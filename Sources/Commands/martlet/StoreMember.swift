@@ -19,7 +19,9 @@ struct StoreMember {
   /// - Throws: `StartFailure` for a file that the log can't be written to.
   init(_ configuration: StoreConfiguration) throws {
     self.configuration = configuration
-    LoggingSystem.bootstrap(try configuration.operation.log.open())
+    self.configuration.replica.slowRequestDuration = configuration.operation.slowRequestDuration
+    let handler = try configuration.operation.log.open()
+    LoggingSystem.bootstrap { RationedLogHandler(base: handler($0)) }
     var log = Logger(label: "store")
     log.logLevel = configuration.logLevel
     self.log = log
@@ -29,7 +31,9 @@ struct StoreMember {
   mutating func run() async throws {
     do { try await serve() } catch {
       // Standard error hears of it anyway.
-      if configuration.operation.log.hasFile { log.critical("\(error)") }
+      if configuration.operation.log.hasFile {
+        log.critical("{error}", metadata: ["msg": "the member failed", "error": "\(error)"])
+      }
       throw error
     }
   }
@@ -37,8 +41,10 @@ struct StoreMember {
   /// One line for all that was left out, so that whoever moves from etcd finds it.
   private func warn() {
     let leftOut = configuration.operation.leftOut
-    if !leftOut.isEmpty { log.warning("given without effect: \(leftOut)") }
-    for warning in configuration.warnings { log.warning("\(warning)") }
+    if !leftOut.isEmpty { log.warning("given without effect: {flags}", metadata: ["flags": "\(leftOut)"]) }
+    for warning in configuration.warnings {
+      log.warning("{warning}", metadata: ["msg": "check the configuration", "warning": "\(warning)"])
+    }
   }
 
   private mutating func serve() async throws {
@@ -99,7 +105,7 @@ struct StoreMember {
     let replica = ReplicaService(
       core: consume core, disk: disk, sender: network,
       tokens: LoginTokens(lifetime: configuration.security.tokenLifetime),
-      onWarning: { log.warning("\($0)") },
+      onWarning: log.warn,
       onFailure: { failed.continuation.yield($0) })
     try await network.start(receiver: replica, plainHTTP: { try PeerEndpoints.install(on: $0, replica) })
 
@@ -120,6 +126,7 @@ struct StoreMember {
     settings.keepAliveTimeout = configuration.operation.keepAliveTimeout
     settings.servesGateway = configuration.operation.servesGateway
     settings.timesCalls = configuration.operation.timesCalls
+    settings.slowReads = SlowReads(threshold: configuration.replica.slowRequestDuration, warn: log.warn)
     settings.authTokens = configuration.security.authTokens
     settings.bcryptCost = configuration.security.bcryptCost
     settings.namesUsersByCertificate = configuration.security.namesUsersByCertificate
@@ -155,9 +162,9 @@ struct StoreMember {
     announcement.cancel()
     let wasRemoved = failure?.description == ReplicaFailure.removed.description
     if wasRemoved {
-      log.warning("stopping: \(failure!)")
+      log.warning("stopping: {error}", metadata: ["error": "\(failure!)"])
     } else if let failure {
-      log.critical("stopping: \(failure)")
+      log.critical("stopping: {error}", metadata: ["error": "\(failure)"])
     } else {
       log.info("stopping")
     }

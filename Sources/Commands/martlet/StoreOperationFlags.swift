@@ -63,6 +63,13 @@ struct StoreOperationFlags: ParsableArguments {
   @Option(help: "Where the log goes: stderr, stdout or files, separated by commas.")
   var logOutputs = "default"
 
+  /// `LogFormat.choose` reads it.
+  @Option(help: "console for text, or json for one object a line with etcd's keys.")
+  var logFormat: String = "console"
+
+  @Option(help: "Log a warning when applying writes or answering reads takes longer.")
+  var warningApplyDuration: String = "100ms"
+
   @Option(help: "Put the log's file aside when it has become large.")
   var enableLogRotation = false
 
@@ -98,6 +105,7 @@ struct StoreOperation: Sendable {
   var asksForPromotion: Bool
   var clusterReadyTimeout: Duration
   var log: StoreLogOutputs
+  var slowRequestDuration: Duration
   /// What was given and left out, with the reasons; empty for nothing.
   var leftOut: String
 
@@ -144,6 +152,13 @@ struct StoreOperation: Sendable {
       let given = "--watch-progress-notify-interval=\(flags.watchProgressNotifyInterval)"
       notices.append("\(given): it is \(watchProgressInterval)")
     }
+    // Released builds took any value of these two.
+    if !["json", "console"].contains(flags.logFormat) {
+      notices.append("--log-format=\(flags.logFormat): it is json or console")
+    }
+    let slow = GoDuration.parse(flags.warningApplyDuration)
+    if slow == nil { notices.append("--warning-apply-duration=\(flags.warningApplyDuration): it is no duration") }
+    slowRequestDuration = slow.flatMap { $0 == .zero ? nil : $0 } ?? ReplicaSettings().slowRequestDuration
     leftOut = StoreOperation.summary(of: notices)
     isSynced = !flags.unsafeNoFsync
     asksForPromotion = flags.autoPromote

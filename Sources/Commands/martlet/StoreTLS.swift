@@ -26,7 +26,7 @@ struct StoreTLS: Sendable {
       security.peers, peerEndpoints, isWanted: security.peers.hasCertificate, configuration, folder: "peer", log)
     let hasOthers = configuration.initialCluster.count > 1 || configuration.joinsExisting
     for doubt in (clients?.doubts(dials: false) ?? []) + (peers?.doubts(dials: hasOthers) ?? []) {
-      log.warning("\(doubt)")
+      log.warning("{warning}", metadata: ["msg": "clients may refuse the certificate", "warning": "\(doubt)"])
     }
     securedPeers = Set(peerEndpoints.filter(\.isTLS).map { "\($0.host):\($0.port)" })
     for endpoint in configuration.listenClients where !endpoint.isTLS {
@@ -51,7 +51,7 @@ struct StoreTLS: Sendable {
           in: "\(configuration.dataDirectory)/fixtures/\(folder)", hosts: hosts.sorted(),
           years: configuration.security.selfSignedYears)
       }
-      return try TransportSecurityContext(options, log: log)
+      return try TransportSecurityContext(options, log: log, endpoint: folder)
     } catch {
       throw StartFailure("\(error)")
     }

@@ -104,7 +104,10 @@ final class CertificateWatcher: Sendable {
       defer { state.hasLoggedPolling = true }
       return (Array(state.certificates.named), state.hasLoggedPolling)
     }
-    if !isLogged { log.notice("TLS Secrets are polled while they can't be watched: \(refusal.message)") }
+    if !isLogged {
+      log.notice(
+        "TLS Secrets are polled while they can't be watched: {error}", metadata: ["error": "\(refusal.message)"])
+    }
     for (index, key) in named.enumerated() { queue.add(key, after: Limits.pollingPace * index) }
   }
 
@@ -129,7 +132,9 @@ final class CertificateWatcher: Sendable {
       let pair = try TLSSecret(secret)
       reading = .valid(ProxyServer.Certificate(chain: pair.chain, key: pair.key), version: version)
     } catch {
-      log.warning("namespace \(key.namespace): \(error.message)")
+      log.warning(
+        "namespace {namespace}: {error}",
+        metadata: ["msg": "cannot read TLS Secrets", "namespace": "\(key.namespace)", "error": "\(error.message)"])
     }
     change { $0.update(secret: key, reading) }
   }

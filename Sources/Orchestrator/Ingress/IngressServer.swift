@@ -123,7 +123,9 @@ public struct IngressServer: Sendable {
     if inheritance.isUnanswered { log.warning("the process at the handover socket did not give its ports") }
     if needsPorts { _ = await ports.open(inherited: inheritance.descriptors) }
     do { return try handover.complete(inheritance) { sink.yield(.successor($0)) } } catch {
-      log.warning("no successor will be able to take over: the handover socket can't be opened: \(error)")
+      log.warning(
+        "no successor will be able to take over: the handover socket can't be opened: {error}",
+        metadata: ["error": "\(error)"])
       return nil
     }
   }

@@ -107,7 +107,9 @@ public actor ManifestController {
   private func readFolder() {
     let (previous, current) = (listing, folder.list())
     listing = current
-    for problem in current.problems.subtracting(previous.problems) { log.error("\(problem)") }
+    for problem in current.problems.subtracting(previous.problems) {
+      log.error("{error}", metadata: ["msg": "cannot read a manifest", "error": "\(problem)"])
+    }
     watchWriters()
     for name in files.keys where current.files[name] == nil { noteMissing(name, previous: previous) }
     let since = unfinished
@@ -117,7 +119,7 @@ public actor ManifestController {
       unfinished[name] = since[name] ?? ticks
       guard unfinished[name] == ticks - Limits.writerTicks else { continue }
       let message = "\(name) is still being written: it is not applied, and nothing is pruned, until it is closed"
-      log.warning("\(message)")
+      log.warning("{details}", metadata: ["msg": "check a manifest", "details": "\(message)"])
       events.record(ManifestRecord(file: name).configMap, .warning, reason: "ManifestBeingWritten", message: message)
     }
     for (name, file) in files {
@@ -153,7 +155,8 @@ public actor ManifestController {
       return
     }
     guard old.deletion == nil else { return }
-    log.notice("the manifest \(name) was deleted: its objects will be pruned unless it comes back")
+    log.notice(
+      "the manifest {name} was deleted: its objects will be pruned unless it comes back", metadata: ["name": "\(name)"])
     var file = File(
       version: old.version, manifest: .empty, lastManifest: old.lastManifest, deletion: deletion, isEdited: true)
     let now = Timestamp.now
@@ -252,7 +255,7 @@ public actor ManifestController {
     files[name]?.applied = attempt.applied
     if attempt.changed + attempt.pruned > 0 {
       let message = "\(name): \(attempt.changed) made or changed, \(attempt.pruned) pruned"
-      log.info("applied the manifest \(message)")
+      log.info("applied the manifest {details}", metadata: ["details": "\(message)"])
       events.record(attempt.stored, .normal, reason: "AppliedManifest", message: message)
     }
     guard attempt.failures.isEmpty else { return retry(name, attempt.failures, record: attempt.stored) }
@@ -290,7 +293,8 @@ public actor ManifestController {
     files[name]?.toldAt = .now
     for problem in problems.prefix(Limits.problems) {
       let message = String(problem.prefix(Limits.problemCharacters))
-      log.warning("\(message)", metadata: ["reason": "\(reason)"])
+      log.warning(
+        "{details}", metadata: ["msg": "cannot apply a manifest", "details": "\(message)", "reason": "\(reason)"])
       events.record(
         record.isNull ? ManifestRecord(file: name).configMap : record, .warning, reason: reason, message: message)
     }

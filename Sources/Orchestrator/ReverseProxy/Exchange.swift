@@ -1,4 +1,5 @@
 import HTTP2
+import Logging
 import NIOCore
 
 /// The client's side of an exchange: an HTTP/1 connection or an HTTP/2 stream. `sendEnd` or `abort` is the last call.
@@ -236,6 +237,10 @@ final class Exchange {
   private func warn(_ problem: String) {
     guard let service, let address = endpoint?.address else { return }
     loop.warn(
-      "a request to \(service.name) failed at \(address.ipAddress ?? ""), port \(address.port ?? 0): \(problem)")
+      "a request to {service} failed at {address}, port {port}: {error}",
+      metadata: [
+        "service": "\(service.name)", "address": "\(address.ipAddress ?? "")", "port": "\(address.port ?? 0)",
+        "error": "\(problem)",
+      ])
   }
 }

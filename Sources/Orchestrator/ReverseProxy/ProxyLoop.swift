@@ -101,10 +101,10 @@ final class ProxyLoop {
   var hasClients: Bool { links.values.contains(where: \.holdsClient) }
 
   /// Logs at most once a second: a broken backend fails as often as clients ask.
-  func warn(_ message: @autoclosure () -> String) {
+  func warn(_ message: Logger.Message, metadata: @autoclosure () -> Logger.Metadata) {
     guard lastWarning != now else { return }
     lastWarning = now
-    log.warning("\(message())")
+    log.warning(message, metadata: metadata())
   }
 }
 

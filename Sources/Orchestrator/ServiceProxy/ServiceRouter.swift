@@ -177,12 +177,14 @@ public final class ServiceRouter: Sendable {
       progress.withLock { $0.noteChange(at: .now) }
       do {
         try await keeper.apply(rules, after: written)
-        if written == nil { log.info("rules for \(rules.ports.count) service ports written") }
+        if written == nil {
+          log.info("rules for {count} service ports written", metadata: ["count": "\(rules.ports.count)"])
+        }
         written = rules
         progress.withLock { $0.noteUpdate(at: .now) }
         try? await Task.sleep(for: Limits.collect)
       } catch {
-        log.warning("the rules were not taken, writing all of them anew: \(error)")
+        log.warning("the rules were not taken, writing all of them anew: {error}", metadata: ["error": "\(error)"])
         written = nil
         try? await Task.sleep(for: Limits.retry)
         signal.yield()

@@ -147,7 +147,7 @@ public final class EtcdListener: Sendable {
     guard let bound = listener.localAddress else { throw ChannelError.unknownLocalAddress }
     logger.info(
       service == .metrics ? "serving metrics" : "serving clients",
-      metadata: ["address": "\(bound)"])
+      metadata: ["address": .stringConvertible(bound)])
     return bound
   }
 

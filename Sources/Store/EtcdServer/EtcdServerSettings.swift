@@ -32,6 +32,8 @@ public struct EtcdServerSettings: Sendable {
   public var keepAliveTimeout = HTTP2Limits().keepAliveTimeout
   /// `--metrics=extensive`: how long calls take is told, too.
   public var timesCalls = false
+  /// Nil where slow reads are not reported.
+  public var slowReads: SlowReads?
   /// How long an HTTP/1.1 client may take over one request.
   public var httpRequestTimeout = EtcdServerLimits.httpIdleTimeout
   /// `--enable-grpc-gateway`

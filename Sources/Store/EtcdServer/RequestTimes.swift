@@ -14,6 +14,8 @@ struct RequestTimes: Sendable {
   /// What failed, and what succeeded.
   private var ranges = DurationTable(series: 2, firstBound: .microseconds(100), bounds: 20)
 
+  var slowReads: SlowReads?
+
   private static let readOnlyTransaction = EtcdMethod.allCases.count
 
   /// A call that went through the log, or through a line of its own.
@@ -26,6 +28,7 @@ struct RequestTimes: Sendable {
   mutating func recordRange(nanoseconds: UInt64) {
     record(.range, isOK: true, nanoseconds: nanoseconds)
     ranges.record(1, nanoseconds: nanoseconds)
+    slowReads?.check(nanoseconds: nanoseconds, "one large read-only range")
   }
 
   /// Reads that were answered together.
@@ -34,6 +37,7 @@ struct RequestTimes: Sendable {
   ///   - waiting: from when they came until the last one was answered.
   ///   - reading: what reading took, for all of them.
   mutating func record(_ reads: ReadTally, waiting: UInt64, reading: UInt64) {
+    if reads.count > 0 { slowReads?.check(nanoseconds: waiting, "read-only requests: \(reads.count)") }
     let share = reading / UInt64(max(reads.count, 1))
     func record(_ times: Int, _ method: Int, isOK: Int) {
       if times == 0 { return }

@@ -465,7 +465,8 @@ final class PeerAcceptor: ChannelInboundHandler, RemovableChannelHandler {
     log.error(
       "refused a peer connection",
       metadata: [
-        "remote": "\(context.channel.remoteAddress?.description ?? "unknown")",
+        "msg": "rejected connection on peer endpoint",
+        "remote": context.channel.remoteAddress.map { .stringConvertible($0) } ?? "unknown",
         "reason": "\(refusal)",
       ])
     var answer = context.channel.allocator.buffer(capacity: 64)

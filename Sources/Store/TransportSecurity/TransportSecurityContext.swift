@@ -25,11 +25,12 @@ public final class TransportSecurityContext: Sendable {
 
   /// Reads the files.
   ///
+  /// - Parameter endpoint: `client` or `peer`, for the log.
   /// - Throws: ``TransportSecurityError`` that names the file that can't be used.
-  public init(_ options: TLSOptions, log: Logger) throws {
+  public init(_ options: TLSOptions, log: Logger, endpoint: String = "client") throws {
     self.options = options
     self.log = log
-    connections = ConnectionLog(log)
+    connections = ConnectionLog(log, endpoint: endpoint)
     let stamps = FileStamps(options)
     state = Mutex(
       State(
@@ -86,7 +87,7 @@ public final class TransportSecurityContext: Sendable {
         onFailure: { [log] remote, reason in
           log.warning(
             "no TLS connection",
-            metadata: ["remote": "\(remote?.description ?? "unknown")", "reason": "\(reason)"])
+            metadata: ["remote": remote.map { .stringConvertible($0) } ?? "unknown", "reason": "\(reason)"])
         }, onIdentity: nil))
   }
 

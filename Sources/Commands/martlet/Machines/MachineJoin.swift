@@ -107,7 +107,7 @@ struct MachineJoin: Sendable {
         memberID: roster.own?.id, peerURL: roster.own?.peerURL, peers: others.compactMap(\.clientURL).sorted())
     }
     state.isJoining = nil
-    say("joined the control plane of \(request.server) as \(name)")
+    say("joined the control plane of {server} as {node}", metadata: ["server": "\(request.server)", "node": "\(name)"])
   }
 
   private func fetchSecret(by client: APIClient, _ token: String, _ key: [UInt8]) async throws -> JoinSecret {

@@ -1,4 +1,5 @@
 import KubeAPI
+import Logging
 import NodeAgent
 
 /// The rules for a node's name: an RFC 1123 subdomain that also fits into the label `kubernetes.io/hostname`.
@@ -25,7 +26,9 @@ enum NodeName {
     let name = isValid(host.lowercased()) ? host.lowercased() : labels.filter { !$0.isEmpty }.joined(separator: ".")
     try check(isValid(name) ? name : host, origin: "the host name")
     if name != host.lowercased() {
-      say("the host name '\(host)' is no valid node name, so the node is called \(name); --node-name chooses another")
+      say(
+        "the host name '{host}' is no valid node name, so the node is called {name}; --node-name chooses another",
+        metadata: ["host": "\(host)", "name": "\(name)"])
     }
     return name
   }

@@ -1,5 +1,6 @@
 import APIServer
 import Foundation
+import Logging
 import NodeAgent
 
 /// Removes Martlet's files from a data directory, which may also be the user's own, such as `--data-dir .`.
@@ -61,7 +62,9 @@ struct OwnFiles {
       guard rename("\(directory)/\(name)", aside) == 0 else {
         throw StartFailure("cannot rename \(directory)/\(name): \(errorText(errno))")
       }
-      say("\(name) was here before Martlet and is now \(aside); it may hold the cluster's keys")
+      say(
+        "{name} was here before Martlet and is now {path}; it may hold the cluster's keys",
+        metadata: ["name": "\(name)", "path": "\(aside)"])
     }
     try remove(names)
     try state.save(directory: directory)

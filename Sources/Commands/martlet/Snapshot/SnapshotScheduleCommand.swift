@@ -26,6 +26,8 @@ struct SnapshotScheduleCommand: AsyncParsableCommand {
   @Option(help: "The machine's name in the snapshots' names (default: the host name).")
   var nodeName: String?
 
+  @OptionGroup var logFormat: LogFormatOption
+
   func run() async throws {
     guard retention >= 0 else { throw UsageFailure("--retention must not be negative") }
     let saver = try place.saver(endpoints: endpoints, machine: nodeName)
@@ -41,7 +43,9 @@ struct SnapshotScheduleCommand: AsyncParsableCommand {
     } else {
       unlink("\(saver.dataDirectory)/\(SnapshotPlace.noteName)")
     }
-    snapshots.log.info("saving snapshots to \(snapshots.folder) at '\(cron)'; \(retention) stay")
+    snapshots.log.info(
+      "saving snapshots to {folder} at '{cron}'; {retention} stay",
+      metadata: ["folder": "\(snapshots.folder)", "cron": "\(cron)", "retention": "\(retention)"])
     await withTaskGroup(of: Void.self) { group in
       group.addTask { await TerminationSignal.wait() }
       group.addTask { await snapshots.run() }
@@ -78,7 +82,7 @@ private struct ScheduledSnapshots: Sendable {
         try await save()
         due = next()
       } catch {
-        if !Task.isCancelled { log.error("\(error)") }
+        if !Task.isCancelled { log.error("{error}", metadata: ["msg": "cannot save a snapshot", "error": "\(error)"]) }
         due = min(next(), Timestamp.now.adding(Self.retryPause))
       }
     }
@@ -97,20 +101,24 @@ private struct ScheduledSnapshots: Sendable {
     let name = retention.name(at: Timestamp.now.secondsSinceEpoch)
     // Without a quorum, copies of one old state would push out the snapshots from before the trouble.
     let manifest = try await saver.save(to: "\(folder)/\(name)", needsQuorum: true)
-    log.info("saved \(folder)/\(name) at revision \(manifest.revision)")
+    log.info(
+      "saved {folder}/{name} at revision {revision}",
+      metadata: ["folder": "\(folder)", "name": "\(name)", "revision": "\(manifest.revision)"])
     let names = (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []
     for old in retention.expired(among: names, new: name, isSound: isSound) {
       if unlink("\(folder)/\(old)") == 0 {
-        log.info("removed \(folder)/\(old)")
+        log.info("removed {folder}/{name}", metadata: ["folder": "\(folder)", "name": "\(old)"])
       } else {
-        log.error("cannot remove \(folder)/\(old): \(errorText(errno))")
+        log.error(
+          "cannot remove {folder}/{name}: {error}",
+          metadata: ["folder": "\(folder)", "name": "\(old)", "error": "\(errorText(errno))"])
       }
     }
   }
 
   private func isSound(_ name: String) -> Bool {
     do { try SnapshotArchive(path: "\(folder)/\(name)").verify() } catch {
-      log.warning("\(error)")
+      log.warning("{error}", metadata: ["msg": "a snapshot is damaged", "error": "\(error)"])
       return false
     }
     return true

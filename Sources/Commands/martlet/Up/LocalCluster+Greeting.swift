@@ -1,11 +1,30 @@
 import APIServer
 import Foundation
+import Logging
 import NodeAgent
 import Spawn
 
 /// What the user reads.
 extension LocalCluster {
-  func greeting(after duration: Duration) async -> String {
+  func greet(after duration: Duration) async {
+    guard LogFormat.current != .text else {
+      return LogLines.standardOutput.output(await greeting(after: duration) + "\n")
+    }
+    for exposure in shape.exposures {
+      say(
+        "listening",
+        metadata: ["part": "\(exposure.part)", "address": "\(exposure.place)", "open-to": "\(exposure.admitted)"])
+    }
+    var metadata: Logger.Metadata = [
+      "seconds": "\(rounded(duration / .seconds(1)))", "logs": "\(shape.directory)/logs",
+    ]
+    if !shape.isWorker {
+      (metadata["kubeconfig"], metadata["endpoints"]) = ("\(shape.kubeconfig)", "\(shape.endpoints)")
+    }
+    say(shape.isWorker ? "The node is ready" : "The cluster is ready", metadata: metadata)
+  }
+
+  private func greeting(after duration: Duration) async -> String {
     let time = rounded(duration / .seconds(1))
     let ending =
       "Logs are in \(shape.directory)/logs. "

@@ -1,3 +1,4 @@
+import Logging
 import Netfilter
 import NodeAgent
 
@@ -38,7 +39,7 @@ extension LocalCluster {
       // Nodes reach what this machine reaches, by its address.
       try await NftCommand.run(Self.outboundRules(bridge))
     } catch {
-      say("pods can't reach other networks: \(error)")
+      say("pods can't reach other networks: {error}", metadata: ["error": "\(error)"])
     }
   }
 
@@ -47,11 +48,13 @@ extension LocalCluster {
     guard let bridge = shape.bridge, shape.nodes.first?.slot != nil else { return }
     for node in shape.nodes {
       if let pods = podCIDRs[node.name], let slot = node.slot, !bridge.route(pods, toNode: slot) {
-        say("\(pods) has a route already: pods of \(node.name) may not be reachable from here")
+        say(
+          "{range} has a route already: pods of {node} may not be reachable from here",
+          metadata: ["range": "\(pods)", "node": "\(node.name)"])
       }
     }
     if let services = IPv4Block(ClusterShape.serviceRange), !bridge.route(services, toNode: 0) {
-      say("\(services) has a route already: services may not be reachable from here")
+      say("{range} has a route already: services may not be reachable from here", metadata: ["range": "\(services)"])
     }
   }
 

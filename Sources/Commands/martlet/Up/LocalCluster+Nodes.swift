@@ -1,6 +1,7 @@
 import Glibc
 import KubeAPI
 import KubeClient
+import Logging
 import NodeAgent
 
 /// The machine's nodes.
@@ -71,9 +72,12 @@ extension LocalCluster {
           _ = try? await api.delete(.pods, namespace: pod.namespace, name: pod.name, uid: pod.uid, graceSeconds: 0)
         }
         let whose = volumes.isEmpty ? "" : "; \(heir.name) has its volumes now: \(volumes.joined(separator: ", "))"
-        say("node \(node.name) of an earlier start is gone\(whose)")
+        say(
+          "node {node} of an earlier start is gone{details}", metadata: ["node": "\(node.name)", "details": "\(whose)"])
       } catch {
-        say("node \(node.name) of an earlier start stays until the next one, and pods with its volumes wait: \(error)")
+        say(
+          "node {node} of an earlier start stays until the next one, and pods with its volumes wait: {error}",
+          metadata: ["node": "\(node.name)", "error": "\(error)"])
         continue
       }
       for path in [files + ".crt", files + ".key", "\(shape.directory)/node-\(node.name).kubeconfig"] { unlink(path) }

@@ -1,5 +1,6 @@
 import APIServer
 import Foundation
+import Logging
 import Replica
 
 /// The machine's members of the store.
@@ -43,7 +44,9 @@ extension LocalCluster {
     var store = state.store ?? MachineState.Store(members: shape.members.map(\.name))
     (store.memberID, store.peerURL) = (own.id, own.peerURL)
     store.peers = roster.members.filter { $0.id != own.id }.compactMap(\.clientURL).sorted()
-    do { try save(store) } catch { say("\(error)") }
+    do { try save(store) } catch {
+      say("{error}", metadata: ["msg": "cannot save the store's member list", "error": "\(error)"])
+    }
     return roster
   }
 
@@ -65,7 +68,8 @@ extension LocalCluster {
     processes.removeAll { $0 === process }
     try? FileManager.default.removeItem(atPath: shape.storeDirectory(name))
     try noteEndpoints()
-    say("store member \(name) was removed from the store; this machine goes on without it")
+    say(
+      "store member {name} was removed from the store; this machine goes on without it", metadata: ["name": "\(name)"])
     return true
   }
 

@@ -1,5 +1,6 @@
 import Foundation
 import KubeClient
+import Logging
 import NodeAgent
 
 /// Keeps the parts running, and follows what changes around them.
@@ -22,7 +23,9 @@ extension LocalCluster {
     while !signals.isRaised {
       for process in processes {
         process.poll()
-        do { try revive(process) } catch is MachineRemoved { return .removed } catch { say("\(error)") }
+        do { try revive(process) } catch is MachineRemoved { return .removed } catch {
+          say("{error}", metadata: ["msg": "cannot restart a part", "error": "\(error)"])
+        }
       }
       if lastSurvey.map({ .now - $0 > Limits.survey }) ?? true {
         if hasNewAddress(&hasAddress, besides: formerAddresses) { return .addressChanged }
@@ -40,7 +43,7 @@ extension LocalCluster {
 
   private func revive(_ process: ManagedProcess) throws {
     guard let end = process.end, process.mayRestart, try !retireIfRemoved(process) else { return }
-    say("\(process.name) ended with \(end); starting it again")
+    say("{part} ended with {status}; starting it again", metadata: ["part": "\(process.name)", "status": "\(end)"])
     try process.restart()
   }
 
@@ -49,18 +52,22 @@ extension LocalCluster {
     let hasAddress = !shape.isReachable || MachineNetwork.addresses.contains(shape.address)
     defer { hadAddress = hasAddress }
     if hasAddress {
-      if !hadAddress { say("this machine has its address \(shape.address) again") }
+      if !hadAddress { say("this machine has its address {address} again", metadata: ["address": "\(shape.address)"]) }
       return false
     }
     let guess = state.hasPeers ? nil : MachineNetwork.usableAddresses.first { !former.contains($0) }
     if shape.options.advertiseAddress == nil,
       let other = MachineNetwork.routedAddress(toward: state.peerAddress) ?? guess
     {
-      say("this machine's address \(shape.address) is gone; moving to \(other), while the pods go on")
+      say(
+        "this machine's address {address} is gone; moving to {new-address}, while the pods go on",
+        metadata: ["address": "\(shape.address)", "new-address": "\(other)"])
       return true
     }
     if hadAddress {
-      say("this machine's address \(shape.address) is gone: other machines can't reach it until it has one again")
+      say(
+        "this machine's address {address} is gone: other machines can't reach it until it has one again",
+        metadata: ["address": "\(shape.address)"])
     }
     return false
   }

@@ -42,8 +42,7 @@ final class LocalCluster {
     let began = ContinuousClock.now
     defer { stop() }
     let api = try await start()
-    print(await greeting(after: .now - began))
-    fflush(nil)
+    await greet(after: .now - began)
     Readiness.notify("READY=1")
     let outcome = await supervise(api)
     say("stopping")
@@ -150,7 +149,9 @@ final class LocalCluster {
     let packaged = PackagedImages.missing(in: ImageStore(root: shape.imageDirectory))
     for image in packaged + shape.options.images {
       let importer = ManagedProcess(
-        name: "image", arguments: ["image", "import", image, "--image-dir", shape.imageDirectory],
+        name: "image",
+        arguments: ["image", "import", image, "--image-dir", shape.imageDirectory]
+          + LogFormat.current.flags(forPart: "image"),
         logPath: shape.logPath("image"))
       try importer.start()
       importer.waitForEnd()
@@ -158,7 +159,7 @@ final class LocalCluster {
       let problem = "image \(image) could not be imported: \(importer.logTail())"
       // A machine must start on a full disk, too.
       guard !shape.options.images.contains(image) else { throw StartFailure(problem) }
-      say(problem)
+      say("{error}", metadata: ["msg": "cannot import an image", "error": "\(problem)"])
     }
   }
 
@@ -166,8 +167,9 @@ final class LocalCluster {
   func launch(_ name: String, _ arguments: [String], in network: ManagedProcess.Network = .machine) throws
     -> ManagedProcess
   {
+    let flags = LogFormat.current.flags(forPart: arguments[0]) + (shape.options.extra[arguments[0]] ?? [])
     let process = ManagedProcess(
-      name: name, arguments: arguments + (shape.options.extra[arguments[0]] ?? []), logPath: shape.logPath(name),
+      name: name, arguments: arguments + flags, logPath: shape.logPath(name),
       runDirectory: runDirectory)
     process.network = network
     try process.start()
@@ -197,7 +199,7 @@ final class LocalCluster {
       if needsOthers, !hasTold, .now - began > Self.quietWait {
         hasTold = true
         let others = "most control-plane machines must be up; logs are in \(shape.directory)/logs"
-        say("still waiting for \(what): \(await cause() ?? others)")
+        say("still waiting for {part}: {cause}", metadata: ["part": "\(what)", "cause": "\(await cause() ?? others)"])
       }
       guard needsOthers || .now - began < Self.startTimeout else {
         throw StartFailure(
@@ -207,7 +209,13 @@ final class LocalCluster {
       try? await Task.sleep(for: .milliseconds(hasTold ? 500 : 50))
     }
     let taken = (ContinuousClock.now - began) / .seconds(1)
-    say("\(what.padded(to: 28)) \(detail.padded(to: 28)) ready after \(rounded(taken)) s")
+    let width = LogFormat.current == .text ? 28 : 0
+    say(
+      "{part} {detail} ready after {seconds} s",
+      metadata: [
+        "msg": "a part is ready", "part": "\(what.padded(to: width))", "detail": "\(detail.padded(to: width))",
+        "seconds": "\(rounded(taken))",
+      ])
   }
 
   // MARK: Stopping

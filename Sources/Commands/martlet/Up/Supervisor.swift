@@ -1,5 +1,6 @@
 import Glibc
 import KubeClient
+import Logging
 import NodeAgent
 
 /// The life of `martlet up`: joins if it is asked to, runs the parts, and runs them anew when the machine's address
@@ -44,10 +45,12 @@ final class Supervisor {
       throw error
     }
     if options.keepsPods, signals.isTermination, !runDirectory.nodes.isEmpty, !MachineShutdown.isUnderway {
-      return say("stopped; the pods go on until 'martlet down --data-dir \(options.directory)'")
+      return say(
+        "stopped; the pods go on until 'martlet down --data-dir {data-dir}'",
+        metadata: ["data-dir": "\(options.directory)"])
     }
     try await teardown.all()
-    say("stopped; the data is in \(options.directory)")
+    say("stopped; the data is in {data-dir}", metadata: ["data-dir": "\(options.directory)"])
   }
 
   private func join(_ request: JoinRequest) async throws {
@@ -57,7 +60,8 @@ final class Supervisor {
       address: try options.advertiseAddress.map(Self.checked) ?? MachineNetwork.routedAddress(toward: peer))
     try await signals.cancelling { try await join.run() }
     do { try ServiceSettings.forgetJoinCredentials(of: options.directory) } catch {
-      say("the join token stays in \(ServiceSettings.path): \(error)")
+      say(
+        "the join token stays in {path}: {error}", metadata: ["path": "\(ServiceSettings.path)", "error": "\(error)"])
     }
   }
 
@@ -142,10 +146,4 @@ final class Supervisor {
     }
     return address
   }
-}
-
-/// Tells the operator what `martlet up` and its siblings do.
-func say(_ line: String) {
-  print("martlet: \(line)")
-  fflush(nil)
 }

@@ -87,6 +87,7 @@ struct UpCommand: AsyncParsableCommand {
   @Option(parsing: .unconditionalSingleValue, help: .hidden)
   var nodeArgument: [String] = []
 
+  @OptionGroup var logFormat: LogFormatOption
   @OptionGroup(title: "Joining a cluster") var join: JoinFlags
   @OptionGroup(title: "Snapshots") var snapshots: SnapshotScheduleFlags
 

@@ -97,6 +97,6 @@ final class AuditLog: Sendable {
       state.lastComplaint = .now
       return state.lost
     }
-    if let lost { logger.error("audit events are lost: \(why)", metadata: ["lost": "\(lost)"]) }
+    if let lost { logger.error("audit events are lost: {error}", metadata: ["error": "\(why)", "lost": "\(lost)"]) }
   }
 }

@@ -66,7 +66,9 @@ struct EncryptionFile: Sendable {
           // A store or a disk may recover; a wrong file stays wrong.
           if error is ConfigurationError { (handled, lastFailure) = (found, nil) }
           if "\(error)" != lastFailure {
-            logger.error("the encryption configuration \(path) can't be used, and the one before it stays: \(error)")
+            logger.error(
+              "the encryption configuration {path} can't be used, and the one before it stays: {error}",
+              metadata: ["path": "\(path)", "error": "\(error)"])
           }
           lastFailure = "\(error)"
         }

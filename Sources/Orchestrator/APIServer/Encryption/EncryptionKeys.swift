@@ -105,7 +105,9 @@ final class EncryptionKeys: Sendable {
       return (before, state.current)
     }
     if after.configuration.hash != before.configuration.hash { log(after.configuration) }
-    if let failure = after.failure, failure != before.failure { logger.error("\(failure)") }
+    if let failure = after.failure, failure != before.failure {
+      logger.error("{error}", metadata: ["msg": "cannot use the encryption keys", "error": "\(failure)"])
+    }
   }
 
   // MARK: The file
@@ -151,7 +153,9 @@ final class EncryptionKeys: Sendable {
       guard let content else { return }
       if let bytes, let file, file.hash != disk.base?.hash || !content.configuration.readsAll(of: file) {
         let copy = try sharing.folder.keepCopy(of: bytes, hash: file.hash)
-        logger.warning("the cluster's encryption configuration replaces \(path); its former content is in \(copy)")
+        logger.warning(
+          "the cluster's encryption configuration replaces {path}; its former content is in {copy}",
+          metadata: ["path": "\(path)", "copy": "\(copy)"])
       }
       _ = try sharing.folder.replaceFile(by: content.file, base: content.version) { $0 == disk }
     }

@@ -106,9 +106,10 @@ final class AdmissionPolicies: Sendable {
           RequestAudit.current?.annotate(
             "validation.policy.admission.k8s.io/validation_failure", Value.array([failure]).jsonString)
           context.logger.notice(
-            "validation failed for \(subject): \(denial.message)",
+            "validation failed for {subject}: {reason}",
             metadata: [
-              "resource": "\(request.resource.groupResource)", "name": "\(request.name)",
+              "subject": "\(subject)", "reason": "\(denial.message)", "resource": "\(request.resource.groupResource)",
+              "name": "\(request.name)",
               "namespace": "\(request.namespace)", "user": "\(request.user.name)",
             ])
         }

@@ -110,7 +110,9 @@ final class MutatingPolicies: Sendable {
       let policy = invocation.policy
       for problem in try await invoke(invocation, &round) {
         if policy.ignoresFailures {
-          context.logger.debug("policy '\(policy.name)' failed: \(problem)", metadata: ["policy": "Ignore"])
+          context.logger.debug(
+            "policy '{policy-name}' failed: {error}",
+            metadata: ["policy-name": "\(policy.name)", "error": "\(problem)", "policy": "Ignore"])
         } else {
           denials.append((Self.denial(policy, invocation.binding, problem), .invalid))
         }

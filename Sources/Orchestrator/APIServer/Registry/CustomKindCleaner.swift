@@ -45,7 +45,8 @@ struct CustomKindCleaner: Sendable {
   private func acceptNames(freedBy definition: StoredObject) async {
     do throws(StatusError) { try await retryNames(freedBy: definition) } catch {
       logger.warning(
-        "kinds with the names of \(definition.name) can't be judged", metadata: ["error": "\(error.message)"])
+        "kinds with the names of {definition} can't be judged",
+        metadata: ["definition": "\(definition.name)", "error": "\(error.message)"])
     }
   }
 
@@ -72,7 +73,8 @@ struct CustomKindCleaner: Sendable {
         if try await cleanOnce(definition) { return }
       } catch {
         logger.warning(
-          "the custom kind \(definition.name) can't be ended yet", metadata: ["error": "\(error.message)"])
+          "the custom kind {definition} can't be ended yet",
+          metadata: ["definition": "\(definition.name)", "error": "\(error.message)"])
       }
       try? await Task.sleep(for: Limits.interval)
     }

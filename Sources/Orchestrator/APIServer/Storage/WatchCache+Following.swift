@@ -94,7 +94,12 @@ extension WatchCache {
       resources[prefix, default: CachedResource()].oldest = revision
     }
     for failures in undecryptable.values {
-      logger.error("\(failures.values.min() ?? "")", metadata: ["objects": "\(failures.count)"])
+      logger.error(
+        "{error}",
+        metadata: [
+          "msg": "cannot read stored objects", "error": "\(failures.values.min() ?? "")",
+          "objects": "\(failures.count)",
+        ])
     }
     // The store's order is the order of bytes, and so is the arrays'.
     written.withLock { $0 = [:] }
@@ -117,7 +122,7 @@ extension WatchCache {
     _ record: StoreRecord, _ key: String, _ prefix: String, _ subtrees: SubtreeCache
   ) -> StoredObject? {
     if let failure = record.decryptionFailure {
-      logger.error("\(failure)")
+      logger.error("{error}", metadata: ["msg": "cannot read a stored object", "error": "\(failure)"])
       return nil
     }
     let view = StoreRecordView(value: record.value, revision: record.modRevision)

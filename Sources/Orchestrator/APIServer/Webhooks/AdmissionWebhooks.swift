@@ -218,7 +218,8 @@ final class AdmissionWebhooks: Sendable {
       let text = "failed calling webhook \(quoted(webhook.name)): \(error.reason)"
       // A client that has gone has ended the call, not the webhook.
       guard webhook.ignoresFailures, !Task.isCancelled else { throw .internalError(text) }
-      logger.warning("\(text)", metadata: ["policy": "Ignore"])
+      logger.warning(
+        "{error}", metadata: ["msg": "an admission webhook failed", "error": "\(text)", "policy": "Ignore"])
       return nil
     }
   }

@@ -53,7 +53,9 @@ public struct ControllerAccounts: Sendable {
       }
       guard let status else { return }
       if status["allowed"] == true { return await controller() }
-      context.log.notice("the controller of \(resource) doesn't run: this user may not update them")
+      context.log.notice(
+        "the controller of {resource} doesn't run: this user may not update them", metadata: ["resource": "\(resource)"]
+      )
     case .account(let name):
       let failure = "no token for the service account \(name)"
       let first = await persist(failure, context) { () async throws -> (APIClient, String) in
@@ -115,7 +117,11 @@ public struct ControllerAccounts: Sendable {
   ) async -> Outcome? {
     while !Task.isCancelled {
       do { return try await attempt() } catch {
-        if !Task.isCancelled { context.log.warning("\(failure)", metadata: ["error": "\(error)"]) }
+        if !Task.isCancelled {
+          context.log.warning(
+            "{details}",
+            metadata: ["msg": "a controller can't start yet", "details": "\(failure)", "error": "\(error)"])
+        }
         try? await Task.sleep(for: Limits.interval)
       }
     }

@@ -22,12 +22,14 @@ extension APIClient {
         if !servers.isEmpty { found.servers = servers }
         guard found != known else { continue }
         try replaceConfiguration(by: found)
-        for warning in found.warnings where !known.warnings.contains(warning) { log.warning("\(warning)") }
+        for warning in found.warnings where !known.warnings.contains(warning) {
+          log.warning("{warning}", metadata: ["msg": "check the kubeconfig", "warning": "\(warning)"])
+        }
         known = found
-        log.info("took up the new credentials of \(path)")
+        log.info("took up the new credentials of {path}", metadata: ["path": "\(path)"])
       } catch {
         // Half-written, or gone: what is known may well go on working.
-        log.debug("the kubeconfig can't be read again: \(error)")
+        log.debug("the kubeconfig can't be read again: {error}", metadata: ["error": "\(error)"])
       }
     }
   }

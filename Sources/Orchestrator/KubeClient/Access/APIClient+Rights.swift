@@ -43,7 +43,11 @@ extension APIClient {
     var hasTold = false
     while await !isAllowed(toList: type) {
       if Task.isCancelled { return false }
-      if !hasTold { log.notice("no role allows listing \(type.plural): \(consequence)") }
+      if !hasTold {
+        log.notice(
+          "no role allows listing {resource}: {consequence}",
+          metadata: ["resource": "\(type.plural)", "consequence": "\(consequence)"])
+      }
       hasTold = true
       try? await Task.sleep(for: Self.rightsInterval)
     }

@@ -50,7 +50,8 @@ public final class APIClient: Sendable {
     self.userAgent = userAgent
     self.responseBytes = responseBytes
     for warning in configuration.warnings {
-      Logger(label: "kubeconfig") { StreamLogHandler.standardError(label: $0) }.warning("\(warning)")
+      Logger(label: "kubeconfig").warning(
+        "{warning}", metadata: ["msg": "check the kubeconfig", "warning": "\(warning)"])
     }
   }
 

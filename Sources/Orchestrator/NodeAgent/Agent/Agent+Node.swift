@@ -71,14 +71,17 @@ extension Agent {
       } catch let error as StatusError where error.code == 404 {
         // It may come back, with a backup of the store say.
         if !isKnownToBeDeleted {
-          logger.warning("node \(settings.nodeName) was deleted; start its agent anew to have it back")
+          logger.warning(
+            "node {node} was deleted; start its agent anew to have it back", metadata: ["node": "\(settings.nodeName)"])
         }
         isKnownToBeDeleted = true
       } catch let error as RuntimeError {
         throw error
       } catch {
         // Once: an API server that is away is away for every try.
-        if !hasWarned { logger.warning("the node's status could not be written: \(error)") }
+        if !hasWarned {
+          logger.warning("the node's status could not be written: {error}", metadata: ["error": "\(error)"])
+        }
         hasWarned = true
         delay = Limits.retry
       }
@@ -101,7 +104,7 @@ extension Agent {
     try await checkOtherNodes()
     do {
       try await client.create(.nodes, node.object(facts, now: .wallClock()))
-      logger.info("registered node \(settings.nodeName)")
+      logger.info("registered node {node}", metadata: ["node": "\(settings.nodeName)"])
     } catch let error as StatusError where error.code == 409 {
       try await client.patch(
         .nodes, name: settings.nodeName, .merge, ["metadata": ["labels": node.labels(facts)]])
@@ -185,7 +188,9 @@ extension Agent {
       do {
         try network.addRoute(to: block, via: address)
       } catch {
-        logger.warning("no route to the pods of node \(node["metadata"]["name"]): \(error)")
+        logger.warning(
+          "no route to the pods of node {node}: {error}",
+          metadata: ["node": "\(node["metadata"]["name"])", "error": "\(error)"])
       }
     }
     // Not one of the group: without an API server it would wait for ever, and keep the agent from ending.
@@ -223,7 +228,9 @@ extension Agent {
       let known = record.read()
       guard known != blocks else { return }
       for block in known.subtracting(blocks) { runtime.network?.deleteRoute(to: block) }
-      do { try record.write(blocks) } catch { logger.warning("the routes can't be written down: \(error)") }
+      do { try record.write(blocks) } catch {
+        logger.warning("the routes can't be written down: {error}", metadata: ["error": "\(error)"])
+      }
     }
   }
 
@@ -250,7 +257,7 @@ extension Agent {
           delay = Limits.retry
         }
       } catch {
-        logger.debug("the lease could not be renewed: \(error)")
+        logger.debug("the lease could not be renewed: {error}", metadata: ["error": "\(error)"])
         delay = Limits.retry
       }
       // Jitter: nodes that were answered together must not all come back at one moment.

@@ -58,7 +58,11 @@ extension Agent {
     if let left = shutdownTimeLeft { await worker.shutDown(graceSeconds: left.components.seconds) }
     let pod = await worker.pod
     do { try await runtime.closeHostPorts(ofPod: pod.uid, except: HostPort.wanted(pod)) } catch {
-      logger.error("pod \(pod.namespace)/\(pod.name): \(error)")
+      logger.error(
+        "pod {namespace}/{pod}: {error}",
+        metadata: [
+          "msg": "cannot close host ports", "namespace": "\(pod.namespace)", "pod": "\(pod.name)", "error": "\(error)",
+        ])
     }
   }
 
@@ -125,7 +129,9 @@ extension Agent {
       } else if !isDeleted {
         // What it showed was a static pod of this node, which has none any more.
         do { try await mirrors.remove(mirror) } catch {
-          logger.warning("the mirror pod \(ObjectKey(mirror)) can't be removed: \(error)")
+          logger.warning(
+            "the mirror pod {pod} can't be removed: {error}",
+            metadata: ["pod": "\(ObjectKey(mirror))", "error": "\(error)"])
         }
       }
     }
@@ -139,7 +145,9 @@ extension Agent {
       strangers[sandbox.podUID] = (sandbox.podName, sandbox.podNamespace)
     }
     for (uid, pod) in strangers where !known.contains(uid) {
-      logger.info("removing what is left of pod \(pod.namespace)/\(pod.name) (\(uid))")
+      logger.info(
+        "removing what is left of pod {namespace}/{pod} ({uid})",
+        metadata: ["namespace": "\(pod.namespace)", "pod": "\(pod.name)", "uid": "\(uid)"])
       end(uid, name: pod.name, namespace: pod.namespace, graceSeconds: 1)
     }
   }
@@ -166,7 +174,7 @@ extension Agent {
       try await NodeCleanup.removeSharedParts(
         directory: settings.directory, runtime.settings, sandboxes: runtime.pods().map(\.id))
     } catch {
-      logger.error("\(error)")
+      logger.error("{error}", metadata: ["msg": "cannot remove the node's shared state", "error": "\(error)"])
     }
   }
 }

@@ -30,7 +30,9 @@ extension Agent {
         ordinary.append(worker)
       }
     }
-    logger.info("the node shuts down: stopping \(ordinary.count + critical.count) pods within \(grace)")
+    logger.info(
+      "the node shuts down: stopping {count} pods within {grace}",
+      metadata: ["count": "\(ordinary.count + critical.count)", "grace": "\(grace)"])
     await shutDown(ordinary, by: critical.isEmpty ? deadline : deadline - grace / 3)
     await shutDown(critical, by: deadline)
   }

@@ -160,7 +160,7 @@ public final class Agent: Sendable {
         servedCertificate.withLock { $0 = found.certificateChain }
         logger.info("the port has a new certificate")
       } catch {
-        logger.warning("the port's new certificate can't be used: \(error)")
+        logger.warning("the port's new certificate can't be used: {error}", metadata: ["error": "\(error)"])
       }
     }
   }
@@ -173,7 +173,9 @@ public final class Agent: Sendable {
     defer { withExtendedLifetime(lock) {} }
     // Earlier releases left claims' files open to all users of the machine.
     for directory in [settings.directory + "/volumes", environment.paths.pods] {
-      do { try Disk.closeToOthers(directory) } catch { logger.error("pods' files are open to all users: \(error)") }
+      do { try Disk.closeToOthers(directory) } catch {
+        logger.error("pods' files are open to all users: {error}", metadata: ["error": "\(error)"])
+      }
     }
     try await runtime.recover()
     try runtime.network?.prepare()
@@ -192,7 +194,7 @@ public final class Agent: Sendable {
       address: settings.address, port: settings.port, tls: settings.tls, logger: logger
     ) { await server.respond(to: $0) }
     let port = try await listener.bind()
-    logger.info("serving on \(settings.address):\(port)")
+    logger.info("serving on {address}:{port}", metadata: ["address": "\(settings.address)", "port": "\(port)"])
 
     let staticPods = makeStaticPods()
     pods.addHandler { [weak self] change in self?.podChanged(change) }

@@ -92,7 +92,9 @@ final class PortAccess: Sendable {
       let subresource = subresources.last ?? ""
       return .text(403, "Forbidden (user=\(name), verb=\(verb), resource=nodes, subresource=\(subresource))")
     } catch {
-      logger.debug("a request from \(request.connection.peerAddress) can't be reviewed: \(error)")
+      logger.debug(
+        "a request from {client} can't be reviewed: {error}",
+        metadata: ["client": "\(request.connection.peerAddress)", "error": "\(error)"])
       // The reason may name servers, and the client is a stranger so far.
       let code = (error as? StatusError).map { " (it answers \($0.code))" } ?? ""
       return .text(503, "Service Unavailable: the node can't have the request reviewed by the API server\(code)")

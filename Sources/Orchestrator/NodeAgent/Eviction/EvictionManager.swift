@@ -77,9 +77,11 @@ struct EvictionManager: Sendable {
     last = .now
     do {
       let count = try await runtime.garbageCollectImages(rules)
-      if count > 0 { logger.info("the disk is nearly full: removed \(count) images that nobody uses") }
+      if count > 0 {
+        logger.info("the disk is nearly full: removed {count} images that nobody uses", metadata: ["count": "\(count)"])
+      }
     } catch {
-      logger.warning("unused images can't be removed: \(error)")
+      logger.warning("unused images can't be removed: {error}", metadata: ["error": "\(error)"])
       record("ImageGCFailed", "\(error)")
     }
   }
@@ -129,11 +131,11 @@ struct EvictionManager: Sendable {
         (count, what) = (removed, "logs and directories of ended containers")
       }
     } catch {
-      return logger.warning("the disk can't be freed: \(error)")
+      return logger.warning("the disk can't be freed: {error}", metadata: ["error": "\(error)"])
     }
     guard count > 0 else { return }
     let message = "Removed \(count) \(what) for \(shortages[0].signal.rawValue)"
-    logger.info("\(message)")
+    logger.info("{details}", metadata: ["msg": "freed disk space", "details": "\(message)"])
     record("FreedDiskSpace", message, .normal)
   }
 
@@ -157,7 +159,8 @@ struct EvictionManager: Sendable {
     else { return false }
     let message = EvictionRanking.message(for: victim, shortage)
     let grace = tracker.graceSeconds(for: shortage, asked: PodManifest(victim.pod.object).graceSeconds)
-    logger.warning("evicting pod \(ObjectKey(victim.pod.object)): \(message)")
+    logger.warning(
+      "evicting pod {pod}: {details}", metadata: ["pod": "\(ObjectKey(victim.pod.object))", "details": "\(message)"])
     AgentMetrics.countEviction(shortage.signal)
     await worker.evict(message, graceSeconds: grace)
     // What it frees must be measured before another one goes.
@@ -210,7 +213,11 @@ struct EvictionManager: Sendable {
       message += ", and no unused images or logs are left to remove: free the disk of \(path)"
       record("FreeDiskSpaceFailed", message)
     }
-    logger.warning("\(signal.pressure.rawValue): \(message)")
+    logger.warning(
+      "{condition}: {details}",
+      metadata: [
+        "msg": "the node is under pressure", "condition": "\(signal.pressure.rawValue)", "details": "\(message)",
+      ])
   }
 
   private func record(_ reason: String, _ message: String, _ kind: EventRecorder.Kind = .warning) {

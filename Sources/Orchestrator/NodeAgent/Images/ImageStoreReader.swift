@@ -34,7 +34,7 @@ public struct ImageStoreReader: Sendable, Equatable {
   /// - Returns: nil where that can't be written. A full disk is no reason to leave the node's pods alone.
   public func register(with store: ImageStore, logger: Logger) -> Presence? {
     do { return try register(with: store) } catch {
-      logger.warning("'martlet image import' may not find this node: \(error)")
+      logger.warning("'martlet image import' may not find this node: {error}", metadata: ["error": "\(error)"])
       return nil
     }
   }

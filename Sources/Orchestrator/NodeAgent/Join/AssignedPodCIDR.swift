@@ -41,10 +41,12 @@ public struct AssignedPodCIDR: Sendable {
       } catch {
         try Task.checkCancellation()
         if let kept {
-          logger.warning("can't ask for the pods' addresses, which were \(kept) the last time: \(error)")
+          logger.warning(
+            "can't ask for the pods' addresses, which were {range} the last time: {error}",
+            metadata: ["range": "\(kept)", "error": "\(error)"])
           return kept
         }
-        logger.warning("can't ask for the pods' addresses yet: \(error)")
+        logger.warning("can't ask for the pods' addresses yet: {error}", metadata: ["error": "\(error)"])
       }
       try await Task.sleep(for: Limits.pause)
     }
@@ -60,7 +62,7 @@ public struct AssignedPodCIDR: Sendable {
         if block != kept {
           try Disk.makeDirectories(directory, mode: 0o755, isDurable: true)
           try Disk.write(Array("\(block)\n".utf8), to: path, mode: 0o644, isDurable: true)
-          logger.info("the pods of this node have the addresses \(block)")
+          logger.info("the pods of this node have the addresses {range}", metadata: ["range": "\(block)"])
         }
         return block
       }

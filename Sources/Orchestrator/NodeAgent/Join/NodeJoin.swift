@@ -97,7 +97,7 @@ public struct NodeJoin: Sendable {
             + "('martlet token create' makes one)")
       }
       try await obtain(.client, by: try client(authority, "token: \(token)"), authority, for: patience)
-      logger.info("joined as \(nodeName)")
+      logger.info("joined as {node}", metadata: ["node": "\(nodeName)"])
     }
     let own = try ownClient(authority)
     if clientLife > 0, clientLife < Limits.renewal { await renew(.client, by: own, authority) }
@@ -105,8 +105,9 @@ public struct NodeJoin: Sendable {
       let patience = servingLife > 0 && !isSelfSigned ? Limits.renewalPatience : Limits.servingPatience
       do { try await obtain(.serving, by: own, authority, for: patience) } catch {
         try Task.checkCancellation()
-        logger.notice("\(Purpose.serving.signer) has signed no certificate for the node's port")
-        logger.debug("\(error)")
+        logger.notice(
+          "{signer} has signed no certificate for the node's port", metadata: ["signer": "\(Purpose.serving.signer)"])
+        logger.debug("{error}", metadata: ["msg": "no serving certificate", "error": "\(error)"])
       }
     }
     // One that the cluster has signed is kept nearly to its end: the signer may come back.
@@ -138,7 +139,7 @@ public struct NodeJoin: Sendable {
       do { try await Task.sleep(for: interval) } catch { return }
       do { _ = try await run() } catch {
         if Task.isCancelled { return }
-        logger.warning("the node's certificates can't be renewed: \(error)")
+        logger.warning("the node's certificates can't be renewed: {error}", metadata: ["error": "\(error)"])
       }
     }
   }
@@ -208,7 +209,7 @@ public struct NodeJoin: Sendable {
       logger.info("renewed the certificate", metadata: ["signer": "\(purpose.signer)"])
     } catch {
       if Task.isCancelled { return }
-      logger.warning("the certificate could not be renewed and will end: \(error)")
+      logger.warning("the certificate could not be renewed and will end: {error}", metadata: ["error": "\(error)"])
     }
   }
 
@@ -289,7 +290,8 @@ public struct NodeJoin: Sendable {
       }
       if !hasTold {
         hasTold = true
-        logger.info("waiting for the certificate request \(name) to be approved and signed")
+        logger.info(
+          "waiting for the certificate request {name} to be approved and signed", metadata: ["name": "\(name)"])
       }
       try await Task.sleep(for: pauses.next())
     }

@@ -58,7 +58,7 @@ public final class ClusterNameService: Sendable {
       // The pods of a node that was deleted still ask where they did.
       if let block = AssignedPodCIDR.cidr(of: change.object) { sink.yield(block) }
     }
-    logger.info("waiting for the pod CIDR of node \(nodeName)")
+    logger.info("waiting for the pod CIDR of node {node}", metadata: ["node": "\(nodeName)"])
     await withTaskGroup(of: Void.self) { group in
       group.addTask { await nodes.run() }
       await run(blocks, port: port, isServing: isServing)
@@ -79,7 +79,7 @@ public final class ClusterNameService: Sendable {
         let gateway = block[1]
         let task = Task { [server, logger] in
           await server.run(address: "\(gateway)", port: port) {
-            logger.info("serving names on \(gateway):\(port)")
+            logger.info("serving names on {address}:{port}", metadata: ["address": "\(gateway)", "port": "\(port)"])
             isServing()
           }
         }

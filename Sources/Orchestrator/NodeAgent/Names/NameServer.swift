@@ -73,7 +73,9 @@ final class NameServer: Sendable {
         }
       } catch {
         if Task.isCancelled { return }
-        logger.warning("no names for pods: port \(port) of \(address): \(error)")
+        logger.warning(
+          "no names for pods: port {port} of {address}: {error}",
+          metadata: ["port": "\(port)", "address": "\(address)", "error": "\(error)"])
         try? await Task.sleep(for: Limits.retry)
       }
     }

@@ -101,7 +101,11 @@ extension PodWorker {
       // Deleted meanwhile: the deletion stops it with its own grace. If it is the agent that ends, the pod runs on.
       if isLeaving || Task.isCancelled { return }
       environment.logger.info(
-        "pod \(pod.namespace)/\(pod.name): postStart of \(container.name): \(error)")
+        "pod {namespace}/{pod}: postStart of {container}: {error}",
+        metadata: [
+          "msg": "postStart hook failed", "namespace": "\(pod.namespace)", "pod": "\(pod.name)",
+          "container": "\(container.name)", "error": "\(error)",
+        ])
       announce(
         "FailedPostStartHook", "PostStartHook failed", container: container.name, isWarning: true)
       announce("Killing", "FailedPostStartHook", container: container.name)
@@ -113,7 +117,14 @@ extension PodWorker {
   func removeSecretsFromDisk() async {
     guard !environment.runtime.pods(uid: pod.uid).contains(where: \.isReady) else { return }
     do { try await Disk.onThread { [volumes, pod] in try volumes.removeSecretsFromDisk(pod) } } catch {
-      if !Task.isCancelled { environment.logger.warning("pod \(pod.namespace)/\(pod.name): \(error)") }
+      if !Task.isCancelled {
+        environment.logger.warning(
+          "pod {namespace}/{pod}: {error}",
+          metadata: [
+            "msg": "cannot remove Secrets from the disk", "namespace": "\(pod.namespace)", "pod": "\(pod.name)",
+            "error": "\(error)",
+          ])
+      }
     }
   }
 

@@ -1,4 +1,5 @@
 import KubeAPI
+import Logging
 
 /// Other resources for containers that run.
 extension PodWorker {
@@ -16,7 +17,9 @@ extension PodWorker {
       if let announcement = lifecycle.resizeJudged(verdict, of: asking) { announce(announcement) }
       return verdict == .granted ? nil : Timestamp.wallClock().adding(Limits.resizeInterval)
     } catch {
-      environment.logger.debug("pod \(pod.namespace)/\(pod.name): not resized yet: \(error)")
+      environment.logger.debug(
+        "pod {namespace}/{pod}: not resized yet: {error}",
+        metadata: ["namespace": "\(pod.namespace)", "pod": "\(pod.name)", "error": "\(error)"])
       return Timestamp.wallClock().adding(Limits.retry)
     }
   }

@@ -222,7 +222,11 @@ actor PodWorker {
             hasActed = true
           } catch {
             environment.logger.error(
-              "pod \(pod.namespace)/\(pod.name): \(error)", metadata: ["action": "\(action)"])
+              "pod {namespace}/{pod}: {error}",
+              metadata: [
+                "msg": "pod action failed", "namespace": "\(pod.namespace)", "pod": "\(pod.name)", "error": "\(error)",
+                "action": "\(action)",
+              ])
             wakeAt = Timestamp.wallClock().adding(Limits.retry)
             hasActed = false
             break
@@ -255,7 +259,9 @@ actor PodWorker {
           announce(rejection.reason, rejection.message, isWarning: true)
         }
       } catch {
-        environment.logger.debug("pod \(pod.namespace)/\(pod.name): not admitted yet: \(error)")
+        environment.logger.debug(
+          "pod {namespace}/{pod}: not admitted yet: {error}",
+          metadata: ["namespace": "\(pod.namespace)", "pod": "\(pod.name)", "error": "\(error)"])
         return false
       }
     }

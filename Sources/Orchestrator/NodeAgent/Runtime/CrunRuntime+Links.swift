@@ -20,9 +20,13 @@ extension CrunRuntime {
         try await blocking { try network.attach(record.id, pid: shim.pid, address: address) }
         try await client.perform(
           .network(address: address, prefixLength: record.prefixLength, gateway: network.gateway))
-        logger.warning("pod \(record.namespace)/\(record.name) had lost its link, and has a new one")
+        logger.warning(
+          "pod {namespace}/{pod} had lost its link, and has a new one",
+          metadata: ["namespace": "\(record.namespace)", "pod": "\(record.name)"])
       } catch {
-        logger.warning("pod \(record.namespace)/\(record.name) has lost its link: \(error)")
+        logger.warning(
+          "pod {namespace}/{pod} has lost its link: {error}",
+          metadata: ["namespace": "\(record.namespace)", "pod": "\(record.name)", "error": "\(error)"])
         try? await stopPodSandbox(record.id)
       }
     }

@@ -73,7 +73,11 @@ extension CrunRuntime {
         // An earlier release gave all pods the same.
         if let container = sandbox.containers.keys.first { await shareProcessors(of: container) }
       } catch {
-        logger.warning("pod \(record.namespace)/\(record.name): sandbox \(id) is lost: \(error)")
+        logger.warning(
+          "pod {namespace}/{pod}: sandbox {sandbox} is lost: {error}",
+          metadata: [
+            "namespace": "\(record.namespace)", "pod": "\(record.name)", "sandbox": "\(id)", "error": "\(error)",
+          ])
         await abandon(record)
       }
     }
@@ -122,7 +126,9 @@ extension CrunRuntime {
       notify(record.uid)
     } catch {
       // Its end is told by its connection.
-      logger.debug("pod \(record.namespace)/\(record.name): its shim doesn't answer: \(error)")
+      logger.debug(
+        "pod {namespace}/{pod}: its shim doesn't answer: {error}",
+        metadata: ["namespace": "\(record.namespace)", "pod": "\(record.name)", "error": "\(error)"])
     }
   }
 
@@ -163,7 +169,9 @@ extension CrunRuntime {
       try? await blocking { shim.end() }
       throw error
     }
-    logger.warning("the shim of pod \(record.namespace)/\(record.name) was gone; another one has its containers")
+    logger.warning(
+      "the shim of pod {namespace}/{pod} was gone; another one has its containers",
+      metadata: ["namespace": "\(record.namespace)", "pod": "\(record.name)"])
   }
 
   /// Connects to the shim of a sandbox that runs.

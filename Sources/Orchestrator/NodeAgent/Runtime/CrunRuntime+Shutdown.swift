@@ -23,7 +23,9 @@ extension CrunRuntime {
     try? await blocking { [logger] in
       for directory in directories {
         do { try Disk.write([], to: SandboxFiles.interrupted(directory)) } catch {
-          logger.error("a container that exits with code 0 may count as complete after the boot: \(error)")
+          logger.error(
+            "a container that exits with code 0 may count as complete after the boot: {error}",
+            metadata: ["error": "\(error)"])
         }
       }
     }
@@ -51,7 +53,12 @@ extension CrunRuntime {
             if let shim = sandbox.shim, shim.isAlive { kill(shim.pid, SIGKILL) }
           }
           do { try await stopPodSandbox(record.id) } catch {
-            logger.error("pod \(record.namespace)/\(record.name): \(error)")
+            logger.error(
+              "pod {namespace}/{pod}: {error}",
+              metadata: [
+                "msg": "cannot stop the pod", "namespace": "\(record.namespace)", "pod": "\(record.name)",
+                "error": "\(error)",
+              ])
           }
           watchdog.cancel()
           await asking.value

@@ -112,7 +112,9 @@ public final class CrunRuntime: ContainerRuntime {
     crunPath = crun
     cgroups = Cgroups.detectOrMount()
     if cgroups == .none {
-      logger.warning("\(Cgroups.root) has no cgroups that can be written: containers run without limits and metrics")
+      logger.warning(
+        "{path} has no cgroups that can be written: containers run without limits and metrics",
+        metadata: ["path": "\(Cgroups.root)"])
     }
     version = "crun://" + (Self.crunVersion(crun) ?? "unknown")
     network = settings.podCIDR.map {
@@ -286,7 +288,9 @@ public final class CrunRuntime: ContainerRuntime {
         // This agent is ending. The next one replaces it.
         return
       } catch {
-        logger.warning("the shim of pod \(lost.namespace)/\(lost.name) is gone; its sandbox is lost: \(error)")
+        logger.warning(
+          "the shim of pod {namespace}/{pod} is gone; its sandbox is lost: {error}",
+          metadata: ["namespace": "\(lost.namespace)", "pod": "\(lost.name)", "error": "\(error)"])
         await abandon(lost)
       }
       notify(lost.uid)

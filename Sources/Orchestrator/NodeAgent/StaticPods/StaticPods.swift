@@ -80,7 +80,9 @@ actor StaticPods {
     for (file, problem) in new.problems where reading.problems[file] != problem {
       let running = new.files[file]?.filter { pod in new.pods.contains { $0.uid == pod.uid } }.map(\.key) ?? []
       let consequence = running.isEmpty ? "" : "; it keeps \(running.joined(separator: ", "))"
-      logger.error("the manifest \(file) can't be used: \(problem)\(consequence)")
+      logger.error(
+        "the manifest {path} can't be used: {error}{consequence}",
+        metadata: ["path": "\(file)", "error": "\(problem)", "consequence": "\(consequence)"])
     }
     reading = new
     retry?.cancel()
@@ -106,7 +108,7 @@ actor StaticPods {
         }
         continue
       }
-      logger.info("static pod \(manifest.key)")
+      logger.info("static pod {pod}", metadata: ["pod": "\(manifest.key)"])
       let worker = start(manifest.object) { [weak self] in
         Task { await self?.ended(manifest) }
       }
@@ -120,7 +122,8 @@ actor StaticPods {
       try await mirrors.delete(PodManifest(manifest.object))
     } catch {
       // Its mirror comes up again as one that nothing belongs to.
-      logger.debug("the mirror of \(manifest.key) stays for now: \(error)")
+      logger.debug(
+        "the mirror of {pod} stays for now: {error}", metadata: ["pod": "\(manifest.key)", "error": "\(error)"])
     }
     entries[manifest.key] = nil
     change.yield()
@@ -147,7 +150,8 @@ actor StaticPods {
       return mirrors.note(mirror, of: shown)
     }
     do { try await mirrors.remove(mirror) } catch {
-      logger.warning("the mirror pod \(key) can't be removed: \(error)")
+      logger.warning(
+        "the mirror pod {pod} can't be removed: {error}", metadata: ["pod": "\(key)", "error": "\(error)"])
     }
   }
 }

@@ -191,6 +191,6 @@ public final class LocalVolumes: Sendable {
     do {
       try await client.delete(.volumes, name: key.name, uid: volume["metadata"]["uid"].string)
     } catch let error as StatusError where error.code == 404 {}
-    log.info("removed volume \(key.name), whose claim is gone")
+    log.info("removed volume {volume}, whose claim is gone", metadata: ["volume": "\(key.name)"])
   }
 }

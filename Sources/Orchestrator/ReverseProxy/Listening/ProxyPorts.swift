@@ -66,12 +66,16 @@ public struct ProxyPorts {
         let descriptor = try given.map { try check(fcntl($0, F_DUPFD_CLOEXEC, 0)) } ?? Self.listen(on: port)
         slots[index].open = (descriptor, try await server.accept(on: descriptor, isTLS: port.isTLS))
         slots[index].problem = ""
-        log.info("serving \(port.isTLS ? "HTTPS" : "HTTP") on port \(port.number)")
+        log.info(
+          "serving {protocol} on port {port}",
+          metadata: ["protocol": "\(port.isTLS ? "HTTPS" : "HTTP")", "port": "\(port.number)"])
       } catch {
         let problem = Self.explain(error)
         guard problem != slots[index].problem else { continue }
         slots[index].problem = problem
-        log.warning("no Ingress is served on port \(port.number) until it can be opened: \(problem)")
+        log.warning(
+          "no Ingress is served on port {port} until it can be opened: {error}",
+          metadata: ["port": "\(port.number)", "error": "\(problem)"])
       }
     }
     return slots.allSatisfy { $0.open != nil }

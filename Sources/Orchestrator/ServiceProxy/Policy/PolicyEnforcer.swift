@@ -115,7 +115,7 @@ public final class PolicyEnforcer: Sendable {
       do {
         try await write(rules, after: written)
         if written == nil, !rules.isEmpty {
-          log.info("\(rules.policies.count) network policies isolate pods of this node")
+          log.info("{count} network policies isolate pods of this node", metadata: ["count": "\(rules.policies.count)"])
         }
         written = rules
         backoff.reset()
@@ -123,7 +123,7 @@ public final class PolicyEnforcer: Sendable {
       } catch {
         // A change may fail where everything anew doesn't.
         if written == nil {
-          log.error("the rules of network policies were not taken: \(error)")
+          log.error("the rules of network policies were not taken: {error}", metadata: ["error": "\(error)"])
           complain(of: rules.policies, "Not enforced on node \(nodeName), whose kernel refuses the rules: \(error)")
           try? await Task.sleep(for: backoff.next())
         }
@@ -174,7 +174,9 @@ public final class PolicyEnforcer: Sendable {
   private func complain(of names: Set<String>, _ message: String) {
     for parts in names.sorted().map({ $0.split(separator: "/").map(String.init) }) where parts.count == 2 {
       guard let policy = policies.get(namespace: parts[0], name: parts[1]) else { continue }
-      log.error("network policy \(ObjectKey(policy)): \(message)")
+      log.error(
+        "network policy {policy}: {details}",
+        metadata: ["msg": "cannot enforce a network policy", "policy": "\(ObjectKey(policy))", "details": "\(message)"])
       events.record(policy, .warning, reason: "NotEnforced", message: String(message.prefix(Limits.eventCharacters)))
     }
   }

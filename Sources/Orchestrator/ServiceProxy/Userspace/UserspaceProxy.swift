@@ -122,13 +122,17 @@ public actor UserspaceProxy: RuleKeeper {
         : try await ConnectionForwarder(route: route, allowance: connections).listen(at: address, group: group)
       servers[place] = Server(route: route, channel: channel)
       refusals[place] = nil
-      log.info("serving \(frontend.name) at \(place)")
+      log.info("serving {service} at {address}", metadata: ["service": "\(frontend.name)", "address": "\(place)"])
       channel.closeFuture.whenComplete { [weak self] _ in
         Task { [weak self] in await self?.hasClosed(place) }
       }
     } catch {
       let reason = (error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)"
-      if refusals[place] != reason { log.warning("not serving \(frontend.name) at \(place): \(reason)") }
+      if refusals[place] != reason {
+        log.warning(
+          "not serving {service} at {address}: {reason}",
+          metadata: ["service": "\(frontend.name)", "address": "\(place)", "reason": "\(reason)"])
+      }
       refusals[place] = reason
     }
   }

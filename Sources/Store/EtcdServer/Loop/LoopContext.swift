@@ -31,6 +31,7 @@ struct LoopContext {
     self.front = front
     sink = LoopSink(eventLoop: eventLoop)
     responder = Responder(eventLoop: eventLoop, identity: front.identity, timesCalls: settings.timesCalls)
+    responder.metrics.requestTimes.slowReads = settings.slowReads
     tick = EventLoopTick(eventLoop: eventLoop)
     proposals = ProposalBatcher(front: front, sink: sink, responder: responder, tick: tick)
     replica = ReplicaRequests(front: front, sink: sink, responder: responder)

@@ -20,7 +20,7 @@ public struct Effects: Sendable {
   /// Who takes part has changed: the transport must know.
   public var members: ClusterRoster?
   /// What an operator should read in the log.
-  public var warnings: [String] = []
+  public var warnings: [ReplicaWarning] = []
 
   public var isEmpty: Bool {
     published == nil && deliveries.isEmpty && sends.isEmpty && log == nil && background.isEmpty
@@ -59,7 +59,7 @@ extension Effects {
     case answer(any ReplySink, [Reply])
     case work(BackgroundTask)
     case changeMembers(ClusterRoster)
-    case warn(String)
+    case warn(ReplicaWarning)
   }
 
   /// Hands out what is to be done, in the one order that shipped and simulated members keep.

@@ -288,8 +288,9 @@ public struct ReplicaCore {
     }
     for peer in ready.forgetfulPeers {
       effects.warnings.append(
-        "member \(peer) has lost entries of its log that it had acknowledged, and gets them again; its votes may be lost, too: "
-          + "replace it, and look at its disk")
+        ReplicaWarning(
+          "member {member} has lost entries of its log that it had acknowledged, and gets them again; its votes may "
+            + "be lost, too: replace it, and look at its disk", ["member": peer]))
     }
     for read in ready.reads {
       reads.confirmed(context: read.context, index: read.index)

@@ -4,6 +4,8 @@ import Raft
 /// What an operator sets of a member, with etcd's defaults.
 public struct ReplicaSettings: Sendable {
   public var heartbeatInterval = Duration.milliseconds(100)
+  /// Applying a batch of entries for longer is worth a warning.
+  public var slowRequestDuration: Duration = .milliseconds(100)
   public var electionTimeout = Duration.milliseconds(1000)
   /// How often a snapshot is taken, in log entries; nil lets the size of the log decide.
   public var snapshotCount: UInt64?

@@ -61,7 +61,7 @@ public final class ReplicaService: PeerReceiver {
   private let timingsSoFar = Mutex(ReplicaTimings())
   private let failure = Mutex<ReplicaFailure?>(nil)
   private let threads = Mutex<[Thread]>([])
-  private let onWarning: @Sendable (String) -> Void
+  private let onWarning: @Sendable (ReplicaWarning) -> Void
   private let onFailure: @Sendable (ReplicaFailure) -> Void
 
   /// Starts the member's threads.
@@ -76,7 +76,7 @@ public final class ReplicaService: PeerReceiver {
   public init(
     core: consuming ReplicaCore, disk: ReplicaDisk, sender: any PeerSender,
     tokens: LoginTokens = LoginTokens(),
-    onWarning: @escaping @Sendable (String) -> Void,
+    onWarning: @escaping @Sendable (ReplicaWarning) -> Void,
     onFailure: @escaping @Sendable (ReplicaFailure) -> Void
   ) {
     identity = core.identity
@@ -222,6 +222,8 @@ public final class ReplicaService: PeerReceiver {
     var value: ReplicaCore
     /// How large the state is when `onGrowth` is called next.
     var growthDue = ReplicaLimits.growthBytes
+    /// When the last turn began, if it left this member the leader.
+    var lastLeadingTurn: Instant?
     init(_ core: consuming ReplicaCore) { value = core }
   }
 
@@ -247,13 +249,34 @@ public final class ReplicaService: PeerReceiver {
     if core.value.appliedIndex != applied {
       let nanoseconds = MonotonicClock.now.nanoseconds(since: start)
       timingsSoFar.withLock { $0.commit.record(seconds: Double(nanoseconds) / 1e9) }
+      warnIfSlow(.nanoseconds(nanoseconds), appliedAfter: applied)
     }
+    warnIfHeartbeatIsLate(at: start)
     if let failure = core.value.failure {
       turns.close()
       refuse(turns.takeRest())
       onFailure(failure)
     }
     return core.value.hasMaintenance ? .origin : core.value.nextDeadline
+  }
+
+  private func warnIfSlow(_ took: Duration, appliedAfter before: LogIndex) {
+    let expected = core.value.settings.slowRequestDuration
+    guard took > expected else { return }
+    onWarning(
+      .slowRequest("log entries after \(before) up to \(core.value.appliedIndex)", took: took, expected: expected))
+  }
+
+  /// A leader's core has a turn at least once in each heartbeat interval, unless the process is held up.
+  private func warnIfHeartbeatIsLate(at start: Instant) {
+    let last = core.lastLeadingTurn
+    core.lastLeadingTurn = core.value.role == .leader ? start : nil
+    guard let last,
+      let warning = ReplicaWarning.lateHeartbeat(
+        after: .nanoseconds(start.nanoseconds(since: last)), interval: core.value.settings.heartbeatInterval),
+      status.members.count > 1
+    else { return }
+    onWarning(warning)
   }
 
   private func handle(_ item: Item, _ core: inout ReplicaCore) {
@@ -328,6 +351,9 @@ public final class ReplicaService: PeerReceiver {
         let result = disk.perform(job)
         let nanoseconds = MonotonicClock.now.nanoseconds(since: start)
         timingsSoFar.withLock { $0.logSync.record(seconds: Double(nanoseconds) / 1e9) }
+        if .nanoseconds(nanoseconds) > ReplicaWarning.slowSyncDuration {
+          onWarning(.slowSync(took: .nanoseconds(nanoseconds)))
+        }
         append(.logWritten(result))
       }
     }

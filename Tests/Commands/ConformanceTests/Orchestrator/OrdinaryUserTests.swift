@@ -27,7 +27,7 @@ struct OrdinaryUserTests {
     let up = try env.start(
       Self.launcher + [
         martlet, "up", "--no-node", "--data-dir", folder.path + "/data", "--api-port", "\(try Loopback.freePort())",
-        "--store-ports", ports.map(String.init).joined(separator: ","),
+        "--store-ports", ports.map(String.init).joined(separator: ","), "--logging-format=json",
       ], directory: folder.path)
     _ = waitUntil(seconds: 120) { up.output.contains("The cluster is ready") || !up.isRunning }
     try #require(up.output.contains("The cluster is ready"), "\(up.output)\(up.errors)")
@@ -53,5 +53,14 @@ struct OrdinaryUserTests {
 
     up.signal(SIGTERM)
     #expect(up.waitUntilExit(seconds: 60) && up.status == 0, "\(up.output)\(up.errors)")
+
+    // One flag made every line of every part JSON.
+    #expect(try JSONLog(up.output + up.errors)["The cluster is ready"].first?["kubeconfig"] == access[1])
+    let logs = try FileManager.default.contentsOfDirectory(atPath: folder.path + "/data/logs")
+    #expect(logs.count >= 6)
+    for name in logs {
+      let log = try JSONLog(String(contentsOfFile: "\(folder.path)/data/logs/\(name)", encoding: .utf8))
+      #expect(log.entries.allSatisfy { ($0["ts"] is String) == name.hasPrefix("store") }, "\(name)")
+    }
   }
 }

@@ -46,7 +46,9 @@ final class RepositorySources: Sendable {
         failure = ImageError(error.code, "\(client.endpoint.title): \(error)")
       }
       // Nothing else tells of a broken mirror while another endpoint steps in.
-      if index < clients.count - 1, failure.code != .notFound { logger?.warning("\(failure)") }
+      if index < clients.count - 1, failure.code != .notFound {
+        logger?.warning("{error}", metadata: ["msg": "a registry mirror failed", "error": "\(failure)"])
+      }
       failures.append(failure)
     }
     guard let last = failures.last else {

@@ -48,8 +48,9 @@ extension ReplicaCore {
     if alarm.kind == .noSpace {
       effects.warnings.append(
         isActive
-          ? "the state has reached the quota of \(settings.quotaBytes ?? 0) bytes: writes are refused until "
-            + "keys are deleted and the history compacted"
+          ? ReplicaWarning(
+            "the state has reached the quota of {quota} bytes: writes are refused until "
+              + "keys are deleted and the history compacted", ["quota": settings.quotaBytes ?? 0])
           : "the state is well below the quota again: writes are taken")
     }
     if role == .leader {

@@ -67,8 +67,10 @@ extension ReplicaCore {
               index: right.index, hash: right.hash, lastAgreed: agreement.lastAgreed)
           ))
         effects.warnings.append(
-          "member \(member) has another state than the majority at revision \(right.revision) "
-            + "(log index \(right.index)): it is told to stop")
+          ReplicaWarning(
+            "member {member} has another state than the majority at revision {revision} "
+              + "(log index {index}): it is told to stop",
+            ["member": member, "revision": right.revision, "index": right.index]))
       }
       let isOwn = members.contains(identity.member)
       agreement.stopAsking()

@@ -44,7 +44,8 @@ struct DiskSpace {
       guard now >= due else { return }
       wal.retryMaintenance()
     } else {
-      effects.warnings.append("no log segment could be prepared, which makes writes slower: \(failure)")
+      effects.warnings.append(
+        ReplicaWarning("no log segment could be prepared, which makes writes slower: {error}", ["error": "\(failure)"]))
     }
     nextPreparation = now.advanced(by: ReplicaLimits.logMaintenanceRetry)
   }

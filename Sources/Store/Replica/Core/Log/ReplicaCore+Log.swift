@@ -103,7 +103,9 @@ extension ReplicaCore {
       // Whoever lacks them gets a snapshot, which must be newer than they are. Until it is there the peer asks again.
       let isMissing = request.from > snapshots.newest.metadata.index
       if error.code != .released, isMissing, !snapshots.mustReplace, !snapshots.isTaking {
-        effects.warnings.append("old entries could not be read for \(request.peer): \(error)")
+        effects.warnings.append(
+          ReplicaWarning(
+            "old entries could not be read for {peer}: {error}", ["peer": request.peer, "error": "\(error)"]))
         snapshots.mustReplace = true
       }
       raft.entriesRead(LogReadAnswer(request: request, entries: nil))

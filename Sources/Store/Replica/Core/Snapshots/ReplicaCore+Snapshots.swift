@@ -37,7 +37,7 @@ extension ReplicaCore {
     case .snapshotTaken(.failure(let failure)):
       // The log still holds everything.
       snapshots.failed(now)
-      effects.warnings.append("a snapshot could not be written: \(failure)")
+      effects.warnings.append(ReplicaWarning("a snapshot could not be written: {error}", ["error": failure]))
     case .snapshotPiece(let request, let chunk):
       snapshots.sender.chunkRead(chunk, for: request, raft: &raft, now: now, into: &effects)
     case .snapshotStored(let stored, let peer):
@@ -47,11 +47,13 @@ extension ReplicaCore {
       effects.deliver(Reply(token: token, outcome: .exported(export)), to: sink)
     case .snapshotExported(.failure(let failure), let token, let sink):
       snapshots.forClients.ended(nil)
-      effects.warnings.append("a snapshot for a client could not be written: \(failure)")
+      effects.warnings.append(
+        ReplicaWarning("a snapshot for a client could not be written: {error}", ["error": failure]))
       effects.fail(token, .diskFailed, to: sink)
     case .snapshotVerified(let index, let damage):
       guard let damage, index == snapshots.newest.metadata.index else { return }
-      effects.warnings.append("the newest snapshot was damaged and is written again: \(damage)")
+      effects.warnings.append(
+        ReplicaWarning("the newest snapshot was damaged and is written again: {error}", ["error": damage]))
       snapshots.mustReplace = true
     case .purged:
       break
@@ -133,7 +135,8 @@ extension ReplicaCore {
   private mutating func snapshotStored(_ stored: SnapshotStored, from peer: NodeID) {
     if stored.loaded == nil { noteLoading(false) }
     if let failure = stored.failure {
-      effects.warnings.append("a snapshot from \(peer) can't be used: \(failure)")
+      effects.warnings.append(
+        ReplicaWarning("a snapshot from {peer} can't be used: {error}", ["peer": peer, "error": failure]))
       effects.sends.append(
         (peer, .snapshotProgress(index: stored.index, offset: 0, accepted: false)))
     } else if let loaded = stored.loaded {

@@ -1,0 +1,35 @@
+/// What an operator should read in the log: a constant message, which may name its values in braces.
+public struct ReplicaWarning: Sendable, ExpressibleByStringLiteral {
+  public let message: String
+  public let values: [String: any CustomStringConvertible & Sendable]
+
+  public init(_ message: String, _ values: [String: any CustomStringConvertible & Sendable]) {
+    self.message = message
+    self.values = values
+  }
+
+  public init(stringLiteral message: String) { self.init(message, [:]) }
+}
+
+/// The warnings that operators search etcd's log for, in etcd's words.
+extension ReplicaWarning {
+  /// etcd's threshold for `slowSync`.
+  static let slowSyncDuration: Duration = .seconds(1)
+
+  /// - Parameter request: what the requests were. They are applied, read and timed by the batch.
+  public static func slowRequest(_ request: String, took: Duration, expected: Duration) -> ReplicaWarning {
+    ReplicaWarning("apply request took too long", ["request": request, "took": took, "expected-duration": expected])
+  }
+
+  static func slowSync(took: Duration) -> ReplicaWarning {
+    ReplicaWarning("slow fdatasync", ["took": took, "expected-duration": slowSyncDuration])
+  }
+
+  /// Nil unless more than two heartbeat intervals lay between two turns of a leader's core.
+  static func lateHeartbeat(after gap: Duration, interval: Duration) -> ReplicaWarning? {
+    guard gap > interval * 2 else { return nil }
+    return ReplicaWarning(
+      "leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk",
+      ["heartbeat-interval": interval, "expected-duration": interval * 2, "exceeded-duration": gap - interval * 2])
+  }
+}
