@@ -129,6 +129,7 @@ struct APIServerCommand: AsyncParsableCommand {
     } catch {
       throw StartFailure("\(error)")
     }
+    TerminationSignal.install()
     try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask { try await server.runBound() }
       group.addTask { await TerminationSignal.wait() }

@@ -225,6 +225,7 @@ struct ComponentOptions: ParsableArguments {
 
   /// Runs `work`; cancels it when the process is asked to stop, and waits for its end.
   func runUntilStopped(_ work: @escaping @Sendable () async -> Void) async {
+    TerminationSignal.install()
     await withTaskGroup(of: Void.self) { group in
       group.addTask { await work() }
       group.addTask { await TerminationSignal.wait() }

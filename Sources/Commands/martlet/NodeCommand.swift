@@ -221,6 +221,7 @@ struct NodeCommand: AsyncParsableCommand {
     } catch {
       throw StartFailure("\(error)")
     }
+    TerminationSignal.install()
     do {
       try await withThrowingTaskGroup(of: Void.self) { group in
         group.addTask { try await agent.run() }

@@ -89,6 +89,8 @@ struct StoreMember {
       roster: roster, security: tls.peerSecurity)
     peerSettings.admission = storeGuard?.peerAdmission
     let network = PeerNetwork(settings: peerSettings, eventLoop: peerLoop, log: log)
+    // Until here a signal simply ends the process, however long the recovery takes.
+    TerminationSignal.install()
     var random = SystemRandomNumberGenerator()
     // Proposals of this life must not be taken for those of an earlier one, whose entries may still be in the log. No
     // clock can tell them apart: a member may start twice in a second, and a machine without one begins at the same

@@ -51,8 +51,9 @@ struct BenchTarget {
     var keys = try await CheckedPrefix(prefix, client)
     let (servers, token) = (try servers(), try await token(client))
     let progress = BenchProgress(load)
+    TerminationSignal.install()
     let interruption = Task {
-      await CtlSignals.wait()
+      await TerminationSignal.wait()
       if !Task.isCancelled { progress.interrupt() }
     }
     defer { interruption.cancel() }

@@ -43,6 +43,7 @@ struct SnapshotScheduleCommand: AsyncParsableCommand {
     } else {
       unlink("\(saver.dataDirectory)/\(SnapshotPlace.noteName)")
     }
+    TerminationSignal.install()
     snapshots.log.info(
       "saving snapshots to {folder} at '{cron}'; {retention} stay",
       metadata: ["folder": "\(snapshots.folder)", "cron": "\(cron)", "retention": "\(retention)"])

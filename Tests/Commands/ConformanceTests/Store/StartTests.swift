@@ -66,6 +66,20 @@ extension StoreConformance {
       process.kill()
     }
 
+    @Test("SIGTERM right after the word to systemd stops a member in order")
+    func stopsRightAfterReady() throws {
+      let member = try Lone()
+      let folder = TestFolder()
+      let socket = try NotifySocket(path: "\(folder.path)/notify")
+      for _ in 0..<5 {
+        let process = try martlet.start(member.arguments, environment: ["NOTIFY_SOCKET": "\(folder.path)/notify"])
+        #expect(socket.receive(seconds: 30) == "READY=1")
+        process.signal(SIGTERM)
+        try #require(process.waitUntilExit(seconds: 10), "the signal was lost")
+        #expect(process.status == 0, "\(process.errors)")
+      }
+    }
+
     /// Containers ask for it.
     @Test func theLogGoesToStandardOutput() throws {
       let member = try Lone()
