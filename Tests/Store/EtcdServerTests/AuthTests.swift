@@ -465,6 +465,15 @@ import Testing
     #expect(verifier.sign(user: [], revision: 1, now: now) == nil, "no key to sign with")
   }
 
+  @Test(
+    "A signed token is valid from its nbf on",
+    arguments: [("999", true), ("1000", true), ("1000.5", false), ("4600", false), ("\"soon\"", false)])
+  func notBefore(value: String, isValid: Bool) {
+    let claims = Data(#"{"username":"alice","revision":7,"exp":9000,"nbf":\#(value)}"#.utf8)
+    let caller = JSONWebTokens.caller(inClaims: claims, now: Date(timeIntervalSince1970: 1_000))
+    #expect((caller != nil) == isValid)
+  }
+
   /// What alice's and root's signed tokens are still good for after a change of roles: `o` is a token too old.
   static let afterAChange: [(call: String, outcomes: String, request: any Message & Sendable)] = [
     ("KV/Range", "o+", range("a")),

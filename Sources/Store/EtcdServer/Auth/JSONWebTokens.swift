@@ -10,7 +10,8 @@ import _CryptoExtras
 
 /// Signs and checks JSON Web Tokens that name a user and the auth revision at which it logged in.
 ///
-/// Sources: RFC 7515, RFC 7518, RFC 7519; the claims are etcd's: `username`, `revision`, `exp`.
+/// Sources: RFC 7515, RFC 7518, RFC 7519; the claims are etcd's: `username`, `revision`, `exp`. Tokens of other
+/// issuers may have `nbf`, too.
 public struct JSONWebTokens: Sendable {
   private enum Method: String {
     case HS256, HS384, HS512
@@ -126,7 +127,7 @@ public struct JSONWebTokens: Sendable {
     return token.map { Array($0.utf8) }
   }
 
-  /// Whom a token names, and until when it is good; nil for one that wasn't signed here or has expired.
+  /// Whom a token names, and until when it is good; nil for one that wasn't signed here or isn't valid now.
   package func verify(_ token: [UInt8], now: Date) -> (caller: AuthCaller, expires: Date)? {
     let claims = CompactJWS.verifiedClaims(of: token) { head, signature, signed in
       // The algorithm is ours to choose, never the token's.
@@ -135,12 +136,15 @@ public struct JSONWebTokens: Sendable {
     return claims.flatMap { Self.caller(inClaims: $0, now: now) }
   }
 
-  /// Whom a token's claims name, and until when; nil where they say neither, or are too old.
+  /// Whom a token's claims name, and until when; nil where they say neither, or aren't valid now.
   package static func caller(inClaims json: Data, now: Date) -> (caller: AuthCaller, expires: Date)? {
     guard let claims = object(json), let user = claims["username"] as? String,
       let revision = claims["revision"] as? NSNumber, let expires = claims["exp"] as? NSNumber,
       user.utf8.count <= Limits.maximumUserNameBytes
     else { return nil }
+    if let notBefore = claims["nbf"] {
+      guard let start = notBefore as? NSNumber, start.doubleValue <= now.timeIntervalSince1970 else { return nil }
+    }
     let end = Date(timeIntervalSince1970: expires.doubleValue)
     guard end > now else { return nil }
     return (AuthCaller(user: Array(user.utf8), revision: revision.uint64Value), end)
