@@ -74,6 +74,17 @@ extension Endpoint {
   /// The same at another address, an IPv4 one.
   func url(at address: String) -> String { "\(isTLS ? "https" : "http")://\(address):\(port)" }
 
+  /// Whether two lists of URLs name the same ports, the one perhaps by DNS names and the other by addresses. Blocks.
+  static func areEquivalent(_ left: [Endpoint], _ right: [Endpoint]) -> Bool {
+    if Set(left.map(\.url)) == Set(right.map(\.url)) { return true }
+    // A name may have several addresses, one of each family say.
+    func covers(_ all: [Set<String>], _ each: [Set<String>]) -> Bool {
+      each.allSatisfy { addresses in all.contains { !$0.isDisjoint(with: addresses) } }
+    }
+    let (leftAddresses, rightAddresses) = (left.map(\.addresses), right.map(\.addresses))
+    return covers(leftAddresses, rightAddresses) && covers(rightAddresses, leftAddresses)
+  }
+
   /// Where connections to it go, as the machine knows its host now; the URL itself where that is unknown. Blocks.
   var addresses: Set<String> {
     var hints = addrinfo()

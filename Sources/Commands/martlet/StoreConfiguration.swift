@@ -68,11 +68,7 @@ struct StoreConfiguration: Sendable {
       guard hasRun || flags.advertiseClientUrls != nil else { throw UsageFailure(reason) }
       warnings.append(reason)
     }
-    // The one may be a name, and the other its address.
-    func agrees(_ own: PeerAddress) -> Bool {
-      Set(own.urls.map(\.url)) == Set(ownPeerURLs.map(\.url))
-        || Set(own.urls.map(\.addresses)) == Set(ownPeerURLs.map(\.addresses))
-    }
+    func agrees(_ own: PeerAddress) -> Bool { Endpoint.areEquivalent(own.urls, ownPeerURLs) }
     if hasRun, !initialCluster.contains(where: { $0.name == flags.name && agrees($0) }) {
       initialCluster.removeAll { $0.name == flags.name }
       initialCluster.append(PeerAddress(name: flags.name, urls: ownPeerURLs))

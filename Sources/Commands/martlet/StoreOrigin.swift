@@ -83,21 +83,11 @@ struct StoreOrigin: Sendable {
     } catch {
       throw StartFailure("cannot join the cluster: \(error)")
     }
-    let named = configuration.initialCluster.map { $0.urls.map(\.url).sorted() }
-    guard named.count == roster.members.count else {
-      throw StartFailure(
-        "cannot join the cluster: --initial-cluster names \(named.count) members, the cluster has "
-          + "\(roster.members.count): member count is unequal")
-    }
-    for member in roster.members where !named.contains(member.peerURLs.sorted()) {
-      throw StartFailure(
-        "cannot join the cluster: its member \(member.id) has the peer URLs "
-          + "\(member.peerURLs.joined(separator: ",")), which --initial-cluster does not name")
-    }
+    let members = try match(configuration.initialCluster, to: roster.members)
     if let refusal = configuration.replica.levels.refusal(of: roster.level) {
       throw StartFailure("cannot join the cluster: \(refusal)")
     }
-    guard let own = roster.members.first(where: { $0.peerURLs.sorted() == ownURLs.sorted() }) else {
+    guard let own = members[configuration.name] else {
       throw StartFailure(
         "cannot join the cluster: it has no member with the peer URLs "
           + "\(ownURLs.joined(separator: ",")); add it first: etcdctl member add")
@@ -110,5 +100,31 @@ struct StoreOrigin: Sendable {
     return StoreOrigin(
       identity: ClusterIdentity(cluster: cluster, member: own.id), members: roster.members,
       isJoining: true)
+  }
+
+  /// The cluster's members by the names that `--initial-cluster` gives them. Blocks while it resolves host names.
+  private static func match(
+    _ named: [StoreConfiguration.PeerAddress], to members: [ClusterMember]
+  ) throws -> [String: ClusterMember] {
+    guard named.count == members.count else {
+      throw StartFailure(
+        "cannot join the cluster: --initial-cluster names \(named.count) members, the cluster has "
+          + "\(members.count): member count is unequal")
+    }
+    var matched: [String: ClusterMember] = [:]
+    // Equal URLs first: the names of several members may lead to one address.
+    for entry in named {
+      matched[entry.name] = members.first { $0.peerURLs.sorted() == entry.urls.map(\.url).sorted() }
+    }
+    for member in members where !matched.values.contains(member) {
+      let urls = member.peerURLs.compactMap { try? Endpoint($0, flag: "") }
+      guard let entry = named.first(where: { matched[$0.name] == nil && Endpoint.areEquivalent($0.urls, urls) }) else {
+        throw StartFailure(
+          "cannot join the cluster: its member \(member.id) has the peer URLs "
+            + "\(member.peerURLs.joined(separator: ",")), which --initial-cluster does not name")
+      }
+      matched[entry.name] = member
+    }
+    return matched
   }
 }

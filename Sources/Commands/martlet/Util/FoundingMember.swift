@@ -41,9 +41,8 @@ struct FoundingMember: ParsableArguments {
     let own = initialAdvertisePeerUrls.split(separator: ",").map(String.init)
     let cluster = try StoreConfiguration.parseCluster(
       initialCluster ?? own.map { "\(name)=\($0)" }.joined(separator: ","))
-    guard let named = cluster.first(where: { $0.name == name }),
-      Set(named.urls.map(\.url)) == Set(own)
-    else {
+    let advertised = try own.map { try Endpoint($0, flag: "--initial-advertise-peer-urls") }
+    guard let named = cluster.first(where: { $0.name == name }), Endpoint.areEquivalent(named.urls, advertised) else {
       throw UsageFailure(
         "--initial-cluster must name this member (--name \(name)) with its "
           + "--initial-advertise-peer-urls (\(initialAdvertisePeerUrls))")
@@ -51,7 +50,7 @@ struct FoundingMember: ParsableArguments {
     let founders = StoreIdentity.members(of: cluster, token: initialClusterToken)
     let identity = ClusterIdentity(
       cluster: StoreIdentity.clusterID(members: founders.map(\.id)),
-      member: StoreIdentity.memberID(peerURLs: own, token: initialClusterToken))
+      member: StoreIdentity.memberID(peerURLs: named.urls.map(\.url), token: initialClusterToken))
     // What a script makes of an unset variable is the default, as in etcdutl.
     let directory = dataDir?.nilIfEmpty ?? "\(name).martlet"
     let log = (walDir?.nilIfEmpty).map { URL(fileURLWithPath: $0).standardizedFileURL.path }

@@ -100,7 +100,7 @@ extension StoreConformance {
       }
     }
 
-    @Test("A learner promotes itself once it has caught up, if it was told to")
+    @Test("A learner that joins by DNS names promotes itself once it has caught up, if it was told to")
     func autoPromotion() throws {
       let cluster = try GrowingCluster()
       try cluster.start(0, state: "new")
@@ -111,7 +111,9 @@ extension StoreConformance {
         try cluster.list().split(separator: "\n").first { $0.hasPrefix(id) }.map(String.init) ?? ""
       }
       #expect(try row().hasSuffix(", true"), "a learner")
-      try cluster.start(1, state: "existing", flags: ["--auto-promote"])
+      // The cluster knows both members by their addresses.
+      let byName = (0...1).map { "m\($0)=http://localhost:\(cluster.ports[$0].peer)" }.joined(separator: ",")
+      try cluster.start(1, state: "existing", flags: ["--auto-promote", "--initial-cluster", byName])
       let isPromoted = try waitUntil(seconds: 20, every: 0.1) { try row().hasSuffix(", false") }
       #expect(isPromoted, "\(cluster.log(1))")
       #expect(cluster.isHealthy(1))
