@@ -39,13 +39,7 @@ enum LogTemplate {
     case .stringConvertible(let address as SocketAddress):
       guard let host = address.ipAddress, let port = address.port else { return address.pathname ?? "" }
       return host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
-    case .stringConvertible(let duration as Duration):
-      let units: [(name: String, size: Duration)] = [
-        ("s", .seconds(1)), ("ms", .milliseconds(1)), ("µs", .microseconds(1)),
-      ]
-      let unit = units.first { duration >= $0.size } ?? ("ns", .nanoseconds(1))
-      let number = "\((duration / unit.size * 1_000).rounded() / 1_000)"
-      return (number.hasSuffix(".0") ? String(number.dropLast(2)) : number) + unit.name
+    case .stringConvertible(let duration as Duration): return GoText.duration(duration)
     default: return "\(value)"
     }
   }
