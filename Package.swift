@@ -200,6 +200,13 @@ let package = Package(
     .target(
       name: "PeerTransport", dependencies: ["Primitives", "Raft", "Replica", nioCore, nioPosix, logging],
       path: "Sources/Store/PeerTransport", swiftSettings: fastInside),
+    .target(
+      name: "EtcdMove",
+      dependencies: [
+        "Primitives", "EtcdWire", "EtcdProto", "EtcdTransport", "EtcdMessages", "MVCC", "EtcdStorage", "Replica",
+        nioPosix, crypto, logging, protobuf,
+      ],
+      path: "Sources/Store/EtcdMove", swiftSettings: strictBesideFoundation),
 
     // MARK: Orchestrator
     .target(
@@ -274,7 +281,7 @@ let package = Package(
         "HTTP1Client", "EtcdTransport", "EtcdMessages", "EtcdProto", "EtcdStorage", "HTTP2", "APIServer", "Scheduler",
         "Controllers", "NodeAgent", "ServiceProxy", "Netfilter", "PKI", "KubeAPI", "KubeClient", "HTTPServer", "CLinux",
         "Compression", "Spawn", "Prometheus", arguments, logging, crypto, protobuf, yams, nioCore, nioPosix, nioSSL,
-        "Manifests", "Ingress", "ReverseProxy", "LoadGenerator", "TextFiles",
+        "Manifests", "Ingress", "ReverseProxy", "LoadGenerator", "TextFiles", "EtcdMove", "MVCC",
       ],
       path: "Sources/Commands/martlet", swiftSettings: commandLine, linkerSettings: selfContained),
     .executableTarget(
@@ -393,6 +400,10 @@ let package = Package(
       name: "EtcdStorageTests", dependencies: ["Primitives", "EtcdWire", "MVCC", "Bolt", "EtcdStorage", "FuzzTargets"],
       path: "Tests/Store/EtcdStorageTests", swiftSettings: strict),
     .testTarget(
+      name: "EtcdMoveTests",
+      dependencies: ["Primitives", "EtcdProto", "MVCC", "Bolt", "EtcdStorage", "Replica", "EtcdMove", protobuf],
+      path: "Tests/Store/EtcdMoveTests", swiftSettings: strictBesideFoundation),
+    .testTarget(
       name: "CELTests", dependencies: ["CEL"], path: "Tests/Orchestrator/CELTests", exclude: ["Tables"],
       swiftSettings: strict),
     .testTarget(
@@ -442,7 +453,7 @@ let package = Package(
     .executableTarget(
       name: "martlet-faults",
       dependencies: [
-        "Primitives", "Verification", "EtcdProto", "EtcdTransport", "TestKit", arguments, protobuf,
+        "Primitives", "Verification", "EtcdProto", "EtcdTransport", "HTTP2", "TestKit", arguments, protobuf,
       ],
       path: "Tests/Commands/FaultRun", swiftSettings: strict),
     // Real processes and real clients.
@@ -466,6 +477,7 @@ let package = Package(
 if isPackaged {
   let seldom: Set<String> = [
     "Bolt", "EtcdMessages", "EtcdProto", "EtcdStorage", "Ingress", "Manifests", "Netfilter", "NodeAgent", "PKI",
+    "EtcdMove",
   ]
   for target in package.targets where seldom.contains(target.name) {
     target.swiftSettings = (target.swiftSettings ?? []) + [.unsafeFlags(["-Osize"])]

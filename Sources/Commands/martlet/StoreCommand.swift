@@ -86,6 +86,9 @@ struct StoreCommand: AsyncParsableCommand {
   @Option(help: "Milliseconds without a leader after which a member stands for election.")
   var electionTimeout: UInt64 = 1000
 
+  @Option(help: "Most milliseconds that concurrent writes wait for each other, to share a sync; 0 for none.")
+  var groupCommitInterval: UInt64 = 6
+
   @Option(help: "debug, info, warn, error, panic or fatal.")
   var logLevel = "info"
 
@@ -93,6 +96,9 @@ struct StoreCommand: AsyncParsableCommand {
     help: "Bytes of state after which writes are refused (0: 2 GiB, as in etcd; below 0: no bound)."
   )
   var quotaBackendBytes: Int64 = 0
+
+  @Option(help: "Bytes of memory that the member may use (0: its cgroup's limit, or the machine's memory).")
+  var memoryBudgetBytes: Int = 0
 
   @Option(help: "The largest request taken from a client, in bytes.")
   var maxRequestBytes = 1_572_864
@@ -105,6 +111,9 @@ struct StoreCommand: AsyncParsableCommand {
 
   @OptionGroup(title: "Security")
   var security: StoreSecurityFlags
+
+  @OptionGroup(title: "Moving in from a running etcd")
+  var move: StoreMoveFlags
 
   func run() async throws {
     Allocator.keepBuffers()

@@ -29,9 +29,11 @@ struct StoreConfiguration: Sendable {
   /// Whether the member joins a cluster that runs already.
   var joinsExisting: Bool
   var maxRequestBytes: Int
+  var memory: MemoryBudgetFlag
   var maxTransactionOperations: Int
   var security: StoreSecurity
   var operation: StoreOperation
+  var move: StoreMoveFlags
   /// What should be changed, and keeps nobody from starting.
   var warnings: [String]
 
@@ -46,6 +48,7 @@ struct StoreConfiguration: Sendable {
     guard !name.isEmpty else { throw UsageFailure("--name must not be empty") }
     dataDirectory = flags.dataDir?.nilIfEmpty ?? "\(flags.name).martlet"
     logDirectory = flags.walDir?.nilIfEmpty
+    move = flags.move
     forcesNewCluster = flags.forceNewCluster
     discovery = try StoreDiscovery(flags)
     listenClients = try list("--listen-client-urls", flags.listenClientUrls, takesAnyPort: true)
@@ -106,6 +109,10 @@ struct StoreConfiguration: Sendable {
     replica.clientURLs = advertisedClients
     replica.heartbeatInterval = .milliseconds(Int64(heartbeat))
     replica.electionTimeout = .milliseconds(Int64(election))
+    guard flags.groupCommitInterval <= 100 else {
+      throw UsageFailure("--group-commit-interval must be 0 to 100 (milliseconds)")
+    }
+    replica.groupCommitInterval = .milliseconds(Int64(flags.groupCommitInterval))
     // Zero means the default, as in etcd.
     replica.snapshotCount = flags.snapshotCount == 0 ? nil : flags.snapshotCount
     guard let level = StoreConfiguration.logLevels[flags.logLevel.lowercased()] else {
@@ -120,6 +127,7 @@ struct StoreConfiguration: Sendable {
       throw UsageFailure("--max-request-bytes must be 1 to \(ReplicaLimits.largestRequest)")
     }
     maxRequestBytes = flags.maxRequestBytes
+    memory = try MemoryBudgetFlag(bytes: flags.memoryBudgetBytes)
     guard flags.maxTxnOps > 0, flags.maxTxnOps <= 1 << 20 else {
       throw UsageFailure("--max-txn-ops must be 1 to 1048576")
     }

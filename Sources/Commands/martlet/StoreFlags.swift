@@ -17,7 +17,7 @@ enum StoreFlags {
   /// The flags that the argument parser knows.
   private static let kinds = Dictionary(
     uniqueKeysWithValues: flags(of: StoreCommand()) + flags(of: StoreSecurityFlags())
-      + flags(of: StoreOperationFlags()))
+      + flags(of: StoreOperationFlags()) + flags(of: StoreMoveFlags()))
 
   /// The options that a type declares, by the names that the argument parser gives them.
   private static func flags(of arguments: some ParsableArguments) -> [(String, Kind)] {

@@ -42,7 +42,7 @@ struct StoreMember {
   private func warn() {
     let leftOut = configuration.operation.leftOut
     if !leftOut.isEmpty { log.warning("given without effect: {flags}", metadata: ["flags": "\(leftOut)"]) }
-    for warning in configuration.warnings {
+    for warning in configuration.warnings + [configuration.memory.warning].compactMap(\.self) {
       log.warning("{warning}", metadata: ["msg": "check the configuration", "warning": "\(warning)"])
     }
   }
@@ -55,6 +55,7 @@ struct StoreMember {
     let tls = try StoreTLS(configuration, log: log)
     let origin = try await StoreOrigin.find(for: configuration, security: tls.peerSecurity)
     let identity = origin.identity
+    let founding = try foundingMark(of: identity.member)
     var (recovered, disk) = try open(origin)
     if !recovered.isNew, let refusal = configuration.replica.levels.refusal(of: recovered.level) {
       throw StartFailure("\(refusal)")
@@ -62,6 +63,7 @@ struct StoreMember {
     if configuration.forcesNewCluster, !recovered.isNew {
       try leaveOthersBehind(&recovered, identity, disk)
     }
+    let move = try StoreMove(configuration, isNew: recovered.isNew, log: log)
     let roster = recovered.roster
     guard !roster.removed.contains(identity.member) else {
       throw StartFailure("\(ReplicaFailure.removed)")
@@ -73,6 +75,8 @@ struct StoreMember {
         "cluster": "\(String(identity.cluster, radix: 16))",
         "data-dir": "\(configuration.dataDirectory)",
         "snapshot": "\(recovered.snapshotIndex)", "log-entries": "\(recovered.logEntries)",
+        "memory-budget": "\(configuration.memory.budget?.bytes ?? 0)",
+        "memory-budget-from": "\(configuration.memory.source)",
       ])
     for rejected in recovered.rejected {
       log.error("a snapshot can't be used; an older one is", metadata: ["reason": "\(rejected)"])
@@ -88,6 +92,9 @@ struct StoreMember {
       cluster: identity.cluster, member: identity.member, listen: configuration.listenPeers.map { ($0.host, $0.port) },
       roster: roster, security: tls.peerSecurity)
     peerSettings.admission = storeGuard?.peerAdmission
+    peerSettings.founding = founding
+    let failed = AsyncStream.makeStream(of: ReplicaFailure.self, bufferingPolicy: .bufferingOldest(1))
+    peerSettings.onForeignFounding = { failed.continuation.yield(StoreMember.foreignFounding) }
     let network = PeerNetwork(settings: peerSettings, eventLoop: peerLoop, log: log)
     // Until here a signal simply ends the process, however long the recovery takes.
     TerminationSignal.install()
@@ -102,14 +109,13 @@ struct StoreMember {
       now: ReplicaService.now, sequenceBase: sequenceBase,
       random: RandomSource(seed: random.next()))
     core.campaignIfAlone()
-    let failed = AsyncStream.makeStream(of: ReplicaFailure.self)
     let log = log
     let replica = ReplicaService(
       core: consume core, disk: disk, sender: network,
-      tokens: LoginTokens(lifetime: configuration.security.tokenLifetime),
+      tokens: LoginTokens(lifetime: configuration.security.tokenLifetime), releaseMemory: Allocator.release,
       onWarning: log.warn,
       onFailure: { failed.continuation.yield($0) })
-    try await network.start(receiver: replica, plainHTTP: { try PeerEndpoints.install(on: $0, replica) })
+    try await network.start(receiver: replica, plainHTTP: { try PeerEndpoints.install(on: $0, replica, log: log) })
 
     var settings = EtcdServerSettings()
     // The log, snapshots and other members need files, too, whatever clients do. The reserve is etcd's.
@@ -119,6 +125,7 @@ struct StoreMember {
     settings.clientURLs = configuration.replica.clientURLs
     settings.maxRequestBytes = configuration.maxRequestBytes
     settings.maxTxnOperations = configuration.maxTransactionOperations
+    settings.electionTimeout = configuration.replica.electionTimeout
     let shortestLease = (configuration.replica.electionTimeout * 3 / 2).components
     settings.minimumLeaseSeconds = shortestLease.seconds + (shortestLease.attoseconds > 0 ? 1 : 0)
     settings.watchProgressInterval = configuration.operation.watchProgressInterval
@@ -137,31 +144,40 @@ struct StoreMember {
       front: replica, settings: settings, group: group, logger: log, isServing: false)
     let operation = configuration.operation
     let clients: EtcdListener.Service = operation.listenHTTP.isEmpty ? .everything : .grpc
-    for (endpoints, service) in [
-      (configuration.listenClients, clients), (operation.listenHTTP, .http),
-      (operation.listenMetrics, .metrics),
-    ] {
-      for (endpoint, alike) in Endpoint.byAddress(endpoints) {
-        let address: SocketAddress
-        do {
-          address = try await server.listen(
-            on: endpoint.socketPath.map { .unix(path: $0) }
-              ?? .tcp(host: endpoint.host, port: endpoint.port),
-            serving: service, configure: tls.configure(alike), isTrusted: storeGuard?.check(alike))
-        } catch {
-          throw StartFailure("cannot listen for clients on \(endpoint.url): \(error)")
+    let listen: @Sendable () async throws -> Void = { [configuration] in
+      for (endpoints, service) in [
+        (configuration.listenClients, clients), (operation.listenHTTP, .http),
+        (operation.listenMetrics, .metrics),
+      ] {
+        for (endpoint, alike) in Endpoint.byAddress(endpoints) {
+          let address: SocketAddress
+          do {
+            address = try await server.listen(
+              on: endpoint.socketPath.map { .unix(path: $0) }
+                ?? .tcp(host: endpoint.host, port: endpoint.port),
+              serving: service, configure: tls.configure(alike), isTrusted: storeGuard?.check(alike))
+          } catch {
+            throw StartFailure("cannot listen for clients on \(endpoint.url): \(error)")
+          }
+          try storeGuard?.checkKernel(listeningAt: address)
         }
-        try storeGuard?.checkKernel(listeningAt: address)
       }
     }
+    if !move.followsEtcd { try await listen() }
 
     let announcement = Task {
-      guard await Readiness.isReached(by: replica) else { return }
-      server.serve()
-      Readiness.announce(log)
+      do {
+        try await Readiness.announce(replica, log: log) {
+          try await move.waitForCutOver(replica, listen: listen)
+          server.serve()
+        }
+      } catch {
+        failed.continuation.yield(ReplicaFailure("\(error)"))
+      }
     }
     let failure = await waitForEnd(failed.stream)
     announcement.cancel()
+    await announcement.value
     let wasRemoved = failure?.description == ReplicaFailure.removed.description
     if wasRemoved {
       log.warning("stopping: {error}", metadata: ["error": "\(failure!)"])
@@ -201,6 +217,19 @@ struct StoreMember {
     }
   }
 
+  private static let foreignFounding: ReplicaFailure = ReplicaFailure(
+    "most members of the cluster began with another state than this one. 'snapshot restore' founds a new cluster: "
+      + "restore every member from the same file, with the same release. To replace this member alone, remove it with "
+      + "'etcdctl member remove', empty its data directory and add it again")
+
+  private func foundingMark(of member: NodeID) throws -> FoundingMark? {
+    do {
+      return try FoundingMark.read(from: configuration.dataDirectory, member: member, on: LinuxFileSystem())
+    } catch {
+      throw StartFailure("\(error)")
+    }
+  }
+
   private func open(_ origin: StoreOrigin) throws -> (RecoveredReplica, ReplicaDisk) {
     do {
       return try RecoveredReplica.open(
@@ -209,6 +238,7 @@ struct StoreMember {
         founders: origin.members, isJoining: origin.isJoining,
         fileSystem: configuration.operation.isSynced
           ? LinuxFileSystem() : UnsyncedFileSystem(base: LinuxFileSystem()),
+        budget: configuration.memory.budget, valueFileSystem: LinuxFileSystem(),
         onGrowth: Allocator.preferLargePages)
     } catch let error as PersistenceError where error.code == .corrupt {
       throw StartFailure(

@@ -40,6 +40,8 @@ public struct EtcdServerSettings: Sendable {
   public var servesGateway = true
   /// `--max-txn-ops`
   public var maxTxnOperations = 128
+  /// `--election-timeout`
+  public var electionTimeout: Duration = .seconds(1)
   /// The shortest life of a lease in seconds: one and a half election time-outs, rounded up.
   public var minimumLeaseSeconds: Int64 = 2
   /// `--auth-token`
@@ -69,9 +71,6 @@ enum EtcdServerLimits {
   /// How often calls are checked for their deadlines and streams for the loss of the leader. Clients keep
   /// their own deadlines exactly; ours only free what they left behind.
   static let housekeepingInterval = Duration.milliseconds(500)
-  /// Housekeeping turns without a leader after which streams that require one are ended: about etcd's three
-  /// election time-outs.
-  static let turnsWithoutLeader = 6
   /// Bytes waiting on a watch stream above which its watchers leave the writer and catch up later, from
   /// a view, at the client's pace.
   static let watchQueueBytes = 4 << 20

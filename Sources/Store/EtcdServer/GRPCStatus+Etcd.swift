@@ -46,6 +46,10 @@ extension GRPCStatus {
     case .oldAuthRevision: self.init(EtcdError.oldAuthRevision)
     case .noSpace: self.init(EtcdError.noSpace)
     case .corrupt: self.init(EtcdError.corrupt)
+    case .valueUnavailable: self.init(.unavailable, "etcdserver: this member can't read its data now")
+    case .responseTooLarge:
+      self.init(
+        .resourceExhausted, "etcdserver: the response is too large for this member's memory; any changes were applied")
     }
   }
 

@@ -69,6 +69,7 @@ enum MetricsPage {
     page.gauge(
       "etcd_server_quota_backend_bytes", "Bytes that the state may take; -1 for no bound.",
       status.quotaBytes.map(Int64.init(clamping:)) ?? -1)
+    if let memory = status.memory { page.add(memory) }
     page.labelled(
       "etcd_debugging_server_alarms", "gauge", "The alarms that are raised.",
       status.alarms.map { ("alarm_type=\"\($0.kind.name)\",server_id=\"\($0.member)\"", 1) })

@@ -53,6 +53,7 @@ final class ServerLoop {
   /// New streams are refused: a client reopens at once each stream that the shutdown ends.
   private var isStopping = false
   private var housekeeping: RepeatedTask?
+  private var progressNotifications: RepeatedTask?
   /// The output buffer that this loop's connections share.
   private let answerSpace = ByteSink.Spare()
 
@@ -95,6 +96,10 @@ final class ServerLoop {
     housekeeping = eventLoop.scheduleRepeatedTask(initialDelay: interval, delay: interval) { _ in
       bound.value.keepHouse()
     }
+    let progress = TimeAmount(min(settings.watchProgressInterval, .seconds(86_400)))
+    progressNotifications = eventLoop.scheduleRepeatedTask(initialDelay: progress, delay: progress) { _ in
+      bound.value.watches.notifyProgressIfDue(at: .now)
+    }
   }
 
   /// Ends the calls that never end by themselves, when the member stops. Their clients move to another member at once,
@@ -112,6 +117,7 @@ final class ServerLoop {
   func stop() {
     housekeeping?.cancel()
     housekeeping = nil
+    progressNotifications?.cancel()
     longWork.removeAll()
   }
 
@@ -223,11 +229,10 @@ final class ServerLoop {
     proposals.expire(at: now)
     coordination.expire(at: now)
     kv.largeReads.expire(at: now)
-    for call in requireLeaderStreams.takeExpired(hasLeader: front.status.leader != nil) {
+    for call in requireLeaderStreams.takeExpired(front.status, electionTimeout: settings.electionTimeout, now: now) {
       responder.fail(call, EtcdError.noLeader)
     }
     kv.reads.requestReadIndex()
-    watches.notifyProgressIfDue(at: now)
     responder.flush()
   }
 }
@@ -255,7 +260,7 @@ extension ServerLoop: GRPCServerDelegate {
     responder.countStart(call)
     responder.metrics.clientRequests.unary[version] &+= 1
     responder.metrics.receivedBytes &+= UInt64(message.count)
-    if call.connection.eventRequiresLeader, front.status.leader == nil {
+    if call.connection.eventRequiresLeader, isLeaderless {
       responder.fail(call, EtcdError.noLeader)
       return false
     }
@@ -263,6 +268,10 @@ extension ServerLoop: GRPCServerDelegate {
     if !restrictions.isEmpty || message.count > settings.maxRequestBytes {
       if restrictions.contains(.learner), !restrictionCheck.isServedByLearners(call.method, message) {
         refuseAsLearner(call, clientVersion: version)
+        return false
+      }
+      if restrictions.contains(.loadingSnapshot), call.method != .status {
+        responder.fail(call, GRPCStatus(.valueUnavailable))
         return false
       }
       if let error = restrictionCheck.refusal(of: call.method, message, restrictions) {
@@ -281,7 +290,7 @@ extension ServerLoop: GRPCServerDelegate {
     if isStopping { return responder.fail(call, EtcdError.stopped) }
     if front.restrictions.contains(.learner) { return refuseAsLearner(call, clientVersion: version) }
     if let value = headers.first(.hasleader), value.elementsEqual("true".utf8) {
-      if front.status.leader == nil { return responder.fail(call, EtcdError.noLeader) }
+      if isLeaderless { return responder.fail(call, EtcdError.noLeader) }
       requireLeaderStreams.insert(call)
     }
     switch call.method.service {
@@ -290,6 +299,12 @@ extension ServerLoop: GRPCServerDelegate {
     default: break
     }
   }
+
+  /// Whether calls that require a leader are refused.
+  ///
+  /// Followers campaign as soon as their leader's connection breaks, which is just when that leader's clients redial.
+  /// etcd's followers notice nothing for an election time-out and take these calls, so for as long they are taken here.
+  private var isLeaderless: Bool { front.status.lacksLeader(for: settings.electionTimeout, now: .now) }
 
   private func refuseAsLearner(_ call: Call, clientVersion: Int) {
     let isSince36 = responder.metrics.clientRequests.isSince36(clientVersion)

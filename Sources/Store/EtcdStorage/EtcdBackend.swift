@@ -66,7 +66,7 @@ public struct EtcdBackend {
   /// The rolling state hash begins with a checksum of the records: members that were made of different files differ.
   ///
   /// - Throws: `BoltError`, `EtcdBackendError`, and what reading the file throws.
-  public func load() throws -> (store: Store, summary: Summary) {
+  public func load(into restorer: StoreRestorer = StoreRestorer()) throws -> (store: Store, summary: Summary) {
     var summary = Summary()
     let leases = try readLeases()
     let auth = try readAuth()
@@ -75,9 +75,7 @@ public struct EtcdBackend {
     summary.roles = auth.roles.count
     summary.isAuthEnabled = auth.isEnabled
     summary.alarms = try readAlarms()
-    guard let records = try database.bucket("key") else {
-      throw EtcdBackendError("there is no bucket 'key': this is no etcd v3 database")
-    }
+    let records = try recordBucket()
     let compacted = try compactRevision()
     let survey = try RecordSurvey(records, leases: Set(leases.map(\.id)))
     summary.compactRevision = compacted
@@ -87,7 +85,7 @@ public struct EtcdBackend {
     do {
       assembler = try StoreAssembler(
         revision: summary.revision, compactRevision: compacted, stateHash: UInt64(survey.checksum),
-        leases: leases, auth: auth)
+        leases: leases, auth: auth, restorer: restorer)
     } catch {
       throw EtcdBackendError("the leases make no sense: \(error.message)")
     }
@@ -133,7 +131,18 @@ public struct EtcdBackend {
     return status
   }
 
-  private func compactRevision() throws -> Int64 {
+  /// All records, oldest first.
+  public func records() throws -> EtcdRecords { EtcdRecords(try recordBucket()) }
+
+  private func recordBucket() throws -> BoltBucket {
+    guard let records = try database.bucket("key") else {
+      throw EtcdBackendError("there is no bucket 'key': this is no etcd v3 database")
+    }
+    return records
+  }
+
+  /// -1 for none.
+  public func compactRevision() throws -> Int64 {
     guard let meta = try database.bucket("meta") else { return -1 }
     var revision: Int64 = -1
     var entries = meta.entries()
@@ -197,7 +206,8 @@ public struct EtcdBackend {
     return alarms
   }
 
-  private func readAuth() throws -> AuthState {
+  /// Users with their password hashes, and roles.
+  public func readAuth() throws -> AuthState {
     var isEnabled = false
     var revision: UInt64 = 1
     if let bucket = try database.bucket("auth") {

@@ -66,40 +66,35 @@ struct RecordTransfer {
   /// - Returns: how many records were taken over.
   func run(into assembler: inout StoreAssembler) throws -> Int {
     var count = 0
-    // What each key is just before the compact revision: a value of its own, encoded.
-    var base: [ArraySlice<UInt8>: (position: RecordKey, value: ArraySlice<UInt8>)] = [:]
-    var isPastBase = compactRevision < 0
+    var base = try baseRecords()[...]
     var entries = records.entries()
+    var number = 0
     while let entry = try entries.next() {
+      number += 1
       let position = try RecordKey(of: entry)
-      if position.isRaise(entry) { continue }
-      if position.main < compactRevision {
-        var key = ArraySlice<UInt8>()
-        try withRecord(entry.value, position) { key = ArraySlice($0.key) }
-        // A copy: the slice would keep its whole page.
-        base[key] = position.isTombstone ? nil : (position, ArraySlice(Array(entry.value)))
-        continue
-      }
-      if !isPastBase {
-        count += try transfer(base, into: &assembler)
-        base = [:]
-        isPastBase = true
-      }
-      try add(position, entry.value, isBase: false, to: &assembler)
+      let isBase = position.main < compactRevision
+      if position.isRaise(entry) || isBase && base.first != number { continue }
+      if isBase { base.removeFirst() }
+      try add(position, entry.value, isBase: isBase, to: &assembler)
       count += 1
     }
-    if !isPastBase { count += try transfer(base, into: &assembler) }
     return count
   }
 
-  private func transfer(
-    _ base: [ArraySlice<UInt8>: (position: RecordKey, value: ArraySlice<UInt8>)],
-    into assembler: inout StoreAssembler
-  ) throws -> Int {
-    for (_, record) in base.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
-      try add(record.position, record.value, isBase: true, to: &assembler)
+  /// The numbers, from 1 and ascending, of the records that show each key just before the compact revision. A pass of its
+  /// own, so that no value has to be kept.
+  private func baseRecords() throws -> [Int] {
+    var newest: [[UInt8]: Int] = [:]
+    var entries = records.entries()
+    var number = 0
+    while let entry = try entries.next() {
+      number += 1
+      let position = try RecordKey(of: entry)
+      if position.main >= compactRevision { break }
+      if position.isRaise(entry) { continue }
+      try withRecord(entry.value, position) { newest[Array($0.key)] = position.isTombstone ? nil : number }
     }
-    return base.count
+    return newest.values.sorted()
   }
 
   private func add(
@@ -140,7 +135,7 @@ extension RecordKey {
 }
 
 /// Reads a record and hands it on while its bytes live.
-private func withRecord(
+func withRecord(
   _ bytes: ArraySlice<UInt8>, _ position: RecordKey, _ body: (KeyValue) -> Void
 ) throws(EtcdBackendError) {
   var problem: String?

@@ -57,6 +57,14 @@ public enum ApplyError: UInt8, Error, Hashable, Sendable {
   case noSpace
   /// "corrupt cluster": the store takes no writes at all
   case corrupt
+
+  // The last two depend on the member, and say nothing about what a command changed.
+
+  /// A value is in a file that the reader may not wait for, or that can't be read; or the view is unloaded. A command that
+  /// meets this may be applied in part: its member must stop (``ValueStore/hasLostValue``).
+  case valueUnavailable
+  /// The response would not fit into the member's memory. A command is applied all the same.
+  case responseTooLarge
 }
 
 /// What one command gave, for the client that sent it.

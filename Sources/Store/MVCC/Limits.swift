@@ -3,6 +3,10 @@ public enum Limits {
   /// Bytes of one command in a batch. Far above any client's request limit (etcd's is 1.5 MiB); it
   /// keeps every length inside a record within 32 bits.
   public static let maximumCommandBytes = 1 << 30
+  /// Bytes of a response that is built in one piece, unless `StoreMemory` says less: the largest message of gRPC.
+  public static let maximumResponseBytes = Int(Int32.max)
+  /// Bytes that a command's response may always have, however large the others of its log entry are.
+  public static let leastResponseBytes = 64 << 10
   /// The longest time to live of a lease, in seconds: etcd's own bound, 285 years.
   public static let maximumLeaseSeconds: Int64 = 9_000_000_000
   /// What dropped views had kept and `publish` looks at, so that freeing keeps up with changing

@@ -4,6 +4,16 @@ import Primitives
 // Reading ranges of keys, at the newest revision or an older one. Used by views, and by the writer
 // for the operations of a transaction.
 
+/// What a read may take.
+struct ReadLimit {
+  /// About how many bytes the response may have.
+  var bytes: Int
+  /// Whether the read must end within about a millisecond.
+  var isBrief: Bool
+  /// Whether it may wait for the disk.
+  var readsFiles: Bool
+}
+
 extension Root {
   /// The revision that a request means.
   ///
@@ -39,9 +49,8 @@ extension Root {
   private static let boundedRecords = 4_096
 
   /// Appends the `RangeResponse` to a request, without its header; see `StoreView.range`.
-  @discardableResult
   func range(
-    _ request: RangeRequest, current: Int64, into output: inout [UInt8], byteLimit: Int = .max
+    _ request: RangeRequest, current: Int64, into output: inout [UInt8], _ bounds: ReadLimit
   ) throws(ApplyError) -> Bool {
     let revision = try readableRevision(request.revision, current: current)
     let range = request.range
@@ -51,8 +60,7 @@ extension Root {
       let found =
         revision == current ? liveRecord(range.key)?.version(at: current) : record(range.key, at: revision)
       if let found, !request.countOnly, request.filtersPass(found) {
-        RangeResponse.append(
-          encodedKeyValue: found.encoded(keysOnly: request.keysOnly), to: &output)
+        try append(found, keysOnly: request.keysOnly, readsFiles: bounds.readsFiles, to: &output)
       }
       RangeResponse.appendTail(more: false, count: found == nil ? 0 : 1, to: &output)
       return true
@@ -63,39 +71,47 @@ extension Root {
     if revision == current && (isPlain || request.countOnly) {
       let count = self.count(range)
       if !request.countOnly {
-        let isDone = appendRun(
+        let isDone = try appendRun(
           from: live.seek(TreeKey(range.key)), count: min(count, limit), at: current,
-          keysOnly: request.keysOnly, to: &output, byteLimit: byteLimit)
+          keysOnly: request.keysOnly, to: &output, bounds)
         if !isDone { return false }
       }
       let more = !request.countOnly && count > limit
       RangeResponse.appendTail(more: more, count: Int64(count), to: &output)
       return true
     }
-    if byteLimit < .max {
+    if bounds.isBrief {
       let records =
         revision == current ? selectedFrom(request, range, limit: limit) : distance(to: revision, range)
       if records > Self.boundedRecords { return false }
     }
 
-    var selection = select(request, range, at: revision, current: current, limit: limit)
+    var selection = try select(request, range, at: revision, current: current, limit: limit, bounds.readsFiles)
     let more = selection.records.count > limit
     if more { selection.records.removeLast(selection.records.count - limit) }
     let size = selection.records.reduce(16) { $0 + $1.encodedSize(keysOnly: request.keysOnly) + 11 }
-    if size > byteLimit { return false }
+    if size > bounds.bytes { return false }
     output.reserve(size)
     for record in selection.records {
-      RangeResponse.append(
-        encodedKeyValue: record.encoded(keysOnly: request.keysOnly), to: &output)
+      try append(record, keysOnly: request.keysOnly, readsFiles: bounds.readsFiles, to: &output)
     }
     RangeResponse.appendTail(more: more, count: Int64(selection.count), to: &output)
     return true
   }
 
-  /// Appends `count` live records from a place on, which are there, unless they have more than `byteLimit` bytes.
+  /// Appends a record to a `RangeResponse`.
+  @inline(__always)
+  func append(_ record: Record, keysOnly: Bool, readsFiles: Bool, to output: inout [UInt8]) throws(ApplyError) {
+    try withEncoding(of: record, keysOnly: keysOnly, readsFiles: readsFiles) {
+      RangeResponse.append(encodedKeyValue: $0, to: &output)
+    }
+  }
+
+  /// Appends `count` live records from a place on, which are there, unless they have more bytes than `bounds` allows.
   private func appendRun(
-    from start: TreeCursor, count: Int, at revision: Int64, keysOnly: Bool, to output: inout [UInt8], byteLimit: Int
-  ) -> Bool {
+    from start: TreeCursor, count: Int, at revision: Int64, keysOnly: Bool, to output: inout [UInt8],
+    _ bounds: ReadLimit
+  ) throws(ApplyError) -> Bool {
     // Twice over the records: sizes first, so that the output is allocated once. The second pass
     // finds their headers in the cache.
     var size = 16
@@ -106,7 +122,7 @@ extension Root {
         guard let record = Record(address: leaf.element(at: place)).version(at: revision) else { continue }
         size &+= record.encodedSize(keysOnly: keysOnly) &+ 11
       }
-      if size > byteLimit { return false }
+      if size > bounds.bytes { return false }
       left &-= places.count
       cursor.advanceLeaf()
     }
@@ -117,7 +133,7 @@ extension Root {
     while left > 0, let (leaf, places) = cursor.leafRest, !places.isEmpty {
       for place in places.prefix(left) {
         guard let record = Record(address: leaf.element(at: place)).version(at: revision) else { continue }
-        RangeResponse.append(encodedKeyValue: record.encoded(keysOnly: keysOnly), to: &output)
+        try append(record, keysOnly: keysOnly, readsFiles: bounds.readsFiles, to: &output)
       }
       left &-= places.count
       cursor.advanceLeaf()
@@ -135,8 +151,8 @@ extension Root {
   /// The records that a request with filters, an order or an old revision selects, in the order
   /// asked for, and at least one more than `limit` if there are more.
   private func select(
-    _ request: RangeRequest, _ range: KeyRange, at revision: Int64, current: Int64, limit: Int
-  ) -> (records: [Record], count: Int) {
+    _ request: RangeRequest, _ range: KeyRange, at revision: Int64, current: Int64, limit: Int, _ readsFiles: Bool
+  ) throws(ApplyError) -> (records: [Record], count: Int) {
     var records: [Record] = []
     // The limit cuts what is read, in the order of keys, unless filters or an order stand in
     // between. etcd also cuts first where a target is given without an order, and so does this.
@@ -172,7 +188,7 @@ extension Root {
     case .key:
       if order == .descending { records.reverse() }
     case .version, .createRevision, .modRevision, .value:
-      sort(&records, by: request.sortTarget, isDescending: order == .descending)
+      try sort(&records, by: request.sortTarget, isDescending: order == .descending, readsFiles)
     default:
       break
     }
@@ -194,18 +210,9 @@ extension Root {
   /// Sorts records that stand in the order of their keys. Equal ones stay in that order, whatever
   /// the direction, so that all members answer alike; etcd leaves it open.
   private func sort(
-    _ records: inout [Record], by target: RangeRequest.SortTarget, isDescending: Bool
-  ) {
-    if target == .value {
-      var decorated = records.enumerated().map { (place: $0.offset, record: $0.element) }
-      decorated.sort {
-        let difference = $0.record.value.compareBytes($1.record.value)
-        if difference == 0 { return $0.place < $1.place }
-        return isDescending ? difference > 0 : difference < 0
-      }
-      records = decorated.map(\.record)
-      return
-    }
+    _ records: inout [Record], by target: RangeRequest.SortTarget, isDescending: Bool, _ readsFiles: Bool
+  ) throws(ApplyError) {
+    if target == .value { return try sortByValue(&records, isDescending: isDescending, readsFiles) }
     var decorated = records.enumerated().map {
       (number: $0.element.number(target), place: $0.offset, record: $0.element)
     }
@@ -214,6 +221,30 @@ extension Root {
       return isDescending ? $0.number > $1.number : $0.number < $1.number
     }
     records = decorated.map(\.record)
+  }
+
+  /// External values are all in memory meanwhile, so together they count as a response.
+  private func sortByValue(_ records: inout [Record], isDescending: Bool, _ readsFiles: Bool) throws(ApplyError) {
+    let size = records.reduce(0) { $0 + ($1.isExternal ? $1.encodedSize : 0) }
+    if size > responseLimit { throw .responseTooLarge }
+    var loaded: [UInt8] = []
+    var starts: [Int] = []
+    for record in records {
+      starts.append(loaded.count)
+      if record.isExternal { loaded += try loadEncoding(of: record, readsFiles: readsFiles) }
+    }
+    loaded.withUnsafeBytes { loaded in
+      var decorated = records.enumerated().map { place, record in
+        let encoding = record.isExternal ? UnsafeRawBufferPointer(rebasing: loaded[starts[place]...]) : record.encoded
+        return (value: record.value(in: encoding), place: place, record: record)
+      }
+      decorated.sort {
+        let difference = $0.value.compareBytes($1.value)
+        if difference == 0 { return $0.place < $1.place }
+        return isDescending ? difference > 0 : difference < 0
+      }
+      records = decorated.map(\.record)
+    }
   }
 }
 

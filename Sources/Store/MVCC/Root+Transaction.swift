@@ -58,31 +58,31 @@ extension Root {
   // MARK: Predicates
 
   /// Chooses the branches of a transaction and those nested in it.
-  func chooseBranches(_ txn: TxnRequest, into path: inout BranchPath) {
+  func chooseBranches(_ txn: TxnRequest, into path: inout BranchPath, readsFiles: Bool) throws(ApplyError) {
     var isSuccess = true
-    for predicate in txn.compare where !holds(predicate) {
+    for predicate in txn.compare where try !holds(predicate, readsFiles) {
       isSuccess = false
       break
     }
     path.append(isSuccess)
     for operation in txn.branch(isSuccess) {
-      if case .txn(let nested) = operation.request { chooseBranches(nested, into: &path) }
+      if case .txn(let nested) = operation.request { try chooseBranches(nested, into: &path, readsFiles: readsFiles) }
     }
   }
 
   /// Whether a predicate holds for every key of its range; a range without keys compares as a key
   /// that was never put, and fails if its value is asked for.
-  private func holds(_ predicate: Compare) -> Bool {
+  private func holds(_ predicate: Compare, _ readsFiles: Bool) throws(ApplyError) -> Bool {
     let range = predicate.range
     if range.isSingleKey {
       guard let record = liveRecord(range.key)?.version(at: revision) else { return holdsForMissing(predicate) }
-      return holds(predicate, record)
+      return try holds(predicate, record, readsFiles)
     }
     var left = count(range)
     if left == 0 { return holdsForMissing(predicate) }
     var cursor = live.seek(TreeKey(range.key))
     while left > 0, let record = cursor.record?.version(at: revision) {
-      if !holds(predicate, record) { return false }
+      if try !holds(predicate, record, readsFiles) { return false }
       left -= 1
       cursor.advance()
     }
@@ -99,7 +99,7 @@ extension Root {
     return predicate.relation.holds(Root.compare(0, predicate.number))
   }
 
-  private func holds(_ predicate: Compare, _ record: Record) -> Bool {
+  private func holds(_ predicate: Compare, _ record: Record, _ readsFiles: Bool) throws(ApplyError) -> Bool {
     let difference: Int
     switch predicate.target {
     case .version: difference = Root.compare(record.numbers.version, predicate.number)
@@ -107,6 +107,9 @@ extension Root {
       difference = Root.compare(record.numbers.createRevision, predicate.number)
     case .modRevision: difference = Root.compare(record.modRevision, predicate.number)
     case .lease: difference = Root.compare(record.numbers.lease, predicate.number)
+    case .value where record.isExternal:
+      let value = try loadValue(of: record, readsFiles: readsFiles)
+      difference = value.withUnsafeBytes { $0.compareBytes(predicate.value) }
     case .value: difference = record.value.compareBytes(predicate.value)
     // A target from the future compares as equal, as in etcd.
     default: difference = 0
@@ -164,18 +167,19 @@ extension Root {
 
   /// Appends the `TxnResponse` of a read-only transaction, without its header.
   ///
-  /// - Returns: false, and the response is not whole, where `byteLimit` is too little for one of its ranges.
+  /// - Returns: false, and the response is not whole, where `bounds` allows too little for its ranges together.
   func transaction(
-    _ txn: TxnRequest, into output: inout [UInt8], byteLimit: Int
+    _ txn: TxnRequest, into output: inout [UInt8], _ bounds: ReadLimit
   ) throws(ApplyError) -> Bool {
     var path = BranchPath()
-    chooseBranches(txn, into: &path)
+    try chooseBranches(txn, into: &path, readsFiles: bounds.readsFiles)
     try check(txn, &path)
-    return try appendReads(txn, &path, to: &output, byteLimit: byteLimit)
+    return try appendReads(txn, &path, to: &output, from: output.count, bounds)
   }
 
+  /// - Parameter start: where in `output` the outermost response begins.
   private func appendReads(
-    _ txn: TxnRequest, _ path: inout BranchPath, to output: inout [UInt8], byteLimit: Int
+    _ txn: TxnRequest, _ path: inout BranchPath, to output: inout [UInt8], from start: Int, _ bounds: ReadLimit
   ) throws(ApplyError) -> Bool {
     let isSuccess = path.take()
     TxnResponse.append(succeeded: isSuccess, to: &output)
@@ -185,12 +189,14 @@ extension Root {
       case .range(let request):
         let content = output.beginMessage(field: ResponseOp.Field.range)
         output.appendRevisionHeader(revision)
-        guard try range(request, current: revision, into: &output, byteLimit: byteLimit) else { return false }
+        var left = bounds
+        left.bytes &-= output.count &- start
+        guard left.bytes >= 0, try range(request, current: revision, into: &output, left) else { return false }
         output.endMessage(content)
       case .txn(let nested):
         let content = output.beginMessage(field: ResponseOp.Field.txn)
         output.append(field: 1, encoded: .none)
-        guard try appendReads(nested, &path, to: &output, byteLimit: byteLimit) else { return false }
+        guard try appendReads(nested, &path, to: &output, from: start, bounds) else { return false }
         output.endMessage(content)
       case .put, .deleteRange, .none:
         // `isReadOnly` and `check` have seen to it.

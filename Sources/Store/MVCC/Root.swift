@@ -1,7 +1,7 @@
 import EtcdWire
 import Primitives
 
-/// One state of the store: four trees and two revisions. Copying it is copying six words.
+/// One state of the store: four trees and two revisions. Copying it is copying a few words.
 ///
 /// The writer has one that it changes; every view has one that stays what it is. Reading is the same
 /// for both, and lies in this type's extensions. A root owns nothing: a reader keeps its
@@ -26,6 +26,10 @@ struct Root {
   var compactRevision: Int64 = -1
   /// What `compactRevision` was before, where this member has seen it change: no part of the state.
   var formerCompactRevision: Int64?
+  /// Where the values of external records are; `Arena` keeps it alive. No part of the state.
+  var memory: Unmanaged<StoreMemory>?
+  /// See ``Store/unloaded()``.
+  var isUnloaded: Bool = false
 }
 
 extension Root {

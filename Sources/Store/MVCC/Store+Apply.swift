@@ -34,6 +34,7 @@ extension Store {
       applied.proposer = reader.header.proposer
       applied.firstSequence = reader.header.firstSequence
       if wantsResults {
+        responseBytesLeft = root.responseLimit
         // The header's count is not to be trusted; each command takes at least its header's bytes.
         let most = payload.count / CommandBatch.commandHeaderSize
         applied.results.reserveCapacity(min(Int(reader.header.count), most))
@@ -43,8 +44,10 @@ extension Store {
         lookahead.next(root)
         let body: CommandResult.Body
         do throws(ApplyError) {
-          if auth.isEnabled { try authorize(command) }
-          if command.kind == .auth {
+          if auth.isEnabled, !isMoving { try authorize(command) }
+          if isMoving || command.kind == .move {
+            body = try performMove(command, term)
+          } else if command.kind == .auth {
             body = try performAuth(command.body, at: index, &applied.authEffects)
           } else {
             body = try perform(command, term, wantsResults, &applied.leaseEffects)
@@ -70,24 +73,25 @@ extension Store {
       let request: PutRequest = try decode(command.body)
       let previous = try put(request)
       guard wantsResults, request.wantsPrevious, let previous else { return .empty }
+      if previous.encodedSize > responseLimit { throw .responseTooLarge }
       var output: [UInt8] = []
       output.reserveCapacity(previous.encodedSize + 11)
-      PutResponse.append(encodedPrevious: previous.encoded, to: &output)
-      return .encoded(output)
+      try root.withEncoding(of: previous) { PutResponse.append(encodedPrevious: $0, to: &output) }
+      return response(output)
 
     case .deleteRange:
       let request: DeleteRangeRequest = try decode(command.body)
       let deleted = deleteRange(request)
       if !wantsResults || deleted.isEmpty { return .empty }
       var output: [UInt8] = []
-      appendDeleteRange(request, deleted, to: &output)
-      return .encoded(output)
+      try appendDeleteRange(request, deleted, to: &output)
+      return response(output)
 
     case .txn:
       let request: TxnRequest = try decode(command.body)
       var output: [UInt8] = []
       try transaction(request, wantsResults, &output)
-      return wantsResults ? .encoded(output) : .empty
+      return wantsResults ? response(output) : .empty
 
     case .compact:
       let request: CompactionRequest = try decode(command.body)
@@ -121,6 +125,15 @@ extension Store {
     default:
       throw .unsupportedCommand
     }
+  }
+
+  /// The most bytes of the response that is being built.
+  @inline(__always) var responseLimit: Int { max(responseBytesLeft, Limits.leastResponseBytes) }
+
+  @inline(__always)
+  private func response(_ output: [UInt8]) -> CommandResult.Body {
+    responseBytesLeft &-= output.count
+    return .encoded(output)
   }
 
   @inline(__always)

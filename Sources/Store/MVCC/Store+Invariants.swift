@@ -56,10 +56,11 @@ extension Store {
   /// for tests.
   var reachableBytes: Int {
     var bytes = 0
-    let add = { (element: UnsafeMutableRawPointer) in bytes += Record(address: element).allocatedSize }
+    let size = { (record: Record) in record.allocatedSize + (record.isExternal ? record.valueFieldSize : 0) }
+    let add = { (element: UnsafeMutableRawPointer) in bytes += size(Record(address: element)) }
     root.live.forEachElement(add)
     root.tombstones.forEachElement(add)
-    Arena.forEachSuperseded(root, passedEvents: passedEvents) { bytes += $0.allocatedSize }
+    Arena.forEachSuperseded(root, passedEvents: passedEvents) { bytes += size($0) }
     let addNode = { (node: Node) in bytes += node.isLeaf ? Node.leafSize : Node.innerSize }
     for tree in [root.live, root.tombstones, root.events, root.leases] { tree.forEachNode(addNode) }
     root.leases.forEachElement { element in

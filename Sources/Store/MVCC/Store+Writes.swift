@@ -16,7 +16,7 @@ extension Store {
     if request.ignoresValue || request.ignoresLease, root.liveRecord(request.key) == nil {
       throw .keyNotFound
     }
-    let previous = put(request, at: root.revision &+ 1)
+    let previous = try put(request, at: root.revision &+ 1)
     root.revision &+= 1
     return previous
   }
@@ -35,7 +35,7 @@ extension Store {
     _ request: TxnRequest, _ wantsResults: Bool, _ output: inout [UInt8]
   ) throws(ApplyError) {
     var path = BranchPath()
-    root.chooseBranches(request, into: &path)
+    try root.chooseBranches(request, into: &path, readsFiles: true)
     #if PLANTED_BUGS
       if PlantedBug.uncheckedReads.isPlanted, !wantsResults {
         try root.checkPuts(request, &path)
@@ -51,16 +51,19 @@ extension Store {
     try run(request, &path, &changes, wantsResults, &output)
     if counts.puts &+ counts.deletions &- before > 1 { counts.transactions &+= 1 }
     if changes.any { root.revision = changes.revision }
+    if changes.isResponseTooLarge { throw .responseTooLarge }
   }
 
   func appendDeleteRange(
     _ request: DeleteRangeRequest, _ deleted: [Record], to output: inout [UInt8]
-  ) {
+  ) throws(ApplyError) {
     DeleteRangeResponse.append(deleted: Int64(deleted.count), to: &output)
     if request.wantsPrevious {
-      output.reserve(deleted.reduce(16) { $0 + $1.encodedSize + 11 })
+      let size = deleted.reduce(16) { $0 + $1.encodedSize + 11 }
+      if output.count + size > responseLimit { throw .responseTooLarge }
+      output.reserve(size)
       for record in deleted {
-        DeleteRangeResponse.append(encodedPrevious: record.encoded, to: &output)
+        try root.withEncoding(of: record) { DeleteRangeResponse.append(encodedPrevious: $0, to: &output) }
       }
     }
   }
@@ -71,6 +74,8 @@ extension Store {
     /// The revision of everything that the transaction changes.
     var revision: Int64
     var any = false
+    /// The response was given up. The other operations run all the same, as on the members that build none.
+    var isResponseTooLarge = false
     /// What a read within the transaction reports as the newest revision.
     var current: Int64 { any ? revision : revision &- 1 }
   }
@@ -86,44 +91,61 @@ extension Store {
       #if PLANTED_BUGS
         if PlantedBug.dividedTransaction.isPlanted, changes.any { changes.revision += 1 }
       #endif
-      guard wantsResults else {
+      guard wantsResults, !changes.isResponseTooLarge else {
         try runSilently(operation, &path, &changes, &output)
         continue
       }
-      let response = output.beginMessage(field: TxnResponse.responsesField)
-      switch operation.request {
-      case .range(let request):
-        let content = output.beginMessage(field: ResponseOp.Field.range)
-        output.appendRevisionHeader(changes.current)
-        try root.range(request, current: changes.current, into: &output)
-        output.endMessage(content)
-      case .put(let request):
-        let previous = put(request, at: changes.revision)
-        changes.any = true
-        let content = output.beginMessage(field: ResponseOp.Field.put)
-        output.appendRevisionHeader(changes.revision)
-        if request.wantsPrevious, let previous {
-          PutResponse.append(encodedPrevious: previous.encoded, to: &output)
-        }
-        output.endMessage(content)
-      case .deleteRange(let request):
-        let deleted = deleteRange(request.range, at: changes.revision)
-        if !deleted.isEmpty { changes.any = true }
-        let content = output.beginMessage(field: ResponseOp.Field.deleteRange)
-        output.appendRevisionHeader(changes.current)
-        appendDeleteRange(request, deleted, to: &output)
-        output.endMessage(content)
-      case .txn(let nested):
-        let content = output.beginMessage(field: ResponseOp.Field.txn)
-        // A nested transaction's header is there and empty, as in etcd.
-        output.append(field: 1, encoded: .none)
-        try run(nested, &path, &changes, wantsResults, &output)
-        output.endMessage(content)
-      case .none:
-        break
+      do throws(ApplyError) {
+        try runAndRespond(operation, &path, &changes, &output)
+      } catch {
+        guard error == .responseTooLarge else { throw error }
+        changes.isResponseTooLarge = true
       }
-      output.endMessage(response)
     }
+  }
+
+  /// Runs one operation and appends its response.
+  ///
+  /// - Throws: `.responseTooLarge` only after the operation has made its changes.
+  @inline(__always)
+  private func runAndRespond(
+    _ operation: RequestOp, _ path: inout BranchPath, _ changes: inout TransactionChanges, _ output: inout [UInt8]
+  ) throws(ApplyError) {
+    let response = output.beginMessage(field: TxnResponse.responsesField)
+    switch operation.request {
+    case .range(let request):
+      let content = output.beginMessage(field: ResponseOp.Field.range)
+      output.appendRevisionHeader(changes.current)
+      let limit = ReadLimit(bytes: responseLimit &- output.count, isBrief: false, readsFiles: true)
+      guard try root.range(request, current: changes.current, into: &output, limit) else { throw .responseTooLarge }
+      output.endMessage(content)
+    case .put(let request):
+      let previous = try put(request, at: changes.revision)
+      changes.any = true
+      let content = output.beginMessage(field: ResponseOp.Field.put)
+      output.appendRevisionHeader(changes.revision)
+      if request.wantsPrevious, let previous {
+        try root.withEncoding(of: previous) { PutResponse.append(encodedPrevious: $0, to: &output) }
+      }
+      output.endMessage(content)
+    case .deleteRange(let request):
+      let deleted = deleteRange(request.range, at: changes.revision)
+      if !deleted.isEmpty { changes.any = true }
+      let content = output.beginMessage(field: ResponseOp.Field.deleteRange)
+      output.appendRevisionHeader(changes.current)
+      try appendDeleteRange(request, deleted, to: &output)
+      output.endMessage(content)
+    case .txn(let nested):
+      let content = output.beginMessage(field: ResponseOp.Field.txn)
+      // A nested transaction's header is there and empty, as in etcd.
+      output.append(field: 1, encoded: .none)
+      try run(nested, &path, &changes, true, &output)
+      output.endMessage(content)
+    case .none:
+      break
+    }
+    output.endMessage(response)
+    if output.count > responseLimit { throw .responseTooLarge }
   }
 
   /// Runs one operation on a member that has nobody to answer.
@@ -136,7 +158,7 @@ extension Store {
       #if PLANTED_BUGS
         if PlantedBug.applyForClients.isPlanted { return }
       #endif
-      _ = put(request, at: changes.revision)
+      _ = try put(request, at: changes.revision)
       changes.any = true
     case .deleteRange(let request):
       if !deleteRange(request.range, at: changes.revision).isEmpty { changes.any = true }
@@ -150,7 +172,14 @@ extension Store {
   /// Puts a key. Everything that could fail has been checked.
   ///
   /// - Returns: the record that was superseded.
-  private func put(_ request: PutRequest, at revision: Int64) -> Record? {
+  private func put(_ request: PutRequest, at revision: Int64) throws(ApplyError) -> Record? {
+    guard request.ignoresValue, let previous = root.liveRecord(request.key) else {
+      return put(request, value: request.ignoresValue ? .none : request.value, at: revision)
+    }
+    return try root.loadValue(of: previous).withUnsafeBytes { put(request, value: $0, at: revision) }
+  }
+
+  private func put(_ request: PutRequest, value: UnsafeRawBufferPointer, at revision: Int64) -> Record? {
     counts.puts &+= 1
     let key = TreeKey(request.key)
     var (cursor, exists) = root.live.descend(to: key)
@@ -163,7 +192,6 @@ extension Store {
         version += 1
       }
     #endif
-    let value = request.ignoresValue ? previous?.value ?? .none : request.value
     counts.putBytes &+= UInt64(request.key.count &+ value.count)
     #if PLANTED_BUGS
       if PlantedBug.firstOfBatchStays.isPlanted, let previous, previous.modRevision > views.last?.root.revision ?? 0 {
@@ -175,14 +203,14 @@ extension Store {
         return previous
       }
     #endif
-    let record = Record.make(
+    let whole = Record.make(
       key: request.key, createRevision: numbers.createRevision, modRevision: revision,
       version: version, lease: request.ignoresLease ? numbers.lease : request.lease, value: value,
       links: previous.flatMap { supersede($0, at: revision, version: version) })
-    arena.adopt(record)
+    mix(.put, whole)
+    let record = arena.place(whole)
     makeLive(record, &cursor, previous, numbers)
     appendEvent(record)
-    mix(.put, record)
     return previous
   }
 

@@ -70,6 +70,10 @@ public final class Store {
   let arena: Arena
   /// Users and roles. Not in `root`, whose trees the arena owns: this is an ordinary value.
   var auth = AuthState()
+  /// See ``StoreView/move``.
+  var move: MoveState? { didSet { isMoving = move.map { $0.phase != .done } ?? false } }
+  /// Whether a move from etcd is under way, so that no client's command is taken.
+  public private(set) var isMoving = false
   /// See ``StoreView/stateHash``.
   public internal(set) var stateHash: UInt64
   /// The newest entry applied.
@@ -86,6 +90,8 @@ public final class Store {
   /// How many events, counted from the oldest, physical compaction has gone over and left where they are: they belong to
   /// the compact revision.
   var passedEvents = 0
+  /// Bytes that the responses to the entry that is being applied may still take: all are in memory at once.
+  var responseBytesLeft = Limits.maximumResponseBytes
 
   /// An empty store at revision 1.
   public convenience init() {
@@ -108,8 +114,8 @@ public final class Store {
 
   /// Bytes held by records, history, tree nodes, leases, users and roles, those included that only older views
   /// still show. For the quota; it differs between members, which compact and free at their own
-  /// pace.
-  public var allocatedBytes: Int { arena.allocatedBytes &+ auth.allocatedBytes }
+  /// pace. External values count, wherever they are.
+  public var allocatedBytes: Int { memoryBytes &+ arena.externalBytes }
 
   /// Freezes the state as a view for readers.
   ///
@@ -124,7 +130,7 @@ public final class Store {
       return StoreView(newest)
     }
     let published = PublishedRoot(
-      root: root, auth: auth, arena: arena, stateHash: stateHash, appliedIndex: appliedIndex)
+      root: root, auth: auth, move: move, arena: arena, stateHash: stateHash, appliedIndex: appliedIndex)
     arena.published(revision: root.revision)
     views.append(published)
     dropUnusedViews()
@@ -165,18 +171,22 @@ public final class Store {
 final class PublishedRoot: @unchecked Sendable {
   let root: Root
   let auth: AuthState
+  let move: MoveState?
   /// Keeps the memory alive should the store end before the view.
   let arena: Arena
   let stateHash: UInt64
   let appliedIndex: LogIndex
+  let hasExternalValues: Bool
 
   init(
-    root: Root, auth: AuthState, arena: Arena, stateHash: UInt64, appliedIndex: LogIndex
+    root: Root, auth: AuthState, move: MoveState?, arena: Arena, stateHash: UInt64, appliedIndex: LogIndex
   ) {
     self.root = root
     self.auth = auth
+    self.move = move
     self.arena = arena
     self.stateHash = stateHash
     self.appliedIndex = appliedIndex
+    hasExternalValues = arena.externalBytes > 0
   }
 }

@@ -12,6 +12,8 @@ final class PeerDirectory: Sendable {
     var roster: ClusterRoster
     /// Callers that the roster doesn't have.
     var introduced: [ClusterMember] = []
+    /// Members that answered the last hello with "founded from another state".
+    var foundedOtherwise: Set<NodeID> = []
   }
   private let current: Mutex<State>
 
@@ -50,6 +52,24 @@ final class PeerDirectory: Sendable {
 
   func isMember(_ id: NodeID) -> Bool {
     current.withLock { $0.roster.members.contains { $0.id == id } }
+  }
+
+  /// Whether a caller that shows the mark `shown` began with the same state as this member, whose mark is `own`.
+  func sharesFounding(_ id: NodeID, shown: UInt64, own: FoundingMark?) -> Bool {
+    guard let own, shown == 0 else { return shown == own?.hash ?? 0 }
+    if own.founders.contains(id) { return false }
+    // A member that was added later shows none. Until the first name is published, nobody has been added.
+    return roster.members.contains { $0.id == id || !$0.name.isEmpty }
+  }
+
+  /// Notes how a member answered a hello. True if a majority of the voters began with another state than this member.
+  @discardableResult
+  func note(_ id: NodeID, isFoundedOtherwise: Bool) -> Bool {
+    current.withLock { state in
+      if isFoundedOtherwise { state.foundedOtherwise.insert(id) } else { state.foundedOtherwise.remove(id) }
+      let voters = state.roster.members.filter { !$0.isLearner }
+      return voters.count { state.foundedOtherwise.contains($0.id) } > voters.count / 2
+    }
   }
 
   func isRemoved(_ id: NodeID) -> Bool { current.withLock { $0.roster.removed.contains(id) } }

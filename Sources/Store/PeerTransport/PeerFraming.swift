@@ -17,6 +17,8 @@ import Replica
 package struct PeerHello: Equatable, Sendable {
   static let magic: [UInt8] = Array("MARTLETP".utf8)
   static let version: UInt16 = 2
+  /// Between the founders of a restored cluster: it ends with their `FoundingMark`.
+  static let versionWithMark: UInt16 = 3
   /// All that earlier releases know, which refuse any other. It doesn't say where the caller listens.
   static let versionWithoutURLs: UInt16 = 1
   static let size = 8 + 2 + 8 + 8 + 8
@@ -26,8 +28,11 @@ package struct PeerHello: Equatable, Sendable {
   var to: NodeID
   /// Where the caller listens: one that was away while its cluster got new members doesn't know those who call.
   var urls: [String] = []
+  /// The hash of the caller's `FoundingMark`; zero for none.
+  var founding: UInt64 = 0
 
-  package init(cluster: UInt64, from: NodeID, to: NodeID, urls: [String] = []) {
+  package init(cluster: UInt64, from: NodeID, to: NodeID, urls: [String] = [], founding: UInt64 = 0) {
+    self.founding = founding
     self.cluster = cluster
     self.from = from
     self.to = to
@@ -40,14 +45,16 @@ package struct PeerHello: Equatable, Sendable {
 
   package func write(into buffer: inout ByteBuffer) {
     buffer.writeBytes(PeerHello.magic)
-    buffer.writeInteger(urls.isEmpty ? PeerHello.versionWithoutURLs : PeerHello.version, endianness: .little)
+    let version = founding != 0 ? Self.versionWithMark : urls.isEmpty ? Self.versionWithoutURLs : Self.version
+    buffer.writeInteger(version, endianness: .little)
     buffer.writeInteger(cluster, endianness: .little)
     buffer.writeInteger(from.rawValue, endianness: .little)
     buffer.writeInteger(to.rawValue, endianness: .little)
-    guard !urls.isEmpty else { return }
+    guard version != Self.versionWithoutURLs else { return }
     let list = urls.joined(separator: ",")
     buffer.writeInteger(UInt32(list.utf8.count), endianness: .little)
     buffer.writeString(list)
+    if founding != 0 { buffer.writeInteger(founding, endianness: .little) }
   }
 
   /// Whether a connection begins as a request of HTTP/1.1 does: with a method in capitals, none of which scripts use
@@ -73,9 +80,9 @@ package struct PeerHello: Equatable, Sendable {
       let from = buffer.readInteger(endianness: .little, as: UInt64.self),
       let to = buffer.readInteger(endianness: .little, as: UInt64.self)
     else { return nil }
-    guard version == PeerHello.version || version == versionWithoutURLs else {
+    guard (versionWithoutURLs...versionWithMark).contains(version) else {
       throw PeerRefusal(
-        .version, "member protocol version \(version), this member speaks \(PeerHello.version)")
+        .version, "member protocol version \(version), this member speaks 1 to \(versionWithMark)")
     }
     var hello = PeerHello(cluster: cluster, from: NodeID(from), to: NodeID(to))
     if version == versionWithoutURLs { return hello }
@@ -83,10 +90,13 @@ package struct PeerHello: Equatable, Sendable {
     if let length, length > Limits.urlBytes {
       throw PeerRefusal(.notAPeer, "a hello with \(length) bytes of peer URLs, over the limit")
     }
-    guard let length, let list = buffer.readString(length: Int(length)) else {
+    guard let length, let list = buffer.readString(length: Int(length)),
+      let founding = version == versionWithMark ? buffer.readInteger(endianness: .little, as: UInt64.self) : 0
+    else {
       buffer.moveReaderIndex(to: start)
       return nil
     }
+    hello.founding = founding
     hello.urls = list.split(separator: ",").map(String.init)
     return hello
   }
@@ -101,6 +111,7 @@ package struct PeerRefusal: Error, Equatable, CustomStringConvertible {
     case wrongMember = 4
     case unknownMember = 5
     case removedMember = 6
+    case foreignFounding = 7
   }
   var code: Code
   var reason: String
@@ -197,6 +208,8 @@ enum Limits {
   static let pulseInterval = TimeAmount.seconds(1)
   /// How long a caller goes without a pulse before it tries another connection; etcd's time for reading.
   static let silence = TimeAmount.seconds(5)
+  /// How often an address that leaves hellos unanswered is asked what it is, and the answer logged.
+  static let diagnosisInterval: TimeAmount = .seconds(60)
   /// Waits between attempts to reach a member that is down: doubling, with jitter.
   static let shortestRetry = TimeAmount.milliseconds(20)
   static let longestRetry = TimeAmount.milliseconds(500)

@@ -27,9 +27,23 @@ public enum PeerInquiry {
       "no member of the cluster told who its members are (\(reasons.joined(separator: "; ")))")
   }
 
-  private static func ask(
-    _ address: PeerAddress, _ security: PeerNetwork.Security?
-  ) async throws -> (cluster: UInt64, roster: ClusterRoster) {
+  /// What listens at an address that gave no answer to a hello; nil if it doesn't speak HTTP either.
+  static func diagnose(_ address: PeerAddress, _ security: PeerNetwork.Security?) async -> String? {
+    // etcd's members answer this path for each other.
+    let request = "GET /raft/probing HTTP/1.1\r\nHost: \(address)\r\nConnection: close\r\n\r\n"
+    guard let bytes = try? await exchange(ByteBuffer(string: request), with: address, security),
+      bytes.starts(with: "HTTP/".utf8)
+    else { return nil }
+    if String(decoding: bytes, as: UTF8.self).firstRange(of: #""OK":true"#) != nil {
+      return "this is an etcd, whose members can't be in one cluster with Martlet's; see 'martlet util import'"
+    }
+    return "it answers HTTP, but not the members' protocol, which passes TCP proxies and no HTTP proxy"
+  }
+
+  /// Sends a request, and returns what comes until the other end hangs up or the time is over.
+  private static func exchange(
+    _ request: ByteBuffer, with address: PeerAddress, _ security: PeerNetwork.Security?
+  ) async throws -> [UInt8] {
     let group = MultiThreadedEventLoopGroup.singleton
     let promise = group.any().makePromise(of: [UInt8].self)
     do {
@@ -38,7 +52,7 @@ public enum PeerInquiry {
         .channelInitializer { channel in
           channel.eventLoop.makeCompletedFuture {
             _ = try security?.dialled(channel, address.host, address.port, address.isSecured)
-            try channel.pipeline.syncOperations.addHandler(InquiryHandler(promise))
+            try channel.pipeline.syncOperations.addHandler(InquiryHandler(request, promise))
           }
         }
         .connect(host: address.host, port: address.port).get()
@@ -46,7 +60,19 @@ public enum PeerInquiry {
     } catch {
       promise.fail(error)
     }
-    let bytes = try await promise.futureResult.get()
+    return try await promise.futureResult.get()
+  }
+
+  private static func ask(
+    _ address: PeerAddress, _ security: PeerNetwork.Security?
+  ) async throws -> (cluster: UInt64, roster: ClusterRoster) {
+    var hello = ByteBuffer()
+    PeerHello.inquiry.write(into: &hello)
+    let answer = try await exchange(hello, with: address, security)
+    guard answer.first == 0 else {
+      throw PeerNetworkError(await diagnose(address, security) ?? (answer.isEmpty ? "no answer" : "refused"))
+    }
+    let bytes = Array(answer.dropFirst())
     return try bytes.withUnsafeBytes { bytes in
       var reader = ByteReader(bytes)
       let cluster: UInt64 = try reader.read()
@@ -59,32 +85,26 @@ public enum PeerInquiry {
   }
 }
 
-/// Says hello and collects the answer until the other end hangs up.
+/// Sends a request and collects the answer until the other end hangs up.
 private final class InquiryHandler: ChannelInboundHandler {
   typealias InboundIn = ByteBuffer
+  private let request: ByteBuffer
   private let promise: EventLoopPromise<[UInt8]>
   private var received: [UInt8] = []
 
-  init(_ promise: EventLoopPromise<[UInt8]>) { self.promise = promise }
-
-  func channelActive(context: ChannelHandlerContext) {
-    var buffer = context.channel.allocator.buffer(capacity: PeerHello.size)
-    PeerHello.inquiry.write(into: &buffer)
-    context.writeAndFlush(NIOAny(buffer), promise: nil)
+  init(_ request: ByteBuffer, _ promise: EventLoopPromise<[UInt8]>) {
+    self.request = request
+    self.promise = promise
   }
+
+  func channelActive(context: ChannelHandlerContext) { context.writeAndFlush(NIOAny(request), promise: nil) }
 
   func channelRead(context: ChannelHandlerContext, data: NIOAny) {
     received += unwrapInboundIn(data).readableBytesView
     if received.count > Int(Limits.rosterBytes) + 13 { context.close(promise: nil) }
   }
 
-  func channelInactive(context: ChannelHandlerContext) {
-    guard let status = received.first, status == 0 else {
-      let reason = received.isEmpty ? "no answer" : "refused"
-      return promise.fail(PeerNetworkError(reason))
-    }
-    promise.succeed(Array(received.dropFirst()))
-  }
+  func channelInactive(context: ChannelHandlerContext) { promise.succeed(received) }
 
   func errorCaught(context: ChannelHandlerContext, error: any Error) {
     context.close(promise: nil)

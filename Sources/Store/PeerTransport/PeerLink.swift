@@ -40,6 +40,8 @@ final class PeerLink {
   private var isOfEarlierRelease = false
   /// The last failure that was logged, so that a member that stays down is mentioned once.
   private var loggedFailure: String?
+  /// When an address that leaves hellos unanswered may next be asked what it is.
+  private var nextDiagnosis: NIODeadline = .distantPast
 
   /// Dialling blocks, for seconds where nothing answers. What else a process does in the background must not wait for that,
   /// nor one peer for all others.
@@ -127,12 +129,18 @@ final class PeerLink {
     }
   }
 
+  /// What this member shows in its hello: a mark is for the other founders alone.
+  private var foundingMark: UInt64 {
+    guard let founding = settings.founding, founding.founders.contains(id) else { return 0 }
+    return founding.hash
+  }
+
   /// Puts a connected socket on the event loop, and says hello on it.
   private func adopt(_ descriptor: Int32, to address: PeerAddress) {
     let bound = NIOLoopBound(self, eventLoop: loop)
     let hello = PeerHello(
       cluster: settings.cluster, from: settings.member, to: id,
-      urls: isOfEarlierRelease ? [] : directory.urls(of: settings.member))
+      urls: isOfEarlierRelease ? [] : directory.urls(of: settings.member), founding: foundingMark)
     let duplicate = fcntl(descriptor, F_DUPFD_CLOEXEC, 0)
     duplicateDescriptor = duplicate >= 0 ? duplicate : nil
     let security = settings.security
@@ -171,6 +179,7 @@ final class PeerLink {
       duplicateDescriptor = nil
       retryDelay = Limits.shortestRetry
       loggedFailure = nil
+      directory.note(id, isFoundedOtherwise: false)
       meter.connected(true)
       sampling = loop.scheduleRepeatedTask(
         initialDelay: Limits.roundTripInterval, delay: Limits.roundTripInterval
@@ -178,6 +187,10 @@ final class PeerLink {
       unwritten = 0
       buffer.clear()
       log.info("connected to peer", metadata: ["peer": "\(id)", "address": "\(address)"])
+    case .refused(PeerRefusal.Code.foreignFounding.rawValue, let reason):
+      refusedAsForeign(reason)
+    case .refused(PeerRefusal.Code.version.rawValue, _) where foundingMark != 0:
+      refusedAsForeign("the peer runs an earlier release, and can't show that it was restored from the same snapshot")
     case .refused(PeerRefusal.Code.version.rawValue, let reason) where !isOfEarlierRelease:
       isOfEarlierRelease = true
       loggedFailure = "refused: \(reason)"  // Nothing to log unless it refuses the next hello, too.
@@ -188,9 +201,27 @@ final class PeerLink {
     case .closed:
       let wasOpen = if case .open = state { true } else { false }
       if wasOpen { isOfEarlierRelease = false }  // It may come back upgraded.
+      if case .connecting = state { diagnose() }
       failed("connection closed")
       if wasOpen { receiver?.connectionLost(to: id) }
     }
+  }
+
+  /// Logs what listens where a hello got no answer, if that is an etcd or an HTTP proxy.
+  private func diagnose() {
+    guard NIODeadline.now() >= nextDiagnosis else { return }
+    nextDiagnosis = .now() + Limits.diagnosisInterval
+    Task { [id, address, security = settings.security, log] in
+      guard let reason = await PeerInquiry.diagnose(address, security) else { return }
+      log.error(
+        "a peer URL doesn't lead to a Martlet member",
+        metadata: ["peer": "\(id)", "address": "\(address)", "reason": "\(reason)"])
+    }
+  }
+
+  private func refusedAsForeign(_ reason: String) {
+    failed("refused: \(reason)")
+    if directory.note(id, isFoundedOtherwise: true) { settings.onForeignFounding() }
   }
 
   private func dropDuplicate() {
@@ -313,6 +344,7 @@ final class PeerAcceptor: ChannelInboundHandler, RemovableChannelHandler {
   private var received: ByteBuffer?
   private var peer: NodeID?
   private var messages: [PeerMessage] = []
+  private lazy var receivedSnapshots: SnapshotProgressLog = SnapshotProgressLog(.receiving, log: log)
   private var pulse: RepeatedTask?
   /// Whoever connects and says nothing would otherwise hold a descriptor for good.
   private var greeting: Scheduled<Void>?
@@ -362,7 +394,10 @@ final class PeerAcceptor: ChannelInboundHandler, RemovableChannelHandler {
         startPulse(context)
         accepted(hello.from)
       }
-      while let message = try PeerFrame.read(from: &received!) { messages.append(message) }
+      while let message = try PeerFrame.read(from: &received!) {
+        if case .snapshotChunk(let chunk) = message, let peer { receivedSnapshots.note(chunk, peer: peer) }
+        messages.append(message)
+      }
       if received!.readableBytes == 0 {
         received = nil
       } else {
@@ -421,6 +456,12 @@ final class PeerAcceptor: ChannelInboundHandler, RemovableChannelHandler {
     guard !directory.isRemoved(hello.from) else {
       throw PeerRefusal(
         .removedMember, "member \(hello.from) has been removed from this cluster")
+    }
+    guard directory.sharesFounding(hello.from, shown: hello.founding, own: settings.founding) else {
+      throw PeerRefusal(
+        .foreignFounding,
+        "members \(hello.from) and \(settings.member) began with different states: only one of them was restored "
+          + "from a snapshot, or each from another one")
     }
     if directory.isMember(hello.from) {
       // One of an earlier release doesn't say.

@@ -53,6 +53,10 @@ public final class PeerNetwork: PeerSender {
     public var security: Security?
     /// Nil admits everybody.
     public var admission: Admission?
+    /// Nil unless this member is a founder of a restored cluster.
+    public var founding: FoundingMark?
+    /// Called when a majority of the voters has refused this member because they began with another state.
+    public var onForeignFounding: @Sendable () -> Void = {}
     public init(
       cluster: UInt64, member: NodeID, listen: [(host: String, port: Int)], roster: ClusterRoster,
       security: Security? = nil
@@ -68,6 +72,7 @@ public final class PeerNetwork: PeerSender {
   private let settings: Settings
   private let directory: PeerDirectory
   private let log: Logger
+  private let sentSnapshots: SnapshotProgressLog
   private let loop: any EventLoop
   /// The group made for `loop`; nil where the loop is somebody else's.
   private let ownGroup: MultiThreadedEventLoopGroup?
@@ -101,6 +106,7 @@ public final class PeerNetwork: PeerSender {
     self.settings = settings
     directory = PeerDirectory(settings.roster)
     self.log = log
+    sentSnapshots = SnapshotProgressLog(.sending, log: log)
     ownGroup = eventLoop == nil ? MultiThreadedEventLoopGroup(numberOfThreads: 1) : nil
     let loop = eventLoop ?? ownGroup!.next()
     self.loop = loop
@@ -205,6 +211,10 @@ public final class PeerNetwork: PeerSender {
   }
 
   public func send(_ messages: [(to: NodeID, message: PeerMessage)]) {
+    for position in messages.indices {
+      guard case .snapshotChunk(let chunk) = messages[position].message else { continue }
+      sentSnapshots.note(chunk, peer: messages[position].to)
+    }
     for (id, outlet) in outlets.withLock({ $0 }) {
       // Not by key paths, which cost more here than the messages.
       let own = messages.lazy.filter { $0.to == id }.map { $0.message }

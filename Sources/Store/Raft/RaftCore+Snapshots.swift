@@ -72,6 +72,9 @@ extension RaftCore {
     return false
   }
 
+  /// Whether a snapshot from a leader would bring this member further.
+  public func wouldInstallSnapshot(at index: LogIndex) -> Bool { role != .leader && index > commit }
+
   /// A snapshot received from the leader is durable and the state machine restored from it. False if it was
   /// out of date and nothing changed.
   ///
@@ -80,7 +83,7 @@ extension RaftCore {
   /// (Tickets count on.)
   @discardableResult
   public mutating func snapshotInstalled(_ snapshot: SnapshotMetadata) -> Bool {
-    guard role != .leader, snapshot.index > commit else { return false }
+    guard wouldInstallSnapshot(at: snapshot.index) else { return false }
     let keepsLog = log.term(at: snapshot.index) == snapshot.term
     if keepsLog {
       forgetMemberships(before: snapshot.index)

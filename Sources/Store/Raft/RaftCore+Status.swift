@@ -14,6 +14,11 @@ extension RaftCore {
   /// The voter that leadership is being handed to.
   public var leadershipTransferTarget: NodeID? { transferTarget }
 
+  /// On a leader: the last entry that any member may know to be committed.
+  @inline(__always) public var highestCommitAnywhere: LogIndex { max(commit, highestPromise) }
+  /// Whether this member follows a leader that it has heard within the last tick or two.
+  @inline(__always) public var hasJustHeardLeader: Bool { role == .follower && leader != nil && electionElapsed <= 1 }
+
   /// All other members, sorted by id; progress is meaningful on a leader only.
   public var peerStatus: [PeerStatus] {
     peers.map {

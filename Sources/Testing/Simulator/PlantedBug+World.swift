@@ -26,6 +26,7 @@
     public func prepare(_ options: inout SimulationOptions) {
       options.checksEveryPromise = true
       options.mixesReleases = false
+      options.limitsMemory = false
       // The entries that tell later levels would make the known seeds find their bugs no more.
       options.release = .first
       func adjust(_ change: @escaping @Sendable (inout Swarm) -> Void) { options.adjustSwarm = change }
@@ -122,6 +123,27 @@
       case .retriedForward:
         options.required = [.crashLeader, .isolate, .transfer]
       default: break
+      }
+    }
+  }
+
+  extension SimulationOptions {
+    public static var valueBugs: [String] { PlantedValueBug.allCases.map(\.rawValue) }
+
+    public mutating func plantValueBug(named name: String) { PlantedValueBug(rawValue: name)?.prepare(&self) }
+  }
+
+  extension PlantedValueBug {
+    /// Makes a world whose members have the bug, and the faults that it needs to show.
+    func prepare(_ options: inout SimulationOptions) {
+      options.limitsMemory = true
+      options.plantedValueBug = self
+      options.faultyTime = .seconds(10)
+      options.adjustSwarm = { [self] swarm in
+        let isRotten = self == .unverifiedBlock || self == .ignoredLostValue
+        swarm.weights = [(isRotten ? .rot : self == .skippedReplay ? .kill : .transfer, 1)]
+        swarm.diskErrorOneIn = nil
+        swarm.backgroundErrorOneIn = self == .ignoredWriteError ? 10 : nil
       }
     }
   }

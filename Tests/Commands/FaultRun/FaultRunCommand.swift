@@ -1,4 +1,5 @@
 import ArgumentParser
+import EtcdTransport
 import Foundation
 import TestKit
 
@@ -38,12 +39,17 @@ struct FaultRunCommand: AsyncParsableCommand {
     help:
       "Runs members with this bug planted; needs a --martlet that was built for it (Scripts/find-bugs/fault-plants).")
   var plant: String?
+  @Option(help: "Start no members and make no faults: check the empty cluster at these URLs until standard input ends.")
+  var endpoints: String?
+  @Option(help: "For --endpoints: a folder with ca.crt, client.crt and client.key.") var certificates: String?
+  @Option(help: "For --endpoints: the password of root.") var password: String?
   @Flag(help: "Print every fault as it happens.") var verbose = false
   @Flag(help: "Only say whether this machine can run it.") var probe = false
   @Option(help: ArgumentHelp("Set by the program for its own child.", visibility: .hidden))
   var folder: String?
 
   func run() async throws {
+    if let endpoints { return try await observe(endpoints) }
     if let obstacle = Isolation.obstacle {
       report("skipped: \(obstacle)")
       throw ExitCode(77)
@@ -78,6 +84,20 @@ struct FaultRunCommand: AsyncParsableCommand {
 }
 
 extension FaultRunCommand {
+  fileprivate func observe(_ endpoints: String) async throws {
+    var target = RecordedCluster(
+      endpoints: try endpoints.split(separator: ",").map {
+        guard let endpoint = StoreClient.Endpoint(String($0)) else { throw ValidationError("'\($0)' is no URL") }
+        return endpoint
+      })
+    if let certificates {
+      let read = { try String(contentsOfFile: "\(certificates)/\($0 as String)", encoding: .utf8) }
+      target.tls = try HTTP2Transport.TLS(roots: read("ca.crt"), certificate: read("client.crt"), key: read("client.key"))
+    }
+    target.user = password.map { ("root", $0) }
+    try await ObservedRun(target: target, clients: clients, rate: rate, seed: seed ?? 1).run()
+  }
+
   /// Lets the members that this process starts have the bug, and makes sure that they do.
   fileprivate static func plant(_ bug: String, in program: Program) throws {
     setenv("MARTLET_PLANTED_BUG", bug, 1)

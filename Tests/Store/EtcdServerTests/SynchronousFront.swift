@@ -17,6 +17,7 @@ final class SynchronousFront: ReplicaFront {
     var view: StoreView
     var leases: [LeaseID: Int64] = [:]
     var hasLeader = true
+    var leaderLostAt: Instant?
     var hasPublishedItself = true
     var alarms: [Alarm] = []
     var restrictions: Restrictions = []
@@ -43,6 +44,7 @@ final class SynchronousFront: ReplicaFront {
       status.role = .leader
       status.term = term
       status.leader = state.hasLeader ? identity.member : nil
+      status.leaderLostAt = state.leaderLostAt
       status.appliedIndex = state.index
       status.commitIndex = state.index
       status.alarms = state.alarms
@@ -59,7 +61,12 @@ final class SynchronousFront: ReplicaFront {
 
   /// As a member is in its first moments.
   func forgetAttributes() { state.withLock { $0.hasPublishedItself = false } }
-  func setLeader(_ hasLeader: Bool) { state.withLock { $0.hasLeader = hasLeader } }
+  func setLeader(_ hasLeader: Bool, lostAt: Instant? = nil) {
+    state.withLock {
+      $0.hasLeader = hasLeader
+      $0.leaderLostAt = lostAt
+    }
+  }
 
   func submit(_ batch: ProposalBatch) {
     var deliveries: [(any ReplySink, [Reply])] = []
@@ -87,7 +94,7 @@ final class SynchronousFront: ReplicaFront {
             Reply(token: $0, outcome: .applied($1, term: term))
           }
         ))
-      for delivery in state.registry.match(entry.events, in: state.view) {
+      for delivery in state.registry.match(entry.events, in: state.view)! {
         // One for each loop, with the loop's watchers, as `WatchTable` does it.
         let watchers = Dictionary(grouping: delivery.watchers.filter { state.sinks[$0] != nil }) {
           ObjectIdentifier(state.sinks[$0]!)

@@ -53,7 +53,7 @@ private struct BatchRun {
     }
     let view = store.publish()
     let events = EventBatch(after: before, through: store.revision)
-    let matched = registry.match(events, in: view).flatMap { Printer.events($0.events) }
+    let matched = registry.match(events, in: view)!.flatMap { Printer.events($0.events) }
     let expected = model.events(from: before.rawValue + 1).map { Model.line($0.change, $0.previous) }
     try expect(matched.joined(separator: "\n"), expected.joined(separator: "\n"), "matched events")
 

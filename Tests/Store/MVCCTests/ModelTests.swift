@@ -23,6 +23,19 @@ import Testing
     }
   }
 
+  @Test("External values change no answer, hash or snapshot, and each is released once")
+  func externalValues() throws {
+    for seed in ModelTests.seeds.prefix(12) {
+      let values = CountedValues()
+      do {
+        var run = ModelRun(seed: UInt64(seed))
+        run.store.limit(to: values.memory(inlineBytes: seed % 2 * 3_000))
+        try run.run(steps: 120)
+      }
+      #expect(values.addedCount > 0 && values.count == 0, "seed \(seed)")
+    }
+  }
+
   @Test("Long histories")
   func longHistories() throws {
     for seed in ModelTests.seeds.prefix(1) {
@@ -101,7 +114,7 @@ struct ModelRun {
     let payload = batch(commands, count: count)
     let applied = store.apply(payload, at: index, term: Term(3), wantsResults: true)
     _ = other.apply(payload, at: index, term: Term(3), wantsResults: false)
-    for delivery in registry.match(applied.events, in: store.publish()) {
+    for delivery in registry.match(applied.events, in: store.publish())! {
       matched += Printer.events(delivery.events)
     }
     if source.random.oneIn(5) { _ = other.publish() }
@@ -304,6 +317,7 @@ struct ModelRun {
     let chunks = snapshot(view)
     let restored = try restore(chunks)
     restored.validate()
+    if let memory = store.arena.memory { restored.limit(to: memory) }
     restored.arena.fixedSealingLimit = store.arena.fixedSealingLimit
     try expect("\(restored.stateHash)", "\(store.stateHash)", "restored state hash")
     // A snapshot depends on the logical state alone.

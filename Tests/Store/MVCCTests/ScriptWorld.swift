@@ -186,7 +186,7 @@ final class ScriptWorld {
       case .allInvalidated: lines.append("all tokens are void")
       }
     }
-    for delivery in registry.match(applied.events, in: view) {
+    for delivery in registry.match(applied.events, in: view)! {
       let watchers = delivery.watchers.map { names[$0] ?? "?" }.joined(separator: ",")
       lines += Printer.events(delivery.events).map { "\(watchers): \($0)" }
     }

@@ -44,7 +44,7 @@ import Testing
       batch(ViewTests.put(1, 1) + ViewTests.put(2, 2), count: 2), at: LogIndex(1), term: Term(1),
       wantsResults: false)
     let view = store.publish()
-    let deliveries = registry.match(applied.events, in: view)
+    let deliveries = registry.match(applied.events, in: view)!
     #expect(deliveries.map { Array($0.watchers) } == [[first, second], [third]])
     #expect(deliveries.allSatisfy { $0.events.count == 2 })
     let addresses = Set(
@@ -55,11 +55,11 @@ import Testing
 
     let cancelled = [registry.cancel(first), registry.cancel(first)]
     #expect(cancelled == [true, false])
-    let rest = registry.match(applied.events, in: view)
+    let rest = registry.match(applied.events, in: view)!
     #expect(rest.map { Array($0.watchers) } == [[second], [third]])
     registry.cancel(second)
     registry.cancel(third)
-    let none = registry.match(applied.events, in: view)
+    let none = registry.match(applied.events, in: view)!
     #expect(none.isEmpty)
   }
 }

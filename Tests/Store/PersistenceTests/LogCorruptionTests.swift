@@ -65,7 +65,8 @@ import Testing
   /// A recycled segment still holds what clients wrote. Checking each of these headers by itself took hours.
   @Test("A member starts though the log's end is followed by what looks like batches", .timeLimit(.minutes(60)))
   func hostileRest() throws {
-    var harness = try LogHarness(settings: LogSettings(segmentBytes: 16 << 20, compressionThreshold: nil))
+    var harness = try LogHarness(
+      settings: LogSettings(segmentBytes: 16 << 20, compressionThreshold: nil, smallestSegmentBytes: 16 << 20))
     try harness.append(makeEntries(1))
     let path = harness.segments[0]
     let header = try #require(harness.disk.contents(of: path))[128...]

@@ -46,8 +46,8 @@ import Testing
       harness = try LogHarness(
         disk: disk,
         settings: LogSettings(
-          segmentBytes: 2048, preparedSegments: 2, maximumSpareSegments: 3,
-          compressionThreshold: random.oneIn(2) ? 600 : nil))
+          segmentBytes: seed % 2 == 0 ? 2048 : 4096, preparedSegments: 2, maximumSpareSegments: 3,
+          compressionThreshold: random.oneIn(2) ? 600 : nil, smallestSegmentBytes: seed % 2 == 0 ? 2048 : 1024))
     }
 
     var latest: Model { coming.last?.model ?? kept }
@@ -110,6 +110,7 @@ import Testing
     }
 
     mutating func maintain() throws {
+      if random.oneIn(2) { harness.log.endLoadPeriod() }
       while let job = harness.log.takeMaintenance() {
         try harness.log.completed(job.perform(on: disk))
       }

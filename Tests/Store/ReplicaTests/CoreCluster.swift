@@ -51,10 +51,13 @@ final class CoreCluster {
   private var stalled: [Int: DiskJob?] = [:]
   /// Messages for which this holds get lost.
   var isLost: (PeerMessage) -> Bool = { _ in false }
+  /// Gets what a member's readers see while it loads a snapshot.
+  var onLoading: (StoreView, ReplicaStatus) -> Void = { _, _ in }
 
   /// - Parameter named: whether the members know each other's names from the start.
   init(
-    members: Int, settings: ReplicaSettings = ReplicaSettings(), sequenceBase: UInt64 = 1, named: Bool = true
+    members: Int, settings: ReplicaSettings = ReplicaSettings(), sequenceBase: UInt64 = 1, named: Bool = true,
+    budget: MemoryBudget? = nil
   ) throws {
     let founders = (1...members).map {
       ClusterMember(
@@ -66,7 +69,7 @@ final class CoreCluster {
       devices.append(device)
       let (recovered, disk) = try RecoveredReplica.open(
         directory: "/data", identity: identity, founders: founders, fileSystem: device,
-        logSettings: LogSettings(segmentBytes: 16 << 10, preparedSegments: 1))
+        logSettings: LogSettings(segmentBytes: 16 << 10, preparedSegments: 1), budget: budget)
       cores.append(
         ReplicaCore(
           identity: identity, settings: settings, recovered: recovered, now: now,
@@ -112,11 +115,22 @@ final class CoreCluster {
     }
   }
 
+  /// Lets less time pass than a tick.
+  func wait(_ duration: Duration) {
+    now = now.advanced(by: duration)
+    for member in cores.indices { cores[member].advance(to: now) }
+    settle()
+  }
+
   private func settle() {
     var isBusy = true
     while isBusy {
       isBusy = false
       for member in cores.indices {
+        if let (file, view, status) = cores[member].beginLoading() {
+          onLoading(view, status)
+          cores[member].finishLoading(disks[member].load(file))
+        }
         cores[member].pump()
         let effects = cores[member].takeEffects()
         if effects.isEmpty, !cores[member].hasMaintenance { continue }

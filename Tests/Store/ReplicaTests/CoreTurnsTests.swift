@@ -52,6 +52,24 @@ import Testing
     #expect(!turns.append(3, work: work))
   }
 
+  @Test(.timeLimit(.minutes(30))) func theOwnerWakesForADeadlineThatMovesCloser() {
+    let turns = CoreTurns<Int>(deadline: .origin)
+    let emptyTurns = Mutex(0)
+    @Sendable func work(_ items: [Int]) -> Instant {
+      guard items.isEmpty else { return MonotonicClock.now.advanced(byNanoseconds: 1_000_000) }
+      emptyTurns.withLock { $0 += 1 }
+      return Self.never
+    }
+    let owner = Thread(named: "owner") { turns.serve(work: work) }
+    for round in 1...20 {
+      while emptyTurns.withLock({ $0 < round }) { usleep(200) }
+      turns.append(round, work: work)
+    }
+    turns.close()
+    owner.join()
+    #expect(emptyTurns.withLock { $0 } >= 20)
+  }
+
   /// Many threads add; the items of each come in order, each once, and never two at a time.
   @Test func nothingIsLostOrDoneTwice() {
     let turns = CoreTurns<(source: Int, number: Int)>(deadline: Self.never)

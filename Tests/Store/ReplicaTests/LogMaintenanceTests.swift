@@ -28,6 +28,29 @@ import Testing
     #expect(!cluster.cores[0].wal.isSpaceLow)
   }
 
+  @Test("A write that finds no space, as where files are copied on write, waits for it")
+  func writeWithoutSpace() throws {
+    let cluster = try CoreCluster(members: 1)
+    cluster.tick(30)
+    cluster.devices[0].setFault { operation in
+      if case .writeEnd = operation { return PersistenceError(.diskFull, "No space left on device") }
+      return nil
+    }
+    let sink = RecordingSink()
+    cluster.put(at: 0, answering: sink)
+    cluster.tick(25)
+    #expect(cluster.cores[0].failure == nil && sink.replies.isEmpty)
+    #expect(cluster.cores[0].restrictions.contains(.noSpace))
+
+    cluster.devices[0].setFault(nil)
+    cluster.tick(12)
+    #expect(cluster.cores[0].restrictions.isEmpty)
+    guard case .applied? = sink.replies.first?.outcome else {
+      Issue.record("\(sink.replies)")
+      return
+    }
+  }
+
   /// The next one came with as much log again, for which there was no room either.
   @Test("A snapshot that the disk had no room for is tried again soon")
   func failedSnapshot() throws {

@@ -23,6 +23,41 @@ import Testing
     return (cluster, leader, away)
   }
 
+  @Test("A follower drops its state before it loads a snapshot, and refuses reads meanwhile")
+  func oneStateAtATime() throws {
+    let (cluster, leader, away) = try clusterWithOneBehind()
+    weak let old = cluster.cores[away].store
+    let revision = cluster.cores[away].view.revision
+    var loads = 0
+    cluster.onLoading = { view, status in
+      loads += 1
+      #expect(old == nil && view.revision == revision)
+      #expect(status.restrictions == .loadingSnapshot && status.isLoadingSnapshot)
+      var output: [UInt8] = []
+      #expect(throws: ApplyError.valueUnavailable) { try view.range(RangeRequest(), into: &output) }
+      #expect(throws: ApplyError.valueUnavailable) { try view.pager(RangeRequest()) }
+      #expect(throws: ApplyError.valueUnavailable) {
+        try view.events(
+          from: revision, through: revision, in: WatchRange(key: [0], rangeEnd: [0]), filter: [], wantsPrevious: false,
+          byteLimit: 100, eventLimit: 100)
+      }
+    }
+    cluster.isolated = []
+    cluster.tick(30)
+    #expect(loads == 1 && cluster.cores[away].restrictions.isEmpty)
+    #expect(cluster.cores[away].store.stateHash == cluster.cores[leader].store.stateHash)
+  }
+
+  @Test("A follower that can't load the snapshot stops")
+  func unreadableSnapshot() throws {
+    let (cluster, _, away) = try clusterWithOneBehind()
+    let disk = cluster.devices[away]
+    cluster.onLoading = { _, _ in disk.flipBit(disk.paths.last { $0.hasSuffix(".snapshot") }!, at: 100) }
+    cluster.isolated = []
+    cluster.tick(30)
+    #expect(cluster.cores[away].failure?.description.hasPrefix("the leader's snapshot could not be loaded") == true)
+  }
+
   @Test("A file damaged under a running leader is written again when a follower can't use it")
   func damagedUnderARunningLeader() throws {
     let (cluster, leader, away) = try clusterWithOneBehind()
@@ -129,6 +164,55 @@ import Testing
     put(99, into: cluster, at: leader)
     cluster.tick(5)
     #expect(cluster.cores[away].raft.applied == cluster.cores[leader].raft.applied)
+  }
+
+  @Test("Over a thin link a snapshot is sent about once, and no heartbeat waits for long", arguments: [4_000, 400])
+  func thinLink(kilobitsPerSecond: Int) throws {
+    let (cluster, leader, away) = try clusterWithOneBehind()
+    var random = RandomSource(seed: 1)
+    let bytesPerTick = kilobitsPerSecond * 1_000 / 8 / 10
+    // Five seconds of the link's time, in values that don't compress.
+    for number in 0..<50 {
+      var value: [UInt8] = []
+      while value.count < bytesPerTick { value.append(littleEndian: random.next()) }
+      let batch = ProposalBatch.one(.put, sink: RecordingSink()) { body in
+        [UInt8]("large\(number)".utf8).withUnsafeBytes { body.append(field: 1, bytes: $0) }
+        value.withUnsafeBytes { body.append(field: 2, bytes: $0) }
+      }
+      cluster.act(leader) { $0.submit(batch) }
+    }
+    var queue: [(message: PeerMessage, arrival: Int)] = []
+    // The link's clock counts bytes.
+    var (clock, busyUntil, sent, longestWait) = (0, 0, 0, 0)
+    cluster.isolated = []
+    cluster.isLost = { message in
+      guard case .snapshotChunk(let chunk) = message else { return false }
+      sent += chunk.bytes.count
+      busyUntil = max(busyUntil, clock) + chunk.bytes.count
+      longestWait = max(longestWait, busyUntil - clock)
+      queue.append((message, busyUntil))
+      return true
+    }
+    for _ in 0..<150 {
+      cluster.tick(1)
+      clock += bytesPerTick
+      while let next = queue.first, next.arrival <= clock {
+        queue.removeFirst()
+        cluster.act(away) { $0.receive(next.message, from: NodeID(UInt64(leader + 1))) }
+      }
+    }
+    #expect(cluster.cores[away].store.stateHash == cluster.cores[leader].store.stateHash)
+    #expect(sent <= Int(cluster.cores[leader].snapshots.newest.file.bytes) * 11 / 10)
+    #expect(longestWait < 10 * bytesPerTick, "an election time-out")
+  }
+
+  @Test("Chunks reach their full size on a link with a long round trip, and start small again after a time-out")
+  func longLink() {
+    var pace = SnapshotPace(largestChunkBytes: 1 << 20)
+    for _ in 0..<6 { pace.answered(after: .milliseconds(800)) }
+    #expect(pace.chunkBytes == 1 << 20 && pace.timeout == .milliseconds(1_600))
+    pace.timedOut()
+    #expect(pace.chunkBytes == SnapshotPace.smallestChunkBytes && pace.timeout == .milliseconds(3_200))
   }
 
   /// Each asked for the next piece: every stall doubled what was left to send.

@@ -1,7 +1,8 @@
 #if PLANTED_BUGS
   import Primitives
-  import Simulator
   import Testing
+
+  @testable import Simulator
 
   /// The tester, tested: each fault that was put into the shipped code must be found within a few seeds.
   ///
@@ -23,6 +24,18 @@
       }
     }
 
+    @Test("Caught in the handling of values", arguments: SimulationOptions.valueBugs)
+    func isCaught(valueBug: String) async {
+      await #expect(processExitsWith: .failure) { [name = valueBug as String] in
+        var options = SimulationOptions()
+        options.plantValueBug(named: name)
+        for seed in 1...10 as ClosedRange<UInt64> {
+          var world = SimulatedWorld(seed: seed, options: options)
+          do { _ = try world.run() } catch { fatalError("caught by seed \(seed): \(error)") }
+        }
+      }
+    }
+
     /// What the tests above find is the bug, not the world: without it these worlds are sound.
     @Test("Sound without", arguments: [.stalePersisted, .unverifiedSnapshot, .idleRenewal] as [PlantedBug])
     func isSoundWithout(bug: PlantedBug) throws {
@@ -30,6 +43,17 @@
       bug.prepare(&options)
       var world = SimulatedWorld(seed: bug.knownSeed, options: options)
       _ = try world.run()
+    }
+
+    @Test("Sound without a bug in the handling of values", arguments: SimulationOptions.valueBugs)
+    func isSoundWithout(valueBug: String) throws {
+      var options = SimulationOptions()
+      options.plantValueBug(named: valueBug)
+      options.plantedValueBug = nil
+      for seed in 1...3 as ClosedRange<UInt64> {
+        var world = SimulatedWorld(seed: seed, options: options)
+        _ = try world.run()
+      }
     }
   }
 #endif

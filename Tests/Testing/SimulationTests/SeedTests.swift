@@ -22,6 +22,15 @@ import Testing
     #expect(try world.run().operations > 50)
   }
 
+  @Test(arguments: [5, 6] as [UInt64])
+  func membersWithTinyMemoryBudgetsSurvive(seed: UInt64) throws {
+    var options = SimulationOptions()
+    options.limitsMemory = true
+    options.faultyTime = .seconds(10)
+    var world = SimulatedWorld(seed: seed, options: options)
+    #expect(try world.run().valueReads > 0)
+  }
+
   @Test func equalSeedsGiveEqualRuns() throws {
     func fingerprint() throws -> [Int] {
       var options = SimulationOptions()

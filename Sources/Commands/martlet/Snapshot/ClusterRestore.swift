@@ -121,7 +121,7 @@ struct ClusterRestore {
         member: StoreIdentity.memberID(peerURLs: [member.url], token: token))
       revision = try SnapshotRestore.restore(
         snapshot, into: "\(folder)/\(member.name)", identity: identity, founders: founders, bump: bump,
-        fileSystem: LinuxFileSystem()
+        fileSystem: LinuxFileSystem(), budget: MemoryLimit.ofThisProcess?.budget
       ).rawValue
     }
     return revision

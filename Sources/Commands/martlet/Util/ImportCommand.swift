@@ -1,6 +1,7 @@
 import ArgumentParser
 import EtcdStorage
 import Foundation
+import MVCC
 import Persistence
 import Primitives
 import Replica
@@ -48,7 +49,10 @@ struct ImportCommand: ParsableCommand {
     let snapshot = try ClientSnapshotFile(file)
     try snapshot.verify(skipsHashCheck: skipHashCheck)
     do {
-      let (store, summary) = try snapshot.backend().load()
+      let memory = try SnapshotRestore.memory(
+        MemoryLimit.ofThisProcess?.budget, in: place.directory, fileSystem: LinuxFileSystem())
+      let restorer = StoreRestorer(memory: memory, streamBytes: snapshot.size)
+      let (store, summary) = try snapshot.backend().load(into: restorer)
       let revision = try SnapshotRestore.found(
         store, into: place.directory, logDirectory: place.logDirectory, identity: place.identity,
         founders: place.founders,

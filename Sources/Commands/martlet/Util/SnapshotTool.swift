@@ -126,7 +126,7 @@ struct SnapshotTool: ParsableCommand {
         let revision = try SnapshotRestore.restore(
           file, into: place.directory, logDirectory: place.logDirectory, identity: place.identity,
           founders: place.founders,
-          bump: bumpRevision, fileSystem: LinuxFileSystem())
+          bump: bumpRevision, fileSystem: LinuxFileSystem(), budget: MemoryLimit.ofThisProcess?.budget)
         try place.settle()
         print("restored \(place.directory) at revision \(revision)")
       } catch {

@@ -9,7 +9,7 @@ struct UtilCommand: ParsableCommand {
       "Look at snapshots and data directories, and make the latter, without a running member.",
     subcommands: [
       SnapshotTool.self, ImportCommand.self, VerifyCommand.self, DumpLogCommand.self,
-      RepairCommand.self, Defrag.self, Versions.self,
+      RepairCommand.self, MoveCommands.self, Defrag.self, Versions.self,
     ])
 
   /// For scripts that call etcdutl's after a compaction.

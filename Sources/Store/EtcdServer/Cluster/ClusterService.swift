@@ -69,7 +69,7 @@ final class ClusterService {
     response.header = responder.header(.zero, term)
     response.members = front.status.members.map { member in
       var member = member
-      // This member serves clients before it has published its attributes. Clients that sync their endpoints need them.
+      // Without a quorum this member serves before it has published its attributes. Clients that sync endpoints need them.
       if member.id == front.identity.member, member.name.isEmpty, member.clientURLs.isEmpty {
         member.name = context.settings.name
         member.clientURLs = context.settings.clientURLs

@@ -147,7 +147,9 @@ struct Endpoints {
 
   /// A member that has just started is alive, and not ready before it has caught up with its cluster.
   private func checkReadiness(_ exchange: any EndpointExchange, _ query: String, _ names: [String]) {
-    guard front.restrictions.contains(.catchingUp) else { return checkHealth(exchange, query, names) }
+    if front.restrictions.isDisjoint(with: [.catchingUp, .loadingSnapshot]) {
+      return checkHealth(exchange, query, names)
+    }
     check(
       exchange, query,
       names.map { ($0, $0.hasSuffix("_read") ? "the member is catching up with its cluster" : nil) })

@@ -1,8 +1,10 @@
 import Foundation
+import Logging
 import NIOCore
 import NIOHTTP1
 import Primitives
 import Replica
+import Synchronization
 
 /// What etcd tells over plain HTTP at the members' port, where scripts ask for it: versions, and who the members are.
 /// The members of a cluster speak otherwise among themselves.
@@ -10,13 +12,13 @@ import Replica
 /// Sources: etcd `server/etcdserver/api/etcdhttp`; its peer port, asked by hand.
 public enum PeerEndpoints {
   /// Adds HTTP/1.1 and its answers to a connection's pipeline, on its event loop.
-  public static func install(on channel: any Channel, _ front: any ReplicaFront) throws {
+  public static func install(on channel: any Channel, _ front: any ReplicaFront, log: Logger) throws {
     let pipeline = channel.pipeline.syncOperations
     try pipeline.configureHTTPServerPipeline(withErrorHandling: true)
     try pipeline.addHandler(
       IdleStateHandler(
         readTimeout: .nanoseconds(Int64(EtcdServerLimits.httpIdleTimeout.wholeNanoseconds))))
-    try pipeline.addHandler(PeerEndpointHandler(front))
+    try pipeline.addHandler(PeerEndpointHandler(front, log: log))
   }
 }
 
@@ -26,11 +28,23 @@ private final class PeerEndpointHandler: ChannelInboundHandler {
   private let front: any ReplicaFront
   private var request: HTTPRequestHead?
 
-  init(_ front: any ReplicaFront) { self.front = front }
+  private let log: Logger
+  /// An etcd dials ten times a second, and is logged once a minute.
+  private static let nextEtcdWarning: Mutex<NIODeadline> = Mutex(.distantPast)
+
+  init(_ front: any ReplicaFront, log: Logger) {
+    self.front = front
+    self.log = log
+  }
 
   func channelRead(context: ChannelHandlerContext, data: NIOAny) {
     switch unwrapInboundIn(data) {
-    case .head(let head): request = head
+    case .head(let head):
+      request = head
+      // Only etcd's members send this field.
+      if head.uri.hasPrefix("/raft"), head.headers.contains(name: "x-server-from") {
+        warnOfEtcd(at: context.remoteAddress)
+      }
     case .body: break
     case .end:
       if let request { answer(HTTP1Exchange(request, context)) }
@@ -49,12 +63,32 @@ private final class PeerEndpointHandler: ChannelInboundHandler {
     switch exchange.request.uri.prefix(while: { $0 != "?" }) {
     case "/version": page = Endpoints.versions
     case "/members": page = members()
+    case let path where path == "/raft" || path.hasPrefix("/raft/"):
+      // With this status etcd quotes the text in its error.
+      return reply(
+        exchange, .preconditionFailed, "text/plain; charset=utf-8",
+        "this is a Martlet, whose members can't be in one cluster with etcd's\n")
     default: return reply(exchange, .notFound, "text/plain; charset=utf-8", "404 page not found\n")
     }
     guard exchange.request.method == .GET else {
       return reply(exchange, .methodNotAllowed, "text/plain; charset=utf-8", "Method Not Allowed\n")
     }
     reply(exchange, .ok, "application/json", page)
+  }
+
+  private func warnOfEtcd(at address: SocketAddress?) {
+    let isDue = Self.nextEtcdWarning.withLock { next in
+      guard NIODeadline.now() >= next else { return false }
+      next = .now() + .seconds(60)
+      return true
+    }
+    guard isDue else { return }
+    log.error(
+      "refused a peer connection",
+      metadata: [
+        "remote": "\(address?.ipAddress ?? "unknown")",
+        "reason": "this is an etcd, whose members can't be in one cluster with Martlet's; see 'martlet util import'",
+      ])
   }
 
   private func reply(_ exchange: HTTP1Exchange, _ status: HTTPResponseStatus, _ type: String, _ text: String) {

@@ -71,7 +71,10 @@ final class GuestGate: GRPCServerDelegate {
   }
 
   private func refusal(of method: EtcdMethod, _ message: UnsafeRawBufferPointer) -> GRPCStatus? {
-    guard let isAllowed = try? policy.allows(method, message, in: front.view) else { return .malformedRequest }
+    let view = front.view
+    // The policy looks at the keys of leases.
+    do throws(ApplyError) { try view.checkLoaded() } catch { return GRPCStatus(error) }
+    guard let isAllowed = try? policy.allows(method, message, in: view) else { return .malformedRequest }
     guard isAllowed else { return Self.refusal }
     return exceedsShareOfQuota(method, message) ? GRPCStatus(EtcdError.noSpace) : nil
   }

@@ -8,7 +8,8 @@ import Replica
 /// Answers ranges and read-only transactions from a view of the store.
 ///
 /// A serializable read is answered at once, from the published view. A linearizable read waits in a group, and one
-/// ReadIndex round serves the whole group (`ReadPace` says when). A large response is left to `LargeReads`.
+/// ReadIndex round serves the whole group (`ReadPace` says when). A large response, or one
+/// that needs the disk, is left to `LargeReads`.
 final class KVReads {
   private let eventLoop: any EventLoop
   private let front: any ReplicaFront
@@ -143,12 +144,13 @@ final class KVReads {
       if view.isAuthEnabled { try view.authorize(request, caller.user) }
       if call.method == .rangeStream { return try largeReads.stream(request, for: call, from: view, term) }
       body.removeAll(keepingCapacity: body.capacity <= 1 << 20)
-      guard try view.range(request, into: &body, byteLimit: EtcdServerLimits.rangePartBytes) else {
+      guard try view.range(request, into: &body, byteLimit: EtcdServerLimits.rangePartBytes, readsFiles: false) else {
         return try largeReads.answer(request, for: call, from: view, term)
       }
       responder.respond(call, view.revision, term, body: body)
       answered.ranges &+= 1
     } catch {
+      if error == .valueUnavailable { return largeReads.answerFromFiles(request, for: call, from: view, term) }
       if call.method == .range { answered.failedRanges &+= 1 }
       responder.fail(call, GRPCStatus(error))
     }
@@ -158,12 +160,14 @@ final class KVReads {
     do throws(ApplyError) {
       if view.isAuthEnabled { try view.authorize(request, caller.user) }
       body.removeAll(keepingCapacity: body.capacity <= 1 << 20)
-      guard try view.transaction(request, into: &body, byteLimit: EtcdServerLimits.rangePartBytes) else {
+      let limit = EtcdServerLimits.rangePartBytes
+      guard try view.transaction(request, into: &body, byteLimit: limit, readsFiles: false) else {
         return largeReads.answerInBackground(request, for: call, from: view, term)
       }
       responder.respond(call, view.revision, term, body: body)
       answered.transactions &+= 1
     } catch {
+      if error == .valueUnavailable { return largeReads.answerFromFiles(request, for: call, from: view, term) }
       answered.failedTransactions &+= 1
       responder.fail(call, GRPCStatus(error))
     }

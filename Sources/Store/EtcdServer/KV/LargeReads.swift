@@ -1,6 +1,7 @@
 import EtcdWire
 import HTTP2
 import MVCC
+import NIOCore
 import Primitives
 
 /// Sends large reads, each from one revision: a RangeStream as a series of messages, a Range as one message in parts.
@@ -10,7 +11,7 @@ import Primitives
 /// its call ends after a minute.
 ///
 /// A gRPC message begins with its length, so a Range is measured first, also in steps. Sorted ranges and transactions
-/// can't be cut into pieces and go to `BackgroundJobs`.
+/// can't be cut into pieces and go to `BackgroundJobs`. Whatever may need a value file is encoded by `FileReads`.
 ///
 /// Every request has been authorized before it comes here.
 final class LargeReads {
@@ -23,10 +24,12 @@ final class LargeReads {
     let begun = Instant.now
     /// When the last piece was taken.
     var lastProgress = Instant.now
-    /// The next step waits in `LongWork`.
+    /// The next step waits in `LongWork`, or its piece is being read.
     var isScheduled = false
     /// The message of a Range has begun.
     var hasBegun = false
+    /// The next piece, if `FileReads` has made it.
+    var piece: FileReads.Piece?
 
     init(_ call: Call, _ view: StoreView, _ term: Term, _ pager: RangePager) {
       self.call = call
@@ -36,7 +39,9 @@ final class LargeReads {
     }
   }
 
+  private let eventLoop: any EventLoop
   private let responder: Responder
+  private let fileReads: FileReads
   private let longWork: LongWork
   private let backgroundJobs: BackgroundJobs
   /// A transfer goes on only while it is in here.
@@ -45,7 +50,9 @@ final class LargeReads {
   private var part: [UInt8] = []
 
   init(_ context: LoopContext) {
+    eventLoop = context.eventLoop
     responder = context.responder
+    fileReads = FileReads(eventLoop: eventLoop)
     longWork = context.longWork
     backgroundJobs = context.backgroundJobs
   }
@@ -60,7 +67,7 @@ final class LargeReads {
     }
     var whole: [UInt8] = []
     let limit = request.countOnly ? Int.max : EtcdServerLimits.rangePartBytes
-    guard try view.range(request, into: &whole, byteLimit: limit) else {
+    guard try view.range(request, into: &whole, byteLimit: limit, readsFiles: false) else {
       return answerInBackground(request, for: call, from: view, term)
     }
     send(piece: whole, isLast: true, call, view, term)
@@ -77,11 +84,33 @@ final class LargeReads {
 
   /// Answers a Range, a RangeStream or a read-only Txn with one message, which another thread encodes.
   func answerInBackground(_ request: some WireMessage, for call: Call, from view: StoreView, _ term: Term) {
-    let (request, method) = (request.encoded(), call.method)
+    answerInBackground(request.encoded(), for: call, from: view, term)
+  }
+
+  private func answerInBackground(_ request: [UInt8], for call: Call, from view: StoreView, _ term: Term) {
+    let (method, eventLoop) = (call.method, eventLoop)
     backgroundJobs.run(
       BackgroundJob(
-        isWanted: { call.isOpen }, make: { try view.answer(method, request) },
+        isWanted: { call.isOpen },
+        // When too many jobs wait, the event loop does the next one itself.
+        make: { try view.answer(method, request, byteLimit: .max, readsFiles: !eventLoop.inEventLoop) ?? [] },
         done: { self.send($0, to: call, view.revision, term) }))
+  }
+
+  /// Answers a request that needs a value which is not in memory.
+  func answerFromFiles(_ request: some WireMessage, for call: Call, from view: StoreView, _ term: Term) {
+    guard !fileReads.isFull else { return responder.fail(call, EtcdError.tooManyRequests) }
+    let (request, method, begun) = (request.encoded(), call.method, Instant.now)
+    fileReads.run {
+      try view.answer(method, request, byteLimit: EtcdServerLimits.rangePartBytes, readsFiles: true)
+    } done: { [self] result in
+      guard call.isOpen else { return }
+      if case .success(nil) = result { return answerInBackground(request, for: call, from: view, term) }
+      send(result.map { $0 ?? [] }, to: call, view.revision, term)
+      if method != .txn {
+        responder.metrics.requestTimes.recordRange(nanoseconds: Instant.now.nanoseconds(since: begun))
+      }
+    }
   }
 
   private func start(_ transfer: Transfer) {
@@ -115,15 +144,17 @@ final class LargeReads {
     for (key, transfer) in transfers
     where transfer.lastProgress.advanced(by: EtcdServerLimits.rangeStallTimeout) <= now {
       transfers[key] = nil
-      let call = transfer.call
-      if call.method == .range {
-        call.connection.abort(call.stream)
-        responder.countEnd(call, .aborted)
-      } else {
-        responder.fail(
-          call, GRPCStatus(.aborted, "etcdserver: the client did not read for a minute; its revision is not kept"))
-      }
+      fail(
+        transfer.call,
+        GRPCStatus(.aborted, "etcdserver: the client did not read for a minute; its revision is not kept"))
     }
+  }
+
+  /// Ends a transfer's call. A Range may be in the middle of its message, where no status can follow.
+  private func fail(_ call: Call, _ status: GRPCStatus) {
+    guard call.method == .range else { return responder.fail(call, status) }
+    call.connection.abort(call.stream)
+    responder.countEnd(call, status.code)
   }
 
   // MARK: Sending
@@ -143,6 +174,7 @@ final class LargeReads {
       responder.metrics.requestTimes.recordRange(nanoseconds: Instant.now.nanoseconds(since: transfer.begun))
       return responder.finish(call)
     }
+    if transfer.isScheduled { return }
     transfer.isScheduled = true
     longWork.enqueue {
       transfer.isScheduled = false
@@ -150,11 +182,38 @@ final class LargeReads {
     }
   }
 
+  /// Puts the next piece into an empty buffer.
+  ///
+  /// - Returns: whether more follow; nil if the piece is being read from files, after which the transfer goes on.
+  private func takePiece(of transfer: Transfer, byteLimit: Int, into output: inout [UInt8]) -> Bool? {
+    guard transfer.view.hasExternalValues else { return transfer.pager.next(byteLimit: byteLimit, into: &output) }
+    if let piece = transfer.piece.take() {
+      (output, transfer.pager) = (piece.bytes, piece.rest)
+      return piece.isMore
+    }
+    transfer.isScheduled = true
+    fileReads.nextPiece(of: transfer.pager, in: transfer.view, byteLimit: byteLimit) { [self] result in
+      transfer.isScheduled = false
+      switch result {
+      case .success(let piece):
+        transfer.piece = piece
+        sendNext(of: transfer)
+      case .failure(let error):
+        guard transfers[transfer.call.key] === transfer else { return }
+        transfers[transfer.call.key] = nil
+        fail(transfer.call, GRPCStatus(error))
+      }
+    }
+    return nil
+  }
+
   /// Counts more keys, or sends the next message of a RangeStream. False after the last.
   private func sendMessage(of transfer: Transfer) -> Bool {
     guard transfer.pager.countKeys(lookingAt: EtcdServerLimits.rangeMeasuredKeys) else { return true }
     var piece: [UInt8] = []
-    let isMore = transfer.pager.next(byteLimit: EtcdServerLimits.rangePieceBytes, into: &piece)
+    guard let isMore = takePiece(of: transfer, byteLimit: EtcdServerLimits.rangePieceBytes, into: &piece) else {
+      return true
+    }
     send(piece: piece, isLast: !isMore, transfer.call, transfer.view, transfer.term)
     return isMore
   }
@@ -171,7 +230,9 @@ final class LargeReads {
       }
       transfer.hasBegun = true
     }
-    let isMore = transfer.pager.next(byteLimit: EtcdServerLimits.rangePartBytes, into: &part)
+    guard let isMore = takePiece(of: transfer, byteLimit: EtcdServerLimits.rangePartBytes, into: &part) else {
+      return true
+    }
     part.withUnsafeBytes { call.connection.send(call.stream, part: $0) }
     part.removeAll(keepingCapacity: isMore || part.capacity <= 1 << 20)
     responder.flushLater(call.connection)
@@ -220,16 +281,15 @@ extension RangeRequest {
 }
 
 extension StoreView {
-  /// The response to an encoded request of KV that only reads, without its header.
-  fileprivate func answer(_ method: EtcdMethod, _ request: [UInt8]) throws -> [UInt8] {
+  /// The response to an encoded request of KV that only reads, without its header; nil if it exceeds `byteLimit`.
+  fileprivate func answer(_ method: EtcdMethod, _ request: [UInt8], byteLimit: Int, readsFiles: Bool) throws -> [UInt8]?
+  {
     var answer: [UInt8] = []
-    try request.withUnsafeBytes { request in
-      if method == .txn {
-        _ = try transaction(TxnRequest(request), into: &answer)
-      } else {
-        _ = try range(RangeRequest(request), into: &answer)
-      }
+    let isWhole = try request.withUnsafeBytes { request in
+      method == .txn
+        ? try transaction(TxnRequest(request), into: &answer, byteLimit: byteLimit, readsFiles: readsFiles)
+        : try range(RangeRequest(request), into: &answer, byteLimit: byteLimit, readsFiles: readsFiles)
     }
-    return answer
+    return isWhole ? answer : nil
   }
 }

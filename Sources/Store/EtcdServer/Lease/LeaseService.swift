@@ -121,6 +121,7 @@ final class LeaseService {
     replica.request(for: call, front.listLeases) { [unowned self] outcome in
       guard case .leaseDeadlines(let deadlines) = outcome else { return }
       let view = front.view
+      do throws(ApplyError) { try view.checkLoaded() } catch { return responder.fail(call, GRPCStatus(error)) }
       let leases: [LeaseID] =
         deadlines.isEmpty
         ? view.leases().map(\.id)

@@ -10,6 +10,7 @@ import Primitives
 /// etcd's number, which depends on etcd's files.
 final class KeySpaceHash {
   private let context: LoopContext
+  private let fileReads: FileReads
   private let call: Call
   private let view: StoreView
   private let hashedRevision: Revision
@@ -18,7 +19,7 @@ final class KeySpaceHash {
   private var checksum: UInt32 = 0
 
   /// - Parameter revision: zero for the current one.
-  init(_ context: LoopContext, _ call: Call, revision: Int64) throws {
+  init(_ context: LoopContext, _ fileReads: FileReads, _ call: Call, revision: Int64) throws {
     let view = context.front.view
     let allKeys: [UInt8] = [0]
     pager = try allKeys.withUnsafeBytes { key in
@@ -29,6 +30,7 @@ final class KeySpaceHash {
       return try view.pager(request)
     }
     self.context = context
+    self.fileReads = fileReads
     self.call = call
     self.view = view
     hashedRevision = revision > 0 ? Revision(revision) : view.revision
@@ -38,13 +40,16 @@ final class KeySpaceHash {
   /// Does one step and queues the next, until the call is answered or cancelled.
   func run() {
     guard call.isOpen else { return }
-    if pager.countKeys(lookingAt: EtcdServerLimits.rangeMeasuredKeys) {
-      var piece: [UInt8] = []
-      let isMore = pager.next(byteLimit: EtcdServerLimits.catchUpBytes, into: &piece)
-      checksum = CRC32C.checksum(piece, seed: checksum)
-      guard isMore else { return respond() }
+    guard pager.countKeys(lookingAt: EtcdServerLimits.rangeMeasuredKeys) else { return context.longWork.enqueue(run) }
+    fileReads.nextPiece(of: pager, in: view, byteLimit: EtcdServerLimits.catchUpBytes) { [self] result in
+      switch result {
+      case .success(let piece):
+        pager = piece.rest
+        checksum = CRC32C.checksum(piece.bytes, seed: checksum)
+        if piece.isMore { context.longWork.enqueue(run) } else { respond() }
+      case .failure(let error): context.responder.fail(call, GRPCStatus(error))
+      }
     }
-    context.longWork.enqueue(run)
   }
 
   private func respond() {

@@ -11,10 +11,14 @@ import SwiftProtobuf
 /// The Maintenance service. Its calls are rare, so the generated code reads and writes their messages.
 final class MaintenanceService {
   private let context: LoopContext
+  private let fileReads: FileReads
   private var front: any ReplicaFront { context.front }
   private var responder: Responder { context.responder }
 
-  init(_ context: LoopContext) { self.context = context }
+  init(_ context: LoopContext) {
+    self.context = context
+    fileReads = FileReads(eventLoop: context.eventLoop)
+  }
 
   func handle(_ call: Call, _ message: UnsafeRawBufferPointer, _ caller: Caller) throws {
     let bytes = Array(message)
@@ -28,10 +32,10 @@ final class MaintenanceService {
       }
       alarm(call, request)
     case .defragment: defragment(call)
-    case .hash: try KeySpaceHash(context, call, revision: 0).run()
+    case .hash: try KeySpaceHash(context, fileReads, call, revision: 0).run()
     case .hashKV:
       let request = try Etcdserverpb_HashKVRequest(serializedBytes: bytes)
-      try KeySpaceHash(context, call, revision: request.revision).run()
+      try KeySpaceHash(context, fileReads, call, revision: request.revision).run()
     case .snapshot:
       context.replica.request(for: call, front.exportSnapshot) { [unowned self] outcome in
         if case .exported(let export) = outcome { SnapshotTransfer(context, call, export).run() }
@@ -169,7 +173,7 @@ final class MaintenanceService {
 }
 
 extension ReplicaStatus {
-  /// What clients are told as the database's size: the bytes of the state in memory, but never fewer than an etcd's file has
+  /// What clients are told as the database's size: the bytes of the state, but never fewer than an etcd's file has
   /// before anything is stored. Programs take zero for no answer.
   var databaseBytes: UInt64 { max(stateBytes, 20_480) }
 }

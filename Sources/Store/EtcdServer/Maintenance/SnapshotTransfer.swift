@@ -77,8 +77,8 @@ final class SnapshotTransfer {
     var response = Etcdserverpb_SnapshotResponse()
     response.remainingBytes = remaining
     response.blob = Data(bytes)
-    // The oldest etcd that can restore the file.
-    response.version = "3.5.0"
+    // etcd reports its storage version, as in its status.
+    response.version = EtcdServerSettings.reportedClusterVersion
     guard let encoded: [UInt8] = try? response.serializedBytes() else { return }
     responder.send(call, head: encoded)
   }

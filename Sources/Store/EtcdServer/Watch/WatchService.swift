@@ -38,6 +38,7 @@ final class WatchService {
   private let replica: ReplicaRequests
   private let authenticator: Authenticator
   private let longWork: LongWork
+  private let fileReads: FileReads
   private let sender: WatchSender
   private let progressInterval: Duration
 
@@ -58,6 +59,7 @@ final class WatchService {
     replica = context.replica
     authenticator = context.authenticator
     longWork = context.longWork
+    fileReads = FileReads(eventLoop: context.eventLoop)
     progressInterval = context.settings.watchProgressInterval
     sender = WatchSender(context)
     live = LiveWatches(context, sender: sender)
@@ -198,6 +200,14 @@ final class WatchService {
     requestProgress(watch.stream)
   }
 
+  private func cancelTooLarge(_ watch: Watch) {
+    let reason = "etcdserver: the events of one revision are too large for this member's memory"
+    sender.sendCancellation(of: watch.id, to: watch.stream, reason: reason)
+    watch.stream.watches.remove(watch.id)
+    end(watch)
+    requestProgress(watch.stream)
+  }
+
   private func cancelFailed(_ watch: Watch, _ error: ReplicaError) {
     sender.sendCancellation(of: watch.id, to: watch.stream, reason: GRPCStatus(error).message)
     watch.stream.watches.remove(watch.id)
@@ -230,7 +240,7 @@ final class WatchService {
     case .events(let deliveries):
       for delivery in deliveries { live.deliver(delivery) }
     case .watchesInterrupted(let revision, let view):
-      // The leader's snapshot replaced the state, and the writer dropped its watchers.
+      // The writer dropped its watchers: the leader's snapshot replaced the state, or a batch's events are too large.
       for watch in live.takeAll() {
         watch.position.advance(to: revision.next)
         catchUpLater(watch, in: view)
@@ -277,15 +287,35 @@ final class WatchService {
       return
     }
     do throws(ApplyError) {
-      let run = try view.events(
-        from: watch.next, through: view.revision, in: watch.range, filter: watch.filter,
-        wantsPrevious: watch.wantsPrevious, byteLimit: EtcdServerLimits.catchUpBytes,
-        eventLimit: EtcdServerLimits.catchUpEvents)
-      sender.send(run, to: watch, view.revision)
+      sender.send(try HistoryStep(watch, in: view).read(readsFiles: false), to: watch, view.revision)
     } catch {
-      return cancelCompacted(watch, view.compactRevision)
+      switch error {
+      case .valueUnavailable: return catchUpFromFiles(watch, in: view)
+      case .responseTooLarge: return cancelTooLarge(watch)
+      default: return cancelCompacted(watch, view.compactRevision)
+      }
     }
     if !watch.isEnded { start(watch, in: view) }
+  }
+
+  /// The same step on another thread. The watcher stays `catchingUp`, so nothing else moves it meanwhile.
+  private func catchUpFromFiles(_ watch: Watch, in view: StoreView) {
+    let step = HistoryStep(watch, in: view)
+    fileReads.run {
+      try step.read(readsFiles: true)
+    } done: { [self] result in
+      if watch.isEnded { return }
+      if case .failure(ApplyError.responseTooLarge) = result { return cancelTooLarge(watch) }
+      // The member is about to stop, or loads a snapshot. Clients go on at another one.
+      guard let run = try? result.get() else { return responder.fail(watch.stream.call, GRPCStatus(.valueUnavailable)) }
+      // Many watchers of one stream may have been read for at once.
+      if watch.stream.isCongested {
+        watch.state = .waitingForClient
+        return
+      }
+      sender.send(run, to: watch, view.revision)
+      if !watch.isEnded { start(watch, in: view) }
+    }
   }
 
   private func catchUpLater(_ watch: Watch, in view: StoreView) {
@@ -353,6 +383,26 @@ final class WatchService {
         watch.hasSent = false
       }
     }
+  }
+}
+
+/// One bounded step through a watcher's history, which any thread may read.
+private struct HistoryStep: Sendable {
+  let view: StoreView
+  let start: Revision
+  let range: WatchRange
+  let filter: WatchFilter
+  let wantsPrevious: Bool
+
+  init(_ watch: Watch, in view: StoreView) {
+    self.view = view
+    (start, range, filter, wantsPrevious) = (watch.next, watch.range, watch.filter, watch.wantsPrevious)
+  }
+
+  func read(readsFiles: Bool) throws(ApplyError) -> EventRun {
+    try view.events(
+      from: start, through: view.revision, in: range, filter: filter, wantsPrevious: wantsPrevious,
+      byteLimit: EtcdServerLimits.catchUpBytes, eventLimit: EtcdServerLimits.catchUpEvents, readsFiles: readsFiles)
   }
 }
 

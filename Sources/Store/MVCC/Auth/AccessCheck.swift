@@ -171,6 +171,7 @@ extension StoreView {
   public func authorizeRenewal(of lease: LeaseID, _ caller: AuthCaller?) throws(ApplyError) {
     guard let check = try check(caller) else { return }
     defer { withExtendedLifetime(published) {} }
+    try checkLoaded()
     try check.checkKeys(of: lease.rawValue, .writing)
   }
 
@@ -178,6 +179,7 @@ extension StoreView {
   public func authorizeKeys(of lease: LeaseID, _ caller: AuthCaller?) throws(ApplyError) {
     guard let check = try check(caller) else { return }
     defer { withExtendedLifetime(published) {} }
+    try checkLoaded()
     try check.checkKeys(of: lease.rawValue, .reading)
   }
 
@@ -186,6 +188,7 @@ extension StoreView {
     guard let check = try check(caller) else { return }
     defer { withExtendedLifetime(published) {} }
     if check.isRoot { return }
+    try checkLoaded()
     var denied: ApplyError?
     root.leases.forEachElement { element in
       if denied != nil { return }

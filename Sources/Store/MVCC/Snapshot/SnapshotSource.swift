@@ -65,7 +65,8 @@ public struct SnapshotSource: Sendable {
     records = LogicalRecords(view.root)
   }
 
-  /// The next chunk, `Limits.snapshotChunkBytes` long but for the last one; nil after it.
+  /// The next chunk, `Limits.snapshotChunkBytes` long but for the last one; nil after it. The stream is whole
+  /// only if ``StoreView/checkValues()`` says so afterwards.
   public mutating func next() -> [UInt8]? {
     defer { withExtendedLifetime(view.published) {} }
     let size = Limits.snapshotChunkBytes
@@ -126,7 +127,11 @@ public struct SnapshotSource: Sendable {
       part == .base ? .base : record.isTombstone ? .tombstone : .put
     pending.append(kind.rawValue)
     pending.append(littleEndian: UInt32(record.encodedSize))
-    self.record = record
+    guard record.isExternal else {
+      self.record = record
+      return
+    }
+    do { pending += try view.root.loadEncoding(of: record) } catch { isComplete = true }
   }
 
   private mutating func appendHeader() {

@@ -15,12 +15,12 @@ extension Store {
   func restoreRecord(_ keyValue: KeyValue, isEvent: Bool) {
     var (cursor, exists) = root.live.descend(to: TreeKey(keyValue.key))
     let previous = exists ? cursor.record : nil
-    let record = Record.make(
+    let whole = Record.make(
       key: keyValue.key, createRevision: keyValue.createRevision,
       modRevision: keyValue.modRevision, version: keyValue.version, lease: keyValue.lease,
       value: keyValue.value,
       links: previous.flatMap { supersede($0, at: keyValue.modRevision, version: keyValue.version) })
-    arena.adopt(record)
+    let record = arena.place(whole)
     makeLive(record, &cursor, previous, previous?.numbers ?? Record.Numbers())
     #if PLANTED_BUGS
       if PlantedBug.restoreWithoutLeaseKeys.isPlanted, record.lease != 0 {

@@ -6,7 +6,7 @@ import Primitives
 /// The parts come in the order of a snapshot and pass the same checks: see `StoreRestorer`, which does the work.
 /// First all that the compact revision shows and is older than it, then every event from there on.
 public struct StoreAssembler {
-  private var restorer = StoreRestorer()
+  private var restorer: StoreRestorer
   private var pending: [UInt8] = []
   private var recordCount: UInt64 = 0
 
@@ -31,8 +31,10 @@ public struct StoreAssembler {
   ///   - stateHash: where the rolling hash begins; the same for all members of a cluster.
   /// - Throws: `SnapshotError` where the parts make no state.
   public init(
-    revision: Int64, compactRevision: Int64, stateHash: UInt64, leases: [Lease], auth: AuthState
+    revision: Int64, compactRevision: Int64, stateHash: UInt64, leases: [Lease], auth: AuthState,
+    restorer: StoreRestorer = StoreRestorer()
   ) throws(SnapshotError) {
+    self.restorer = restorer
     pending.append(littleEndian: SnapshotFormat.magic)
     pending.append(littleEndian: SnapshotFormat.version)
     pending.append(littleEndian: revision)

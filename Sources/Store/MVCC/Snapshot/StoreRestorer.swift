@@ -57,6 +57,17 @@ public struct StoreRestorer {
 
   public init() {}
 
+  /// Builds a store that keeps within `memory`.
+  ///
+  /// - Parameter streamBytes: the length of the stream. If not all of it fits into records, every value is external:
+  ///   those that happen to come first would take the memory that the other keys need, and a state would need more at a
+  ///   start than it did before.
+  public init(memory: StoreMemory?, streamBytes: UInt64) {
+    guard let memory else { return }
+    store.limit(to: memory)
+    if streamBytes > memory.inlineBytes { store.arena.inlineBytes = 0 }
+  }
+
   /// Takes the next bytes of the stream, cut anywhere.
   public mutating func restore(_ chunk: UnsafeRawBufferPointer) throws(SnapshotError) {
     if pending.isEmpty {
@@ -97,6 +108,7 @@ public struct StoreRestorer {
     #if PLANTED_BUGS
       if PlantedBug.revisionOfRecords.isPlanted { store.root.revision = max(1, lastRevision) }
     #endif
+    store.arena.inlineBytes = store.arena.memory?.inlineBytes ?? .max
     store.stateHash = stateHash
     store.appliedIndex = appliedIndex
     return store

@@ -58,6 +58,12 @@ final class Arena {
   private(set) var epoch: UInt64 = 1
   /// Bytes of records, nodes and lease entries that have not been freed.
   private(set) var allocatedBytes = 0
+  /// Bytes of the values of external records that have not been freed; not in `allocatedBytes`.
+  private(set) var externalBytes = 0
+  /// Set before the first external record is made, and never changed: any thread that has such a record may read it.
+  private(set) var memory: StoreMemory?
+  /// New records are external while `allocatedBytes` is at least this.
+  var inlineBytes = Int.max
   /// Bytes of all records ever made.
   private var writtenBytes = 0
 
@@ -142,6 +148,29 @@ final class Arena {
     node.address.deallocate()
   }
 
+  func limit(to memory: StoreMemory) {
+    invariant(self.memory == nil, "a store got a second value store")
+    self.memory = memory
+    inlineBytes = memory.inlineBytes
+  }
+
+  /// Takes a record that was just made and that nothing points to yet.
+  ///
+  /// - Returns: the record, or an external one in its place.
+  @inline(__always) func place(_ record: Record) -> Record {
+    let placed = allocatedBytes < inlineBytes ? record : makeExternal(record)
+    adopt(placed)
+    return placed
+  }
+
+  @inline(never)
+  private func makeExternal(_ record: Record) -> Record {
+    guard let memory, record.valueFieldSize >= memory.leastValueBytes else { return record }
+    defer { record.deallocate() }
+    externalBytes &+= record.valueFieldSize
+    return record.makeExternal(in: memory.values)
+  }
+
   /// Takes note of a record that was just made.
   @inline(__always) func adopt(_ record: Record) {
     let size = record.allocatedSize
@@ -151,7 +180,14 @@ final class Arena {
 
   private func free(_ record: Record) {
     allocatedBytes &-= record.allocatedSize
+    if record.isExternal { releaseValue(of: record) }
     record.deallocate()
+  }
+
+  @inline(never)
+  private func releaseValue(of record: Record) {
+    externalBytes &-= record.valueFieldSize
+    memory?.values.release(record.valueHandle, size: record.valueFieldSize)
   }
 
   func makeLease(id: Int64, granted: Int64, remaining: Int64) -> LeaseEntry {
@@ -292,8 +328,8 @@ final class Arena {
     for generation in generations { freeAll(in: generation.retired) }
     for generation in dropped { freeAll(in: generation.retired) }
     if let (remains, passedEvents) = remains {
-      Arena.forEachSuperseded(remains, passedEvents: passedEvents) { $0.deallocate() }
-      remains.live.forEachElement { Record(address: $0).deallocate() }
+      Arena.forEachSuperseded(remains, passedEvents: passedEvents) { free($0) }
+      remains.live.forEachElement { free(Record(address: $0)) }
       remains.tombstones.forEachElement { Record(address: $0).deallocate() }
       remains.leases.forEachElement { address in
         let lease = LeaseEntry(address: address)
@@ -324,7 +360,7 @@ final class Arena {
 
   private func freeAll(in retired: Retired) {
     for node in retired.nodes { node.address.deallocate() }
-    for record in retired.records { record.deallocate() }
+    for record in retired.records { free(record) }
     for lease in retired.leases { lease.address.deallocate() }
   }
 }

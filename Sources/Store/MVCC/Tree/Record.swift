@@ -16,12 +16,13 @@ import Primitives
 /// 20  u8   offset of the key in the encoding
 /// 21  u8   flags
 /// 22  u8   whether it is transient
-/// 23  u8   unused
+/// 23  u8   of an external record: the index of its `ValueHandle`
 /// 24       key(1) create_revision(2) mod_revision(3) version(4) lease(6) value(5)
 /// ```
 ///
 /// A tombstone, the mark of a deletion, holds key and mod revision only, as in etcd's delete
-/// events. A record that superseded another one has its `Links` in front of all this.
+/// events. A record that superseded another one has its `Links` in front of all this. An external record
+/// (`ValueStore.swift`) has the eight bytes of its handle's block in place of the value field.
 ///
 /// This is a pointer, not an owner: `Arena` says when a record is freed. Other threads may read a record as soon as it is
 /// in a tree. It is never changed, but for the byte that says whether it is transient, which only the writer looks at.
@@ -31,11 +32,14 @@ struct Record: Equatable {
   static let headerSize = 24
   private static let tombstoneFlag: UInt8 = 1
   private static let linkedFlag: UInt8 = 2
+  private static let externalFlag: UInt8 = 4
 
   @inline(__always) init(address: UnsafeMutableRawPointer) { self.address = address }
 
   /// The bytes the record takes in memory.
-  @inline(__always) var allocatedSize: Int { linksSize &+ Record.headerSize &+ encodedSize }
+  @inline(__always) var allocatedSize: Int {
+    linksSize &+ Record.headerSize &+ (isExternal ? encodedSizeWithoutValue &+ 8 : encodedSize)
+  }
 
   @inline(__always) var modRevision: Int64 { address.load(as: Int64.self) }
   @inline(__always) var encodedSize: Int {
@@ -86,9 +90,10 @@ struct Record: Equatable {
       start: address + (Record.headerSize &+ keyOffset), count: keySize)
   }
 
-  /// The whole encoding.
+  /// The whole encoding, unless the record is external: see `Root.withEncoding`.
   @inline(__always) var encoded: UnsafeRawBufferPointer {
-    UnsafeRawBufferPointer(start: address + Record.headerSize, count: encodedSize)
+    assert(!isExternal, "an external record was read as a whole one")
+    return UnsafeRawBufferPointer(start: address + Record.headerSize, count: encodedSize)
   }
 
   /// The encoding without the value field.
@@ -100,14 +105,45 @@ struct Record: Equatable {
     keysOnly ? encodedWithoutValue : encoded
   }
 
-  var value: UnsafeRawBufferPointer {
+  /// The value, unless the record is external.
+  var value: UnsafeRawBufferPointer { value(in: encoded) }
+
+  /// Where the value lies in this record's whole encoding.
+  func value(in encoding: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
     let all = encodedSize
     let offset = encodedSizeWithoutValue
-    if all == offset { return .none }
+    guard all > offset, let start = UnsafeMutableRawPointer(mutating: encoding.baseAddress) else { return .none }
     // Tag and length stand before the value; the length's size follows from what is left.
-    var reader = TrustedReader(address + (Record.headerSize &+ offset &+ 1))
+    var reader = TrustedReader(start + (offset &+ 1))
     let size = Int(truncatingIfNeeded: reader.varint())
-    return UnsafeRawBufferPointer(start: address + (Record.headerSize &+ all &- size), count: size)
+    return UnsafeRawBufferPointer(start: start + (all &- size), count: size)
+  }
+
+  /// Whether the value field is in a `ValueStore`.
+  @inline(__always) var isExternal: Bool { flags & Record.externalFlag != 0 }
+
+  /// Bytes of the value with its tag and length.
+  @inline(__always) var valueFieldSize: Int { encodedSize &- encodedSizeWithoutValue }
+
+  /// External records only.
+  var valueHandle: ValueHandle {
+    ValueHandle(
+      block: address.loadUnaligned(
+        fromByteOffset: Record.headerSize &+ encodedSizeWithoutValue, as: UnsafeRawPointer.self),
+      index: address.load(fromByteOffset: 23, as: UInt8.self))
+  }
+
+  /// An external copy of this record, whose value field goes to `values`.
+  func makeExternal(in values: any ValueStore) -> Record {
+    let handle = values.add(UnsafeRawBufferPointer(rebasing: encoded[encodedSizeWithoutValue...]))
+    let kept = linksSize + Record.headerSize + encodedSizeWithoutValue
+    let start = UnsafeMutableRawPointer.allocate(byteCount: kept + 8, alignment: 8)
+    start.copyMemory(from: address - linksSize, byteCount: kept)
+    start.storeBytes(of: handle.block, toByteOffset: kept, as: UnsafeRawPointer.self)
+    let copy = Record(address: start + linksSize)
+    copy.flags |= Record.externalFlag
+    copy.address.storeBytes(of: handle.index, toByteOffset: 23, as: UInt8.self)
+    return copy
   }
 
   /// The numbers between key and value.

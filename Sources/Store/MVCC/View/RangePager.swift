@@ -9,6 +9,7 @@ extension StoreView {
   /// - Throws: `.compacted` or `.futureRevision` for a revision that can't be read.
   public func pager(_ request: RangeRequest) throws(ApplyError) -> RangePager {
     defer { withExtendedLifetime(published) {} }
+    try checkLoaded()
     let revision = try root.readableRevision(request.revision, current: root.revision)
     return RangePager(view: self, request, at: revision)
   }
@@ -93,6 +94,9 @@ public struct RangePager: Sendable {
   /// Appends the next piece: `RangeResponse` records of about `byteLimit` bytes, at least one. The
   /// last piece ends with `more` and `count`.
   ///
+  /// May wait for the disk if the view has external values; ``StoreView/checkValues()`` then says whether the piece is
+  /// whole.
+  ///
   /// - Returns: false with the last piece, and after it.
   public mutating func next(byteLimit: Int, into output: inout [UInt8]) -> Bool {
     if isDone { return false }
@@ -101,10 +105,14 @@ public struct RangePager: Sendable {
     self.count = count
     let start = output.count
     var left = self.left
+    let root = view.root
     let next = walk(from: key, looksAt: Tree.recordBytes) { record in
       let size = output.count - start
       if left == 0 || size > 0 && size >= byteLimit { return false }
-      RangeResponse.append(encodedKeyValue: record.encoded(keysOnly: keysOnly), to: &output)
+      do { try root.append(record, keysOnly: keysOnly, readsFiles: true, to: &output) } catch {
+        left = 0
+        return false
+      }
       left -= 1
       return true
     }

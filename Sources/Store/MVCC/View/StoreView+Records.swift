@@ -17,9 +17,11 @@ extension StoreView {
   /// Hands out every record that the logical state consists of, the oldest first: for each key what the compact
   /// revision shows of it, then every event from there on. O(records), and O(n log n) in the keys that were last
   /// changed before the compact revision.
+  ///
+  /// These are all records only if ``checkValues()`` says so afterwards.
   public func forEachRecord(_ body: (NumberedRecord) throws -> Void) rethrows {
     defer { withExtendedLifetime(published) {} }
-    var numbering = Numbering()
+    var numbering = Numbering(root)
     var records = LogicalRecords(root)
     // These come in the order of their keys.
     var base: [(revision: Int64, record: Record)] = []
@@ -37,6 +39,9 @@ extension StoreView {
   private struct Numbering {
     private var revision: Int64 = 0
     private var position: Int64 = 0
+    private let root: Root
+
+    init(_ root: Root) { self.root = root }
 
     mutating func handOut(
       _ base: inout [(revision: Int64, record: Record)], _ body: (NumberedRecord) throws -> Void
@@ -50,10 +55,14 @@ extension StoreView {
     mutating func handOut(_ record: Record, _ body: (NumberedRecord) throws -> Void) rethrows {
       position = record.modRevision == revision ? position + 1 : 0
       revision = record.modRevision
-      try body(
-        NumberedRecord(
-          revision: revision, position: position, isTombstone: record.isTombstone,
-          encoded: record.encoded))
+      var numbered = NumberedRecord(
+        revision: revision, position: position, isTombstone: record.isTombstone,
+        encoded: record.encoded(keysOnly: record.isExternal))
+      guard record.isExternal else { return try body(numbered) }
+      try (try? root.loadEncoding(of: record))?.withUnsafeBytes { encoding in
+        numbered.encoded = encoding
+        try body(numbered)
+      }
     }
   }
 }

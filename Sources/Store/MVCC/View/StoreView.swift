@@ -41,16 +41,27 @@ public struct StoreView: Sendable {
   /// order of their keys. O(log n + result) for the newest revision without filters or order; for
   /// old revisions, filters and orders O(keys in the range).
   ///
-  /// - Parameter byteLimit: about how many bytes the response may have.
+  /// - Parameters:
+  ///   - byteLimit: about how many bytes the response may have; one key is returned whatever its size.
+  ///   - readsFiles: whether the caller may wait for the disk.
   /// - Returns: false where it would have more, or take some milliseconds; nothing is appended then. `pager` makes it
   ///   in pieces if it is neither filtered nor sorted.
-  /// - Throws: `.compacted` or `.futureRevision` for a revision that can't be read.
+  /// - Throws: `.compacted` or `.futureRevision` for a revision that can't be read; `.valueUnavailable`;
+  ///   `.responseTooLarge`. Part of the response may have been appended.
   @discardableResult
   public func range(
-    _ request: RangeRequest, into output: inout [UInt8], byteLimit: Int = .max
+    _ request: RangeRequest, into output: inout [UInt8], byteLimit: Int = .max, readsFiles: Bool = true
   ) throws(ApplyError) -> Bool {
     defer { withExtendedLifetime(published) {} }
-    return try root.range(request, current: root.revision, into: &output, byteLimit: byteLimit)
+    try checkLoaded()
+    let isWhole = try root.range(request, current: root.revision, into: &output, limit(byteLimit, readsFiles))
+    if !isWhole, byteLimit == .max { throw .responseTooLarge }
+    return isWhole
+  }
+
+  @inline(__always)
+  private func limit(_ bytes: Int, _ readsFiles: Bool) -> ReadLimit {
+    ReadLimit(bytes: bytes < .max ? bytes : root.responseLimit, isBrief: bytes < .max, readsFiles: readsFiles)
   }
 
   /// How many keys of a range exist. O(log n).
@@ -67,19 +78,23 @@ public struct StoreView: Sendable {
 
   /// Appends the `TxnResponse` of a read-only transaction, without its header.
   ///
-  /// - Parameter byteLimit: about how many bytes each of its ranges may have.
-  /// - Returns: false where one would have more, or take some milliseconds; nothing is appended then.
+  /// - Parameters:
+  ///   - byteLimit: about how many bytes its ranges may have together.
+  ///   - readsFiles: whether the caller may wait for the disk.
+  /// - Returns: false where they would have more, or take some milliseconds; nothing is appended then.
   /// - Throws: what its ranges throw; `.keyNotFound` for an operation that is empty or would change
   ///   something.
   @discardableResult
   public func transaction(
-    _ request: TxnRequest, into output: inout [UInt8], byteLimit: Int = .max
+    _ request: TxnRequest, into output: inout [UInt8], byteLimit: Int = .max, readsFiles: Bool = true
   ) throws(ApplyError) -> Bool {
     defer { withExtendedLifetime(published) {} }
+    try checkLoaded()
     let start = output.count
     var isWhole = false
     defer { if !isWhole { output.removeLast(output.count - start) } }
-    isWhole = try root.transaction(request, into: &output, byteLimit: byteLimit)
+    isWhole = try root.transaction(request, into: &output, limit(byteLimit, readsFiles))
+    if !isWhole, byteLimit == .max { throw .responseTooLarge }
     return isWhole
   }
 
@@ -122,11 +137,12 @@ public struct StoreView: Sendable {
   /// - Throws: `.compacted` or `.futureRevision` for a revision that can't be read.
   public func keysHash(at revision: Revision) throws(ApplyError) -> UInt32 {
     defer { withExtendedLifetime(published) {} }
+    try checkLoaded()
     let end = try root.readableRevision(revision.rawValue, current: root.revision)
     var hash: UInt32 = 0
     var logical = LogicalRecords(root)
     while let (record, _) = logical.next(), record.modRevision <= end {
-      hash = CRC32C.checksum(record.encoded, seed: hash)
+      try root.withEncoding(of: record) { hash = CRC32C.checksum($0, seed: hash) }
     }
     return hash
   }

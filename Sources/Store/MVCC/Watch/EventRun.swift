@@ -60,18 +60,41 @@ public struct EventRun: Sendable {
   /// Appends a record's event as field 11 of a `WatchResponse`.
   ///
   /// - Returns: where it lies.
+  @inline(__always)
   static func encode(
-    _ record: Record, previous: Record?, to output: inout [UInt8]
+    _ record: Record, previous: Record?, in root: Root, readsFiles: Bool, to output: inout [UInt8]
+  ) throws(ApplyError) -> Range<Int> {
+    guard record.isExternal || previous?.isExternal == true else {
+      return encode(record.encoded, isDeletion: record.isTombstone, previous: previous?.encoded, to: &output)
+    }
+    return try encodeExternal(record, previous: previous, in: root, readsFiles: readsFiles, to: &output)
+  }
+
+  @inline(never)
+  private static func encodeExternal(
+    _ record: Record, previous: Record?, in root: Root, readsFiles: Bool, to output: inout [UInt8]
+  ) throws(ApplyError) -> Range<Int> {
+    var before: [UInt8] = []
+    if let previous { try root.withEncoding(of: previous, readsFiles: readsFiles) { before += $0 } }
+    var place = 0..<0
+    try root.withEncoding(of: record, readsFiles: readsFiles) { encoding in
+      place = before.withUnsafeBytes {
+        encode(encoding, isDeletion: record.isTombstone, previous: previous == nil ? nil : $0, to: &output)
+      }
+    }
+    return place
+  }
+
+  private static func encode(
+    _ record: UnsafeRawBufferPointer, isDeletion: Bool, previous: UnsafeRawBufferPointer?, to output: inout [UInt8]
   ) -> Range<Int> {
     let start = output.count
-    var size = fieldSize(record.encodedSize)
-    if record.isTombstone { size += 2 }
-    if let previous { size += fieldSize(previous.encodedSize) }
+    var size = fieldSize(record.count)
+    if isDeletion { size += 2 }
+    if let previous { size += fieldSize(previous.count) }
     output.append(tag: 11 << 3 | 2)
     output.append(varint: UInt64(size))
-    Event.append(
-      record.isTombstone ? .delete : .put, encodedKeyValue: record.encoded,
-      encodedPrevious: previous?.encoded, to: &output)
+    Event.append(isDeletion ? .delete : .put, encodedKeyValue: record, encodedPrevious: previous, to: &output)
     return start..<output.count
   }
 
@@ -103,16 +126,20 @@ extension StoreView {
   ///   - end: the last one; events above the view's revision are not in it.
   ///   - byteLimit: how many encoded bytes to collect.
   ///   - eventLimit: how many events, of whatever key, to look at.
-  /// - Throws: `.compacted` if `start` lies below the compact revision.
+  ///   - readsFiles: whether the caller may wait for the disk.
+  /// - Throws: `.compacted` if `start` lies below the compact revision; `.valueUnavailable`; `.responseTooLarge` for
+  ///   a revision whose events exceed the limit of a response.
   public func events(
     from start: Revision, through end: Revision, in range: WatchRange, filter: WatchFilter,
-    wantsPrevious: Bool, byteLimit: Int, eventLimit: Int
+    wantsPrevious: Bool, byteLimit: Int, eventLimit: Int, readsFiles: Bool = true
   ) throws(ApplyError) -> EventRun {
     defer { withExtendedLifetime(published) {} }
+    try checkLoaded()
     if start < compactRevision { throw .compacted }
     let last = min(end, revision)
     var run = EventRun(through: last)
     var looked = 0
+    var failure: ApplyError?
     range.withKeys { keys in
       var cursor = root.events(from: start.rawValue)
       var current = Int64.min
@@ -138,13 +165,23 @@ extension StoreView {
         cursor.advance()
         if filter.contains(record.isTombstone ? .noDelete : .noPut) { continue }
         if !keys.contains(record.key) { continue }
+        if run.bytes.count - byteLimit > root.responseLimit {
+          failure = .responseTooLarge
+          return
+        }
         // What was before an event at the compact revision has been compacted.
         let showsPrevious = wantsPrevious && record.modRevision > root.compactRevision
-        let place = EventRun.encode(
-          record, previous: showsPrevious ? root.previous(of: record) : nil, to: &run.bytes)
+        let place = try? EventRun.encode(
+          record, previous: showsPrevious ? root.previous(of: record) : nil, in: root, readsFiles: readsFiles,
+          to: &run.bytes)
+        guard let place else {
+          failure = .valueUnavailable
+          return
+        }
         EventRun.add(place, Revision(record.modRevision), to: &run.parts)
       }
     }
+    if let failure { throw failure }
     return run
   }
 }

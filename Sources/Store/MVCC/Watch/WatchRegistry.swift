@@ -129,13 +129,14 @@ public struct WatchRegistry {
   /// Finds out who is to hear of a batch's events.
   ///
   /// O(events x (log n + matches)). Deliveries stand in the order in which their groups were first
-  /// met.
+  /// met. Events whose values can't be read are left out: see ``ValueStore/hasLostValue``.
   ///
   /// - Parameters:
   ///   - batch: the events to look at; of one entry, or joined from consecutive ones.
   ///   - view: the view published after the batch was applied, before any maintenance: that may free what the events
   ///     superseded, which is looked at.
-  public mutating func match(_ batch: EventBatch, in view: StoreView) -> [WatchDelivery] {
+  /// - Returns: nil if the events are larger than a response may be. Small deletions can have large previous values.
+  public mutating func match(_ batch: EventBatch, in view: StoreView) -> [WatchDelivery]? {
     if batch.isEmpty || count == 0 { return [] }
     defer { withExtendedLifetime(view.published) {} }
     let root = view.root
@@ -149,11 +150,16 @@ public struct WatchRegistry {
     #endif
     var cursor = root.events(from: first)
     var matching: [Int] = []
+    let limit = root.responseLimit
     while let record = cursor.record, record.modRevision <= batch.through.rawValue {
       cursor.advance()
       matching.removeAll(keepingCapacity: true)
       index.forEachGroup(containing: record.key) { matching.append($0) }
       if matching.isEmpty { continue }
+      if plainBytes.count &+ bytesWithPrevious.count > limit {
+        for (group, _) in met { groups[group].collected = Group.notMet }
+        return nil
+      }
       let unwanted: WatchFilter = record.isTombstone ? .noDelete : .noPut
       let revision = Revision(record.modRevision)
       var plain: Range<Int>?
@@ -164,17 +170,18 @@ public struct WatchRegistry {
           if PlantedBug.ignoredFilter.isPlanted { isUnwanted = false }
         #endif
         if isUnwanted { continue }
-        let place: Range<Int>
+        let place: Range<Int>?
         if groups[group].wantsPrevious {
           place =
             withPrevious
-            ?? EventRun.encode(
-              record, previous: root.previous(of: record), to: &bytesWithPrevious)
+            ?? (try? EventRun.encode(
+              record, previous: root.previous(of: record), in: root, readsFiles: true, to: &bytesWithPrevious))
           withPrevious = place
         } else {
-          place = plain ?? EventRun.encode(record, previous: nil, to: &plainBytes)
+          place = plain ?? (try? EventRun.encode(record, previous: nil, in: root, readsFiles: true, to: &plainBytes))
           plain = place
         }
+        guard let place else { continue }
         if groups[group].collected == Group.notMet {
           groups[group].collected = UInt32(met.count)
           met.append((group, []))

@@ -12,6 +12,9 @@ public protocol FileSystem: Sendable {
   ///
   /// - Throws: `diskFull`, `locked`, `missing` or `io`, naming the path, the offset and the cause.
   func perform(_ operation: FileOperation) throws(PersistenceError) -> FileAnswer
+
+  /// Whether the disk itself, and not only a cache, is known to hold `bytes` at `offset` of a file. Needs no free space.
+  func isDurable(_ bytes: [UInt8], at offset: UInt64, of path: String) -> Bool
 }
 
 /// One thing to do on disk.
@@ -91,6 +94,8 @@ public enum DiskBytes: Sendable {
 }
 
 extension FileSystem {
+  public func isDurable(_ bytes: [UInt8], at offset: UInt64, of path: String) -> Bool { false }
+
   /// Reads up to `count` bytes at `offset`; fewer only at the end of the file.
   public func read(
     _ path: String, at offset: UInt64, count: Int

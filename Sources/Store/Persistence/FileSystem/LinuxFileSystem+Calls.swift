@@ -99,6 +99,7 @@ extension LinuxFileSystem {
     forgetDirectFile(path)
     let handle = try handle(path, create: true)
     try check("ftruncate", path: path) { ftruncate(handle.descriptor, 0) }
+    disableCopyOnWrite(handle)
     // Reserve the blocks in one go, so that they lie together and a full disk is met before the work.
     var outcome: Int32
     repeat {

@@ -8,6 +8,8 @@ struct LogRecovery {
   let settings: LogSettings
   /// Entries up to here aren't loaded.
   let snapshotIndex: LogIndex
+  /// What is kept of an entry that was read.
+  var outline: (Entry) -> Entry = { $0 }
 
   init(directory: String, identity: LogIdentity, settings: LogSettings, snapshotIndex: LogIndex) {
     self.directory = directory
@@ -20,7 +22,7 @@ struct LogRecovery {
 
   /// Segments that hold the log, oldest first.
   var segments: [(path: String, header: SegmentHeader)] = []
-  var spares: [String] = []
+  var spares: [WriteAheadLog.Spare] = []
   var removals: [String] = []
   var nextFile: UInt64 = 0
 
@@ -105,7 +107,8 @@ struct LogRecovery {
   }
 
   private mutating func keepForUse(_ path: String, size: UInt64) {
-    if size == settings.segmentBytes { spares.append(path) } else { removals.append(path) }
+    guard SegmentSizing(settings).isRegular(size) else { return removals.append(path) }
+    spares.append(WriteAheadLog.Spare(path: path, capacity: size))
   }
 
   /// Makes sure that a file without a header is one that was never used, or whose first write was torn:
@@ -316,7 +319,7 @@ struct LogRecovery {
     while let entry = entries.last, entry.index >= first { entries.removeLast() }
     while let run = terms.last, run.first >= first { terms.removeLast() }
     for run in batch.terms where terms.last?.term != run.term { terms.append(run) }
-    entries += batch.entries
+    entries += batch.entries.map(outline)
     WriteAheadLog.place(
       first...newLast.index, segment: segment, start: place.lowerBound, end: place.upperBound,
       in: &extents)
@@ -375,9 +378,15 @@ struct LogRecovery {
     #if PLANTED_BUGS
       if PlantedBug.trustedPageCache.isPlanted { return }
     #endif
-    try fileSystem.perform([
-      .write(path: tail.path, offset: tail.offset, bytes: .array(tail.bytes)),
-      .syncData(path: tail.path),
-    ])
+    do throws(PersistenceError) {
+      try fileSystem.perform([
+        .write(path: tail.path, offset: tail.offset, bytes: .array(tail.bytes)),
+        .syncData(path: tail.path),
+      ])
+    } catch {
+      // A full disk that copies on write can't overwrite. The member must start all the same.
+      guard error.code == .diskFull else { throw error }
+      guard fileSystem.isDurable(tail.bytes, at: tail.offset, of: tail.path) else { throw error }
+    }
   }
 }

@@ -13,8 +13,10 @@ public struct LogIdentity: Hashable, Sendable {
 
 /// What can be set about a write-ahead log. Every value may change from one start to the next.
 public struct LogSettings: Hashable, Sendable {
-  /// The size of a segment file in bytes.
+  /// The size of a busy log's segment files in bytes.
   public var segmentBytes: UInt64
+  /// The size of a quiet log's segment files. Half of the default holds the largest request that is allowed by default.
+  public var smallestSegmentBytes: UInt64
   /// Segments kept ready beyond the one being written. Once preparing fails for want of space, half of the last one is
   /// the reserve, which keeps votes and membership changes going.
   public var preparedSegments: Int
@@ -26,9 +28,10 @@ public struct LogSettings: Hashable, Sendable {
 
   public init(
     segmentBytes: UInt64 = 64 << 20, preparedSegments: Int = 2, maximumSpareSegments: Int = 4,
-    compressionThreshold: Int? = 64 << 10
+    compressionThreshold: Int? = 64 << 10, smallestSegmentBytes: UInt64 = 4 << 20
   ) {
     self.segmentBytes = max(segmentBytes, 1 << 10)
+    self.smallestSegmentBytes = max(smallestSegmentBytes, 1 << 10)
     self.preparedSegments = max(preparedSegments, 1)
     self.maximumSpareSegments = max(maximumSpareSegments, preparedSegments)
     self.compressionThreshold = compressionThreshold

@@ -88,11 +88,13 @@ extension WriteAheadLog {
     }
     if let hardState { self.hardState = hardState }
     writeOffset += padded
+    sizing.logged(bytes: padded)
+    let job = DiskJob(ticket: ticket, operations: operations)
     appends.append(
       Append(
-        ticket: ticket, generation: segment.generation, entries: range, base: base?.index,
+        job: job, generation: segment.generation, entries: range, base: base?.index,
         replaces: replaces, buffer: buffer))
-    return DiskJob(ticket: ticket, operations: operations)
+    return job
   }
 
   /// Puts the next prepared file to use and writes its header in front of the batch in `buffer`.
@@ -100,12 +102,13 @@ extension WriteAheadLog {
     room: UInt64, headerInto buffer: DiskBuffer, operations: inout [FileOperation]
   ) {
     let path: String
-    var capacity = settings.segmentBytes
-    if room <= capacity, !spares.isEmpty {
-      path = spares.removeFirst()
+    let capacity: UInt64
+    if let position = spares.firstIndex(where: { $0.capacity >= room }) {
+      let spare = spares.remove(at: position)
+      (path, capacity) = (spare.path, spare.capacity)
     } else {
-      // The batch is larger than a segment, or writing outran preparing: make the file now.
-      while capacity < room { capacity += settings.segmentBytes }
+      // The batch is larger than the spares, or writing outran preparing: make the file now.
+      capacity = sizing.size(holding: room)
       path = takeFile()
       operations.append(.allocate(path: path, size: capacity))
       operations.append(.syncDirectory(path: directory))
@@ -133,10 +136,11 @@ extension WriteAheadLog {
       failure = error
       throw error
     }
-    guard let append = appends.first, append.ticket == result.ticket else {
+    guard let append = appends.first, append.job.ticket == result.ticket else {
       invariantFailure("\(result.ticket) completed out of order")
     }
     appends.removeFirst()
+    isWaitingForSpace = false
     recycle(append.buffer)
     durableGeneration = append.generation
     if let base = append.base { durableIndex = base }
@@ -147,6 +151,16 @@ extension WriteAheadLog {
       if let range = later.entries { durableIndex = min(durableIndex, range.lowerBound.previous) }
     }
     releaseSegments()
+  }
+
+  /// The job to perform again later, if an append failed for want of space. Such a result need not go to
+  /// ``completed(_:)``, where it would stop the log. No later batch may be written before the job has succeeded.
+  public mutating func jobToRepeat(after result: DiskResult) -> DiskJob? {
+    guard case .failure(let error) = result.outcome, error.code == .diskFull, failure == nil,
+      let job = appends.first?.job, job.ticket == result.ticket
+    else { return nil }
+    isWaitingForSpace = true
+    return job
   }
 
   func stopped(by failure: PersistenceError) -> PersistenceError {

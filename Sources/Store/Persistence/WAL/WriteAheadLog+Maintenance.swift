@@ -28,8 +28,8 @@ extension WriteAheadLog {
       extents.removeFirst(own)
       segments.removeFirst()
       segmentsBegun = 0
-      if segment.capacity == settings.segmentBytes && spares.count < enough {
-        spares.append(segment.path)
+      if sizing.isRegular(segment.capacity), segment.capacity >= sizing.wanted, spares.count < enough {
+        spares.append(Spare(path: segment.path, capacity: segment.capacity))
       } else {
         removals.append(segment.path)
       }
@@ -53,13 +53,24 @@ extension WriteAheadLog {
     }
     mayRetryPreparation = false
     let ticket = takeTicket()
-    let path = takeFile()
-    maintenance = (ticket, .prepare(path: path))
+    let spare = Spare(path: takeFile(), capacity: sizing.wanted)
+    maintenance = (ticket, .prepare(spare))
     return DiskJob(
       ticket: ticket,
       operations: [
-        .allocate(path: path, size: settings.segmentBytes, isGentle: true), .syncDirectory(path: directory),
+        .allocate(path: spare.path, size: spare.capacity, isGentle: true), .syncDirectory(path: directory),
       ])
+  }
+
+  /// Ends a period over which the load is measured; call it twice a minute. A log that has become quiet replaces its
+  /// large spares by small ones.
+  public mutating func endLoadPeriod() {
+    sizing.endPeriod()
+    // On a full disk the spares are the reserve.
+    guard sizing.isQuiet, preparationFailure == nil else { return }
+    let wanted = sizing.wanted
+    removals += spares.filter { $0.capacity > wanted }.map(\.path)
+    spares.removeAll { $0.capacity > wanted }
   }
 
   /// Lets preparing be tried again after it failed. Call it now and then, every ten seconds say.
@@ -76,12 +87,15 @@ extension WriteAheadLog {
   ) {
     maintenance = nil
     switch (work, outcome) {
-    case (.prepare(let path), .success):
-      spares.append(path)
+    case (.prepare(let spare), .success):
+      spares.append(spare)
       preparationFailure = nil
-    case (.prepare(let path), .failure(let error)):
+    case (.prepare(let spare), .failure(let error)):
       preparationFailure = error
-      removals.append(path)
+      removals.append(spare.path)
+      guard error.code == .diskFull else { break }
+      sizing.reset()
+      mayRetryPreparation = spare.capacity > sizing.wanted
     case (.remove, .success):
       break
     case (.remove, .failure(let error)):

@@ -98,21 +98,23 @@ extension WriteAheadLog {
     _ fileSystem: some FileSystem
   ) throws(PersistenceError) -> (log: WriteAheadLog, recovered: RecoveredLog) {
     var nextFile = recovery.nextFile
-    let path: String
+    let sizing = SegmentSizing(recovery.settings)
+    let first: Spare
     var spares = recovery.spares
     if spares.isEmpty {
       nextFile += 1
-      path = Self.path(of: nextFile, in: recovery.directory)
+      first = Spare(path: Self.path(of: nextFile, in: recovery.directory), capacity: sizing.wanted)
       try fileSystem.perform([
-        .allocate(path: path, size: recovery.settings.segmentBytes),
+        .allocate(path: first.path, size: first.capacity),
         .syncDirectory(path: recovery.directory),
       ])
     } else {
-      path = spares.removeFirst()
+      first = spares.removeFirst()
     }
+    let path = first.path
     let hardState = HardState(term: snapshotTerm, vote: nil, commit: snapshotIndex)
     let header = SegmentHeader(
-      identity: recovery.identity, generation: 1, capacity: recovery.settings.segmentBytes,
+      identity: recovery.identity, generation: 1, capacity: first.capacity,
       previousIndex: snapshotIndex, previousTerm: snapshotTerm, hardState: hardState, chain: 0)
     var bytes = [UInt8](repeating: 0, count: SegmentHeader.size)
     bytes.withUnsafeMutableBytes { raw in
@@ -128,7 +130,7 @@ extension WriteAheadLog {
       lastTerm: snapshotTerm, durableIndex: snapshotIndex, hardState: hardState,
       releasable: .zero, durableGeneration: 1, nextTicket: 0, appends: [], maintenance: nil,
       buffers: [], failure: nil,
-      spares: spares, nextFile: nextFile, removals: recovery.removals, preparationFailure: nil)
+      spares: spares, sizing: sizing, nextFile: nextFile, removals: recovery.removals, preparationFailure: nil)
     return (
       log,
       RecoveredLog(
@@ -155,10 +157,10 @@ extension WriteAheadLog {
       durableIndex: recovery.last.index, hardState: recovery.hardState, releasable: .zero,
       durableGeneration: recovery.segments.last?.header.generation ?? 0, nextTicket: 0, appends: [],
       maintenance: nil, buffers: [], failure: nil,
-      spares: recovery.spares, nextFile: recovery.nextFile, removals: recovery.removals,
-      preparationFailure: nil)
+      spares: recovery.spares, sizing: SegmentSizing(recovery.settings), nextFile: recovery.nextFile,
+      removals: recovery.removals, preparationFailure: nil)
     let kept = min(recovery.settings.maximumSpareSegments, log.spares.count)
-    log.removals += log.spares[kept...]
+    log.removals += log.spares[kept...].map(\.path)
     log.spares.removeSubrange(kept...)
 
     if recovery.isOvertaken(byTerm: snapshotTerm) {

@@ -9,7 +9,7 @@ import Raft
 // also lose bytes that *were* synced. The first is ordinary and must be cut off; the second must never
 // be mistaken for it, or an acknowledged entry disappears without a word.
 //
-// Design. The log is a row of segment files of equal size, allocated and written with zeros ahead of
+// Design. The log is a row of segment files (`SegmentSizing`), allocated and written with zeros ahead of
 // time, so that appending changes data only and a full disk is met while preparing, not while
 // acknowledging. `append` encodes a whole Raft batch as ONE record and describes one write and one
 // sync; nothing else happens on the write path. Batch n+1 is written only after n is synced, so at
@@ -37,7 +37,8 @@ import Raft
 //
 // After a failed fdatasync the kernel may hold, and show to the next process, bytes that never reached
 // the disk. So a failure stops the log for good, and recovery writes the last batch that it found
-// again and syncs it before anybody relies on it.
+// again and syncs it before anybody relies on it. For the same reason a batch that found no space may be
+// repeated: all of it is written again, not only synced.
 //
 // Truncation needs no record: a batch whose first index is at or below the last index replaces all from
 // there. Only when a snapshot from the leader overtakes the log does a batch carry a *base*: everything
@@ -74,6 +75,12 @@ public struct WriteAheadLog: Sendable {
     var capacity: UInt64
   }
 
+  /// A file that is ready to become a segment.
+  struct Spare: Sendable {
+    var path: String
+    var capacity: UInt64
+  }
+
   /// A run of batches, next to each other in one segment, that hold consecutive entries.
   struct Extent: Sendable {
     var first: LogIndex
@@ -90,7 +97,7 @@ public struct WriteAheadLog: Sendable {
 
   /// A batch handed out to be written.
   struct Append: Sendable {
-    var ticket: DiskTicket
+    var job: DiskJob
     var generation: UInt64
     /// The entries in it; nil for hard state alone.
     var entries: ClosedRange<LogIndex>?
@@ -103,7 +110,7 @@ public struct WriteAheadLog: Sendable {
 
   /// Background work handed out.
   enum Maintenance: Sendable {
-    case prepare(path: String)
+    case prepare(Spare)
     case remove(paths: [String])
   }
 
@@ -144,13 +151,16 @@ public struct WriteAheadLog: Sendable {
   var maintenance: (ticket: DiskTicket, work: Maintenance)?
   /// Buffers of completed batches.
   var buffers: [DiskBuffer]
+  /// Whether the oldest batch found no space on the disk, and has not been written since.
+  public internal(set) var isWaitingForSpace = false
   /// The error that stopped the log.
   public internal(set) var failure: PersistenceError?
 
   // MARK: Segments to come
 
   /// Files ready for use, in the order of their use.
-  var spares: [String]
+  var spares: [Spare]
+  var sizing: SegmentSizing
   /// Segments put to use since others were last released.
   var segmentsBegun = 0
   /// The number in the name of the next new file.
@@ -178,15 +188,22 @@ public struct WriteAheadLog: Sendable {
 
   /// Whether the disk is full and only the reserve is left, half a segment: refuse clients' writes, and keep the rest
   /// of the space for votes, membership changes and deletions.
-  public var isSpaceLow: Bool { isAtLastSegment && bytesLeft < settings.segmentBytes / 2 }
+  public var isSpaceLow: Bool { isWaitingForSpace || isAtLastSegment && bytesLeft < reserveBytes }
+
+  /// Whether the disk had no space for a segment or a batch.
+  public var isDiskFull: Bool { isWaitingForSpace || preparationFailure?.code == .diskFull }
 
   /// Whether the disk is full, and no segment is ready to follow the one that is written.
   public var isAtLastSegment: Bool { preparationFailure?.code == .diskFull && spares.isEmpty }
 
   /// Whether so many bytes of entries can be written. Of the reserve, a quarter is kept for votes.
   public func hasRoom(for bytes: Int) -> Bool {
-    !isAtLastSegment || UInt64(bytes) + settings.segmentBytes / 8 <= bytesLeft
+    guard isDiskFull else { return true }
+    let room = max(bytesLeft, spares.first?.capacity ?? 0)
+    return !isWaitingForSpace && UInt64(bytes) + reserveBytes / 4 <= room
   }
+
+  private var reserveBytes: UInt64 { min(segments[segments.count - 1].capacity, settings.segmentBytes) / 2 }
 
   /// In the last segment.
   private var bytesLeft: UInt64 { segments[segments.count - 1].capacity - writeOffset }

@@ -6,10 +6,11 @@ import Raft
 /// A member comes back with its last snapshot and the log behind it, but only a leader can tell which of those entries are
 /// committed; a new member comes with nothing. Who read from it at once would miss keys that were there before, and find
 /// authentication off. So a member asks for a read index first, as for a linearizable read, and serves when it has
-/// applied, and has on disk, everything through that index.
+/// applied, and has on disk, everything through that index, and when the cluster knows its name and client URLs.
 ///
 /// Where no leader shows up, a member serves what it knows to be committed after a while, so that an operator can look at
-/// what is left of a cluster. Not so one that joins and has never run: it knows nothing of what there is.
+/// what is left of a cluster. Not so one that joins and has never run: it knows nothing of what there is. A
+/// member that serves alone is not ready, and goes on asking.
 struct CatchUp {
   /// The questions' contexts lie apart from those of clients' reads, which count from 1, and of questions about leases,
   /// which count from 1 << 63.
@@ -21,12 +22,14 @@ struct CatchUp {
     case asked(context: UInt64, at: Instant)
     /// To be applied first.
     case behind(LogIndex)
-    case done
+    /// Nothing is missing but the member's own name and client URLs.
+    case unpublished(since: Instant)
+    case ready
   }
 
   private var state = State.unasked
-  /// It is done, and everything was there that the cluster had committed when this member asked.
-  private(set) var isWhole = false
+  /// No leader showed up in time.
+  private(set) var servesAlone: Bool = false
   private var nextContext = CatchUp.firstContext
   let startedAt: Instant
   /// Whether it may serve without a leader.
@@ -37,7 +40,11 @@ struct CatchUp {
     self.mayServeAlone = mayServeAlone
   }
 
-  var isDone: Bool { if case .done = state { true } else { false } }
+  /// Whether a client can do everything at this member.
+  var isReady: Bool { if case .ready = state { true } else { false } }
+
+  /// Whether clients are let in.
+  var isDone: Bool { servesAlone || isReady }
 
   /// The entry that must be applied first, once the leader has told.
   var target: LogIndex? { if case .behind(let index) = state { index } else { nil } }
@@ -47,7 +54,7 @@ struct CatchUp {
     switch state {
     case .unasked: break
     case .asked(_, let since) where since.advanced(by: patience) <= now: break
-    case .asked, .behind, .done: return nil
+    case .asked, .behind, .unpublished, .ready: return nil
     }
     let context = nextContext
     nextContext += 1
@@ -63,33 +70,42 @@ struct CatchUp {
     if case .asked(context, _) = state { state = .unasked }
   }
 
-  /// - Parameter isWhole: whether nothing is missing, as far as the leader has told.
-  mutating func finish(isWhole: Bool) {
-    state = .done
-    self.isWhole = isWhole
+  /// Everything through `target` is applied.
+  mutating func reachedTarget(at now: Instant) { state = .unpublished(since: now) }
+
+  /// Becomes ready once the member's attributes are published, or after `timeout`: a cluster whose disks are full takes no
+  /// entry, and its operator must get in.
+  mutating func finish(isPublished: Bool, timeout: Duration, now: Instant) {
+    guard case .unpublished(let since) = state, isPublished || now >= since.advanced(by: timeout) else { return }
+    state = .ready
   }
+
+  mutating func serveAlone() { servesAlone = true }
 }
 
 extension ReplicaCore {
   /// Whether, since its start, this member has had everything that its cluster had committed when it started.
-  public var hasCaughtUp: Bool { catchUp.isWhole }
+  public var hasCaughtUp: Bool { catchUp.isReady }
 
   mutating func askWhereToCatchUp() {
-    guard !catchUp.isDone, leader != nil,
-      let context = catchUp.nextQuestion(at: now, patience: settings.heartbeatInterval * 5)
-    else { return }
+    guard !catchUp.isReady, leader != nil else { return }
+    // Clients wait for it, so it can't wait for the next tick.
+    announceAttributes()
+    guard let context = catchUp.nextQuestion(at: now, patience: settings.heartbeatInterval * 5) else { return }
     raft.requestRead(context: context)
   }
 
   /// On disk, too: an operator who promotes a learner that has just become ready is not to be told that it lags.
   mutating func noteCatchUp() {
+    if catchUp.isReady { return }
     var isDue = catchUp.target.map { raft.applied >= $0 && raft.persistedIndex >= $0 } ?? false
+    var isPublished = announcer.isPublished(in: cluster)
     #if PLANTED_BUGS
-      if PlantedBug.serveBeforeCatchUp.isPlanted, !catchUp.isDone { isDue = true }
+      if PlantedBug.serveBeforeCatchUp.isPlanted { (isDue, isPublished) = (true, true) }
     #endif
-    guard isDue else { return }
-    catchUp.finish(isWhole: true)
-    statusChanged = true
+    if isDue { catchUp.reachedTarget(at: now) }
+    catchUp.finish(isPublished: isPublished, timeout: settings.requestTimeout, now: now)
+    if catchUp.isReady { statusChanged = true }
   }
 
   mutating func serveWithoutLeaderIfDue() {
@@ -98,7 +114,7 @@ extension ReplicaCore {
     else { return }
     effects.warnings.append(
       "no leader has shown up: this member serves serializable reads from what it knows to be committed")
-    catchUp.finish(isWhole: false)
+    catchUp.serveAlone()
     statusChanged = true
   }
 }

@@ -93,12 +93,14 @@ public enum BackgroundTask: Sendable {
   case exportSnapshot(StoreView, term: Term, token: UInt64, sink: any ReplySink)
   /// Read the next piece of a snapshot for a peer.
   case readSnapshot(SnapshotPieceRequest)
-  /// Store a piece of a snapshot from the leader; verify and load it if it was the last.
+  /// Store a piece of a snapshot from the leader; verify the file if it was the last.
   case storeSnapshot(SnapshotChunk, from: NodeID)
   /// Look whether this snapshot file is still what was written: a follower could not use it.
   case verifySnapshot(SnapshotSummary)
   /// Delete all snapshot files but the newest few.
   case purgeSnapshots(keeping: Int)
+  /// Write, clean and remove value files, for one step.
+  case maintainValues(ValueLog)
 }
 
 extension BackgroundTask {
@@ -106,7 +108,7 @@ extension BackgroundTask {
   /// wait that long for its next piece: it would be given up.
   var concernsSnapshots: Bool {
     switch self {
-    case .maintenance, .readLog, .readSnapshot: false
+    case .maintenance, .readLog, .readSnapshot, .maintainValues: false
     case .takeSnapshot, .exportSnapshot, .storeSnapshot, .verifySnapshot, .purgeSnapshots: true
     }
   }
@@ -124,4 +126,5 @@ public enum BackgroundResult: Sendable {
   case snapshotExported(
     Result<SnapshotExport, ReplicaFailure>, token: UInt64, sink: any ReplySink)
   case purged
+  case valuesMaintained(failure: PersistenceError?)
 }

@@ -43,6 +43,8 @@ extension ReplicaCore {
       entry.payload, at: entry.index, term: entry.term, wantsResults: waiting != nil)
     if let waiting { answer(waiting, with: applied.results) }
     for effect in applied.leaseEffects { lessor.applied(effect, now: now, counters: &counters) }
+    // A move has begun or ended.
+    if leadsWithAppliedTerm, lessor.waitsForMove != store.isMoving { lessor.promote(view: store.publish(), now: now) }
     if !applied.authEffects.isEmpty { effects.auth += applied.authEffects }
     if !applied.events.isEmpty { watches.applied(applied.events) }
   }

@@ -26,7 +26,7 @@ import Raft
 /// ## A write's way
 /// `submit` puts a batch of commands into the inbox. While a log write is under way nothing is proposed:
 /// everything that arrives meanwhile becomes the next entry, so one `fdatasync` serves as many requests as
-/// the disk needs. When the log is free, `pump` closes the inbox into one entry (1), Raft hands back the
+/// the disk needs (at moderate rates `GroupCommit` waits a little longer). Then `pump` closes the inbox into one entry (1), Raft hands back the
 /// entry for the log and for the peers at once (2); the log's answer and a peer's acknowledgement come in as
 /// `logWritten` and `receive` (3); Raft reports the entry as committed, `Store` applies it, the new root is
 /// published, and the results go back to the event loops that asked (4).
@@ -56,10 +56,18 @@ public struct ReplicaCore {
   var now: Instant
   /// When Raft's next tick is due.
   var nextTick: Instant
+  /// How long a follower may put off its ticks while its leader is heard. Each heartbeat wakes it anyway, and it runs the
+  /// ticks then. Too short for an election to come due, even with those that `advance` catches up on.
+  private let deferrableNanoseconds: UInt64
+  /// When the ticks must run at the latest; at or after `nextTick` at the end of a pump.
+  private var ticksDue: Instant
+  /// When the commands that wait for a group commit are proposed; nil if none do.
+  var proposalDue: Instant?
 
   // MARK: What waits
 
   var proposals = ProposalQueue()
+  var groupCommit: GroupCommit
   var sequence: ProposalSequence
   /// What Raft wants in the log, collected while a log write is under way.
   var unwritten = UnwrittenLog()
@@ -83,6 +91,7 @@ public struct ReplicaCore {
   // MARK: What it knows of leadership
 
   var leader: NodeID?
+  var leaderLostAt: Instant?
   var role = ReplicaStatus.Role.follower
   /// Whether an entry of this term has been applied while leading.
   var leadsWithAppliedTerm = false
@@ -101,6 +110,8 @@ public struct ReplicaCore {
   var announcer: MemberAnnouncer
   var quotaAlarm: QuotaAlarm
   var diskSpace = DiskSpace()
+  /// Nil without a memory budget.
+  var memory: MemoryState?
   /// When this member learned that it was removed.
   var removedAt: Instant?
 
@@ -140,7 +151,7 @@ public struct ReplicaCore {
   var appliedIndex: LogIndex { raft.applied }
 
   /// When `advance` should be called next, at the latest.
-  public var nextDeadline: Instant { nextTick }
+  public var nextDeadline: Instant { min(ticksDue, proposalDue ?? ticksDue) }
 
   /// - Parameter sequenceBase: numbers this member's proposals from there on; far from those of its earlier lives.
   public init(
@@ -151,6 +162,11 @@ public struct ReplicaCore {
     self.settings = settings
     self.now = now
     nextTick = now.advanced(by: settings.heartbeatInterval)
+    ticksDue = nextTick
+    let electionTicks = settings.raft.electionTicks
+    let deferrableTicks = UInt64(max(0, min(electionTicks / 2, electionTicks - 6)))
+    deferrableNanoseconds = deferrableTicks * settings.heartbeatInterval.wholeNanoseconds
+    groupCommit = GroupCommit(longestInterval: settings.groupCommitInterval)
     sequence = ProposalSequence(member: identity.member, first: sequenceBase)
     changes = ClusterChanges(firstID: sequenceBase)
     lessor = Lessor(firstQueryID: sequenceBase, electionTimeout: settings.electionTimeout)
@@ -167,7 +183,8 @@ public struct ReplicaCore {
       of: identity.member, newest: recovered.snapshot, isEmpty: view.stateHash == 0, logBytes: recovered.logBytes,
       logEntries: recovered.logEntries, stretches: recovered.wal.stretches, chunkBytes: settings.snapshotChunkBytes)
     raft = RaftCore(
-      id: identity.member, settings: settings.raft, start: recovered.raftStart, random: random)
+      id: identity.member, settings: recovered.memory?.budget.limit(settings.raft) ?? settings.raft,
+      start: recovered.raftStart, random: random)
     catchUp = CatchUp(
       startedAt: now, mayServeAlone: !recovered.isNew || raft.membership.isVoter(identity.member))
     autoCompaction = settings.autoCompaction.map { setting in
@@ -176,6 +193,7 @@ public struct ReplicaCore {
       case .revisions(let count): AutoCompaction(.revision(count))
       }
     }
+    if let memory = recovered.memory { start(within: memory, replaying: recovered.replay) }
   }
 
   // MARK: Events
@@ -187,7 +205,7 @@ public struct ReplicaCore {
     now = instant
     guard nextTick <= now else { return }
     let interval = settings.heartbeatInterval.wholeNanoseconds
-    if now.nanoseconds(since: nextTick) > 3 * interval { nextTick = now }
+    if now.nanoseconds(since: max(nextTick, ticksDue)) > 3 * interval { nextTick = now }
     while nextTick <= now {
       nextTick = nextTick.advanced(byNanoseconds: interval)
       tick()
@@ -233,9 +251,11 @@ public struct ReplicaCore {
   /// `hasMaintenance` tells.
   public mutating func pump() {
     guard failure == nil else { return }
+    defer { checkValues() }
     raft.promisesCommits = cluster.level >= .promisedCommits
     let due = postponed
     postponed = nil
+    proposalDue = nil
     repeat {
       proposeInbox()
       while raft.hasReady, postponed == nil {
@@ -255,6 +275,7 @@ public struct ReplicaCore {
     startLogWrite()
     finishBatch()
     startBackgroundWork()
+    ticksDue = nextTick.advanced(byNanoseconds: raft.hasJustHeardLeader ? deferrableNanoseconds : 0)
   }
 
   /// What the world must do, once; `Effects.performInOrder` holds the order.
@@ -273,7 +294,7 @@ public struct ReplicaCore {
     for message in ready.messages { effects.sends.append((message.to, .raft(message))) }
     for entry in ready.committed {
       if entry.index != due, entry.kind == .normal,
-        store.deletesMany(entry.payload, above: settings.deletionsPerTurn)
+        store.deletesMany(entry.payload, above: settings.deletionsPerTurn) || (due == nil && store.mayWaitForDisk)
       {
         // The others would take a member that is silent for so long for dead: what it has to say goes out first.
         postponed = entry.index
@@ -309,6 +330,7 @@ public struct ReplicaCore {
     if raft.leader != leader {
       if raft.leader != nil { counters.leaderChanges += 1 }
       leader = raft.leader
+      leaderLostAt = leader == nil ? now : nil
       statusChanged = true
       announcer.leaderChanged(at: now)
       lessor.leaderChanged()
@@ -360,15 +382,18 @@ public struct ReplicaCore {
     status.role = role
     status.term = raft.term
     status.leader = leader
+    status.leaderLostAt = leaderLostAt
     status.commitIndex = raft.commit
     status.appliedIndex = raft.applied
     status.lastIndex = raft.lastIndex
     status.stateHash = store.stateHash
     status.physicallyCompacted = physicallyCompacted
     status.stateBytes = UInt64(clamping: store.allocatedBytes)
+    status.memory = memoryStatus
     status.members = cluster.members
     status.alarms = cluster.alarms.map(\.alarm)
     status.restrictions = restrictions
+    status.isReady = catchUp.isReady
     status.isDiskFull = diskSpace.isFull
     status.isLoadingSnapshot = snapshots.isLoading
     status.quotaBytes = settings.quotaBytes

@@ -35,6 +35,8 @@ public struct ReplicaSettings: Sendable {
   public var quietHeartbeats = 2
   /// An entry that deletes more keys gets a turn of its own: a million take about a second.
   public var deletionsPerTurn = 10_000
+  /// The longest time between two proposals for which a leader holds concurrent writes back; zero never does.
+  public var groupCommitInterval: Duration = .milliseconds(6)
   /// Raft's own bounds; ticks are set from the intervals above.
   public var raftLimits = Raft.Limits()
 

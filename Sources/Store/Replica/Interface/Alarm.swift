@@ -37,4 +37,6 @@ public struct Restrictions: OptionSet, Sendable, Hashable {
   public static let learner = Restrictions(rawValue: 4)
   /// It has just started, and its state may lack what it had before, or what its cluster has: it serves nobody yet.
   public static let catchingUp = Restrictions(rawValue: 8)
+  /// It has dropped its state, and loads its leader's snapshot.
+  public static let loadingSnapshot = Restrictions(rawValue: 16)
 }

@@ -33,6 +33,7 @@ import Primitives
 // | 3 | members tell their releases, which are in snapshots |
 // | 4 | what a follower hands to the leader names the term |
 // | 5 | the leader tells followers what is committed once they have it on disk |
+// | 6 | the commands of a move from a running etcd, and its state in snapshots |
 
 /// What the members of a cluster agree on. See the essay above.
 public struct FeatureLevel: RawRepresentable, Hashable, Comparable, Sendable,
@@ -50,8 +51,10 @@ public struct FeatureLevel: RawRepresentable, Hashable, Comparable, Sendable,
   static let termsOfForwards = FeatureLevel(4)
   /// From which on followers commit what the leader promised them.
   static let promisedCommits = FeatureLevel(5)
+  /// From which on a cluster may follow an etcd.
+  public static let move = FeatureLevel(6)
   /// The newest that this release knows.
-  public static let newest = FeatureLevel(5)
+  public static let newest = FeatureLevel(6)
   /// All that this release knows.
   public static let known = first...newest
 

@@ -176,6 +176,7 @@ public struct LoggedEntry: Sendable, Hashable {
       add(
         isExpiry ? "lease-expire" : "lease-checkpoint", [("leases", .number(Int64(leases)))])
     case .auth: addAuth(command.body)
+    case .move: add("move", [("bytes", .number(Int64(command.body.count)))])
     default:
       add(
         "kind-\(command.kind.rawValue)",

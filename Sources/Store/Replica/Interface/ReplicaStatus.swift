@@ -8,6 +8,8 @@ public struct ReplicaStatus: Sendable {
   public var role: Role = .follower
   public var term: Term = .zero
   public var leader: NodeID?
+  /// Since when this member has known no leader; nil while it knows one, and before its first.
+  public var leaderLostAt: Instant?
   public var commitIndex: LogIndex = .zero
   public var appliedIndex: LogIndex = .zero
   /// Last index in the log, committed or not.
@@ -18,11 +20,15 @@ public struct ReplicaStatus: Sendable {
   public var physicallyCompacted = Revision(-1)
   /// Bytes that the state takes: records, uncompacted history, leases.
   public var stateBytes: UInt64 = 0
+  /// Nil without a memory budget.
+  public var memory: MemoryStatus?
   public var members: [ClusterMember] = []
   /// The alarms that are raised, in order of their members.
   public var alarms: [Alarm] = []
   /// What this member refuses to its clients.
   public var restrictions: Restrictions = []
+  /// Whether, since its start, this member has caught up with a leader and published its name and client URLs.
+  public var isReady: Bool = false
   /// Whether this member's disk has no room for more of the log.
   public var isDiskFull = false
   /// Whether a snapshot from the leader has come whole and is about to replace this member's state.

@@ -31,9 +31,10 @@ final class CoreTurns<Item: Sendable>: @unchecked Sendable {
   private let monitor = Monitor()
   private var turn = Turn.free
   private var items: [Item] = []
-  /// When the owner must take a turn even if nothing comes. Never moves to an earlier time, except to
-  /// `.origin`, which hands the turn over at once.
+  /// When the owner must take a turn even if nothing comes; `.origin` hands the turn over at once.
   private var deadline: Instant
+  /// When the owner's sleep ends by itself. Only a deadline before that is worth waking it.
+  private var ownerWakesAt = Instant.origin
   /// The deadline passed while the turn was held.
   private var isOwnerDue = false
   private var isClosed = false
@@ -71,7 +72,8 @@ final class CoreTurns<Item: Sendable>: @unchecked Sendable {
     deadline = next
     let handsOver = !items.isEmpty || isOwnerDue || next == .origin
     turn = handsOver ? .handedOver : .free
-    let mustSignal = handsOver || isClosed
+    let mustSignal = handsOver || isClosed || next < ownerWakesAt
+    ownerWakesAt = min(ownerWakesAt, next)
     monitor.unlock()
     if mustSignal { monitor.signal() }
     return true
@@ -98,6 +100,7 @@ final class CoreTurns<Item: Sendable>: @unchecked Sendable {
   /// Waits until the turn is the owner's; false once closed with nothing left. The monitor is locked.
   private func waitForTurn() -> Bool {
     while true {
+      ownerWakesAt = deadline
       switch turn {
       case .handedOver: return true
       case .free:

@@ -11,6 +11,10 @@ public struct RecoveredReplica {
   var snapshot: SnapshotSummary
   var logBytes: UInt64
   var raftStart: StartState
+  /// Nil without a memory budget.
+  var memory: MemberMemory?
+  /// Set if `raftStart` has only the outline of its committed entries.
+  var replay: LogReplay?
   /// Newer snapshots that could not be used, and why.
   public var rejected: [PersistenceError]
   /// Whether the member starts for the first time.
@@ -74,13 +78,17 @@ public struct RecoveredReplica {
   ///     files exist.
   ///   - isJoining: whether the cluster runs already. The member then has no vote until the others give it
   ///     one; where they stand, their log tells it.
+  ///   - budget: how much memory the member may use; nil for any amount.
+  ///   - valueFileSystem: for the value files, if not `fileSystem`. One of their own keeps readers from closing the log's
+  ///     files, and from waiting for its lock.
   ///   - onGrowth: called when the state has grown by some ``ReplicaLimits/growthBytes``, here and while the member runs, on
   ///     the thread that made it grow.
   /// - Throws: `PersistenceError` or `ReplicaFailure`, saying what is wrong with which file.
   public static func open(
     directory: String, logDirectory: String? = nil, identity: ClusterIdentity,
     founders: [ClusterMember], isJoining: Bool = false, fileSystem: any FileSystem,
-    logSettings: LogSettings = LogSettings(), onGrowth: @escaping @Sendable () -> Void = {}
+    logSettings: LogSettings = LogSettings(), budget: MemoryBudget? = nil, valueFileSystem: (any FileSystem)? = nil,
+    onGrowth: @escaping @Sendable () -> Void = {}
   ) throws -> (recovered: RecoveredReplica, disk: ReplicaDisk) {
     let logDirectory = logDirectory ?? directory + "/wal"
     let logIdentity = LogIdentity(clusterID: identity.cluster, memberID: identity.member)
@@ -113,17 +121,21 @@ public struct RecoveredReplica {
       (reader, rejected) = try catalog.newest(fileSystem)
     }
     guard let reader else { throw ReplicaFailure("the founding snapshot can't be read back") }
-    let loaded = try SnapshotContent.load(reader, onGrowth: onGrowth)
-    let metadata = loaded.summary.metadata
     // Votes and entries that a quorum counted were in the log. The founding snapshot alone doesn't tell whether there was
     // one: the first start may have been cut short before it, or the directory been made by a restore.
     let note = note(in: directory)
     let isNoted = try fileSystem.size(note) != nil
-    guard owner != nil || (metadata.index <= SnapshotRestore.firstIndex && !isNoted) else {
+    guard owner != nil || (reader.file.index <= SnapshotRestore.firstIndex && !isNoted) else {
       throw lostLog(logDirectory)
     }
-    let (wal, log) = try recoverLog(
-      logDirectory, logIdentity, metadata, fileSystem, logSettings)
+    // The log first: recovery reads whole segments, which are gone by the time the state takes its memory.
+    let (wal, log, logBytes, replay) = try LogReplay.recover(
+      logDirectory, logIdentity, behind: reader.file, keptBytes: budget?.startLogBytes ?? .max, fileSystem, logSettings)
+    let memory = try budget.map {
+      try MemberMemory($0, directory: directory, fileSystem: valueFileSystem ?? fileSystem)
+    }
+    let loaded = try SnapshotContent.load(reader, within: memory?.store, onGrowth: onGrowth)
+    let metadata = loaded.summary.metadata
     if !isNoted {
       // A full disk must not keep a member from starting; the next start tries again.
       let text = "This member has voted and written to its log. It must not start without that.\n"
@@ -134,24 +146,14 @@ public struct RecoveredReplica {
     }
     let recovered = RecoveredReplica(
       wal: wal, store: loaded.store, cluster: loaded.cluster, snapshot: loaded.summary,
-      logBytes: log.entries.reduce(0) { $0 + UInt64($1.payload.count) },
+      logBytes: logBytes,
       raftStart: StartState(
         hardState: log.hardState, snapshot: metadata, entries: log.entries,
         olderTerms: log.olderTerms),
-      rejected: rejected, isNew: isNew)
-    return (
-      recovered, ReplicaDisk(fileSystem: fileSystem, identity: identity, catalog: catalog, onGrowth: onGrowth)
-    )
-  }
-
-  private static func recoverLog(
-    _ directory: String, _ identity: LogIdentity, _ snapshot: SnapshotMetadata,
-    _ fileSystem: some FileSystem, _ settings: LogSettings
-  ) throws(PersistenceError) -> (WriteAheadLog, RecoveredLog) {
-    let (log, recovered) = try WriteAheadLog.recover(
-      directory: directory, identity: identity, snapshotIndex: snapshot.index,
-      snapshotTerm: snapshot.term, fileSystem: fileSystem, settings: settings)
-    return (log, recovered)
+      memory: memory, replay: replay, rejected: rejected, isNew: isNew)
+    let disk = ReplicaDisk(fileSystem: fileSystem, identity: identity, catalog: catalog, onGrowth: onGrowth)
+    disk.memory = memory
+    return (recovered, disk)
   }
 
   private static func foundingSnapshot(

@@ -19,6 +19,8 @@ public final class ReplicaDisk: @unchecked Sendable {
   private let isStopping = Atomic(false)
   /// See `RecoveredReplica.open`.
   let onGrowth: @Sendable () -> Void
+  /// What a snapshot from the leader is loaded within; nil without a memory budget.
+  var memory: MemberMemory?
 
   init(
     fileSystem: any FileSystem, identity: ClusterIdentity, catalog: SnapshotCatalog, onGrowth: @escaping @Sendable () -> Void
@@ -40,7 +42,7 @@ public final class ReplicaDisk: @unchecked Sendable {
   /// Carries out a write of the log. Blocks.
   public func perform(_ job: DiskJob) -> DiskResult { job.perform(on: fileSystem) }
 
-  /// Carries out background work. Blocks, for seconds where it writes or loads a large snapshot.
+  /// Carries out background work. Blocks, for seconds where it writes or verifies a large snapshot.
   public func perform(_ task: BackgroundTask) -> BackgroundResult {
     switch task {
     case .maintenance(let job): return .maintenance(perform(job))
@@ -62,6 +64,21 @@ public final class ReplicaDisk: @unchecked Sendable {
       // What can't be removed now is found and removed at the next start.
       if let job = catalog.takePurge(keeping: count) { _ = perform(job) }
       return .purged
+    case .maintainValues(let values):
+      do { try values.maintain() } catch { return .valuesMaintained(failure: error) }
+      return .valuesMaintained(failure: nil)
+    }
+  }
+
+  /// Builds the state of a snapshot from the leader, for `ReplicaCore.finishLoading`. Blocks, for seconds if it is large.
+  public func load(_ file: SnapshotFile) -> Result<LoadedSnapshot, ReplicaFailure> {
+    // Removes the value files of the state that was dropped. The core's next attempt reports a failure.
+    try? memory?.values.maintain()
+    do {
+      let reader = try SnapshotReader(path: file.path, clusterID: identity.cluster, fileSystem: fileSystem)
+      return .success(try SnapshotContent.load(reader, within: memory?.store, onGrowth: onGrowth))
+    } catch {
+      return .failure(ReplicaFailure("the leader's snapshot could not be loaded: \(error)"))
     }
   }
 
@@ -125,9 +142,7 @@ public final class ReplicaDisk: @unchecked Sendable {
         self.receiver = nil
         let file = try receiver.install(on: fileSystem)
         catalog.add(file)
-        let reader = try SnapshotReader(
-          path: file.path, clusterID: identity.cluster, fileSystem: fileSystem)
-        stored.loaded = try SnapshotContent.load(reader, onGrowth: onGrowth)
+        stored.file = file
       }
     } catch {
       receiver = nil

@@ -13,7 +13,8 @@ import Synchronization
 ///
 /// - The *log* thread performs one write after the other.
 /// - The *background* thread prepares segments and reads entries that left memory.
-/// - The *snapshot* thread writes, sends and loads snapshots, which may take seconds.
+/// - The *snapshot* thread writes, receives and verifies snapshots, which may take seconds.
+/// - The *values* thread writes and cleans value files.
 ///
 /// Every method may be called from any thread and returns at once.
 public final class ReplicaService: PeerReceiver {
@@ -51,6 +52,7 @@ public final class ReplicaService: PeerReceiver {
   private let logJobs = ThreadInbox<DiskJob>()
   private let backgroundTasks = ThreadInbox<BackgroundTask>()
   private let snapshotTasks = ThreadInbox<BackgroundTask>()
+  private let valueTasks = ThreadInbox<BackgroundTask>()
   private let published: Mutex<Published>
   private let authEnabled: Atomic<Bool>
   /// The logins that this member knows.
@@ -61,6 +63,7 @@ public final class ReplicaService: PeerReceiver {
   private let timingsSoFar = Mutex(ReplicaTimings())
   private let failure = Mutex<ReplicaFailure?>(nil)
   private let threads = Mutex<[Thread]>([])
+  private let releaseMemory: @Sendable () -> Void
   private let onWarning: @Sendable (ReplicaWarning) -> Void
   private let onFailure: @Sendable (ReplicaFailure) -> Void
 
@@ -71,11 +74,12 @@ public final class ReplicaService: PeerReceiver {
   ///   - disk: where its files are.
   ///   - sender: carries messages to the other members.
   ///   - tokens: keeps the logins that come out of the log.
+  ///   - releaseMemory: called between dropping the state and loading a snapshot, which another thread allocates for.
   ///   - onWarning: called with what an operator should read.
   ///   - onFailure: called once, on the thread that met the failure, if the member must stop.
   public init(
     core: consuming ReplicaCore, disk: ReplicaDisk, sender: any PeerSender,
-    tokens: LoginTokens = LoginTokens(),
+    tokens: LoginTokens = LoginTokens(), releaseMemory: @escaping @Sendable () -> Void = {},
     onWarning: @escaping @Sendable (ReplicaWarning) -> Void,
     onFailure: @escaping @Sendable (ReplicaFailure) -> Void
   ) {
@@ -87,6 +91,7 @@ public final class ReplicaService: PeerReceiver {
     bytesLeft = Atomic(status.quotaLeft)
     authEnabled = Atomic(core.view.isAuthEnabled)
     self.tokens = tokens
+    self.releaseMemory = releaseMemory
     self.onWarning = onWarning
     self.onFailure = onFailure
     turns = CoreTurns(deadline: core.hasMaintenance ? .origin : core.nextDeadline)
@@ -98,6 +103,7 @@ public final class ReplicaService: PeerReceiver {
       threads.append(
         Thread(named: "background") { [self] in runTasks(backgroundTasks, disk) })
       threads.append(Thread(named: "snapshot") { [self] in runTasks(snapshotTasks, disk) })
+      threads.append(Thread(named: "values") { [self] in runTasks(valueTasks, disk) })
       threads.append(Thread(named: "writer") { [self] in turns.serve(work: runTurn) })
     }
   }
@@ -210,6 +216,7 @@ public final class ReplicaService: PeerReceiver {
     logJobs.close()
     backgroundTasks.close()
     snapshotTasks.close()
+    valueTasks.close()
     disk.stop()
     for thread in threads.withLock({ $0 }) { thread.join() }
   }
@@ -236,9 +243,15 @@ public final class ReplicaService: PeerReceiver {
       refuse(items)
       return core.value.nextDeadline
     }
-    let start = MonotonicClock.now
+    var start = MonotonicClock.now
     core.value.advance(to: start)
     for item in items { handle(item, &core.value) }
+    if let (file, view, status) = core.value.beginLoading() {
+      publish(view, status)
+      releaseMemory()
+      core.value.finishLoading(disk.load(file))
+      start = MonotonicClock.now
+    }
     let applied = core.value.appliedIndex
     core.value.pump()
     perform(core.value.takeEffects())
@@ -311,6 +324,7 @@ public final class ReplicaService: PeerReceiver {
       case .changeLogins(let changes): tokens.apply(changes, now: MonotonicClock.now)
       case .publish(let view, let status): publish(view, status)
       case .answer(let sink, let replies): sink.deliver(replies)
+      case .work(.maintainValues(let values)): valueTasks.append(.maintainValues(values))
       case .work(let task): (task.concernsSnapshots ? snapshotTasks : backgroundTasks).append(task)
       case .changeMembers(let roster): sender.update(roster)
       case .warn(let warning): onWarning(warning)

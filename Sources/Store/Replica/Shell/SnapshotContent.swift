@@ -3,23 +3,26 @@ import Persistence
 import Primitives
 import Raft
 
-/// What a member's snapshot holds: three sections of a snapshot file.
+/// What a member's snapshot holds: the sections of a snapshot file.
 ///
 /// | id | name    | content                                                    |
 /// |----|---------|------------------------------------------------------------|
 /// | 1  | raft    | u64 index, u64 term, the membership as Raft encodes it     |
 /// | 2  | cluster | the members' names and URLs, as `ClusterState` encodes them |
 /// | 3  | state   | the state machine, as MVCC's `SnapshotSource` gives it      |
+/// | 4  | move    | `MoveState`, only in a cluster that has followed an etcd    |
 enum SnapshotContent {
   enum Section: UInt32 {
     case raft = 1
     case cluster = 2
     case state = 3
+    case move = 4
     var name: String {
       switch self {
       case .raft: "raft"
       case .cluster: "cluster"
       case .state: "state"
+      case .move: "move"
       }
     }
   }
@@ -43,11 +46,16 @@ enum SnapshotContent {
       .section(id: Section.cluster.rawValue, name: Section.cluster.name), .bytes(task.cluster),
       .section(id: Section.state.rawValue, name: Section.state.name),
     ].reversed()
+    if let move = task.view.move {
+      pieces += [.bytes(move.encoded()), .section(id: Section.move.rawValue, name: Section.move.name)]
+    }
     var source = task.view.snapshot()
     do {
       return try writer.write(on: fileSystem) {
         try check()
-        return pieces.popLast() ?? source.next().map { .bytes($0) }
+        let piece = pieces.popLast() ?? source.next().map { .bytes($0) }
+        try task.view.checkValues()
+        return piece
       }
     } catch {
       _ = writer.abandon().perform(on: fileSystem)
@@ -58,7 +66,9 @@ enum SnapshotContent {
   /// Builds the state that a verified snapshot file holds. Blocks.
   ///
   /// - Parameter onGrowth: see `RecoveredReplica.open`.
-  static func load(_ reader: SnapshotReader, onGrowth: () -> Void = {}) throws -> LoadedSnapshot {
+  static func load(
+    _ reader: SnapshotReader, within memory: StoreMemory? = nil, onGrowth: () -> Void = {}
+  ) throws -> LoadedSnapshot {
     var reader = reader
     func damaged(_ what: String) -> PersistenceError {
       PersistenceError(
@@ -66,7 +76,9 @@ enum SnapshotContent {
     }
     var raft: [UInt8] = []
     var clusterBytes: [UInt8] = []
-    var restorer = StoreRestorer()
+    let stateBytes = reader.sections.first { $0.id == Section.state.rawValue }?.contentBytes ?? 0
+    var restorer = StoreRestorer(memory: memory, streamBytes: stateBytes)
+    var move: [UInt8] = []
     var section: Section?
     var sinceGrowth = 0
     while let piece = try reader.next() {
@@ -80,6 +92,7 @@ enum SnapshotContent {
         switch section {
         case .raft: raft += bytes
         case .cluster: clusterBytes += bytes
+        case .move: move += bytes
         case .state:
           sinceGrowth += bytes.count
           if sinceGrowth >= ReplicaLimits.growthBytes {
@@ -100,9 +113,11 @@ enum SnapshotContent {
     guard metadata.index == reader.file.index, metadata.term == reader.file.term else {
       throw damaged("the snapshot's header and its raft section disagree")
     }
+    let store = try restorer.finish()
+    if !move.isEmpty { store.restoreMove(try move.withUnsafeBytes { try MoveState(encoded: $0) }) }
     return LoadedSnapshot(
       summary: SnapshotSummary(metadata: metadata, file: reader.file),
-      store: try restorer.finish(),
+      store: store,
       cluster: try clusterBytes.withUnsafeBytes { try ClusterState(decoding: $0) })
   }
 }

@@ -41,6 +41,7 @@ public final class SnapshotExport: Sendable {
           synced = offset
         }
       }
+      try view.checkValues()
     } catch {
       _ = try? fileSystem.perform(.remove(path: path))
       throw error

@@ -34,7 +34,7 @@ public enum SnapshotRestore {
     _ path: String, fileSystem: any FileSystem
   ) throws -> (file: SnapshotFile, facts: SnapshotFacts) {
     let reader = try SnapshotReader(path: path, clusterID: nil, fileSystem: fileSystem)
-    return (reader.file, SnapshotFacts(try SnapshotContent.load(reader).store.publish()))
+    return (reader.file, SnapshotFacts(try SnapshotContent.load(reader, within: .keysOnly).store.publish()))
   }
 
   /// Whether a file is a member's own snapshot, with checksums inside.
@@ -45,17 +45,43 @@ public enum SnapshotRestore {
   /// Reads what a member wrote for a client, or for itself. Blocks.
   ///
   /// - Throws: `PersistenceError`, `SnapshotError`, `BoltError` or `EtcdBackendError`, saying what is wrong with it.
-  private static func load(_ path: String, fileSystem: any FileSystem) throws -> Store {
+  private static func load(_ path: String, within memory: StoreMemory?, fileSystem: any FileSystem) throws -> Store {
     if try isOwnFile(path, fileSystem: fileSystem) {
       let reader = try SnapshotReader(path: path, clusterID: nil, fileSystem: fileSystem)
-      return try SnapshotContent.load(reader).store
+      return try SnapshotContent.load(reader, within: memory).store
     }
     guard let size = try fileSystem.size(path) else {
       throw PersistenceError(.missing, "there is no such snapshot", path: path)
     }
     return try EtcdBackend(size: size) { offset, count in
       try fileSystem.read(path, at: offset, count: count)
-    }.load().store
+    }.load(into: StoreRestorer(memory: memory, streamBytes: size)).store
+  }
+
+  /// What a store that is about to found `directory` is built within. The member's first start removes the value files.
+  ///
+  /// - Throws: `PersistenceError`, `foreign` where the directory holds data already.
+  public static func memory(
+    _ budget: MemoryBudget?, in directory: String, fileSystem: any FileSystem
+  ) throws -> StoreMemory? {
+    try checkIsEmpty(directory, on: fileSystem)
+    return try budget.map { try MemberMemory($0, directory: directory, fileSystem: fileSystem).store }
+  }
+
+  private static func checkIsEmpty(_ directory: String, on fileSystem: any FileSystem) throws {
+    for folder in ["", "/wal", "/snap"] {
+      let names: [String]
+      do { names = try fileSystem.list(directory + folder) } catch {
+        if error.code == .missing { continue }
+        throw error
+      }
+      // The root of a disk has a folder of its own.
+      let allowed = ["lost+found"] + (folder.isEmpty ? ["wal", "snap", "values"] : [])
+      guard names.allSatisfy(allowed.contains) else {
+        throw PersistenceError(
+          .foreign, "the directory is not empty; a restored member needs one of its own", path: directory + folder)
+      }
+    }
   }
 
   /// Makes the data directory of a founding member of a new cluster that begins with a snapshot's state.
@@ -73,10 +99,12 @@ public enum SnapshotRestore {
   @discardableResult
   public static func restore(
     _ path: String, into directory: String, logDirectory: String? = nil, identity: ClusterIdentity,
-    founders: [ClusterMember], bump: Int64, fileSystem: any FileSystem, logSettings: LogSettings = LogSettings()
+    founders: [ClusterMember], bump: Int64, fileSystem: any FileSystem, logSettings: LogSettings = LogSettings(),
+    budget: MemoryBudget? = nil
   ) throws -> Revision {
-    try found(
-      load(path, fileSystem: fileSystem), into: directory, logDirectory: logDirectory, identity: identity,
+    let store = try load(path, within: memory(budget, in: directory, fileSystem: fileSystem), fileSystem: fileSystem)
+    return try found(
+      store, into: directory, logDirectory: logDirectory, identity: identity,
       founders: founders, alarms: [], bump: bump, fileSystem: fileSystem, logSettings: logSettings)
   }
 
@@ -99,18 +127,10 @@ public enum SnapshotRestore {
     for alarm in alarms {
       cluster.apply(.setAlarm(alarm, isActive: true, isAutomatic: false))
     }
-    for operation in ["", "/wal", "/snap"] {
-      try fileSystem.perform([.createDirectory(path: directory + operation)])
-      // The root of a disk has a folder of its own.
-      let names = try fileSystem.list(directory + operation)
-        .filter { $0 != "lost+found" && !(operation.isEmpty && ["wal", "snap"].contains($0)) }
-      guard names.isEmpty else {
-        throw PersistenceError(
-          .foreign, "the directory is not empty; a restored member needs one of its own",
-          path: directory + operation)
-      }
-    }
+    try checkIsEmpty(directory, on: fileSystem)
+    try fileSystem.perform(["", "/wal", "/snap"].map { .createDirectory(path: directory + $0) })
     let view = store.publish()
+    try FoundingMark(of: view, founders: founders).write(into: directory, on: fileSystem)
     _ = try SnapshotContent.write(
       SnapshotTask(
         metadata: SnapshotMetadata(

@@ -15,6 +15,7 @@ extension SimulatedWorld {
     isHurried = true
     blocked = [:]
     clogged = [:]
+    restartMembersWithRottenValues()
     for position in members.indices {
       members[position].disk.capacity = .max
       members[position].pausedUntil = min(members[position].pausedUntil, now)

@@ -24,6 +24,7 @@ extension SimulatedWorld {
           "member \(members[position].id) holds \(running.status.stateBytes) bytes after its history was "
             + "compacted up to \(running.view?.compactRevision ?? .zero) of \(running.view?.revision ?? .zero)", now)
       }
+      try checkValueFiles(of: position)
       let bound = swarm.bounds.raft.tailBytes + swarm.bounds.raft.appendBytes
       guard running.core.logBytesInMemory <= bound else {
         throw Violation(

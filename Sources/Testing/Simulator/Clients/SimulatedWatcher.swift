@@ -215,6 +215,7 @@ extension SimulatedWorld {
           eventLimit: 1 + Int(random.below(20)))
         append(run, to: number)
       } catch {
+        if error == .valueUnavailable { return breakStream(number) }
         watchers[number].stream?.append(.compacted(revision: view.compactRevision.rawValue))
         return breakStream(number)
       }

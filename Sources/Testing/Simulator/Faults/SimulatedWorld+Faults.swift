@@ -36,7 +36,9 @@ extension SimulatedWorld {
     case .clockJump:
       members[victim].clock.leap(by: 10_000_000 + random.below(5_000_000_000), at: now)
     case .fullDisk: fillDisk(victim)
-    case .rot: rotNewestSnapshot(victim)
+    case .rot:
+      rotNewestSnapshot(victim)
+      rotValues(victim)
     case .rotSnapshots: rotAllSnapshots(victim)
     case .rotLog: try damageLog(victim, isMisdirected: false)
     case .misdirect: try damageLog(victim, isMisdirected: true)

@@ -11,6 +11,7 @@ extension SimulatedWorld {
   mutating func start(_ position: Int) throws {
     upgrade(position)
     members[position].life += 1
+    members[position].hasRottenValues = false
     let identity = ClusterIdentity(cluster: cluster, member: members[position].id)
     let (recovered, files): (RecoveredReplica, ReplicaDisk)
     do {
@@ -19,7 +20,8 @@ extension SimulatedWorld {
         founders: members[position].cluster ?? founders,
         isJoining: members[position].cluster != nil, fileSystem: members[position].disk,
         logSettings: LogSettings(
-          segmentBytes: swarm.bounds.segmentBytes, preparedSegments: 1, compressionThreshold: 4096))
+          segmentBytes: swarm.bounds.segmentBytes, preparedSegments: 1, compressionThreshold: 4096),
+        budget: memoryBudget(of: position))
     } catch {
       if members[position].isDamaged { return lose(position, because: "\(error)") }
       guard members[position].mayFail, !isHealed else {
@@ -83,6 +85,9 @@ extension SimulatedWorld {
     for input in running.waiting { input(&running.core) }
     running.waiting.removeAll(keepingCapacity: true)
     input(&running.core)
+    if let (file, _, _) = running.core.beginLoading() {
+      running.core.finishLoading(withDiskErrors(position, oneIn: swarm.backgroundErrorOneIn) { $0.load(file) })
+    }
     running.core.pump()
     let effects = running.core.takeEffects()
     let next = running.core.conclude()
@@ -144,6 +149,7 @@ extension SimulatedWorld {
       report.truncations += 1
       trace("\(name(position))'s log is cut back from \(last.lastIndex) to \(status.lastIndex)")
     }
+    report.valueReads += (status.memory?.fileReads ?? 0) - (last.memory?.fileReads ?? 0)
     report.snapshots += Int(status.counters.snapshotsTaken - last.counters.snapshotsTaken)
     if status.role != last.role {
       trace("\(name(position)) is \(status.role) in term \(status.term)")
@@ -175,7 +181,7 @@ extension SimulatedWorld {
       members[position].disk.killProcess()
       return end(position, 1...1)
     }
-    guard members[position].mayFail else {
+    guard members[position].mayFail || members[position].hasRottenValues else {
       throw Violation("member \(members[position].id) stopped by itself: \(failure)", now)
     }
     trace("\(name(position)) stops: \(failure)")

@@ -23,6 +23,10 @@ extension SimulatedWorld {
     if isFaulty, let odds = swarm.delayOneIn, random.oneIn(odds) {
       arrival = delay(5_000_000, swarm.longestDelay)
     }
+    if isFaulty, thinLink?.member == target {
+      guard let time = thinLink?.carry(message, at: now) else { return }
+      arrival = arrival.advanced(byNanoseconds: time)
+    }
     for clog in clogged.values where clog.from == from && clog.to == target && clog.until > now {
       // Nothing gets through before; then everything does, in the order of sending.
       arrival = max(arrival, clog.until)

@@ -58,6 +58,8 @@ public struct SimulatedWorld {
     var pausedUntil = Instant.origin
     /// A disk error was put in: the member may stop itself, or fail to start.
     var mayFail = false
+    /// Its value files are damaged: it may stop itself in this life.
+    var hasRottenValues = false
     /// The highest feature level that its release knows.
     var newestLevel = FeatureLevel.first
   }
@@ -149,6 +151,7 @@ public struct SimulatedWorld {
   var blocked: [Int: [(from: Int, to: Int)]] = [:]
   /// Pairs whose messages are held back until the instant.
   var clogged: [Int: (from: Int, to: Int, until: Instant)] = [:]
+  var thinLink: ThinLink?
   var nextPartition = 0
   let faultsEnd: Instant
   var report = SimulationReport()
@@ -203,6 +206,8 @@ public struct SimulatedWorld {
     self.swarm = swarm
     mixesReleases = options.mixesReleases && seed % 2 == 0
     releases = RandomSource(seed: ~seed)
+    // Who adjusts the swarm chooses the faults.
+    if options.adjustSwarm == nil { thinLink = ThinLink(seed: seed, memberCount: options.memberCount) }
     drawReleases()
   }
 
@@ -274,7 +279,7 @@ public struct SimulatedWorld {
     case .background(let member, let life, let task):
       guard isAlive(member, life) else { return }
       let result = withDiskErrors(member, oneIn: swarm.backgroundErrorOneIn) { $0.perform(task) }
-      if case .snapshotStored(let stored, _) = result, stored.loaded != nil {
+      if case .snapshotStored(let stored, _) = result, stored.file != nil {
         report.snapshotsInstalled += 1
         // The log begins anew behind it: older files, which may outlast a failed removal, are of no use.
         members[member].oldestUsable = newestSnapshot(of: member) ?? ""

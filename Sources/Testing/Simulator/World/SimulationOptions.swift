@@ -23,6 +23,11 @@ public struct SimulationOptions: Sendable {
   var mixesReleases = true
   /// The release, by its newest feature level, of all members in the other seeds.
   var release = FeatureLevel.newest
+  /// Whether members have tiny memory budgets; nil in half of the seeds.
+  public var limitsMemory: Bool?
+  #if PLANTED_BUGS
+    var plantedValueBug: PlantedValueBug?
+  #endif
   /// Faults that happen whatever the seed draws, by name: for planted bugs that need one to show.
   var required: [Swarm.Fault] = []
   var adjustSwarm: (@Sendable (inout Swarm) -> Void)?
@@ -67,6 +72,8 @@ public struct SimulationReport: Sendable {
   /// Times that a member's log was cut back by a new leader.
   public var truncations = 0
   public var compactions = 0
+  /// Blocks that members read from their value files.
+  public var valueReads = 0
   public var watchStreams = 0
   public var watchEvents = 0
   /// Client operations answered, refused, and left without an answer.
@@ -86,7 +93,7 @@ extension SimulationReport {
       \.membersLost, \.membershipChanges, \.leaders,
       \.transfers, \.snapshots, \.snapshotsInstalled, \.truncations,
       \.compactions, \.watchStreams, \.watchEvents, \.operations, \.failed, \.unknown,
-      \.undecided,
+      \.undecided, \.valueReads,
     ]
   }
 

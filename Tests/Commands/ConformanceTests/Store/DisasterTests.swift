@@ -25,6 +25,30 @@ extension StoreConformance {
       #expect(process.status == 1 && cluster.log(of: 1).contains("has already been bootstrapped"), "\(cluster.log(of: 1))")
     }
 
+    /// It applied the others' log to the backup, and answered linearizable reads from the result.
+    @Test("A member that alone is restored from a backup stops before it takes an entry, and the others go on")
+    func restoredBesideRunningOnes() throws {
+      let cluster = try StoreCluster(members: 3)
+      let running = Etcdctl(endpoints: cluster.members[0].endpoint)
+      let (data, backup) = (cluster.dataDirectory(of: 1), cluster.dataDirectory(of: 1) + ".backup")
+      try running(["put", "a", "1"])
+      try running(["snapshot", "save", backup])
+      cluster.stop(1)
+      try FileManager.default.removeItem(atPath: data)
+      let flags = cluster.arguments(of: 1)
+      let identity = zip(flags, flags.dropFirst()).filter { flag, _ in
+        flag.hasPrefix("--initial-") || ["--name", "--data-dir"].contains(flag)
+      }
+      try Peers.martlet!.setUp(["util", "snapshot", "restore", backup] + identity.flatMap { [$0, $1] })
+      try cluster.start(1)
+      let process = try #require(cluster.members[1].process)
+      #expect(process.waitUntilExit(seconds: 20))
+      #expect(process.status == 1 && process.errors.contains("began with another state"), "\(process.errors)")
+      let entries = try Peers.martlet!.run(["util", "dump-log", "--data-dir", data])
+      #expect(entries.status == 0 && !entries.output.contains("put"), "\(entries.output)\(entries.errors)")
+      try running(["put", "a", "2"])
+    }
+
     /// It stayed behind until there was another leader, and nobody said a word.
     @Test("A member with an older copy of its disk gets what it has lost, and the leader says so")
     func olderDisk() throws {

@@ -61,6 +61,7 @@ extension StoreConformance {
         $martlet store --name x --data-dir $folder/x --discovery-srv cluster.test \\
           --initial-advertise-peer-urls http://127.0.0.1:9 --listen-peer-urls http://127.0.0.1:9 2>&1 || echo "status $?"
         $martlet store --name x --data-dir $folder/x --discovery-srv nowhere.test 2>&1 || echo "status $?"
+        $martlet store --data-dir $folder/x --discovery-srv cluster.test --discovery-srv-name blue 2>&1 | sed 's/^/- /'
         $martlet store --name x --data-dir $folder/x --discovery-srv cluster.test \\
           --initial-cluster x=http://localhost:2380 2>&1 || echo "status $?"
         """)
@@ -74,6 +75,7 @@ extension StoreConformance {
           "martlet: multiple discovery or bootstrap flags are set: --initial-cluster and --discovery-srv both say who the members are",
           "status 2",
         ], "\(outcome)")
+      #expect(outcome.contains("lookup _etcd-server-blue._tcp.cluster.test"), "\(outcome)")
     }
 
     /// Runs a script in namespaces of its own, in which `cluster.test` has three members.

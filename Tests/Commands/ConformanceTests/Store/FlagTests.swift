@@ -10,6 +10,8 @@ extension StoreConformance {
       /// What follows the flag's name; empty for nothing.
       var example: String
       var isTaken: Bool
+      /// Whether the row says that the flag does what etcd's does.
+      var isSame: Bool
     }
 
     /// The rows of the table: a flag, an example of its value, and "taken", "without effect" or "refused".
@@ -28,7 +30,7 @@ extension StoreConformance {
         let parts = flag.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
         return Row(
           name: String(parts[0]), example: parts.count > 1 ? "=\(parts[1])" : "",
-          isTaken: cells[1] != "refused")
+          isTaken: cells[1] != "refused", isSame: cells[2].hasPrefix("same"))
       }
     }()
 

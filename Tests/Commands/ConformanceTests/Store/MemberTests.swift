@@ -177,6 +177,24 @@ extension StoreConformance {
       #expect(cluster.log(2).contains("cannot join the cluster"), "\(cluster.log(2))")
     }
 
+    @Test("Who tries to mix members of etcd and of Martlet is told so", .enabled(if: Peers.etcd != nil, Missing.etcd))
+    func besideAnEtcd() throws {
+      let (own, etcd, newcomer) = (try Lone(), try Lone(), try Lone())
+      let both = "--initial-cluster=own=\(own.peer),etcd=\(etcd.peer)"
+      let member = try Peers.martlet!.start(own.arguments + ["--name=own", both])
+      let other = try Peers.etcd!.start(
+        etcd.arguments.dropFirst() + ["--name=etcd", both, "--advertise-client-urls=\(etcd.client)"])
+      // One line about the etcd that it dials, one about the etcd that dials it.
+      let isTold = waitUntil(seconds: 20) { member.errors.ranges(of: "this is an etcd").count == 2 }
+      #expect(isTold, "\(member.errors)\(other.errors)")
+      let joined = try Peers.martlet!.run(
+        newcomer.arguments + [
+          "--initial-cluster-state=existing", "--initial-cluster=default=\(newcomer.peer),etcd=\(etcd.peer)",
+        ])
+      #expect(joined.status == 1 && joined.errors.contains("this is an etcd"), "\(joined.errors)")
+      withExtendedLifetime((own, etcd, other)) {}
+    }
+
     private func say(_ cluster: StoreCluster, _ command: String) throws -> String {
       let members = try members(cluster)
       let own = members.first { !$0.name.isEmpty }?.id ?? ""

@@ -25,6 +25,46 @@ extension StoreConformance {
       #expect(try stretches(of: process, with: "hg") == 0)
     }
 
+    @Test("Past its budget a member answers gets, ranges, watches and snapshots from files, also after a kill")
+    func pastTheBudget() throws {
+      let folder = TestFolder()
+      let cluster = try StoreCluster(flags: ["--memory-budget-bytes=\(128 << 20)"])
+      func ctl(_ arguments: String..., input: String = "") throws -> String {
+        let outcome = try martlet.run(["ctl", "--endpoints", cluster.endpoints] + arguments, input: input)
+        return outcome.output + outcome.errors
+      }
+      func value(_ number: Int) -> String { String(repeating: "\(number),", count: 350_000) }
+      for number in 10..<60 { try #require(try ctl("put", "key-\(number)", input: value(number)) == "OK\n") }
+      for isRestarted in [false, true] {
+        #expect(try ctl("get", "key-45", "--print-value-only") == value(45) + "\n")
+        #expect(try ctl("get", "key-4", "--prefix", "--print-value-only") == (40..<50).map { value($0) + "\n" }.joined())
+        let watch = try martlet.start(["ctl", "--endpoints", cluster.endpoints, "watch", "key-51", "--rev=1"])
+        defer { watch.kill() }
+        #expect(waitUntil(seconds: 20) { watch.output == "PUT\nkey-51\n\(value(51))\n" })
+        let gets = String(repeating: "get key-45\n", count: 100)
+        #expect(try ctl("txn", input: "\n\(gets)\n\n").contains("too large for this member's memory"))
+        let metrics = try #require(Loopback.get(port: cluster.members[0].clientPort, path: "/metrics"))
+        #expect(metrics.contains("\nmartlet_value_file_reads_total "))
+        #expect(!metrics.contains("\nmartlet_value_file_reads_total 0\n"))
+        if isRestarted { break }
+        cluster.kill(0)
+        try cluster.start(0)
+        try cluster.waitUntilHealthy(seconds: 60)
+      }
+      #expect(try ctl("snapshot", "save", "\(folder.path)/backup").contains("Snapshot saved"))
+
+      // One deletion whose previous values are 50 MiB ends the watch that wants them, and no other.
+      let watches = try [["--prev-kv"], []].map {
+        try martlet.start(["ctl", "--endpoints", cluster.endpoints, "watch", "key", "--prefix", "--rev=52"] + $0)
+      }
+      defer { for watch in watches { watch.kill() } }
+      try #require(try ctl("put", "key", "last") == "OK\n")
+      try #require(waitUntil(seconds: 20) { watches.allSatisfy { $0.output.contains("last") } })
+      #expect(try ctl("del", "key", "--prefix") == "51\n")
+      #expect(waitUntil(seconds: 20) { watches[0].errors.contains("too large") }, "\(watches[0].errors)")
+      #expect(waitUntil(seconds: 20) { watches[1].output.ranges(of: "DELETE").count == 51 })
+    }
+
     private var martlet: Program { Peers.martlet! }
 
     /// How many stretches of a process's memory have a flag. Source: proc_pid_smaps(5).

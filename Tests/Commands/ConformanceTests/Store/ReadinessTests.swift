@@ -44,16 +44,20 @@ extension StoreConformance {
     func waiting() throws {
       let cluster = try StoreCluster(members: 3, flags: ["--wait-cluster-ready-timeout=4s"])
       for member in 0..<3 { cluster.kill(member) }
-      try cluster.start(0)
+      try cluster.start(0, flags: ["--log-level=info"])
       let port = cluster.members[0].clientPort
       #expect(waitUntil(seconds: 10) { Loopback.get(port: port, path: "/livez")?.contains("200 OK") == true })
       let readiness = try #require(Loopback.get(port: port, path: "/readyz"))
       #expect(readiness.contains("503") && readiness.contains("catching up"), "\(readiness)")
       // Nobody else comes: it shows what it has.
       #expect(try Self.firstCount(port) == 0)
-      try cluster.start(1)
-      try cluster.start(2)
-      try cluster.waitUntilHealthy()
+      let line = "ready to serve client requests"
+      #expect(!cluster.log(of: 0).contains(line), "it takes no writes")
+      // The others come back under new names, which everybody must know as soon as they say that they are ready.
+      for member in 1...2 { try cluster.start(member, flags: ["--log-level=info", "--name=new\(member)"]) }
+      #expect(waitUntil(seconds: 20, every: 0.002) { (0..<3).allSatisfy { cluster.log(of: $0).contains(line) } })
+      let members = try #require(Self.ask(port, "/v3/cluster/member/list", #"{"linearizable":true}"#))
+      #expect(members.contains("new1") && members.contains("new2"), "\(members)")
     }
 
     /// What the gateway answers to a request.

@@ -8,7 +8,7 @@ extension StoreConformance {
   @Suite(.serialized, .enabled(if: Peers.etcdctl != nil, Missing.etcdctl))
   struct Upgrades {
     /// The newest feature level that this release knows.
-    private static let newest = 5
+    private static let newest = 6
 
     @Test(
       "A cluster is upgraded member by member while it serves, and rises when the last one is new")

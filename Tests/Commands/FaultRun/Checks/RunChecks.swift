@@ -8,6 +8,11 @@ struct RunChecks {
     var events: Int
     var leases: Int
     var seconds: Double
+
+    func description(of counts: Recorder.Counts) -> String {
+      "ok: \(counts.answered) calls answered, \(counts.refused) refused, \(counts.unknown) of unknown outcome; "
+        + "\(revisions) revisions, \(streams) watch streams with \(events) events, \(leases) leases"
+    }
   }
 
   private let history: History

@@ -6,13 +6,14 @@ import SwiftProtobuf
 /// One user's connections, one per member: each is made when it is first needed, and anew after it broke.
 struct MemberConnections {
   private var transports: [Int: any CallTransport] = [:]
-  private static let connect = HTTP2Transport.connector()
+  private let target: RecordedCluster
+
+  init(_ target: RecordedCluster) { self.target = target }
 
   /// The connection to a member.
   mutating func transport(to member: Int) async throws(StoreError) -> any CallTransport {
     if let transport = transports[member], transport.isUsable { return transport }
-    let endpoint = StoreClient.Endpoint(host: MemberNetwork.address(member), port: 2379)
-    let transport = try await Self.connect(endpoint, .milliseconds(700))
+    let transport = try await target.connect(to: member)
     transports[member] = transport
     return transport
   }

@@ -1,6 +1,7 @@
 import EtcdProto
 import EtcdTransport
 import Foundation
+import HTTP2
 import Primitives
 import SwiftProtobuf
 import Verification
@@ -13,7 +14,7 @@ struct RecordingClient {
   /// Time from one request to the next.
   let interval: Duration
   var random: RandomSource
-  private var connections = MemberConnections()
+  private var connections: MemberConnections
   private var count: UInt64 = 0
   private var lease: Held?
   /// The records that it saw last, for predicates that hold more often than by chance.
@@ -30,9 +31,10 @@ struct RecordingClient {
 
   static let keyCount: UInt64 = 12
 
-  init(number: Int, members: Int, recorder: Recorder, interval: Duration, random: RandomSource) {
+  init(number: Int, target: RecordedCluster, recorder: Recorder, interval: Duration, random: RandomSource) {
     self.number = number
-    self.members = members
+    members = target.endpoints.count
+    connections = MemberConnections(target)
     self.recorder = recorder
     self.interval = interval
     self.random = random
@@ -120,7 +122,9 @@ struct RecordingClient {
   /// What an error means for a request: nothing happened only where the store (or the kernel, when it couldn't
   /// connect) says so in so many words.
   static func outcome(_ error: StoreError) -> ModelOutcome {
-    switch error.code {
+    // What an etcd says while a move has fenced it.
+    if error.status?.message == "etcdserver: corrupt cluster" { return .refused }
+    return switch error.code {
     case .unavailable, .compacted, .futureRevision, .leaseNotFound: .refused
     case .unknownOutcome, .exhausted, .malformedAnswer, .cancelled, .refused: .unknown
     }

@@ -14,11 +14,12 @@ struct RecordingWatcher {
   /// What it wanted in the beginning; each stream starts where the one before it ended.
   let watch: ModelWatch
   var random: RandomSource
-  private var connections = MemberConnections()
+  private var connections: MemberConnections
 
-  init(number: Int, members: Int, recorder: Recorder, watch: ModelWatch, random: RandomSource) {
+  init(number: Int, target: RecordedCluster, recorder: Recorder, watch: ModelWatch, random: RandomSource) {
     self.number = number
-    self.members = members
+    members = target.endpoints.count
+    connections = MemberConnections(target)
     self.recorder = recorder
     self.watch = watch
     self.random = random

@@ -108,7 +108,7 @@ struct Operator: Sendable {
   ) throws -> Response {
     let result = Blocked<Response>()
     Task {
-      var connections = MemberConnections()
+      var connections = MemberConnections(.own(members: member + 1))
       do throws(StoreError) {
         result.set(
           .success(try await connections.call(method, request, to: member, timeout: .seconds(seconds))))

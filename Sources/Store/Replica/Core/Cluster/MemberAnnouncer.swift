@@ -36,8 +36,13 @@ struct MemberAnnouncer {
   mutating func attributes(in cluster: ClusterState, now: Instant) -> ClusterCommand? {
     guard now >= nextAttributes else { return nil }
     nextAttributes = now.advanced(by: settings.electionTimeout)
-    if let own = cluster.member(member), own.name == settings.name, own.clientURLs == settings.clientURLs { return nil }
-    return .publish(id: member, name: settings.name, clientURLs: settings.clientURLs)
+    return isPublished(in: cluster) ? nil : .publish(id: member, name: settings.name, clientURLs: settings.clientURLs)
+  }
+
+  /// Whether the cluster knows this member by its present name and client URLs.
+  func isPublished(in cluster: ClusterState) -> Bool {
+    guard let own = cluster.member(member) else { return false }
+    return own.name == settings.name && own.clientURLs == settings.clientURLs
   }
 
   /// While the cluster is below this member's level, each new leader gets the levels again: it may have missed them.

@@ -4,6 +4,8 @@ import Primitives
 ///
 /// The member raises the alarm when its state reaches the quota. It clears the alarm by itself when compaction and deletes
 /// have freed a tenth of the quota. It never clears an alarm that an operator raised.
+///
+/// The share of the memory budget that the state may take works as a second quota.
 struct QuotaAlarm {
   enum Action { case raise, clear }
 
@@ -24,12 +26,13 @@ struct QuotaAlarm {
   /// An alarm is being set or was cleared. The next check waits, and repeats a proposal that got lost.
   mutating func pause(at now: Instant) { nextCheck = now.advanced(by: ReplicaLimits.alarmCheckInterval) }
 
-  /// - Parameter isAutomatic: whether this member's alarm was raised by itself; nil if it isn't raised.
+  /// - Parameters:
+  ///   - isOverQuota: also true if the state has reached its share of the memory budget.
+  ///   - isAutomatic: whether this member's alarm was raised by itself; nil if it isn't raised.
+  ///   - isMemoryTight: whether the state is within a tenth of that share.
   mutating func check(
-    bytes: UInt64, isOverQuota: Bool, isCompacting: Bool, isAutomatic: Bool?, now: Instant
+    bytes: UInt64, isOverQuota: Bool, isCompacting: Bool, isAutomatic: Bool?, isMemoryTight: Bool = false, now: Instant
   ) -> Action? {
-    // An earlier run had a quota.
-    guard let quota else { return isAutomatic == true ? .clear : nil }
     if isOverQuota {
       bytesAtAlarm = quota
       // A member that applied much at once, as after a start, still holds what compactions removed. An alarm would stop
@@ -41,6 +44,9 @@ struct QuotaAlarm {
       bytesAtAlarm = nil
       return nil
     }
+    if isMemoryTight { return nil }
+    // The alarm was for memory, or an earlier run had a quota.
+    guard let quota else { return .clear }
     // A write that would have crossed the quota raises the alarm too, at any size of the state.
     let reached = bytesAtAlarm ?? bytes
     bytesAtAlarm = reached

@@ -5,8 +5,9 @@ import Primitives
 // raises an alarm through the log, which every member heeds from the same entry on.
 
 extension ReplicaCore {
-  /// Whether this member's state has reached the quota.
+  /// Whether this member's state has reached the quota, or its share of the memory budget.
   var isOverQuota: Bool {
+    if isOverMemory { return true }
     guard let quota = settings.quotaBytes else { return false }
     #if PLANTED_BUGS
       if PlantedBug.ignoredQuota.isPlanted { return false }
@@ -21,6 +22,7 @@ extension ReplicaCore {
     if cluster.has(.corrupt) { restrictions.insert(.corrupt) }
     if cluster.member(identity.member)?.isLearner == true { restrictions.insert(.learner) }
     if !catchUp.isDone { restrictions.insert(.catchingUp) }
+    if snapshots.isLoading { restrictions.insert(.loadingSnapshot) }
     return restrictions
   }
 
@@ -32,7 +34,7 @@ extension ReplicaCore {
     let action = quotaAlarm.check(
       bytes: UInt64(clamping: store.allocatedBytes), isOverQuota: isOverQuota,
       isCompacting: isOverQuota && !store.isCompactionFinished, isAutomatic: cluster.raised(alarm)?.isAutomatic,
-      now: now)
+      isMemoryTight: isMemoryTight, now: now)
     if let action { setOwnAlarm(alarm, isActive: action == .raise) }
   }
 
@@ -46,12 +48,7 @@ extension ReplicaCore {
     quotaAlarm.pause(at: now)
     let command = ClusterCommand.setAlarm(alarm, isActive: isActive, isAutomatic: true)
     if alarm.kind == .noSpace {
-      effects.warnings.append(
-        isActive
-          ? ReplicaWarning(
-            "the state has reached the quota of {quota} bytes: writes are refused until "
-              + "keys are deleted and the history compacted", ["quota": settings.quotaBytes ?? 0])
-          : "the state is well below the quota again: writes are taken")
+      effects.warnings.append(isActive ? noSpaceWarning : "the state is well below the quota again: writes are taken")
     }
     if role == .leader {
       changes.queued.append(

@@ -8,7 +8,7 @@ extension ReplicaCore {
   /// Sends the announcements that are due, and raises the level if they allow it.
   mutating func announce() {
     guard let leader else { return }
-    forward(announcer.attributes(in: cluster, now: now))
+    announceAttributes()
     forward(announcer.levels(in: cluster, term: raft.term, now: now))
     raiseLevel()
     forward(announcer.release(in: cluster, now: now))
@@ -17,6 +17,8 @@ extension ReplicaCore {
       effects.sends.append((leader, .clusterRequest(id: 0, command: command.encode())))
     }
   }
+
+  mutating func announceAttributes() { forward(announcer.attributes(in: cluster, now: now)) }
 
   private mutating func forward(_ command: ClusterCommand?) {
     if let command { _ = raft.forward([command.encode()], context: 0) }

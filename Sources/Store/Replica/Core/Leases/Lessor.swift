@@ -13,6 +13,8 @@ struct Lessor {
   private var unconfirmed = UnconfirmedLeaseQueries()
   private var nextCheckpoint = Instant.origin
   private let electionTimeout: Duration
+  /// This member leads while the store follows an etcd, whose leader expires the leases. Promote it again afterwards.
+  private(set) var waitsForMove: Bool = false
 
   /// - Parameter firstQueryID: far from the ids of earlier runs, whose answers may still arrive.
   init(firstQueryID: UInt64, electionTimeout: Duration) {
@@ -24,12 +26,15 @@ struct Lessor {
 
   /// This member has become the established leader: the leases of `view` start to run.
   mutating func promote(view: StoreView, now: Instant) {
+    waitsForMove = view.move.map { $0.phase != .done } ?? false
+    if waitsForMove { return clock.stop() }
     clock.start(view.leases().map { ($0.id, $0.granted, $0.remaining) }, now: now, grace: electionTimeout)
     nextCheckpoint = now.advanced(by: ReplicaSettings.leaseCheckpointInterval)
   }
 
   /// This member doesn't lead. Its clients' queries wait for the next leader.
   mutating func demote(into effects: inout Effects) {
+    waitsForMove = false
     #if PLANTED_BUGS
       if !PlantedBug.staleLeaseRevoke.isPlanted { clock.stop() }
     #else

@@ -7,7 +7,15 @@ import Primitives
 /// cause would be gone. So the log keeps a reserve. When only the reserve is left, the member refuses writes as at its
 /// quota, and transfers leadership. When the reserve has shrunk to what votes need, the member takes no entries at all.
 /// The leader treats that as lost messages, and the member catches up later.
+///
+/// A write may find no space all the same: where files are copied on write, or if it needs a larger segment than is
+/// ready. It is repeated until there is space. To Raft that is a disk that stalls.
 struct DiskSpace {
+  /// How long after a write that found no space it is repeated.
+  static let writeRetry = Duration.seconds(1)
+  /// A segment is about as large as what the log takes in this time.
+  static let loadPeriod = Duration.seconds(30)
+
   /// Whether the log has only its reserve left.
   private(set) var isFull = false
   /// When the log tries again to prepare a segment; nil unless that failed.
@@ -15,6 +23,29 @@ struct DiskSpace {
   private var nextTransfer = Instant.origin
   /// Who was last asked to take over. Its disk may be full too, so the next transfer prefers another member.
   var lastSuccessor: NodeID?
+
+  /// The write that found no space, and when it is repeated.
+  private var failedWrite: (job: DiskJob, due: Instant)?
+  private var loadPeriodEnd: Instant?
+
+  mutating func repeatLater(_ job: DiskJob, now: Instant) {
+    failedWrite = (job, now.advanced(by: Self.writeRetry))
+  }
+
+  mutating func repeatWriteIfDue(at now: Instant, into effects: inout Effects) {
+    guard let (job, due) = failedWrite, now >= due else { return }
+    failedWrite = nil
+    effects.log = job
+  }
+
+  /// Lets the log size its segments by the load.
+  mutating func measureLoad(of wal: inout WriteAheadLog, now: Instant) {
+    if let end = loadPeriodEnd {
+      guard now >= end else { return }
+      wal.endLoadPeriod()
+    }
+    loadPeriodEnd = now.advanced(by: Self.loadPeriod)
+  }
 
   /// - Returns: whether `isFull` changed.
   mutating func update(isLow: Bool, into effects: inout Effects) -> Bool {

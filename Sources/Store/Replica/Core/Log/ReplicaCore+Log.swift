@@ -36,6 +36,8 @@ struct LogWriteInProgress {
   /// What Raft hears when it is durable; nil where the log only starts anew behind a snapshot.
   let raftTicket: PersistTicket?
   let diskTicket: DiskTicket
+  /// Nil where its duration says nothing of a usual write's.
+  var startedAt: Instant?
 }
 
 extension ReplicaCore {
@@ -45,7 +47,7 @@ extension ReplicaCore {
     let batch = unwritten
     unwritten = UnwrittenLog()
     let job = wal.append(hardState: batch.hardState, entries: batch.entries)
-    writing = LogWriteInProgress(raftTicket: ticket, diskTicket: job.ticket)
+    writing = LogWriteInProgress(raftTicket: ticket, diskTicket: job.ticket, startedAt: now)
     counters.logWrites += 1
     counters.logBytes += job.writtenBytes
     effects.log = job
@@ -59,6 +61,7 @@ extension ReplicaCore {
     guard let write = writing, write.diskTicket == result.ticket else {
       return fail(ReplicaFailure("the log answered for \(result.ticket), which isn't under way"))
     }
+    if let job = wal.jobToRepeat(after: result) { return diskSpace.repeatLater(job, now: now) }
     writing = nil
     do {
       try wal.completed(result)
@@ -66,8 +69,8 @@ extension ReplicaCore {
       // A failed sync is never retried: the kernel may have dropped the pages and call the next sync a success.
       return fail(ReplicaFailure("the log could not be written: \(error)"))
     }
+    if let start = write.startedAt { groupCommit.synced(nanoseconds: now.nanoseconds(since: start)) }
     if let ticket = write.raftTicket { raft.persisted(ticket) }
-    installSnapshotIfReady()
   }
 
   mutating func checkDiskSpace() {
@@ -76,11 +79,13 @@ extension ReplicaCore {
       diskSpace.lastSuccessor = handOverLeadership(after: diskSpace.lastSuccessor)
     }
     diskSpace.retryPreparation(of: &wal, now: now, into: &effects)
+    diskSpace.repeatWriteIfDue(at: now, into: &effects)
+    diskSpace.measureLoad(of: &wal, now: now)
   }
 
   /// Whether the log can take so many bytes more, behind those that wait for it. O(1) unless the disk is full.
   func hasRoom(for bytes: @autoclosure () -> Int) -> Bool {
-    guard wal.isAtLastSegment else { return true }
+    guard wal.isDiskFull else { return true }
     let unwrittenBytes = unwritten.entries.reduce(0) { $0 + $1.payload.count }
     return wal.hasRoom(for: unwrittenBytes + proposals.unproposedBytes + bytes())
   }

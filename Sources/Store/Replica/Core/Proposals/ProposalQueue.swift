@@ -14,6 +14,7 @@ struct ProposalQueue {
   /// Entries of other members' clients, for this leader to propose.
   private var forwarded: [ForwardedEntry] = []
   private var forwardedBytes = 0
+  private var forwardedCommands = 0
   private var pending = PendingProposals()
   /// The term of the newest applied entry.
   private var appliedTerm = Term.zero
@@ -24,6 +25,7 @@ struct ProposalQueue {
   var waitingCommands: Int { pending.commands + inboxCommands }
   /// Bytes that the log has not been given yet.
   var unproposedBytes: Int { inboxBytes + forwardedBytes }
+  var unproposedCommands: Int { inboxCommands + forwardedCommands }
   var hasOwn: Bool { !inbox.isEmpty }
   var hasForwarded: Bool { !forwarded.isEmpty }
 
@@ -48,6 +50,7 @@ struct ProposalQueue {
   mutating func append(_ entry: ForwardedEntry) -> Bool {
     guard forwardedBytes + entry.cost <= ReplicaLimits.forwardedBytes else { return false }
     forwardedBytes += entry.cost
+    forwardedCommands += entry.count
     forwarded.append(entry)
     return true
   }
@@ -55,6 +58,7 @@ struct ProposalQueue {
   /// This member no longer leads. The senders propose their entries again.
   mutating func dropForwarded() {
     forwarded = []
+    forwardedCommands = 0
     forwardedBytes = 0
   }
 
@@ -76,6 +80,7 @@ struct ProposalQueue {
       payloads = others.map(\.payload)
       forwarded.removeAll(keepingCapacity: true)
       forwardedBytes = 0
+      forwardedCommands = 0
     }
     var entries: [PendingProposals.Entry] = []
     var position = 0
@@ -202,6 +207,7 @@ struct ProposalQueue {
 struct ForwardedEntry {
   var from: NodeID
   var firstSequence: UInt64
+  var count: Int
   var term: Term?
   var payload: [UInt8]
 

@@ -13,6 +13,7 @@ extension ReplicaCore {
       return proposals.fail(batch, .tooManyRequests, into: &effects)
     }
     proposals.append(batch, deadline: now.advanced(by: settings.requestTimeout))
+    if role == .leader { groupCommit.arrived(commands: batch.tokens.count, answerable: raft.highestCommitAnywhere) }
   }
 
   /// Takes another member's commands, if this one leads and has room.
@@ -20,7 +21,8 @@ extension ReplicaCore {
   /// - Parameter term: the only one in which they may be proposed; nil from a member of an older release.
   mutating func receiveForwarded(_ payload: [UInt8], in term: Term?, from peer: NodeID) {
     guard let header = CommandBatch.header(of: payload), header.proposer == peer else { return }
-    let entry = ForwardedEntry(from: peer, firstSequence: header.firstSequence, term: term, payload: payload)
+    let entry = ForwardedEntry(
+      from: peer, firstSequence: header.firstSequence, count: Int(header.count), term: term, payload: payload)
     if let term {
       // Too late, and no answer is needed: the sender proposes it again when it sees that the term is over.
       guard raft.role == .leader, raft.term == term else { return }
@@ -28,6 +30,7 @@ extension ReplicaCore {
       return entry.refuse(into: &effects)
     }
     guard hasRoom(for: entry.cost), proposals.append(entry) else { return entry.refuse(into: &effects) }
+    groupCommit.arrived(commands: entry.count, answerable: raft.highestCommitAnywhere)
   }
 
   /// Whether the inbox can become an entry right now.
@@ -37,16 +40,23 @@ extension ReplicaCore {
       guard raft.leader != nil else { return false }
       guard raft.role == .leader else { return proposals.hasOwn }
       // A leader that transfers leadership proposes nothing more: its inbox goes to the successor.
-      return writing == nil && raft.leadershipTransferTarget == nil && (proposals.hasOwn || proposals.hasForwarded)
+      guard writing == nil, raft.leadershipTransferTarget == nil, proposals.hasOwn || proposals.hasForwarded else {
+        return false
+      }
+      proposalDue = groupCommit.deadline(
+        forCommands: proposals.unproposedCommands, bytes: proposals.unproposedBytes, at: now)
+      return proposalDue == nil
     }
   }
 
   mutating func proposeInbox() {
     // Ask Raft, not `leader`: a message may just have ended a term.
     guard canPropose, let leader = raft.leader else { return }
+    let commands = proposals.unproposedCommands
     proposals.propose(
       to: &raft, leader: leader, sequence: &sequence, namesTerm: cluster.level >= .termsOfForwards, now: now,
       into: &effects)
+    if raft.role == .leader { groupCommit.proposed(commands: commands, through: raft.lastIndex, at: now) }
   }
 
   /// Compacts what the operator does not want to keep.

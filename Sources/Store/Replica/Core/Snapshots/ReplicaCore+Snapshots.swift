@@ -3,13 +3,15 @@ import Persistence
 import Primitives
 import Raft
 
-// Snapshots taken and received, and the rest of the work that nothing waits for.
+// Snapshots taken, and the rest of the work that nothing waits for.
 
 extension ReplicaCore {
-  /// Whether physical compaction is left, or an entry that takes long, so that the next pump should follow at once.
-  public var hasMaintenance: Bool { (maintenanceDue || postponed != nil) && failure == nil }
+  /// Whether physical compaction is left, or an entry or a snapshot that takes long, so that the next turn should follow at
+  /// once.
+  public var hasMaintenance: Bool { (maintenanceDue || postponed != nil || snapshots.isLoadDue) && failure == nil }
 
   mutating func startBackgroundWork() {
+    snapshots.isLoadDue = snapshots.received != nil && writing == nil
     takeSnapshotIfDue()
     if let job = wal.takeMaintenance() { effects.background.append(.maintenance(job)) }
     if maintenanceDue {
@@ -55,6 +57,8 @@ extension ReplicaCore {
       effects.warnings.append(
         ReplicaWarning("the newest snapshot was damaged and is written again: {error}", ["error": damage]))
       snapshots.mustReplace = true
+    case .valuesMaintained(let failure):
+      valuesMaintained(failure: failure)
     case .purged:
       break
     }
@@ -63,7 +67,8 @@ extension ReplicaCore {
   // MARK: Taking
 
   private mutating func takeSnapshotIfDue() {
-    guard snapshots.isDue(entries: settings.snapshotCount, now),
+    // The view of a snapshot would keep a state in memory that is about to be replaced.
+    guard snapshots.isDue(entries: settings.snapshotCount, now), snapshots.received == nil,
       raft.applied > snapshots.newest.metadata.index || snapshots.mustReplace,
       let metadata = raft.snapshotMetadata(at: raft.applied)
     else { return }
@@ -108,84 +113,5 @@ extension ReplicaCore {
     }
     effects.background.append(
       .exportSnapshot(view, term: metadata.term, token: token, sink: sink))
-  }
-
-  // MARK: Receiving
-
-  mutating func receiveSnapshotChunk(_ chunk: SnapshotChunk, from peer: NodeID) {
-    let offered = SnapshotMetadata(
-      index: chunk.index, term: chunk.snapshotTerm, membership: Membership())
-    guard raft.snapshotOffered(offered, by: peer, term: chunk.term) else {
-      if chunk.index <= raft.commit {
-        // It arrived by other ways: nothing is missing.
-        answerProgress(chunk.index, offset: chunk.fileBytes, to: peer)
-      }
-      return
-    }
-    if chunk.offset &+ UInt64(chunk.bytes.count) >= chunk.fileBytes { noteLoading(true) }
-    effects.background.append(.storeSnapshot(chunk, from: peer))
-  }
-
-  private mutating func noteLoading(_ isLoading: Bool) {
-    if snapshots.isLoading == isLoading { return }
-    snapshots.isLoading = isLoading
-    statusChanged = true
-  }
-
-  private mutating func snapshotStored(_ stored: SnapshotStored, from peer: NodeID) {
-    if stored.loaded == nil { noteLoading(false) }
-    if let failure = stored.failure {
-      effects.warnings.append(
-        ReplicaWarning("a snapshot from {peer} can't be used: {error}", ["peer": peer, "error": failure]))
-      effects.sends.append(
-        (peer, .snapshotProgress(index: stored.index, offset: 0, accepted: false)))
-    } else if let loaded = stored.loaded {
-      snapshots.toInstall = loaded
-      installSnapshotIfReady()
-      answerProgress(stored.index, offset: loaded.summary.file.bytes, to: peer)
-    } else {
-      answerProgress(stored.index, offset: stored.offset, to: peer)
-    }
-  }
-
-  private mutating func answerProgress(_ index: LogIndex, offset: UInt64, to peer: NodeID) {
-    effects.sends.append((peer, .snapshotProgress(index: index, offset: offset, accepted: true)))
-  }
-
-  /// Replaces the state by a loaded snapshot, as soon as no log write is under way.
-  mutating func installSnapshotIfReady() {
-    guard let loaded = snapshots.toInstall, writing == nil else { return }
-    snapshots.toInstall = nil
-    noteLoading(false)
-    let metadata = loaded.summary.metadata
-    guard raft.snapshotInstalled(metadata) else { return }
-    let before = store.revision
-    store = loaded.store
-    // What was remembered is of another past.
-    agreement = StateAgreement()
-    proposals.snapshotInstalled(term: metadata.term)
-    // What the skipped entries said about logins is unknown; clients log in again.
-    effects.auth.append(.allInvalidated)
-    cluster = loaded.cluster
-    store.refusals = cluster.refusals
-    stopIfLevelIsUnknown()
-    membersChanged()
-    snapshots.installed(loaded.summary)
-    counters.snapshotsInstalled += 1
-    var startsAnew = raft.firstIndex > metadata.index
-    #if PLANTED_BUGS
-      if PlantedBug.snapshotWithoutLogRestart.isPlanted { startsAnew = false }
-    #endif
-    if startsAnew {
-      // Raft gave its log up: what the disk holds is another history's, or leaves a gap.
-      unwritten.entries = []
-      let hardState = unwritten.hardState ?? wal.hardState
-      let job = wal.restart(after: metadata.index, term: metadata.term, hardState: hardState)
-      writing = LogWriteInProgress(raftTicket: nil, diskTicket: job.ticket)
-      effects.log = job
-    }
-    hasApplied = true
-    effects.background.append(.purgeSnapshots(keeping: snapshots.keptFiles))
-    if store.revision > before { watches.interrupt(after: before) }
   }
 }

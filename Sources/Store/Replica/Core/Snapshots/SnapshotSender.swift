@@ -10,6 +10,7 @@ struct SnapshotSender {
   private var nextTransfer: [NodeID: Instant] = [:]
   /// When a file that a follower could not use may be verified next.
   private var nextVerification = Instant.origin
+  /// The largest chunk; `SnapshotPace` chooses the size of each.
   private let chunkBytes: Int
 
   init(chunkBytes: Int) { self.chunkBytes = chunkBytes }
@@ -24,7 +25,8 @@ struct SnapshotSender {
     guard snapshot.metadata.index >= request.atLeast, now >= nextTransfer[request.peer] ?? .origin,
       !outgoing.contains(where: { $0.request.peer == request.peer })
     else { return raft.snapshotSent(to: request.peer, through: nil) }
-    outgoing.append(OutgoingSnapshot(request: request, snapshot: snapshot, now: now))
+    let pace = SnapshotPace(largestChunkBytes: chunkBytes)
+    outgoing.append(OutgoingSnapshot(request: request, snapshot: snapshot, pace: pace, now: now))
     readChunk(outgoing.count - 1, now: now, into: &effects)
   }
 
@@ -56,6 +58,7 @@ struct SnapshotSender {
       end(position, through: index, raft: &raft)
     } else if offset != transfer.offset {
       // The same offset answers a chunk that was sent twice. The next chunk is on its way already.
+      outgoing[position].pace.answered(after: .nanoseconds(now.nanoseconds(since: transfer.lastProgress)))
       outgoing[position].lastProgress = now
       outgoing[position].offset = offset
       readChunk(position, now: now, into: &effects)
@@ -72,7 +75,8 @@ struct SnapshotSender {
         end(position, through: nil, raft: &raft)
         continue
       }
-      if now.nanoseconds(since: outgoing[position].lastAttempt) > ReplicaLimits.snapshotRetry.wholeNanoseconds {
+      if now.nanoseconds(since: outgoing[position].lastAttempt) > outgoing[position].pace.timeout.wholeNanoseconds {
+        outgoing[position].pace.timedOut()
         readChunk(position, now: now, into: &effects)
       }
       position += 1
@@ -84,7 +88,7 @@ struct SnapshotSender {
     let transfer = outgoing[position]
     let request = SnapshotPieceRequest(
       peer: transfer.request.peer, term: transfer.request.term, snapshot: transfer.snapshot, offset: transfer.offset,
-      maximumBytes: chunkBytes)
+      maximumBytes: transfer.pace.chunkBytes)
     effects.background.append(.readSnapshot(request))
   }
 
@@ -114,8 +118,10 @@ struct OutgoingSnapshot {
   /// Where the piece lies that it has not taken yet, and when that was last sent on its way.
   var offset: UInt64 = 0
   var lastAttempt: Instant
+  var pace: SnapshotPace
 
-  init(request: SnapshotRequest, snapshot: SnapshotSummary, now: Instant) {
+  init(request: SnapshotRequest, snapshot: SnapshotSummary, pace: SnapshotPace, now: Instant) {
+    self.pace = pace
     self.request = request
     self.snapshot = snapshot
     lastProgress = now

@@ -20,15 +20,19 @@ struct SnapshotState {
   /// taken its place, and the log's beginning is gone, a member that joins would get the log without that state.
   private var standsBeforeLog: Bool
   var sender: SnapshotSender
-  /// The last piece of a snapshot from the leader has come, and the state is not yet the snapshot's.
+  /// A snapshot from the leader that is durable and verified, and not yet installed.
+  var received: (file: SnapshotFile, sender: NodeID)?
+  /// The last pump has asked for a turn in which that snapshot is loaded.
+  var isLoadDue = false
+  /// The state is dropped, and that snapshot is being loaded.
   var isLoading = false
-  /// A snapshot from the leader, verified and loaded, that waits for the log to be free.
-  var toInstall: LoadedSnapshot?
   var forClients = ClientSnapshots()
 
   /// Log bytes and entries since the newest snapshot.
   private(set) var bytesSince: UInt64
   private(set) var entriesSince: UInt64
+  /// So many entries call for a snapshot whatever their size: see `MemoryBudget.logEntries`.
+  var mostEntries: UInt64 = .max
   private var bytesTotal: UInt64 = 0
   /// The log's size before some indexes, at least, so that "the last 256 MiB" can be turned into an index.
   private var marks: [(index: LogIndex, bytes: UInt64)] = []
@@ -74,9 +78,10 @@ struct SnapshotState {
   func isDue(entries count: UInt64?, _ now: Instant) -> Bool {
     if isTaking || now < nextAttempt { return false }
     if mustReplace || standsBeforeLog { return true }
+    if entriesSince >= mostEntries, !isPreviousOnItsWay || entriesSince / 2 >= mostEntries { return true }
     // Mostly there is no need to look closer: `enough` is never less.
     if count == nil, bytesSince < ReplicaSettings.snapshotLogBytes / 4 * 3 { return false }
-    // A transfer that goes on and on must not fill the disk with log, which a start reads into memory, too.
+    // A transfer that goes on and on must not fill the disk with log.
     if isPreviousOnItsWay, bytesSince < 2 * enough { return false }
     // An entry holds many requests: however many an operator wants, the log must not grow beyond what a start can read.
     if let count { return entriesSince >= max(count, 1) || bytesSince >= 2 * enough }
@@ -84,7 +89,7 @@ struct SnapshotState {
   }
 
   /// How many bytes of log call for the next snapshot: as many as the last one has, so that the state isn't written more
-  /// often than the log; of a large one little more than half, since a start reads them into memory.
+  /// often than the log; of a large one little more than half, since a start has to apply them.
   ///
   /// They differ by up to a quarter from member to member, and each time. All have the same log, and would be busy with
   /// their disks at the same time, while the quorum waits for them.
@@ -197,14 +202,13 @@ public struct SnapshotStored: Sendable {
   /// The bytes that are stored so far.
   public var offset: UInt64
   /// The whole snapshot, once its last byte was stored and everything verified.
-  public var loaded: LoadedSnapshot?
+  public var file: SnapshotFile?
   /// Why it can't be used; the leader starts again from the beginning.
   public var failure: String?
 }
 
 /// A snapshot, verified and turned into a state machine.
-// The store is made on one thread and handed over whole; its maker keeps no reference.
-public struct LoadedSnapshot: @unchecked Sendable {
+public struct LoadedSnapshot {
   public var summary: SnapshotSummary
   public var store: Store
   var cluster: ClusterState

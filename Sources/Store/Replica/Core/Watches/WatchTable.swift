@@ -73,8 +73,12 @@ struct WatchTable {
   /// watchers that is its own.
   private mutating func match(_ batch: EventBatch, in view: StoreView, into effects: inout Effects) {
     guard registry.count > 0 else { return }
+    // As history, the events are read in steps.
+    guard let deliveries = registry.match(batch, in: view) else {
+      return interruptAll(after: batch.after, view, into: &effects)
+    }
     var bySink = [[WatchDelivery]](repeating: [], count: sinks.count)
-    for delivery in registry.match(batch, in: view) {
+    for delivery in deliveries {
       if sinks.count == 1 {
         bySink[0].append(delivery)
         continue

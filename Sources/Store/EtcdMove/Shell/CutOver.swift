@@ -1,0 +1,145 @@
+import EtcdMessages
+import EtcdProto
+import EtcdTransport
+import Logging
+import MVCC
+import NIOPosix
+import Primitives
+import Replica
+
+/// One attempt of the leader to cut over. See the essay in `CutOverRules.swift`.
+///
+/// The proof of equality has two parts, so that its long part is no part of the pause. Before the fence, every key is
+/// compared with etcd's. Every revision after that was replayed without a gap, and the store has checked that each
+/// record follows from its state. Behind the fence it is enough to compare revisions, leases and users.
+struct CutOver: Sendable {
+  let context: MoveContext
+  let term: Term
+  let etcd: EtcdSource
+  let leases: LeaseCopier
+  /// As it was when the attempt began.
+  let state: MoveState
+
+  /// Returns when the cut-over is committed.
+  ///
+  /// - Throws: why it is not known to be. The caller must abort the attempt, which settles it.
+  func run() async throws {
+    context.log.info("cut-over: comparing all keys with etcd's")
+    try await checkClusters()
+    try await catchUp()
+    let keys = try await compareKeys()
+    try await copyAuth()
+    try await leases.copy(from: etcd, rereadingUpTo: .max)
+    try await catchUp()
+    try await context.propose(.confirm(attempt: state.attempt), in: term)
+    try await within(MoveLimits.confirmTimeout, "not every member has confirmed that it runs") {
+      try await waitUntil { try CutOverRules.missing(context.replica.status.members, in: current()).isEmpty }
+    }
+    context.log.info("cut-over: all keys are equal; fencing etcd", metadata: ["keys": "\(keys)"])
+    let start = ContinuousClock.now
+    let revision: Int64
+    do {
+      revision = try await within(MoveLimits.fenceTimeout, "the last steps took too long") { try await fenceAndCopy() }
+    } catch {
+      // Only this task could have committed the attempt. So the fence can go without waiting for the log, even if the
+      // task was cancelled. Should this fail, the fence is lifted after the abort.
+      await Task { _ = try? await etcd.alarms(.deactivate, state.fence) }.value
+      throw error
+    }
+    try await context.propose(.commit(attempt: state.attempt, revision: revision), in: term)
+    context.log.info(
+      "cut-over: committed; etcd stays fenced",
+      metadata: ["revision": "\(revision)", "milliseconds": "\(Int(start.duration(to: .now) / .milliseconds(1)))"])
+  }
+
+  /// - Throws: if the attempt has ended.
+  @discardableResult
+  private func current() throws -> MoveState {
+    guard let now = context.state, now.attempt == state.attempt else { throw MoveFailure("the attempt was aborted") }
+    return now
+  }
+
+  // MARK: Before the fence
+
+  private func checkClusters() async throws {
+    let status = context.replica.status
+    guard status.alarms.isEmpty, status.restrictions.isEmpty else {
+      throw MoveFailure("Martlet has an alarm or is out of space, and could not take writes")
+    }
+    if let mismatch = CutOverRules.mismatch(status.members, etcd: try await etcd.members()) {
+      throw MoveFailure(mismatch)
+    }
+    if let alarm = try await etcd.alarms().first {
+      throw MoveFailure("etcd has an alarm of member \(NodeID(alarm.memberID)): see 'etcdctl alarm list'")
+    }
+  }
+
+  private func reach(_ revision: Int64) async throws {
+    try await waitUntil {
+      try current()
+      return context.revision >= revision
+    }
+  }
+
+  private func catchUp() async throws {
+    try await within(MoveLimits.catchUpTimeout, "the store does not catch up with etcd") {
+      while true {
+        let revision = try await etcd.head().revision
+        let start = ContinuousClock.now
+        try await reach(revision)
+        if start.duration(to: .now) <= MoveLimits.lagBeforeFence { return }
+      }
+    }
+  }
+
+  /// Each page is compared at the revision that the store has then: etcd may compact meanwhile.
+  ///
+  /// - Returns: how many keys were compared.
+  private func compareKeys() async throws -> Int {
+    var count = 0
+    var next: KeyPage.Start? = KeyPage.firstKey
+    while let first = next {
+      try current()
+      let page = try await NIOThreadPool.singleton.runIfActive { try KeyPage(context.replica.view, from: first) }
+      do {
+        if let difference = page.difference(to: try await etcd.range(page.request).kvs) {
+          throw MoveFailure("\(difference): check etcd with 'etcdctl endpoint hashkv --cluster', and start over")
+        }
+      } catch let error as StoreError where error.code == .compacted {
+        try await catchUp()
+        continue
+      }
+      count += page.records.count
+      next = page.next
+    }
+    return count
+  }
+
+  /// Only a snapshot has the hashes of passwords.
+  private func copyAuth() async throws {
+    if try await etcd.hasAuth(context.replica.view.auth) { return }
+    context.log.info("cut-over: etcd's users or roles have changed; reading them from a snapshot")
+    try await context.propose(.auth(EtcdSnapshot(of: etcd, in: context.directory).auth()), in: term)
+  }
+
+  // MARK: Behind the fence
+
+  /// - Returns: etcd's last revision.
+  private func fenceAndCopy() async throws -> Int64 {
+    try await etcd.alarms(.activate, state.fence)
+    let revision = try await etcd.head().revision
+    try await reach(revision)
+    let listed = Set(try await leases.copy(from: etcd, rereadingUpTo: MoveLimits.leasesReadBehindFence))
+    let view = context.replica.view
+    if let stray = listed.symmetricDifference(view.leases().map(\.id.rawValue)).min() {
+      throw MoveFailure(
+        "etcd has keys of lease \(LeaseID(stray)) and not the lease: delete them, or put them without it")
+    }
+    // The alarm doesn't stop changes of users, and anybody may disarm it.
+    guard try await etcd.hasAuth(view.auth) else { throw MoveFailure("etcd's users or roles changed meanwhile") }
+    guard try await etcd.alarms() == [state.fence], try await etcd.head().revision == revision else {
+      throw MoveFailure("etcd's alarms changed meanwhile")
+    }
+    return revision
+  }
+}

@@ -1,0 +1,108 @@
+import EtcdMessages
+import Logging
+import MVCC
+import Primitives
+import Replica
+import Synchronization
+
+/// What the tasks of one member's move share: the member's log, the way to etcd, and what they report.
+final class MoveContext: Sendable {
+  let replica: ReplicaService
+  let directory: String
+  let log: Logger
+  private let settings: @Sendable () throws -> MessageClient.Settings
+  /// By the name of the task that fails.
+  let problems: Mutex<[String: String]> = Mutex([:])
+  let etcdRevision: Mutex<Int64?> = Mutex(nil)
+
+  init(
+    replica: ReplicaService, directory: String, log: Logger,
+    settings: @escaping @Sendable () throws -> MessageClient.Settings
+  ) {
+    self.replica = replica
+    self.directory = directory
+    self.log = log
+    self.settings = settings
+  }
+
+  var state: MoveState? { replica.view.move }
+  var revision: Int64 { replica.view.revision.rawValue }
+
+  // MARK: The log
+
+  private final class Sink: ReplySink {
+    let replies: AsyncStream<Reply>.Continuation
+    init(_ replies: AsyncStream<Reply>.Continuation) { self.replies = replies }
+    func deliver(_ batch: [Reply]) { for reply in batch { replies.yield(reply) } }
+  }
+
+  /// Returns when this member has applied the command.
+  ///
+  /// - Parameter term: of the leader that decided it; zero for what any member may say at any time.
+  /// - Throws: `MoveFailure` if the store refused it, or its outcome is unknown.
+  func propose(_ command: MoveCommand, in term: Term) async throws {
+    guard let parts = command.logCommands(term: term, id: .random(in: 1 ... .max)) else {
+      throw MoveFailure("etcd has too much in one revision, or too many leases")
+    }
+    for part in parts {
+      let (replies, continuation) = AsyncStream.makeStream(of: Reply.self)
+      replica.submit(ProposalBatch(commands: part, tokens: [0], sink: Sink(continuation)))
+      var iterator = replies.makeAsyncIterator()
+      switch await iterator.next()?.outcome {
+      case .applied(let result, _) where MoveCommand.isAccepted(result): continue
+      case .applied: throw MoveFailure("the state of the move changed while a step was on its way")
+      case .failed(let error): throw MoveFailure("the members did not commit a step of the move (\(error))")
+      default: throw CancellationError()
+      }
+    }
+  }
+
+  // MARK: etcd
+
+  /// A client of its own. The caller closes it.
+  ///
+  /// - Parameter turn: which endpoint is tried first.
+  func connect(turn: Int = 0) throws -> EtcdSource {
+    var settings = try settings()
+    let first = turn % settings.endpoints.count
+    settings.endpoints = Array(settings.endpoints[first...] + settings.endpoints[..<first])
+    return EtcdSource(client: MessageClient(settings), clusterID: state?.source)
+  }
+
+  /// Runs `step` again and again until the task is cancelled. After a failure it gets a new client, which begins with the
+  /// next endpoint.
+  ///
+  /// - Parameter name: what the task does, for the operator.
+  func repeating(_ name: String, every interval: Duration, _ step: (EtcdSource) async throws -> Void) async {
+    defer { problems.withLock { $0[name] = nil } }
+    var turn = 0
+    var pause = Duration.zero
+    while (try? await Task.sleep(for: pause)) != nil {
+      let start = ContinuousClock.now
+      do {
+        let etcd = try connect(turn: turn)
+        defer { etcd.client.close() }
+        while etcd.clusterID == state?.source {
+          try await step(etcd)
+          clearProblem(name)
+          try await Task.sleep(for: interval)
+        }
+      } catch {
+        if !Task.isCancelled { report(error, name) }
+        turn += 1
+        pause = start.duration(to: .now) > .seconds(2) ? .zero : min(pause * 2 + .milliseconds(50), .seconds(2))
+      }
+    }
+  }
+
+  func clearProblem(_ name: String) {
+    if problems.withLock({ $0.removeValue(forKey: name) }) != nil { log.info("\(name) works again") }
+  }
+
+  private func report(_ error: any Error, _ name: String) {
+    // From the commit on, etcd is meant to stop.
+    guard state?.phase != .committed, state?.phase != .done else { return }
+    let problem = "\(name) fails: \(error)"
+    if problems.withLock({ $0.updateValue(problem, forKey: name) }) != problem { log.warning("\(problem)") }
+  }
+}

@@ -1,0 +1,107 @@
+import EtcdMessages
+import EtcdProto
+import Logging
+import MVCC
+import Primitives
+import Replica
+
+/// What a member does for the move while it leads.
+struct MoveLeader: Sendable {
+  private let context: MoveContext
+  private let term: Term
+  private let leases: LeaseCopier
+
+  init(context: MoveContext, term: Term) {
+    self.context = context
+    self.term = term
+    leases = LeaseCopier(context: context, term: term)
+  }
+
+  /// Runs until it is cancelled.
+  func run() async {
+    await withTaskGroup(of: Void.self) { group in
+      group.addTask { await EtcdFollower(context: context, term: term).run() }
+      group.addTask { await liftFences() }
+      group.addTask { await coordinate() }
+      group.addTask { await finish() }
+    }
+  }
+
+  /// Also catches a fence that reached etcd after its attempt had given up on the call.
+  private func liftFences() async {
+    var checked: (attempt: UInt32, time: ContinuousClock.Instant) = (0, .now)
+    await context.repeating("lifting the fence", every: .milliseconds(20)) { etcd in
+      guard let state = context.state, state.attempt > 0,
+        state.attempt != checked.attempt || checked.time.duration(to: .now) > .seconds(1)
+      else { return }
+      for alarm in try await etcd.alarms() where state.mayLift(alarm) {
+        try await etcd.alarms(.deactivate, alarm)
+        context.log.warning("lifted the fence of an aborted cut-over: etcd takes writes again")
+      }
+      checked = (state.attempt, .now)
+    }
+  }
+
+  private func coordinate() async {
+    var nextHousekeeping = ContinuousClock.now
+    await context.repeating("preparing the cut-over", every: .milliseconds(20)) { etcd in
+      guard let state = context.state else { return try await begin(etcd) }
+      switch state.phase {
+      case .following where CutOverRules.missing(context.replica.status.members, in: state).isEmpty:
+        do { try await CutOver(context: context, term: term, etcd: etcd, leases: leases, state: state).run() } catch {
+          try Task.checkCancellation()
+          try await abort(state, because: "\(error)")
+        }
+      case .following where nextHousekeeping <= .now:
+        try await copyCompaction(etcd)
+        try await leases.copy(from: etcd, rereadingUpTo: 0)
+        nextHousekeeping = .now + MoveLimits.housekeepingInterval
+      // No task of this leader works on it.
+      case .confirming: try await abort(state, because: "Martlet's leader changed, or lost its quorum")
+      default: break
+      }
+    }
+  }
+
+  private func begin(_ etcd: EtcdSource) async throws {
+    guard context.replica.status.featureLevel >= .move else { return }
+    let source = try await etcd.head().clusterID
+    try await context.propose(.begin(source: source, id: .random(in: 1 ... .max)), in: term)
+  }
+
+  private func abort(_ state: MoveState, because reason: String) async throws {
+    guard context.state?.attempt == state.attempt else { return }
+    try await context.propose(.abort(attempt: state.attempt, reason: reason), in: term)
+  }
+
+  private func copyCompaction(_ etcd: EtcdSource) async throws {
+    let (compacted, revision) = (max(context.replica.view.compactRevision.rawValue, 1), context.revision)
+    guard compacted <= revision, let oldest = try await etcd.oldestReadable(of: compacted...revision),
+      oldest > max(context.replica.view.compactRevision.rawValue, 1)
+    else { return }
+    try await context.propose(.compact(oldest), in: term)
+  }
+
+  /// Lets clients in once etcd answers no more.
+  private func finish() async {
+    var majoritySince: ContinuousClock.Instant?
+    while (try? await Task.sleep(for: .milliseconds(context.state?.phase == .following ? 50 : 2))) != nil {
+      let members = context.replica.status.members
+      guard let state = context.state, state.phase == .committed, CutOverRules.hasMajority(members, in: state) else {
+        continue
+      }
+      let since = majoritySince ?? .now
+      majoritySince = since
+      if !CutOverRules.missing(members, in: state).isEmpty {
+        guard since.duration(to: .now) >= MoveLimits.majorityDelay, await !etcdHasQuorum() else { continue }
+      }
+      try? await context.propose(.finish, in: term)
+    }
+  }
+
+  private func etcdHasQuorum() async -> Bool {
+    guard let etcd = try? context.connect() else { return false }
+    defer { etcd.client.close() }
+    return (try? await etcd.head()) != nil
+  }
+}

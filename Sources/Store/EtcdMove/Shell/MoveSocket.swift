@@ -1,0 +1,117 @@
+import Foundation
+import Glibc
+
+// The socket `move.sock` in a member's data directory. Only the member's user and root can connect.
+//
+// The member sends its `MoveStatus` as a packet of JSON whenever that changes. A command asks for the cut-over by one
+// packet with the attempt's number (u32, little-endian), and withdraws by closing the connection. So a command that is
+// killed leaves no request behind.
+
+/// The member's end. No method blocks.
+final class MoveSocket {
+  private struct Connection {
+    var descriptor: CInt
+    var attempt: UInt32?
+    var sent: MoveStatus?
+  }
+
+  private let listener: CInt
+  private let path: String
+  private var connections: [Connection] = []
+
+  init(directory: String) throws {
+    path = "\(directory)/\(socketName)"
+    unlink(path)
+    listener = try openSocket(in: directory, flags: CInt(SOCK_NONBLOCK.rawValue)) { [path] descriptor, address, size in
+      bind(descriptor, address, size) == 0 && chmod(path, 0o600) == 0 && listen(descriptor, 16) == 0
+    }
+  }
+
+  var hasConnections: Bool { !connections.isEmpty }
+
+  func isRequested(attempt: UInt32) -> Bool { connections.contains { $0.attempt == attempt } }
+
+  /// Accepts connections, reads their requests, and tells each the status.
+  func exchange(_ status: MoveStatus) {
+    while connections.count < MoveLimits.connections, case let descriptor = accept(listener, nil, nil), descriptor >= 0
+    {
+      connections.append(Connection(descriptor: descriptor))
+    }
+    connections = connections.compactMap { connection in
+      var connection = connection
+      var attempt: UInt32 = 0
+      let count = recv(connection.descriptor, &attempt, 4, CInt(MSG_DONTWAIT))
+      guard count == 4 || count < 0 && (errno == EAGAIN || errno == EINTR) else {
+        Glibc.close(connection.descriptor)
+        return nil
+      }
+      if count == 4 { connection.attempt = UInt32(littleEndian: attempt) }
+      if connection.sent != status, let packet = try? Array(JSONEncoder().encode(status)),
+        send(connection.descriptor, packet, packet.count, CInt(MSG_DONTWAIT | MSG_NOSIGNAL)) > 0
+      {
+        connection.sent = status
+      }
+      return connection
+    }
+  }
+
+  func close() {
+    unlink(path)
+    for descriptor in [listener] + connections.map(\.descriptor) { Glibc.close(descriptor) }
+    connections = []
+  }
+}
+
+/// A command's end. Its methods block.
+public final class MoveConnection {
+  private let descriptor: CInt
+
+  public init(directory: String) throws {
+    descriptor = try openSocket(in: directory, flags: 0) { connect($0, $1, $2) == 0 }
+  }
+
+  deinit { close(descriptor) }
+
+  /// Asks for the cut-over, for as long as this connection lives.
+  public func requestCutOver(attempt: UInt32) {
+    var packet = attempt.littleEndian
+    // If the member is gone, `nextStatus` says so.
+    _ = send(descriptor, &packet, 4, CInt(MSG_NOSIGNAL))
+  }
+
+  /// Nil when the member has closed the connection.
+  public func nextStatus() throws -> MoveStatus? {
+    var packet = [UInt8](repeating: 0, count: 64 << 10)
+    var count: Int
+    repeat { count = recv(descriptor, &packet, packet.count, 0) } while count < 0 && errno == EINTR
+    return count > 0 ? try JSONDecoder().decode(MoveStatus.self, from: Data(packet[..<count])) : nil
+  }
+}
+
+private let socketName: String = "move.sock"
+
+/// - Parameter attach: binds or connects; false leaves the cause in `errno`.
+private func openSocket(
+  in directory: String, flags: CInt, _ attach: (CInt, UnsafePointer<sockaddr>, socklen_t) -> Bool
+) throws -> CInt {
+  func failure() -> MoveFailure { MoveFailure("\(directory)/\(socketName): \(String(cString: strerror(errno)))") }
+  let folder = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+  guard folder >= 0 else { throw failure() }
+  defer { close(folder) }
+  var address = sockaddr_un()
+  address.sun_family = sa_family_t(AF_UNIX)
+  // The directory's own path may be too long for a socket's address.
+  withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: "/proc/self/fd/\(folder)/\(socketName)".utf8) }
+  let descriptor = socket(AF_UNIX, CInt(SOCK_SEQPACKET.rawValue | SOCK_CLOEXEC.rawValue) | flags, 0)
+  guard descriptor >= 0 else { throw failure() }
+  let isAttached = withUnsafePointer(to: &address) {
+    $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+      attach(descriptor, $0, socklen_t(MemoryLayout<sockaddr_un>.size))
+    }
+  }
+  guard isAttached else {
+    defer { close(descriptor) }
+    throw failure()
+  }
+  return descriptor
+}

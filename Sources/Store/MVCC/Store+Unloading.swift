@@ -1,0 +1,22 @@
+extension Store {
+  /// A store without keys and leases that takes this one's place while a snapshot is loaded, so that memory never holds
+  /// two states. It keeps the revisions, users and roles. Its views refuse every read.
+  public func unloaded() -> Store {
+    var empty = Root()
+    empty.revision = root.revision
+    empty.compactRevision = root.compactRevision
+    empty.isUnloaded = true
+    let store = Store(root: empty, arena: Arena(), stateHash: stateHash, appliedIndex: appliedIndex)
+    store.auth = auth
+    store.move = move
+    return store
+  }
+}
+
+extension StoreView {
+  /// - Throws: `.valueUnavailable` for a view of ``Store/unloaded()``.
+  @inline(__always)
+  public func checkLoaded() throws(ApplyError) {
+    if published.root.isUnloaded { throw .valueUnavailable }
+  }
+}

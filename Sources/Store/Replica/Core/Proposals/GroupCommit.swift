@@ -1,0 +1,65 @@
+import Primitives
+
+/// Decides whether a leader whose log is free waits for more commands before it proposes.
+///
+/// # The problem
+/// An entry costs every member a sync and several wake-ups, however few commands it holds. Under full load hundreds of
+/// commands arrive during one sync. At a few thousand writes a second only two or three do.
+///
+/// # The design
+/// The leader waits for as many commands as were *concurrent* last time: those of the last proposal, and those that
+/// arrived before any of these could be answered.
+///
+/// - A client that waits for each answer is never concurrent with itself, so it never waits here.
+/// - Ten such clients are at most ten concurrent commands. The wait ends when the tenth is back.
+/// - Where commands arrive regardless of answers, the count grows with every proposal until the interval ends the wait.
+///   The size of a group then follows the arrival rate, and below a few commands an interval nobody waits any more.
+///
+/// The interval counts from the last proposal, and is a multiple of the time that a sync takes: a fast disk keeps its
+/// low latency.
+struct GroupCommit {
+  enum Limits {
+    /// Fewer concurrent commands don't wait: one busy client would be held up by the occasional write of another.
+    static let fewestCommands = 4
+    /// So many commands, or bytes, are worth a sync. To wait for more would leave the disk and the clients idle in turn.
+    static let enoughCommands = 16
+    static let enoughBytes = 128 << 10
+    /// The interval, in syncs.
+    static let syncsPerInterval: UInt64 = 10
+  }
+
+  private let longestNanoseconds: UInt64
+  /// A moving average of the time that a write of the log takes.
+  private var syncNanoseconds: UInt64 = 0
+  private var proposedAt = Instant.origin
+  /// The last entry of the last proposal.
+  private var proposedIndex = LogIndex.zero
+  private var concurrentCommands = 0
+
+  init(longestInterval: Duration) { longestNanoseconds = longestInterval.wholeNanoseconds }
+
+  /// - Parameter answerable: the last entry whose clients may have an answer, from any member.
+  mutating func arrived(commands: Int, answerable: LogIndex) {
+    if answerable < proposedIndex { concurrentCommands += commands }
+  }
+
+  mutating func proposed(commands: Int, through index: LogIndex, at now: Instant) {
+    proposedAt = now
+    proposedIndex = index
+    concurrentCommands = commands
+  }
+
+  mutating func synced(nanoseconds: UInt64) {
+    // One stall must not count for long.
+    syncNanoseconds = (syncNanoseconds * 7 + min(nanoseconds, longestNanoseconds)) / 8
+  }
+
+  /// Until when the commands that are here wait for others; nil if they are proposed now.
+  func deadline(forCommands commands: Int, bytes: Int, at now: Instant) -> Instant? {
+    guard concurrentCommands >= Limits.fewestCommands, commands < min(concurrentCommands, Limits.enoughCommands),
+      bytes < Limits.enoughBytes
+    else { return nil }
+    let end = proposedAt.advanced(byNanoseconds: min(syncNanoseconds * Limits.syncsPerInterval, longestNanoseconds))
+    return now < end ? end : nil
+  }
+}

@@ -1,0 +1,94 @@
+import MVCC
+import Raft
+
+/// The memory that a member may use, and the share of each thing that grows. `Docs/StoreOperations.md` has the table.
+///
+/// What the shares leave is for connections, writes on their way, and the allocator's own use.
+public struct MemoryBudget: Sendable {
+  /// Below this the program and its buffers leave nothing for data.
+  public static let leastBytes = 128 << 20
+
+  public let bytes: Int
+  /// Values stay in their records until the state takes this much.
+  public var inlineBytes: Int
+  /// What must stay in memory: keys, versions, leases, and the values that stayed in their records. NOSPACE beyond it.
+  public var residentBytes: Int
+  /// External values that were written or read lately. The kernel's page cache holds more, in memory that it can take back.
+  public var cacheBytes: Int
+  /// The log that is kept in memory for followers.
+  public var tailBytes: Int
+  /// The log that a start reads into memory at once. A longer one is applied in pieces.
+  public var startLogBytes: Int
+  /// Entries since the last snapshot that call for the next: a start needs some 100 bytes for each.
+  public var logEntries: UInt64
+  /// A response that is built in one piece. It is copied once more on its way out.
+  public var responseBytes: Int
+
+  /// Shorter values cost about as much as their handle and their share of a block.
+  public var leastValueBytes: Int = 128
+  /// Values are compressed and read together up to this size: a get reads that much, and each block costs memory.
+  public var blockBytes: Int = 16 << 10
+  /// One write to a value file.
+  public var writeBytes: Int = 1 << 20
+  /// The least that a value file grows to. Files grow with the data, so that there are few.
+  public var fileBytes: Int = 64 << 20
+  #if PLANTED_BUGS
+    public var plantedBug: PlantedValueBug?
+  #endif
+
+  public init(bytes: Int) {
+    self.bytes = bytes
+    inlineBytes = bytes / 4
+    residentBytes = bytes / 2
+    cacheBytes = bytes / 32
+    tailBytes = bytes / 32
+    startLogBytes = 4 << 20
+    logEntries = UInt64(bytes / 1_024)
+    responseBytes = min(bytes / 8, MVCC.Limits.maximumResponseBytes)
+  }
+
+  /// Raft's settings, with no more log in memory than the budget allows.
+  func limit(_ settings: Raft.Settings) -> Raft.Settings {
+    var settings = settings
+    let limits = settings.limits
+    settings.limits.tailBytes = min(limits.tailBytes, tailBytes)
+    // A follower must be able to hold what a leader with any budget proposes.
+    let least = limits.uncommittedBytes + settings.limits.tailBytes + 1
+    settings.limits.unappliedBytes = min(limits.unappliedBytes, max(bytes / 8, least))
+    return settings
+  }
+}
+
+/// How much of its budget a member uses.
+public struct MemoryStatus: Sendable {
+  public var budgetBytes: Int
+  /// What must stay in memory, and how much of that raises NOSPACE.
+  public var residentBytes: Int
+  public var residentLimitBytes: Int
+  /// Values outside of their records.
+  public var externalBytes: Int
+  /// The size of the value files.
+  public var fileBytes: Int
+  /// Blocks that were read from value files since the start.
+  public var fileReads: Int
+}
+
+#if PLANTED_BUGS
+  /// Faults that can be put into one member's handling of values, to prove that the simulator finds them.
+  public enum PlantedValueBug: String, CaseIterable, Sendable {
+    /// A block is used whatever its checksum.
+    case unverifiedBlock = "unverified-block"
+    /// Blocks count as written although the write failed.
+    case ignoredWriteError = "ignored-write-error"
+    /// A member goes on after it could not read a value.
+    case ignoredLostValue = "ignored-lost-value"
+    /// A file is removed before its blocks have been moved.
+    case fileRemovedEarly = "file-removed-early"
+    /// Rewriting a block moves its values into the places of those that were released.
+    case shiftedValues = "shifted-values"
+    /// Files are never cleaned or removed.
+    case leakedFiles = "leaked-files"
+    /// A start that applies its log in pieces leaves out the last entry.
+    case skippedReplay = "skipped-replay"
+  }
+#endif

@@ -1,0 +1,130 @@
+import MVCC
+import Persistence
+import Primitives
+import Raft
+
+// The core's part in keeping within a memory budget.
+//
+// This is the one place where the core is not free of I/O: applying an entry, and matching its events, may read a value
+// from its file, or write blocks when the background is behind. `Store.mayWaitForDisk` makes such entries wait for a turn
+// of their own, which the writer thread takes and never an event loop.
+
+/// What the core knows of its budget and of the work on value files.
+final class MemoryState {
+  /// How long after a failed write the value files are tried again.
+  static let retryInterval: Duration = .seconds(1)
+
+  let budget: MemoryBudget
+  let values: ValueLog
+  /// A `maintainValues` task is under way.
+  var isMaintaining: Bool = false
+  /// When maintenance is tried again; nil unless the last one failed.
+  var retry: Instant?
+  /// What went wrong before the first turn, which reports it.
+  var startFailure: ReplicaFailure?
+
+  init(_ memory: MemberMemory) {
+    budget = memory.budget
+    values = memory.values
+  }
+}
+
+extension ReplicaCore {
+  /// Whether what must stay in memory has reached its share of the budget.
+  var isOverMemory: Bool { memory.map { residentBytes($0) >= $0.budget.residentBytes } ?? false }
+
+  /// Whether it is within a tenth of that, so that an alarm stays.
+  var isMemoryTight: Bool { memory.map { residentBytes($0) >= $0.budget.residentBytes / 10 * 9 } ?? false }
+
+  private func residentBytes(_ memory: MemoryState) -> Int { store.memoryBytes + memory.values.residentBytes }
+
+  var memoryStatus: MemoryStatus? {
+    memory.map { memory in
+      MemoryStatus(
+        budgetBytes: memory.budget.bytes, residentBytes: residentBytes(memory),
+        residentLimitBytes: memory.budget.residentBytes, externalBytes: store.externalBytes,
+        fileBytes: memory.values.fileBytes, fileReads: memory.values.fileReads)
+    }
+  }
+
+  /// What the log says when this member raises NOSPACE.
+  var noSpaceWarning: ReplicaWarning {
+    let remedy = "writes are refused until keys are deleted and the history compacted"
+    guard let memory, isOverMemory else {
+      return ReplicaWarning(
+        "the state has reached the quota of {quota} bytes: \(remedy)", ["quota": settings.quotaBytes ?? 0])
+    }
+    return ReplicaWarning(
+      "keys, versions and the values that can't leave memory take {bytes} bytes, their share of "
+        + "the memory budget of {budget}: \(remedy), or the member is restarted with more memory",
+      ["bytes": residentBytes(memory), "budget": memory.budget.bytes])
+  }
+
+  /// Ends every turn: starts work on the value files, or stops the member if a value is lost.
+  @inline(__always)
+  mutating func checkValues() {
+    if let memory, memory.values.needsAttention || memory.startFailure != nil { attend(to: memory) }
+  }
+
+  private mutating func attend(to memory: MemoryState) {
+    var loss = memory.values.loss.map {
+      ReplicaFailure("a value could not be read: \($0); the next start writes the value files again")
+    }
+    #if PLANTED_BUGS
+      if memory.budget.plantedBug == .ignoredLostValue { loss = nil }
+    #endif
+    if let failure = memory.startFailure.take() ?? loss.take() {
+      // This turn may have applied a command in part. Nobody must see what it made.
+      effects = Effects()
+      return fail(failure)
+    }
+    guard failure == nil, !memory.isMaintaining, now >= memory.retry ?? .origin else { return }
+    memory.isMaintaining = true
+    effects.background.append(.maintainValues(memory.values))
+  }
+
+  mutating func valuesMaintained(failure: PersistenceError?) {
+    guard let memory else { return }
+    memory.isMaintaining = false
+    statusChanged = true
+    if let failure, memory.retry == nil {
+      effects.warnings.append(
+        ReplicaWarning("values can't be written to their files, and stay in memory: {error}", ["error": "\(failure)"]))
+    } else if failure == nil, memory.retry != nil {
+      effects.warnings.append("values are written to their files again")
+    }
+    memory.retry = failure.map { _ in now.advanced(by: MemoryState.retryInterval) }
+  }
+
+  /// Takes over the budget, and applies the entries that the start left on disk. Blocks. The last step of `init`.
+  mutating func start(within budgeted: MemberMemory, replaying replay: LogReplay?) {
+    let memory = MemoryState(budgeted)
+    self.memory = memory
+    snapshots.mostEntries = memory.budget.logEntries
+    guard let replay else { return }
+    let last = min(replay.through, raft.commit)
+    raft.replayFromDisk(through: last)
+    while raft.applied < last, failure == nil, !memory.values.hasLostValue {
+      do {
+        let entries = try wal.read(
+          from: raft.applied.next, through: last, maxBytes: memory.budget.startLogBytes, on: replay.fileSystem)
+        for entry in entries where failure == nil {
+          #if PLANTED_BUGS
+            if memory.budget.plantedBug == .skippedReplay, entry.index == last {
+              raft.applied(through: last)
+              break
+            }
+          #endif
+          apply(entry)
+        }
+      } catch {
+        fail(ReplicaFailure("the log could not be read: \(error)"))
+      }
+      // What was compacted is freed now, as it was when the member first applied these entries.
+      repeat { view = store.publish() } while store.runMaintenance(budget: ReplicaLimits.maintenanceRecordsPerSlice)
+    }
+    // No watcher waits for these events.
+    watches = WatchTable()
+    memory.startFailure = failure.take()
+  }
+}

@@ -1,0 +1,68 @@
+import Persistence
+import Primitives
+import Replica
+import SimulatedStorage
+
+// Members with memory budgets of a few kilobytes, so that values move to files and back all the time. What the store
+// promises: no client can tell; a member whose value files are damaged stops before it uses them, and starts again; the
+// files shrink with the state.
+//
+// Budgets have their own random numbers, so that no other draw depends on them.
+
+extension SimulatedWorld {
+  private static let valueDirectory = "/data/values/"
+
+  /// The budget of a member for this life. In half of the seeds nobody has one; in the others most lives do.
+  func memoryBudget(of position: Int) -> MemoryBudget? {
+    guard options.limitsMemory ?? (report.seed / 2 % 2 == 0) else { return nil }
+    var random = RandomSource(seed: report.seed ^ UInt64(position) << 32 ^ UInt64(members[position].life) << 48)
+    func pick(_ choices: Int...) -> Int { choices[Int(random.below(UInt64(choices.count)))] }
+    if random.oneIn(8) { return nil }
+    var budget = MemoryBudget(bytes: 4 << 30)
+    // Some have values in records and outside, in one key's chain of versions.
+    budget.inlineBytes = pick(0, 0, 12 << 10, 24 << 10)
+    budget.leastValueBytes = 1
+    budget.blockBytes = pick(16, 64, 256)
+    budget.cacheBytes = pick(0, 256, 2 << 10)
+    budget.writeBytes = pick(1, 128, 512)
+    budget.fileBytes = pick(128, 512, 2 << 10)
+    budget.startLogBytes = pick(0, 512, 1 << 20)
+    #if PLANTED_BUGS
+      budget.plantedBug = options.plantedValueBug
+    #endif
+    return budget
+  }
+
+  private func valueFiles(of position: Int) -> [String] {
+    members[position].disk.paths.filter { $0.hasPrefix(Self.valueDirectory) }
+  }
+
+  /// Bits flip in the value files of a running member. Comes with every fault that makes snapshots rot.
+  mutating func rotValues(_ position: Int) {
+    let disk = members[position].disk
+    for path in valueFiles(of: position) where members[position].running != nil {
+      guard let size = disk.contents(of: path)?.count, size > 0 else { continue }
+      trace("\(name(position))'s \(path) rots")
+      report.diskFaults += 1
+      members[position].hasRottenValues = true
+      for _ in 0...size / 64 {
+        disk.flipBit(path, at: Int(random.below(UInt64(size))), bit: UInt8(random.below(8)))
+      }
+    }
+  }
+
+  /// Restarts the members that have not met their damaged values yet: the last checks expect that nobody stops.
+  mutating func restartMembersWithRottenValues() {
+    for position in present where members[position].hasRottenValues { kill(position) }
+  }
+
+  /// When all is compacted, the value files hold little more than the few keys that are left.
+  func checkValueFiles(of position: Int) throws {
+    guard let budget = memoryBudget(of: position) else { return }
+    let bytes = valueFiles(of: position).reduce(0) { $0 + (members[position].disk.contents(of: $1)?.count ?? 0) }
+    let external = members[position].running?.status.memory?.externalBytes ?? 0
+    // Each value has a length in front, which stays when the value goes.
+    guard bytes > 4 * (2 * external + budget.fileBytes / 4) else { return }
+    throw Violation("member \(members[position].id) has \(bytes) bytes of files for \(external) bytes of values", now)
+  }
+}

@@ -1,0 +1,60 @@
+import Foundation
+import TestKit
+import Testing
+
+extension StoreConformance {
+  /// A running etcd of three members is replaced.
+  @Suite(.enabled(if: Peers.etcd != nil, Missing.etcd), .enabled(if: Peers.etcdctl != nil, Missing.etcdctl))
+  struct Moves {
+    @Test("Members follow etcd over a restart, and after the cut-over the same commands print the same")
+    func cutOver() throws {
+      let folder = TestFolder()
+      let etcd = try StoreCluster(.etcd, members: 3, flags: ["--bcrypt-cost=4"])
+      let ctl = Etcdctl(endpoints: etcd.members[0].endpoint)
+      try SampleContent.fill(ctl)
+      try "secret\n".write(toFile: "\(folder.path)/password", atomically: false, encoding: .utf8)
+      let martlet = try #require(Peers.martlet)
+      let peers = try (0..<3).map { _ in "http://127.0.0.1:\(try Loopback.freePort())" }
+      let cluster = peers.enumerated().map { "m\($0)=\($1)" }.joined(separator: ",")
+      func start(_ index: Int) throws -> RunningProgram {
+        try martlet.start([
+          "store", "--name=m\(index)", "--data-dir=\(folder.path)/m\(index)", "--unsafe-no-fsync",
+          "--listen-client-urls=http://\(etcd.members[index].endpoint)", "--listen-peer-urls=\(peers[index])",
+          "--initial-advertise-peer-urls=\(peers[index])", "--initial-cluster=\(cluster)",
+          "--move-from=\(etcd.endpoints)", "--move-from-user=root", "--move-from-password-file=\(folder.path)/password",
+        ])
+      }
+      var members = try (0..<3).map(start)
+      func awaitFollowing() throws {
+        for index in 0..<3 {
+          let isFollowing = try waitUntil(seconds: 30, every: 0.2) {
+            try martlet.run(["util", "move", "status", "--data-dir=\(folder.path)/m\(index)"]).output
+              .contains(", 0 revisions behind")
+          }
+          try #require(isFollowing, "\(members.map(\.errors))")
+        }
+      }
+      try awaitFollowing()
+      members[1].kill()
+      try ctl(["put", "written/1", "while following"], user: "writer:w")
+      try ctl(["user", "add", "late:l"], user: "root:secret")
+      members[1] = try start(1)
+      try awaitFollowing()
+
+      let expected = try SampleContent.questions.map { try ctl($0.0, user: $0.1) }
+      let commands = try (0..<3).map { index in
+        try martlet.start([
+          "util", "move", "cut-over", "--data-dir=\(folder.path)/m\(index)", "--", "sh", "-c",
+          "kill -9 \(etcd.members[index].process!.processID)",
+        ])
+      }
+      for command in commands {
+        _ = command.waitUntilExit(seconds: 30)
+        try #require(command.status == 0, "\(command.output)\(command.errors)\(members.map(\.errors))")
+      }
+      #expect(try SampleContent.questions.map { try ctl($0.0, user: $0.1) } == expected)
+      #expect(try ctl(["put", "written/after", "v"], user: "writer:w") == "OK\n")
+      withExtendedLifetime(members) {}
+    }
+  }
+}
