@@ -52,14 +52,18 @@ struct DNSCommand: AsyncParsableCommand {
     let services = Informer(.services, client: client, log: log)
     let names = ClusterNameService(domain: clusterDomain.lowercased(), services: services, client: client, logger: log)
     let (opened, sink) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+    let isServing: @Sendable () -> Void = {
+      Readiness.notify("READY=1")
+      sink.yield()
+    }
     await component.runUntilStopped { [port] in
       await withTaskGroup(of: Void.self) { group in
         group.addTask { await services.run() }
         group.addTask {
           if let block {
-            await names.run(podCIDR: block, port: port) { sink.yield() }
+            await names.run(podCIDR: block, port: port, isServing: isServing)
           } else {
-            await names.run(nodeName: name, port: port) { sink.yield() }
+            await names.run(nodeName: name, port: port, isServing: isServing)
           }
         }
         guard let handover else { return }

@@ -57,7 +57,9 @@ struct IngressCommand: AsyncParsableCommand {
     }
     let server = try await IngressServer(
       settings, ports: ports, handover: handover, nodeName: nodeName, client: client, log: log)
-    await component.runUntilStopped { await server.run() }
+    await component.runUntilStopped {
+      await server.run { Readiness.notify($0 ? "READY=1" : "STATUS=a port can't be opened") }
+    }
   }
 
   private func ports() throws -> [ProxyPorts.Port] {

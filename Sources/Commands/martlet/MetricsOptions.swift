@@ -4,6 +4,7 @@ import KubeAPI
 import KubeClient
 import Logging
 import Prometheus
+import Synchronization
 
 /// Where a component tells its metrics. There is nothing secret in them, so the port is plain, and this machine's alone
 /// unless it is told otherwise.
@@ -26,6 +27,17 @@ struct MetricsOptions: ParsableArguments {
 
 /// The port of a component that has no other.
 enum MetricsPort {
+  private static let isReady: Atomic<Bool> = Atomic(false)
+
+  /// Makes `/readyz` succeed once an API server has accepted the component's credentials. As in Kubernetes, a replica
+  /// that waits for its lease is ready, and stays so when the API server goes.
+  static func becomeReady(_ client: APIClient) async {
+    var backoff = Backoff(first: .milliseconds(50), last: .seconds(2))
+    while await (try? client.text("/api"))?.status != 200 { try? await Task.sleep(for: backoff.next()) }
+    isReady.store(true, ordering: .relaxed)
+    Readiness.notify("READY=1")
+  }
+
   /// Serves until the task is cancelled. A port that is taken is no reason not to work.
   ///
   /// - Parameter place: an address, a colon and a port; empty for none.
@@ -48,6 +60,7 @@ enum MetricsPort {
       HTTPResponse(
         status: 200, fields: ["Content-Type": PrometheusText.contentType],
         body: .bytes(Array(ComponentMetrics.shared.page.text.utf8)))
+    case "/readyz" where !isReady.load(ordering: .relaxed): .text(500, "no API server has accepted this component\n")
     case "/healthz", "/livez", "/readyz": HTTPResponse(status: 200, body: .bytes(Array("ok".utf8)))
     default: HTTPResponse(status: 404, body: .bytes(Array("404 page not found\n".utf8)))
     }

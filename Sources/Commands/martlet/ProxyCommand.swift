@@ -87,6 +87,7 @@ struct ProxyCommand: AsyncParsableCommand {
     settings.reservedPorts = reserved
     let healthChecks = HealthCheckPorts(log: log)
     settings.healthChecksChanged = { healthChecks.update($0) }
+    settings.rulesWritten = { Readiness.notify("READY=1") }
     let keeper: any RuleKeeper
     switch mode {
     case .nftables:

@@ -37,6 +37,7 @@ struct SecurePortFlags: ParsableArguments {
     let hasReviewers = authenticationKubeconfig != nil || authorizationKubeconfig != nil
     let isSecure = bindAddress != nil || securePort != nil || hasReviewers && metrics.metricsBindAddress == nil
     let plain = metrics.metricsBindAddress ?? (isSecure ? "" : "127.0.0.1:\(usual)")
+    Task { await MetricsPort.becomeReady(client) }
     Task { await MetricsPort.serve(plain, log: log) }
     let (address, port) = (bindAddress ?? "127.0.0.1", securePort ?? usual)
     guard (0...65_535).contains(port) else { throw UsageFailure("--secure-port \(port) is no port") }

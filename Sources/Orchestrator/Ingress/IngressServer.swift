@@ -51,14 +51,15 @@ public struct IngressServer: Sendable {
     self.log = log
   }
 
-  public func run() async {
+  /// - Parameter report: called with whether all needed ports are open, once the routes are loaded and whenever that changes.
+  public func run(report: @Sendable (_ isServing: Bool) -> Void = { _ in }) async {
     let (events, sink) = AsyncStream.makeStream(of: Event.self)
     log.info("loading the routes from the API server")
     await withDiscardingTaskGroup { group in
       // Also while draining: the requests that still come must find endpoints that live.
       group.addTask { await watcher.run(proxy) { sink.yield(.loaded(needsPorts: $0)) } }
       let record = Task { await recordPorts() }
-      let isHandedOver = await serve(events, sink)
+      let isHandedOver = await serve(events, sink, report)
       record.cancel()
       if isHandedOver {
         log.info("a successor has taken the ports; waiting for the clients to follow")
@@ -83,7 +84,10 @@ public struct IngressServer: Sendable {
   }
 
   /// Keeps the ports open, and returns whether a successor has them now.
-  private func serve(_ events: AsyncStream<Event>, _ sink: AsyncStream<Event>.Continuation) async -> Bool {
+  private func serve(
+    _ events: AsyncStream<Event>, _ sink: AsyncStream<Event>.Continuation, _ report: (Bool) -> Void
+  ) async -> Bool {
+    var reported: Bool?
     var ports = ProxyPorts(self.ports, of: proxy, log: log)
     var successors: (any DispatchSourceRead)?
     var retry: Task<Void, any Error>?
@@ -99,7 +103,7 @@ public struct IngressServer: Sendable {
       case .retry: break
       }
       if isHandedOver { break }
-      retry?.cancel()
+      retry.take()?.cancel()
       if !needsPorts {
         await ports.close()
       } else if await !ports.open() {
@@ -108,6 +112,9 @@ public struct IngressServer: Sendable {
           sink.yield(.retry)
         }
       }
+      let isServing = retry == nil
+      if reported != isServing { report(isServing) }
+      reported = isServing
     }
     retry?.cancel()
     successors?.cancel()

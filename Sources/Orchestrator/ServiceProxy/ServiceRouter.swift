@@ -24,6 +24,8 @@ public final class ServiceRouter: Sendable {
     public var reservedPorts: Set<Int> = []
     /// Told what load balancers are to hear, all of it, when that may have changed.
     public var healthChecksChanged: @Sendable ([HealthCheck]) -> Void = { _ in }
+    /// Called when all rules have been written: at the start, and after they were lost.
+    public var rulesWritten: @Sendable () -> Void = {}
     public init(nodeName: String) { self.nodeName = nodeName }
   }
 
@@ -179,6 +181,7 @@ public final class ServiceRouter: Sendable {
         try await keeper.apply(rules, after: written)
         if written == nil {
           log.info("rules for {count} service ports written", metadata: ["count": "\(rules.ports.count)"])
+          settings.rulesWritten()
         }
         written = rules
         progress.withLock { $0.noteUpdate(at: .now) }

@@ -1,5 +1,6 @@
 import Controllers
 import NodeAgent
+import Replica
 
 /// The command line of each part.
 extension ClusterShape {
@@ -38,7 +39,13 @@ extension ClusterShape {
       "store", "--name", member.name, "--data-dir", storeDirectory(member.name),
       "--listen-client-urls", clients.joined(separator: ","), "--advertise-client-urls", advertisedClient,
       "--listen-peer-urls", peers.joined(separator: ","), "--initial-advertise-peer-urls", advertisedPeer,
-    ] + origin + security + storeProtection
+    ] + origin + security + storeProtection + storeBudget
+  }
+
+  /// Each member would count on the whole machine. One share is left to the other parts and the pods.
+  private var storeBudget: [String] {
+    guard let limit = MemoryLimit.ofThisProcess else { return [] }
+    return ["--memory-budget-bytes", "\(max(limit.bytes / (members.count + 1), MemoryBudget.leastBytes))"]
   }
 
   /// The API server's keys are its objects, and the one by which API servers take turns to compact.

@@ -12,6 +12,7 @@ extension LocalCluster {
     if !shape.options.runsIngress {
       RunDirectory.end(runDirectory.processes().filter { $0.name.hasPrefix("ingress-") }, patience: Teardown.patience)
     }
+    var starting: [(process: ManagedProcess, socket: NotifySocket)] = []
     var podCIDRs: [String: IPv4Block] = [:]
     func find(_ node: ClusterShape.Node) async -> NodeView? {
       let object = try? await api.get(.nodes, name: node.name)
@@ -23,7 +24,10 @@ extension LocalCluster {
       var parts = [shape.proxyArguments(node), shape.agentArguments(node), shape.handoverArguments("dns", node)]
       if shape.options.runsIngress { parts.append(shape.handoverArguments("ingress", node)) }
       for arguments in parts {
-        try launch(PartName.of(arguments[0], node: node.name), arguments, in: network)
+        // The agent reports through its Node.
+        let socket = arguments[0] == "node" ? nil : try NotifySocket(in: runDirectory.path, number: starting.count)
+        let process = try launch(PartName.of(arguments[0], node: node.name), arguments, in: network, notifying: socket)
+        if let socket { starting.append((process, socket)) }
       }
       // One after the other, so that new nodes get their pod CIDRs in the order of their names.
       if shape.nodes.count > 1 {
@@ -44,6 +48,23 @@ extension LocalCluster {
       }
     }
     routeToIsolatedNodes(podCIDRs)
+    try await waitForNetworkParts(starting)
+  }
+
+  /// Waits for proxies, name servers and Ingresses. One that can't serve is named, and keeps trying: another program may
+  /// have its port, and the rest of the cluster is of use without it.
+  private func waitForNetworkParts(_ parts: [(process: ManagedProcess, socket: NotifySocket)]) async throws {
+    let deadline = ContinuousClock.now + .seconds(15)
+    for (process, socket) in parts {
+      while socket.message == nil, ContinuousClock.now < deadline {
+        if signals.isRaised { throw CancellationError() }
+        try await Task.sleep(for: .milliseconds(20))
+      }
+      guard socket.message != "READY=1" else { continue }
+      say(
+        "warning: {part} does not serve yet. Its last line ({log}): {line}",
+        metadata: ["part": "\(process.name)", "log": "\(process.logPath)", "line": "\(process.logTail(lines: 1))"])
+    }
   }
 
   /// What a node's agent has logged last; nil where the API doesn't answer, which is the likelier cause.

@@ -37,9 +37,11 @@ extension LocalCluster {
   /// Remembers the other machines' members, by which this one can tell a new address.
   @discardableResult
   func noteMembers() async -> StoreMembership.Roster? {
-    guard shape.isReachable, let first = shape.members.first,
-      let roster = try? await StoreMembership(endpoints: [first.clientURL]).roster()
-    else { return nil }
+    guard shape.isReachable, let first = shape.members.first else { return nil }
+    let membership = ownMember ?? (try? StoreMembership(endpoints: [first.clientURL]))
+    ownMember = nil
+    guard let roster = try? await membership?.roster() else { return nil }
+    ownMember = membership
     guard let own = roster.own, !own.isOnLoopback else { return roster }
     var store = state.store ?? MachineState.Store(members: shape.members.map(\.name))
     (store.memberID, store.peerURL) = (own.id, own.peerURL)

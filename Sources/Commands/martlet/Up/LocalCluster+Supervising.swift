@@ -6,6 +6,7 @@ import NodeAgent
 /// Keeps the parts running, and follows what changes around them.
 extension LocalCluster {
   private enum Limits {
+    /// How often the parts are looked at while one waits for its restart.
     static let poll = Duration.milliseconds(100)
     /// How often the machine's address, the store's members and the API servers are looked at.
     static let survey = Duration.seconds(2)
@@ -20,6 +21,8 @@ extension LocalCluster {
     // In a task of its own: an API server that doesn't answer must not delay a restart.
     let servers = APIServerSurvey(api: api, shape: shape).start(every: Limits.survey)
     defer { servers.cancel() }
+    let wakeups = Wakeups()
+    signals.onRaise(wakeups.wake)
     while !signals.isRaised {
       for process in processes {
         process.poll()
@@ -27,14 +30,16 @@ extension LocalCluster {
           say("{error}", metadata: ["msg": "cannot restart a part", "error": "\(error)"])
         }
       }
-      if lastSurvey.map({ .now - $0 > Limits.survey }) ?? true {
+      if lastSurvey.map({ .now - $0 >= Limits.survey }) ?? true {
         if hasNewAddress(&hasAddress, besides: formerAddresses) { return .addressChanged }
         if processes.first(where: { $0.part == "store" })?.isRunning == true { await noteMembers() }
         for process in processes { Self.rotate(process.logPath) }
         _ = runDirectory.processes()
         lastSurvey = .now
       }
-      try? await Task.sleep(for: Limits.poll)
+      let running = processes.filter(\.isRunning).map(\.pid)
+      let needsPolling = !wakeups.watch(running) || running.count < processes.count
+      await wakeups.sleep(atMost: needsPolling ? Limits.poll : Limits.survey - (.now - (lastSurvey ?? .now)))
     }
     // A machine may have joined a moment ago.
     await noteMembers()

@@ -21,6 +21,8 @@ final class LocalCluster {
   var processes: [ManagedProcess] = []
   /// The network namespaces of the nodes that have one, by name.
   var namespaces: [String: NetworkNamespace] = [:]
+  /// The connection to this machine's member of the store, kept for as long as it answers.
+  var ownMember: StoreMembership?
   let runDirectory: RunDirectory
   let signals: StopSignals
   /// Keeps the supervisor's own API client up to date.
@@ -164,15 +166,16 @@ final class LocalCluster {
   }
 
   @discardableResult
-  func launch(_ name: String, _ arguments: [String], in network: ManagedProcess.Network = .machine) throws
-    -> ManagedProcess
-  {
+  func launch(
+    _ name: String, _ arguments: [String], in network: ManagedProcess.Network = .machine,
+    notifying socket: NotifySocket? = nil
+  ) throws -> ManagedProcess {
     let flags = LogFormat.current.flags(forPart: arguments[0]) + (shape.options.extra[arguments[0]] ?? [])
     let process = ManagedProcess(
       name: name, arguments: arguments + flags, logPath: shape.logPath(name),
       runDirectory: runDirectory)
     process.network = network
-    try process.start()
+    try process.start(notifying: socket)
     processes.append(process)
     return process
   }

@@ -62,7 +62,7 @@ final class ManagedProcess {
   }
 
   /// Starts the process, its output appended to its log.
-  func start() throws {
+  func start(notifying socket: NotifySocket? = nil) throws {
     startedAt = .now
     let log = open(logPath, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o644)
     guard log >= 0 else { throw StartFailure("cannot write \(logPath): \(errorText(errno))") }
@@ -80,6 +80,8 @@ final class ManagedProcess {
     }
     // Ctrl-C is for us: the parts stop in their order.
     child.hasOwnProcessGroup = true
+    if let socket { setenv("NOTIFY_SOCKET", socket.path, 1) }
+    defer { unsetenv("NOTIFY_SOCKET") }
     do {
       if PartName.isLasting(name) {
         child.directory = runDirectory?.path

@@ -79,8 +79,8 @@ struct RunDirectory: Sendable {
   /// The folder may be the user's, too: other files stay.
   func remove() {
     for file in (try? FileManager.default.contentsOfDirectory(atPath: path)) ?? []
-    where PartName.isLasting(file) && (file.hasSuffix(".sock") || file.hasSuffix(".sock.lock")) {
-      unlink("\(path)/\(file)")
+    where file.hasSuffix(".sock") || file.hasSuffix(".sock.lock") {
+      if PartName.isLasting(file) || file.hasPrefix("notify-") { unlink("\(path)/\(file)") }
     }
     _ = processes()
     unlink(path + "/nodes.json")

@@ -8,6 +8,14 @@ final class StopSignals: Sendable {
   var isRaised: Bool { TerminationSignal.received != nil }
   var isTermination: Bool { TerminationSignal.received == SIGTERM }
 
+  /// Calls `body` when the first signal has come.
+  func onRaise(_ body: @escaping @Sendable () -> Void) {
+    Task {
+      await TerminationSignal.wait()
+      body()
+    }
+  }
+
   /// Runs `work`, and cancels it if a signal comes first.
   func cancelling<Result: Sendable>(_ work: @escaping @Sendable () async throws -> Result) async throws -> Result {
     let task = Task(operation: work)

@@ -7,6 +7,28 @@ import Testing
   "Encryption, audit log and manifests",
   .enabled(if: Peers.martlet != nil && Peers.kubectl != nil, "needs martlet (swift build) and kubectl"))
 struct ControlPlaneFlagTests {
+  @Test("A component is alive, and not ready, until it reaches an API server", arguments: ["scheduler", "controllers"])
+  func readiness(part: String) throws {
+    let martlet = try #require(Peers.martlet)
+    let (folder, store) = (TestFolder(), try StoreCluster(.ofOrchestrator))
+    defer { withExtendedLifetime((folder, store)) {} }
+    let server = try martlet.start([
+      "apiserver", "--etcd-servers", "http://\(store.members[0].endpoint)", "--data-dir", folder.path,
+      "--secure-port", "\(try Loopback.freePort())",
+    ])
+    defer { server.kill() }
+    let (kubeconfig, port) = (folder.path + "/kubeconfig", try Loopback.freePort())
+    try #require(waitUntil(seconds: 30) { FileManager.default.fileExists(atPath: kubeconfig) }, "\(server.errors)")
+    server.signal(SIGSTOP)
+    let component = try martlet.start([part, "--kubeconfig", kubeconfig, "--metrics-bind-address=127.0.0.1:\(port)"])
+    defer { component.kill() }
+    func isOK(_ path: String) -> Bool { Loopback.get(port: port, path: path)?.contains("200 OK") == true }
+    try #require(waitUntil(seconds: 30) { isOK("/livez") }, "\(component.errors)")
+    #expect(!isOK("/readyz"))
+    server.signal(SIGCONT)
+    #expect(waitUntil(seconds: 60) { isOK("/readyz") }, "\(component.errors)")
+  }
+
   @Test("a Secret from the folder is audited, and encrypted while the cluster runs")
   func together() throws {
     let (martlet, kubectl) = (try #require(Peers.martlet), try #require(Peers.kubectl))

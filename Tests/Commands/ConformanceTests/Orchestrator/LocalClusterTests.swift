@@ -27,6 +27,13 @@ struct LocalClusterTests {
     let cluster = try LocalClusterFixture()
     defer { cluster.stop() }
 
+    // Ready means that services, names and Ingresses are served.
+    #expect(!cluster.up.output.contains("does not serve yet"), "\(cluster.up.output)")
+    for (part, line) in [("proxy", "service ports written"), ("dns", "serving names on")] {
+      let log = try String(contentsOfFile: "\(cluster.directory)/logs/\(part)-test-node.log", encoding: .utf8)
+      #expect(log.contains(line))
+    }
+
     // Three pods of two containers run, and share localhost.
     try cluster.kubectl("apply", "-f", Peers.repository + "/Docs/Examples/hello.yaml")
     try cluster.kubectl("rollout", "status", "deployment/hello", "--timeout=90s")
@@ -114,7 +121,7 @@ final class LocalClusterFixture {
   let storePorts: [Int]
   /// The store, where it isn't the cluster's own.
   private let etcd: StoreCluster?
-  private let up: RunningProgram
+  let up: RunningProgram
   var directory: String { folder.path + "/data" }
   /// The API server that kubectl talks to.
   var apiServer = 0
