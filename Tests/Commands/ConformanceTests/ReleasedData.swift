@@ -2,7 +2,7 @@ import Foundation
 import TestKit
 import Testing
 
-/// What one released build stored, and what clients read there: a folder of `../shared/released`, beside the checkout.
+/// What one released build stored, and what clients read there: a folder of `Tests/Released`.
 ///
 /// Each format version has one. `Scripts/prepare/make-released-data` makes the next.
 struct ReleasedData: CustomTestStringConvertible, Sendable {
@@ -11,16 +11,8 @@ struct ReleasedData: CustomTestStringConvertible, Sendable {
   /// The folder is named after the commit that wrote it.
   var testDescription: String { URL(fileURLWithPath: path).lastPathComponent }
 
-  private static let folder =
-    URL(fileURLWithPath: Peers.repository).deletingLastPathComponent().path + "/shared/released"
-
-  static let all: [ReleasedData] = {
-    let names = (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []
-    return names.sorted().map { ReleasedData(path: "\(folder)/\($0)") }
-      .filter { FileManager.default.fileExists(atPath: "\($0.path)/store.tar.xz") }
-  }()
-
-  static let missing: Comment = "there is no released data in ../shared/released"
+  /// Listed here, so that a folder that is missing fails its tests.
+  static let all = ["b8cd417", "60a92ad"].map { ReleasedData(path: "\(Peers.repository)/Tests/Released/\($0)") }
 
   /// Unpacks an archive to a new folder.
   func unpack(_ archive: String) throws -> TestFolder {

@@ -128,6 +128,18 @@ struct BackupTests {
     #expect(try FileManager.default.contentsOfDirectory(atPath: world.path("used/store")) == ["m1"])
   }
 
+  @Test("A backup of a released build is restored, with its encrypted Secret")
+  func releasedBackup() throws {
+    let world = try BackupWorld()
+    let file = Peers.repository + "/Tests/Released/60a92ad/backup.tar.gz"
+    try world.succeeds("snapshot", "restore", file, "--data-dir", world.path("old"), "--store-ports", "38201")
+    let up = try world.up("old", storePorts: "38201", until: "API server")
+    let password = try world.kubectl("get", "secret", "kept", "-o", "jsonpath={.data.password}")
+    #expect(Data(base64Encoded: password) == Data("sample-only".utf8))
+    #expect(try world.kubectl("get", "configmap", "kept", "-o", "jsonpath={.data.colour}") == "red")
+    try world.stop(up)
+  }
+
   @Test(arguments: [("--cron=daily", "is no schedule"), ("--cron=0 0 30 2 *", "never"), ("--retention=-1", "negative")])
   func badSchedules(flag: String, reason: String) throws {
     let outcome = try Peers.martlet!.run(["snapshot", "schedule", "--endpoints=http://127.0.0.1:1", flag])

@@ -8,7 +8,7 @@ import Testing
 
 /// A control plane that a released build left behind, started with this one: every object is there.
 @Suite(
-  .serialized, .enabled(if: !ReleasedData.all.isEmpty, ReleasedData.missing),
+  .serialized,
   .enabled(if: Peers.martlet != nil, "build martlet first: swift build"),
   .enabled(if: Peers.kubectl != nil, "there is no kubectl"))
 struct ReleasedClusterTests {

@@ -10,7 +10,7 @@ extension StoreConformance {
   /// The store that a released build left behind, opened with this one: keys with their revisions, history, leases and
   /// users are all there.
   @Suite(
-    .serialized, .enabled(if: !ReleasedData.all.isEmpty, ReleasedData.missing),
+    .serialized,
     .enabled(if: Peers.etcdctl != nil, Missing.etcdctl))
   struct ReleasedStores {
     /// One test, since the archive takes longer to unpack than the members to start.
