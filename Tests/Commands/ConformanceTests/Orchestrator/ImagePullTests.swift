@@ -2,15 +2,10 @@ import Foundation
 import TestKit
 import Testing
 
-/// Where a node, which may have a network namespace of its own, finds this machine.
-private let machineAddress = try? Program(path: "/bin/hostname").run(["-I"]).output
-  .split(whereSeparator: \.isWhitespace).first { $0.contains(".") }.map(String.init)
-
 /// Images from a real registry, the distribution project's own, that asks for a password.
 @Suite(
   .serialized, .enabled(if: localClusterObstacle == nil, Comment(rawValue: localClusterObstacle ?? "")),
-  .enabled(if: Peers.imageRegistry != nil, "there is no docker-registry; Scripts/prepare/fetch-peers fetches it"),
-  .enabled(if: machineAddress != nil, "this machine has no address but its loopback"))
+  .enabled(if: Peers.imageRegistry != nil, "there is no docker-registry; Scripts/prepare/fetch-peers fetches it"))
 struct ImagePullTests {
   private static func pod(_ name: String, _ image: String, _ more: String = "") -> String {
     """
@@ -30,7 +25,7 @@ struct ImagePullTests {
   func pulling() throws {
     let folder = TestFolder()
     let port = try Loopback.freePort()
-    let place = "\(machineAddress!):\(port)"
+    let place = "127.0.0.1:\(port)"
     // bcrypt, which is all that the registry takes.
     let hash = try Program(path: "/usr/bin/python3").run([
       "-W", "ignore", "-c", "import crypt; print(crypt.crypt('secret', crypt.mksalt(crypt.METHOD_BLOWFISH)), end='')",
