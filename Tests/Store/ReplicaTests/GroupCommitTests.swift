@@ -39,8 +39,8 @@ import Testing
 
   @Test func aLoneClientNeverWaitsNotEvenBesideOccasionalWrites() {
     var leader = Leader()
-    leader.run(steps: 10_000) { step, answered in step == 0 ? 1 : min(answered, 1) + (step % 203 == 0 ? 1 : 0) }
-    #expect(leader.groups.count == 1000 && leader.heldSteps == 0)
+    leader.run(steps: 40_000) { step, answered in step == 0 ? 1 : min(answered, 1) + (step % 203 == 0 ? 1 : 0) }
+    #expect(leader.groups.count == 4000 && leader.heldSteps == 0)
   }
 
   @Test func clientsThatWaitForAnswersShareOneSyncAndWaitOnlyForEachOther() {

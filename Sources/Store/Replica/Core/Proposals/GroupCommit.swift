@@ -12,8 +12,9 @@ import Primitives
 ///
 /// - A client that waits for each answer is never concurrent with itself, so it never waits here.
 /// - Ten such clients are at most ten concurrent commands. The wait ends when the tenth is back.
-/// - Where commands arrive regardless of answers, the count grows with every proposal until the interval ends the wait.
-///   The size of a group then follows the arrival rate, and below a few commands an interval nobody waits any more.
+/// - Commands that arrive regardless of answers look like those of a few such clients. So where many overlap, the leader
+///   now and then *probes*: it waits a whole interval. Clients that wait for answers send nothing more meanwhile. Others
+///   do, and from then on the size of a group follows their rate. Below a few commands an interval nobody waits any more.
 ///
 /// The interval counts from the last proposal, and is a multiple of the time that a sync takes: a fast disk keeps its
 /// low latency.
@@ -26,6 +27,10 @@ struct GroupCommit {
     static let enoughBytes = 128 << 10
     /// The interval, in syncs.
     static let syncsPerInterval: UInt64 = 10
+    /// The least time between two probes, which then delay about one in a thousand commands of busy clients.
+    static let probeNanoseconds: UInt64 = 500_000_000
+    /// Overlaps that it takes within that time: at least a hundred commands. A lone client has none.
+    static let overlapsForProbe = 200
   }
 
   private let longestNanoseconds: UInt64
@@ -34,19 +39,39 @@ struct GroupCommit {
   private var proposedAt = Instant.origin
   /// The last entry of the last proposal.
   private var proposedIndex = LogIndex.zero
+  /// Its commands, and those that arrived before they could be answered.
+  private var unanswered = 0
+  /// How many commands the next proposal waits for.
   private var concurrentCommands = 0
+  private var isProbing = false
+  /// How often, since `countedSince`, a command arrived during a proposal or shared one.
+  private var overlaps = 0
+  private var countedSince = Instant.origin
 
   init(longestInterval: Duration) { longestNanoseconds = longestInterval.wholeNanoseconds }
 
   /// - Parameter answerable: the last entry whose clients may have an answer, from any member.
   mutating func arrived(commands: Int, answerable: LogIndex) {
-    if answerable < proposedIndex { concurrentCommands += commands }
+    guard answerable < proposedIndex else { return }
+    concurrentCommands = max(concurrentCommands, unanswered + commands)
+    unanswered += commands
+    overlaps += commands
   }
 
   mutating func proposed(commands: Int, through index: LogIndex, at now: Instant) {
     proposedAt = now
     proposedIndex = index
-    concurrentCommands = commands
+    unanswered = commands
+    overlaps += commands - 1
+    // One small group among large ones is chance.
+    let isChance = commands >= Limits.fewestCommands && !isProbing
+    concurrentCommands = isChance ? max(commands, min(concurrentCommands, Limits.enoughCommands) - 1) : commands
+    isProbing = false
+    let counted = now.nanoseconds(since: countedSince)
+    guard counted >= Limits.probeNanoseconds else { return }
+    isProbing = overlaps >= Limits.overlapsForProbe && counted < 2 * Limits.probeNanoseconds
+    (overlaps, countedSince) = (0, now)
+    if isProbing { concurrentCommands = Limits.enoughCommands }
   }
 
   mutating func synced(nanoseconds: UInt64) {
