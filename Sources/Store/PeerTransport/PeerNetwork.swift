@@ -211,18 +211,12 @@ public final class PeerNetwork: PeerSender {
   }
 
   public func send(_ messages: [(to: NodeID, message: PeerMessage)]) {
-    for position in messages.indices {
-      guard case .snapshotChunk(let chunk) = messages[position].message else { continue }
-      sentSnapshots.note(chunk, peer: messages[position].to)
-    }
     for (id, outlet) in outlets.withLock({ $0 }) {
-      // Not by key paths, which cost more here than the messages.
-      let own = messages.lazy.filter { $0.to == id }.map { $0.message }
-      if own.isEmpty { continue }
-      switch outlet.send(own) {
+      switch outlet.send(messages, to: id) {
       case .sent: continue
       case .handOver:
-        let taken = Array(own)
+        let taken = messages.compactMap { $0.to == id ? $0.message : nil }
+        for case .snapshotChunk(let chunk) in taken { sentSnapshots.note(chunk, peer: id) }
         handOver(to: id) { link in for message in taken { link.enqueue(message) } }
       case .handOverBytes(let rest, let connection):
         handOver(to: id) { $0.enqueue(rest: rest, of: connection) }

@@ -42,15 +42,27 @@ final class PeerOutlet: Sendable {
     case handOverBytes([UInt8], connection: UInt64)
   }
 
-  /// Sends messages now, on this thread, if they may overtake nothing.
-  func send(_ messages: some Collection<PeerMessage>) -> Outcome {
-    state.withLock { state in
-      guard let descriptor = state.descriptor, state.queued == 0, isSmall(messages) else {
+  /// Sends those of the messages that are for `peer` now, on this thread, if they may overtake nothing.
+  ///
+  /// One pass, by position: each copy of a message costs as much as encoding it.
+  func send(_ messages: [(to: NodeID, message: PeerMessage)], to peer: NodeID) -> Outcome {
+    guard let first = messages.indices.first(where: { messages[$0].to == peer }) else { return .sent }
+    return state.withLock { state in
+      guard let descriptor = state.descriptor, state.queued == 0 else {
         state.queued += 1
         return .handOver
       }
       state.bytes.removeAll(keepingCapacity: true)
-      for message in messages { PeerFrame.append(message, to: &state.bytes) }
+      var room = Limits.directBytes
+      for position in first..<messages.count where messages[position].to == peer {
+        let message = messages[position].message
+        room -= message.payloadBytes
+        guard room >= 0 else {
+          state.queued += 1
+          return .handOver
+        }
+        PeerFrame.append(message, to: &state.bytes)
+      }
       let count = write(state.bytes, to: descriptor)
       meter.sent(count)
       if count == state.bytes.count { return .sent }
@@ -71,15 +83,6 @@ final class PeerOutlet: Sendable {
         if errno != EINTR { return pointer.count }
       }
     }
-  }
-
-  private func isSmall(_ messages: some Collection<PeerMessage>) -> Bool {
-    var bytes = 0
-    for message in messages {
-      bytes += message.payloadBytes
-      if bytes > Limits.directBytes { return false }
-    }
-    return true
   }
 
   // MARK: The event loop's side
@@ -120,7 +123,8 @@ extension PeerMessage {
       guard case .append(let append) = message.body else { return 0 }
       return append.entries.reduce(0) { $0 + $1.payload.count }
     case .forward(let payload), .forwardInTerm(_, let payload): return payload.count
-    case .snapshotChunk(let chunk): return chunk.bytes.count
+    // However short: the hand-over logs the progress of a transfer.
+    case .snapshotChunk: return .max
     case .forwardRefused, .leaseQuery, .leaseAnswer, .snapshotProgress, .clusterRequest,
       .clusterAnswer, .stateQuestion, .stateAnswer, .stateVerdict:
       return 0

@@ -330,21 +330,21 @@ import Testing
     while rest.isEmpty {
       let message = PeerMessage.forward(payload: [UInt8](repeating: 1, count: 30_000))
       PeerFrame.append(message, to: &whole)
-      switch outlet.send([message]) {
+      switch outlet.send([(NodeID(2), message)], to: NodeID(2)) {
       case .sent: continue
       case .handOver: Issue.record("nothing was queued")
       case .handOverBytes(let bytes, _): rest = bytes
       }
     }
     // Everything behind it takes the event loop's way until that has caught up.
-    guard case .handOver = outlet.send([.forwardRefused(firstSequence: 1)]) else {
+    guard case .handOver = outlet.send([(NodeID(2), .forwardRefused(firstSequence: 1))], to: NodeID(2)) else {
       Issue.record("a message overtook another's rest")
       return
     }
     #expect(readAll(descriptors[1], count: whole.count - rest.count) + rest == whole)
     outlet.finishHandOver()
     outlet.finishHandOver()
-    guard case .sent = outlet.send([.forwardRefused(firstSequence: 1)]) else {
+    guard case .sent = outlet.send([(NodeID(2), .forwardRefused(firstSequence: 1))], to: NodeID(2)) else {
       Issue.record("the direct way is free again")
       return
     }

@@ -22,7 +22,7 @@ public struct Effects: Sendable {
   /// What an operator should read in the log.
   public var warnings: [ReplicaWarning] = []
 
-  public var isEmpty: Bool {
+  @inline(__always) public var isEmpty: Bool {
     published == nil && deliveries.isEmpty && sends.isEmpty && log == nil && background.isEmpty
       && warnings.isEmpty && auth.isEmpty && members == nil
   }

@@ -27,7 +27,7 @@ extension ReplicaWarning {
 
   /// Nil unless more than two heartbeat intervals lay between two turns of a leader's core.
   static func lateHeartbeat(after gap: Duration, interval: Duration) -> ReplicaWarning? {
-    guard gap > interval * 2 else { return nil }
+    guard gap > interval + interval else { return nil }
     return ReplicaWarning(
       "leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk",
       ["heartbeat-interval": interval, "expected-duration": interval * 2, "exceeded-duration": gap - interval * 2])

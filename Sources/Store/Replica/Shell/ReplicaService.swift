@@ -18,24 +18,25 @@ import Synchronization
 ///
 /// Every method may be called from any thread and returns at once.
 public final class ReplicaService: PeerReceiver {
-  /// What a caller wants of the core.
+  /// What a caller wants of the core. Large, rare cases are indirect, or each item would be copied at their size.
   private enum Item: Sendable {
     case submit(ProposalBatch)
     case read(token: UInt64, sink: any ReplySink)
-    case watch(WatchRequest, token: UInt64, sink: any ReplySink)
+    indirect case watch(WatchRequest, token: UInt64, sink: any ReplySink)
     case cancelWatch(WatcherID)
     case progress(token: UInt64, sink: any ReplySink)
     case lease(LeaseID, renew: Bool, token: UInt64, sink: any ReplySink)
     case leaseList(token: UInt64, sink: any ReplySink)
     case transferLeadership(to: NodeID)
-    case change(ClusterCommand, token: UInt64, sink: any ReplySink)
+    indirect case change(ClusterCommand, token: UInt64, sink: any ReplySink)
     case removedFromCluster
     case handOverLeadership
     case exportSnapshot(token: UInt64, sink: any ReplySink)
     case peer([PeerMessage], from: NodeID)
     case connectionLost(NodeID)
-    case logWritten(DiskResult)
-    case background(BackgroundResult)
+    case logWritten(DiskTicket)
+    indirect case logFailed(DiskResult)
+    indirect case background(BackgroundResult)
   }
 
   private struct Published {
@@ -246,15 +247,13 @@ public final class ReplicaService: PeerReceiver {
     var start = MonotonicClock.now
     core.value.advance(to: start)
     for item in items { handle(item, &core.value) }
-    if let (file, view, status) = core.value.beginLoading() {
-      publish(view, status)
-      releaseMemory()
-      core.value.finishLoading(disk.load(file))
+    if core.value.snapshots.isLoadDue {
+      loadSnapshot()
       start = MonotonicClock.now
     }
     let applied = core.value.appliedIndex
     core.value.pump()
-    perform(core.value.takeEffects())
+    if !core.value.effects.isEmpty { perform(core.value.takeEffects()) }
     if core.value.publishedBytes >= core.growthDue {
       core.growthDue = core.value.publishedBytes + ReplicaLimits.growthBytes
       disk.onGrowth()
@@ -271,6 +270,14 @@ public final class ReplicaService: PeerReceiver {
       onFailure(failure)
     }
     return core.value.hasMaintenance ? .origin : core.value.nextDeadline
+  }
+
+  @inline(never)
+  private func loadSnapshot() {
+    guard let (file, view, status) = core.value.beginLoading() else { return }
+    publish(view, status)
+    releaseMemory()
+    core.value.finishLoading(disk.load(file))
   }
 
   private func warnIfSlow(_ took: Duration, appliedAfter before: LogIndex) {
@@ -311,7 +318,8 @@ public final class ReplicaService: PeerReceiver {
     case .peer(let messages, let peer):
       for message in messages { core.receive(message, from: peer) }
     case .connectionLost(let peer): core.connectionLost(to: peer)
-    case .logWritten(let result): core.logWritten(result)
+    case .logWritten(let ticket): core.logWritten(DiskResult(ticket: ticket, outcome: .success([])))
+    case .logFailed(let result): core.logWritten(result)
     case .background(let result): core.backgroundFinished(result)
     }
   }
@@ -352,7 +360,7 @@ public final class ReplicaService: PeerReceiver {
         .change(_, let token, let sink), .exportSnapshot(let token, let sink):
         sink.deliver([Reply(token: token, outcome: .failed(.stopped))])
       case .cancelWatch, .transferLeadership, .handOverLeadership, .removedFromCluster, .peer, .connectionLost,
-        .logWritten, .background:
+        .logWritten, .logFailed, .background:
         break
       }
     }
@@ -368,7 +376,7 @@ public final class ReplicaService: PeerReceiver {
         if .nanoseconds(nanoseconds) > ReplicaWarning.slowSyncDuration {
           onWarning(.slowSync(took: .nanoseconds(nanoseconds)))
         }
-        append(.logWritten(result))
+        if case .success = result.outcome { append(.logWritten(result.ticket)) } else { append(.logFailed(result)) }
       }
     }
   }
