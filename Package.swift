@@ -122,6 +122,7 @@ let package = Package(
     .systemLibrary(name: "CCrypt", path: "Sources/System/CCrypt", providers: [.apt(["libcrypt-dev"])]),
     .target(name: "CLinux", path: "Sources/System/CLinux"),
     .systemLibrary(name: "CLZ4", path: "Sources/System/CLZ4", pkgConfig: "liblz4", providers: [.apt(["liblz4-dev"])]),
+    .systemLibrary(name: "CMalloc", path: "Sources/System/CMalloc", providers: [.apt(["libc6-dev"])]),
     .target(name: "CProcessor", path: "Sources/System/CProcessor"),
     .systemLibrary(name: "CResolve", path: "Sources/System/CResolve", providers: [.apt(["libc6-dev"])]),
     .target(name: "CWebPage", path: "Sources/System/CWebPage"),
@@ -281,7 +282,7 @@ let package = Package(
         "HTTP1Client", "EtcdTransport", "EtcdMessages", "EtcdProto", "EtcdStorage", "HTTP2", "APIServer", "Scheduler",
         "Controllers", "NodeAgent", "ServiceProxy", "Netfilter", "PKI", "KubeAPI", "KubeClient", "HTTPServer", "CLinux",
         "Compression", "Spawn", "Prometheus", arguments, logging, crypto, protobuf, yams, nioCore, nioPosix, nioSSL,
-        "Manifests", "Ingress", "ReverseProxy", "LoadGenerator", "TextFiles", "EtcdMove", "MVCC",
+        "Manifests", "Ingress", "ReverseProxy", "LoadGenerator", "TextFiles", "EtcdMove", "MVCC", "CMalloc",
       ],
       path: "Sources/Commands/martlet", swiftSettings: commandLine, linkerSettings: selfContained),
     .executableTarget(

@@ -37,8 +37,9 @@ enum EntryPoint {
   static func main() async {
     // A peer that went away must be an error of that connection, never a signal to the process.
     signal(SIGPIPE, SIG_IGN)
-    Supervision.follow()
     let given = givenArguments()
+    if given.first == "store" { Allocator.shareHeap() }
+    Supervision.follow()
     LogFormat.choose(arguments: given, environment: ProcessInfo.processInfo.environment)
     // A member's flags say where its log goes.
     if given.first != "store" { LoggingSystem.bootstrap(LogLines.standardError.handler) }

@@ -85,8 +85,8 @@ extension RaftCore {
 
   /// Entries that are durable and applied are kept for followers up to a bound only.
   private mutating func trimTail() {
-    guard log.tailBytes > settings.limits.tailBytes else { return }
-    log.trimTail(
-      toBytes: settings.limits.tailBytes, through: min(applied, persistence.persistedIndex))
+    let bound = min(settings.limits.tailBytes, role == .leader ? .max : settings.limits.followerTailBytes)
+    guard log.tailBytes > bound else { return }
+    log.trimTail(toBytes: bound, through: min(applied, persistence.persistedIndex))
   }
 }

@@ -37,6 +37,8 @@ public struct Limits: Sendable {
   /// The log kept in memory for followers that lag a little, after entries are durable and applied.
   /// Bytes.
   public var tailBytes = 64 << 20
+  /// The same on a member that doesn't lead: enough for those that are a moment behind when it is elected. Bytes.
+  public var followerTailBytes = 8 << 20
   /// Committed entries handed out by one ``Ready``, which is how many a caller holds twice at a time. Bytes.
   public var committedBytesPerReady = 4 << 20
   /// Reads waiting for a read index, own and forwarded; past it they fail at once.
