@@ -48,23 +48,28 @@ extension Root {
   /// How many records may be looked at in one go where the response is bounded.
   private static let boundedRecords = 4_096
 
+  /// `range` for a single key.
+  @inline(__always)
+  func get(_ request: RangeRequest, current: Int64, into output: inout [UInt8], readsFiles: Bool) throws(ApplyError) {
+    let revision = try readableRevision(request.revision, current: current)
+    let found = revision == current ? liveRecord(request.key)?.version(at: current) : record(request.key, at: revision)
+    if let found, !request.countOnly, request.filtersPass(found) {
+      try append(found, keysOnly: request.keysOnly, readsFiles: readsFiles, to: &output)
+    }
+    RangeResponse.appendTail(more: false, count: found == nil ? 0 : 1, to: &output)
+  }
+
   /// Appends the `RangeResponse` to a request, without its header; see `StoreView.range`.
   func range(
     _ request: RangeRequest, current: Int64, into output: inout [UInt8], _ bounds: ReadLimit
   ) throws(ApplyError) -> Bool {
-    let revision = try readableRevision(request.revision, current: current)
     let range = request.range
-    let limit = request.limit > 0 ? Int(clamping: request.limit) : Int.max
-
     if range.isSingleKey {
-      let found =
-        revision == current ? liveRecord(range.key)?.version(at: current) : record(range.key, at: revision)
-      if let found, !request.countOnly, request.filtersPass(found) {
-        try append(found, keysOnly: request.keysOnly, readsFiles: bounds.readsFiles, to: &output)
-      }
-      RangeResponse.appendTail(more: false, count: found == nil ? 0 : 1, to: &output)
+      try get(request, current: current, into: &output, readsFiles: bounds.readsFiles)
       return true
     }
+    let revision = try readableRevision(request.revision, current: current)
+    let limit = request.limit > 0 ? Int(clamping: request.limit) : Int.max
 
     let isPlain =
       !request.hasFilters && request.sortTarget == .key && request.sortOrder != .descending

@@ -203,13 +203,14 @@ extension Store {
         return previous
       }
     #endif
+    let lease = request.ignoresLease ? numbers.lease : request.lease
     let whole = Record.make(
       key: request.key, createRevision: numbers.createRevision, modRevision: revision,
-      version: version, lease: request.ignoresLease ? numbers.lease : request.lease, value: value,
+      version: version, lease: lease, value: value,
       links: previous.flatMap { supersede($0, at: revision, version: version) })
     mix(.put, whole)
     let record = arena.place(whole)
-    makeLive(record, &cursor, previous, numbers)
+    makeLive(record, lease: lease, &cursor, previous, numbers)
     appendEvent(record)
     return previous
   }
@@ -218,8 +219,9 @@ extension Store {
   ///
   /// - Parameter cursor: where the key stands or is to stand.
   @inline(__always)
-  func makeLive(_ record: Record, _ cursor: inout TreeCursor, _ previous: Record?, _ numbers: Record.Numbers) {
-    let lease = record.lease
+  func makeLive(
+    _ record: Record, lease: Int64, _ cursor: inout TreeCursor, _ previous: Record?, _ numbers: Record.Numbers
+  ) {
     if let previous {
       root.live.replace(at: &cursor, with: record.address, arena)
       if numbers.lease != 0 && numbers.lease != lease { detach(previous, from: numbers.lease) }
@@ -293,6 +295,7 @@ extension Store {
   func supersede(_ record: Record, at revision: Int64, version: Int64) -> Record.Links? {
     if record.modRevision == revision {
       record.markTransient()
+      eviction.transientRevision = revision
       return record.links
     }
     return record.linksOfSuccessor(version: version, compactRevision: root.compactRevision)

@@ -90,6 +90,11 @@ public final class Store {
   /// How many events, counted from the oldest, physical compaction has gone over and left where they are: they belong to
   /// the compact revision.
   var passedEvents = 0
+  var eviction = Eviction()
+  #if PLANTED_BUGS
+    /// For `PlantedValueBug.evictedHistoryLost`.
+    public var losesEvictedHistory = false
+  #endif
   /// Bytes that the responses to the entry that is being applied may still take: all are in memory at once.
   var responseBytesLeft = Limits.maximumResponseBytes
 

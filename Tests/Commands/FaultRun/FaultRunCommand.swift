@@ -92,7 +92,8 @@ extension FaultRunCommand {
       })
     if let certificates {
       let read = { try String(contentsOfFile: "\(certificates)/\($0 as String)", encoding: .utf8) }
-      target.tls = try HTTP2Transport.TLS(roots: read("ca.crt"), certificate: read("client.crt"), key: read("client.key"))
+      target.tls = try HTTP2Transport.TLS(
+        roots: read("ca.crt"), certificate: read("client.crt"), key: read("client.key"))
     }
     target.user = password.map { ("root", $0) }
     try await ObservedRun(target: target, clients: clients, rate: rate, seed: seed ?? 1).run()

@@ -25,12 +25,15 @@ import Testing
 
   @Test("External values change no answer, hash or snapshot, and each is released once")
   func externalValues() throws {
-    for seed in ModelTests.seeds.prefix(12) {
+    var evictedBytes = 0
+    defer { #expect(evictedBytes > 0) }
+    for seed in ModelTests.seeds {
       let values = CountedValues()
       do {
         var run = ModelRun(seed: UInt64(seed))
         run.store.limit(to: values.memory(inlineBytes: seed % 2 * 3_000))
         try run.run(steps: 120)
+        evictedBytes += run.evictedBytes
       }
       #expect(values.addedCount > 0 && values.count == 0, "seed \(seed)")
     }
@@ -50,6 +53,7 @@ struct Mismatch: Error {
 }
 
 struct ModelRun {
+  var evictedBytes = 0
   let seed: UInt64
   var source: OperationSource
   var model = Model()
@@ -82,6 +86,14 @@ struct ModelRun {
       try perform()
       if source.random.oneIn(3) { try read() }
       if source.random.oneIn(10) { _ = store.runMaintenance(budget: Int(source.random.below(20))) }
+      if store.arena.memory != nil, source.random.oneIn(3) {
+        while store.runMaintenance(budget: 100) {}
+        let before = store.externalBytes
+        store.evictValues(budget: 20)
+        evictedBytes += store.externalBytes - before
+        // New records keep their values, so that there is something to evict.
+        store.arena.inlineBytes = source.random.oneIn(3) ? 0 : .max
+      }
       if source.random.oneIn(4) { other.runMaintenance(budget: 1) }
       if source.random.oneIn(15) { held.append((store.publish(), model)) }
       if !held.isEmpty, source.random.oneIn(20) {

@@ -40,6 +40,8 @@ extension ProposalBatch {
 /// A few cores that talk to each other at once and whose disks answer at once: for tests of what the cores say,
 /// in a situation that the test makes step by step. Faults belong in the simulator.
 final class CoreCluster {
+  /// What all members have logged.
+  private(set) var warnings: [String] = []
   private(set) var cores: [ReplicaCore] = []
   private var disks: [ReplicaDisk] = []
   /// What lies under each member.
@@ -135,6 +137,7 @@ final class CoreCluster {
         let effects = cores[member].takeEffects()
         if effects.isEmpty, !cores[member].hasMaintenance { continue }
         isBusy = true
+        warnings += effects.warnings.map(\.message)
         for delivery in effects.deliveries { delivery.sink.deliver(delivery.replies) }
         for (to, message) in effects.sends {
           let target = Int(to.rawValue) - 1

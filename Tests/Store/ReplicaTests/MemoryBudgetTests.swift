@@ -93,14 +93,39 @@ import Testing
     #expect(try restored.recovered.store.publish().keysHash(at: .zero) == view.keysHash(at: .zero))
   }
 
+  @Test("As the index grows, earlier values leave memory; an old view and all history stay the same")
+  func eviction() throws {
+    let cluster = try member { ($0.inlineBytes, $0.residentBytes, $0.blockBytes) = (200_000, 300_000, 8_320) }
+    let plain = try CoreCluster(members: 1)
+    plain.tick(30)
+    var early: [StoreView] = []
+    for number in 0..<1_400 {
+      for store in [cluster, plain] {
+        // Keys with many versions, a deleted one, and then new ones.
+        put(number < 150 ? number % 5 : number, to: store)
+        if number == 50 { submit(.deleteRange, to: store) { $0 += [0x0a, 5 as UInt8].appending("key-1") } }
+        if number == 100 { submit(.compact, to: store) { $0.append(field: 1, int64: 20) } }
+        if number == 140 { early.append(store.cores[0].view) }
+        if number % 10 == 0 { store.tick(1) }
+      }
+      guard number == 500 else { continue }
+      #expect(try early[0].keysHash(at: .zero) == early[1].keysHash(at: .zero))
+      early = []
+    }
+    cluster.cores[0].store.validate()
+    #expect(cluster.cores[0].restrictions.isEmpty)
+    #expect(cluster.cores[0].store.externalBytes > 1_300_000)
+    #expect(try cluster.cores[0].view.keysHash(at: .zero) == plain.cores[0].view.keysHash(at: .zero))
+  }
+
   @Test("An index that outgrows its share raises NOSPACE, and compaction clears the alarm")
   func noSpace() throws {
-    let cluster = try member { $0.residentBytes = 40_000 }
-    for number in 0..<600 { put(number, to: cluster) }
+    let cluster = try member { $0.residentBytes = 200_000 }
+    for number in 0..<2_000 { put(number, to: cluster) }
     cluster.tick(20)
     #expect(cluster.cores[0].cluster.has(.noSpace))
-    #expect(cluster.cores[0].view.keyCount < 600)
-    #expect(cluster.cores[0].noSpaceWarning.message.contains("memory budget"))
+    #expect(cluster.cores[0].view.keyCount < 2_000)
+    #expect(cluster.warnings.contains { $0.contains("memory budget") })
     deleteAndCompact(cluster)
     #expect(cluster.cores[0].restrictions.isEmpty)
   }

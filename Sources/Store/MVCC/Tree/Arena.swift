@@ -64,6 +64,8 @@ final class Arena {
   private(set) var memory: StoreMemory?
   /// New records are external while `allocatedBytes` is at least this.
   var inlineBytes = Int.max
+  /// Whether a record has kept its value since a round of eviction began.
+  var hasNewInlineValues = false
   /// Bytes of all records ever made.
   private var writtenBytes = 0
 
@@ -158,17 +160,42 @@ final class Arena {
   ///
   /// - Returns: the record, or an external one in its place.
   @inline(__always) func place(_ record: Record) -> Record {
-    let placed = allocatedBytes < inlineBytes ? record : makeExternal(record)
-    adopt(placed)
-    return placed
+    guard allocatedBytes < inlineBytes else { return placeExternally(record) }
+    hasNewInlineValues = true
+    adopt(record)
+    return record
   }
 
   @inline(never)
-  private func makeExternal(_ record: Record) -> Record {
-    guard let memory, record.valueFieldSize >= memory.leastValueBytes else { return record }
+  private func placeExternally(_ record: Record) -> Record {
+    guard isEvictable(record) else {
+      adopt(record)
+      return record
+    }
     defer { record.deallocate() }
-    externalBytes &+= record.valueFieldSize
-    return record.makeExternal(in: memory.values)
+    return makeSmallCopy(of: record)
+  }
+
+  /// Whether a record's value could be external, and isn't.
+  func isEvictable(_ record: Record) -> Bool {
+    !record.isExternal && record.valueFieldSize >= memory?.leastValueBytes ?? .max
+  }
+
+  /// Adopts a copy that takes a record's place, and is external if it can be.
+  ///
+  /// An external record's value passes to the copy. Both have one mod revision, so every view that keeps the record keeps
+  /// the copy too.
+  func makeSmallCopy(of record: Record) -> Record {
+    let copy: Record
+    if let memory, isEvictable(record) {
+      externalBytes &+= record.valueFieldSize
+      copy = record.makeExternal(in: memory.values)
+    } else {
+      copy = record.makeCopy()
+      if record.isExternal { record.markValueLent() }
+    }
+    adopt(copy)
+    return copy
   }
 
   /// Takes note of a record that was just made.
@@ -186,6 +213,7 @@ final class Arena {
 
   @inline(never)
   private func releaseValue(of record: Record) {
+    if record.hasLentValue { return }
     externalBytes &-= record.valueFieldSize
     memory?.values.release(record.valueHandle, size: record.valueFieldSize)
   }
@@ -244,6 +272,9 @@ final class Arena {
   }
 
   // MARK: Views
+
+  /// The epoch of the oldest view that may be in use.
+  var oldestViewEpoch: UInt64 { generations.first?.epoch ?? epoch }
 
   /// Ends the epoch: a view of everything up to now has been published.
   func published(revision: Int64) {

@@ -15,7 +15,7 @@ import Primitives
 /// 16  u32  size of the key
 /// 20  u8   offset of the key in the encoding
 /// 21  u8   flags
-/// 22  u8   whether it is transient
+/// 22  u8   1 if it is transient, 2 if it has lent its value
 /// 23  u8   of an external record: the index of its `ValueHandle`
 /// 24       key(1) create_revision(2) mod_revision(3) version(4) lease(6) value(5)
 /// ```
@@ -25,7 +25,7 @@ import Primitives
 /// (`ValueStore.swift`) has the eight bytes of its handle's block in place of the value field.
 ///
 /// This is a pointer, not an owner: `Arena` says when a record is freed. Other threads may read a record as soon as it is
-/// in a tree. It is never changed, but for the byte that says whether it is transient, which only the writer looks at.
+/// in a tree. It is never changed, but for byte 22, which only the writer looks at.
 struct Record: Equatable {
   let address: UnsafeMutableRawPointer
 
@@ -82,7 +82,7 @@ struct Record: Equatable {
 
   /// Whether the transaction that made this record superseded it itself, so that no revision shows
   /// it. A server refuses such transactions; the state machine must stand them.
-  var isTransient: Bool { address.load(fromByteOffset: 22, as: UInt8.self) != 0 }
+  var isTransient: Bool { address.load(fromByteOffset: 22, as: UInt8.self) == 1 }
   func markTransient() { address.storeBytes(of: 1, toByteOffset: 22, as: UInt8.self) }
 
   @inline(__always) var key: UnsafeRawBufferPointer {
@@ -145,6 +145,23 @@ struct Record: Equatable {
     copy.address.storeBytes(of: handle.index, toByteOffset: 23, as: UInt8.self)
     return copy
   }
+
+  /// A copy of all its bytes. That of an external record has the same handle.
+  func makeCopy() -> Record {
+    let start = UnsafeMutableRawPointer.allocate(byteCount: allocatedSize, alignment: 8)
+    start.copyMemory(from: address - linksSize, byteCount: allocatedSize)
+    return Record(address: start + linksSize)
+  }
+
+  /// For a copy of a record with links, before it is in a tree.
+  func setLinks(_ links: Links) {
+    invariant(isLinked, "a record has no room for links")
+    address.storeBytes(of: links, toByteOffset: -Links.size, as: Links.self)
+  }
+
+  /// Whether a copy has taken over this external record's value, and will release it.
+  var hasLentValue: Bool { address.load(fromByteOffset: 22, as: UInt8.self) == 2 }
+  func markValueLent() { address.storeBytes(of: 2, toByteOffset: 22, as: UInt8.self) }
 
   /// The numbers between key and value.
   struct Numbers {

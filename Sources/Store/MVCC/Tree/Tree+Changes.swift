@@ -28,6 +28,15 @@ extension Tree {
     }
   }
 
+  /// Puts a copy in the place of a record, which stands at `start` or behind it. No view sees that.
+  mutating func exchange(_ record: Record, for copy: Record, from start: TreeCursor, _ arena: Arena) {
+    var cursor = start
+    while let candidate = cursor.record, candidate != record { cursor.advance() }
+    invariant(cursor.record == record, "a record that its tree doesn't know")
+    makeWritable(&cursor, arena)
+    replace(at: &cursor, with: copy.address, arena)
+  }
+
   /// Inserts a record before the place at `cursor`.
   mutating func insert(
     at cursor: inout TreeCursor, _ element: UnsafeMutableRawPointer, key: TreeKey, _ arena: Arena

@@ -2,9 +2,10 @@
 // ===============================
 //
 // A record is one allocation that many things point to: nodes of three trees, in every view, and later versions of its
-// key. It can't be moved or made smaller. So where a value lives is decided once, when its record is made. While the
+// key. It can't be made smaller. So where a value lives is decided when its record is made. While the
 // store is small the value stands in the record. Past `StoreMemory.inlineBytes` the record is *external*: it keeps its key
-// and numbers, and a handle by which a `ValueStore` gives the value back, from memory or from a file.
+// and numbers, and a handle by which a `ValueStore` gives the value back, from memory or from a file. Earlier records
+// are replaced by external ones as their memory is needed (`Store+Eviction.swift`).
 //
 // Nothing that is replicated depends on that choice. Hashes, snapshots, responses and the size that the quota counts are
 // those of the whole encoding.

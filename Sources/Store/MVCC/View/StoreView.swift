@@ -54,6 +54,10 @@ public struct StoreView: Sendable {
   ) throws(ApplyError) -> Bool {
     defer { withExtendedLifetime(published) {} }
     try checkLoaded()
+    if request.rangeEnd.isEmpty {
+      try published.root.get(request, current: published.root.revision, into: &output, readsFiles: readsFiles)
+      return true
+    }
     let isWhole = try root.range(request, current: root.revision, into: &output, limit(byteLimit, readsFiles))
     if !isWhole, byteLimit == .max { throw .responseTooLarge }
     return isWhole

@@ -97,7 +97,6 @@ extension ReplicaCore {
 
   /// On disk, too: an operator who promotes a learner that has just become ready is not to be told that it lags.
   mutating func noteCatchUp() {
-    if catchUp.isReady { return }
     var isDue = catchUp.target.map { raft.applied >= $0 && raft.persistedIndex >= $0 } ?? false
     var isPublished = announcer.isPublished(in: cluster)
     #if PLANTED_BUGS

@@ -230,6 +230,7 @@ public struct ReplicaCore {
     checkStates()
     if isOverQuota || cluster.has(.noSpace) { noteSpace() }
     checkDiskSpace()
+    noteFileReads()
     maintenanceDue = true
   }
 
@@ -358,7 +359,7 @@ public struct ReplicaCore {
 
   /// After all applies of a pump: publish one root, then everything that waited for it.
   private mutating func finishBatch() {
-    noteCatchUp()
+    if !catchUp.isReady { noteCatchUp() }
     #if PLANTED_BUGS
       if PlantedBug.replyBeforePublication.isPlanted, !effects.deliveries.isEmpty { return }
     #endif

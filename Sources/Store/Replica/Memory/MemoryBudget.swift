@@ -17,6 +17,8 @@ public struct MemoryBudget: Sendable {
   public var cacheBytes: Int
   /// The log that is kept in memory for followers.
   public var tailBytes: Int
+  /// Writes that wait for the log. They are copied for it and for each follower.
+  public var proposalBytes: Int
   /// The log that a start reads into memory at once. A longer one is applied in pieces.
   public var startLogBytes: Int
   /// Entries since the last snapshot that call for the next: a start needs some 100 bytes for each.
@@ -27,7 +29,8 @@ public struct MemoryBudget: Sendable {
   /// Shorter values cost about as much as their handle and their share of a block.
   public var leastValueBytes: Int = 128
   /// Values are compressed and read together up to this size: a get reads that much, and each block costs memory.
-  public var blockBytes: Int = 16 << 10
+  /// Room for 8 KiB of values and their lengths.
+  public var blockBytes: Int = 8_320
   /// One write to a value file.
   public var writeBytes: Int = 1 << 20
   /// The least that a value file grows to. Files grow with the data, so that there are few.
@@ -42,6 +45,7 @@ public struct MemoryBudget: Sendable {
     residentBytes = bytes / 2
     cacheBytes = bytes / 32
     tailBytes = bytes / 32
+    proposalBytes = bytes / 16
     startLogBytes = 4 << 20
     logEntries = UInt64(bytes / 1_024)
     responseBytes = min(bytes / 8, MVCC.Limits.maximumResponseBytes)
@@ -86,6 +90,8 @@ public struct MemoryStatus: Sendable {
     case fileRemovedEarly = "file-removed-early"
     /// Rewriting a block moves its values into the places of those that were released.
     case shiftedValues = "shifted-values"
+    /// The copies that eviction makes don't lead to their older versions.
+    case evictedHistoryLost = "evicted-history-lost"
     /// Files are never cleaned or removed.
     case leakedFiles = "leaked-files"
     /// A start that applies its log in pieces leaves out the last entry.

@@ -20,6 +20,10 @@ final class MemoryState {
   var isMaintaining: Bool = false
   /// When maintenance is tried again; nil unless the last one failed.
   var retry: Instant?
+  /// The last pump has asked for a turn of the writer, in which values are evicted.
+  var isEvictionDue: Bool = false
+  /// `values.fileReads` as of the last tick.
+  var fileReads: Int = 0
   /// What went wrong before the first turn, which reports it.
   var startFailure: ReplicaFailure?
 
@@ -27,21 +31,22 @@ final class MemoryState {
     budget = memory.budget
     values = memory.values
   }
+
+  /// What must stay in memory.
+  func residentBytes(_ store: Store) -> Int { store.memoryBytes + values.residentBytes }
+
+  /// Whether that has reached its share of the budget.
+  func isFull(_ store: Store) -> Bool { residentBytes(store) >= budget.residentBytes }
+
+  /// Whether it is within a tenth of its share, so that an alarm stays.
+  func isTight(_ store: Store) -> Bool { residentBytes(store) >= budget.residentBytes / 10 * 9 }
 }
 
 extension ReplicaCore {
-  /// Whether what must stay in memory has reached its share of the budget.
-  var isOverMemory: Bool { memory.map { residentBytes($0) >= $0.budget.residentBytes } ?? false }
-
-  /// Whether it is within a tenth of that, so that an alarm stays.
-  var isMemoryTight: Bool { memory.map { residentBytes($0) >= $0.budget.residentBytes / 10 * 9 } ?? false }
-
-  private func residentBytes(_ memory: MemoryState) -> Int { store.memoryBytes + memory.values.residentBytes }
-
   var memoryStatus: MemoryStatus? {
     memory.map { memory in
       MemoryStatus(
-        budgetBytes: memory.budget.bytes, residentBytes: residentBytes(memory),
+        budgetBytes: memory.budget.bytes, residentBytes: memory.residentBytes(store),
         residentLimitBytes: memory.budget.residentBytes, externalBytes: store.externalBytes,
         fileBytes: memory.values.fileBytes, fileReads: memory.values.fileReads)
     }
@@ -50,14 +55,38 @@ extension ReplicaCore {
   /// What the log says when this member raises NOSPACE.
   var noSpaceWarning: ReplicaWarning {
     let remedy = "writes are refused until keys are deleted and the history compacted"
-    guard let memory, isOverMemory else {
+    guard let memory, memory.isFull(store) else {
       return ReplicaWarning(
         "the state has reached the quota of {quota} bytes: \(remedy)", ["quota": settings.quotaBytes ?? 0])
     }
     return ReplicaWarning(
       "keys, versions and the values that can't leave memory take {bytes} bytes, their share of "
         + "the memory budget of {budget}: \(remedy), or the member is restarted with more memory",
-      ["bytes": residentBytes(memory), "budget": memory.budget.bytes])
+      ["bytes": memory.residentBytes(store), "budget": memory.budget.bytes])
+  }
+
+  /// The last step of maintenance.
+  mutating func evictValues() {
+    guard let memory else { return }
+    if memory.isEvictionDue {
+      #if PLANTED_BUGS
+        store.losesEvictedHistory = memory.budget.plantedBug == .evictedHistoryLost
+      #endif
+      store.evictValues(budget: ReplicaLimits.maintenanceRecordsPerSlice)
+      // The next view lets go of the old records.
+      hasApplied = true
+      maintenanceDue = true
+    }
+    // Values that can't be written would stay in memory anyway.
+    memory.isEvictionDue = memory.retry == nil && store.wantsEviction
+    if memory.isEvictionDue { maintenanceDue = true }
+  }
+
+  /// Readers on other threads change the status without the core's knowledge.
+  mutating func noteFileReads() {
+    guard let memory, memory.fileReads != memory.values.fileReads else { return }
+    memory.fileReads = memory.values.fileReads
+    statusChanged = true
   }
 
   /// Ends every turn: starts work on the value files, or stops the member if a value is lost.
@@ -101,6 +130,7 @@ extension ReplicaCore {
     let memory = MemoryState(budgeted)
     self.memory = memory
     snapshots.mostEntries = memory.budget.logEntries
+    proposals.byteLimit = min(proposals.byteLimit, memory.budget.proposalBytes)
     guard let replay else { return }
     let last = min(replay.through, raft.commit)
     raft.replayFromDisk(through: last)
@@ -120,8 +150,11 @@ extension ReplicaCore {
       } catch {
         fail(ReplicaFailure("the log could not be read: \(error)"))
       }
-      // What was compacted is freed now, as it was when the member first applied these entries.
-      repeat { view = store.publish() } while store.runMaintenance(budget: ReplicaLimits.maintenanceRecordsPerSlice)
+      // What was compacted or evicted is freed now, as it was when the member first applied these entries.
+      repeat {
+        store.evictValues(budget: ReplicaLimits.maintenanceRecordsPerSlice)
+        view = store.publish()
+      } while store.runMaintenance(budget: ReplicaLimits.maintenanceRecordsPerSlice) || store.wantsEviction
     }
     // No watcher waits for these events.
     watches = WatchTable()

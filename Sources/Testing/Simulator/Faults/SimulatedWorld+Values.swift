@@ -19,8 +19,8 @@ extension SimulatedWorld {
     func pick(_ choices: Int...) -> Int { choices[Int(random.below(UInt64(choices.count)))] }
     if random.oneIn(8) { return nil }
     var budget = MemoryBudget(bytes: 4 << 30)
-    // Some have values in records and outside, in one key's chain of versions.
-    budget.inlineBytes = pick(0, 0, 12 << 10, 24 << 10)
+    // Some have values in records and outside, in one key's chain of versions, and evict the former.
+    budget.inlineBytes = pick(0, 6 << 10, 12 << 10, 24 << 10)
     budget.leastValueBytes = 1
     budget.blockBytes = pick(16, 64, 256)
     budget.cacheBytes = pick(0, 256, 2 << 10)
@@ -42,6 +42,8 @@ extension SimulatedWorld {
     let disk = members[position].disk
     for path in valueFiles(of: position) where members[position].running != nil {
       guard let size = disk.contents(of: path)?.count, size > 0 else { continue }
+      // Only what has reached the disk can rot.
+      guard (try? disk.perform([.syncData(path: path)])) != nil else { continue }
       trace("\(name(position))'s \(path) rots")
       report.diskFaults += 1
       members[position].hasRottenValues = true

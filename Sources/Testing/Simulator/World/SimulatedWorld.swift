@@ -278,7 +278,10 @@ public struct SimulatedWorld {
       try bring(member) { $0.logWritten(result) }
     case .background(let member, let life, let task):
       guard isAlive(member, life) else { return }
+      let mayFail = members[member].mayFail
       let result = withDiskErrors(member, oneIn: swarm.backgroundErrorOneIn) { $0.perform(task) }
+      // Values that can't be written stay in memory: that is no reason to stop.
+      if case .maintainValues = task { members[member].mayFail = mayFail }
       if case .snapshotStored(let stored, _) = result, stored.file != nil {
         report.snapshotsInstalled += 1
         // The log begins anew behind it: older files, which may outlast a failed removal, are of no use.

@@ -37,15 +37,18 @@ extension StoreConformance {
       for number in 10..<60 { try #require(try ctl("put", "key-\(number)", input: value(number)) == "OK\n") }
       for isRestarted in [false, true] {
         #expect(try ctl("get", "key-45", "--print-value-only") == value(45) + "\n")
-        #expect(try ctl("get", "key-4", "--prefix", "--print-value-only") == (40..<50).map { value($0) + "\n" }.joined())
+        #expect(
+          try ctl("get", "key-4", "--prefix", "--print-value-only") == (40..<50).map { value($0) + "\n" }.joined())
         let watch = try martlet.start(["ctl", "--endpoints", cluster.endpoints, "watch", "key-51", "--rev=1"])
         defer { watch.kill() }
         #expect(waitUntil(seconds: 20) { watch.output == "PUT\nkey-51\n\(value(51))\n" })
         let gets = String(repeating: "get key-45\n", count: 100)
         #expect(try ctl("txn", input: "\n\(gets)\n\n").contains("too large for this member's memory"))
-        let metrics = try #require(Loopback.get(port: cluster.members[0].clientPort, path: "/metrics"))
-        #expect(metrics.contains("\nmartlet_value_file_reads_total "))
-        #expect(!metrics.contains("\nmartlet_value_file_reads_total 0\n"))
+        let hasReadFiles = waitUntil(seconds: 10) {
+          Loopback.get(port: cluster.members[0].clientPort, path: "/metrics")?
+            .contains(/\nmartlet_value_file_reads_total [1-9]/) == true
+        }
+        #expect(hasReadFiles)
         if isRestarted { break }
         cluster.kill(0)
         try cluster.start(0)

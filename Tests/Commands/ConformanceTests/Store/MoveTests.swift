@@ -6,6 +6,16 @@ extension StoreConformance {
   /// A running etcd of three members is replaced.
   @Suite(.enabled(if: Peers.etcd != nil, Missing.etcd), .enabled(if: Peers.etcdctl != nil, Missing.etcdctl))
   struct Moves {
+    @Test("Under load, with TLS, passwords and kills, the clients' history across the move keeps every guarantee")
+    func history() throws {
+      let binaries = URL(filePath: try #require(Peers.martlet).path).deletingLastPathComponent().path
+      let outcome = try PrivateNetwork().run(
+        Program(path: "/usr/bin/python3"),
+        [Peers.repository + "/Scripts/find-bugs/move-run", "history", "--binaries", binaries]
+          + ["--etcd", Peers.etcd!.path], seconds: 400)
+      #expect(outcome.status == 0, "\(outcome.output)\(outcome.errors)")
+    }
+
     @Test("Members follow etcd over a restart, and after the cut-over the same commands print the same")
     func cutOver() throws {
       let folder = TestFolder()

@@ -26,6 +26,9 @@ struct QuotaAlarm {
   /// An alarm is being set or was cleared. The next check waits, and repeats a proposal that got lost.
   mutating func pause(at now: Instant) { nextCheck = now.advanced(by: ReplicaLimits.alarmCheckInterval) }
 
+  /// All that `check` does below the quota while no alarm is raised.
+  mutating func noteNoAlarm() { bytesAtAlarm = nil }
+
   /// - Parameters:
   ///   - isOverQuota: also true if the state has reached its share of the memory budget.
   ///   - isAutomatic: whether this member's alarm was raised by itself; nil if it isn't raised.

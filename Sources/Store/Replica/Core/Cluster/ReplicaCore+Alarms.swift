@@ -6,8 +6,8 @@ import Primitives
 
 extension ReplicaCore {
   /// Whether this member's state has reached the quota, or its share of the memory budget.
-  var isOverQuota: Bool {
-    if isOverMemory { return true }
+  @inline(__always) var isOverQuota: Bool {
+    if memory?.isFull(store) == true { return true }
     guard let quota = settings.quotaBytes else { return false }
     #if PLANTED_BUGS
       if PlantedBug.ignoredQuota.isPlanted { return false }
@@ -29,12 +29,13 @@ extension ReplicaCore {
   /// Raises this member's alarm, or clears what it raised. Cheap: it is asked after every batch.
   mutating func checkQuota() {
     guard quotaAlarm.isDue(at: now), leader != nil else { return }
-    let alarm = Alarm(.noSpace, member: identity.member)
     let isOverQuota = isOverQuota
+    guard isOverQuota || !cluster.alarms.isEmpty else { return quotaAlarm.noteNoAlarm() }
+    let alarm = Alarm(.noSpace, member: identity.member)
     let action = quotaAlarm.check(
       bytes: UInt64(clamping: store.allocatedBytes), isOverQuota: isOverQuota,
       isCompacting: isOverQuota && !store.isCompactionFinished, isAutomatic: cluster.raised(alarm)?.isAutomatic,
-      isMemoryTight: isMemoryTight, now: now)
+      isMemoryTight: memory?.isTight(store) == true, now: now)
     if let action { setOwnAlarm(alarm, isActive: action == .raise) }
   }
 

@@ -18,6 +18,8 @@ struct ProposalQueue {
   private var pending = PendingProposals()
   /// The term of the newest applied entry.
   private var appliedTerm = Term.zero
+  /// Bytes of own commands that may wait, and of forwarded ones. One batch is taken whatever its size.
+  var byteLimit = ReplicaLimits.pendingProposalBytes
   /// How many commands were answered with an error.
   private(set) var failedCommands: UInt64 = 0
 
@@ -35,7 +37,7 @@ struct ProposalQueue {
   @inline(__always)
   func admits(_ batch: borrowing ProposalBatch) -> Bool {
     waitingCommands + batch.tokens.count <= ReplicaLimits.pendingProposals
-      && pending.bytes + inboxBytes + batch.commands.count <= ReplicaLimits.pendingProposalBytes
+      && (pending.bytes + inboxBytes + batch.commands.count <= byteLimit || waitingCommands == 0)
   }
 
   mutating func append(_ batch: ProposalBatch, deadline: Instant) {
@@ -48,7 +50,9 @@ struct ProposalQueue {
 
   /// Takes another member's entry; false if too many bytes wait.
   mutating func append(_ entry: ForwardedEntry) -> Bool {
-    guard forwardedBytes + entry.cost <= ReplicaLimits.forwardedBytes else { return false }
+    guard forwardedBytes + entry.cost <= min(ReplicaLimits.forwardedBytes, byteLimit) || forwarded.isEmpty else {
+      return false
+    }
     forwardedBytes += entry.cost
     forwardedCommands += entry.count
     forwarded.append(entry)

@@ -36,7 +36,7 @@ extension ReplicaCore {
   /// Whether the inbox can become an entry right now.
   var canPropose: Bool {
     // Mutating, because a read of a value as large as this one copies it.
-    mutating get {
+    @inline(__always) mutating get {
       guard raft.leader != nil else { return false }
       guard raft.role == .leader else { return proposals.hasOwn }
       // A leader that transfers leadership proposes nothing more: its inbox goes to the successor.

@@ -12,7 +12,7 @@ extension ReplicaCore {
 
   mutating func startBackgroundWork() {
     snapshots.isLoadDue = snapshots.received != nil && writing == nil
-    takeSnapshotIfDue()
+    if snapshots.isDue(entries: settings.snapshotCount, now) { takeSnapshot() }
     if let job = wal.takeMaintenance() { effects.background.append(.maintenance(job)) }
     if maintenanceDue {
       maintenanceDue = store.runMaintenance(budget: ReplicaLimits.maintenanceRecordsPerSlice)
@@ -23,6 +23,7 @@ extension ReplicaCore {
       }
       // Without that a store that is only read would be as large as before to whoever asks, and its quota used up.
       if !maintenanceDue, store.allocatedBytes != publishedBytes { statusChanged = true }
+      if !maintenanceDue { evictValues() }
     }
   }
 
@@ -66,9 +67,9 @@ extension ReplicaCore {
 
   // MARK: Taking
 
-  private mutating func takeSnapshotIfDue() {
+  private mutating func takeSnapshot() {
     // The view of a snapshot would keep a state in memory that is about to be replaced.
-    guard snapshots.isDue(entries: settings.snapshotCount, now), snapshots.received == nil,
+    guard snapshots.received == nil,
       raft.applied > snapshots.newest.metadata.index || snapshots.mustReplace,
       let metadata = raft.snapshotMetadata(at: raft.applied)
     else { return }

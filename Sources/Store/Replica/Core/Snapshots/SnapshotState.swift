@@ -75,12 +75,17 @@ struct SnapshotState {
   /// Whether the log since the last snapshot calls for the next one.
   ///
   /// - Parameter count: how many entries call for it; nil lets the log's size decide.
+  @inline(__always)
   func isDue(entries count: UInt64?, _ now: Instant) -> Bool {
     if isTaking || now < nextAttempt { return false }
     if mustReplace || standsBeforeLog { return true }
-    if entriesSince >= mostEntries, !isPreviousOnItsWay || entriesSince / 2 >= mostEntries { return true }
     // Mostly there is no need to look closer: `enough` is never less.
-    if count == nil, bytesSince < ReplicaSettings.snapshotLogBytes / 4 * 3 { return false }
+    if count == nil, bytesSince < ReplicaSettings.snapshotLogBytes / 4 * 3, entriesSince < mostEntries { return false }
+    return isLogLong(entries: count)
+  }
+
+  private func isLogLong(entries count: UInt64?) -> Bool {
+    if entriesSince >= mostEntries, !isPreviousOnItsWay || entriesSince / 2 >= mostEntries { return true }
     // A transfer that goes on and on must not fill the disk with log.
     if isPreviousOnItsWay, bytesSince < 2 * enough { return false }
     // An entry holds many requests: however many an operator wants, the log must not grow beyond what a start can read.
