@@ -5,7 +5,6 @@
 #include <fcntl.h>
 #include <linux/magic.h>
 #include <linux/openat2.h>
-#include <malloc.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
@@ -498,15 +497,7 @@ int clinux_netfilter_socket(void) {
   return result(socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_NETFILTER));
 }
 
-// MARK: Memory
-
-void clinux_release_memory(void) { malloc_trim(0); }
-
-int clinux_set_allocator(int kept, int mapped, int ahead) {
-  return mallopt(M_TRIM_THRESHOLD, kept) && mallopt(M_MMAP_THRESHOLD, mapped) && mallopt(M_TOP_PAD, ahead)
-             ? 0
-             : -EINVAL;
-}
+// MARK: Pipes
 
 int clinux_make_pipe(int *ends, int bytes) {
   if (pipe2(ends, O_NONBLOCK | O_CLOEXEC) < 0) return -errno;

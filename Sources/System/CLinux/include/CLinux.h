@@ -142,13 +142,3 @@ int clinux_make_pipe(int *_Nonnull ends, int bytes);
 
 /// Moves up to `count` bytes between a socket and a pipe without copying or waiting. Returns how many.
 long clinux_splice(int from, int to, long count);
-
-// MARK: Memory
-
-/// Tells the allocator to keep up to `kept` bytes of freed memory at a heap's end, and to map what has `mapped` bytes or
-/// more apart, so that it goes back to the kernel when it is freed. A heap that begins or grows may be used for `ahead`
-/// bytes more than it was asked for.
-int clinux_set_allocator(int kept, int mapped, int ahead);
-
-/// Gives the pages in which nothing is allocated back to the kernel.
-void clinux_release_memory(void);
