@@ -83,8 +83,9 @@ struct SnapshotDownload {
     try await download(client, to: descriptor, part)
     guard fsync(descriptor) == 0 else { throw failure("could not sync \(part)") }
     guard rename(part, path) == 0 else { throw failure("could not rename \(part) to \(path)") }
-    let directory = (path as NSString).deletingLastPathComponent
-    let folder = open(directory.isEmpty ? "." : directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+    // NSString's `deletingLastPathComponent` traps on a name of one letter.
+    let directory = URL(fileURLWithPath: path).deletingLastPathComponent().path
+    let folder = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     if folder >= 0 {
       fsync(folder)
       close(folder)

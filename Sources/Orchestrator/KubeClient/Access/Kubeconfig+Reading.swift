@@ -12,7 +12,8 @@ extension Kubeconfig {
       throw Failure(description: "cannot read the kubeconfig \(error.path): \(error.reason)")
     }
     do {
-      try self.init(text: text, directory: (path as NSString).deletingLastPathComponent)
+      // NSString's `deletingLastPathComponent` traps on a name of one letter.
+      try self.init(text: text, directory: URL(fileURLWithPath: path).deletingLastPathComponent().path)
     } catch let failure as Failure {
       throw Failure(description: "\(path): \(failure.description)")
     }

@@ -136,6 +136,14 @@ extension StoreConformance {
       #expect(waitUntil(seconds: 20) { (try? ctl("127.0.0.1:\(client)", ["get", "a"])) == "a\nb\n" }, "\(member.errors)")
     }
 
+    @Test func aNameOfOneLetter() throws {
+      let (folder, cluster) = (TestFolder(), try StoreCluster())
+      defer { withExtendedLifetime((folder, cluster)) {} }
+      let outcome = try Program(path: "/usr/bin/env").run(
+        ["-C", folder.path, Peers.martlet!.path, "ctl", "--endpoints", cluster.endpoints, "snapshot", "save", "s"])
+      #expect(outcome.status == 0 && outcome.output == "Snapshot saved at s\n", "\(outcome.errors)")
+    }
+
     /// A changed byte is noticed before anything is made of the file.
     @Test func aDamagedSnapshot() throws {
       let folder = TestFolder()
