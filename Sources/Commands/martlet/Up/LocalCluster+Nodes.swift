@@ -61,9 +61,10 @@ extension LocalCluster {
         try await Task.sleep(for: .milliseconds(20))
       }
       guard socket.message != "READY=1" else { continue }
+      let cause = socket.message.map { String($0.trimmingPrefix("STATUS=")) } ?? process.logTail(lines: 1)
       say(
-        "warning: {part} does not serve yet. Its last line ({log}): {line}",
-        metadata: ["part": "\(process.name)", "log": "\(process.logPath)", "line": "\(process.logTail(lines: 1))"])
+        "warning: {part} does not serve yet: {cause}; see {log}",
+        metadata: ["part": "\(process.name)", "cause": "\(cause)", "log": "\(process.logPath)"])
     }
   }
 
