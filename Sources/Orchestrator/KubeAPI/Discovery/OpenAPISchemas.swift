@@ -152,13 +152,13 @@ struct OpenAPISchemas {
       return reference(
         OpenAPISchemas.machinery + "apis.meta.v1." + (type == .time ? "Time" : "MicroTime"),
         [
-          "description": "A moment, in RFC 3339's form.", "type": "string", "format": "date-time",
+          "description": "A timestamp in RFC 3339 format.", "type": "string", "format": "date-time",
         ])
     case .quantity:
       return reference(
         OpenAPISchemas.machinery + "api.resource.Quantity",
         [
-          "description": "An amount with an optional suffix, as 500m or 1Gi.",
+          "description": "An amount with an optional suffix, such as 500m or 1Gi.",
           "oneOf": [["type": "string"], ["type": "number"]],
         ])
     case .intOrString:
@@ -197,14 +197,14 @@ enum Descriptions {
     "core.v1.ResourceQuota": "How much the objects of a namespace may use together.",
     "core.v1.Container": "One program of a pod, with its image and its limits.",
     "core.v1.PodSpec": "How a pod should run.",
-    "core.v1.PodStatus": "How a pod does.",
+    "core.v1.PodStatus": "The observed state of a pod.",
     "apps.v1.Deployment": "Keeps identical pods running and rolls out changes to them.",
     "apps.v1.ReplicaSet": "Keeps a number of identical pods running.",
     "apps.v1.DaemonSet": "Keeps a pod running on every node that matches.",
     "apps.v1.StatefulSet": "Keeps pods running that have names and storage of their own.",
     "batch.v1.Job": "Runs pods until enough of them succeed.",
-    "batch.v1.CronJob": "Starts jobs by a schedule.",
-    "coordination.v1.Lease": "A claim that its holder must renew.",
+    "batch.v1.CronJob": "Starts jobs on a schedule.",
+    "coordination.v1.Lease": "A lock that its holder must renew.",
     "discovery.v1.EndpointSlice": "Some of the addresses behind a service.",
     "policy.v1.PodDisruptionBudget": "How many pods may be disrupted at once.",
     "scheduling.v1.PriorityClass": "A name for a pod's priority.",
@@ -216,28 +216,28 @@ enum Descriptions {
     "apiVersion": "APIVersion defines the group and version of the kind.",
     "kind": "The kind of the object.",
     "metadata": "Standard object's metadata.",
-    "spec": "What is wanted.",
-    "status": "What is; written by the system.",
+    "spec": "The desired state.",
+    "status": "The observed state; written by the system.",
     "items": "The objects.",
   ]
 
   /// Kubernetes' conformance suite looks for the beginnings of some.
   private static let metadata: [String: String] = [
-    "annotations": "Notes of people and programs, which nobody selects by.",
+    "annotations": "Arbitrary key-value metadata; not usable in selectors.",
     "creationTimestamp": "CreationTimestamp is a timestamp of the moment when the server made the object.",
-    "deletionGracePeriodSeconds": "How long the object may take to end once it is deleted.",
-    "deletionTimestamp": "When the object is to be gone; set by a deletion.",
-    "finalizers": "Who has to do something before the object may go.",
-    "generateName": "The beginning of a name that the server completes.",
-    "generation": "Counts the changes of what is wanted.",
+    "deletionGracePeriodSeconds": "Seconds allowed for graceful termination after deletion.",
+    "deletionTimestamp": "When the object will be removed; set by a delete request.",
+    "finalizers": "Cleanup steps that must finish before the object is removed.",
+    "generateName": "A prefix from which the server generates a unique name.",
+    "generation": "Incremented when the desired state changes.",
     "labels": "Keys and values by which objects are selected.",
-    "managedFields": "Who set which fields.",
+    "managedFields": "The fields that each field manager owns.",
     "name": "Unique among the kind's objects in the namespace.",
-    "namespace": "The scope of the name; empty for kinds that have none.",
-    "ownerReferences": "The objects that this one depends on: it goes when all of them are gone.",
+    "namespace": "The scope of the name; empty for cluster-scoped resources.",
+    "ownerReferences": "The object's owners. It is garbage collected once all are deleted.",
     "resourceVersion": "Changes with every write of the object.",
     "selfLink": "No longer set.",
-    "uid": "Tells the object from all others, also from later ones of its name.",
+    "uid": "A unique ID; a recreated object with the same name gets a new one.",
   ]
 
   static func type(_ type: TypeSchema) -> String { types[type.name] ?? "\(type.goName)." }

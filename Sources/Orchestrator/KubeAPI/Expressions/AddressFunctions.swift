@@ -57,8 +57,7 @@ private struct AddressRangeDatum: HostDatum {
       !block.isV6 || block.number >> 32 != 0xffff
     else {
       throw EvaluationError(
-        "network address parse error during conversion from string: "
-          + "netip.ParsePrefix(\(quoted(text))): no such block of addresses")
+        "network address parse error during conversion from string: netip.ParsePrefix(\(quoted(text))): invalid CIDR")
     }
     self.init(block)
   }

@@ -114,10 +114,10 @@ struct CertificateSigningRequestStrategy: ResourceStrategy {
 extension TablePrinter {
   static let certificateSigningRequest = TablePrinter(columns: [
     .name, .age,
-    Column("SignerName", description: "Who is asked to sign."),
-    Column("Requestor", description: "Who asks."),
-    Column("RequestedDuration", description: "How long the certificate is to be good."),
-    Column("Condition", description: "What has become of the request."),
+    Column("SignerName", description: "The requested signer."),
+    Column("Requestor", description: "The requesting user."),
+    Column("RequestedDuration", description: "The requested certificate lifetime."),
+    Column("Condition", description: "The status of the request."),
   ]) { request, now in
     let spec = request["spec"]
     let types = request["status"]["conditions"].elements.compactMap { $0["type"].string }

@@ -1,7 +1,7 @@
 extension TablePrinter {
   /// Of the `scale` subresource, whatever is scaled.
   public static let scale = TablePrinter(columns: [
-    .name, Column("Desired", type: "integer", description: "Pods wanted."),
+    .name, Column("Desired", type: "integer", description: "Desired replicas."),
     Column("Available", type: "integer", description: "Pods that exist."), .age,
   ]) { scale, now in
     [
@@ -16,9 +16,10 @@ extension TablePrinter {
   private static func autoscalerPrinter(_ newest: @escaping @Sendable (Value) -> Value) -> TablePrinter {
     TablePrinter(columns: [
       .name, Column("Reference", description: "What is scaled."),
-      Column("Targets", description: "Each metric's value and what it should be."),
-      Column("MinPods", description: "The fewest pods."), Column("MaxPods", type: "integer", description: "The most pods."),
-      Column("Replicas", type: "integer", description: "How many there are."), .age,
+      Column("Targets", description: "Each metric's current and target value."),
+      Column("MinPods", description:
+        "Minimum replicas."), Column("MaxPods", type: "integer", description: "Maximum replicas."),
+      Column("Replicas", type: "integer", description: "Current replicas."), .age,
     ]) { object, now in
       let object = newest(object)
       let spec = object["spec"]

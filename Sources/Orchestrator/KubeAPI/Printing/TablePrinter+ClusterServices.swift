@@ -2,8 +2,8 @@ extension TablePrinter {
   // MARK: networking.k8s.io
 
   static let ingressClass = TablePrinter(columns: [
-    .name, Column("Controller", description: "Who acts on ingresses of this class."),
-    Column("Parameters", description: "What the controller is told besides."), .age,
+    .name, Column("Controller", description: "The controller for this class."),
+    Column("Parameters", description: "The controller's parameters."), .age,
   ]) { object, now in
     let parameters = object["spec"]["parameters"]
     var text = "<none>"
@@ -17,10 +17,10 @@ extension TablePrinter {
   }
 
   static let ingress = TablePrinter(columns: [
-    .name, Column("Class", description: "Which controller acts on it."),
-    Column("Hosts", description: "The names that are led to services."),
-    Column("Address", description: "Where it is reached."),
-    Column("Ports", description: "The ports that it is reached by."), .age,
+    .name, Column("Class", description: "The IngressClass."),
+    Column("Hosts", description: "The host names routed to services."),
+    Column("Address", description: "The Ingress's address."),
+    Column("Ports", description: "The Ingress's ports."), .age,
   ]) { object, now in
     let hosts = object["spec"]["rules"].elements.compactMap { $0["host"].string }
       .filter { !$0.isEmpty }
@@ -38,7 +38,7 @@ extension TablePrinter {
   }
 
   static let ipAddress = TablePrinter(columns: [
-    .name, Column("ParentRef", description: "Who has the address."), .age,
+    .name, Column("ParentRef", description: "The object that owns the address."), .age,
   ]) { object, now in
     let parent = object["spec"]["parentRef"]
     var resource = parent["resource"].string ?? ""
@@ -51,13 +51,13 @@ extension TablePrinter {
   }
 
   static let serviceCIDR = TablePrinter(columns: [
-    .name, Column("CIDRs", description: "The blocks of addresses."), .age,
+    .name, Column("CIDRs", description: "The address ranges."), .age,
   ]) { object, now in
     [Cell.name(object), .string(object["spec"]["cidrs"].strings.joined(separator: ",")), Cell.age(object, now)]
   }
 
   static let networkPolicy = TablePrinter(columns: [
-    .name, Column("Pod-Selector", description: "The pods that it is about."), .age,
+    .name, Column("Pod-Selector", description: "The pods that the policy selects."), .age,
   ]) { object, now in
     [Cell.name(object), Cell.selector(object["spec"]["podSelector"]), Cell.age(object, now)]
   }
@@ -65,10 +65,10 @@ extension TablePrinter {
   // MARK: rbac.authorization.k8s.io
 
   static let roleBinding = TablePrinter(columns: [
-    .name, Column("Role", description: "The role that is given."), .age,
-    Column("Users", isWide: true, description: "The users who have it."),
-    Column("Groups", isWide: true, description: "The groups that have it."),
-    Column("ServiceAccounts", isWide: true, description: "The service accounts that have it."),
+    .name, Column("Role", description: "The granted role."), .age,
+    Column("Users", isWide: true, description: "The users bound to the role."),
+    Column("Groups", isWide: true, description: "The groups bound to the role."),
+    Column("ServiceAccounts", isWide: true, description: "The service accounts bound to the role."),
   ]) { object, now in
     func subjects(_ kind: Value) -> Value {
       .string(
@@ -90,11 +90,11 @@ extension TablePrinter {
 
   static let persistentVolumeClaim = TablePrinter(columns: [
     .name, Column("Status", description: "Pending, Bound or Lost."),
-    Column("Volume", description: "The volume that the claim has got."),
-    Column("Capacity", description: "How much the volume holds."),
-    Column("Access Modes", description: "How it may be mounted."),
-    Column("StorageClass", description: "What kind of storage is wanted."),
-    Column("VolumeAttributesClass", description: "What the volume is to be like."), .age,
+    Column("Volume", description: "The volume bound to the claim."),
+    Column("Capacity", description: "The volume's capacity."),
+    Column("Access Modes", description: "How the volume may be mounted."),
+    Column("StorageClass", description: "The requested StorageClass."),
+    Column("VolumeAttributesClass", description: "The requested VolumeAttributesClass."), .age,
     Column("VolumeMode", isWide: true, description: "Filesystem or Block."),
   ]) { object, now in
     let (spec, status) = (object["spec"], object["status"])
@@ -111,14 +111,14 @@ extension TablePrinter {
   }
 
   static let persistentVolume = TablePrinter(columns: [
-    .name, Column("Capacity", description: "How much it holds."),
-    Column("Access Modes", description: "How it may be mounted."),
-    Column("Reclaim Policy", description: "What becomes of it when its claim goes."),
+    .name, Column("Capacity", description: "The volume's capacity."),
+    Column("Access Modes", description: "How the volume may be mounted."),
+    Column("Reclaim Policy", description: "What happens to the volume when its claim is deleted."),
     Column("Status", description: "Available, Bound, Released or Failed."),
-    Column("Claim", description: "Who has it."),
-    Column("StorageClass", description: "What kind of storage it is."),
-    Column("VolumeAttributesClass", description: "What the volume is like."),
-    Column("Reason", description: "Why it is in this state."), .age,
+    Column("Claim", description: "The claim bound to the volume."),
+    Column("StorageClass", description: "The volume's StorageClass."),
+    Column("VolumeAttributesClass", description: "The volume's attributes class."),
+    Column("Reason", description: "The reason for the status."), .age,
     Column("VolumeMode", isWide: true, description: "Filesystem or Block."),
   ]) { object, now in
     let spec = object["spec"]
@@ -139,8 +139,8 @@ extension TablePrinter {
   }
 
   static let storageClass = TablePrinter(columns: [
-    .name, Column("Provisioner", description: "Who makes volumes of this class."),
-    Column("ReclaimPolicy", description: "What becomes of a volume when its claim goes."),
+    .name, Column("Provisioner", description: "The provisioner of this class."),
+    Column("ReclaimPolicy", description: "What happens to a volume when its claim is deleted."),
     Column("VolumeBindingMode", description: "When claims get their volumes."),
     Column("AllowVolumeExpansion", description: "Whether volumes may grow."), .age,
   ]) { object, now in

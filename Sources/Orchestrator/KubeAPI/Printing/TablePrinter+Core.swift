@@ -41,7 +41,7 @@ extension TablePrinter {
     Column("External-IP", isWide: true, description: "The node's address outside the cluster."),
     Column("OS-Image", isWide: true, description: "The node's operating system."),
     Column("Kernel-Version", isWide: true, description: "The node's kernel."),
-    Column("Container-Runtime", isWide: true, description: "What runs the node's containers."),
+    Column("Container-Runtime", isWide: true, description: "The node's container runtime."),
   ]) { node, now in
     let ready = node["status"]["conditions"].elements.first { $0["type"] == "Ready" }
     var status = ready.map { $0["status"] == "True" ? "Ready" : "NotReady" } ?? "Unknown"
@@ -83,15 +83,15 @@ extension TablePrinter {
     count: String
   ) -> TablePrinter {
     TablePrinter(columns: [
-      Column("Last Seen", description: "Time since it happened last."),
+      Column("Last Seen", description: "Time since the last occurrence."),
       Column("Type", description: "Normal or Warning."),
-      Column("Reason", description: "Why, in a word."),
-      Column("Object", description: "What it is about."),
+      Column("Reason", description: "A short reason for the event."),
+      Column("Object", description: "The object involved."),
       Column("Subobject", isWide: true, description: "The part of the object."),
-      Column("Source", isWide: true, description: "Who reports it."),
+      Column("Source", isWide: true, description: "The reporting component."),
       Column("Message", description: "What happened."),
-      Column("First Seen", isWide: true, description: "Time since it happened first."),
-      Column("Count", isWide: true, description: "How often it happened."),
+      Column("First Seen", isWide: true, description: "Time since the first occurrence."),
+      Column("Count", isWide: true, description: "Number of occurrences."),
       Column("Name", format: "name", isWide: true, description: "The event's own name."),
     ]) { event, now in
       let firstTime = event[first].isNull ? event["eventTime"] : event[first]

@@ -12,15 +12,15 @@ extension TablePrinter {
   }
 
   static let runtimeClass = TablePrinter(columns: [
-    .name, Column("Handler", description: "What the runtime knows it by."), .age,
+    .name, Column("Handler", description: "The runtime handler's name."), .age,
   ]) { object, now in
     [Cell.name(object), Cell.text(object["handler"]), Cell.age(object, now)]
   }
 
   static let componentStatus = TablePrinter(columns: [
     .name, Column("Status", description: "Whether the component works."),
-    Column("Message", description: "What it says of itself."),
-    Column("Error", description: "Why it can't be asked."),
+    Column("Message", description: "The health check's message."),
+    Column("Error", description: "The health check's error."),
   ]) { object, _ in
     let healthy = object["conditions"].elements.first { $0["type"] == "Healthy" }
     let status = healthy.map { $0["status"] == "True" ? "Healthy" : "Unhealthy" } ?? "Unknown"
@@ -32,7 +32,7 @@ extension TablePrinter {
 
   static let apiService = TablePrinter(columns: [
     .name, Column("Service", description: "The Service that answers, or Local for this server."),
-    Column("Available", description: "Whether it answers."), .age,
+    Column("Available", description: "Whether the API is available."), .age,
   ]) { object, now in
     let service = object["spec"]["service"]
     let condition = AnyObjectView(object).condition("Available")
@@ -55,14 +55,14 @@ extension TablePrinter {
       "AttachRequired", type: "boolean",
       description: "Whether volumes are attached before they are mounted."),
     Column(
-      "PodInfoOnMount", type: "boolean", description: "Whether the driver is told of the pod."),
+      "PodInfoOnMount", type: "boolean", description: "Whether the driver gets pod information."),
     Column(
-      "StorageCapacity", type: "boolean", description: "Whether it says how much it can give."),
-    Column("TokenRequests", description: "For whom it wants the pod's tokens."),
+      "StorageCapacity", type: "boolean", description: "Whether the driver reports capacity."),
+    Column("TokenRequests", description: "The audiences of the requested tokens."),
     Column(
       "RequiresRepublish", type: "boolean",
-      description: "Whether it wants to be called again and again."),
-    Column("Modes", description: "Volumes of what life it makes."), .age,
+      description: "Whether volumes are republished periodically."),
+    Column("Modes", description: "Supported volume lifecycle modes."), .age,
   ]) { object, now in
     let spec = object["spec"]
     let audiences = spec["tokenRequests"].elements.map { $0["audience"].string ?? "" }
@@ -85,8 +85,8 @@ extension TablePrinter {
   }
 
   static let storageCapacity = TablePrinter(columns: [
-    .name, Column("StorageClassName", description: "Of which class."),
-    Column("Capacity", description: "How much there is to give."),
+    .name, Column("StorageClassName", description: "The StorageClass."),
+    Column("Capacity", description: "The available capacity."),
   ]) { object, _ in
     [
       Cell.name(object), Cell.text(object["storageClassName"]),
@@ -95,9 +95,9 @@ extension TablePrinter {
   }
 
   static let volumeAttachment = TablePrinter(columns: [
-    .name, Column("Attacher", format: "name", description: "The driver that attaches it."),
-    Column("PV", description: "The volume."), Column("Node", description: "Where it is to be."),
-    Column("Attached", type: "boolean", description: "Whether it is there."), .age,
+    .name, Column("Attacher", format: "name", description: "The driver that attaches the volume."),
+    Column("PV", description: "The volume."), Column("Node", description: "The node to attach to."),
+    Column("Attached", type: "boolean", description: "Whether the volume is attached."), .age,
   ]) { object, now in
     let spec = object["spec"]
     return [
@@ -109,7 +109,7 @@ extension TablePrinter {
   }
 
   static let volumeAttributesClass = TablePrinter(columns: [
-    .name, Column("DriverName", description: "The driver that applies it."), .age,
+    .name, Column("DriverName", description: "The CSI driver's name."), .age,
   ]) { object, now in
     [Cell.name(object), Cell.text(object["driverName"]), Cell.age(object, now)]
   }
@@ -119,7 +119,7 @@ extension TablePrinter {
   static let nameAndAge = TablePrinter(columns: [.name, .age]) { [Cell.name($0), Cell.age($0, $1)] }
 
   static let resourceClaim = TablePrinter(columns: [
-    .name, Column("State", description: "Whether it has its devices, and whether a pod uses them."), .age,
+    .name, Column("State", description: "Whether the claim is allocated and reserved."), .age,
   ]) { object, now in
     let status = object["status"]
     var states = object["metadata"]["deletionTimestamp"].isNull ? [] : ["deleted"]
@@ -133,7 +133,8 @@ extension TablePrinter {
 
   static let resourceSlice = TablePrinter(columns: [
     .name, Column("Node", description: "The node that has the devices."),
-    Column("Driver", description: "The driver that offers them."), Column("Pool", description: "Their pool."), .age,
+    Column("Driver", description: "The driver that offers the devices."),
+    Column("Pool", description: "The device pool."), .age,
   ]) { object, now in
     let spec = object["spec"]
     return [
@@ -145,12 +146,12 @@ extension TablePrinter {
   // MARK: flowcontrol.apiserver.k8s.io
 
   static let flowSchema = TablePrinter(columns: [
-    .name, Column("PriorityLevel", description: "Where its requests are counted."),
+    .name, Column("PriorityLevel", description: "The priority level of matching requests."),
     Column(
       "MatchingPrecedence", type: "integer",
-      description: "Of several that match, the lowest counts."),
-    Column("DistinguisherMethod", description: "By what its requests are told apart."), .age,
-    Column("MissingPL", description: "Whether its priority level isn't there."),
+      description: "The matching schema with the lowest value wins."),
+    Column("DistinguisherMethod", description: "How requests are divided into flows."), .age,
+    Column("MissingPL", description: "Whether the priority level is missing."),
   ]) { object, now in
     let spec = object["spec"]
     let dangling = AnyObjectView(object).condition("Dangling")?["status"] ?? .null
@@ -163,11 +164,11 @@ extension TablePrinter {
   }
 
   static let priorityLevel = TablePrinter(columns: [
-    .name, Column("Type", description: "Whether its requests are limited."),
-    Column("NominalConcurrencyShares", description: "Its part of all that are served at a time."),
-    Column("Queues", description: "How many queues it has."),
-    Column("HandSize", description: "Among how many of them a flow is spread."),
-    Column("QueueLengthLimit", description: "How many requests wait in one."), .age,
+    .name, Column("Type", description: "Limited or Exempt."),
+    Column("NominalConcurrencyShares", description: "The level's share of the concurrency limit."),
+    Column("Queues", description: "The number of queues."),
+    Column("HandSize", description: "The number of queues per flow."),
+    Column("QueueLengthLimit", description: "Maximum requests per queue."), .age,
   ]) { object, now in
     let limited = object["spec"]["limited"]
     let queuing = limited["limitResponse"]["queuing"]

@@ -1,7 +1,7 @@
 extension TablePrinter {
   static let pod = TablePrinter(columns: [
     .name,
-    Column("Ready", description: "Containers that are ready, of all."),
+    Column("Ready", description: "Ready containers out of the total."),
     Column("Status", description: "The pod's phase, or why it isn't running."),
     Column("Restarts", description: "How often containers were restarted, and when last."),
     .age,
@@ -10,7 +10,7 @@ extension TablePrinter {
     Column(
       "Nominated Node", isWide: true, description: "The node where room is being made for the pod."),
     Column(
-      "Readiness Gates", isWide: true, description: "Readiness gates that are true, of all."),
+      "Readiness Gates", isWide: true, description: "Passed readiness gates out of the total."),
   ]) { pod, now in
     let summary = PodSummary(pod)
     var restarts = "\(summary.restarts)"

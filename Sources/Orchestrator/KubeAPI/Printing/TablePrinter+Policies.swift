@@ -1,11 +1,11 @@
 extension TablePrinter {
   static let admissionPolicy = policy(counting: "Validations", "How many expressions must be true.")
-  static let mutatingPolicy = policy(counting: "Mutations", "How many changes it makes.")
+  static let mutatingPolicy = policy(counting: "Mutations", "The number of mutations.")
 
   private static func policy(counting list: String, _ description: String) -> TablePrinter {
     TablePrinter(columns: [
       .name, Column(list, type: "integer", description: description),
-      Column("ParamKind", description: "The kind of what it is configured by."), .age,
+      Column("ParamKind", description: "The kind of the parameter resource."), .age,
     ]) { object, now in
       let kind = object["spec"]["paramKind"]
       return [
@@ -17,8 +17,8 @@ extension TablePrinter {
   }
 
   static let admissionPolicyBinding = TablePrinter(columns: [
-    .name, Column("PolicyName", description: "The policy that it applies."),
-    Column("ParamRef", description: "What the policy is configured by."), .age,
+    .name, Column("PolicyName", description: "The bound policy."),
+    Column("ParamRef", description: "The policy's parameter resource."), .age,
   ]) { object, now in
     [
       Cell.name(object), object["spec"]["policyName"], parameters(object["spec"]["paramRef"]),

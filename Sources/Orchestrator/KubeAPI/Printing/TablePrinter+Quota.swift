@@ -1,7 +1,7 @@
 extension TablePrinter {
   static let resourceQuota = TablePrinter(columns: [
-    .name, .age, Column("Request", description: "What is used, and what may be."),
-    Column("Limit", description: "What containers are limited to together, and what they may be."),
+    .name, .age, Column("Request", description: "Requests: used and allowed."),
+    Column("Limit", description: "Limits: used and allowed."),
   ]) { object, now in
     let quota = QuotaView(object)
     let used = quota.used

@@ -17,7 +17,7 @@ extension TablePrinter {
 
   static let deployment = TablePrinter(columns: [
     .name,
-    Column("Ready", description: "Pods that are ready, of those wanted."),
+    Column("Ready", description: "Ready pods out of those desired."),
     Column("Up-to-date", type: "integer", description: "Pods of the newest template."),
     Column("Available", type: "integer", description: "Pods ready for long enough."),
     .age, containers, images, selector,
@@ -33,7 +33,7 @@ extension TablePrinter {
 
   static let controllerRevision = TablePrinter(columns: [
     .name, Column("Controller", description: "The object that this is a version of."),
-    Column("Revision", type: "integer", description: "Its number; the newest is the highest."),
+    Column("Revision", type: "integer", description: "The revision; the newest is the highest."),
     .age,
   ]) { object, now in
     let owner = AnyObjectView(object).controller
@@ -47,7 +47,7 @@ extension TablePrinter {
 
   static let replicaSet = TablePrinter(columns: [
     .name,
-    Column("Desired", type: "integer", description: "Pods wanted."),
+    Column("Desired", type: "integer", description: "Desired replicas."),
     Column("Current", type: "integer", description: "Pods that exist."),
     Column("Ready", type: "integer", description: "Pods that are ready."),
     .age, containers, images, selector,
@@ -60,7 +60,7 @@ extension TablePrinter {
   }
 
   static let statefulSet = TablePrinter(columns: [
-    .name, Column("Ready", description: "Pods that are ready, of those wanted."), .age, containers,
+    .name, Column("Ready", description: "Ready pods out of those desired."), .age, containers,
     images,
   ]) { object, now in
     let ready = object["status"]["readyReplicas"].integer ?? 0
@@ -73,11 +73,11 @@ extension TablePrinter {
   static let daemonSet = TablePrinter(columns: [
     .name,
     Column("Desired", type: "integer", description: "Nodes that should run the pod."),
-    Column("Current", type: "integer", description: "Nodes that run it and should."),
-    Column("Ready", type: "integer", description: "Nodes on which it is ready."),
+    Column("Current", type: "integer", description: "Nodes that run the pod and should."),
+    Column("Ready", type: "integer", description: "Nodes on which the pod is ready."),
     Column("Up-to-date", type: "integer", description: "Nodes that run the newest template."),
     Column(
-      "Available", type: "integer", description: "Nodes on which it is ready for long enough."),
+      "Available", type: "integer", description: "Nodes on which the pod is available."),
     Column("Node Selector", description: "The labels of the nodes."),
     .age, containers, images, selector,
   ]) { object, now in
@@ -92,8 +92,8 @@ extension TablePrinter {
 
   static let job = TablePrinter(columns: [
     .name,
-    Column("Status", description: "Where the job stands."),
-    Column("Completions", description: "Pods that succeeded, of those wanted."),
+    Column("Status", description: "The job's status."),
+    Column("Completions", description: "Succeeded pods out of those desired."),
     Column("Duration", description: "How long the job took, or runs."),
     .age, containers, images, selector,
   ]) { job, now in
@@ -133,7 +133,7 @@ extension TablePrinter {
     .name,
     Column("Schedule", description: "When jobs start, in cron's notation."),
     Column("Timezone", description: "The time zone of the schedule."),
-    Column("Suspend", type: "boolean", description: "Whether no further jobs start."),
+    Column("Suspend", type: "boolean", description: "Whether scheduling is suspended."),
     Column("Active", type: "integer", description: "Jobs that run now."),
     Column("Last Schedule", description: "Time since the last job was started."),
     .age, containers, images, selector,

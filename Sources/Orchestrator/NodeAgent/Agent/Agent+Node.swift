@@ -72,7 +72,8 @@ extension Agent {
         // It may come back, with a backup of the store say.
         if !isKnownToBeDeleted {
           logger.warning(
-            "node {node} was deleted; start its agent anew to have it back", metadata: ["node": "\(settings.nodeName)"])
+            "node {node} was deleted; restart the node agent to register it again",
+            metadata: ["node": "\(settings.nodeName)"])
         }
         isKnownToBeDeleted = true
       } catch let error as RuntimeError {
@@ -131,7 +132,7 @@ extension Agent {
     }
     throw RuntimeError(
       .network,
-      "the pods of this node are to have the addresses \(block), no longer \(own): start its agent anew")
+      "this node's pod CIDR is now \(block) (was \(own)): restart the node agent")
   }
 
   /// Two nodes with the same addresses for their pods would take each other's traffic.
@@ -148,9 +149,9 @@ extension Agent {
       }
       let advice =
         isWritten
-        ? "delete node \(settings.nodeName) and start its agent anew, with another --pod-cidr if it has one"
-        : "give this node others with --pod-cidr"
-      throw RuntimeError(.network, "the pods of node \(name) have the addresses \(other): \(advice)")
+        ? "delete node \(settings.nodeName) and restart its agent, with a different --pod-cidr if that flag is set"
+        : "give this node a different range with --pod-cidr"
+      throw RuntimeError(.network, "node \(name) already uses the pod CIDR \(other): \(advice)")
     }
   }
 
@@ -204,7 +205,7 @@ extension Agent {
     }
     await withTaskGroup(of: Void.self) { group in
       group.addTask { [client, logger] in
-        let without = "this node has no routes to the pods of others"
+        let without = "this node has no routes to pods on other nodes"
         if await client.waitUntilAllowed(toList: .nodes, without: without, log: logger) { await nodes.run() }
       }
       // With a link that goes down the kernel forgets its routes, and one that wasn't up yet took none. A firewall that
@@ -229,7 +230,7 @@ extension Agent {
       guard known != blocks else { return }
       for block in known.subtracting(blocks) { runtime.network?.deleteRoute(to: block) }
       do { try record.write(blocks) } catch {
-        logger.warning("the routes can't be written down: {error}", metadata: ["error": "\(error)"])
+        logger.warning("cannot save the routes to disk: {error}", metadata: ["error": "\(error)"])
       }
     }
   }

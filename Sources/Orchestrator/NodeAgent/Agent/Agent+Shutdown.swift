@@ -31,7 +31,7 @@ extension Agent {
       }
     }
     logger.info(
-      "the node shuts down: stopping {count} pods within {grace}",
+      "the node is shutting down: stopping {count} pods within {grace}",
       metadata: ["count": "\(ordinary.count + critical.count)", "grace": "\(grace)"])
     await shutDown(ordinary, by: critical.isEmpty ? deadline : deadline - grace / 3)
     await shutDown(critical, by: deadline)

@@ -158,9 +158,9 @@ public final class Agent: Sendable {
         try listener.replaceTLS(by: found)
         known = found
         servedCertificate.withLock { $0 = found.certificateChain }
-        logger.info("the port has a new certificate")
+        logger.info("loaded a new serving certificate")
       } catch {
-        logger.warning("the port's new certificate can't be used: {error}", metadata: ["error": "\(error)"])
+        logger.warning("cannot use the new serving certificate: {error}", metadata: ["error": "\(error)"])
       }
     }
   }
@@ -174,7 +174,7 @@ public final class Agent: Sendable {
     // Earlier releases left claims' files open to all users of the machine.
     for directory in [settings.directory + "/volumes", environment.paths.pods] {
       do { try Disk.closeToOthers(directory) } catch {
-        logger.error("pods' files are open to all users: {error}", metadata: ["error": "\(error)"])
+        logger.error("cannot restrict access to pod files: {error}", metadata: ["error": "\(error)"])
       }
     }
     try await runtime.recover()

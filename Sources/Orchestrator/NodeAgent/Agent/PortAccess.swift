@@ -93,10 +93,10 @@ final class PortAccess: Sendable {
       return .text(403, "Forbidden (user=\(name), verb=\(verb), resource=nodes, subresource=\(subresource))")
     } catch {
       logger.debug(
-        "a request from {client} can't be reviewed: {error}",
+        "cannot authenticate or authorize a request from {client}: {error}",
         metadata: ["client": "\(request.connection.peerAddress)", "error": "\(error)"])
       // The reason may name servers, and the client is a stranger so far.
-      let code = (error as? StatusError).map { " (it answers \($0.code))" } ?? ""
+      let code = (error as? StatusError).map { " (status \($0.code))" } ?? ""
       return .text(503, "Service Unavailable: the node can't have the request reviewed by the API server\(code)")
     }
   }
@@ -147,7 +147,7 @@ final class PortAccess: Sendable {
     let known = try answers.withLock { answers -> Value? in
       if let answer = answers[type]?.known[key], now() < answer.until { return answer.status }
       guard answers[type, default: Answers()].pending < Limits.reviews else {
-        throw RuntimeError(.unavailable, "too many reviews are under way")
+        throw RuntimeError(.unavailable, "too many access reviews are in progress")
       }
       answers[type, default: Answers()].pending += 1
       return nil
@@ -155,7 +155,7 @@ final class PortAccess: Sendable {
     if let known { return known }
     defer { answers.withLock { $0[type]?.pending -= 1 } }
     guard let status = try await within(Limits.review, { [review] in try await review(type, spec) }) else {
-      throw RuntimeError(.unavailable, "no answer in time")
+      throw RuntimeError(.unavailable, "timed out")
     }
     let isGranted = status[verdict] == true
     answers.withLock { answers in

@@ -78,7 +78,7 @@ struct EvictionManager: Sendable {
     do {
       let count = try await runtime.garbageCollectImages(rules)
       if count > 0 {
-        logger.info("the disk is nearly full: removed {count} images that nobody uses", metadata: ["count": "\(count)"])
+        logger.info("the disk is nearly full: removed {count} unused images", metadata: ["count": "\(count)"])
       }
     } catch {
       logger.warning("unused images can't be removed: {error}", metadata: ["error": "\(error)"])
@@ -128,10 +128,10 @@ struct EvictionManager: Sendable {
       case .endedContainers:
         var removed = try await runtime.removeFilesOfEndedContainers()
         for worker in agent.podWorkers { removed += try await worker.removeEmptyDirectoriesIfEnded() }
-        (count, what) = (removed, "logs and directories of ended containers")
+        (count, what) = (removed, "logs and directories of exited containers")
       }
     } catch {
-      return logger.warning("the disk can't be freed: {error}", metadata: ["error": "\(error)"])
+      return logger.warning("cannot free disk space: {error}", metadata: ["error": "\(error)"])
     }
     guard count > 0 else { return }
     let message = "Removed \(count) \(what) for \(shortages[0].signal.rawValue)"
@@ -210,7 +210,7 @@ struct EvictionManager: Sendable {
       + (shortage.isHard ? "--eviction-hard" : "--eviction-soft")
     if signal.pressure == .disk {
       let path = signal.isOfImages ? runtime.settings.images.root : agent.settings.directory
-      message += ", and no unused images or logs are left to remove: free the disk of \(path)"
+      message += ", and no unused images or logs are left to remove: free disk space on \(path)"
       record("FreeDiskSpaceFailed", message)
     }
     logger.warning(

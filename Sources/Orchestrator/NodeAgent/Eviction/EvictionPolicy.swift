@@ -110,7 +110,7 @@ public struct EvictionPolicy: Sendable {
     self.gracePeriods = try Self.read(gracePeriods, "--eviction-soft-grace-period", like: "=1m30s", GoDuration.parse)
     self.minimumReclaim = try Self.read(minimumReclaim, "--eviction-minimum-reclaim", like: "=500Mi") { Amount($0) }
     for signal in EvictionSignal.allCases where self.soft[signal] != nil && self.gracePeriods[signal] == nil {
-      throw Failure(description: "--eviction-soft-grace-period must give a time for \(signal.rawValue)")
+      throw Failure(description: "--eviction-soft-grace-period must set a duration for \(signal.rawValue)")
     }
   }
 

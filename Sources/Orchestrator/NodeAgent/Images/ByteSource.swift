@@ -86,7 +86,7 @@ struct InflatingSource: ByteSource, ~Copyable {
       input += piece
     }
     if ZstdDecoder.recognizes(input) {
-      guard let decoder = ZstdDecoder() else { throw ImageError(.system, "libzstd could not be started") }
+      guard let decoder = ZstdDecoder() else { throw ImageError(.system, "libzstd could not be initialized") }
       mode = .zstd(decoder)
       return
     }
@@ -94,7 +94,7 @@ struct InflatingSource: ByteSource, ~Copyable {
       mode = .plain
       return
     }
-    guard let inflater = Inflater(.gzip) else { throw ImageError(.system, "zlib could not be started") }
+    guard let inflater = Inflater(.gzip) else { throw ImageError(.system, "zlib could not be initialized") }
     mode = .gzip(inflater, isBetweenMembers: false)
   }
 
@@ -110,7 +110,7 @@ struct InflatingSource: ByteSource, ~Copyable {
       if isInputAtEnd, decoder.isBetweenFrames { return [] }
       let piece = try decoder.decode(&input, limit: Self.pieceBytes)
       if !piece.isEmpty { return piece }
-      if isInputAtEnd { throw ImageError(.corrupt, "zstd: the stream ends in the middle") }
+      if isInputAtEnd { throw ImageError(.corrupt, "zstd: the stream is truncated") }
     }
   }
 
@@ -124,7 +124,7 @@ struct InflatingSource: ByteSource, ~Copyable {
         if input.isEmpty { continue }
         inflater.reset()
       }
-      if isInputAtEnd { throw ImageError(.corrupt, "gzip: the stream ends in the middle") }
+      if isInputAtEnd { throw ImageError(.corrupt, "gzip: the stream is truncated") }
       guard let (piece, isEnd) = inflater.inflate(&input, limit: Self.pieceBytes) else {
         throw ImageError(.corrupt, "gzip: damaged data")
       }

@@ -109,7 +109,7 @@ extension ImageStore {
     if name != nil, candidates.count > 1 {
       throw ImageError(
         .invalidReference,
-        "\(source) holds \(candidates.count) images: a name can't be given to all")
+        "\(source) contains \(candidates.count) images: --name requires a single image")
     }
 
     var images: [Image] = []
@@ -121,7 +121,7 @@ extension ImageStore {
       // A layout made for one repository holds the bare tag.
       if name == nil, ImageName(text)?.repository == "docker.io/library/latest" {
         throw ImageError(
-          .invalidReference, "the image is named \"\(text)\" only: give it a name with --name")
+          .invalidReference, "the image has only the tag \"\(text)\": give it a name with --name")
       }
       guard let reference = ImageName(text) else {
         throw ImageError(.invalidReference, "couldn't parse image name \"\(text)\"")
@@ -209,7 +209,7 @@ extension ImageStore {
       throw ImageError(.corrupt, "\(path): \(input.count) bytes instead of \(size)")
     }
     guard input.digest == digest else {
-      throw ImageError(.corrupt, "\(path): the content does not have its digest")
+      throw ImageError(.corrupt, "\(path): the content does not match its digest")
     }
     guard fdatasync(output.number) == 0 else { throw SystemError("sync", temporary) }
     guard rename(temporary, blobPath(digest)) == 0 else {

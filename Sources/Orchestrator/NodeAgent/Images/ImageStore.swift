@@ -152,7 +152,7 @@ public struct ImageStore: Sendable {
     do {
       let bytes = try Disk.read(path, limit: Int(Limits.documentBytes))
       if let digest, Digest(of: bytes) != digest {
-        throw ImageError(.corrupt, "\(path): the content does not have its digest")
+        throw ImageError(.corrupt, "\(path): the content does not match its digest")
       }
       return try Value(json: bytes)
     } catch let error as SystemError {

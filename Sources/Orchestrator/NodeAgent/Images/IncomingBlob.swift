@@ -100,7 +100,7 @@ final class IncomingBlob: @unchecked Sendable {
   func finish() throws {
     guard hasher.finish() == digest else {
       try restart()
-      throw ImageError(.corrupt, "blob \(digest): the content does not have its digest")
+      throw ImageError(.corrupt, "blob \(digest): the content does not match its digest")
     }
     guard fdatasync(file.number) == 0 else { throw SystemError("sync", path) }
     guard rename(path, store.blobPath(digest)) == 0 else { throw SystemError("rename", path) }

@@ -64,7 +64,7 @@ struct LayerUnpacker: ~Copyable {
       entries += 1
       contentBytes += entry.size
       guard entries <= Limits.entries, contentBytes <= Limits.contentBytes else {
-        throw ImageError(.refused, "a layer of more entries or bytes than are accepted")
+        throw ImageError(.refused, "the layer exceeds the maximum size or number of entries")
       }
       do {
         try unpack(entry, &reader)
@@ -102,7 +102,7 @@ struct LayerUnpacker: ~Copyable {
       } else if !name.starts(with: Self.reservedMark) {
         let hidden = Array(name.dropFirst(Self.mark.count))
         guard hidden.count > 1, hidden != Self.itself, hidden != Self.parentName else {
-          throw ImageError(.corrupt, "\(entry.name): a whiteout of nothing")
+          throw ImageError(.corrupt, "\(entry.name): the whiteout has no valid target")
         }
         try Disk.removeTree(hidden, in: directory, entry.name)
         try SystemError.check(clinux_make_whiteout(directory, hidden), "whiteout", entry.name)
@@ -244,7 +244,7 @@ struct LayerUnpacker: ~Copyable {
   private static func components(_ path: [UInt8], of entry: TarEntry) throws -> [RawName] {
     let components = path.split(separator: UInt8(ascii: "/")).map { raw($0) }.filter { $0 != itself }
     guard !components.contains(parentName) else {
-      throw ImageError(.refused, "\(entry.name): a path in a layer that leaves it")
+      throw ImageError(.refused, "\(entry.name): the path escapes the layer")
     }
     return components
   }

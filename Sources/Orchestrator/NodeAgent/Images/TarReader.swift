@@ -256,7 +256,7 @@ struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
   }
 
   private static var truncated: ImageError {
-    ImageError(.corrupt, "tar: the archive ends in the middle of an entry")
+    ImageError(.corrupt, "tar: the archive is truncated")
   }
 
   private static func malformed(_ what: String) -> ImageError {

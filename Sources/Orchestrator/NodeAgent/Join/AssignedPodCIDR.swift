@@ -42,11 +42,11 @@ public struct AssignedPodCIDR: Sendable {
         try Task.checkCancellation()
         if let kept {
           logger.warning(
-            "can't ask for the pods' addresses, which were {range} the last time: {error}",
+            "cannot fetch the pod CIDR (last known: {range}): {error}",
             metadata: ["range": "\(kept)", "error": "\(error)"])
           return kept
         }
-        logger.warning("can't ask for the pods' addresses yet: {error}", metadata: ["error": "\(error)"])
+        logger.warning("cannot fetch the pod CIDR yet: {error}", metadata: ["error": "\(error)"])
       }
       try await Task.sleep(for: Limits.pause)
     }
@@ -62,16 +62,13 @@ public struct AssignedPodCIDR: Sendable {
         if block != kept {
           try Disk.makeDirectories(directory, mode: 0o755, isDurable: true)
           try Disk.write(Array("\(block)\n".utf8), to: path, mode: 0o644, isDurable: true)
-          logger.info("the pods of this node have the addresses {range}", metadata: ["range": "\(block)"])
+          logger.info("this node's pod CIDR is {range}", metadata: ["range": "\(block)"])
         }
         return block
       }
       if !hasTold {
         logger.info(
-          """
-          waiting for addresses for the pods: the controllers give them (--allocate-node-cidrs), or \
-          --pod-cidr says which
-          """)
+          "waiting for a pod CIDR: run the controllers with --allocate-node-cidrs, or set --pod-cidr")
         hasTold = true
       }
       try await Task.sleep(for: Limits.pause)
@@ -86,7 +83,7 @@ public struct AssignedPodCIDR: Sendable {
   private func ask() async throws -> IPv4Block? {
     do {
       guard let node = try await within(Limits.answer, find) else {
-        throw HTTPClientError(.timedOut, "no answer in time")
+        throw HTTPClientError(.timedOut, "timed out")
       }
       return Self.cidr(of: node)
     } catch let error as StatusError where error.code == 404 {

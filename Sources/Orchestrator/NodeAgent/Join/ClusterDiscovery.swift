@@ -23,13 +23,16 @@ public struct ClusterDiscovery: Sendable {
     let lines = (map["data"]["kubeconfig"].string ?? "").split(separator: "\n")
     guard let line = lines.first(where: { $0.contains("certificate-authority-data:") }),
       let bytes = line.split(separator: ":", maxSplits: 1).last.flatMap({ Base64.decode($0.filter { $0 != " " }) })
-    else { throw NodeJoin.Failure(description: "\(server) tells no authority in kube-public/cluster-info") }
+    else { throw NodeJoin.Failure(description: "\(server) publishes no CA certificate in kube-public/cluster-info") }
     let pem = String(decoding: bytes, as: UTF8.self)
     let hash = try CertificateText.publicKeyHash(pem)
     guard hash == expected.lowercased() else {
       throw NodeJoin.Failure(
-        description: "the authority of \(server) has the hash \(hash), not \(expected): "
-          + "this is another cluster, or somebody is in between")
+        description:
+          """
+          the CA of \(server) has the hash \(hash), not \(expected): this is another cluster, or the connection is \
+          being intercepted
+          """)
     }
     // Otherwise a TLS handshake would fail later, in words that don't name the clock.
     if let theirs = date.flatMap(Self.time), let problem = Self.clockProblem(own: .wallClock(), server: theirs) {
@@ -71,7 +74,7 @@ public struct ClusterDiscovery: Sendable {
     guard Double(abs(ahead)) > CertificateAuthority.clockSkew else { return nil }
     return
       "this machine's clock says \(own) and the cluster's \(server), \(abs(ahead)) s \(ahead > 0 ? "earlier" : "later"): "
-      + "certificates and tokens need clocks that agree; set them, for instance by 'timedatectl set-ntp true'"
+      + "certificates and tokens need synchronized clocks; set them, for example with 'timedatectl set-ntp true'"
   }
 
   /// Reads a `Date` header such as `Sun, 06 Nov 1994 08:49:37 GMT`.
@@ -90,20 +93,21 @@ public struct ClusterDiscovery: Sendable {
       defer { pool.cut() }
       let request = OutgoingRequest(method: "GET", target: "/api/v1/namespaces/kube-public/configmaps/cluster-info")
       let response = try await pool.send(request, headTimeout: Self.patience, isRepeatable: true)
-      guard response.status == 200 else { throw NodeJoin.Failure(description: "it answers \(response.status)") }
+      guard response.status == 200 else { throw NodeJoin.Failure(description: "HTTP status \(response.status)") }
       return (try Value(json: try await response.body.collect(limit: 1 << 20)), response.header("date"))
     } catch let error as HTTPClientError {
       let reason =
         switch ConnectionFailure.reason(of: error) {
         case .unreachable(let reason): reason
-        case .unknownHost: "its name is unknown"
-        case .notTLS, .notHTTP: "it is no API server"
+        case .unknownHost: "cannot resolve the host name"
+        case .notTLS, .notHTTP: "not an API server"
         default: error.message
         }
       throw NodeJoin.Failure(
-        description: "\(server) doesn't answer (\(reason)): the cluster must run, and no firewall be in between")
+        description:
+          "\(server) doesn't answer (\(reason)): check that the cluster is running and no firewall blocks it")
     } catch {
-      throw NodeJoin.Failure(description: "\(server) doesn't tell its authority: \(error)")
+      throw NodeJoin.Failure(description: "cannot get the CA certificate from \(server): \(error)")
     }
   }
 }

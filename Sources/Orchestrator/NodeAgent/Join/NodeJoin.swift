@@ -106,7 +106,7 @@ public struct NodeJoin: Sendable {
       do { try await obtain(.serving, by: own, authority, for: patience) } catch {
         try Task.checkCancellation()
         logger.notice(
-          "{signer} has signed no certificate for the node's port", metadata: ["signer": "\(Purpose.serving.signer)"])
+          "{signer} has not signed the node's serving certificate", metadata: ["signer": "\(Purpose.serving.signer)"])
         logger.debug("{error}", metadata: ["msg": "no serving certificate", "error": "\(error)"])
       }
     }
@@ -125,7 +125,7 @@ public struct NodeJoin: Sendable {
     let (certificate, key) = try CertificateText.selfSigned(
       commonName: nodeName, hosts: hosts, seconds: Limits.selfSignedSeconds)
     try save(certificate, at: credentials.servingCertificate, key, at: credentials.servingKey)
-    logger.info("the node's port has a self-signed certificate")
+    logger.info("the node uses a self-signed serving certificate")
   }
 
   /// Renews the certificates whenever it is time, until the task is cancelled. The files say what is valid.
@@ -151,16 +151,22 @@ public struct NodeJoin: Sendable {
     if let kept = NodeFiles.text(credentials.authority) {
       if let authorityHash, try CertificateText.publicKeyHash(kept) != authorityHash.lowercased() {
         throw Failure(
-          description: "\(credentials.directory) belongs to another cluster than \(server): give another --data-dir")
+          description:
+            "\(credentials.directory) belongs to a different cluster than \(server): use a different --data-dir")
       }
       return kept
     }
     guard let authorityHash else {
       throw Failure(
-        description: "the cluster's authority isn't known yet: --ca-cert-hash is needed "
-          + "('martlet token create --print-join-command' tells it)")
+        description:
+          """
+          the cluster's CA isn't known yet: --ca-cert-hash is needed ('martlet token create --print-join-command' \
+          prints it)
+          """)
     }
-    guard let address = Kubeconfig.Server(url: server) else { throw Failure(description: "\(server) is no https URL") }
+    guard let address = Kubeconfig.Server(url: server) else {
+      throw Failure(description: "\(server) is not an https URL")
+    }
     return try await ClusterDiscovery(server: address).authority(hash: authorityHash)
   }
 
@@ -209,7 +215,7 @@ public struct NodeJoin: Sendable {
       logger.info("renewed the certificate", metadata: ["signer": "\(purpose.signer)"])
     } catch {
       if Task.isCancelled { return }
-      logger.warning("the certificate could not be renewed and will end: {error}", metadata: ["error": "\(error)"])
+      logger.warning("the certificate could not be renewed and will expire: {error}", metadata: ["error": "\(error)"])
     }
   }
 

@@ -16,9 +16,10 @@ enum AgentMetrics {
     var errors = 1
     defer {
       metrics.count(.init("kubelet_runtime_operations_total", "Calls to the runtime."), labels)
-      metrics.count(.init("kubelet_runtime_operations_errors_total", "Calls to it that failed."), labels, by: errors)
+      metrics.count(
+        .init("kubelet_runtime_operations_errors_total", "Failed calls to the runtime."), labels, by: errors)
       metrics.observe(
-        .init("kubelet_runtime_operations_duration_seconds", "How long calls to it took."), labels, .now - start)
+        .init("kubelet_runtime_operations_duration_seconds", "Duration of calls to the runtime."), labels, .now - start)
     }
     let result = try await work()
     errors = 0
@@ -27,12 +28,12 @@ enum AgentMetrics {
 
   static func observePodStart(_ duration: Duration) {
     metrics.observe(
-      .init("kubelet_pod_start_duration_seconds", "From the first sight of a pod until it runs."), [], duration)
+      .init("kubelet_pod_start_duration_seconds", "Time from first seeing a pod until it runs."), [], duration)
   }
 
   static func observePodSync(_ duration: Duration) {
     metrics.observe(
-      .init("kubelet_pod_worker_duration_seconds", "How long a pod's worker took to act on news."),
+      .init("kubelet_pod_worker_duration_seconds", "Duration of one pod sync."),
       [("operation_type", "sync")], duration)
   }
 
@@ -41,7 +42,7 @@ enum AgentMetrics {
     metrics.observe(
       .init("storage_operation_duration_seconds", "How long a pod's volumes took to prepare."), labels, duration)
     metrics.count(
-      .init("storage_operation_errors_total", "How often that failed."), [labels[0]], by: hasFailed ? 1 : 0)
+      .init("storage_operation_errors_total", "Failed volume setups."), [labels[0]], by: hasFailed ? 1 : 0)
   }
 
   static func countEviction(_ signal: EvictionSignal) {

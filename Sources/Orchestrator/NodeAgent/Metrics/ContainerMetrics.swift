@@ -66,29 +66,29 @@ private struct ContainerPage {
       ResourceMetrics.seconds($0.cpuNanoseconds)
     }
     // Only a container with a limit has periods.
-    detail("cpu_cfs_periods_total", "Periods in which it ran.") { $0.cpuQuota == nil ? nil : "\($0.periods)" }
-    detail("cpu_cfs_throttled_periods_total", "Periods in which it reached its limit.") {
+    detail("cpu_cfs_periods_total", "Elapsed CPU enforcement periods.") { $0.cpuQuota == nil ? nil : "\($0.periods)" }
+    detail("cpu_cfs_throttled_periods_total", "Throttled CPU periods.") {
       $0.cpuQuota == nil ? nil : "\($0.throttledPeriods)"
     }
-    detail("cpu_cfs_throttled_seconds_total", "How long its limit has held it back.") {
+    detail("cpu_cfs_throttled_seconds_total", "Total time throttled, in seconds.") {
       $0.cpuQuota == nil ? nil : ResourceMetrics.seconds($0.throttledNanoseconds)
     }
-    detail("spec_cpu_quota", "Microseconds of CPU that it may use in a period.") { $0.cpuQuota.map { "\($0)" } }
-    detail("spec_cpu_period", "Microseconds in a period.") { "\($0.cpuPeriod)" }
-    usage("threads", "Threads in it.") { $0.processes.map { "\($0)" } }
-    usage("last_seen", "When it was measured, in seconds since 1970.") { "\($0.time.secondsSinceEpoch)" }
+    detail("spec_cpu_quota", "CPU quota per period, in microseconds.") { $0.cpuQuota.map { "\($0)" } }
+    detail("spec_cpu_period", "CPU period in microseconds.") { "\($0.cpuPeriod)" }
+    usage("threads", "Number of threads.") { $0.processes.map { "\($0)" } }
+    usage("last_seen", "Last seen, in seconds since 1970.") { "\($0.time.secondsSinceEpoch)" }
     family(
-      "container_start_time_seconds", "When it started, in seconds since 1970.",
+      "container_start_time_seconds", "Start time in seconds since 1970.",
       containers.map { ($0.labels, "\($0.container.startedAt.secondsSinceEpoch)") })
   }
 
   mutating func addMemory() {
-    usage("memory_usage_bytes", "All memory that is charged to it.") { "\($0.memoryBytes)" }
+    usage("memory_usage_bytes", "Total memory usage in bytes.") { "\($0.memoryBytes)" }
     usage("memory_working_set_bytes", "Current working set in bytes.") { "\($0.workingSetBytes)" }
     usage("memory_rss", "Size of RSS in bytes.") { "\($0.residentBytes)" }
     usage("memory_cache", "Bytes of page cache.") { "\($0.cacheBytes)" }
     usage("memory_swap", "Bytes in swap.") { $0.detail == nil ? nil : "\($0.swapBytes)" }
-    detail("spec_memory_limit_bytes", "Its memory limit; 0 for none.") { "\($0.memoryLimitBytes ?? 0)" }
+    detail("spec_memory_limit_bytes", "Memory limit; 0 for none.") { "\($0.memoryLimitBytes ?? 0)" }
     detail("oom_events_total", "Processes killed for lack of memory.") { "\($0.outOfMemoryKills)" }
   }
 
@@ -101,11 +101,11 @@ private struct ContainerPage {
     let counters: [(String, String, KeyPath<NetworkUsage, UInt64>)] = [
       ("receive_bytes", "Bytes received.", \.receivedBytes),
       ("receive_packets", "Packets received.", \.receivedPackets),
-      ("receive_packets_dropped", "Packets dropped on their way in.", \.receiveDrops),
+      ("receive_packets_dropped", "Inbound packets dropped.", \.receiveDrops),
       ("receive_errors", "Errors in receiving.", \.receiveErrors),
       ("transmit_bytes", "Bytes sent.", \.sentBytes),
       ("transmit_packets", "Packets sent.", \.sentPackets),
-      ("transmit_packets_dropped", "Packets dropped on their way out.", \.sendDrops),
+      ("transmit_packets_dropped", "Outbound packets dropped.", \.sendDrops),
       ("transmit_errors", "Errors in sending.", \.sendErrors),
     ]
     for (name, help, counter) in counters {
@@ -125,7 +125,7 @@ private struct ContainerPage {
       if known.isEmpty, let files { known[files.device] = ContainerDetail.Traffic() }
       disks += known.sorted { $0.key < $1.key }.map { (labels(own, $0.key), $0.value) }
     }
-    family("container_fs_reads_total", "Reads of a disk.", disks.map { ($0.labels, "\($0.traffic.reads)") })
+    family("container_fs_reads_total", "Disk reads.", disks.map { ($0.labels, "\($0.traffic.reads)") })
     family("container_fs_writes_total", "Writes to a disk.", disks.map { ($0.labels, "\($0.traffic.writes)") })
     family("container_fs_reads_bytes_total", "Bytes read.", disks.map { ($0.labels, "\($0.traffic.readBytes)") })
     family("container_fs_writes_bytes_total", "Bytes written.", disks.map { ($0.labels, "\($0.traffic.writtenBytes)") })
@@ -134,7 +134,7 @@ private struct ContainerPage {
     for (own, container) in containers {
       if let bytes = files.containers[container.id] { used.append((labels(own, files.device), "\(bytes)")) }
     }
-    family("container_fs_usage_bytes", "Bytes that it occupies outside of volumes.", used)
-    family("container_fs_limit_bytes", "The size of that file system.", used.map { ($0.labels, "\(files.totalBytes)") })
+    family("container_fs_usage_bytes", "Bytes used, excluding volumes.", used)
+    family("container_fs_limit_bytes", "File system size in bytes.", used.map { ($0.labels, "\(files.totalBytes)") })
   }
 }

@@ -44,7 +44,7 @@ struct MetricsEndpoints: Sendable {
       page.sample(
         "kubelet_running_containers", PrometheusText.labels([("container_state", state)]), "\(count)")
     }
-    page.family("volume_manager_total_volumes", "gauge", "Volumes of the pods that run, and of all that are to.")
+    page.family("volume_manager_total_volumes", "gauge", "Number of volumes, actual and desired.")
     let wanted = sandboxes.reduce(into: [String: (count: Int, isReady: Bool)]()) { pods, sandbox in
       guard let pod = detail.manifest(sandbox.podNamespace, sandbox.podName), !PodView(pod).isFinished else { return }
       pods[sandbox.podUID] = (pod["spec"]["volumes"].elements.count, sandbox.isReady)

@@ -154,11 +154,11 @@ struct StatsDetail: Sendable {
       }
     }
     family("available_bytes", "Bytes free in a claim's volume.", claims.map(\.value.available))
-    family("capacity_bytes", "Bytes that it holds.", claims.map(\.value.total))
-    family("used_bytes", "Bytes used in it.", claims.map { $0.value.total - $0.value.available })
-    family("inodes", "Files that it holds.", claims.map(\.value.files))
-    family("inodes_free", "Files that can be added.", claims.map(\.value.freeFiles))
-    family("inodes_used", "Files in it.", claims.map { $0.value.files - $0.value.freeFiles })
+    family("capacity_bytes", "Volume capacity in bytes.", claims.map(\.value.total))
+    family("used_bytes", "Bytes used in the volume.", claims.map { $0.value.total - $0.value.available })
+    family("inodes", "Total inodes in the volume.", claims.map(\.value.files))
+    family("inodes_free", "Free inodes in the volume.", claims.map(\.value.freeFiles))
+    family("inodes_used", "Used inodes in the volume.", claims.map { $0.value.files - $0.value.freeFiles })
   }
 
   private static let looks = Atomic(0)

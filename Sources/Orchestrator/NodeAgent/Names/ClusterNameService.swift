@@ -67,7 +67,7 @@ public final class ClusterNameService: Sendable {
 
   private func run(_ blocks: AsyncStream<IPv4Block>, port: Int, isServing: @escaping @Sendable () -> Void) async {
     await withTaskGroup(of: Void.self) { group in
-      let without = "endpoints are fetched when their names are asked for"
+      let without = "endpoints are fetched on demand for DNS queries"
       group.addTask { [client, slices, logger] in
         if await client.waitUntilAllowed(toList: .endpointSlices, without: without, log: logger) { await slices.run() }
       }
@@ -79,7 +79,7 @@ public final class ClusterNameService: Sendable {
         let gateway = block[1]
         let task = Task { [server, logger] in
           await server.run(address: "\(gateway)", port: port) {
-            logger.info("serving names on {address}:{port}", metadata: ["address": "\(gateway)", "port": "\(port)"])
+            logger.info("serving DNS on {address}:{port}", metadata: ["address": "\(gateway)", "port": "\(port)"])
             isServing()
           }
         }

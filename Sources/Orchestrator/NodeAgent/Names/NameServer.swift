@@ -74,7 +74,7 @@ final class NameServer: Sendable {
       } catch {
         if Task.isCancelled { return }
         logger.warning(
-          "no names for pods: port {port} of {address}: {error}",
+          "cannot serve cluster DNS on {address}:{port}: {error}",
           metadata: ["port": "\(port)", "address": "\(address)", "error": "\(error)"])
         try? await Task.sleep(for: Limits.retry)
       }

@@ -230,7 +230,7 @@ struct ContainerPreparation: Sendable {
       let target = mount["mountPath"].string ?? ""
       guard !target.isEmpty else { throw PreparationError("a volumeMount without mountPath") }
       guard var source = path(of: volume, pod) else {
-        throw PreparationError("volume \"\(name)\" is not there any more")
+        throw PreparationError("volume \"\(name)\" no longer exists")
       }
       let subPath =
         try mount["subPathExpr"].string.map { try Self.expandPath($0, environment) } ?? mount["subPath"].string
@@ -291,7 +291,7 @@ struct ContainerPreparation: Sendable {
       let real = Disk.realPath(next)
       if real == nil, Disk.kind(next) == nil { return (root, subPath) }
       guard let real, real == root || real.hasPrefix(start) else {
-        throw PreparationError("subPath \"\(subPath)\" leads out of its volume")
+        throw PreparationError("subPath \"\(subPath)\" escapes its volume")
       }
       reached = real
     }
@@ -377,7 +377,7 @@ struct ContainerPreparation: Sendable {
     do {
       let document = try Disk.readJSON(path)
       // A file that says `null` would leave the container without a filter.
-      guard document["defaultAction"].string != nil else { throw PreparationError("it has no defaultAction") }
+      guard document["defaultAction"].string != nil else { throw PreparationError("the profile has no defaultAction") }
       return document
     } catch {
       throw PreparationError("cannot load seccomp profile \"\(path)\": \(error)")

@@ -99,7 +99,7 @@ final class KubePodAPI: PodAPI {
     guard let volume = try await find(.volumes, nil, claim.volumeName, kind: "PersistentVolume"),
       claim.isNamed(by: volume["spec"]["claimRef"])
     else {
-      throw PreparationError("\(kind) \"\(name)\": volume \"\(claim.volumeName)\" is not its own")
+      throw PreparationError("\(kind) \"\(name)\": volume \"\(claim.volumeName)\" is not bound to this claim")
     }
     return volume
   }

@@ -134,7 +134,7 @@ extension PodWorker {
       let missing = Confinement.unsupported(pod) + PodVolumes.omissions(pod) + HostPort.omissions(pod)
       if !missing.isEmpty {
         announce(
-          "NotSupported", "this node does not act on: " + missing.joined(separator: ", "),
+          "NotSupported", "this node does not support: " + missing.joined(separator: ", "),
           isWarning: true)
       }
     }

@@ -25,7 +25,7 @@ extension PodWorker {
           if case .running = $0.state { $0.name == target } else { false }
         }?.id
         guard configuration.processNamespace != nil else {
-          throw PreparationError("the target container \"\(target)\" doesn't run")
+          throw PreparationError("the target container \"\(target)\" is not running")
         }
       }
       id = try await AgentMetrics.operation("create_container") {
@@ -42,7 +42,7 @@ extension PodWorker {
     announce("Created", "Created container: \(name)", container: name)
     do {
       ComponentMetrics.shared.count(
-        .init("kubelet_started_containers_total", "Containers that were to start."))
+        .init("kubelet_started_containers_total", "Container start attempts."))
       try await AgentMetrics.operation("start_container") { try await runtime.startContainer(id) }
       announce("Started", "Started container \(name)", container: name)
       await runPostStartHook(container, id)

@@ -367,7 +367,7 @@ actor PodWorker {
       let (api, pod) = (environment.api, pod)
       let limit = isShuttingDown ? Limits.shutdownPublication : Limits.publication
       let published = try await within(limit) { try await api.publish(status, of: pod) }
-      guard let published else { throw PreparationError("no answer in time") }
+      guard let published else { throw PreparationError("timed out") }
       guard let object = published else {
         markGone()
         return true

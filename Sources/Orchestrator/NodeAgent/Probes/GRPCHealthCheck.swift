@@ -91,7 +91,7 @@ final class GRPCHealthCheck: GRPCClientDelegate {
     }
     let template = client.makeTemplate(path: "/grpc.health.v1.Health/Check")
     let stream = message.withUnsafeBytes { client.call(template, $0, tag: 1) }
-    if stream == nil { return finish(.lost("the server takes no call")) }
+    if stream == nil { return finish(.lost("the server accepts no RPCs")) }
     client.flush()
   }
 

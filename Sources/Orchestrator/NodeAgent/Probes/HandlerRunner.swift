@@ -41,7 +41,7 @@ struct HandlerRunner: Sendable {
     case .grpc(let port, let service):
       return await GRPCHealthCheck.run(
         host: address ?? "127.0.0.1", port: port, service: service, timeout: timeout)
-    case .sleep: return .unknown("a probe can't sleep")
+    case .sleep: return .unknown("probes do not support the sleep action")
     }
   }
 
@@ -232,7 +232,7 @@ struct HandlerRunner: Sendable {
     case .sleep(let seconds):
       try await Task.sleep(until: ContinuousClock.Instant.after(seconds: max(0, seconds)), clock: .continuous)
     case .connect, .grpc:
-      throw HookFailure(description: "this kind of handler is not known for hooks")
+      throw HookFailure(description: "unsupported handler type for a lifecycle hook")
     }
   }
 }

@@ -110,7 +110,7 @@ extension CrunRuntime {
         return AttachSession(stream, rest: Array(bytes[(end + 1)...]))
       }
       guard let piece = try await stream.read() else {
-        throw RuntimeError(.notFound, "the sandbox's shim has ended")
+        throw RuntimeError(.notFound, "the sandbox's shim has exited")
       }
       bytes += piece
     }

@@ -43,7 +43,7 @@ extension CrunRuntime {
       let code = await reaper.wait(for: started.pid)
       let complaint = files.complaint()
       files.remove()
-      guard let code else { return .failed("its end was not seen") }
+      guard let code else { return .failed("the command's exit status is unknown") }
       // crun writes its log only when it could not do what it was asked to.
       return code != 0 && !complaint.isEmpty ? .failed(complaint) : .exited(code)
     }

@@ -21,11 +21,11 @@ extension CrunRuntime {
         try await client.perform(
           .network(address: address, prefixLength: record.prefixLength, gateway: network.gateway))
         logger.warning(
-          "pod {namespace}/{pod} had lost its link, and has a new one",
+          "recreated the missing veth pair of pod {namespace}/{pod}",
           metadata: ["namespace": "\(record.namespace)", "pod": "\(record.name)"])
       } catch {
         logger.warning(
-          "pod {namespace}/{pod} has lost its link: {error}",
+          "pod {namespace}/{pod} has lost its veth pair: {error}",
           metadata: ["namespace": "\(record.namespace)", "pod": "\(record.name)", "error": "\(error)"])
         try? await stopPodSandbox(record.id)
       }

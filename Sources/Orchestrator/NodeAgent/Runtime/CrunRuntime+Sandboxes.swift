@@ -62,11 +62,11 @@ extension CrunRuntime {
       do {
         // The agent died on the way: it may lack its network, for good.
         guard !Disk.exists(SandboxFiles.unfinished(directory)) else {
-          throw RuntimeError(.notFound, "it was never finished")
+          throw RuntimeError(.notFound, "sandbox setup was interrupted")
         }
         // Nobody would reach it: made anew, its pod has an address that is the node's.
         guard network?.fits(record) != false else {
-          throw RuntimeError(.notFound, "this node's pods have other addresses now")
+          throw RuntimeError(.notFound, "this node's pod CIDR has changed")
         }
         let isTakenOver = sandbox.shim?.isAlive == true ? (try? await takeOver(record)) != nil : false
         if !isTakenOver { try await replaceShim(of: record) }
@@ -138,17 +138,19 @@ extension CrunRuntime {
   func replaceShim(of record: SandboxRecord) async throws {
     let id = record.id
     let old = try state.withLock { state -> ProcessIdentity? in
-      guard var sandbox = state.sandboxes[id], !sandbox.isEnding else { throw RuntimeError(.notFound, "it is ending") }
+      guard var sandbox = state.sandboxes[id], !sandbox.isEnding else {
+        throw RuntimeError(.notFound, "the sandbox is stopping")
+      }
       sandbox.replacements = sandbox.replacements.filter { ContinuousClock.now - $0 < .seconds(60) } + [.now]
       guard sandbox.replacements.count <= Limits.replacements else {
-        throw RuntimeError(.system, "its shims keep dying")
+        throw RuntimeError(.system, "the shim keeps crashing")
       }
       state.sandboxes[id] = sandbox
       return sandbox.shim
     }
     let shim = try await blocking { [self] in
       guard let holder = ProcessIdentity(file: SandboxFiles.holder(directory(id))), holder.isAlive else {
-        throw RuntimeError(.notFound, "its processes are gone")
+        throw RuntimeError(.notFound, "the sandbox's processes have exited")
       }
       old?.end()
       let mounts = try Descriptor(opening: "/proc/\(holder.pid)/ns/mnt", O_RDONLY)
@@ -170,7 +172,7 @@ extension CrunRuntime {
       throw error
     }
     logger.warning(
-      "the shim of pod {namespace}/{pod} was gone; another one has its containers",
+      "the shim of pod {namespace}/{pod} exited; a new shim took over its containers",
       metadata: ["namespace": "\(record.namespace)", "pod": "\(record.name)"])
   }
 
@@ -185,7 +187,7 @@ extension CrunRuntime {
     }
     guard isWanted else {
       client.close()
-      throw RuntimeError(.notFound, "it is ending")
+      throw RuntimeError(.notFound, "the sandbox is stopping")
     }
     // One that is slow to answer, on a disk that hangs say, keeps no other pod waiting: until it does, its containers
     // are as it wrote them last. A stream can be left; the end of a task can't.
@@ -311,7 +313,7 @@ extension CrunRuntime {
     guard answer == "ready\n" else {
       kill(pid, SIGKILL)
       throw RuntimeError(
-        .system, "the pod's shim did not start: \(answer?.trimmingSpace ?? "no answer in time")")
+        .system, "the pod's shim did not start: \(answer?.trimmingSpace ?? "timed out")")
     }
     return ProcessIdentity(pid)
   }

@@ -24,7 +24,7 @@ extension CrunRuntime {
       for directory in directories {
         do { try Disk.write([], to: SandboxFiles.interrupted(directory)) } catch {
           logger.error(
-            "a container that exits with code 0 may count as complete after the boot: {error}",
+            "cannot record the shutdown; containers that exit 0 may count as completed after reboot: {error}",
             metadata: ["error": "\(error)"])
         }
       }

@@ -329,7 +329,7 @@ public final class CrunRuntime: ContainerRuntime {
       last.state = .exited(
         ContainerStatus.Exit(
           code: 137, startedAt: since, finishedAt: .wallClock(), reason: "ContainerStatusUnknown",
-          message: "the container's supervisor ended before it; its exit code is not known"))
+          message: "the shim exited before the container; the container's exit code is not known"))
       // The next agent shall tell the same.
       try? Disk.write(last.json, to: path)
     }

@@ -106,7 +106,7 @@ extension ContainerRuntime {
           for _ in 0..<20 where !session.isDrained { try? await Task.sleep(for: .milliseconds(5)) }
           return (end, output.bytes)
         }
-        return (.failed("no end"), output.bytes)
+        return (.failed("no exit status"), output.bytes)
       } catch {
         session.kill()
         throw error

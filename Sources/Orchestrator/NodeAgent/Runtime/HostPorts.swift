@@ -53,7 +53,7 @@ public struct HostPort: Sendable, Hashable {
   /// The host ports that stay closed, in words.
   static func omissions(_ pod: PodManifest) -> [String] {
     asked(by: pod).filter(hasOtherAddress).map {
-      "hostPort \($0["hostPort"].int ?? 0) (closed: hostIP \($0["hostIP"].jsonString) is no IPv4 address)"
+      "hostPort \($0["hostPort"].int ?? 0) (not opened: hostIP \($0["hostIP"].jsonString) is not an IPv4 address)"
     }
   }
 

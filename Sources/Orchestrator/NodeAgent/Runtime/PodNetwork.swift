@@ -46,7 +46,7 @@ final class PodNetwork: Sendable {
     try state.withLock { state in
       let last = settings.block.count - 2
       guard last >= 2 else {
-        throw RuntimeError(.network, "the block \(settings.block) has no addresses for pods")
+        throw RuntimeError(.network, "the CIDR \(settings.block) has no addresses for pods")
       }
       if let own = state.formerOwners.first(where: { $0.value == podUID && !state.taken.contains($0.key) })?.key {
         state.formerOwners[own] = nil

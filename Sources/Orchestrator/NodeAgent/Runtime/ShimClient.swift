@@ -73,7 +73,7 @@ final class ShimClient: Sendable {
   func close() { channel.close(mode: .all, promise: nil) }
 
   private static var ended: RuntimeError {
-    RuntimeError(.notFound, "the sandbox's shim has ended")
+    RuntimeError(.notFound, "the sandbox's shim has exited")
   }
 
   fileprivate func answer(_ value: Value) {

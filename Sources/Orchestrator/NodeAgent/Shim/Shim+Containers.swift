@@ -39,7 +39,7 @@ extension Shim {
     guard states[id] == nil,
       let record = ContainerRecord(
         try Disk.readJSON(directory + "/container.json"))
-    else { throw RuntimeError(.notFound, "container \(id) is not there, or was started before") }
+    else { throw RuntimeError(.notFound, "container \(id) does not exist or was already started") }
     do {
       let container = try launch(id, record, directory)
       containers[id] = container

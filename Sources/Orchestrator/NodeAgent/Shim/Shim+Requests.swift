@@ -152,7 +152,7 @@ extension Shim {
         reply["error"] = Value("\(error)")
       }
     } else {
-      reply["error"] = "not a request"
+      reply["error"] = "invalid request"
     }
     send(reply, descriptor)
   }

@@ -10,7 +10,7 @@ extension Shim {
       guard SysctlName.isValid(name),
         sysctl.isOwn(usesHostNetwork: record.usesHostNetwork, usesHostIPC: record.usesHostIPC)
       else {
-        throw RuntimeError(.invalidConfiguration, "the sysctl \"\(name)\" is not the pod's own")
+        throw RuntimeError(.invalidConfiguration, "the sysctl \"\(name)\" is not namespaced for this pod")
       }
       do {
         try Descriptor(opening: "/proc/sys/" + sysctl.path, O_WRONLY).writeAll(Array(value.utf8))

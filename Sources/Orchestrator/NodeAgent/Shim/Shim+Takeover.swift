@@ -86,14 +86,14 @@ extension Shim {
   private mutating func adopt(_ id: ContainerID, _ container: ContainerRecord, since: Timestamp) throws {
     let files = SandboxFiles.container(directory, id)
     guard !container.hasTerminal else {
-      throw RuntimeError(.notFound, "the container's terminal ended with its supervisor")
+      throw RuntimeError(.notFound, "the container's terminal closed when its shim exited")
     }
     guard Disk.exists(SandboxFiles.status(files)) else {
-      throw RuntimeError(.notFound, "the container's supervisor ended while it started the container")
+      throw RuntimeError(.notFound, "the shim exited while starting the container")
     }
     let log = try ContainerLog(container.logPath)
     guard let identity = ProcessIdentity(file: SandboxFiles.process(files)), let process = identity.open() else {
-      throw RuntimeError(.notFound, "the container ended while it had no supervisor; its exit code is not known")
+      throw RuntimeError(.notFound, "the container exited while it had no shim; its exit code is not known")
     }
     for layer in container.layers { hold(layer) }
     let pipes = (0..<2).map { open(SandboxFiles.pipe(files, $0), O_RDONLY | O_NONBLOCK | O_CLOEXEC) }
@@ -109,7 +109,7 @@ extension Shim {
     guard record.sharesProcesses else { return nil }
     guard let identity = ProcessIdentity(file: SandboxFiles.process(SandboxFiles.processes(directory))),
       let process = identity.open()
-    else { throw RuntimeError(.notFound, "the pause container has ended") }
+    else { throw RuntimeError(.notFound, "the pause container has exited") }
     return PauseProcess(pid: identity.pid, process: process)
   }
 }

@@ -33,14 +33,14 @@ struct StaticManifest: Sendable {
   /// - Parameter identity: what the uid is a digest of.
   private init(_ parsed: Value, identity: [UInt8], nodeName: String, seenAt: Timestamp) throws(Failure) {
     guard let definition = Scheme.builtIn.resource(GroupVersion(group: "", version: "v1"), "pods")
-    else { throw Failure(description: "this node knows no pods") }
+    else { throw Failure(description: "the Pod resource is not registered") }
     do {
       guard parsed["kind"].string == "Pod", parsed["apiVersion"].string == "v1" else {
-        throw Failure(description: "it is no v1 Pod")
+        throw Failure(description: "not a v1 Pod")
       }
       var pod = try definition.decode(parsed).value
       let name = pod["metadata"]["name"].string ?? ""
-      guard !name.isEmpty else { throw Failure(description: "it has no metadata.name") }
+      guard !name.isEmpty else { throw Failure(description: "metadata.name is missing") }
       let uid = Insecure.MD5.hash(data: identity).map { byte in
         let text = String(byte, radix: 16)
         return text.utf8.count < 2 ? "0" + text : text
@@ -84,7 +84,7 @@ struct StaticManifest: Sendable {
       // Earlier releases read the first document alone, and its pod must outlive an upgrade.
       documents = (try? YAML.parse(bytes)).map { [(1, $0)] } ?? []
     }
-    if documents.count > Limits.files { problems.append("it has more than \(Limits.files) documents") }
+    if documents.count > Limits.files { problems.append("the file has more than \(Limits.files) documents") }
     var pods: [StaticManifest] = []
     for (index, document) in documents.prefix(Limits.files).enumerated() {
       let identity = bytes + Array("host:\(nodeName)file:\(path)\(index == 0 ? "" : "document:\(index)")".utf8)
@@ -95,7 +95,7 @@ struct StaticManifest: Sendable {
       }
     }
     if problems.isEmpty, pods.isEmpty, (try? TextFile.decode(bytes))?.allSatisfy(\.isWhitespace) == true {
-      problems.append("it is empty; to stop its pods, delete the file or leave a comment in it")
+      problems.append("the file is empty; to stop its pods, delete the file or leave a comment in it")
     }
     return (pods, problems.first)
   }
@@ -135,7 +135,7 @@ struct StaticManifest: Sendable {
         if try TextFile.bytes(file, limit: Limits.bytes) != bytes || isOpen {
           reading.isUnfinished = true
           // An editor's save is over by the next reading, and is no news.
-          if previous.isUnfinished { reading.problems[file] = "a program has it open for writing" }
+          if previous.isUnfinished { reading.problems[file] = "another process has the file open for writing" }
         } else {
           let found = Self.pods(in: bytes, path: file, nodeName: nodeName, seenAt: seenAt)
           reading.problems[file] = found.problem
@@ -148,7 +148,7 @@ struct StaticManifest: Sendable {
       reading.files[file] = pods
       for pod in pods {
         if reading.pods.contains(where: { $0.key == pod.key }) {
-          reading.problems[file] = "another manifest has the pod \(pod.key)"
+          reading.problems[file] = "another manifest already defines pod \(pod.key)"
         } else {
           reading.pods.append(pod)
         }

@@ -79,7 +79,7 @@ actor StaticPods {
     let new = StaticManifest.read(path, nodeName: nodeName, seenAt: .wallClock(), previous: reading)
     for (file, problem) in new.problems where reading.problems[file] != problem {
       let running = new.files[file]?.filter { pod in new.pods.contains { $0.uid == pod.uid } }.map(\.key) ?? []
-      let consequence = running.isEmpty ? "" : "; it keeps \(running.joined(separator: ", "))"
+      let consequence = running.isEmpty ? "" : "; still running: \(running.joined(separator: ", "))"
       logger.error(
         "the manifest {path} can't be used: {error}{consequence}",
         metadata: ["path": "\(file)", "error": "\(problem)", "consequence": "\(consequence)"])
@@ -123,7 +123,7 @@ actor StaticPods {
     } catch {
       // Its mirror comes up again as one that nothing belongs to.
       logger.debug(
-        "the mirror of {pod} stays for now: {error}", metadata: ["pod": "\(manifest.key)", "error": "\(error)"])
+        "cannot delete the mirror pod of {pod} yet: {error}", metadata: ["pod": "\(manifest.key)", "error": "\(error)"])
     }
     entries[manifest.key] = nil
     change.yield()

@@ -35,7 +35,7 @@ public final class LocalVolumes: Sendable {
 
   /// Runs until the task is cancelled.
   func run() async {
-    let without = "this node provisions no volumes of \(StorageClassView.localProvisioner)"
+    let without = "this node does not run the provisioner \(StorageClassView.localProvisioner)"
     guard await client.waitUntilAllowed(toList: .volumeClaims, without: without, log: log),
       await client.waitUntilAllowed(toList: .volumes, without: without, log: log)
     else { return }
@@ -109,11 +109,11 @@ public final class LocalVolumes: Sendable {
   /// What can't be had of a directory on one node.
   static func problem(with claim: VolumeClaimView) -> String? {
     let spec = claim.object["spec"]
-    if spec["volumeMode"] == "Block" { return "its volumes are directories: volumeMode Block is not supported" }
+    if spec["volumeMode"] == "Block" { return "local volumes are directories: volumeMode Block is not supported" }
     if !spec["selector"].isNull { return "claim Selector is not supported" }
     let modes = spec["accessModes"].strings.filter { !["ReadWriteOnce", "ReadWriteOncePod"].contains($0) }
     return modes.isEmpty
-      ? nil : "its volumes are of one node: access mode \(modes[0]) is not supported"
+      ? nil : "local volumes belong to one node: access mode \(modes[0]) is not supported"
   }
 
   static func volume(

@@ -167,7 +167,7 @@ struct PodVolumes: Sendable {
     where container[unfit].elements.contains(where: { $0["name"].string == name }) {
       return "volume \(name) has volumeMode \(mode), but is specified in \(unfit)"
     }
-    return mode == "Block" ? "this node gives containers no block devices" : nil
+    return mode == "Block" ? "this node does not support raw block volumes" : nil
   }
 
   func fsGroup(_ pod: PodManifest) -> UInt32? {
@@ -207,7 +207,7 @@ struct PodVolumes: Sendable {
         try await Disk.onThread { try owner.own(local) }
       }
     } else {
-      throw PreparationError("its volume is neither a hostPath nor local: this node can't mount it")
+      throw PreparationError("this node can mount only hostPath and local PersistentVolumes")
     }
     let options = Self.restrictions(among: source["mountOptions"].strings)
     if options != Self.mountOptions(of: link) { try Disk.write(Value(options), to: link + Self.optionsSuffix) }

@@ -106,7 +106,7 @@ final class PolicyVariables: DatumMap {
         state.spent += meter.spent
       }
     }
-    if depth > Limits.depth { return failure("evaluate: too many variables need each other") }
+    if depth > Limits.depth { return failure("evaluate: variable references are nested too deeply") }
     do throws(EvaluationError) {
       return .success(try program.evaluate(all, &meter))
     } catch {

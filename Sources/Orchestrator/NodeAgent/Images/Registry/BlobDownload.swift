@@ -39,8 +39,10 @@ struct BlobDownload {
       guard fruitless < Limits.fruitlessTries else {
         throw ImageError(
           .unavailable,
-          "the download of blob \(blob.digest) breaks off after \(blob.count) of \(blob.size) bytes; "
-            + "check the server and the network; the next try goes on from there")
+          """
+          the download of blob \(blob.digest) was interrupted after \(blob.count) of \(blob.size) bytes; check the \
+          server and the network; the next attempt resumes the download
+          """)
       }
       try await Task.sleep(for: Limits.pause * fruitless)
     }

@@ -75,28 +75,37 @@ struct ConnectionFailure: Error, CustomStringConvertible {
       let remedy = proxy == nil ? "the name and the node's DNS, or set \(variable)" : variable
       return "cannot resolve the name of \(peer): no such host; check \(remedy)"
     case .unreachable(let words):
-      let remedy = proxy == nil ? "name a mirror in registries.yaml or set \(variable)" : "correct \(variable)"
+      let remedy = proxy == nil ? "configure a mirror in registries.yaml or set \(variable)" : "correct \(variable)"
       return "cannot connect to \(peer): \(words); check that it runs and that the node reaches it, or \(remedy)"
     case .silent:
       return "\(server) did not answer in time; check the server and \(proxy == nil ? "firewalls on the way" : peer)"
     case .untrustedCertificate:
-      return "the certificate of \(server) is signed by an unknown authority, or is not valid at the node's time; "
-        + "name its authority as ca_file under \(tls)"
+      return
+        """
+        the certificate of \(server) is signed by an unknown authority, or is not valid at the node's time; set its \
+        CA certificate as ca_file under \(tls)
+        """
     case .otherName:
-      return "the certificate of \(server) is not valid for the name \(url.host); "
-        + "use a name that it has, or give the server a certificate with this one"
+      return
+        """
+        the certificate of \(server) is not valid for the name \(url.host); use a name listed in the certificate, or \
+        reissue the certificate for this name
+        """
     case .clientCertificate:
-      return "\(server) wants a client certificate that it trusts; set cert_file and key_file under \(tls)"
+      return "\(server) requires a client certificate that it trusts; set cert_file and key_file under \(tls)"
     case .notTLS: return "\(server) does not answer with TLS; \(otherScheme)"
     case .handshake(let words):
-      return "the TLS handshake with \(server) failed: \(words); check the server's TLS setup, and whether it wants "
-        + "a client certificate (cert_file and key_file under \(tls))"
+      return
+        """
+        the TLS handshake with \(server) failed: \(words); check the server's TLS setup, and whether it requires a \
+        client certificate (cert_file and key_file under \(tls))
+        """
     case .closed: return "\(server) closed the connection without an answer; check its log; \(otherScheme)"
     case .notHTTP: return "\(server) does not answer with HTTP; check the port; \(otherScheme)"
     case .proxyRefused(407):
-      return "\(peer) wants a valid user and password (status 407); set \(variable)=http://USER:PASSWORD@HOST:PORT"
+      return "\(peer) requires a valid user and password (status 407); set \(variable)=http://USER:PASSWORD@HOST:PORT"
     case .proxyRefused(let status):
-      return "\(peer) made no connection to \(server) (\(status.map { "status \($0)" } ?? "no HTTP answer")); "
+      return "\(peer) did not connect to \(server) (\(status.map { "status \($0)" } ?? "no HTTP answer")); "
         + "allow it at the proxy, or add \(url.host) to NO_PROXY"
     }
   }

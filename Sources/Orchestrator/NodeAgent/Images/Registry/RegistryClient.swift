@@ -86,13 +86,15 @@ final class RegistryClient: Sendable {
     let bytes = try await document(answer, limit: Int(ImageStore.Limits.documentBytes))
     let digest = Digest(of: bytes)
     if let wanted = Digest(reference), wanted != digest {
-      throw ImageError(.corrupt, "it sent something else than manifest \(wanted); check its storage")
+      throw ImageError(.corrupt, "the response does not match manifest \(wanted); check the registry's storage")
     }
     guard let content = try? Value(json: bytes), content.has("manifests") || content.has("config") else {
       throw ImageError(
         .corrupt,
-        "its answer for \(reference) is no OCI or Docker schema 2 manifest; "
-          + "check that the address is a registry's, or push the image again")
+        """
+        the response for \(reference) is not an OCI or Docker schema 2 manifest; check that the address is a \
+        registry, or push the image again
+        """)
     }
     let type = content["mediaType"].string.flatMap { Self.manifestTypes.contains($0) ? $0 : nil }
     return Manifest(bytes: bytes, digest: digest, mediaType: type ?? Self.manifestTypes[0], content: content)
@@ -100,11 +102,11 @@ final class RegistryClient: Sendable {
 
   private func document(_ answer: RegistryTransport.Answer, limit: Int) async throws -> [UInt8] {
     let body = answer.response.body
-    var problem = "is slow to send a document"
+    var problem = "timed out sending a response"
     do {
       if let bytes = try await within(Limits.patience, { try await body.collect(limit: limit) }) { return bytes }
     } catch let error as HTTPClientError {
-      problem = error.code == .tooLarge ? "sent a document of more than \(limit) bytes" : "broke off a document"
+      problem = error.code == .tooLarge ? "sent a response of more than \(limit) bytes" : "sent an incomplete response"
     }
     try Task.checkCancellation()
     throw ImageError(.unavailable, "\(answer.url.authority) \(problem); check the server and the network")
@@ -122,7 +124,7 @@ final class RegistryClient: Sendable {
     let known = ["bearer", "basic"].compactMap { scheme in offered.first { $0.scheme == scheme } }
     if known.isEmpty, !offered.isEmpty {
       let schemes = Self.printable(offered.map(\.scheme).joined(separator: ", "))
-      throw ImageError(.refused, "it offers authentication by \(schemes) only; let it offer Basic or Bearer")
+      throw ImageError(.refused, "the registry offers only \(schemes) authentication; enable Basic or Bearer")
     }
     var failure: (any Error)?
     for challenge in known {
@@ -197,7 +199,7 @@ final class RegistryClient: Sendable {
     let (root, credential) = state.withLock { ($0.root, $0.credential) }
     switch status {
     case 404:
-      return ImageError(.notFound, "it has no \(subject); check the image's name and tag, or push the image")
+      return ImageError(.notFound, "the registry has no \(subject); check the image's name and tag, or push the image")
     case 401, 403:
       let places =
         "the pod's imagePullSecrets or configs.\"\(RegistryEndpoint.canonical(root.authority))\".auth in registries.yaml"
@@ -208,7 +210,8 @@ final class RegistryClient: Sendable {
       )
     case 429:
       return ImageError(
-        .unavailable, "too many requests (status 429)\(message); wait, log in, or name a mirror in registries.yaml")
+        .unavailable,
+        "too many requests (status 429)\(message); wait, log in, or configure a mirror in registries.yaml")
     case 400 where !answer.url.isSecure && words == nil:
       return ImageError(
         .unavailable,
@@ -236,10 +239,11 @@ final class RegistryClient: Sendable {
     if let token = credential?.token { return "Bearer " + token }
     guard var url = challenge.parameters["realm"].flatMap({ HTTPTarget($0) ?? root.following($0) }),
       HTTPTarget("\(url)") != nil
-    else { throw ImageError(.unavailable, "it asks for a token but names no URL to get one; check its realm") }
+    else { throw ImageError(.unavailable, "the registry requires a token but gives no token URL; check its realm") }
     guard url.isSecure || !root.isSecure else {
       throw ImageError(
-        .refused, "its token server \(url.authority) has no TLS, so it gets no password; give it an https realm")
+        .refused,
+        "refusing to send the password to token server \(url.authority) without TLS; configure an https realm")
     }
     let scopes = challenge.parameters["scope"] ?? "repository:\(endpoint.repository):pull"
     var fields: [(name: String, value: String)] = challenge.parameters["service"].map { [("service", $0)] } ?? []
@@ -261,7 +265,7 @@ final class RegistryClient: Sendable {
     let content = try? Value(json: await document(answer, limit: Limits.messageBytes))
     let tokens = ["token", "access_token"].compactMap { content?[$0].string }
     guard let token = tokens.first(where: RegistryCredential.isToken) else {
-      throw ImageError(.unavailable, "its token server \(url.authority) gave no token; check that server's log")
+      throw ImageError(.unavailable, "the token server \(url.authority) returned no token; check that server's log")
     }
     return "Bearer " + token
   }

@@ -50,7 +50,9 @@ final class RegistryTransport: Sendable {
       let response = try await send(request, to: url)
       guard form == nil, [301, 302, 303, 307, 308].contains(response.status) else { return (response, url) }
       guard let next = response.header("location").flatMap({ url.following($0) }).flatMap({ HTTPTarget("\($0)") })
-      else { throw ImageError(.unavailable, "\(url.authority) redirects to no URL; check the server's setup") }
+      else {
+        throw ImageError(.unavailable, "\(url.authority) redirects without a valid URL; check the server's setup")
+      }
       guard next.isSecure || !url.isSecure else {
         throw ImageError(
           .unavailable,
@@ -59,7 +61,7 @@ final class RegistryTransport: Sendable {
       }
       url = next
     }
-    throw ImageError(.unavailable, "\(start.authority) redirects in circles; check the server's setup")
+    throw ImageError(.unavailable, "\(start.authority) redirects too many times; check the server's setup")
   }
 
   private func send(_ request: OutgoingRequest, to url: HTTPTarget) async throws -> IncomingResponse {

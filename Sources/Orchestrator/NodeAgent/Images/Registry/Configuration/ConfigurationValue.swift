@@ -52,7 +52,7 @@ struct ConfigurationValue {
   /// Refuses other keys: a misspelt one would send pulls elsewhere than was meant.
   func allow(_ keys: [String]) throws {
     for (key, _) in try entries() where !keys.contains(key) {
-      throw fault("has the unknown key \(TextFile.quotedKey(key)); known are \(keys.joined(separator: ", "))")
+      throw fault("has the unknown key \(TextFile.quotedKey(key)); valid keys are \(keys.joined(separator: ", "))")
     }
   }
 

@@ -69,7 +69,7 @@ struct HostsDirectory {
     endpoint.tls.authorities = try entry["ca"].elements.compactMap { try $0.path() }
     endpoint.tls.skipsVerification = try entry["skip_verify"].flag()
     if let pair = entry["client"].elements.first?.elements {
-      guard pair.count <= 2 else { throw entry["client"].fault("must hold files, or pairs of certificate and key") }
+      guard pair.count <= 2 else { throw entry["client"].fault("must list files, or certificate and key pairs") }
       endpoint.tls.clientCertificate = try pair.first?.path()
       endpoint.tls.clientKey = try pair.dropFirst().first?.path()
     }
@@ -87,11 +87,11 @@ struct HostsDirectory {
     var headers: [(name: String, value: String)] = []
     for (name, entry) in try table.entries() {
       let isName = name.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "!#$%&'*+-.^_`|~".contains($0)) }
-      guard isName, !name.isEmpty else { throw entry.fault("is no name of an HTTP header") }
+      guard isName, !name.isEmpty else { throw entry.fault("is not a valid HTTP header name") }
       for element in entry.elements {
         let value = try element.text() ?? ""
         guard value.utf8.allSatisfy({ $0 >= 32 && $0 != 127 || $0 == 9 }) else {
-          throw element.fault("must not hold line ends or other control characters")
+          throw element.fault("must not contain line breaks or other control characters")
         }
         headers.append((name.lowercased(), value))
       }

@@ -51,7 +51,7 @@ struct RegistriesFile {
     var mirror = Mirror(endpoints: try entry["endpoint"].elements.map { try $0.endpoint($0.text()) })
     for (pattern, template) in try entry["rewrite"].entries() {
       guard let rewrite = RepositoryRewrite(pattern: pattern, template: try template.text() ?? "") else {
-        throw template.fault("is no regular expression")
+        throw template.fault("is not a valid regular expression")
       }
       mirror.rewrites.append(rewrite)
     }

@@ -31,8 +31,10 @@ struct RepositoryRewrite {
     guard ImageName("localhost/" + result)?.repository == "localhost/" + result else {
       throw ImageError(
         .configuration,
-        "the rewrite \(pattern.debugDescription) in registries.yaml makes \(result.debugDescription) of "
-          + "\"\(repository)\", which is no repository's name")
+        """
+        the rewrite \(pattern.debugDescription) in registries.yaml produces \(result.debugDescription) from \
+        \"\(repository)\", which is not a valid repository name
+        """)
     }
     return result
   }

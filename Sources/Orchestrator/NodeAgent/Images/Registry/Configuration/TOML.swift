@@ -29,7 +29,7 @@ struct TOML {
       if take("[") {
         table = try key()
         try expect("]")
-        guard headers.insert(table).inserted else { throw fault("this table is there twice") }
+        guard headers.insert(table).inserted else { throw fault("duplicate table") }
         try insert(nil, at: table[...], in: &root)
       } else {
         let (path, value) = try pair(depth: 0)
@@ -45,7 +45,7 @@ struct TOML {
     guard table.object != nil else { throw fault("a key is used for a value and for a table") }
     guard let name = path.first else { return }
     if let value, path.count == 1 {
-      guard !table.has(name) else { throw fault("this key is there twice") }
+      guard !table.has(name) else { throw fault("duplicate key") }
       return table.set(name, to: value)
     }
     var inner = table.find(name) ?? .object(Value.Object())
@@ -116,7 +116,7 @@ struct TOML {
     _ = take(isLong ? "\n" : quote)
     var result = String.UnicodeScalarView()
     while !take(isLong ? long : quote) {
-      guard let scalar = next, isLong || scalar != "\n" else { throw fault("a string has no end") }
+      guard let scalar = next, isLong || scalar != "\n" else { throw fault("unterminated string") }
       position += 1
       if scalar != "\\" || quote == "'" {
         result.append(scalar)
