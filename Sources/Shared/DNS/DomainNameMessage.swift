@@ -27,7 +27,7 @@ public enum DomainNameMessage {
       let record = ServiceRecord(
         priority: try reader.number(), weight: try reader.number(), port: try reader.number(),
         target: try reader.name())
-      guard reader.position == end else { throw reader.failure("a service record of a wrong length") }
+      guard reader.position == end else { throw reader.failure("an SRV record has the wrong length") }
       // The root as a target says that there is decidedly no such service.
       if !record.target.isEmpty { records.append(record) }
     }
@@ -44,7 +44,7 @@ public enum DomainNameMessage {
     var reader = DomainNameReader(bytes: message)
     try reader.skip(2)
     let flags = try reader.number()
-    guard flags & 0x8000 != 0 else { throw reader.failure("this is a question") }
+    guard flags & 0x8000 != 0 else { throw reader.failure("the message is a query, not a response") }
     guard flags & 0x000F == 0 else { throw reader.failure("the server failed with code \(flags & 0x000F)") }
     let questions = try reader.number()
     let answers = try reader.number()
@@ -60,7 +60,7 @@ public enum DomainNameMessage {
       try reader.skip(4)
       let length = Int(try reader.number())
       let end = reader.position + length
-      guard end <= message.count else { throw reader.failure("a record breaks off") }
+      guard end <= message.count else { throw reader.failure("a record is truncated") }
       if `class` == 1 { try body(&reader, type, length) }
       reader.position = end
     }

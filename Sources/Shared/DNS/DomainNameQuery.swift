@@ -47,12 +47,12 @@ public struct DomainNameQuery: Sendable {
     var reader = DomainNameReader(bytes: message)
     id = try reader.number()
     flags = try reader.number()
-    guard flags & 0xF800 == 0 else { throw reader.failure("this is no question") }
+    guard flags & 0xF800 == 0 else { throw reader.failure("the message is not a query") }
     guard try reader.number() == 1 else { throw reader.failure("there must be one question") }
     let records = Int(try reader.number()) + Int(try reader.number()) + Int(try reader.number())
     name = try reader.name().lowercased()
     type = RecordType(rawValue: try reader.number())
-    guard try reader.number() == 1 else { throw reader.failure("the question is about another net") }
+    guard try reader.number() == 1 else { throw reader.failure("the query class is not IN") }
     question = message[DomainNameMessage.headerBytes..<reader.position]
     options = try? Self.options(among: records, &reader)
   }

@@ -10,7 +10,7 @@ struct DomainNameReader {
   }
 
   mutating func skip(_ count: Int) throws(DomainNameMessageError) {
-    guard bytes.count - position >= count else { throw failure("the message breaks off") }
+    guard bytes.count - position >= count else { throw failure("the message is truncated") }
     position += count
   }
 
@@ -31,7 +31,7 @@ struct DomainNameReader {
     var earliest = position
     var jumps = 0
     while true {
-      guard next < bytes.count else { throw failure("a name breaks off") }
+      guard next < bytes.count else { throw failure("a name is truncated") }
       let length = Int(bytes[next])
       switch length & 0xC0 {
       case 0x00:
@@ -41,16 +41,16 @@ struct DomainNameReader {
         }
         total += length + 1
         guard total <= DomainNameMessage.longestName else { throw failure("a name is too long") }
-        guard next + 1 + length <= bytes.count else { throw failure("a name breaks off") }
+        guard next + 1 + length <= bytes.count else { throw failure("a name is truncated") }
         let label = bytes[(next + 1)..<(next + 1 + length)]
         // What isn't a host's name becomes no part of a URL.
         guard label.allSatisfy({ (0x21...0x7E).contains($0) && $0 != 0x2E && $0 != 0x2F }) else {
-          throw failure("a name has a character that no host's name has")
+          throw failure("a name has a character that is invalid in a host name")
         }
         labels.append(String(decoding: label, as: UTF8.self))
         next += 1 + length
       case 0xC0:
-        guard next + 1 < bytes.count else { throw failure("a name breaks off") }
+        guard next + 1 < bytes.count else { throw failure("a name is truncated") }
         let target = (length & 0x3F) << 8 | Int(bytes[next + 1])
         guard target < earliest, target >= DomainNameMessage.headerBytes else {
           throw failure("a name points forward, or at the header")

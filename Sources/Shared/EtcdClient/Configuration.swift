@@ -61,7 +61,7 @@ extension Etcd {
 
     fileprivate func read() throws(EtcdClientError) -> HTTP2Transport.TLS {
       guard (certificate == nil) == (key == nil) else {
-        throw EtcdClientError(.invalidConfiguration, "a client certificate needs its key, and a key its certificate")
+        throw EtcdClientError(.invalidConfiguration, "a client certificate and its key must be given together")
       }
       var tls = HTTP2Transport.TLS(
         roots: try trustedCA?.text() ?? "", certificate: try certificate?.text(), key: try key?.text())
@@ -82,7 +82,7 @@ extension Etcd.Configuration {
     for text in endpoints {
       guard var member = StoreClient.Endpoint(text) else {
         throw EtcdClientError(
-          .invalidConfiguration, "\"\(text)\" is no endpoint: it is written like http://10.0.0.1:2379")
+          .invalidConfiguration, "\"\(text)\" is not a valid endpoint: expected a URL such as http://10.0.0.1:2379")
       }
       if tls != nil, !text.contains("://") { member.isSecure = true }
       members.append(member)

@@ -70,7 +70,7 @@ final class ConnectionCalls: GRPCClientDelegate {
       in: .nanoseconds(Int64(clamping: timeout.wholeNanoseconds))
     ) {
       let calls = bound.value
-      calls.greeted(.failure(StoreError(.unavailable, "\(calls.authority) does not speak HTTP/2, or not now")))
+      calls.greeted(.failure(StoreError(.unavailable, "\(calls.authority) timed out in the HTTP/2 handshake")))
     }
     promise.futureResult.whenComplete { _ in timer.cancel() }
     return promise.futureResult
@@ -107,7 +107,7 @@ final class ConnectionCalls: GRPCClientDelegate {
       client.call(template(method, client), $0, timeout: timeout, tag: tag)
     }
     guard let stream else {
-      complete(.failure(StoreError(.unavailable, "\(authority) takes no more calls")))
+      complete(.failure(StoreError(.unavailable, "\(authority) accepts no more calls")))
       return
     }
     let call = UnaryCall(
@@ -166,7 +166,7 @@ final class ConnectionCalls: GRPCClientDelegate {
         template(method, client), extra: requiresLeader ? [Self.hasLeader] : [],
         tag: stream.tag)
     else {
-      return .failure(StoreError(.unavailable, "the connection to \(authority) takes no call"))
+      return .failure(StoreError(.unavailable, "the connection to \(authority) accepts no more calls"))
     }
     calls[stream.tag] = .stream(id, stream)
     client.flush()
@@ -235,7 +235,7 @@ final class ConnectionCalls: GRPCClientDelegate {
       } else if let answer = call.answer {
         call.complete(.success(answer))
       } else {
-        call.complete(.failure(StoreError(.malformedAnswer, "an answer without a message")))
+        call.complete(.failure(StoreError(.malformedAnswer, "the response has no message")))
       }
     case .stream(_, let stream):
       stream.finish(error.map { .failure($0) } ?? .success(()))

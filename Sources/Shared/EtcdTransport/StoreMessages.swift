@@ -125,7 +125,7 @@ public enum StoreMessages {
       }
       let conditions = swap.conditions
       guard found.count == 1 + conditions.count else {
-        throw StoreError(.malformedAnswer, "a transaction's answer lacks its reads")
+        throw StoreError(.malformedAnswer, "the transaction response lacks its range results")
       }
       if (found[0]?.modRevision ?? .zero) != swap.expected { return .conflict(current: found[0]) }
       let unmet = zip(conditions, found.dropFirst()).filter { ($1?.modRevision ?? .zero) != $0.expected }
@@ -245,7 +245,7 @@ public enum StoreMessages {
           return .failure(error)
         }
       } catch {
-        return .failure(StoreError(.malformedAnswer, "an answer can't be read: \(error)"))
+        return .failure(StoreError(.malformedAnswer, "the response can't be decoded: \(error)"))
       }
     }
     return try result.get()

@@ -119,7 +119,7 @@ public struct StoreWatch: Sendable {
     } catch {
       if open.watchdog.hasCut {
         client.discard(open.transport)
-        throw StoreError(.unavailable, "the member fell silent")
+        throw StoreError(.unavailable, "the member stopped responding")
       }
       if error.code == .unavailable || error.code == .unknownOutcome { client.discard(open.transport) }
       throw error
@@ -147,7 +147,7 @@ public struct StoreWatch: Sendable {
     if message.isCancelled {
       if message.compactRevision > .zero {
         throw StoreError(
-          .compacted, "the watch's start \(nextRevision ?? .zero) was compacted",
+          .compacted, "the watch's start revision \(nextRevision ?? .zero) was compacted",
           compactRevision: message.compactRevision)
       }
       // Servers write the status as Go prints it: "rpc error: code = PermissionDenied desc = etcdserver: …".

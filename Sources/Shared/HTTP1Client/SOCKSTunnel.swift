@@ -47,7 +47,7 @@ final class SOCKSTunnelHandler: ChannelInboundHandler {
     case (.greeting, 0, _), (.login, 0, _): send(request, then: .connecting, context)
     case (.greeting, 2, let login?):
       send([1] + Self.counted(login.user) + Self.counted(login.password), then: .login, context)
-    case (.greeting, _, _), (.login, _, _): refuse("wants another user or password", context)
+    case (.greeting, _, _), (.login, _, _): refuse("requires a different username or password", context)
     case (_, 0, _): finish(context)
     default: refuse("could not connect (reply \(received[1]))", context)
     }

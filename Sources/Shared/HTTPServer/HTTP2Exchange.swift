@@ -203,7 +203,7 @@ final class HTTP2Exchange: HTTP2Delegate {
     stream.task?.cancel()
     stream.incoming?.abandon()
     stream.pending?.fail(
-      HTTPServerError(.connectionClosed, "the client gave the request up"))
+      HTTPServerError(.connectionClosed, "the client cancelled the request"))
   }
 
   // MARK: Responses, on the event loop
@@ -248,7 +248,7 @@ final class HTTP2Exchange: HTTP2Delegate {
       streams[stream] != nil
       && handler.connection.sendData(stream, bytes)
     guard isSent else {
-      promise.fail(HTTPServerError(.connectionClosed, "the client gave the request up"))
+      promise.fail(HTTPServerError(.connectionClosed, "the client cancelled the request"))
       return
     }
     // Set before flushing, which may report the stream writable at once.

@@ -21,10 +21,10 @@ public struct CertificateAuthority: Sendable {
       certificate = try Certificate(pemEncoded: PEM.first("CERTIFICATE", in: certificatePEM))
       key = try Certificate.PrivateKey(pemEncoded: PEM.first("PRIVATE KEY", in: keyPEM))
     } catch {
-      throw CertificationError("the authority's certificate or key can't be read: \(error)")
+      throw CertificationError("the CA certificate or key can't be read: \(error)")
     }
     guard certificate.publicKey == key.publicKey else {
-      throw CertificationError("the authority's key is not that of its certificate")
+      throw CertificationError("the CA key does not match the CA certificate")
     }
   }
 

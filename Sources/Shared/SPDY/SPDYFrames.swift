@@ -67,7 +67,7 @@ struct SPDYReader: ~Copyable {
       let flags = input[offset + 4]
       let length = Int(word(offset + 4) & 0xFF_FFFF)
       guard length <= Limits.frameBytes else {
-        throw SPDYError(description: "a frame of \(length) bytes")
+        throw SPDYError(description: "a frame of \(length) bytes is too large")
       }
       guard input.count - offset >= 8 + length else { return nil }
       let begin = offset + 8

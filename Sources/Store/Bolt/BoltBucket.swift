@@ -28,7 +28,7 @@ public struct BoltEntry {
     get throws {
       let bytes = Array(value)
       guard isBucket, let page: UInt64 = bytes.integer(at: 0), bytes.count >= 16 else {
-        throw BoltError("'\(String(decoding: key, as: UTF8.self))' is no bucket", page: nil)
+        throw BoltError("'\(String(decoding: key, as: UTF8.self))' is not a bucket", page: nil)
       }
       return BoltBucket(
         database: database, root: page == 0 ? .inline(Array(bytes[16...])) : .page(page))
@@ -58,7 +58,7 @@ public struct BoltCursor {
       case .page(let number): try descend(to: number)
       case .inline(let bytes):
         let page = try BoltPage(bytes, number: 0)
-        guard page.kind == .leaf else { throw BoltError("an inline bucket is no leaf", page: nil) }
+        guard page.kind == .leaf else { throw BoltError("an inline bucket is not a leaf", page: nil) }
         path.append((page, 0))
       }
     }
@@ -86,7 +86,7 @@ public struct BoltCursor {
     let page = try bucket.database.page(number)
     visited += UInt64(page.size)
     guard visited <= bucket.database.size, path.count < BoltDatabase.Limits.depth else {
-      throw BoltError("pages of a bucket lead in circles", page: number)
+      throw BoltError("pages of a bucket form a cycle", page: number)
     }
     path.append((page, 0))
   }

@@ -90,7 +90,7 @@ public struct BoltDatabase {
       }
     }
     guard let newest = metas.max(by: { $0.transaction < $1.transaction }) else {
-      throw BoltError("no bbolt database: neither of its two meta pages is sound", page: 0)
+      throw BoltError("not a bbolt database: neither meta page is valid", page: 0)
     }
     pageBytes = newest.pageBytes
     pageCount = newest.pageCount
@@ -98,7 +98,7 @@ public struct BoltDatabase {
     transaction = newest.transaction
     guard pageCount >= 2, pageCount <= size / pageBytes else {
       throw BoltError(
-        "the file has \(size) bytes, but \(pageCount) pages of \(pageBytes) bytes; it was cut short",
+        "the file has \(size) bytes, but needs \(pageCount) pages of \(pageBytes) bytes; it was cut short",
         page: nil)
     }
   }
@@ -128,11 +128,11 @@ public struct BoltDatabase {
     let offset = number * pageBytes
     let header = try read(offset, Limits.headerBytes)
     guard header.count == Limits.headerBytes, header.integer(at: 0) == number else {
-      throw BoltError("a page doesn't name itself", page: number)
+      throw BoltError("a page header has the wrong page ID", page: number)
     }
     let further = UInt64(header.integer(at: 12) ?? 0 as UInt32)
     guard further < pageCount - number, (further + 1) * pageBytes <= Limits.wholePageBytes else {
-      throw BoltError("a page goes on over \(further) others, past the file's end", page: number)
+      throw BoltError("a page's \(further) overflow pages extend past the end of the file", page: number)
     }
     let count = Int((further + 1) * pageBytes)
     let bytes = try read(offset, count)

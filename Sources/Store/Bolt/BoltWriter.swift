@@ -49,7 +49,7 @@ public struct BoltWriter {
   public init(pageBytes: Int = 4096, write: @escaping Write) {
     invariant(
       BoltDatabase.Limits.pageBytes.contains(UInt64(pageBytes)) && pageBytes.nonzeroBitCount == 1,
-      "pages of \(pageBytes) bytes")
+      "invalid page size \(pageBytes)")
     self.write = write
     self.pageBytes = pageBytes
     written = Self.freeList * UInt64(pageBytes)

@@ -239,7 +239,7 @@ public final class EtcdListener: Sendable {
     ) {
       self.connectionLog.ended(
         channel.remoteAddress,
-        "it finished no greeting (TLS, HTTP/2 or HTTP/1.1) within \(EtcdServerLimits.firstBytesTimeout)")
+        "no handshake (TLS, HTTP/2 or HTTP/1.1) completed within \(EtcdServerLimits.firstBytesTimeout)")
       channel.close(promise: nil)
     }
     channel.closeFuture.whenComplete { _ in timeout.cancel() }

@@ -36,7 +36,7 @@ struct HealthChecks: Sendable {
   func addMetrics(to page: inout PrometheusPage) {
     let sorted = results.sorted { $0.key < $1.key }
     page.labelled(
-      "etcd_server_healthcheck", "gauge", "Whether the last health check found nothing wrong.",
+      "etcd_server_healthcheck", "gauge", "Whether the last health check succeeded.",
       sorted.map { ("name=\"\($0.name)\",type=\"\($0.type)\"", $1.newest.isOK ? 1 : 0) })
     page.labelled(
       "etcd_server_healthchecks_total", "counter", "Health checks.",

@@ -12,7 +12,7 @@ extension MetricsPage {
       EtcdMethod.allCases.map { (labels($0), count($0)) }
     }
     page.labelled(
-      "grpc_server_started_total", "counter", "Calls begun.", values { sums.started[$0.rawValue] })
+      "grpc_server_started_total", "counter", "RPCs started.", values { sums.started[$0.rawValue] })
     var handled: [(String, UInt64)] = []
     for method in EtcdMethod.allCases {
       for number in 0..<LoopMetrics.codes {
@@ -21,17 +21,17 @@ extension MetricsPage {
         handled.append(("grpc_code=\"\(Self.name(of: code))\"," + labels(method), count))
       }
     }
-    page.labelled("grpc_server_handled_total", "counter", "Calls ended.", handled)
+    page.labelled("grpc_server_handled_total", "counter", "RPCs completed.", handled)
     page.labelled(
-      "etcd_server_client_requests_total", "counter", "Calls begun, by the version that clients speak.",
+      "etcd_server_client_requests_total", "counter", "Client requests, by client API version.",
       sums.clientRequests.series)
     page.labelled(
-      "grpc_server_msg_received_total", "counter", "Messages that came.", values(sums.received))
+      "grpc_server_msg_received_total", "counter", "gRPC messages received.", values(sums.received))
     page.labelled(
-      "grpc_server_msg_sent_total", "counter", "Messages that were sent.", values(sums.sent))
+      "grpc_server_msg_sent_total", "counter", "gRPC messages sent.", values(sums.sent))
     if !sums.durations.isEmpty {
       page.histogram(
-        "grpc_server_handling_seconds", "How long calls took.", bounds: CallDurations.bounds,
+        "grpc_server_handling_seconds", "RPC latency.", bounds: CallDurations.bounds,
         zip(EtcdMethod.allCases, sums.durations).map { (labels($0.0), $0.1.counts, $0.1.sum) })
     }
   }

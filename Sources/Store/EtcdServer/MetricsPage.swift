@@ -37,7 +37,7 @@ enum MetricsPage {
       "etcd_server_read_indexes_failed_total", "Linearizable reads that failed.",
       counters.readsFailed)
     page.labelled(
-      "etcd_server_version", "gauge", "The version this server says it is.",
+      "etcd_server_version", "gauge", "The version that this server reports.",
       [("server_version=\"\(EtcdServerSettings.reportedVersion)\"", 1)])
     page.labelled(
       "etcd_cluster_version", "gauge", "The version the cluster agreed on.",
@@ -49,7 +49,7 @@ enum MetricsPage {
       "martlet_cluster_feature_level", "The feature level that the members agreed on.",
       UInt64(status.featureLevel.rawValue))
     page.labelled(
-      "martlet_member_release", "gauge", "The releases that members run, as they have told.",
+      "martlet_member_release", "gauge", "The release that each member reports.",
       status.releases.map {
         ("member=\"\($0.member)\",release=\"\(PrometheusPage.escaped($0.release))\"", 1)
       })
@@ -62,12 +62,12 @@ enum MetricsPage {
       status.isLoadingSnapshot ? 1 : 0)
 
     for name in ["etcd_mvcc_db_total_size_in_bytes", "etcd_debugging_mvcc_db_total_size_in_bytes"] {
-      page.gauge(name, "Bytes that the state takes.", status.databaseBytes)
+      page.gauge(name, "Size of the data in bytes.", status.databaseBytes)
     }
     page.gauge(
-      "etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes of the state in use.", status.databaseBytes)
+      "etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes of data in use.", status.databaseBytes)
     page.gauge(
-      "etcd_server_quota_backend_bytes", "Bytes that the state may take; -1 for no bound.",
+      "etcd_server_quota_backend_bytes", "Storage quota in bytes; -1 for no limit.",
       status.quotaBytes.map(Int64.init(clamping:)) ?? -1)
     if let memory = status.memory { page.add(memory) }
     page.labelled(
@@ -90,7 +90,7 @@ enum MetricsPage {
     page.gauge(
       "etcd_debugging_mvcc_watcher_total", "Watchers.", UInt64(clamping: sums.watchers))
     page.gauge(
-      "etcd_debugging_mvcc_slow_watcher_total", "Watchers that have the present still before them.",
+      "etcd_debugging_mvcc_slow_watcher_total", "Watchers that are behind the current revision.",
       UInt64(clamping: sums.slowWatchers))
     page.counter("etcd_debugging_mvcc_events_total", "Events sent to watchers.", sums.watchEvents)
     page.gauge(
@@ -100,11 +100,11 @@ enum MetricsPage {
       "etcd_disk_wal_write_bytes_total", "Bytes written to the log.", counters.logBytes)
     let timings = front.timings
     for name in ["etcd_disk_wal_fsync_duration_seconds", "etcd_disk_wal_write_duration_seconds"] {
-      page.histogram(name, "Writes to the log, each with its sync.", [("", timings.logSync)])
+      page.histogram(name, "Latency of WAL writes, including sync.", [("", timings.logSync)])
     }
     page.histogram(
       "etcd_disk_backend_commit_duration_seconds",
-      "Applying what was committed and publishing it: what a commit to a backend is here.",
+      "Latency of applying and publishing committed entries (etcd's backend commit).",
       [("", timings.commit)])
     addPeers(front, to: &page)
     page.counter(
@@ -114,33 +114,33 @@ enum MetricsPage {
       "martlet_snapshots_installed_total", "Snapshots from leaders that replaced this member's state.",
       counters.snapshotsInstalled)
     page.counter(
-      "etcd_debugging_lease_ttl_expired_total", "Leases that ran out.", counters.leasesExpired)
+      "etcd_debugging_lease_ttl_expired_total", "Leases expired.", counters.leasesExpired)
     page.counter(
-      "etcd_debugging_server_lease_expired_total", "Leases that ran out.", counters.leasesExpired)
+      "etcd_debugging_server_lease_expired_total", "Leases expired.", counters.leasesExpired)
     page.counter(
       "etcd_debugging_lease_granted_total", "Leases granted.", counters.leasesGranted)
     page.counter(
-      "etcd_debugging_lease_revoked_total", "Leases revoked, or at their end.", counters.leasesRevoked)
+      "etcd_debugging_lease_revoked_total", "Leases revoked or expired.", counters.leasesRevoked)
     page.counter("etcd_debugging_lease_renewed_total", "Renewals answered.", sums.renewals)
     page.histogram(
-      "etcd_debugging_lease_ttl_total", "Seconds for which leases were granted.", bounds: LeaseTimes.bounds,
+      "etcd_debugging_lease_ttl_total", "TTLs of granted leases, in seconds.", bounds: LeaseTimes.bounds,
       [("", counters.leaseTimes.counts, counters.leaseTimes.sum)])
     let ranges = sums.succeeded(.range) &+ sums.succeeded(.rangeStream)
     for name in ["etcd_mvcc_range_total", "etcd_debugging_mvcc_range_total"] {
-      page.counter(name, "Ranges answered, but for those in transactions.", ranges)
+      page.counter(name, "Range requests, excluding those in transactions.", ranges)
     }
     for prefix in ["etcd_mvcc", "etcd_debugging_mvcc"] {
       page.counter("\(prefix)_put_total", "Puts applied.", counters.operations.puts)
       page.counter("\(prefix)_delete_total", "Deletions applied.", counters.operations.deletions)
       page.counter(
-        "\(prefix)_txn_total", "Transactions applied that changed several things.", counters.operations.transactions)
+        "\(prefix)_txn_total", "Transactions applied with multiple changes.", counters.operations.transactions)
     }
     page.gauge(
       "etcd_debugging_mvcc_total_put_size_in_bytes", "Bytes of the keys and values put.", counters.operations.putBytes)
     page.counter(
       "etcd_server_learner_promote_successes", "Learners promoted while this member led.",
       counters.learnersPromoted)
-    page.counter("etcd_server_health_success", "Health checks that found nothing wrong.", sums.healthyAnswers)
+    page.counter("etcd_server_health_success", "Health checks that succeeded.", sums.healthyAnswers)
     page.counter("etcd_server_health_failures", "Health checks that failed.", sums.unhealthyAnswers)
     sums.healthChecks.addMetrics(to: &page)
     page.counter(
@@ -174,7 +174,7 @@ enum MetricsPage {
       "etcd_network_peer_sent_bytes_total", "counter", "Bytes sent to members.",
       values("To", \.sentBytes))
     page.labelled(
-      "etcd_network_peer_received_bytes_total", "counter", "Bytes that came from members.",
+      "etcd_network_peer_received_bytes_total", "counter", "Bytes received from members.",
       values("From", \.receivedBytes))
     page.labelled(
       "etcd_network_peer_sent_failures_total", "counter", "Messages that could not be sent.",
@@ -187,11 +187,11 @@ enum MetricsPage {
       "etcd_network_disconnected_peers_total", "counter", "Connections to members that have ended.",
       traffic.map { (pair($0.peer), $0.disconnections) })
     page.labelled(
-      "etcd_network_known_peers", "gauge", "The members, this one too.",
+      "etcd_network_known_peers", "gauge", "Known members, including this one.",
       front.status.members.map { (pair($0.id), 1) })
     page.histogram(
       "etcd_network_peer_round_trip_time_seconds",
-      "Round trips to members, as the system measures them.",
+      "Round-trip time to members, measured by the kernel.",
       traffic.map { ("To=\"\($0.peer)\"", $0.roundTrip) })
   }
 

@@ -67,25 +67,25 @@ struct PrometheusPage {
   mutating func addProcess() {
     plain("process_cpu_seconds_total", "counter", "CPU time of the process.", "\(ProcessStatistics.cpuSeconds)")
     plain(
-      "process_start_time_seconds", "gauge", "When the process began, since 1970.", "\(ProcessStatistics.startTime)")
+      "process_start_time_seconds", "gauge", "Process start time in Unix seconds.", "\(ProcessStatistics.startTime)")
     if let bytes = ProcessStatistics.memoryBytes {
       gauge("process_virtual_memory_bytes", "Memory mapped.", bytes.virtual)
       gauge("process_resident_memory_bytes", "Memory resident.", bytes.resident)
     }
     if let limit = ProcessStatistics.virtualMemoryLimitBytes {
-      gauge("process_virtual_memory_max_bytes", "Memory that may be mapped.", limit)
+      gauge("process_virtual_memory_max_bytes", "Maximum virtual memory.", limit)
     }
     if let limit = ProcessStatistics.descriptorLimit {
-      gauge("process_max_fds", "Descriptors that may be open.", limit)
-      gauge("os_fd_limit", "Descriptors that may be open.", limit)
+      gauge("process_max_fds", "Maximum open file descriptors.", limit)
+      gauge("os_fd_limit", "Maximum open file descriptors.", limit)
     }
     if let bytes = ProcessStatistics.networkBytes {
-      counter("process_network_receive_bytes_total", "Bytes that came over the network.", bytes.received)
-      counter("process_network_transmit_bytes_total", "Bytes that left over the network.", bytes.sent)
+      counter("process_network_receive_bytes_total", "Bytes received over the network.", bytes.received)
+      counter("process_network_transmit_bytes_total", "Bytes sent over the network.", bytes.sent)
     }
     if let count = ProcessStatistics.openDescriptors {
-      gauge("process_open_fds", "Descriptors that are open.", count)
-      gauge("os_fd_used", "Descriptors that are open.", count)
+      gauge("process_open_fds", "Open file descriptors.", count)
+      gauge("os_fd_used", "Open file descriptors.", count)
     }
   }
 }

@@ -58,7 +58,7 @@ struct RequestTimes: Sendable {
   func addMetrics(to page: inout PrometheusPage) {
     func success(_ series: Int) -> String { "success=\"\(series % 2 == 1)\"" }
     page.histogram(
-      "etcd_server_request_duration_seconds", "How long requests took, with others of their batch.",
+      "etcd_server_request_duration_seconds", "Request latency, measured per batch.",
       bounds: requests.upperBounds,
       (0...(2 * Self.readOnlyTransaction + 1)).compactMap { series in
         requests.histogram(of: series).map {
@@ -66,7 +66,7 @@ struct RequestTimes: Sendable {
         }
       })
     page.histogram(
-      "etcd_server_range_duration_seconds", "How long reading took for a range, on average of its batch.",
+      "etcd_server_range_duration_seconds", "Range read latency, averaged per batch.",
       bounds: ranges.upperBounds,
       (0...1).compactMap { series in ranges.histogram(of: series).map { (success(series), $0.counts, $0.sum) } })
   }

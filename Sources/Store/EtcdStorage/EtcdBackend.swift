@@ -87,7 +87,7 @@ public struct EtcdBackend {
         revision: summary.revision, compactRevision: compacted, stateHash: UInt64(survey.checksum),
         leases: leases, auth: auth, restorer: restorer)
     } catch {
-      throw EtcdBackendError("the leases make no sense: \(error.message)")
+      throw EtcdBackendError("the leases are invalid: \(error.message)")
     }
     let count = try RecordTransfer(records, compactRevision: compacted, strays: survey.strays)
       .run(into: &assembler)
@@ -97,7 +97,7 @@ public struct EtcdBackend {
       summary.olderRecords = count - summary.keys
       return (store, summary)
     } catch {
-      throw EtcdBackendError("the records make no whole: \(error.message)")
+      throw EtcdBackendError("the records are inconsistent: \(error.message)")
     }
   }
 
@@ -136,7 +136,7 @@ public struct EtcdBackend {
 
   private func recordBucket() throws -> BoltBucket {
     guard let records = try database.bucket("key") else {
-      throw EtcdBackendError("there is no bucket 'key': this is no etcd v3 database")
+      throw EtcdBackendError("there is no bucket 'key': this is not an etcd v3 database")
     }
     return records
   }
@@ -151,7 +151,7 @@ public struct EtcdBackend {
       guard name == "scheduledCompactRev" || name == "finishedCompactRev" else { continue }
       // `compact 0` is accepted where nothing has been compacted.
       guard let compacted = RecordKey(entry.value, lowest: 0) else {
-        throw EtcdBackendError("'\(name)' is no revision")
+        throw EtcdBackendError("'\(name)' is not a revision")
       }
       revision = max(revision, compacted.main)
     }
@@ -228,7 +228,7 @@ public struct EtcdBackend {
     do {
       return try AuthState(isEnabled: isEnabled, revision: revision, users: users, roles: roles)
     } catch {
-      throw EtcdBackendError("the users and roles make no sense: \(error)")
+      throw EtcdBackendError("the users and roles are invalid: \(error)")
     }
   }
 

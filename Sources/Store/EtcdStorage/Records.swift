@@ -116,7 +116,7 @@ struct RecordTransfer {
     }
     if let failure {
       throw EtcdBackendError(
-        "the record of revision \(position.main) doesn't fit those before it: \(failure.message)")
+        "the record of revision \(position.main) conflicts with earlier records: \(failure.message)")
     }
   }
 }
@@ -124,7 +124,7 @@ struct RecordTransfer {
 extension RecordKey {
   init(of entry: BoltEntry) throws(EtcdBackendError) {
     guard let key = RecordKey(entry.key) else {
-      throw EtcdBackendError("bucket 'key' holds a key that is no revision")
+      throw EtcdBackendError("bucket 'key' holds a key that is not a revision")
     }
     self = key
   }
@@ -145,7 +145,7 @@ func withRecord(
       if record.key.isEmpty {
         problem = "has no key"
       } else if !position.isTombstone && record.modRevision != position.main {
-        problem = "says that it is of revision \(record.modRevision)"
+        problem = "has mod revision \(record.modRevision)"
       } else {
         body(record)
       }

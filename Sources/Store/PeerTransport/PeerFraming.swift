@@ -88,7 +88,7 @@ package struct PeerHello: Equatable, Sendable {
     if version == versionWithoutURLs { return hello }
     let length = buffer.readInteger(endianness: .little, as: UInt32.self)
     if let length, length > Limits.urlBytes {
-      throw PeerRefusal(.notAPeer, "a hello with \(length) bytes of peer URLs, over the limit")
+      throw PeerRefusal(.notAPeer, "a handshake with \(length) bytes of peer URLs, over the limit")
     }
     guard let length, let list = buffer.readString(length: Int(length)),
       let founding = version == versionWithMark ? buffer.readInteger(endianness: .little, as: UInt64.self) : 0

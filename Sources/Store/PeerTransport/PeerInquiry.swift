@@ -24,7 +24,7 @@ public enum PeerInquiry {
       }
     }
     throw PeerNetworkError(
-      "no member of the cluster told who its members are (\(reasons.joined(separator: "; ")))")
+      "could not get the member list from any peer (\(reasons.joined(separator: "; ")))")
   }
 
   /// What listens at an address that gave no answer to a hello; nil if it doesn't speak HTTP either.
@@ -35,9 +35,9 @@ public enum PeerInquiry {
       bytes.starts(with: "HTTP/".utf8)
     else { return nil }
     if String(decoding: bytes, as: UTF8.self).firstRange(of: #""OK":true"#) != nil {
-      return "this is an etcd, whose members can't be in one cluster with Martlet's; see 'martlet util import'"
+      return "this is an etcd member, which can't be in one cluster with Martlet; see 'martlet util import'"
     }
-    return "it answers HTTP, but not the members' protocol, which passes TCP proxies and no HTTP proxy"
+    return "the URL answers HTTP, not the peer protocol; use a TCP proxy, not an HTTP proxy"
   }
 
   /// Sends a request, and returns what comes until the other end hangs up or the time is over.
@@ -78,7 +78,7 @@ public enum PeerInquiry {
       let cluster: UInt64 = try reader.read()
       let length: UInt32 = try reader.read()
       guard length <= Limits.rosterBytes, Int(length) == reader.remaining else {
-        throw PeerNetworkError("an answer of another length than it claims")
+        throw PeerNetworkError("the response has the wrong length")
       }
       return (cluster, try ClusterRoster(decoding: try reader.readBytes(Int(length))))
     }

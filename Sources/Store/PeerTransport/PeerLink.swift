@@ -445,8 +445,8 @@ final class PeerAcceptor: ChannelInboundHandler, RemovableChannelHandler {
     guard hello.cluster == settings.cluster else {
       throw PeerRefusal(
         .foreignCluster,
-        "cluster ID mismatch: the caller is of cluster \(String(hello.cluster, radix: 16)), this "
-          + "member of \(String(settings.cluster, radix: 16)); check --initial-cluster and "
+        "cluster ID mismatch: the caller is in cluster \(String(hello.cluster, radix: 16)), this "
+          + "member in \(String(settings.cluster, radix: 16)); check --initial-cluster and "
           + "--initial-cluster-token, or whether the data directory belongs to another cluster")
     }
     guard hello.to == settings.member else {
@@ -461,7 +461,7 @@ final class PeerAcceptor: ChannelInboundHandler, RemovableChannelHandler {
       throw PeerRefusal(
         .foreignFounding,
         "members \(hello.from) and \(settings.member) began with different states: only one of them was restored "
-          + "from a snapshot, or each from another one")
+          + "from a snapshot, or they used different snapshots")
     }
     if directory.isMember(hello.from) {
       // One of an earlier release doesn't say.
@@ -472,7 +472,7 @@ final class PeerAcceptor: ChannelInboundHandler, RemovableChannelHandler {
       throw PeerRefusal(.unknownMember, "member \(hello.from) is not in this cluster")
     }
     log.info(
-      "answering a member that the log doesn't name yet",
+      "accepting a peer that is not in the member list yet",
       metadata: ["peer": "\(hello.from)", "address": "\(hello.urls.joined(separator: ","))"])
   }
 

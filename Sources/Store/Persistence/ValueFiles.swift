@@ -112,7 +112,7 @@ public final class ValueFiles: Sendable {
       }
       if contents.count == extent.size { return contents }
     }
-    throw PersistenceError(.corrupt, "a block of values isn't what was written", path: path, offset: extent.offset)
+    throw PersistenceError(.corrupt, "a block in a value file is corrupt", path: path, offset: extent.offset)
   }
 
   #if PLANTED_BUGS

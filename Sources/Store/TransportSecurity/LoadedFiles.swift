@@ -65,7 +65,7 @@ struct LoadedFiles {
     revoked = try options.revocationFile.map { file in
       let bytes = try TLSFile.read(file, mayBeDER: true)
       guard let list = try? RevocationList(bytes) else {
-        throw TransportSecurityError("\(file) holds no list of revoked certificates in PEM or DER form")
+        throw TransportSecurityError("\(file) holds no certificate revocation list in PEM or DER form")
       }
       return list
     }

@@ -29,7 +29,7 @@ public enum TLSFile {
       certificateChain: chain.map { .certificate($0) }, privateKey: .privateKey(privateKey))
     guard (try? NIOSSLContext(configuration: both)) != nil else {
       throw TransportSecurityError(
-        "the private key \(key) does not match the certificate \(certificate): it is another one's")
+        "the private key \(key) does not match the certificate \(certificate)")
     }
     return (chain, privateKey)
   }
@@ -40,7 +40,7 @@ public enum TLSFile {
     guard let certificate = try? certificates(path).first,
       let refusal = try? use.refusal(of: CertificateIdentity(certificate).certificate)
     else { return nil }
-    return "\(path) is no certificate for a TLS \(isServer ? "server" : "client"): \(refusal)"
+    return "\(path) is not a valid certificate for a TLS \(isServer ? "server" : "client"): \(refusal)"
   }
 
   /// - Parameter mayBeDER: whether bytes that are not text are handed on, or refused.

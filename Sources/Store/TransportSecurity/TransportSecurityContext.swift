@@ -115,11 +115,11 @@ public final class TransportSecurityContext: Sendable {
         state.files = try LoadedFiles(options)
         state.stamps = stamps
         state.problem = nil
-        log.info("read changed certificates")
+        log.info("reloaded changed certificates")
       } catch {
         if state.problem != "\(error)" {
           state.problem = "\(error)"
-          log.error("changed certificates can't be used; the old ones stay", metadata: ["error": "\(error)"])
+          log.error("changed certificates can't be used; the old ones stay in use", metadata: ["error": "\(error)"])
         }
       }
       return state.files
@@ -162,7 +162,7 @@ final class HandshakeGuard: ChannelInboundHandler {
     timeout = context.eventLoop.assumeIsolated().scheduleTask(
       in: .seconds(Limits.handshakeSeconds)
     ) { [self] in
-      if !isDone { end(context, "its TLS handshake took more than \(Limits.handshakeSeconds) s") }
+      if !isDone { end(context, "the TLS handshake took more than \(Limits.handshakeSeconds) s") }
     }
   }
 
@@ -200,7 +200,7 @@ final class HandshakeGuard: ChannelInboundHandler {
 
   func errorCaught(context: ChannelHandlerContext, error: any Error) {
     if !isDone {
-      return end(context, "its TLS handshake failed: \(reason(for: error, context))")
+      return end(context, "the TLS handshake failed: \(reason(for: error, context))")
     }
     context.fireErrorCaught(error)
   }
@@ -212,11 +212,11 @@ final class HandshakeGuard: ChannelInboundHandler {
       let shown = try? context.pipeline.syncOperations.handler(type: NIOSSLHandler.self).peerCertificate,
       let identity = try? CertificateIdentity(shown)
     else { return text }
-    let name = identity.commonName.map { "the certificate of \($0.debugDescription)" } ?? "its certificate"
+    let name = identity.commonName.map { "the certificate of \($0.debugDescription)" } ?? "the remote certificate"
     if let refusal = use.refusal(of: identity.certificate) { return "\(name) can't be used: \(refusal)" }
-    let trusted = options.trustedCAFile.map { "those in \($0)" } ?? "those that the system trusts"
-    if case .server(let host?) = use, !identity.isValid(for: host) { return "\(name) is not for \(host)" }
-    return "\(name) leads to none of \(trusted)"
+    let trusted = options.trustedCAFile.map { "the CAs in \($0)" } ?? "the system's trusted CAs"
+    if case .server(let host?) = use, !identity.isValid(for: host) { return "\(name) is not valid for \(host)" }
+    return "\(name) is not signed by any of \(trusted)"
   }
 
   /// Nothing may pass before the certificate was looked at.
@@ -227,7 +227,7 @@ final class HandshakeGuard: ChannelInboundHandler {
   private func check(_ context: ChannelHandlerContext) throws {
     let handler = try context.pipeline.syncOperations.handler(type: NIOSSLHandler.self)
     guard let certificate = handler.peerCertificate else {
-      throw TransportSecurityError("the other side showed no certificate")
+      throw TransportSecurityError("the other side presented no certificate")
     }
     let identity = try CertificateIdentity(certificate)
     if revoked?.contains(identity) == true {

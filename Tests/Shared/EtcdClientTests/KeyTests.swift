@@ -129,11 +129,11 @@ struct KeyTests {
       return error?.message
     }
     #expect(message { $0.endpoints = [] } == "no endpoint is given")
-    #expect(message { $0.endpoints = ["ftp://x"] }?.hasPrefix(#""ftp://x" is no endpoint"#) == true)
+    #expect(message { $0.endpoints = ["ftp://x"] }?.hasPrefix(#""ftp://x" is not a valid endpoint"#) == true)
     #expect(message { $0.password = "x" } == "a password is given, but no username")
     let missing = message { $0.tls = .init(trustedCA: .file("/none/ca.crt")) }
     #expect(missing?.hasPrefix("/none/ca.crt can't be read") == true)
-    #expect(message { $0.tls = .init(certificate: .pem("x")) }?.contains("needs its key") == true)
+    #expect(message { $0.tls = .init(certificate: .pem("x")) }?.contains("given together") == true)
     #expect(message { $0.tls = .init(trustedCA: .pem("x")) }?.contains("can't be used") == true)
   }
 }

@@ -28,7 +28,7 @@ import Testing
     #expect(channel.isActive)
     channel.embeddedEventLoop.advanceTime(by: .seconds(1))
     #expect(!channel.isActive)
-    #expect(ends.reasons == ["its TLS handshake took more than 10 s"])
+    #expect(ends.reasons == ["the TLS handshake took more than 10 s"])
   }
 
   @Test("A handshake that fails ends its connection")
@@ -37,6 +37,6 @@ import Testing
     let channel = try guarded(ends)
     channel.pipeline.fireErrorCaught(ChannelError.inputClosed)
     #expect(!channel.isActive)
-    #expect(ends.reasons == ["its TLS handshake failed: \(ChannelError.inputClosed)"])
+    #expect(ends.reasons == ["the TLS handshake failed: \(ChannelError.inputClosed)"])
   }
 }

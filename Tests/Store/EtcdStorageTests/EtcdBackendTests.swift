@@ -173,9 +173,9 @@ import Testing
         return "nothing"
       } catch { return "\(error)" }
     }
-    #expect(message([]) == "there is no bucket 'key': this is no etcd v3 database")
+    #expect(message([]) == "there is no bucket 'key': this is not an etcd v3 database")
     #expect(
-      message([.init("key", [([1, 2], [])])]) == "bucket 'key' holds a key that is no revision")
+      message([.init("key", [([1, 2], [])])]) == "bucket 'key' holds a key that is not a revision")
     #expect(
       message([
         .init(
@@ -186,13 +186,13 @@ import Testing
               BackendFixture.record("a", "", create: 2, mod: 2, version: 1)
             )
           ])
-      ]) == "the record of revision 3 says that it is of revision 2")
+      ]) == "the record of revision 3 has mod revision 2")
     #expect(
       message([.init("key", [(BackendFixture.revision(3, 0, isTombstone: true), [0x0A, 1, 97])])])
-        == "the record of revision 3 doesn't fit those before it: an impossible deletion")
+        == "the record of revision 3 conflicts with earlier records: an invalid deletion")
     #expect(
       message([.init("key", []), .init("auth", [(Array("authEnabled".utf8), [1])])])
-        .hasPrefix("the users and roles make no sense"))
+        .hasPrefix("the users and roles are invalid"))
     let whole = BoltFixture.database(BackendFixture.everything())
     for length in stride(from: 0, to: whole.count, by: 97) {
       #expect(throws: (any Error).self) { try importDatabase(Array(whole.prefix(length))) }

@@ -242,7 +242,7 @@ import Testing
     // Who inspects the directory learns it, too.
     harness.disk.killProcess()
     let inspection = try LogInspection.run(LogHarness.directory, fileSystem: harness.disk) { _ in }
-    #expect(inspection.problems.contains { $0.path == segments[2] && $0.message.contains("earlier one's header") })
+    #expect(inspection.problems.contains { $0.path == segments[2] && $0.message.contains("stale header") })
   }
 
   /// Seeds 18762 and 18967: the newest segment's header had gone astray and lay over a released segment. That one was taken

@@ -103,8 +103,8 @@ import Testing
   func refusal(level: UInt16) {
     let refusal = Self.levels(2, 3).refusal(of: FeatureLevel(level))?.description
     switch level {
-    case 1: #expect(refusal?.contains("it is too new") == true)
-    case 4: #expect(refusal?.contains("it is too old") == true)
+    case 1: #expect(refusal?.contains("this release is too new") == true)
+    case 4: #expect(refusal?.contains("this release is too old") == true)
     default: #expect(refusal == nil)
     }
   }

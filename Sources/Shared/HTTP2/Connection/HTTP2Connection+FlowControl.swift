@@ -8,10 +8,10 @@ extension HTTP2Connection {
     try spendControl()
     let increment = Int(loadBigEndian(payload, at: 0, as: UInt32.self) & 0x7FFF_FFFF)
     if frame.stream == 0 {
-      if increment == 0 { throw HTTP2Error(.protocolError, "a window update of nothing") }
+      if increment == 0 { throw HTTP2Error(.protocolError, "WINDOW_UPDATE with an increment of 0") }
       sendWindow += increment
       if sendWindow > Self.largestWindow {
-        throw HTTP2Error(.flowControlError, "the connection's window beyond 2^31-1")
+        throw HTTP2Error(.flowControlError, "the connection's window exceeds 2^31-1")
       }
       pump()
       return nil
@@ -43,7 +43,7 @@ extension HTTP2Connection {
     for slot in streams.slots.indices where streams.slots[slot].id != 0 {
       streams.slots[slot].sendWindow += difference
       if streams.slots[slot].sendWindow > Self.largestWindow {
-        throw HTTP2Error(.flowControlError, "a stream's window beyond 2^31-1")
+        throw HTTP2Error(.flowControlError, "a stream's window exceeds 2^31-1")
       }
       if streams.slots[slot].queue != nil { markReady(slot) }
     }

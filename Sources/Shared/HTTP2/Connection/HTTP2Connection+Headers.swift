@@ -94,7 +94,7 @@ extension HTTP2Connection {
     if id <= lastPeerStream {
       if recentlyReset.contains(id) { return nil }
       if id < firstConsecutiveStream {
-        throw HTTP2Error(.protocolError, "a stream number that went back")
+        throw HTTP2Error(.protocolError, "a stream ID is lower than an earlier one")
       }
       throw HTTP2Error(.streamClosed, "HEADERS on a stream that is closed")
     }

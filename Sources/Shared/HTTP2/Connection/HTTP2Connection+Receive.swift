@@ -17,7 +17,7 @@ extension HTTP2Connection {
       while input.remaining >= FrameHeader.size, prefaceRemaining == 0 {
         let frame = FrameHeader(at: input.bytes.baseAddress! + input.offset)
         if frame.length > limits.maxFrameSize {
-          throw HTTP2Error(.frameSizeError, "a frame of \(frame.length) bytes")
+          throw HTTP2Error(.frameSizeError, "a frame of \(frame.length) bytes is too large")
         }
         guard input.remaining >= FrameHeader.size &+ frame.length else { break }
         let start = input.offset &+ FrameHeader.size
@@ -260,12 +260,12 @@ extension HTTP2Connection {
       peerMaxConcurrentStreams = Int(value)
     case SettingID.initialWindowSize:
       if value > Self.largestWindow {
-        throw HTTP2Error(.flowControlError, "an initial window of \(value) bytes")
+        throw HTTP2Error(.flowControlError, "invalid INITIAL_WINDOW_SIZE \(value)")
       }
       initialWindow = Int(value)
     case SettingID.maxFrameSize:
       if value < 16_384 || value > 0xFF_FFFF {
-        throw HTTP2Error(.protocolError, "a largest frame of \(value) bytes")
+        throw HTTP2Error(.protocolError, "invalid MAX_FRAME_SIZE \(value)")
       }
       peerMaxFrameSize = Int(value)
     default: break  // Unknown settings must be ignored; header list sizes are advice.

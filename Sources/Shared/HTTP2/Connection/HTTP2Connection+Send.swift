@@ -275,7 +275,7 @@ extension HTTP2Connection {
     queuedBytes += count
     markReady(slot)
     if queuedBytes + output.count > limits.maxQueuedBytes {
-      let error = HTTP2Error(.enhanceYourCalm, "the peer does not read what it asked for")
+      let error = HTTP2Error(.enhanceYourCalm, "the peer does not read the data it requested")
       pendingEvents.append((fail(error), 0))
     }
   }

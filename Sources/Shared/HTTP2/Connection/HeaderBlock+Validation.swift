@@ -26,7 +26,7 @@ extension HeaderBlock {
         if let problem = checkPseudo(field.name, index, kind) { return problem }
         continue
       case .connection, .keepAlive, .proxyConnection, .transferEncoding, .upgrade:
-        return "a header of HTTP/1.1 connections"
+        return "a connection-specific header"
       case .te:
         if !equal(value, "trailers") { return "te is not trailers" }
       case .contentLength:

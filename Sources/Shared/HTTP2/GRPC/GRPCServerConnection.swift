@@ -517,7 +517,7 @@ public final class GRPCServerConnection: HTTP2Delegate {
     let connection = handler.connection
     connection.unfinishedBytes += messages.count
     if connection.unfinishedBytes > connection.limits.maxUnfinishedBytes {
-      handler.fail(HTTP2Error(.enhanceYourCalm, "too many bytes of messages that don't end"))
+      handler.fail(HTTP2Error(.enhanceYourCalm, "too many bytes in incomplete messages"))
     }
   }
 

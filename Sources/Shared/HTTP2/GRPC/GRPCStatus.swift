@@ -22,7 +22,7 @@ public struct GRPCStatus: Error, Hashable, Sendable, CustomStringConvertible {
       self.init(.unavailable, "the stream was refused before it was processed")
     case .cancel: self.init(.cancelled, "the stream was cancelled")
     case .enhanceYourCalm:
-      self.init(.resourceExhausted, "the peer asks for less: \(code)")
+      self.init(.resourceExhausted, "the peer reports excessive load: \(code)")
     case .inadequateSecurity: self.init(.permissionDenied, "the stream was reset: \(code)")
     default: self.init(.internal, "the stream was reset: \(code)")
     }

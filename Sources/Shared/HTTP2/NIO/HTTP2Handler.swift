@@ -390,7 +390,7 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
     accounted = own
     guard isTooMuch, own > held.share, !connection.isFailed else { return }
     let error = HTTP2Error(
-      .enhanceYourCalm, "\(own) bytes are held for the peer, while the server holds too many")
+      .enhanceYourCalm, "\(own) bytes are buffered for the peer, and the server is over its buffer limit")
     if failure == nil { failure = error }
     connection.fail(error)
   }

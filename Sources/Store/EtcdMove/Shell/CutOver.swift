@@ -32,7 +32,7 @@ struct CutOver: Sendable {
     try await leases.copy(from: etcd, rereadingUpTo: .max)
     try await catchUp()
     try await context.propose(.confirm(attempt: state.attempt), in: term)
-    try await within(MoveLimits.confirmTimeout, "not every member has confirmed that it runs") {
+    try await within(MoveLimits.confirmTimeout, "not every member has confirmed that it is running") {
       try await waitUntil { try CutOverRules.missing(context.replica.status.members, in: current()).isEmpty }
     }
     context.log.info("cut-over: all keys are equal; fencing etcd", metadata: ["keys": "\(keys)"])
@@ -64,7 +64,7 @@ struct CutOver: Sendable {
   private func checkClusters() async throws {
     let status = context.replica.status
     guard status.alarms.isEmpty, status.restrictions.isEmpty else {
-      throw MoveFailure("Martlet has an alarm or is out of space, and could not take writes")
+      throw MoveFailure("Martlet has an alarm or is out of space, and could not accept writes")
     }
     if let mismatch = CutOverRules.mismatch(status.members, etcd: try await etcd.members()) {
       throw MoveFailure(mismatch)
@@ -133,7 +133,7 @@ struct CutOver: Sendable {
     let view = context.replica.view
     if let stray = listed.symmetricDifference(view.leases().map(\.id.rawValue)).min() {
       throw MoveFailure(
-        "etcd has keys of lease \(LeaseID(stray)) and not the lease: delete them, or put them without it")
+        "etcd has keys attached to missing lease \(LeaseID(stray)): delete the keys, or put them without a lease")
     }
     // The alarm doesn't stop changes of users, and anybody may disarm it.
     guard try await etcd.hasAuth(view.auth) else { throw MoveFailure("etcd's users or roles changed meanwhile") }

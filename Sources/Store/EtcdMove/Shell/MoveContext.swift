@@ -42,7 +42,7 @@ final class MoveContext: Sendable {
   /// - Throws: `MoveFailure` if the store refused it, or its outcome is unknown.
   func propose(_ command: MoveCommand, in term: Term) async throws {
     guard let parts = command.logCommands(term: term, id: .random(in: 1 ... .max)) else {
-      throw MoveFailure("etcd has too much in one revision, or too many leases")
+      throw MoveFailure("an etcd revision is too large, or etcd has too many leases")
     }
     for part in parts {
       let (replies, continuation) = AsyncStream.makeStream(of: Reply.self)
@@ -50,7 +50,7 @@ final class MoveContext: Sendable {
       var iterator = replies.makeAsyncIterator()
       switch await iterator.next()?.outcome {
       case .applied(let result, _) where MoveCommand.isAccepted(result): continue
-      case .applied: throw MoveFailure("the state of the move changed while a step was on its way")
+      case .applied: throw MoveFailure("the state of the move changed while a step was being committed")
       case .failed(let error): throw MoveFailure("the members did not commit a step of the move (\(error))")
       default: throw CancellationError()
       }

@@ -36,7 +36,7 @@ struct MoveLeader: Sendable {
       else { return }
       for alarm in try await etcd.alarms() where state.mayLift(alarm) {
         try await etcd.alarms(.deactivate, alarm)
-        context.log.warning("lifted the fence of an aborted cut-over: etcd takes writes again")
+        context.log.warning("lifted the fence of an aborted cut-over: etcd accepts writes again")
       }
       checked = (state.attempt, .now)
     }

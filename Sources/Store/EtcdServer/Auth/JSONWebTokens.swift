@@ -37,12 +37,12 @@ public struct JSONWebTokens: Sendable {
       throw AuthTokenError("--auth-token jwt needs a sign-method, such as sign-method=RS256")
     }
     guard let method = Method(rawValue: name) else {
-      throw AuthTokenError("--auth-token: '\(name)' is no known sign-method")
+      throw AuthTokenError("--auth-token: '\(name)' is not a known sign-method")
     }
     self.method = method
     let ttl = options["ttl"] ?? "5m"
     guard let duration = GoDuration.parse(ttl), duration > .zero else {
-      throw AuthTokenError("--auth-token: ttl=\(ttl) is no duration such as 10m")
+      throw AuthTokenError("--auth-token: ttl=\(ttl) is not a duration such as 10m")
     }
     lifetime = TimeInterval(duration.components.seconds)
     func read(_ option: String) throws -> Data? {

@@ -26,7 +26,7 @@ public enum AuthTokenSettings: Sendable {
           throw AuthTokenError("--auth-token jwt has no option '\(name)'")
         }
         guard options.updateValue(String(part[part.index(after: equals)...]), forKey: name) == nil
-        else { throw AuthTokenError("--auth-token: '\(name)' is there twice") }
+        else { throw AuthTokenError("--auth-token: '\(name)' is given twice") }
       }
       self = .jwt(try JSONWebTokens(options: options))
     default:

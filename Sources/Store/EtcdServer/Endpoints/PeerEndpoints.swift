@@ -67,7 +67,7 @@ private final class PeerEndpointHandler: ChannelInboundHandler {
       // With this status etcd quotes the text in its error.
       return reply(
         exchange, .preconditionFailed, "text/plain; charset=utf-8",
-        "this is a Martlet, whose members can't be in one cluster with etcd's\n")
+        "this is a Martlet member; Martlet and etcd members can't be in one cluster\n")
     default: return reply(exchange, .notFound, "text/plain; charset=utf-8", "404 page not found\n")
     }
     guard exchange.request.method == .GET else {
@@ -87,7 +87,7 @@ private final class PeerEndpointHandler: ChannelInboundHandler {
       "refused a peer connection",
       metadata: [
         "remote": "\(address?.ipAddress ?? "unknown")",
-        "reason": "this is an etcd, whose members can't be in one cluster with Martlet's; see 'martlet util import'",
+        "reason": "this is an etcd member, which can't be in one cluster with Martlet; see 'martlet util import'",
       ])
   }
 

@@ -150,7 +150,7 @@ public struct StoreRestorer {
     stateHash = bytes.integer(at: 24)
     appliedIndex = LogIndex(bytes.integer(at: 32, as: UInt64.self))
     guard revision >= 1, compactRevision >= -1, compactRevision <= revision else {
-      throw error(.corrupt, "impossible revisions")
+      throw error(.corrupt, "invalid revisions")
     }
     store.root.compactRevision = compactRevision
     let leases: UInt64 = bytes.integer(at: 40)
@@ -175,7 +175,7 @@ public struct StoreRestorer {
       store.auth = try AuthState(
         encoded: UnsafeRawBufferPointer(rebasing: bytes[4..<(4 + length)]))
     } catch {
-      throw self.error(.corrupt, "impossible users or roles: \(error)")
+      throw self.error(.corrupt, "invalid users or roles: \(error)")
     }
     #if PLANTED_BUGS
       if PlantedBug.restoreWithoutPermissions.isPlanted {
@@ -195,7 +195,7 @@ public struct StoreRestorer {
     let remaining: Int64 = bytes.integer(at: 16)
     guard id != 0, lastLease.map({ $0 < id }) ?? true, granted >= 1,
       granted <= Limits.maximumLeaseSeconds, remaining >= 0, remaining <= granted
-    else { throw error(.corrupt, "an impossible lease") }
+    else { throw error(.corrupt, "an invalid lease") }
     lastLease = id
     store.restoreLease(id: id, granted: granted, remaining: remaining)
     state = left == 1 ? .records : .leases(left: left - 1)
@@ -210,7 +210,7 @@ public struct StoreRestorer {
     if kind == .end {
       guard bytes.count >= 9 else { return 0 }
       guard bytes.integer(at: 1, as: UInt64.self) == recordCount else {
-        throw error(.corrupt, "another number of records than the snapshot claims")
+        throw error(.corrupt, "the snapshot's record count does not match")
       }
       state = .complete
       return 9
@@ -234,7 +234,7 @@ public struct StoreRestorer {
       throw self.error(.corrupt, "a record that is not a KeyValue: \(error)")
     }
     guard !keyValue.key.isEmpty, keyValue.encodedSize == bytes.count else {
-      throw error(.corrupt, "a record in another than the store's own encoding")
+      throw error(.corrupt, "a record is not canonically encoded")
     }
     let compactRevision = store.root.compactRevision
     let existing = store.root.liveRecord(keyValue.key)
@@ -258,14 +258,14 @@ public struct StoreRestorer {
     if kind == .tombstone {
       guard keyValue.createRevision == 0, keyValue.version == 0, keyValue.lease == 0,
         keyValue.value.isEmpty, existing != nil || modRevision == compactRevision
-      else { throw error(.corrupt, "an impossible deletion") }
+      else { throw error(.corrupt, "an invalid deletion") }
       store.restoreTombstone(keyValue.key, modRevision: modRevision)
       return
     }
     guard keyValue.createRevision > 0, keyValue.createRevision <= modRevision,
       keyValue.version != 0,
       existing == nil || existing?.numbers.createRevision == keyValue.createRevision
-    else { throw error(.corrupt, "an impossible record") }
+    else { throw error(.corrupt, "an invalid record") }
     store.restoreRecord(keyValue, isEvent: kind == .put)
   }
 

@@ -68,7 +68,7 @@ public struct SnapshotReceiver: Sendable {
   ) throws(PersistenceError) -> DiskJob? {
     guard position <= offset else {
       throw PersistenceError(
-        .invalid, "a chunk for byte \(position) came, byte \(offset) is wanted", path: path,
+        .invalid, "received a chunk at byte \(position), expected byte \(offset)", path: path,
         offset: offset)
     }
     let (end, overflow) = position.addingReportingOverflow(UInt64(chunk.count))

@@ -145,7 +145,7 @@ enum BatchDecoder {
   ) throws(PersistenceError) -> DecodedBatch {
     guard batch.flags & ~BatchHeader.Flags.known == 0 else {
       throw PersistenceError(
-        .newerFormat, "a batch has flags \(batch.flags) of a newer release; run that one")
+        .newerFormat, "a batch has flags \(batch.flags) of a newer release; run that release")
     }
     guard batch.flags & BatchHeader.Flags.compressed != 0 else {
       return try decode(body: batch.body, flags: batch.flags, wanted: wanted)
@@ -253,6 +253,6 @@ enum BatchDecoder {
 
   private static func malformed(_ message: String) -> PersistenceError {
     PersistenceError(
-      .corrupt, "\(message), though its checksum holds; report this, and restore from the peers")
+      .corrupt, "\(message), though its checksum matches; report this, and restore from the peers")
   }
 }

@@ -102,13 +102,13 @@ public struct LogInspection: Sendable {
             in: bytes, from: offset, of: BatchDecoder.generationsNotBehind(header.generation))
           {
             report(
-              "the segment has an earlier one's header: a batch at byte \(later.place) is of a later generation", path,
+              "the segment has a stale header: a batch at byte \(later.place) is of a later generation", path,
               0)
             chain = nil
           }
           return
         }
-        report("a batch is damaged, but a later one at byte \(next.place) is whole", path, offset)
+        report("a batch is damaged, but a later one at byte \(next.place) is intact", path, offset)
         chain = nil
         offset = next.place
         continue

@@ -130,7 +130,7 @@ struct LogRecovery {
     if let hit {
       throw PersistenceError(
         .corrupt,
-        "the segment's header is damaged, but a batch at byte \(hit.place) is whole; restore this member "
+        "the segment's header is damaged, but a batch at byte \(hit.place) is intact; restore this member "
           + "from its peers", path: file.path, offset: 0)
     }
   }
@@ -275,11 +275,11 @@ struct LogRecovery {
       throw later.generation == segment.generation
         ? PersistenceError(
           .corrupt,
-          "a batch is damaged, but a later one at byte \(later.place) is whole, so it isn't the torn end of "
+          "a batch is damaged, but a later one at byte \(later.place) is intact, so it isn't the torn end of "
             + "the log; restore this member from its peers", path: path, offset: UInt64(offset))
         : PersistenceError(
           .corrupt,
-          "the segment has an earlier one's header: a batch at byte \(later.place) is of a later generation; "
+          "the segment has a stale header: a batch at byte \(later.place) is of a later generation; "
             + "restore this member from its peers", path: path, offset: 0)
     }
     if let start = tail?.offset {

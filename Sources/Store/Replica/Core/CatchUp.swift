@@ -112,7 +112,7 @@ extension ReplicaCore {
       now >= catchUp.startedAt.advanced(by: settings.clusterReadyTimeout)
     else { return }
     effects.warnings.append(
-      "no leader has shown up: this member serves serializable reads from what it knows to be committed")
+      "no leader found: this member serves serializable reads from its locally committed data")
     catchUp.serveAlone()
     statusChanged = true
   }

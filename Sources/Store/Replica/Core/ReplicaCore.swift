@@ -312,7 +312,7 @@ public struct ReplicaCore {
       effects.warnings.append(
         ReplicaWarning(
           "member {member} has lost entries of its log that it had acknowledged, and gets them again; its votes may "
-            + "be lost, too: replace it, and look at its disk", ["member": peer]))
+            + "be lost, too: replace the member, and check its disk", ["member": peer]))
     }
     for read in ready.reads {
       reads.confirmed(context: read.context, index: read.index)

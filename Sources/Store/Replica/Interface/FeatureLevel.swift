@@ -69,13 +69,13 @@ extension ClosedRange<FeatureLevel> {
   public func refusal(of level: FeatureLevel) -> ReplicaFailure? {
     if level > upperBound {
       return ReplicaFailure(
-        "the cluster's data is of feature level \(level), and this release knows levels \(lowerBound) to \(upperBound): "
-          + "it is too old. Start the release that the other members have; the data is untouched")
+        "the cluster's data has feature level \(level), and this release knows levels \(lowerBound) to \(upperBound): "
+          + "this release is too old. Start the release that the other members have; the data is untouched")
     }
     if level < lowerBound {
       return ReplicaFailure(
-        "the cluster's data is of feature level \(level), and this release knows levels \(lowerBound) to \(upperBound): "
-          + "it is too new. Upgrade every member to a release that knows level \(level) and \(lowerBound) first; "
+        "the cluster's data has feature level \(level), and this release knows levels \(lowerBound) to \(upperBound): "
+          + "this release is too new. Upgrade every member to one that knows levels \(level) and \(lowerBound) first; "
           + "the data is untouched")
     }
     return nil

@@ -58,7 +58,7 @@ public struct LoggedEntry: Sendable, Hashable {
         if let command = ClusterCommand.carried(by: entry) {
           add(command)
         } else {
-          problem = "a command of the cluster that this release doesn't know"
+          problem = "a cluster command that this release doesn't know"
         }
       } else {
         entry.payload.withUnsafeBytes { addCommands($0) }

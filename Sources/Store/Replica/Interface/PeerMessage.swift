@@ -201,7 +201,7 @@ extension PeerMessage {
       } else if let error = ReplicaError(rawValue: code - 1) {
         message = .clusterAnswer(id: id, .refused(error))
       } else {
-        throw PeerMessageError(description: "unknown answer \(code) to a change of the cluster")
+        throw PeerMessageError(description: "unknown response \(code) to a cluster change")
       }
     case .stateQuestion: message = .stateQuestion(index: LogIndex(try reader.read()))
     case .stateAnswer:

@@ -57,7 +57,7 @@ extension ReplicaCore {
     let remedy = "writes are refused until keys are deleted and the history compacted"
     guard let memory, memory.isFull(store) else {
       return ReplicaWarning(
-        "the state has reached the quota of {quota} bytes: \(remedy)", ["quota": settings.quotaBytes ?? 0])
+        "the database has reached the quota of {quota} bytes: \(remedy)", ["quota": settings.quotaBytes ?? 0])
     }
     return ReplicaWarning(
       "keys, versions and the values that can't leave memory take {bytes} bytes, their share of "

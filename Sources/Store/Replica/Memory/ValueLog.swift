@@ -155,7 +155,7 @@ public final class ValueLog: ValueStore {
       cache(block, &state)
     }
     if ValueBlock.copy(handle.index, of: bytes, to: &output) { return true }
-    lose(PersistenceError(.corrupt, "a block of values lacks one"))
+    lose(PersistenceError(.corrupt, "a value is missing from its block"))
     return false
   }
 

@@ -61,8 +61,8 @@ public struct RecoveredReplica {
   private static func lostLog(_ path: String) -> PersistenceError {
     PersistenceError(
       .missing,
-      "this member has run before, but no log is there: if the log lies elsewhere, say where "
-        + "(--wal-dir); if it is lost, replace this member: remove it, move the directory away and add it anew",
+      "this member has run before, but its write-ahead log is missing: if the log was moved, give its path "
+        + "(--wal-dir); if it is lost, replace this member: remove it, move the directory away and add it again",
       path: path)
   }
 
@@ -97,7 +97,7 @@ public struct RecoveredReplica {
     if let owner, owner != logIdentity {
       throw PersistenceError(
         .foreign,
-        "the data is of member \(owner.memberID) in cluster \(String(owner.clusterID, radix: 16)), but "
+        "the data belongs to member \(owner.memberID) in cluster \(String(owner.clusterID, radix: 16)), but "
           + "the flags name member \(identity.member) of cluster "
           + "\(String(identity.cluster, radix: 16)); give this member its own --data-dir, or the flags "
           + "the cluster was started with", path: logDirectory)
@@ -120,7 +120,7 @@ public struct RecoveredReplica {
       catalog.add(file)
       (reader, rejected) = try catalog.newest(fileSystem)
     }
-    guard let reader else { throw ReplicaFailure("the founding snapshot can't be read back") }
+    guard let reader else { throw ReplicaFailure("the initial snapshot can't be read back") }
     // Votes and entries that a quorum counted were in the log. The founding snapshot alone doesn't tell whether there was
     // one: the first start may have been cut short before it, or the directory been made by a restore.
     let note = note(in: directory)

@@ -36,7 +36,7 @@ public final class ReplicaDisk: @unchecked Sendable {
 
   /// Thrown between two pieces of a snapshot that nobody waits for any more.
   private func checkIsWanted() throws(ReplicaFailure) {
-    if isStopping.load(ordering: .relaxed) { throw ReplicaFailure("the member stops") }
+    if isStopping.load(ordering: .relaxed) { throw ReplicaFailure("the member is stopping") }
   }
 
   /// Carries out a write of the log. Blocks.

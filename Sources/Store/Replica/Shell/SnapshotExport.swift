@@ -63,7 +63,7 @@ public final class SnapshotExport: Sendable {
     let bytes = try fileSystem.read(path, at: piece.offset, count: piece.count)
     guard bytes.count == piece.count, CRC32C.checksum(bytes) == piece.checksum else {
       throw PersistenceError(
-        .corrupt, "a snapshot for a client isn't what was written; take another", path: path,
+        .corrupt, "the snapshot written for the client is corrupt; take another", path: path,
         offset: piece.offset)
     }
     return bytes

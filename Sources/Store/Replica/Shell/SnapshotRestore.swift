@@ -79,7 +79,8 @@ public enum SnapshotRestore {
       let allowed = ["lost+found"] + (folder.isEmpty ? ["wal", "snap", "values"] : [])
       guard names.allSatisfy(allowed.contains) else {
         throw PersistenceError(
-          .foreign, "the directory is not empty; a restored member needs one of its own", path: directory + folder)
+          .foreign, "the directory is not empty; restore each member into its own empty directory",
+          path: directory + folder)
       }
     }
   }

@@ -49,7 +49,8 @@ extension ReplicaCore {
     quotaAlarm.pause(at: now)
     let command = ClusterCommand.setAlarm(alarm, isActive: isActive, isAutomatic: true)
     if alarm.kind == .noSpace {
-      effects.warnings.append(isActive ? noSpaceWarning : "the state is well below the quota again: writes are taken")
+      effects.warnings.append(
+        isActive ? noSpaceWarning : "the database size is well below the quota again: writes are accepted")
     }
     if role == .leader {
       changes.queued.append(

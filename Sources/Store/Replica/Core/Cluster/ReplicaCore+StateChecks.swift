@@ -68,8 +68,8 @@ extension ReplicaCore {
           ))
         effects.warnings.append(
           ReplicaWarning(
-            "member {member} has another state than the majority at revision {revision} "
-              + "(log index {index}): it is told to stop",
+            "the state of member {member} differs from the majority's at revision {revision} "
+              + "(log index {index}): stopping that member",
             ["member": member, "revision": right.revision, "index": right.index]))
       }
       let isOwn = members.contains(identity.member)
@@ -92,14 +92,14 @@ extension ReplicaCore {
     fail(
       ReplicaFailure(
         "this member's state differs from the majority's at revision \(own.revision) (log index "
-          + "\(own.index)); they last agreed at revision \(lastAgreed). It stops, so that nobody reads what "
-          + "is wrong: remove it with 'etcdctl member remove', empty its data directory and add it anew"))
+          + "\(own.index)); they last agreed at revision \(lastAgreed). It stops to avoid serving corrupt "
+          + "data: remove it with 'etcdctl member remove', empty its data directory and add it again"))
   }
 
   private mutating func raiseCorruption() {
     if cluster.has(.corrupt) { return }
     effects.warnings.append(
-      "the members' states differ, and none has a majority: CORRUPT is raised, and everything is refused")
+      "the members' states differ, and none has a majority: CORRUPT is raised, and requests are refused")
     setOwnAlarm(Alarm(.corrupt, member: identity.member), isActive: true)
   }
 }

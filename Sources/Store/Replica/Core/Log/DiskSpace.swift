@@ -54,7 +54,7 @@ struct DiskSpace {
     effects.warnings.append(
       isFull
         ? "the disk is full: writes are refused until there is space again"
-        : "the disk has space again: writes are taken")
+        : "the disk has space again: writes are accepted")
     return true
   }
 

@@ -59,7 +59,7 @@ extension ReplicaCore {
   /// The disk has finished the write that `Effects.log` asked for.
   public mutating func logWritten(_ result: DiskResult) {
     guard let write = writing, write.diskTicket == result.ticket else {
-      return fail(ReplicaFailure("the log answered for \(result.ticket), which isn't under way"))
+      return fail(ReplicaFailure("the log completed \(result.ticket), which was not pending"))
     }
     if let job = wal.jobToRepeat(after: result) { return diskSpace.repeatLater(job, now: now) }
     writing = nil
