@@ -8,7 +8,7 @@ enum DataDirectory {
   static let localNode = "./martlet-node"
   /// That of the systemd service.
   static let system = "/var/lib/martlet"
-  static let help = "Data directory of 'martlet up' (default: \(local), \(localNode) or \(system), whichever is there)."
+  static let help = "Data directory of 'martlet up' (default: \(local), \(localNode) or \(system), whichever exists)."
   static let controlPlaneHelp = "The machine's data directory (default: \(local) if it exists, else the service's)."
   static let storeEndpointsFile = "store-endpoints"
   static let lockFile = "up.lock"
@@ -45,7 +45,7 @@ enum DataDirectory {
   static func storeEndpoints(_ directory: String) throws -> [String] {
     let path = "\(directory)/\(storeEndpointsFile)"
     guard let text = NodeFiles.text(path) else {
-      throw StartFailure("\(directory) is no control-plane machine's data directory: give one's --data-dir")
+      throw StartFailure("\(directory) is not a control-plane data directory: specify one with --data-dir")
     }
     guard let line = text.split(separator: "\n").first else {
       throw StartFailure("\(path) is empty: the next start of 'martlet up' writes it again")

@@ -4,9 +4,9 @@ import Glibc
 /// `martlet down`: ends what `martlet up` runs or has left running.
 struct DownCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "down", abstract: "Stop everything on this machine, the pods too, and undo its network.",
+    commandName: "down", abstract: "Stop everything on this machine, including pods, and remove its pod network.",
     discussion: """
-      Stops the systemd service or the 'martlet up' of the data directory, ends the pods, and removes links, routes, \
+      Stops the systemd service or the 'martlet up' of the data directory, stops the pods, and removes links, routes, \
       rules and mounts. The machine stays a member of its cluster, and 'martlet up' starts it again.
       """)
 
@@ -23,7 +23,7 @@ struct DownCommand: AsyncParsableCommand {
     guard purge else { return say("stopped; the data is in \(directory)") }
     let left = try OwnFiles(in: directory).purge()
     say(left.isEmpty ? "removed \(directory)" : "emptied \(directory), except for \(left.joined(separator: ", "))")
-    if hasPeers { say("if the cluster goes on, its store still counts this machine: run 'martlet remove NAME' there") }
+    if hasPeers { say("the rest of the cluster still counts this store member: run 'martlet remove NAME' there") }
   }
 
   /// Returns with the directory's lock, so that nothing starts meanwhile.

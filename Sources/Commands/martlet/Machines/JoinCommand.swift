@@ -15,14 +15,14 @@ struct JoinCommand {
   /// - Parameter directory: the data directory of `martlet up`, if the kubeconfig lies in one.
   init(_ kubeconfig: Kubeconfig, directory: String, isControlPlane: Bool) throws {
     guard let authority = kubeconfig.authorityPEM.map({ String(decoding: $0, as: UTF8.self) }) else {
-      throw StartFailure("the kubeconfig names no authority, so its hash can't be told")
+      throw StartFailure("the kubeconfig has no CA certificate, so the CA hash can't be computed")
     }
     do { authorityHash = try CertificateText.publicKeyHash(authority) } catch { throw StartFailure("\(error)") }
     let isOwn = (try? TextFile.readPEM(directory + "/pki/ca.crt")).map(authority.hasPrefix) ?? false
     let state = isOwn ? try MachineState(directory: directory) : MachineState()
     server = state.apiServerURL.flatMap { Kubeconfig.Server(url: $0) } ?? kubeconfig.servers[0]
     if IPv4Address(server.host)?.isLoopback == true {
-      let problem = "\(server) is an address that only this machine reaches; see 'martlet up --advertise-address'"
+      let problem = "\(server) is reachable only from this machine; see 'martlet up --advertise-address'"
       guard !isControlPlane else { throw StartFailure(problem) }
       FileHandle.standardError.write(Data("martlet: \(problem)\n".utf8))
     }

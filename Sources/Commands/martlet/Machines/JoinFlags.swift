@@ -3,7 +3,7 @@ import KubeClient
 
 /// The flags by which `martlet up` joins a cluster. They are kubeadm's, where it has them.
 struct JoinFlags: ParsableArguments {
-  @Option(help: ArgumentHelp("URL of an API server of the cluster to join. Needed once.", valueName: "url"))
+  @Option(help: ArgumentHelp("URL of an API server of the cluster to join. Needed only once.", valueName: "url"))
   var join: String?
 
   @Option(help: "Bootstrap token for --join (default: $MARTLET_TOKEN).")
@@ -12,16 +12,16 @@ struct JoinFlags: ParsableArguments {
   @Option(help: ArgumentHelp("File that holds the token, in place of --token.", valueName: "file"))
   var tokenFile: String?
 
-  @Option(help: "Hash of the cluster's authority for --join: sha256: and 64 hexadecimal digits.")
+  @Option(help: "Hash of the cluster's CA certificate for --join: sha256: and 64 hexadecimal digits.")
   var caCertHash: String?
 
-  @Flag(help: "Join as a full member: store, API server, scheduler and controllers besides the node.")
+  @Flag(help: "Join as a full member: store, API server, scheduler and controllers in addition to the node.")
   var controlPlane = false
 
-  @Option(help: "For --control-plane: the key that opens the cluster's keys (default: $MARTLET_CERTIFICATE_KEY).")
+  @Option(help: "For --control-plane: the key that decrypts the cluster's keys (default: $MARTLET_CERTIFICATE_KEY).")
   var certificateKey: String?
 
-  @Option(help: ArgumentHelp("File that holds that key, in place of --certificate-key.", valueName: "file"))
+  @Option(help: ArgumentHelp("File that holds the certificate key, in place of --certificate-key.", valueName: "file"))
   var certificateKeyFile: String?
 
   /// - Returns: nil without `--join`.
@@ -39,7 +39,7 @@ struct JoinFlags: ParsableArguments {
       throw UsageFailure("--ca-cert-hash must be sha256: and 64 hexadecimal digits")
     }
     guard controlPlane || (certificateKey ?? certificateKeyFile) == nil else {
-      throw UsageFailure("--control-plane and --certificate-key go together")
+      throw UsageFailure("--control-plane and --certificate-key must be given together")
     }
     var request = JoinRequest(server: server, authorityHash: caCertHash?.lowercased(), isControlPlane: controlPlane)
     do {
@@ -89,6 +89,8 @@ struct JoinRequest: Sendable {
   /// Refuses a command that lacks what a machine needs to join.
   func checkSecrets() throws {
     if let fileFailure { throw fileFailure }
-    if isControlPlane, certificateKey == nil { throw UsageFailure("--control-plane and --certificate-key go together") }
+    if isControlPlane, certificateKey == nil {
+      throw UsageFailure("--control-plane and --certificate-key must be given together")
+    }
   }
 }

@@ -4,10 +4,10 @@ import KubeClient
 /// `martlet leave`: takes this machine out of its cluster.
 struct LeaveCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "leave", abstract: "Take this machine out of its cluster, and stop everything on it.",
+    commandName: "leave", abstract: "Remove this machine from its cluster, and stop everything on it.",
     discussion: """
       Move its pods first: kubectl drain NAME --ignore-daemonsets. The machine's store member, node, keys and \
-      certificates go; its volumes, images and snapshots stay. It may then join a cluster anew.
+      certificates are deleted; its volumes, images and snapshots are kept. The machine can then join a cluster again.
       """)
 
   @Option(help: ArgumentHelp(DataDirectory.help))

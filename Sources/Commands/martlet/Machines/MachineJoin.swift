@@ -31,8 +31,8 @@ struct MachineJoin: Sendable {
     }
     if let authority, let hash = request.authorityHash, (try? CertificateText.publicKeyHash(authority)) != hash {
       throw StartFailure(
-        "\(directory) belongs to another cluster than \(request.server): give another --data-dir, or take this machine "
-          + "out of that cluster first, by 'martlet leave' or 'martlet down --purge'")
+        "\(directory) belongs to a different cluster than \(request.server): give another --data-dir, or take "
+          + "this machine out of that cluster first, with 'martlet leave' or 'martlet down --purge'")
     }
     if state.hasJoined(directory: directory), state.workerOf == nil { return }
     if state.workerOf != nil, request.isControlPlane {
@@ -42,7 +42,7 @@ struct MachineJoin: Sendable {
     let known = state.firstNode.flatMap { NodeName.isValid($0.name) || state.workerOf != nil ? $0.name : nil }
     let name = try options.nodeName ?? known ?? NodeName.ofThisMachine()
     if state.workerOf != nil, let first = state.firstNode, first.name != name {
-      throw StartFailure("this machine has joined as \(first.name), not \(name): run 'martlet leave' to join anew")
+      throw StartFailure("this machine has joined as \(first.name), not \(name): run 'martlet leave' to rejoin")
     }
     let folder = state.firstNode?.folder ?? (request.isControlPlane ? "node" : "")
     state.firstNode = MachineState.FirstNode(baseName: name, name: name, folder: folder)
@@ -82,7 +82,7 @@ struct MachineJoin: Sendable {
     let authority = try await discovery.authority(hash: hash)
     let secret = try await fetchSecret(by: try discovery.client(authority: authority, token: token), token, key)
     guard (secret.storePort == nil) == (options.foreignStore != nil) else {
-      throw StartFailure("all control-plane machines of a cluster have --store-endpoints, or none has")
+      throw StartFailure("--store-endpoints must be set on all control-plane machines or on none")
     }
     let keys = try ClusterKeys(files: secret.files)
     if let adminToken = keys.files["admin.token"]?.split(separator: "\n").first {
@@ -118,11 +118,11 @@ struct MachineJoin: Sendable {
     } catch let error as StatusError where [401, 403].contains(error.code) {
       throw StartFailure(
         (error.code == 401 ? "\(request.server) doesn't know the token, or it has expired" : "this token is for nodes")
-          + ": make another by 'martlet token create --control-plane --print-join-command'")
+          + ": create another with 'martlet token create --control-plane --print-join-command'")
     }
     guard let opened = secret["data"][JoinSecret.field].string.flatMap({ JoinSecret.open($0, key: key) }) else {
       throw StartFailure(
-        "--certificate-key doesn't open the cluster's keys: it must be the one printed with this token")
+        "--certificate-key doesn't decrypt the cluster's keys: it must be the one printed with this token")
     }
     return opened
   }
@@ -134,8 +134,8 @@ struct MachineJoin: Sendable {
       !options.overrides("--encryption-provider-config", of: "apiserver")
     else { return }
     throw StartFailure(
-      "\(request.server) encrypts Secrets with keys that this join command lacks: make a new command, or, if that "
-        + "server has --encryption-provider-config, give this machine the same file by --extra-config")
+      "\(request.server) encrypts Secrets with keys that this join command lacks: create a new join command, or, "
+        + "if that server has --encryption-provider-config, give this machine the same file with --extra-config")
   }
 
   /// Refuses the name of a node that lives. Its status can't tell: after a restore every node looks ready for a while.

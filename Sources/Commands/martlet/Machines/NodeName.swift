@@ -12,8 +12,8 @@ enum NodeName {
   static func check(_ name: String, origin: String) throws {
     guard !isValid(name) else { return }
     throw UsageFailure(
-      "\(origin) '\(name)' is no valid node name: give a --node-name of at most \(mostBytes) letters, digits, '-' and "
-        + "'.', with a letter or digit at both ends and around each dot")
+      "\(origin) '\(name)' is not a valid node name: give a --node-name of at most \(mostBytes) letters, digits, "
+        + "'-' and '.', with a letter or digit at both ends and around each dot")
   }
 
   /// The default name: the host name in lower case, with `-` for each character that a name can't have. Says so where
@@ -27,7 +27,7 @@ enum NodeName {
     try check(isValid(name) ? name : host, origin: "the host name")
     if name != host.lowercased() {
       say(
-        "the host name '{host}' is no valid node name, so the node is called {name}; --node-name chooses another",
+        "the host name '{host}' is not a valid node name, so the node is called {name}; --node-name chooses another",
         metadata: ["host": "\(host)", "name": "\(name)"])
     }
     return name

@@ -29,7 +29,7 @@ struct OwnFiles {
       let note = access(path, F_OK) == 0 ? try Data(contentsOf: URL(filePath: path)) : Data("[]".utf8)
       foreign = try JSONDecoder().decode(Set<String>.self, from: note)
     } catch {
-      throw StartFailure("cannot read \(path), which tells your files from Martlet's, so nothing was removed")
+      throw StartFailure("cannot read \(path), which distinguishes your files from Martlet's, so nothing was removed")
     }
   }
 
@@ -63,7 +63,7 @@ struct OwnFiles {
         throw StartFailure("cannot rename \(directory)/\(name): \(errorText(errno))")
       }
       say(
-        "{name} was here before Martlet and is now {path}; it may hold the cluster's keys",
+        "{name} predates Martlet and was moved to {path}; it may hold the cluster's keys",
         metadata: ["name": "\(name)", "path": "\(aside)"])
     }
     try remove(names)

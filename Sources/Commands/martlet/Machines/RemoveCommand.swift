@@ -5,10 +5,10 @@ import KubeClient
 /// `martlet remove`: takes another machine out of the cluster.
 struct RemoveCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "remove", abstract: "Take another machine out of the cluster: its store member and its Node.",
+    commandName: "remove", abstract: "Remove another machine from the cluster: its store member and its Node.",
     discussion: """
-      For a machine that is dead; run it on a control-plane machine. Its pods start elsewhere, except those that need \
-      its local volumes. A control-plane machine that is removed while it runs stops.
+      Run this on a control-plane machine to remove a dead machine. The dead machine's pods start elsewhere, except \
+      those that need its local volumes. Removing a running control-plane machine stops it.
       """)
 
   @Argument(help: "The name of the machine's node.")

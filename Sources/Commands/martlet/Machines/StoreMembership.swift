@@ -54,7 +54,7 @@ final class StoreMembership: Sendable {
   func roster() async throws -> Roster {
     let answer: Etcdserverpb_MemberListResponse
     do { answer = try await client.call("Cluster/MemberList", Etcdserverpb_MemberListRequest(), isSafe: true) } catch {
-      throw StartFailure("the store doesn't tell its members: \(error)")
+      throw StartFailure("cannot list the store's members: \(error)")
     }
     let members = answer.members.map {
       Member(id: $0.id, name: $0.name, peerURL: $0.peerUrls.first ?? "", isLearner: $0.isLearner)

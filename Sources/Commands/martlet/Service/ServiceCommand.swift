@@ -5,11 +5,11 @@ import NodeAgent
 /// `martlet service`: what the systemd unit and the package's scripts call. Operators type `martlet up --service`.
 struct ServiceCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "service", abstract: "What the systemd unit and the Debian package call.", shouldDisplay: false,
+    commandName: "service", abstract: "Helpers for the systemd unit and the Debian package.", shouldDisplay: false,
     subcommands: [Run.self, PrintUnit.self, PrintDataDirectory.self])
 
   struct Run: ParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Become the command that --service has stored.")
+    static let configuration = CommandConfiguration(abstract: "Execute the command that --service saved.")
 
     func run() throws {
       let settings = try ServiceSettings.load() ?? .standard
@@ -21,7 +21,7 @@ struct ServiceCommand: ParsableCommand {
       // relative would begin an empty cluster elsewhere.
       let directory = settings.workingDirectory ?? "/"
       if chdir(directory) != 0, settings.hasRelativeDataDirectory {
-        throw StartFailure("cannot reach \(settings.dataDirectory): \(errorText(errno))")
+        throw StartFailure("cannot access \(settings.dataDirectory): \(errorText(errno))")
       }
       // The new program inherits the mask of this thread, and a pool's threads block all signals.
       var none = sigset_t()

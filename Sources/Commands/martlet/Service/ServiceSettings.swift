@@ -72,7 +72,7 @@ struct ServiceSettings: Codable, Equatable, Sendable {
     let json = Data(text.utf8.dropFirst(text.utf8.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0))
     guard let settings = try? JSONDecoder().decode(Self.self, from: json), !settings.arguments.isEmpty else {
       throw StartFailure(
-        "\(path) is damaged: it is no JSON object with a list of \"arguments\"; 'martlet up --service' writes it anew")
+        "\(path) is damaged: it is not a JSON object with a list of \"arguments\"; 'martlet up --service' recreates it")
     }
     return settings
   }

@@ -26,7 +26,7 @@ enum SystemService {
   static func install(arguments: [String], join: JoinRequest?) async throws {
     guard hasSystemd else {
       throw StartFailure(
-        "--service needs systemd, which does not run this machine; let your init system run the same command "
+        "--service needs systemd, which is not running on this machine; let your init system run the same command "
           + "with --keep-pods instead of --service")
     }
     guard geteuid() == 0 else { throw StartFailure("--service installs a system service and needs root") }
@@ -42,8 +42,8 @@ enum SystemService {
     let running = former ?? .standard
     guard !wasRunning || running.runs(settings.dataDirectory) else {
       throw StartFailure(
-        "the service runs \(running.dataDirectory), and a machine has one service: give that --data-dir, or end it "
-          + "first with 'martlet down --data-dir \(running.dataDirectory)'")
+        "the service already uses \(running.dataDirectory), and a machine has one service: give that --data-dir, "
+          + "or stop it first with 'martlet down --data-dir \(running.dataDirectory)'")
     }
     try writeUnit()
     do {
@@ -51,7 +51,7 @@ enum SystemService {
       try control("enable")
       // systemctl doesn't sync the link that starts the service at boot.
       try? SecretFiles(directory: "/etc/systemd/system/multi-user.target.wants").sync()
-      CtlOutput.line("martlet: starting \(ServiceUnit.name); Ctrl-C ends only the waiting")
+      CtlOutput.line("martlet: starting \(ServiceUnit.name); Ctrl-C stops waiting, but leaves the service running")
       try await restartAndShow()
     } catch {
       try? control("stop")
@@ -64,11 +64,11 @@ enum SystemService {
         try uninstall()
       }
       if wasRunning { try control("start", "--no-block") }
-      let outcome = wasRunning ? "the service starts again with its former flags" : "the service is not running"
+      let outcome = wasRunning ? "restarting the service with its former flags" : "the service is not running"
       throw StartFailure("\(error) (\(outcome))")
     }
     CtlOutput.line(
-      "martlet: \(ServiceUnit.name) runs, and starts with the machine. Its output: journalctl -u martlet")
+      "martlet: \(ServiceUnit.name) is running and starts at boot. Logs: journalctl -u martlet")
   }
 
   /// Stops the service, which leaves the pods running. Does nothing unless the service runs `dataDirectory`.

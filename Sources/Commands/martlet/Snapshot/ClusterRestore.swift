@@ -62,22 +62,22 @@ struct ClusterRestore {
   /// By the magic number of a bbolt database's first page.
   private static func isStoreSnapshot(_ path: String) throws -> Bool {
     let front = try FileHandle(forReadingFrom: URL(filePath: path)).read(upToCount: 20) ?? Data()
-    guard !front.isEmpty else { throw StartFailure("\(path) is no snapshot: it is empty") }
+    guard !front.isEmpty else { throw StartFailure("\(path) is not a snapshot: it is empty") }
     return Array(front.dropFirst(16)) == [0xED, 0xDA, 0x0C, 0xED]
   }
 
   private func checkStoreSnapshot(_ path: String) throws {
     let file = try ClientSnapshotFile(path)
     guard file.hasChecksum else {
-      throw StartFailure("\(path) is cut short, or no snapshot: it has no SHA-256 at its end; use another snapshot")
+      throw StartFailure("\(path) is truncated or not a snapshot: it has no SHA-256 at its end; use another snapshot")
     }
     do { try file.verify(skipsHashCheck: false) } catch {
       throw StartFailure("\(path) is damaged: it does not match the SHA-256 at its end; use another snapshot")
     }
     guard (try? ClusterKeys(dataDirectory: directory)) != nil else {
       throw StartFailure(
-        "\(path) holds the store alone, and \(directory)/pki lacks the cluster's keys: copy that folder from a "
-          + "control-plane machine, or restore a file of 'martlet snapshot save'")
+        "\(path) holds only the store, and \(directory)/pki lacks the cluster's keys: copy that directory from a "
+          + "control-plane machine, or restore a file from 'martlet snapshot save'")
     }
   }
 

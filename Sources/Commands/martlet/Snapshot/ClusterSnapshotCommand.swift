@@ -7,11 +7,11 @@ import NodeAgent
 /// `martlet snapshot`: backups of a whole cluster.
 struct ClusterSnapshotCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "snapshot", abstract: "Back up a cluster, list its snapshots, or bring it back from one.",
+    commandName: "snapshot", abstract: "Back up a cluster, list its snapshots, or restore it from one.",
     discussion: """
-      A snapshot is one tar file with all objects and the cluster's keys: keep it as secret as they are, and keep a \
-      copy on another machine. What pods wrote to volumes is not in it. 'martlet up' takes one every twelve hours \
-      on each control-plane machine.
+      A snapshot is one tar file with all objects and the cluster's keys: keep it secret, and keep a copy on another \
+      machine. Volume data is not included. 'martlet up' takes a snapshot every twelve hours on each control-plane \
+      machine.
 
         martlet snapshot save
         martlet snapshot list
@@ -24,7 +24,7 @@ struct ClusterSnapshotCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
       abstract: "Take a snapshot of the running cluster. Retention never removes it.")
 
-    @Argument(help: "The file to write (default: on-demand-HOST-TIME.tar in the folder of snapshots).")
+    @Argument(help: "The file to write (default: on-demand-HOST-TIME.tar in the snapshot directory).")
     var file: String?
 
     @OptionGroup var place: SnapshotPlace
@@ -47,7 +47,7 @@ struct ClusterSnapshotCommand: ParsableCommand {
         case .typeDirectory?: folder = path
         case nil where path.hasSuffix("/"): folder = String(path.dropLast())
         case nil, .typeRegular?: return path
-        default: throw UsageFailure("\(path) is no regular file")
+        default: throw UsageFailure("\(path) is not a regular file")
         }
       }
       func path(_ time: Int64) -> String { "\(folder)/on-demand-\(machine)-\(time).tar" }
@@ -63,7 +63,7 @@ struct ClusterSnapshotCommand: ParsableCommand {
 
     @OptionGroup var place: SnapshotPlace
 
-    @Option(name: [.short, .long], help: "table or json.")
+    @Option(name: [.short, .long], help: "Output format: table or json.")
     var output = "table"
 
     private struct Row: Encodable {
@@ -122,23 +122,22 @@ struct ClusterSnapshotCommand: ParsableCommand {
 
   struct Restore: ParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Make this machine the first of the cluster that a snapshot holds.",
+      abstract: "Restore a cluster from a snapshot, with this machine as its first member.",
       discussion: """
-        Stop all machines of the old cluster first. The file is verified before anything changes, and what it \
-        replaces is moved to DATA-DIR/before-restore-TIME. Then 'martlet up' runs the cluster, and the other \
-        machines join it anew. A snapshot of the store alone, as 'etcdctl snapshot save' writes it, serves where \
-        the data directory still has the cluster's keys.
+        Stop all machines of the old cluster first. The file is verified before anything changes, and existing data is \
+        moved to DATA-DIR/before-restore-TIME. Then 'martlet up' runs the cluster, and the other machines rejoin it. A \
+        store-only snapshot from 'etcdctl snapshot save' works if the data directory still has the cluster's keys.
         """)
 
-    @Argument(help: "The snapshot: a path, or a name in the folder of snapshots.")
+    @Argument(help: "The snapshot: a path, or a name in the snapshot directory.")
     var file: String
 
     @OptionGroup var place: SnapshotPlace
 
-    @Option(help: "Client ports of the store's members, as 'martlet up' will be given them.")
+    @Option(help: "Client ports of the store's members; must match --store-ports of 'martlet up'.")
     var storePorts = "2379,22379,32379"
 
-    @Option(help: "How many revisions are passed over, so that clients of the old cluster list anew.")
+    @Option(help: "Amount to increase the revision by, so that clients of the old cluster relist.")
     var bumpRevision: Int64 = 1_000_000_000
 
     func run() throws {
@@ -150,22 +149,24 @@ struct ClusterSnapshotCommand: ParsableCommand {
         return port
       }
       guard Set(ports + ports.map { $0 + 1 }).count == 2 * ports.count else {
-        throw UsageFailure("the ports overlap: each store port also takes the one after it")
+        throw UsageFailure("the ports overlap: each store port also uses the next port for peers")
       }
       let directory = place.dataDirectory
       let given = NodeFiles.absolute(file)
       let candidates: [String] = [given, "\(place.folder)/\(file)"]
       let path: String = candidates.first { access($0, F_OK) == 0 } ?? given
       guard access(path, R_OK) == 0 else { throw StartFailure("cannot read \(path): \(errorText(errno))") }
-      guard fileType(path) == .typeRegular else { throw StartFailure("\(path) is no snapshot: it is no regular file") }
+      guard fileType(path) == .typeRegular else {
+        throw StartFailure("\(path) is not a snapshot: it is not a regular file")
+      }
       let outcome = try ClusterRestore(directory: directory, storePorts: ports, bump: bumpRevision).run(from: path)
       print("Restored \(directory) at revision \(outcome.revision).")
-      if let aside = outcome.aside { print("What was there before is in \(aside).") }
+      if let aside = outcome.aside { print("The previous data was moved to \(aside).") }
       let service = directory == SystemService.dataDirectory ? " --service" : ""
       let portFlag = ports == [2379, 22379, 32379] ? "" : " --store-ports \(storePorts)"
       print(
         """
-        Start the cluster with its former flags, then let the other machines join it anew:
+        Start the cluster with its previous flags, then rejoin the other machines:
 
           martlet up\(service) --data-dir \(directory)\(portFlag)
         """)

@@ -57,7 +57,7 @@ struct SnapshotArchive {
     let text: Data
     do { text = try Self.tar.output(arguments, mostBytes: Self.mostTextBytes) } catch let said as SystemProgram.Failure
     {
-      throw StartFailure("\(path) is no snapshot of a cluster, or its beginning is damaged (\(said))")
+      throw StartFailure("\(path) is not a snapshot of a cluster, or its beginning is damaged (\(said))")
     }
     if let format = (try? Value(json: Array(text)))?["format"].integer, format > 1 {
       throw StartFailure("\(path) has format \(format), which a newer release wrote; use that release")
@@ -107,7 +107,7 @@ struct SnapshotArchive {
         try receive(piece)
       }
     } catch let said as SystemProgram.Failure {
-      throw damaged("\(member) is cut short or missing (\(said))")
+      throw damaged("\(member) is truncated or missing (\(said))")
     }
     guard Self.hexadecimal(digest.finalize()) == manifest.sha256[member] else {
       throw damaged("the SHA-256 of \(member) does not match")

@@ -10,7 +10,7 @@ struct SnapshotPlace: ParsableArguments {
 
   @Option(
     name: [.long, .customLong("etcd-snapshot-dir")],
-    help: "The folder of snapshots (default: the one that 'martlet up' saves to, DATA-DIR/snapshots).")
+    help: "The snapshot directory (default: the one that 'martlet up' saves to, DATA-DIR/snapshots).")
   var dir: String?
 
   /// In the data directory: names the folder that the schedule saves to, where that is not the usual one.
@@ -37,14 +37,14 @@ struct SnapshotPlace: ParsableArguments {
     let note = "\(dataDirectory)/\(DataDirectory.storeEndpointsFile)"
     guard let list = endpoints ?? NodeFiles.text(note) else {
       throw StartFailure(
-        "cannot read \(note): give the --data-dir of a control-plane machine that runs, as its owner, "
-          + "or name the store with --endpoints")
+        "cannot read \(note): give the --data-dir of a running control-plane machine and run as the directory's "
+          + "owner, or name the store with --endpoints")
     }
     let urls = list.split(separator: ",", omittingEmptySubsequences: false)
       .map { $0.trimmingCharacters(in: .whitespacesAndNewlines) }
     if let wrong = urls.first(where: { $0.isEmpty || StoreClient.Endpoint($0) == nil }) {
       throw UsageFailure(
-        "\(endpoints == nil ? note : "--endpoints"): '\(wrong)' is no URL such as http://127.0.0.1:2379")
+        "\(endpoints == nil ? note : "--endpoints"): '\(wrong)' is not a URL such as http://127.0.0.1:2379")
     }
     let name = (machine ?? Machine.hostname).lowercased().replacingOccurrences(of: "/", with: "-")
     return SnapshotSaver(dataDirectory: dataDirectory, endpoints: urls, machine: name)

@@ -30,7 +30,7 @@ struct SnapshotSaver: Sendable {
       let store = "\(staging.path)/\(SnapshotArchive.storeName)"
       try await download(to: store, needsQuorum: needsQuorum)
       guard try ClusterKeys(dataDirectory: dataDirectory) == keys else {
-        throw StartFailure("the cluster's keys changed meanwhile; try again")
+        throw StartFailure("the cluster's keys changed during the snapshot; try again")
       }
       let file = try ClientSnapshotFile(store)
       let manifest = SnapshotArchive.Manifest(
@@ -55,14 +55,14 @@ struct SnapshotSaver: Sendable {
         try Task.checkCancellation()
         do {
           try await download(from: endpoint, to: path, checksQuorum: checksQuorum)
-          if !checksQuorum { CtlOutput.complain("martlet: \(endpoint) has no quorum; its snapshot may be behind") }
+          if !checksQuorum { CtlOutput.complain("martlet: \(endpoint) has no quorum; its snapshot may be stale") }
           return
         } catch {
           reasons.append("\(endpoint): \((error as? StoreError)?.message ?? "\(error)")")
         }
       }
     }
-    throw StartFailure("no member of the store gave a snapshot (\(reasons.joined(separator: "; ")))")
+    throw StartFailure("no member of the store returned a snapshot (\(reasons.joined(separator: "; ")))")
   }
 
   private func download(from endpoint: String, to path: String, checksQuorum: Bool) async throws {

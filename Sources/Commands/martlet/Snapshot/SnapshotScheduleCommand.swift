@@ -17,13 +17,13 @@ struct SnapshotScheduleCommand: AsyncParsableCommand {
   @Option(help: "URLs of the store, separated by commas (default: this machine's members).")
   var endpoints: String?
 
-  @Option(help: "When snapshots are taken, in local time.")
+  @Option(help: "Cron schedule for snapshots, in local time.")
   var cron = SnapshotScheduleFlags.defaultCron
 
-  @Option(help: "How many stay; 0 keeps all.")
+  @Option(help: "Number of snapshots to keep; 0 keeps all.")
   var retention = SnapshotScheduleFlags.defaultRetention
 
-  @Option(help: "The machine's name in the snapshots' names (default: the host name).")
+  @Option(help: "Machine name used in snapshot file names (default: the host name).")
   var nodeName: String?
 
   @OptionGroup var logFormat: LogFormatOption
@@ -45,7 +45,7 @@ struct SnapshotScheduleCommand: AsyncParsableCommand {
     }
     TerminationSignal.install()
     snapshots.log.info(
-      "saving snapshots to {folder} at '{cron}'; {retention} stay",
+      "saving snapshots to {folder} at '{cron}'; keeping {retention}",
       metadata: ["folder": "\(snapshots.folder)", "cron": "\(cron)", "retention": "\(retention)"])
     await withTaskGroup(of: Void.self) { group in
       group.addTask { await TerminationSignal.wait() }

@@ -9,16 +9,16 @@ struct SnapshotScheduleFlags: ParsableArguments, Sendable {
   static let defaultCron = "0 */12 * * *"
   static let defaultRetention = 5
 
-  @Option(help: ArgumentHelp("When snapshots are taken, in local time; also '@every 6h'.", valueName: "cron"))
+  @Option(help: ArgumentHelp("Cron schedule for snapshots, in local time; also '@every 6h'.", valueName: "cron"))
   var etcdSnapshotScheduleCron = Self.defaultCron
 
-  @Option(help: ArgumentHelp("How many scheduled snapshots of this machine stay; 0 keeps all.", valueName: "count"))
+  @Option(help: ArgumentHelp("Number of scheduled snapshots to keep on this machine; 0 keeps all.", valueName: "count"))
   var etcdSnapshotRetention = Self.defaultRetention
 
-  @Option(help: ArgumentHelp("The folder of snapshots (default: DATA-DIR/snapshots).", valueName: "dir"))
+  @Option(help: ArgumentHelp("The snapshot directory (default: DATA-DIR/snapshots).", valueName: "dir"))
   var etcdSnapshotDir: String?
 
-  @Flag(help: "Take no snapshots on a schedule.")
+  @Flag(help: "Disable scheduled snapshots.")
   var etcdDisableSnapshots = false
 
   func validate() throws {
@@ -38,10 +38,10 @@ struct SnapshotScheduleFlags: ParsableArguments, Sendable {
   static func schedule(_ text: String, flag: String) throws -> CronSchedule {
     let schedule: CronSchedule
     do { schedule = try CronSchedule(text) } catch {
-      throw ValidationError("\(flag) '\(text)' is no schedule such as '\(defaultCron)' or '@every 6h': \(error)")
+      throw ValidationError("\(flag) '\(text)' is not a schedule such as '\(defaultCron)' or '@every 6h': \(error)")
     }
     guard schedule.next(after: Timestamp.now, offset: { _ in 0 }) != nil else {
-      throw ValidationError("\(flag) '\(text)' names a day that never comes")
+      throw ValidationError("\(flag) '\(text)' never matches any date")
     }
     return schedule
   }

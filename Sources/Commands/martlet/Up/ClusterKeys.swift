@@ -27,7 +27,7 @@ struct ClusterKeys: Sendable, Equatable {
       for name in Self.required + Self.optional { files[name] = try folder.readOriginal(name) }
     } catch { throw StartFailure("\(error)") }
     if let missing = Self.required.first(where: { files[$0] == nil }) {
-      throw StartFailure("there is no \(dataDirectory)/pki/\(missing): this is no control-plane machine's directory")
+      throw StartFailure("\(dataDirectory)/pki/\(missing) is missing: this is not a control-plane data directory")
     }
     try self.init(files: files)
   }

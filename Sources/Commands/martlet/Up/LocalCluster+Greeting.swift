@@ -29,7 +29,7 @@ extension LocalCluster {
     let ending =
       "Logs are in \(shape.directory)/logs. "
       + (shape.options.keepsPods ? "'martlet down'" : "Ctrl-C")
-      + " stops \(shape.isWorker || shape.sharesStore ? "this machine's part" : "the cluster"); its data stays."
+      + " stops \(shape.isWorker || shape.sharesStore ? "this machine's part" : "the cluster"); its data is kept."
     guard !shape.isWorker else {
       return (["", "The node is ready (\(time) s).", ""] + exposureLines + [ending]).joined(separator: "\n")
     }
@@ -41,7 +41,7 @@ extension LocalCluster {
         "To add a machine: martlet token create --kubeconfig \(shellWord(shape.kubeconfig)) --print-join-command")
     }
     if state.store?.peers.count == 1 {
-      lines.append("With two control-plane machines the cluster needs both. Add a third, and any one may fail.")
+      lines.append("With two control-plane machines the cluster needs both. Add a third to tolerate one failure.")
     }
     if !shape.options.overrides("--encryption-provider-config", of: "apiserver"),
       (try? SecretsKeyFile(dataDirectory: shape.directory))?.encryptsSecrets == false

@@ -7,7 +7,7 @@ extension LocalCluster {
   /// Makes the bridge and the namespaces, or takes over those in which pods still run.
   func makeNetwork() async throws {
     guard let bridge = shape.bridge else { return }
-    do { try bridge.ensure() } catch { throw StartFailure("the nodes' network can't be made: \(error)") }
+    do { try bridge.ensure() } catch { throw StartFailure("cannot create the node network: \(error)") }
     let survivors = runDirectory.processes()
     for node in shape.nodes {
       guard let slot = node.slot else { continue }
@@ -21,14 +21,14 @@ extension LocalCluster {
           "--neighbour", "\(shape.address)",
         ], in: kept.map { .joined($0) } ?? .new)
       guard let namespace = kept ?? NetworkNamespace(of: holder.pid) else {
-        throw StartFailure("\(name) ended while starting (\(holder.logPath)): \(holder.logTail())")
+        throw StartFailure("\(name) exited while starting (\(holder.logPath)): \(holder.logTail())")
       }
       // A holder that dies comes back in the namespace of the pods.
       holder.network = .joined(namespace)
       namespaces[node.name] = namespace
       if kept == nil || !bridge.isPlugged(slot) {
         do { try bridge.plug(slot, pid: holder.pid) } catch {
-          throw StartFailure("\(node.name) can't be connected: \(error)")
+          throw StartFailure("cannot connect \(node.name) to the network: \(error)")
         }
       }
       try await wait("network of \(node.name)", "\(node.address)") { NodeSpace.isConfigured(pid: holder.pid) }

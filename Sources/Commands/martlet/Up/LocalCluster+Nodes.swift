@@ -63,7 +63,7 @@ extension LocalCluster {
       guard socket.message != "READY=1" else { continue }
       let cause = socket.message.map { String($0.trimmingPrefix("STATUS=")) } ?? process.logTail(lines: 1)
       say(
-        "warning: {part} does not serve yet: {cause}; see {log}",
+        "warning: {part} is not serving yet: {cause}; see {log}",
         metadata: ["part": "\(process.name)", "cause": "\(cause)", "log": "\(process.logPath)"])
     }
   }
@@ -73,7 +73,7 @@ extension LocalCluster {
     guard (try? await api.text("/readyz"))?.status == 200,
       let agent = processes.first(where: { $0.name == PartName.of("node", node: node.name) })
     else { return nil }
-    return "the API answers; the node's last lines (\(agent.logPath)): \(agent.logTail(lines: 3))"
+    return "the API is reachable; the node's last log lines (\(agent.logPath)): \(agent.logTail(lines: 3))"
   }
 
   /// Takes away the nodes that an earlier start made here and this one doesn't, so that their pods and volumes
@@ -95,10 +95,11 @@ extension LocalCluster {
         }
         let whose = volumes.isEmpty ? "" : "; \(heir.name) has its volumes now: \(volumes.joined(separator: ", "))"
         say(
-          "node {node} of an earlier start is gone{details}", metadata: ["node": "\(node.name)", "details": "\(whose)"])
+          "removed node {node}, left from an earlier start{details}",
+          metadata: ["node": "\(node.name)", "details": "\(whose)"])
       } catch {
         say(
-          "node {node} of an earlier start stays until the next one, and pods with its volumes wait: {error}",
+          "cannot remove old node {node}; pods that use its volumes wait until the next start: {error}",
           metadata: ["node": "\(node.name)", "error": "\(error)"])
         continue
       }

@@ -9,7 +9,7 @@ import Replica
 /// TLS. A control-plane machine that joins removes the other two (``StoreMembership``): with them, the first machine
 /// would hold a majority, and its loss would stop the cluster.
 extension LocalCluster {
-  static let rejoinHint = "'martlet leave' lets it join a cluster anew, and keeps its volumes"
+  static let rejoinHint = "Run 'martlet leave' before rejoining; volumes are kept"
 
   func startStore() async throws {
     guard !shape.isWorker else { return }
@@ -71,7 +71,8 @@ extension LocalCluster {
     try? FileManager.default.removeItem(atPath: shape.storeDirectory(name))
     try noteEndpoints()
     say(
-      "store member {name} was removed from the store; this machine goes on without it", metadata: ["name": "\(name)"])
+      "store member {name} was removed from the store; this machine continues without it",
+      metadata: ["name": "\(name)"])
     return true
   }
 

@@ -48,7 +48,7 @@ extension LocalCluster {
 
   private func revive(_ process: ManagedProcess) throws {
     guard let end = process.end, process.mayRestart, try !retireIfRemoved(process) else { return }
-    say("{part} ended with {status}; starting it again", metadata: ["part": "\(process.name)", "status": "\(end)"])
+    say("{part} exited with {status}; restarting it", metadata: ["part": "\(process.name)", "status": "\(end)"])
     try process.restart()
   }
 
@@ -65,7 +65,7 @@ extension LocalCluster {
       let other = MachineNetwork.routedAddress(toward: state.peerAddress) ?? guess
     {
       say(
-        "this machine's address {address} is gone; moving to {new-address}, while the pods go on",
+        "this machine's address {address} is gone; moving to {new-address}; pods keep running",
         metadata: ["address": "\(shape.address)", "new-address": "\(other)"])
       return true
     }

@@ -197,11 +197,13 @@ final class LocalCluster {
         guard let end = process.end else { continue }
         if try retireIfRemoved(process) { continue }
         throw StartFailure(
-          "\(process.name) ended with \(end) while starting. Its last lines (\(process.logPath)): \(process.logTail())")
+          """
+          \(process.name) exited with \(end) while starting. Its last lines (\(process.logPath)): \(process.logTail())
+          """)
       }
       if needsOthers, !hasTold, .now - began > Self.quietWait {
         hasTold = true
-        let others = "most control-plane machines must be up; logs are in \(shape.directory)/logs"
+        let others = "a majority of control-plane machines must be up; logs are in \(shape.directory)/logs"
         say("still waiting for {part}: {cause}", metadata: ["part": "\(what)", "cause": "\(await cause() ?? others)"])
       }
       guard needsOthers || .now - began < Self.startTimeout else {

@@ -64,8 +64,8 @@ struct MachineState: Codable, Equatable, Sendable {
     do { self = try JSONDecoder().decode(Self.self, from: data) } catch {
       // Without it, a member of a larger cluster would found a store of its own.
       throw StartFailure(
-        "\(path) is \(data.isEmpty ? "empty" : "damaged"): restore it from a copy, or remove this machine and join it "
-          + "again. On a machine that no other has ever joined, delete the file")
+        "\(path) is \(data.isEmpty ? "empty" : "damaged"): restore it from a copy, or remove this machine and "
+          + "join it again. If no other machine has ever joined this one, delete the file")
     }
   }
 

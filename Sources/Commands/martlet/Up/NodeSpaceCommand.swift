@@ -7,10 +7,10 @@ struct NodeSpaceCommand: AsyncParsableCommand {
     commandName: "node-space", abstract: "Hold a node's network namespace (started by up).",
     shouldDisplay: false)
 
-  @Option(help: "The node's address and the length of its network's prefix.")
+  @Option(help: "The node's address, in CIDR notation.")
   var address: String
 
-  @Option(help: "The default route.")
+  @Option(help: "The default gateway.")
   var gateway: String
 
   @Option(help: "Another address of the gateway.")

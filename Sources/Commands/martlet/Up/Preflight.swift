@@ -51,8 +51,8 @@ enum Preflight {
     let free = UInt64(status.f_bavail) * UInt64(status.f_frsize)
     guard free >= leastFreeBytes else {
       throw StartFailure(
-        "the disk of \(directory) is nearly full: \(free >> 20) MiB free, "
-          + "\(leastFreeBytes >> 20) MiB needed; free some or give another --data-dir")
+        "the disk of \(directory) is nearly full: \(free >> 20) MiB free, \(leastFreeBytes >> 20) MiB needed; "
+          + "free some space or give another --data-dir")
     }
   }
 
@@ -104,7 +104,8 @@ extension Preflight {
   static func check(_ shape: ClusterShape) throws {
     for node in shape.nodes where !NodeName.isValid(node.name) {
       guard !shape.isWorker else {
-        throw StartFailure("this machine has joined as '\(node.name)', no valid node name. \(LocalCluster.rejoinHint)")
+        throw StartFailure(
+          "this machine has joined as '\(node.name)', an invalid node name. \(LocalCluster.rejoinHint)")
       }
       try NodeName.check(node.name, origin: "the name")
     }
@@ -115,7 +116,9 @@ extension Preflight {
       mkdir(shape.directory + "/node/images", 0o755)
     }
     if !shape.isWorker { mkdir(shape.directory + "/manifests", 0o700) }
-    if shape.isWorker, shape.nodes.count != 1 { throw UsageFailure("a machine that joined as a node runs one node") }
+    if shape.isWorker, shape.nodes.count != 1 {
+      throw UsageFailure("a machine that joined as a worker runs exactly one node")
+    }
     try checkPorts(store: shape.members.map(\.clientPort), api: shape.apiPorts)
   }
 }

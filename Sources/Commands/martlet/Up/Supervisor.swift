@@ -46,7 +46,7 @@ final class Supervisor {
     }
     if options.keepsPods, signals.isTermination, !runDirectory.nodes.isEmpty, !MachineShutdown.isUnderway {
       return say(
-        "stopped; the pods go on until 'martlet down --data-dir {data-dir}'",
+        "stopped; the pods keep running until 'martlet down --data-dir {data-dir}'",
         metadata: ["data-dir": "\(options.directory)"])
     }
     try await teardown.all()
@@ -61,7 +61,8 @@ final class Supervisor {
     try await signals.cancelling { try await join.run() }
     do { try ServiceSettings.forgetJoinCredentials(of: options.directory) } catch {
       say(
-        "the join token stays in {path}: {error}", metadata: ["path": "\(ServiceSettings.path)", "error": "\(error)"])
+        "cannot remove the join token from {path}: {error}",
+        metadata: ["path": "\(ServiceSettings.path)", "error": "\(error)"])
     }
   }
 
@@ -114,8 +115,8 @@ final class Supervisor {
     let isPortFree = options.overrides("--port", of: "node") || Preflight.isFree(options.nodePort)
     if isPortFree, MachineNetwork.claim(hadIt: former != nil && former?.slot == nil) { return false }
     say(
-      "another node uses this machine's network\(isPortFree ? "" : " or port \(options.nodePort)"): "
-        + "this one gets a network namespace, which other machines don't reach")
+      "another node uses this machine's network\(isPortFree ? "" : " or port \(options.nodePort)"): this node "
+        + "gets a network namespace, which other machines can't reach")
     return true
   }
 
@@ -130,7 +131,7 @@ final class Supervisor {
       let last = usable.first { $0.description == state.address }
       if let address = last ?? MachineNetwork.routedAddress(toward: state.peerAddress) { return address }
       guard mustHaveOne, state.hasPeers || usable.isEmpty else { return nil }
-      if !hasTold { say("this machine has no address that leads to the other machines; waiting for one") }
+      if !hasTold { say("this machine has no address with a route to the other machines; waiting for one") }
       hasTold = true
       if signals.isRaised { throw CancellationError() }
       try await Task.sleep(for: .milliseconds(200))
@@ -141,7 +142,7 @@ final class Supervisor {
     let addresses = MachineNetwork.addresses
     guard address.isLoopback || addresses.contains(address) else {
       throw StartFailure(
-        "--advertise-address \(address) is no address of this machine, which has "
+        "--advertise-address \(address) is not an address of this machine, which has "
           + addresses.map(\.description).joined(separator: ", "))
     }
     return address

@@ -6,22 +6,23 @@ struct UpCommand: AsyncParsableCommand {
     commandName: "up",
     abstract: "Run a cluster on this machine, or this machine's part of one: store, control plane and node.",
     discussion: """
-      Starts the store, API server, scheduler, controllers, and a node with service proxy, DNS and Ingress, each a \
-      process of its own, and starts again what dies. Ctrl-C stops everything; the data stays in --data-dir.
+      Starts the store, API server, scheduler, controllers, and a node with service proxy, DNS and Ingress, each in \
+      its own process, and restarts any that exits. Ctrl-C stops everything; the data stays in --data-dir.
 
       Install as a service that starts at boot; its pods outlive restarts and upgrades:
         martlet up --service
-      Add a machine: run there what one of these prints here. Three control-plane machines survive the loss of one.
+      Add a machine: run this here, then run the printed command on the new machine. Three control-plane machines \
+      survive the loss of one.
         martlet token create --print-join-command [--control-plane]
       Remove a machine, after 'kubectl drain':
         martlet leave             on that machine
-        martlet remove NAME       on another one, if it is dead
+        martlet remove NAME       on another machine, if NAME is dead
       Upgrade, machine by machine: install the new package, or replace the program and
         systemctl restart martlet
       Back up, and restore on a fresh machine:
         martlet snapshot save
         martlet snapshot restore FILE && martlet up
-      Stop the pods too; uninstall without a trace:
+      Stop the pods too; uninstall completely:
         martlet down
         martlet down --purge
       """)
@@ -29,28 +30,28 @@ struct UpCommand: AsyncParsableCommand {
   @Option(help: "Directory of the cluster's data, logs, certificates and kubeconfig.")
   var dataDir = DataDirectory.local
 
-  @Option(help: "This machine's IPv4 address for other machines (default: the last one, or the default route's).")
+  @Option(help: "IPv4 address advertised to other machines (default: the last one used, or the default route's).")
   var advertiseAddress: String?
 
-  @Option(help: "Client ports of the store's members; each also takes the port after it for its peers.")
+  @Option(help: "Client ports of the store's members; each also uses the next port for peer traffic.")
   var storePorts = "2379,22379,32379"
 
   @Option(
     help: ArgumentHelp(
-      "URLs of a store that runs already, separated by commas: no member is started.", valueName: "urls"))
+      "URLs of an external store, separated by commas; no local member is started.", valueName: "urls"))
   var storeEndpoints: String?
 
   @Option(
     help: """
-      Port of the API server; several, separated by commas, run as many API servers, schedulers and controller \
-      processes, of which any but the last may fail.
+      Port of the API server. With several, separated by commas, each gets an API server, a scheduler and a controller \
+      process; one surviving set is enough.
       """)
   var apiPort = "6443"
 
-  @Option(help: "Port of each node's own server (logs, exec), at the node's own address.")
+  @Option(help: "Port of each node's kubelet API (logs, exec), on the node's address.")
   var nodePort = 10250
 
-  @Option(help: "How many nodes to run. Each but the first has a network namespace that only this machine reaches.")
+  @Option(help: "Number of nodes. All but the first run in network namespaces reachable only from this machine.")
   var nodes = 1
 
   @Option(help: "Name of the node (default: the machine's host name); several are called NAME-1, NAME-2, ...")
@@ -62,10 +63,10 @@ struct UpCommand: AsyncParsableCommand {
   @Flag(help: "Run no Ingress controller on this machine: ports 80 and 443 stay free.")
   var noIngress = false
 
-  @Flag(help: "Give the first node a network namespace too: it takes none of this machine's ports.")
+  @Flag(help: "Give the first node a network namespace too, so that it uses none of this machine's ports.")
   var isolateNetwork = false
 
-  @Flag(help: "Let pods, their routes, DNS and Ingress go on after SIGTERM. The next start takes them over.")
+  @Flag(help: "Keep pods, their routes, DNS and Ingress running after SIGTERM. The next start adopts them.")
   var keepPods = false
 
   @Flag(help: "Let every local user and hostNetwork pod read and write the whole store, Secrets included.")
@@ -79,7 +80,7 @@ struct UpCommand: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "A further flag for all processes of one part: \(ClusterShape.parts.joined(separator: ", ")). May be repeated.",
+      "Extra flag for all processes of one part: \(ClusterShape.parts.joined(separator: ", ")). May be repeated.",
       valueName: "part.flag=value"))
   var extraConfig: [String] = []
 

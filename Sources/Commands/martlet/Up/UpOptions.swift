@@ -47,7 +47,7 @@ struct UpOptions: Sendable {
     nodePort = try Self.ports("\(flags.nodePort)", "--node-port", most: 65_535)[0]
     let all = storePorts.flatMap { [$0, $0 + 1] } + apiPorts + [nodePort]
     guard Set(all).count == all.count else {
-      throw UsageFailure("the ports overlap: each store port also takes the one after it")
+      throw UsageFailure("the ports overlap: each store port also uses the next port for peers")
     }
     guard (1...Self.mostNodes).contains(flags.nodes) else {
       throw UsageFailure("--nodes must be a number from 1 to \(Self.mostNodes), not \(flags.nodes)")
@@ -55,7 +55,7 @@ struct UpOptions: Sendable {
     nodeCount = flags.noNode ? 0 : flags.nodes
     nodeName = flags.nodeName?.lowercased()
     if let nodeName, nodeName.isEmpty || !nodeName.allSatisfy(Self.nameLetters.contains) {
-      throw UsageFailure("--node-name may have letters, digits, '-' and '.', not '\(nodeName)'")
+      throw UsageFailure("--node-name may contain only letters, digits, '-' and '.', not '\(nodeName)'")
     }
     isolatesNetwork = flags.isolateNetwork
     keepsPods = flags.keepPods
@@ -70,7 +70,7 @@ struct UpOptions: Sendable {
     self.extra = extra
     join = try flags.join.request()
     if let join, nodeCount > 1 || nodeCount == 0 && !join.isControlPlane {
-      throw UsageFailure("a machine that joins runs one node; only with --control-plane may it have --no-node")
+      throw UsageFailure("a joining machine runs exactly one node; --no-node needs --control-plane")
     }
   }
 
@@ -105,8 +105,8 @@ struct UpOptions: Sendable {
         !halves[1].hasPrefix("-")
       else {
         throw UsageFailure(
-          "--extra-config must be a part, a flag and its value such as "
-            + "controllers.node-monitor-period=1s, not '\(text)'; parts are "
+          "--extra-config must be PART.FLAG=VALUE, such as controllers.node-monitor-period=1s, not '\(text)'; "
+            + "parts are "
             + ClusterShape.parts.joined(separator: ", "))
       }
       extra[halves[0], default: []].append("--" + halves[1])
@@ -117,7 +117,7 @@ struct UpOptions: Sendable {
   private static func checkedEndpoints(_ list: String) throws -> String {
     for url in list.split(separator: ",", omittingEmptySubsequences: false)
     where StoreClient.Endpoint(String(url)) == nil {
-      throw UsageFailure("--store-endpoints: '\(url)' is no URL such as http://127.0.0.1:2379")
+      throw UsageFailure("--store-endpoints: '\(url)' is not a URL such as http://127.0.0.1:2379")
     }
     return list
   }

@@ -101,10 +101,10 @@ struct BackupTests {
     var newer = good
     newer[format] = UInt8(ascii: "2")
     let bad: [(Data, String)] = [
-      (Data(), "is empty"), (Data(repeating: 65, count: 4_096), "is no snapshot"), (newer, "newer release"),
-      (good.prefix(database + 5_000), "cut short"), (flipped(good, at: key), "SHA-256 of pki/ca.key"),
+      (Data(), "is empty"), (Data(repeating: 65, count: 4_096), "not a snapshot"), (newer, "newer release"),
+      (good.prefix(database + 5_000), "truncated"), (flipped(good, at: key), "SHA-256 of pki/ca.key"),
       (flipped(good, at: database + 5_000), "SHA-256 of store.db"), (flipped(bare, at: 9_000), "is damaged"),
-      (bare.prefix(8_192), "cut short"), (bare, "lacks the cluster's keys"),
+      (bare.prefix(8_192), "truncated"), (bare, "lacks the cluster's keys"),
     ]
     for (content, reason) in bad {
       try content.write(to: URL(filePath: world.path("bad")))

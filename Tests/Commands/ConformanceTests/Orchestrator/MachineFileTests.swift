@@ -62,9 +62,9 @@ struct MachineFileTests {
       (join + ["--token-file", folder.path + "/wrong"], "--token must be 6 letters"),
       (join + ["--certificate-key-file", folder.path + "/wrong"], "--certificate-key must be 64"),
       (join + ["--token", "hush", "--token-file", "file"], "not both"),
-      (join, "--control-plane and --certificate-key go together"),
+      (join, "--control-plane and --certificate-key must be given together"),
       (["--token-file", "file"], "need --join"),
-      (["--node-name=-a"], "'-a' is no valid node name"),
+      (["--node-name=-a"], "'-a' is not a valid node name"),
       (["--node-name", String(repeating: "a", count: 64)], "at most 63"),
     ]
     for (flags, cause) in cases {
