@@ -2,34 +2,43 @@ import EtcdTransport
 import TextFiles
 
 extension Etcd {
-  /// Whom a client calls, and how. The names are those of etcd's own client.
+  /// The endpoints, credentials and timeouts of a client.
+  ///
+  ///     var configuration = Etcd.Configuration(endpoints: ["https://10.0.0.1:2379"])
+  ///     configuration.tls = Etcd.TLS(trustedCA: .file("ca.crt"))
+  ///     let etcd = try Etcd(configuration)
   public struct Configuration: Sendable {
-    /// Where members listen: `http://10.0.0.1:2379`, `https://store:2379`, `[::1]:2379`, `unix:///run/etcd.sock`.
+    /// The members' client URLs, such as `http://10.0.0.1:2379`, `[::1]:2379` or `unix:///run/etcd.sock`.
     ///
-    /// The port may be left out, and so may the scheme: it is `https` where there is ``tls``, else `http`. Each client
-    /// begins with one of them at random.
+    /// The port and scheme are optional. The scheme defaults to `https` if ``tls`` is set, otherwise to `http`. Each
+    /// client starts with a random endpoint.
     public var endpoints: [String]
-    /// Certificates for `https` endpoints. Nil: the system's authorities count.
+    /// The TLS settings for `https` endpoints, or `nil` to trust the system's CAs.
     public var tls: TLS?
-    /// Logs in with this name, and again whenever the login has run out. No effect where the store asks nobody.
+    /// The user to authenticate as.
+    ///
+    /// The client logs in again when its token expires. This has no effect if the cluster has authentication disabled.
     public var username: String?
+    /// The password of ``username``. Setting a password without a username is an error.
     public var password: String?
-    /// For one attempt to connect to one endpoint.
+    /// The timeout for one connection attempt to one endpoint.
     public var dialTimeout: Duration = .seconds(2)
-    /// For one request, over all endpoints. ``Etcd/requestTimeout`` changes it later.
+    /// The initial timeout for one request, including retries on other endpoints.
     public var requestTimeout: Duration = .seconds(5)
-    /// After this time without a byte of an answer a member counts as frozen, and the next is asked.
+    /// How long a member may send no response data before the client fails over to the next endpoint.
     public var silenceTimeout: Duration = .seconds(3)
 
+    /// Creates a configuration with default timeouts and no credentials.
     public init(endpoints: [String] = ["http://127.0.0.1:2379"]) { self.endpoints = endpoints }
   }
 
-  /// How connections to `https` endpoints are secured.
+  /// The TLS settings for `https` endpoints.
   public struct TLS: Sendable {
-    /// A certificate or key: its PEM text, or the file that has it.
+    /// The source of a PEM-encoded certificate or key.
     public enum Source: Sendable {
+      /// PEM text.
       case pem(String)
-      /// Read anew for each connection, so that renewed certificates come into use.
+      /// The path of a PEM file, which is read for each connection to pick up renewed certificates.
       case file(String)
 
       fileprivate func text() throws(EtcdClientError) -> String {
@@ -43,16 +52,18 @@ extension Etcd {
       }
     }
 
-    /// The authorities that may vouch for a server. Nil: the system's.
+    /// The CA certificates that verify servers, or `nil` for the system's CAs.
     public var trustedCA: Source?
-    /// The client's own certificate and its key, where the store asks for them.
+    /// The client certificate for mutual TLS. Requires ``key``.
     public var certificate: Source?
+    /// The private key of ``certificate``.
     public var key: Source?
-    /// The name that the server's certificate must be for, where it isn't the endpoint's.
+    /// The name to verify in the server's certificate, or `nil` for the endpoint's host.
     public var serverName: String?
-    /// Takes whatever certificate a server shows: for trying out, never for data.
+    /// Whether to accept any server certificate. This is insecure; use it only for testing.
     public var insecureSkipVerify = false
 
+    /// Creates TLS settings. Pass both `certificate` and `key`, or neither.
     public init(trustedCA: Source? = nil, certificate: Source? = nil, key: Source? = nil) {
       self.trustedCA = trustedCA
       self.certificate = certificate

@@ -1,22 +1,26 @@
 extension Etcd {
-  /// Elections by this name, among all programs that use etcd's own client library, `etcdctl elect` or this one.
+  /// Returns the election with the given name, without contacting the cluster.
   public func election(_ name: String) -> Election { Election(etcd: self, name: name) }
 
-  /// One leader among many candidates.
+  /// A leader election, compatible with etcd's Go client and `etcdctl elect`.
+  ///
+  ///     for try await leader in etcd.election("scheduler").leaders() { print(leader.valueString) }
   public struct Election: Sendable {
     fileprivate let etcd: Etcd
+    /// The election's name. Candidates' keys have this name and a slash as their prefix.
     public let name: String
 
-    /// Waits to be elected, and leads while `body` runs.
+    /// Waits to be elected, runs `body` as the leader, then resigns.
     ///
     ///     try await etcd.election("scheduler").campaign(as: "host-1") { leadership in try await schedule() }
     ///
-    /// Should the leadership be lost, because the store could not be reached for `ttl`, `body` is cancelled, and this
-    /// throws ``EtcdClientError/Code/leaseExpired``.
-    ///
     /// - Parameters:
-    ///   - value: what the others see of the leader: an address, for instance.
-    ///   - ttl: how long the others wait, should this process die.
+    ///   - value: The value that observers see, such as the leader's address.
+    ///   - ttl: The lease's time to live, which bounds how long other candidates wait if this process dies.
+    ///   - body: The work to do as the leader. It is cancelled if the lease is lost.
+    /// - Returns: The result of `body`.
+    /// - Throws: ``EtcdClientError/Code/leaseExpired`` if the lease is lost, or the error of `body` or of a failed
+    ///   request.
     public func campaign<Result: Sendable>(
       as value: some EtcdBytes, ttl: Duration = .seconds(60),
       _ body: @escaping @Sendable (Leadership) async throws -> Result
@@ -28,7 +32,7 @@ extension Etcd {
       }
     }
 
-    /// Who leads: the value is what it campaigned as. Nil if nobody does.
+    /// Returns the leader's key and value, or `nil` if there is no leader.
     public func leader() async throws(EtcdClientError) -> KeyValue? { try await first().leader }
 
     fileprivate func first() async throws(EtcdClientError) -> (leader: KeyValue?, revision: Int64) {
@@ -36,28 +40,28 @@ extension Etcd {
       return (result.keyValues.first, result.revision)
     }
 
-    /// Who leads now, and then each that follows, and each new value of theirs; without end.
+    /// Returns an endless sequence of the current leader, later leaders and the values that they proclaim.
     public func leaders() -> Leaders { Leaders(election: self) }
   }
 
-  /// A leader's hold on its election.
+  /// The leadership held by an elected candidate.
   public struct Leadership: Sendable {
     private let candidate: Candidate
 
     fileprivate init(_ candidate: Candidate) { self.candidate = candidate }
 
-    /// The key that stands for it.
+    /// The leader's key.
     public var key: String { candidate.key }
-    /// Rises with each leader: services that note the highest one they saw can refuse a leader that is late.
+    /// The key's create revision, which increases with each leader and can serve as a fencing token.
     public var revision: Int64 { candidate.revision }
-    /// Holds as long as the leadership does: see ``Lock/ownership``.
+    /// A comparison that succeeds only while this leadership is held. Use it to guard transactions.
     public var ownership: Comparison { candidate.ownership }
-    /// Keys that are put with it go when the leadership does.
+    /// The leader's lease. Keys attached to it are deleted when the campaign ends.
     public var lease: Lease { candidate.lease }
 
-    /// Shows the others another value.
+    /// Updates the leader's value without a new election.
     ///
-    /// - Throws: ``EtcdClientError/Code/notLeader``.
+    /// - Throws: ``EtcdClientError/Code/notLeader`` if the leadership was lost.
     public func proclaim(_ value: some EtcdBytes) async throws(EtcdClientError) {
       let result = try await candidate.etcd.transaction(
         if: [ownership], then: [.put(key, value, lease: lease)])
@@ -67,12 +71,14 @@ extension Etcd {
 }
 
 extension Etcd.Election {
-  /// The leaders of an election, as they come.
+  /// An endless sequence of an election's leaders and their value updates.
   public struct Leaders: AsyncSequence, Sendable {
     fileprivate let election: Etcd.Election
 
+    /// Creates an iterator that starts with the current leader.
     public func makeAsyncIterator() -> Iterator { Iterator(election: election) }
 
+    /// An iterator over an election's leaders.
     public struct Iterator: AsyncIteratorProtocol {
       private let election: Etcd.Election
       /// Of the leader that was told last.
@@ -80,6 +86,7 @@ extension Etcd.Election {
 
       fileprivate init(election: Etcd.Election) { self.election = election }
 
+      /// Waits for the next leader or value update. Never returns `nil`.
       public mutating func next(
         isolation actor: isolated (any Actor)?
       ) async throws(EtcdClientError) -> Etcd.KeyValue? {
@@ -105,6 +112,7 @@ extension Etcd.Election {
         }
       }
 
+      /// Waits for the next leader or value update. Never returns `nil`.
       public mutating func next() async throws(EtcdClientError) -> Etcd.KeyValue? {
         try await next(isolation: nil)
       }

@@ -1,24 +1,28 @@
 extension Etcd {
-  /// Keys one by one, however many there are: they are read in pages, all at the revision of the first.
+  /// Returns a sequence that reads a range in pages, all at the same revision.
   ///
   ///     for try await user in etcd.keyValues(in: .prefix("users/")) { print(user.keyString) }
   ///
-  /// Writes meanwhile aren't seen. A loop that takes so long that the store compacts its revision away ends with
-  /// ``EtcdClientError/Code/compacted``.
+  /// Iteration throws ``EtcdClientError/Code/compacted`` if that revision is compacted before the last page is read.
   ///
-  /// - Parameter options: order and limit apply to the whole. Any order but that of the keys needs them all at once.
+  /// - Parameters:
+  ///   - range: The keys to read.
+  ///   - options: The limit and order apply to the whole sequence. Any order other than ascending by key disables
+  ///     paging.
   public func keyValues(in range: KeyRange, options: GetOptions = GetOptions()) -> KeyValues {
     KeyValues(etcd: self, range: range, options: options)
   }
 
-  /// The keys of a range, read while they are walked through.
+  /// A sequence of key-value pairs that fetches pages on demand.
   public struct KeyValues: AsyncSequence, Sendable {
     fileprivate let etcd: Etcd
     fileprivate let range: KeyRange
     fileprivate let options: GetOptions
 
+    /// Creates an iterator that starts a new read of the range.
     public func makeAsyncIterator() -> Iterator { Iterator(etcd: etcd, rest: range, options: options) }
 
+    /// An iterator over the key-value pairs of a range.
     public struct Iterator: AsyncIteratorProtocol {
       private enum Page {
         static let firstLimit = 100
@@ -44,6 +48,7 @@ extension Etcd {
         wanted = options.limit == 0 ? nil : options.limit
       }
 
+      /// Returns the next key-value pair, fetching a page if needed, or `nil` at the end.
       public mutating func next(
         isolation actor: isolated (any Actor)?
       ) async throws(EtcdClientError) -> KeyValue? {
@@ -54,6 +59,7 @@ extension Etcd {
         return page.popLast()
       }
 
+      /// Returns the next key-value pair, fetching a page if needed, or `nil` at the end.
       public mutating func next() async throws(EtcdClientError) -> KeyValue? {
         try await next(isolation: nil)
       }

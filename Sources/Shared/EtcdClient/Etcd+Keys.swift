@@ -1,33 +1,47 @@
 import EtcdWire
 
 extension Etcd {
-  /// What a read looks for besides its keys.
+  /// The options of a read.
   public struct GetOptions: Sendable, Hashable {
-    /// What keys are ordered by; the default is the keys themselves, ascending.
+    /// The sort order of the results.
     public enum Order: Sendable, Hashable {
+      /// Sorts by the property, lowest first.
       case ascending(Property)
+      /// Sorts by the property, highest first.
       case descending(Property)
 
+      /// A property to sort by.
       public enum Property: Sendable, Hashable {
-        case key, version, createRevision, modRevision, value
+        /// The key's bytes.
+        case key
+        /// The key's version.
+        case version
+        /// The revision that created the key.
+        case createRevision
+        /// The revision that last modified the key.
+        case modRevision
+        /// The value's bytes.
+        case value
       }
     }
 
-    /// The most keys to return; nil for all, and so is 0, as everywhere in etcd's API.
+    /// The maximum number of keys to return. `nil` and 0 mean no limit.
     public var limit: Int?
-    /// Reads the keys as they were at this revision; nil for now.
+    /// The revision to read at, or `nil` for the latest.
     public var revision: Int64?
+    /// The sort order. The default is ascending by key.
     public var order: Order
-    /// Lets the member answer by itself: faster, but it may lie behind the others.
+    /// Whether the member answers from its local data, which is faster than a linearizable read but may be stale.
     public var isSerializable: Bool
-    /// Leaves values out.
+    /// Whether to omit values.
     public var keysOnly: Bool
-    /// Leaves out keys that were changed before, or after, these revisions.
+    /// Returns only keys last modified within these revisions. A bound of 0 means unbounded.
     public var modRevisions: ClosedRange<Int64>?
-    /// Leaves out keys that were made before, or after, these revisions.
+    /// Returns only keys created within these revisions. A bound of 0 means unbounded.
     public var createRevisions: ClosedRange<Int64>?
     var countOnly = false
 
+    /// Creates options. The defaults give a linearizable read of the whole range at the latest revision.
     public init(
       limit: Int? = nil, revision: Int64? = nil, order: Order = .ascending(.key), isSerializable: Bool = false,
       keysOnly: Bool = false, modRevisions: ClosedRange<Int64>? = nil, createRevisions: ClosedRange<Int64>? = nil
@@ -42,51 +56,62 @@ extension Etcd {
     }
   }
 
-  /// What a read found.
+  /// The result of a range read.
   public struct GetResult: Sendable {
+    /// The matching key-value pairs, in the requested order.
     public var keyValues: [KeyValue]
-    /// How many keys there are in the range, whatever the limit.
+    /// The number of keys in the range, regardless of the limit.
     public var count: Int
-    /// Whether the limit left keys out.
+    /// Whether the limit excluded some keys.
     public var hasMore: Bool
-    /// The store's revision at the time of the answer: a watch from the next one misses nothing.
+    /// The store's current revision, even if an older one was read.
+    ///
+    /// After reading the latest data, watch from `revision + 1` to miss no change.
     public var revision: Int64
   }
 
-  /// What a put did.
+  /// The result of a put.
   public struct PutResult: Sendable {
-    /// The revision that it made.
+    /// The revision of the put.
     public var revision: Int64
-    /// The key as it was, where that was asked for and it existed.
+    /// The previous key-value pair, if it was requested and the key existed.
     public var previous: KeyValue?
   }
 
-  /// What a deletion did.
+  /// The result of a delete.
   public struct DeleteResult: Sendable {
+    /// The store's revision after the delete.
     public var revision: Int64
-    /// How many keys were deleted.
+    /// The number of keys deleted.
     public var count: Int
-    /// The keys as they were, where that was asked for.
+    /// The deleted key-value pairs if they were requested, otherwise empty.
     public var previous: [KeyValue]
   }
 
   // MARK: Calls
 
-  /// One key, nil if it doesn't exist.
+  /// Reads one key.
+  ///
+  /// - Returns: The key-value pair, or `nil` if the key doesn't exist.
   public func get(
     _ key: some EtcdBytes, options: GetOptions = GetOptions()
   ) async throws(EtcdClientError) -> KeyValue? {
     try await get(.key(key), options: options).keyValues.first
   }
 
-  /// Some keys in one answer. For many, see ``keyValues(in:options:)``.
+  /// Reads a range of keys in one response.
+  ///
+  /// For large ranges, use ``keyValues(in:options:)``.
+  ///
+  /// - Throws: ``EtcdClientError/Code/compacted`` or ``EtcdClientError/Code/futureRevision`` if the requested revision
+  ///   is unavailable.
   public func get(
     _ range: KeyRange, options: GetOptions = GetOptions()
   ) async throws(EtcdClientError) -> GetResult {
     try await call("KV/Range", options.withRequest(range) { $0.encoded() }, isSafe: true) { GetResult($0) }
   }
 
-  /// How many keys there are.
+  /// Returns the number of keys in a range without fetching them.
   public func count(
     _ range: KeyRange, options: GetOptions = GetOptions()
   ) async throws(EtcdClientError) -> Int {
@@ -95,11 +120,16 @@ extension Etcd {
     return try await get(range, options: options).count
   }
 
-  /// Sets a key.
+  /// Creates or updates a key.
   ///
   /// - Parameters:
-  ///   - lease: the key goes when the lease ends.
-  ///   - returnsPrevious: tells the key as it was.
+  ///   - key: The key, which must not be empty.
+  ///   - value: The new value.
+  ///   - lease: The lease to attach the key to. `nil` detaches the key from any lease.
+  ///   - returnsPrevious: Whether the result includes the previous key-value pair.
+  /// - Returns: The new revision and, if requested, the previous pair.
+  /// - Throws: ``EtcdClientError/Code/outcomeUnknown`` if the write may have been applied;
+  ///   ``EtcdClientError/Code/leaseNotFound`` if the lease doesn't exist.
   @discardableResult
   public func put(
     _ key: some EtcdBytes, _ value: some EtcdBytes, lease: Lease? = nil, returnsPrevious: Bool = false
@@ -109,7 +139,7 @@ extension Etcd {
     return try await call("KV/Put", put.withRequest { $0.encoded() }, isSafe: false) { PutResult($0) }
   }
 
-  /// Deletes a key, if it exists.
+  /// Deletes one key. A missing key is not an error.
   @discardableResult
   public func delete(
     _ key: some EtcdBytes, returnsPrevious: Bool = false
@@ -117,7 +147,7 @@ extension Etcd {
     try await delete(.key(key), returnsPrevious: returnsPrevious)
   }
 
-  /// Deletes keys.
+  /// Atomically deletes all keys in a range.
   @discardableResult
   public func delete(
     _ range: KeyRange, returnsPrevious: Bool = false
@@ -126,9 +156,13 @@ extension Etcd {
     return try await call("KV/DeleteRange", request, isSafe: false) { DeleteResult($0) }
   }
 
-  /// Forgets what keys were before a revision, which stays readable itself.
+  /// Discards the history before a revision.
   ///
-  /// - Parameter isPhysical: returns only when the space has been given back.
+  /// - Parameters:
+  ///   - revision: The oldest revision that stays readable.
+  ///   - isPhysical: Whether to wait until the compacted data has been removed.
+  /// - Throws: ``EtcdClientError/Code/compacted`` if the revision is already compacted;
+  ///   ``EtcdClientError/Code/futureRevision`` if it doesn't exist yet.
   public func compact(at revision: Int64, isPhysical: Bool = false) async throws(EtcdClientError) {
     var request = CompactionRequest()
     request.revision = revision

@@ -2,44 +2,51 @@ import EtcdTransport
 import EtcdWire
 import Primitives
 
-/// A client of an etcd cluster: of etcd 3.4 and later, and of every store that speaks its API.
+/// A client for etcd 3.4 and later, and for compatible stores.
 ///
 ///     let etcd = try Etcd(endpoints: ["http://10.0.0.1:2379", "http://10.0.0.2:2379"])
 ///     try await etcd.put("greeting", "hello")
 ///     print(try await etcd.get("greeting")?.valueString ?? "nothing")
 ///
-/// A client needs no start and no run loop: the first request connects. Copies share the connection, which closes with
-/// the last of them. All methods may be called from any task, any number at a time.
+/// The first request connects. Copies share one connection, which closes when the last copy is released. All methods
+/// are safe to call concurrently.
 ///
-/// # Failures
+/// ## Failures
 ///
-/// The client uses one endpoint at a time, and turns to the next where that one can't be reached, is silent, was cut
-/// off from its cluster or can't serve. Reads are made again there until ``requestTimeout``. A write is made again
-/// only if it surely had no effect; otherwise the error's code is ``EtcdClientError/Code/outcomeUnknown``, and the
-/// caller decides.
+/// The client uses one endpoint at a time. It fails over when that member is unreachable, unresponsive, partitioned or
+/// unable to serve. Reads are retried until ``requestTimeout``. A write is retried only if it certainly had no effect;
+/// otherwise it throws ``EtcdClientError/Code/outcomeUnknown``.
 ///
-/// A task that is cancelled ends its calls at once, with ``EtcdClientError/Code/cancelled``.
+/// Cancelling a task fails its calls immediately with ``EtcdClientError/Code/cancelled``.
 public struct Etcd: Sendable {
-  /// How long a request may take, over all endpoints. Copies may differ in it:
+  /// The timeout for one request, including retries on other endpoints.
   ///
-  ///     var patient = etcd
-  ///     patient.requestTimeout = .seconds(60)
+  /// Each copy of a client has its own timeout:
+  ///
+  ///     var slow = etcd
+  ///     slow.requestTimeout = .seconds(60)
   public var requestTimeout: Duration
 
   private let connection: SharedConnection
 
-  /// - Throws: ``EtcdClientError/Code/invalidConfiguration``. Whether anybody answers shows the first request.
+  /// Creates a client without connecting.
+  ///
+  /// - Throws: ``EtcdClientError/Code/invalidConfiguration`` if the endpoints, TLS settings or credentials are
+  ///   malformed or incomplete.
   public init(_ configuration: Configuration) throws(EtcdClientError) {
     requestTimeout = configuration.requestTimeout
     connection = SharedConnection(try configuration.makeStoreClient())
   }
 
-  /// - Parameter endpoints: such as `http://10.0.0.1:2379`; see ``Configuration/endpoints``.
+  /// Creates a client with default settings, without connecting.
+  ///
+  /// - Parameter endpoints: Client URLs; see ``Configuration/endpoints``.
+  /// - Throws: ``EtcdClientError/Code/invalidConfiguration`` if the list is empty or an endpoint is malformed.
   public init(endpoints: [String]) throws(EtcdClientError) {
     try self.init(Configuration(endpoints: endpoints))
   }
 
-  /// Closes the connection; calls in flight fail. The next request makes a new one.
+  /// Closes the connection that all copies share. Calls in flight fail, and the next request reconnects.
   public func close() { store.close() }
 
   var store: StoreClient { connection.store }

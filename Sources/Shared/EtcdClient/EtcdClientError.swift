@@ -3,7 +3,7 @@ import EtcdWire
 import HTTP2
 import Primitives
 
-/// Why a call failed: a code to act on, and etcd's own words.
+/// An error from the client or the server.
 ///
 ///     do {
 ///       try await etcd.put("job", "done", lease: lease)
@@ -11,12 +11,13 @@ import Primitives
 ///       // The lease ran out.
 ///     }
 public struct EtcdClientError: Error, Sendable, CustomStringConvertible {
+  /// The kind of error.
   public var code: Code
-  /// What happened: of a server's error its text, such as `etcdserver: requested lease not found`.
+  /// The error text, such as the server's `etcdserver: requested lease not found`.
   public var message: String
-  /// The number of gRPC's status, where a server answered with one.
+  /// The gRPC status code, if the server returned one.
   public var grpcStatus: Int?
-  /// The oldest revision that can still be read, where the code is ``Code/compacted`` and the server told it.
+  /// The oldest readable revision, if the code is ``Code/compacted`` and the server reported it.
   public var compactRevision: Int64?
 
   init(_ code: Code, _ message: String) {
@@ -24,9 +25,10 @@ public struct EtcdClientError: Error, Sendable, CustomStringConvertible {
     self.message = message
   }
 
+  /// The same text as ``message``.
   public var description: String { message }
 
-  /// What kind of failure it is. More may be added: let a `switch` have a `default`.
+  /// A kind of error. More codes may be added, so a `switch` needs a `default`.
   public struct Code: Hashable, Sendable, CustomStringConvertible {
     private enum Kind: Hashable {
       case client(String)
@@ -36,6 +38,7 @@ public struct EtcdClientError: Error, Sendable, CustomStringConvertible {
     private init(_ name: String) { kind = .client(name) }
     fileprivate init(_ error: EtcdWire.EtcdError) { kind = .server(error) }
 
+    /// A short description of the code.
     public var description: String {
       switch kind {
       case .client(let name): name
@@ -45,44 +48,57 @@ public struct EtcdClientError: Error, Sendable, CustomStringConvertible {
 
     // MARK: Found by the client
 
-    /// The configuration names no endpoint, or a certificate that is none.
+    /// The endpoints, TLS settings or credentials are malformed or incomplete.
     public static let invalidConfiguration = Code("invalid configuration")
-    /// No member could serve in time. Nothing was changed.
+    /// No member could serve the request in time. No key was changed.
     public static let unavailable = Code("unavailable")
-    /// The answer didn't come: the write may have taken place, or may still.
+    /// The write was not confirmed. It may have been applied, or may still be.
     public static let outcomeUnknown = Code("outcome unknown")
-    /// The task was cancelled, or the client closed. Of a write the outcome is unknown, too.
+    /// The task was cancelled or the client was closed. A write may still have been applied.
     public static let cancelled = Code("cancelled")
-    /// A lease ran out, or was revoked, while something relied on it: a lock, a leadership.
+    /// A lease that was being kept alive expired, was revoked or could not be renewed in time.
     public static let leaseExpired = Code("lease expired")
-    /// This candidate doesn't lead any more.
+    /// The candidate is no longer the election's leader.
     public static let notLeader = Code("not leader")
-    /// The answer can't be read.
+    /// The response could not be decoded.
     public static let malformedAnswer = Code("malformed answer")
-    /// Anything else that a server refused: see the message, and ``EtcdClientError/grpcStatus``.
+    /// The server rejected the request for another reason; see ``EtcdClientError/message`` and
+    /// ``EtcdClientError/grpcStatus``.
     public static let refused = Code("refused")
 
     // MARK: Answered by the store
 
+    /// The request has an empty key.
     public static let emptyKey = Code(.emptyKey)
+    /// The request requires a key that doesn't exist. Reads and deletes don't throw this.
     public static let keyNotFound = Code(.keyNotFound)
+    /// The transaction exceeds the server's `--max-txn-ops`.
     public static let tooManyOperations = Code(.tooManyOperations)
+    /// The transaction has conflicting writes to the same key.
     public static let duplicateKey = Code(.duplicateKey)
-    /// The revision is older than the last compaction: read anew, and watch from there.
+    /// The revision has been compacted. Read the keys again, and watch from the revision after that read.
     public static let compacted = Code(.compacted)
+    /// The revision is newer than the store's current revision.
     public static let futureRevision = Code(.futureRevision)
-    /// The database has reached its quota: writes are refused until somebody makes room and disarms the alarm.
+    /// The database has reached its quota. Writes fail until space is freed and the alarm is cleared.
     public static let noSpace = Code(.noSpace)
+    /// The lease expired, was revoked or never existed.
     public static let leaseNotFound = Code(.leaseNotFound)
+    /// A lease with this ID already exists.
     public static let leaseExists = Code(.leaseExists)
+    /// The requested time to live exceeds the server's maximum.
     public static let leaseTTLTooLarge = Code(.leaseTimeToLiveTooLarge)
+    /// The request exceeds the server's `--max-request-bytes`.
     public static let requestTooLarge = Code(.requestTooLarge)
+    /// The server is overloaded. Retry later.
     public static let tooManyRequests = Code(.tooManyRequests)
-    /// Wrong name or password.
+    /// The username or password is wrong.
     public static let authenticationFailed = Code(.authenticationFailed)
-    /// The store asks who calls, and the client has no username.
+    /// The cluster requires authentication, but the client has no username.
     public static let usernameEmpty = Code(.userEmpty)
+    /// The user's roles don't permit the request.
     public static let permissionDenied = Code(.permissionDenied)
+    /// The authentication token is invalid or has expired.
     public static let invalidAuthToken = Code(.invalidAuthToken)
   }
 }

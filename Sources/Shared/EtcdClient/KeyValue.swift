@@ -3,22 +3,24 @@ import EtcdWire
 import Primitives
 
 extension Etcd {
-  /// A key, its value, and what the store knows of them.
+  /// A key with its value and metadata.
   public struct KeyValue: Sendable, Hashable {
+    /// The key's bytes.
     public var key: [UInt8]
+    /// The value's bytes. Empty in keys-only reads and delete events.
     public var value: [UInt8]
-    /// The revision at which the key was made.
+    /// The revision that created the key.
     public var createRevision: Int64
-    /// The revision of its last change.
+    /// The revision that last modified the key.
     public var modRevision: Int64
-    /// How many times it was put since it was made: 1 is the first.
+    /// The number of puts to the key since its creation, starting at 1.
     public var version: Int64
-    /// The lease that it lives by, nil without.
+    /// The ID of the attached lease, or `nil` if there is none.
     public var leaseID: Int64?
 
-    /// The key as text. Bytes that are no UTF-8 become replacement characters.
+    /// The key decoded as UTF-8, with replacement characters for invalid bytes.
     public var keyString: String { String(decoding: key, as: UTF8.self) }
-    /// The value as text, likewise.
+    /// The value decoded as UTF-8, with replacement characters for invalid bytes.
     public var valueString: String { String(decoding: value, as: UTF8.self) }
 
     init(_ record: EtcdWire.KeyValue) { self.init(StoreMessages.record(record)) }
@@ -33,7 +35,10 @@ extension Etcd {
     }
   }
 
-  /// Which keys a call is about. Keys are ordered by their bytes.
+  /// A range of keys in byte order.
+  ///
+  ///     let users = try await etcd.get(.prefix("users/"))
+  ///     try await etcd.delete(.range(from: "logs/2020", to: "logs/2024"))
   public struct KeyRange: Sendable, Hashable {
     let bounds: Bounds
     struct Bounds: Hashable {
@@ -46,7 +51,7 @@ extension Etcd {
     /// One key.
     public static func key(_ key: some EtcdBytes) -> KeyRange { KeyRange(key.etcdBytes, []) }
 
-    /// All keys that begin so.
+    /// All keys with the given prefix. An empty prefix matches every key.
     public static func prefix(_ prefix: some EtcdBytes) -> KeyRange {
       let bytes = prefix.etcdBytes
       return bytes.isEmpty ? .all : KeyRange(bytes, StoreRange.endOfPrefix(bytes))
@@ -60,7 +65,7 @@ extension Etcd {
       return KeyRange(first.isEmpty ? [0] : first, end)
     }
 
-    /// All keys from this one on.
+    /// All keys greater than or equal to `first`.
     public static func from(_ first: some EtcdBytes) -> KeyRange {
       let bytes = first.etcdBytes
       return KeyRange(bytes.isEmpty ? [0] : bytes, [0])

@@ -1,39 +1,50 @@
 import EtcdWire
 
 extension Etcd {
-  /// A time to live that keys can share: when it ends, the store deletes them.
+  /// A time to live shared by keys, which are deleted when the lease expires or is revoked.
+  ///
+  ///     let lease = try await etcd.grantLease(ttl: .seconds(30))
+  ///     try await etcd.put("sessions/7", "active", lease: lease)
   public struct Lease: Sendable, Hashable {
+    /// The lease's ID.
     public var id: Int64
-    /// From one renewal to the end, as the store granted it; whole seconds.
+    /// The time to live that the server granted, in whole seconds.
     public var ttl: Duration
 
-    /// A lease that somebody else was granted.
+    /// Refers to an existing lease, without contacting the cluster.
     public init(id: Int64, ttl: Duration) {
       self.id = id
       self.ttl = ttl
     }
   }
 
-  /// What is known of a lease.
+  /// The current state of a lease.
   public struct LeaseStatus: Sendable {
-    /// How long it will live without a renewal.
+    /// The time until the lease expires unless it is renewed.
     public var remaining: Duration
+    /// The time to live that the server granted.
     public var grantedTTL: Duration
-    /// The keys that live by it, where they were asked for.
+    /// The attached keys if they were requested, otherwise empty.
     public var keys: [[UInt8]]
   }
 
   // MARK: Leases that renew themselves
 
-  /// Holds a lease while `body` runs: it is renewed all the time, and revoked at the end, which deletes its keys.
+  /// Grants a lease, keeps it alive while `body` runs, then revokes it, which deletes its keys.
   ///
   ///     try await etcd.withLease(ttl: .seconds(10)) { lease in
   ///       try await etcd.put("services/api/\(id)", address, lease: lease)
   ///       try await server.run()
   ///     }
   ///
-  /// Should the lease be lost, because somebody revoked it or no member could be reached for its whole time, `body` is
-  /// cancelled, and this throws ``EtcdClientError/Code/leaseExpired``.
+  /// If revoking fails, the lease is left to expire.
+  ///
+  /// - Parameters:
+  ///   - ttl: The time to live, rounded up to whole seconds.
+  ///   - body: The work to do. It is cancelled if the lease is revoked or can't be renewed in time.
+  /// - Returns: The result of `body`.
+  /// - Throws: ``EtcdClientError/Code/leaseExpired`` if the lease is lost, or the error of `body` or of a failed
+  ///   request.
   public func withLease<Result: Sendable>(
     ttl: Duration, _ body: @escaping @Sendable (Lease) async throws -> Result
   ) async throws -> Result {
@@ -69,9 +80,10 @@ extension Etcd {
     }.value
   }
 
-  /// Renews a lease, three times in its time to live, until the task is cancelled.
+  /// Renews a lease immediately and then every third of its time to live. Never returns normally.
   ///
-  /// - Throws: ``EtcdClientError/Code/leaseExpired`` when it is lost, ``EtcdClientError/Code/cancelled``.
+  /// - Throws: ``EtcdClientError/Code/leaseExpired`` if the lease is lost, ``EtcdClientError/Code/cancelled`` if the
+  ///   task is cancelled, or any error of the first renewal.
   public func keepAlive(_ lease: Lease) async throws(EtcdClientError) {
     try await keepAlive(lease, since: try await renewed(lease))
   }
@@ -114,9 +126,12 @@ extension Etcd {
 
   // MARK: Calls
 
-  /// Makes a lease that ends by itself unless somebody renews it. See ``withLease(ttl:_:)`` for one that is renewed.
+  /// Grants a lease that expires unless it is renewed.
   ///
-  /// - Parameter ttl: rounded up to whole seconds; a store may grant more.
+  /// For automatic renewal, use ``withLease(ttl:_:)``.
+  ///
+  /// - Parameter ttl: The time to live, rounded up to whole seconds.
+  /// - Returns: The lease, whose time to live may be longer than requested.
   public func grantLease(ttl: Duration) async throws(EtcdClientError) -> Lease {
     var request = LeaseGrantRequest()
     request.timeToLive = ttl.components.seconds + (ttl.components.attoseconds > 0 ? 1 : 0)
@@ -126,7 +141,9 @@ extension Etcd {
     }
   }
 
-  /// Ends a lease and deletes its keys.
+  /// Revokes a lease and deletes its keys.
+  ///
+  /// - Throws: ``EtcdClientError/Code/leaseNotFound`` if the lease doesn't exist.
   public func revokeLease(_ lease: Lease) async throws(EtcdClientError) {
     try await revokeLease(lease, timeout: requestTimeout)
   }
@@ -141,7 +158,7 @@ extension Etcd {
 
   /// Renews a lease once.
   ///
-  /// - Returns: how long it lives from now on; zero if it doesn't exist any more.
+  /// - Returns: The new time to live, or zero if the lease no longer exists.
   @discardableResult
   public func keepAliveOnce(_ lease: Lease) async throws(EtcdClientError) -> Duration {
     try await keepAliveOnce(lease, timeout: nil)
@@ -156,7 +173,9 @@ extension Etcd {
     }
   }
 
-  /// What is left of a lease; nil if it doesn't exist any more.
+  /// Reads a lease's remaining time and, if `returnsKeys` is true, its attached keys.
+  ///
+  /// - Returns: The status, or `nil` if the lease no longer exists.
   public func timeToLive(
     of lease: Lease, returnsKeys: Bool = false
   ) async throws(EtcdClientError) -> LeaseStatus? {
@@ -172,7 +191,7 @@ extension Etcd {
     }
   }
 
-  /// The ids of all leases.
+  /// Returns the IDs of all leases in the cluster.
   public func leaseIDs() async throws(EtcdClientError) -> [Int64] {
     try await call("Lease/LeaseLeases", [], isSafe: true) { (answer: LeaseLeasesResponse) in
       answer.leases.map(\.id)

@@ -1,15 +1,15 @@
 extension Etcd {
-  /// A lock that is held.
+  /// A held distributed lock.
   public struct Lock: Sendable {
-    /// The key that stands for it.
+    /// The holder's key.
     public let key: String
-    /// Rises with each holder: services that note the highest one they saw can refuse a holder that is late.
+    /// The key's create revision, which increases with each holder and can serve as a fencing token.
     public let revision: Int64
-    /// Holds as long as the lock does. With it, a transaction writes only while nobody else can have the lock:
+    /// A comparison that succeeds only while the lock is held. Use it to guard transactions:
     ///
     ///     try await etcd.transaction(if: [lock.ownership], then: [.put("balance", "12")])
     public let ownership: Comparison
-    /// Keys that are put with it go when the lock does.
+    /// The lock's lease. Keys attached to it are deleted when the lock is released.
     public let lease: Lease
 
     init(_ candidate: Candidate) {
@@ -24,11 +24,16 @@ extension Etcd {
   ///
   ///     try await etcd.withLock("jobs/cleanup") { lock in try await cleanUp() }
   ///
-  /// Programs that use etcd's own client library or `etcdctl lock` take part in the same locks. Who waits longest
-  /// comes next. Should the lock be lost, because the store could not be reached for `ttl`, `body` is cancelled, and
-  /// this throws ``EtcdClientError/Code/leaseExpired``.
+  /// Locks are compatible with etcd's Go client and `etcdctl lock`. They are granted in request order and are not
+  /// reentrant.
   ///
-  /// - Parameter ttl: how long others wait, should this process die.
+  /// - Parameters:
+  ///   - name: The lock's name.
+  ///   - ttl: The lease's time to live, which bounds how long others wait if this process dies.
+  ///   - body: The work to do under the lock. It is cancelled if the lease is lost.
+  /// - Returns: The result of `body`.
+  /// - Throws: ``EtcdClientError/Code/leaseExpired`` if the lease is lost, or the error of `body` or of a failed
+  ///   request.
   public func withLock<Result: Sendable>(
     _ name: String, ttl: Duration = .seconds(60), _ body: @escaping @Sendable (Lock) async throws -> Result
   ) async throws -> Result {
@@ -39,9 +44,9 @@ extension Etcd {
     }
   }
 
-  /// The same without waiting.
+  /// Runs `body` under a lock like ``withLock(_:ttl:_:)``, but doesn't wait for another holder.
   ///
-  /// - Returns: nil if somebody else has the lock; then `body` was not called.
+  /// - Returns: The result of `body`, or `nil` without calling it if the lock is already held.
   public func withLockIfAvailable<Result: Sendable>(
     _ name: String, ttl: Duration = .seconds(60), _ body: @escaping @Sendable (Lock) async throws -> Result
   ) async throws -> Result? {

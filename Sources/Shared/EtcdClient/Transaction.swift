@@ -1,7 +1,7 @@
 import EtcdWire
 
 extension Etcd {
-  /// Makes several changes at once, or none: all operations see one state and make one revision.
+  /// Atomically evaluates comparisons and runs one of two lists of operations. All writes share one revision.
   ///
   ///     let result = try await etcd.transaction(
   ///       if: [.doesNotExist("jobs/7/worker")],
@@ -9,8 +9,11 @@ extension Etcd {
   ///       else: [.get("jobs/7/worker")])
   ///
   /// - Parameters:
-  ///   - comparisons: what must hold, all of it, for `operations` to run; without any they always do.
-  ///   - alternatives: what runs instead.
+  ///   - comparisons: The conditions to check. An empty list succeeds.
+  ///   - operations: The operations to run if all comparisons succeed.
+  ///   - alternatives: The operations to run otherwise.
+  /// - Returns: Which branch ran, and its results. A failed comparison is not an error.
+  /// - Throws: ``EtcdClientError/Code/outcomeUnknown`` if the transaction has writes and may have been applied.
   @discardableResult
   public func transaction(
     if comparisons: [Comparison] = [], then operations: [Operation], else alternatives: [Operation] = []
@@ -21,10 +24,18 @@ extension Etcd {
     return try await call("KV/Txn", request, isSafe: isRead) { TransactionResult($0) }
   }
 
-  /// What must hold of a key, or of every key in a range, for a transaction to take its way.
+  /// A transaction's condition on a key, or on every key in a range.
   public struct Comparison: Sendable, Hashable {
+    /// How the stored property must relate to the given operand.
     public enum Relation: Sendable, Hashable {
-      case equal, notEqual, less, greater
+      /// The property equals the operand.
+      case equal
+      /// The property differs from the operand.
+      case notEqual
+      /// The property is less than the operand.
+      case less
+      /// The property is greater than the operand.
+      case greater
     }
 
     fileprivate enum Operand: Hashable {
@@ -39,112 +50,125 @@ extension Etcd {
     fileprivate let relation: Relation
     fileprivate let operand: Operand
 
-    /// The key exists.
+    /// Succeeds if the key exists.
     public static func exists(_ key: some EtcdBytes) -> Comparison {
       createRevision(of: .key(key), .greater, 0)
     }
 
-    /// The key doesn't exist.
+    /// Succeeds if the key doesn't exist.
     public static func doesNotExist(_ key: some EtcdBytes) -> Comparison {
       createRevision(of: .key(key), .equal, 0)
     }
 
-    /// Its value; a key that doesn't exist has none, and fails.
+    /// Compares a key's value in byte order. Always fails for a missing key.
     public static func value(
       of key: some EtcdBytes, _ relation: Relation, _ value: some EtcdBytes
     ) -> Comparison {
       Comparison(range: .key(key), relation: relation, operand: .value(value.etcdBytes))
     }
 
-    /// The revision of its last change; 0 where it doesn't exist.
+    /// Compares a key's mod revision, which is 0 for a missing key.
     public static func modRevision(
       of key: some EtcdBytes, _ relation: Relation, _ revision: Int64
     ) -> Comparison {
       modRevision(of: .key(key), relation, revision)
     }
 
-    /// The same of every key in a range.
+    /// Compares the mod revision of every key in a range.
     public static func modRevision(
       of range: KeyRange, _ relation: Relation, _ revision: Int64
     ) -> Comparison {
       Comparison(range: range, relation: relation, operand: .modRevision(revision))
     }
 
-    /// The revision at which it was made; 0 where it doesn't exist.
+    /// Compares a key's create revision, which is 0 for a missing key.
     public static func createRevision(
       of key: some EtcdBytes, _ relation: Relation, _ revision: Int64
     ) -> Comparison {
       createRevision(of: .key(key), relation, revision)
     }
 
-    /// The same of every key in a range.
+    /// Compares the create revision of every key in a range.
     public static func createRevision(
       of range: KeyRange, _ relation: Relation, _ revision: Int64
     ) -> Comparison {
       Comparison(range: range, relation: relation, operand: .createRevision(revision))
     }
 
-    /// How many times it was put since it was made; 0 where it doesn't exist.
+    /// Compares a key's version, which is 0 for a missing key.
     public static func version(
       of key: some EtcdBytes, _ relation: Relation, _ version: Int64
     ) -> Comparison {
       Comparison(range: .key(key), relation: relation, operand: .version(version))
     }
 
-    /// The lease that it lives by.
+    /// Compares the ID of a key's lease, which is 0 if it has none.
     public static func lease(of key: some EtcdBytes, _ relation: Relation, _ lease: Lease) -> Comparison {
       Comparison(range: .key(key), relation: relation, operand: .lease(lease.id))
     }
   }
 
-  /// One step of a transaction.
+  /// An operation in a transaction.
   public enum Operation: Sendable, Hashable {
-    /// Reads keys: see ``Etcd/get(_:options:)-(KeyRange,_)``.
+    /// Reads a range of keys.
     case get(KeyRange, options: GetOptions)
+    /// Creates or updates a key.
     case put(Put)
+    /// Deletes a range of keys, optionally returning the deleted pairs.
     case delete(KeyRange, returnsPrevious: Bool)
-    /// A transaction within.
+    /// Runs a nested transaction.
     indirect case transaction(if: [Comparison], then: [Operation], else: [Operation])
 
-    /// A key to set.
+    /// The arguments of a put operation.
     public struct Put: Sendable, Hashable {
+      /// The key to write.
       public var key: [UInt8]
+      /// The new value.
       public var value: [UInt8]
+      /// The lease to attach the key to, or `nil` for none.
       public var lease: Lease?
+      /// Whether the result includes the previous key-value pair.
       public var returnsPrevious: Bool
     }
 
+    /// Returns an operation that reads one key.
     public static func get(_ key: some EtcdBytes) -> Operation { .get(.key(key), options: GetOptions()) }
 
+    /// Returns an operation that creates or updates a key.
     public static func put(
       _ key: some EtcdBytes, _ value: some EtcdBytes, lease: Lease? = nil, returnsPrevious: Bool = false
     ) -> Operation {
       .put(Put(key: key.etcdBytes, value: value.etcdBytes, lease: lease, returnsPrevious: returnsPrevious))
     }
 
+    /// Returns an operation that deletes one key.
     public static func delete(_ key: some EtcdBytes) -> Operation {
       .delete(.key(key), returnsPrevious: false)
     }
   }
 
-  /// What a transaction did.
+  /// The result of a transaction.
   public struct TransactionResult: Sendable {
-    /// Whether all comparisons held.
+    /// Whether all comparisons succeeded, so that the `then` branch ran.
     public var succeeded: Bool
-    /// The store's revision afterwards.
+    /// The store's revision after the transaction.
     public var revision: Int64
-    /// What each operation of the way that was taken did, in their order.
+    /// The results of the branch that ran, in the order of its operations.
     public var results: [OperationResult]
   }
 
-  /// What one step of a transaction did.
+  /// The result of one operation in a transaction.
   public enum OperationResult: Sendable {
+    /// The result of a read.
     case get(GetResult)
+    /// The result of a put.
     case put(PutResult)
+    /// The result of a delete.
     case delete(DeleteResult)
+    /// The result of a nested transaction.
     indirect case transaction(TransactionResult)
 
-    /// The first key that a `get` found, nil of anything else.
+    /// The first pair that a read found, or `nil` for an empty read or another operation.
     public var keyValue: KeyValue? {
       if case .get(let result) = self { result.keyValues.first } else { nil }
     }

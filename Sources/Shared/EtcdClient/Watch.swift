@@ -3,28 +3,28 @@ import Primitives
 import Synchronization
 
 extension Etcd {
-  /// Watches keys. When this returns, the watch is in place: what changes from now on is delivered.
+  /// Watches a range of keys. The watch is established when this method returns.
   ///
   ///     for try await event in try await etcd.watch(.prefix("config/")) {
   ///       print(event.kind, event.keyValue.keyString)
   ///     }
   ///
-  /// Each change comes once and in order, over broken connections and members that die: the watch goes on where it was,
-  /// through another member. It ends when the loop or its task does, or with an error:
+  /// Each change is delivered once and in order. After a connection or member fails, the watch resumes where it left
+  /// off. It runs until the loop exits, the task is cancelled or an error such as
+  /// ``EtcdClientError/Code/permissionDenied`` occurs.
   ///
-  /// - ``EtcdClientError/Code/compacted``: changes that were to come are gone, because `revision` is too old, or
-  ///   because the client was away for long. Read the keys anew, and watch from the revision after that answer's.
-  /// - ``EtcdClientError/Code/permissionDenied`` and other refusals.
-  ///
-  /// To read keys and then miss nothing, watch from the revision after the read's:
+  /// The error ``EtcdClientError/Code/compacted`` means that undelivered changes were compacted, because `revision` is
+  /// too old or the client was disconnected for too long. To recover, or to start without missing a change, read the
+  /// keys and watch from the next revision:
   ///
   ///     let users = try await etcd.get(.prefix("users/"))
   ///     let changes = try await etcd.watch(.prefix("users/"), from: users.revision + 1)
   ///
   /// - Parameters:
-  ///   - revision: the first one wanted; nil for what comes from now on.
-  ///   - returnsPrevious: events tell the key as it was.
-  ///   - kinds: leaves out the others.
+  ///   - range: The keys to watch.
+  ///   - revision: The first revision to deliver, or `nil` for future changes only.
+  ///   - returnsPrevious: Whether events include the previous key-value pair.
+  ///   - kinds: The kinds of events to deliver.
   public func watch(
     _ range: KeyRange, from revision: Int64? = nil, returnsPrevious: Bool = false,
     kinds: Set<Event.Kind> = [.put, .delete]
@@ -40,36 +40,46 @@ extension Etcd {
     return Watch(batches: Watch.Batches(client: self, start: watch))
   }
 
-  /// Watches one key.
+  /// Watches one key; see ``watch(_:from:returnsPrevious:kinds:)``.
   public func watch(
     _ key: some EtcdBytes, from revision: Int64? = nil, returnsPrevious: Bool = false
   ) async throws(EtcdClientError) -> Watch {
     try await watch(.key(key), from: revision, returnsPrevious: returnsPrevious)
   }
 
-  /// One change of one key.
+  /// A change to one key.
   public struct Event: Sendable {
+    /// A kind of change.
     public enum Kind: Sendable, Hashable {
-      case put, delete
+      /// The key was created or updated.
+      case put
+      /// The key was deleted, or its lease ended.
+      case delete
     }
 
+    /// Whether the change is a put or a delete.
     public var kind: Kind
-    /// The key after the change. Of a deletion, only the key itself and the revision of the deletion.
+    /// The key-value pair after the change. For a delete, only the key and mod revision are set.
     public var keyValue: KeyValue
-    /// The key before the change, where the watch asks for it and the store still has it.
+    /// The pair before the change, if it was requested and has not been compacted.
     public var previous: KeyValue?
 
-    /// Whether this put made the key.
+    /// Whether the change created the key.
     public var isCreation: Bool { kind == .put && keyValue.createRevision == keyValue.modRevision }
   }
 
-  /// The changes of some keys, one by one. Who loops twice sees the same changes twice.
+  /// A sequence of watch events. Each iteration starts at the watch's first revision.
+  ///
+  ///     let watch = try await etcd.watch("config/mode")
+  ///     for try await event in watch { print(event.keyValue.valueString) }
   public struct Watch: AsyncSequence, Sendable {
-    /// The same changes, revision by revision, and with the news that nothing changed.
+    /// The same events in batches, including progress notifications.
     public let batches: Batches
 
+    /// Creates an iterator that starts at the watch's first revision.
     public func makeAsyncIterator() -> Iterator { Iterator(batches: batches.makeAsyncIterator()) }
 
+    /// An iterator over watch events.
     public struct Iterator: AsyncIteratorProtocol {
       fileprivate var batches: Batches.Iterator
       /// Events at hand, last first.
@@ -77,6 +87,7 @@ extension Etcd {
 
       fileprivate init(batches: Batches.Iterator) { self.batches = batches }
 
+      /// Waits for the next event. Never returns `nil`; cancellation throws.
       public mutating func next(
         isolation actor: isolated (any Actor)?
       ) async throws(EtcdClientError) -> Event? {
@@ -87,27 +98,30 @@ extension Etcd {
         return events.popLast()
       }
 
+      /// Waits for the next event. Never returns `nil`; cancellation throws.
       public mutating func next() async throws(EtcdClientError) -> Event? { try await next(isolation: nil) }
     }
   }
 }
 
 extension Etcd.Watch {
-  /// What changed up to a revision.
+  /// The events of one or more revisions, or a progress notification.
   public struct Batch: Sendable {
-    /// Everything up to here was delivered.
+    /// The revision up to which all events have been delivered.
     public var revision: Int64
-    /// In order; the changes of one transaction are never split. Empty where the store only tells how far it is, which
-    /// it does every ten minutes while nothing changes.
+    /// The events in order. A transaction's events are never split across batches.
+    ///
+    /// Empty for a progress notification, which an idle watch receives every ten minutes by default.
     public var events: [Etcd.Event]
   }
 
-  /// The changes of some keys, many at a time.
+  /// A sequence of event batches and progress notifications.
   public struct Batches: AsyncSequence, Sendable {
     private let start: Start
 
     init(client: Etcd, start: StoreWatch) { self.start = Start(client: client, watch: start) }
 
+    /// Creates an iterator that starts at the watch's first revision.
     public func makeAsyncIterator() -> Iterator {
       Iterator(client: start.client, watch: start.takeWatch())
     }
@@ -131,10 +145,12 @@ extension Etcd.Watch {
       }
     }
 
+    /// An iterator over event batches.
     public struct Iterator: AsyncIteratorProtocol {
       fileprivate let client: Etcd
       fileprivate var watch: StoreWatch
 
+      /// Waits for the next batch. Never returns `nil`; cancellation throws.
       public mutating func next(
         isolation actor: isolated (any Actor)?
       ) async throws(EtcdClientError) -> Batch? {
@@ -150,6 +166,7 @@ extension Etcd.Watch {
         }
       }
 
+      /// Waits for the next batch. Never returns `nil`; cancellation throws.
       public mutating func next() async throws(EtcdClientError) -> Batch? { try await next(isolation: nil) }
     }
   }
