@@ -39,7 +39,7 @@ struct PodGarbageController: Sendable {
           try await context.client.delete(
             .pods, namespace: pod.namespace, name: pod.name, uid: pod.uid, graceSeconds: 0)
         } catch {
-          context.log.debug("a pod couldn't be collected", metadata: ["error": "\(error)"])
+          context.log.debug("a pod couldn't be garbage collected", metadata: ["error": "\(error)"])
         }
       }
     }

@@ -62,7 +62,7 @@ public struct IngressServer: Sendable {
       let isHandedOver = await serve(events, sink, report)
       record.cancel()
       if isHandedOver {
-        log.info("a successor has taken the ports; waiting for the clients to follow")
+        log.info("a new process took over the ports; draining client connections")
         await proxy.drain()
       }
       // A task of its own: this one may be cancelled.
@@ -96,7 +96,9 @@ public struct IngressServer: Sendable {
       switch event {
       case .loaded(let needs):
         needsPorts = needs
-        if !needs { log.info("another IngressClass is the default and no Ingress is ours: the ports are left free") }
+        if !needs {
+          log.info("another IngressClass is the default and no Ingress uses Martlet's class: the ports are left free")
+        }
         if !isStarted { successors = await takeOver(&ports, needsPorts: needs, sink) }
         isStarted = true
       case .successor(let connection): isHandedOver = await handover?.offer(ports.descriptors, to: connection) == true
@@ -127,11 +129,11 @@ public struct IngressServer: Sendable {
   ) async -> (any DispatchSourceRead)? {
     guard let handover else { return nil }
     let inheritance = await handover.inherit()
-    if inheritance.isUnanswered { log.warning("the process at the handover socket did not give its ports") }
+    if inheritance.isUnanswered { log.warning("the process at the handover socket did not hand over its ports") }
     if needsPorts { _ = await ports.open(inherited: inheritance.descriptors) }
     do { return try handover.complete(inheritance) { sink.yield(.successor($0)) } } catch {
       log.warning(
-        "no successor will be able to take over: the handover socket can't be opened: {error}",
+        "cannot open the handover socket, so a new process cannot take over the ports: {error}",
         metadata: ["error": "\(error)"])
       return nil
     }

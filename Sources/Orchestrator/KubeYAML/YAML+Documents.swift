@@ -98,7 +98,7 @@ extension YAML {
       throw FileFailure(line: first + index, problem: problem)
     }
     if !allowsRepeatedKeys, let again = composer.repeatedKeys.first(where: { !$0.isMerged }) {
-      throw FileFailure(line: first + again.line - 1, problem: "the key \(TextFile.quotedKey(again.key)) comes twice")
+      throw FileFailure(line: first + again.line - 1, problem: "the key \(TextFile.quotedKey(again.key)) appears twice")
     }
     return value.isNull ? [] : [Document(line: first + offset, value: value)]
   }

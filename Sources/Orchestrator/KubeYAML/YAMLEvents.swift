@@ -70,6 +70,6 @@ final class YAMLEvents {
       ? input.prefix(parser.pointee.problem_offset).count { $0 == UInt8(ascii: "\n") }
       : parser.pointee.problem_mark.line
     let problem: UnsafePointer<CChar>? = parser.pointee.problem
-    return YAML.Failure(line: line + 1, problem: problem.map { String(cString: $0) } ?? "this is no YAML")
+    return YAML.Failure(line: line + 1, problem: problem.map { String(cString: $0) } ?? "invalid YAML")
   }
 }

@@ -32,7 +32,7 @@ enum YAMLScalar {
     let value = plain(text)
     switch (type, value) {
     case (_, .double(let number)) where !number.isFinite:
-      throw YAML.Failure(line: line, problem: "JSON has no such number")
+      throw YAML.Failure(line: line, problem: "infinity and NaN are not valid in JSON")
     case (nil, _), ("null", .null), ("bool", .bool), ("int", .integer), ("float", .integer), ("float", .double):
       return value
     default: throw YAML.Failure(line: line, problem: "cannot decode the value as a !!\(type ?? "")")

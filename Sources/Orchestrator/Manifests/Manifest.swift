@@ -82,8 +82,10 @@ struct Manifest: Sendable {
     }
     if objects.isEmpty, (try? TextFile.decode(file))?.allSatisfy(\.isWhitespace) == true {
       throw Failure(
-        "\(name): it is empty, as a failed writer leaves it, so nothing is pruned. "
-          + "To delete its objects, delete the file or leave a comment in it")
+        """
+        \(name): the file is empty, possibly after a failed write, so nothing is pruned. To delete its objects, \
+        delete the file or leave a comment in it
+        """)
     }
     checksum = Self.hash(Value.array(objects.map(\.value)).json)
   }
@@ -95,7 +97,7 @@ struct Manifest: Sendable {
   private mutating func add(_ given: Value, line: Int, _ lines: inout [ManifestReference: Int]) throws(YAML.FileFailure)
   {
     func failure(_ problem: String) -> YAML.FileFailure { YAML.FileFailure(line: line, problem: problem) }
-    guard given.object != nil else { throw failure("this is no Kubernetes object") }
+    guard given.object != nil else { throw failure("not a Kubernetes object") }
     guard let kind = GroupVersionKind(of: given), !kind.kind.isEmpty, !kind.version.isEmpty else {
       throw failure("an object needs apiVersion and kind")
     }
@@ -121,9 +123,9 @@ struct Manifest: Sendable {
     let reference = ManifestReference(
       kind: kind, namespace: namespace.string.flatMap { $0.isEmpty ? nil : $0 } ?? "default", name: name)
     if let first = lines.updateValue(line, forKey: reference) {
-      throw failure("\(reference) is in line \(first) already")
+      throw failure("\(reference) is already defined on line \(first)")
     }
-    guard objects.count < Limits.objects else { throw failure("a file may have \(Limits.objects) objects") }
+    guard objects.count < Limits.objects else { throw failure("a file may have at most \(Limits.objects) objects") }
     var value = given
     for field in Self.serverFields { value["metadata"].remove(field) }
     objects.append(Object(reference: reference, value: value, line: line))

@@ -119,7 +119,7 @@ public actor ManifestController {
       unfinished[name] = since[name] ?? ticks
       guard unfinished[name] == ticks - Limits.writerTicks else { continue }
       let message = "\(name) is still being written: it is not applied, and nothing is pruned, until it is closed"
-      log.warning("{details}", metadata: ["msg": "check a manifest", "details": "\(message)"])
+      log.warning("{details}", metadata: ["msg": "a manifest needs attention", "details": "\(message)"])
       events.record(ManifestRecord(file: name).configMap, .warning, reason: "ManifestBeingWritten", message: message)
     }
     for (name, file) in files {
@@ -242,8 +242,10 @@ public actor ManifestController {
       files[name]?.applied = [:]
       files[name]?.dueTick = ticks + Limits.longestPauseTicks
       let problem =
-        "\(name) is not applied from \(folder.path): a file of this name was written or deleted later, as on another "
-        + "machine. Make them the same, or touch the one that is to count"
+        """
+        \(name) is not applied from \(folder.path): a file of this name was written or deleted later, possibly on \
+        another machine. Make the files identical, or touch the one that should apply
+        """
       tell([problem], of: name, reason: "ManifestSuperseded", record: attempt.stored)
     } catch {
       fail(name, error)
@@ -254,7 +256,7 @@ public actor ManifestController {
   private func conclude(_ name: String, _ attempt: ManifestSync) {
     files[name]?.applied = attempt.applied
     if attempt.changed + attempt.pruned > 0 {
-      let message = "\(name): \(attempt.changed) made or changed, \(attempt.pruned) pruned"
+      let message = "\(name): \(attempt.changed) created or changed, \(attempt.pruned) pruned"
       log.info("applied the manifest {details}", metadata: ["details": "\(message)"])
       events.record(attempt.stored, .normal, reason: "AppliedManifest", message: message)
     }

@@ -59,7 +59,7 @@ struct ManifestFolder: Sendable {
   private func list(_ folder: String, depth: Int, into listing: inout Listing) {
     guard depth < Limits.depth, let names = try? FileManager.default.contentsOfDirectory(atPath: "\(path)/\(folder)")
     else {
-      listing.problems.insert("\(path)/\(folder) can't be read as a folder of manifests, or lies too deep")
+      listing.problems.insert("\(path)/\(folder) can't be read as a folder of manifests, or is nested too deeply")
       return
     }
     listing.identities[folder] = Self.identity(of: "\(path)/\(folder)")
@@ -73,7 +73,7 @@ struct ManifestFolder: Sendable {
       let isManifest = [".yaml", ".yml", ".json"].contains { name.lowercased().hasSuffix($0) }
       let full = "\(path)/\(folder)\(name)"
       guard let status = Self.status(of: full) else {
-        if isManifest { listing.problems.insert("\(full) can't be read; is it a link to nothing?") }
+        if isManifest { listing.problems.insert("\(full) can't be read; is it a dangling symlink?") }
         continue
       }
       if status.st_mode & S_IFMT == S_IFDIR {

@@ -134,14 +134,14 @@ struct ManifestSync: Sendable {
     guard let type = try await resourceType(of: reference.kind) else {
       throw StatusError(
         code: 404, reason: .notFound,
-        message: "the API has no such kind in \(reference.kind.apiVersion); is its definition missing?")
+        message: "the API has no such kind in \(reference.kind.apiVersion); is its CRD missing?")
     }
     let live = try await Self.find(type, namespace: reference.namespace, name: reference.name, client)
     if let live, applied[reference]?.isCurrent(live) == true { return }
     applied[reference] = nil
     if let live, let other = try await rival(for: reference, live, type) {
       guard written > other.written else {
-        return conflicts.append("\(file):\(object.line): \(reference) is left to \(other.file), which is newer")
+        return conflicts.append("\(file):\(object.line): \(reference) is managed by \(other.file), which is newer")
       }
       // Or the other file would take it back.
       var raised = record

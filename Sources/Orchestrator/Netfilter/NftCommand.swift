@@ -61,11 +61,11 @@ public enum NftCommand {
     guard let path else { throw Failure(description: "nft is not installed: apt-get install nftables") }
     var input: [Int32] = [-1, -1]
     var output: [Int32] = [-1, -1]
-    guard clinux_pipe_for_input(&input) == 0 else { throw Failure(description: "no pipe") }
+    guard clinux_pipe_for_input(&input) == 0 else { throw Failure(description: "cannot create a pipe") }
     guard clinux_pipe(&output) == 0 else {
       close(input[0])
       close(input[1])
-      throw Failure(description: "no pipe")
+      throw Failure(description: "cannot create a pipe")
     }
     defer { for descriptor in [input[1], output[0]] where descriptor >= 0 { close(descriptor) } }
     var nft = ChildProcess(path, ["-f", "-"])
@@ -82,7 +82,7 @@ public enum NftCommand {
     let printed = feed(Array(script.utf8), &input[1], output[0], keeping: keepsOutput ? listingBytes : complaintBytes)
     let status = ChildProcess.wait(for: pid)
     guard status == 0 else {
-      throw Failure(description: printed.isEmpty ? "nft ended with status \(status)" : printed)
+      throw Failure(description: printed.isEmpty ? "nft exited with status \(status)" : printed)
     }
     return printed
   }

@@ -36,12 +36,12 @@ enum BackendFailure: Equatable, CustomStringConvertible {
   var description: String {
     switch self {
     case .refused(let reason): "no connection: \(reason)"
-    case .connectTimedOut: "no connection in time"
+    case .connectTimedOut: "connection timed out"
     case .noHandshake: "the handshake of TLS or HTTP/2 failed; does the port speak another protocol?"
-    case .unread: "it did not take the request"
-    case .closed: "it closed the connection before the response was complete"
-    case .silent: "its machine does not answer"
-    case .invalidResponse: "its response is not valid HTTP; does the port speak another protocol?"
+    case .unread: "the backend did not read the request"
+    case .closed: "the backend closed the connection before the response was complete"
+    case .silent: "the backend's host does not respond"
+    case .invalidResponse: "the response is not valid HTTP; does the port speak another protocol?"
     }
   }
 }

@@ -142,7 +142,7 @@ public final class ProxyServer: Sendable {
     let count = clients.add(1, ordering: .relaxed).newValue
     channel.closeFuture.whenComplete { _ in self.clients.subtract(1, ordering: .relaxed) }
     guard count <= settings.maxClients else {
-      loop.warn("a connection is refused: {count} are open", metadata: ["count": "\(settings.maxClients)"])
+      loop.warn("refused a connection: the limit of {count} is reached", metadata: ["count": "\(settings.maxClients)"])
       throw ChannelError.ioOnClosedChannel
     }
     let pipeline = channel.pipeline.syncOperations

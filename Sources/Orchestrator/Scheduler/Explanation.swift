@@ -73,7 +73,7 @@ public struct Explanation: Sendable, Equatable {
           lines.append("  \(score.score.padded(to: 34))\(score.points)")
         }
       } else {
-        lines.append("\(node.name): can't take it")
+        lines.append("\(node.name): can't run the pod")
         for filter in node.filters where !filter.reasons.isEmpty {
           lines.append("  \(filter.filter.padded(to: 34))\(filter.reasons.joined(separator: "; "))")
         }
@@ -87,11 +87,12 @@ public struct Explanation: Sendable, Equatable {
       lines.append(message)
       if let preemption {
         let victims = preemption.victims.map(\.key).joined(separator: ", ")
-        lines.append("On \(preemption.node) these would make room: \(victims)")
+        lines.append("On \(preemption.node) preempting these pods would make room: \(victims)")
       }
     }
     if !gates.isEmpty {
-      lines.append("It isn't decided before these gates are gone: \(gates.joined(separator: ", "))")
+      lines.append(
+        "The pod is not scheduled until these scheduling gates are removed: \(gates.joined(separator: ", "))")
     }
     return lines.joined(separator: "\n")
   }

@@ -8,12 +8,12 @@ enum SchedulerMetrics {
   private static let duration = ComponentMetrics.Family(
     "scheduler_scheduling_attempt_duration_seconds", "How long a decision took.")
   private static let preemptions = ComponentMetrics.Family(
-    "scheduler_preemption_attempts_total", "Decisions to end pods for another's sake.")
+    "scheduler_preemption_attempts_total", "Preemption attempts.")
   private static let victims = ComponentMetrics.Family(
-    "scheduler_preemption_victims_total", "Pods that were ended for another's sake.")
+    "scheduler_preemption_victims_total", "Preempted pods.")
   private static let pending = ComponentMetrics.Family(
     "scheduler_pending_pods",
-    "Pods without a node: to be tried now, without a place that fits, or held back.")
+    "Pending pods: active, unschedulable or gated.")
 
   static func attempted(_ decision: ScheduleResult, _ time: Duration) {
     let isPlaced = if case .bind = decision.outcome { true } else { false }

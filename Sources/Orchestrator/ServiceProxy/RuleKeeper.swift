@@ -56,7 +56,7 @@ public struct NftablesRules: RuleKeeper {
     do {
       try await Self.clear(stale)
     } catch {
-      log.warning("UDP flows to targets that are gone stay until they end: {error}", metadata: ["error": "\(error)"])
+      log.warning("cannot clear stale UDP conntrack entries: {error}", metadata: ["error": "\(error)"])
     }
   }
 

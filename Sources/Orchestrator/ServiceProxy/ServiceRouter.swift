@@ -134,8 +134,11 @@ public final class ServiceRouter: Sendable {
       guard let number = port["nodePort"].int, settings.reservedPorts.contains(number) else { continue }
       events.record(
         service, .warning, reason: "NodePortReserved",
-        message: "Node port \(number) is not served on node \(settings.nodeName), where a part of the cluster "
-          + "listens: choose another nodePort")
+        message:
+          """
+          Node port \(number) is not served on node \(settings.nodeName), where a cluster component listens: choose \
+          another nodePort
+          """)
     }
   }
 
@@ -172,7 +175,7 @@ public final class ServiceRouter: Sendable {
       settings.healthChecksChanged(Array(checks.values))
       let rules = RuleSet(ports.values.joined(), blocks: blocks.list())
       if isInDoubt.exchange(false, ordering: .sequentiallyConsistent), written != nil, await !keeper.isIntact() {
-        log.warning("somebody has removed the rules, writing all of them anew")
+        log.warning("the nftables rules were removed externally; rewriting them")
         written = nil
       }
       if rules == written { continue }
@@ -187,7 +190,7 @@ public final class ServiceRouter: Sendable {
         progress.withLock { $0.noteUpdate(at: .now) }
         try? await Task.sleep(for: Limits.collect)
       } catch {
-        log.warning("the rules were not taken, writing all of them anew: {error}", metadata: ["error": "\(error)"])
+        log.warning("cannot apply the nftables rules; rewriting all of them: {error}", metadata: ["error": "\(error)"])
         written = nil
         try? await Task.sleep(for: Limits.retry)
         signal.yield()

@@ -67,7 +67,7 @@ async function rollBack(kind, { metadata, spec }) {
   ask({
     title: `Roll back ${metadata.name}`,
     verb: 'Roll back',
-    content: () => h('fieldset', null, h('legend', null, 'Its pods are made anew as in:'), earlier.map(option)),
+    content: () => h('fieldset', null, h('legend', null, 'Recreate the pods from:'), earlier.map(option)),
     act: async (form) => {
       const revision = earlier[form.get('revision')];
       const { $patch, ...value } = structuredClone(templateOf(revision));

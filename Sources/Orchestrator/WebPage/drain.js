@@ -24,7 +24,7 @@ async function movablePods(node, signal) {
 }
 
 function forecast(pod) {
-  if (!controllerOf(pod)) return { tone: 'warn', word: 'Will not come back' };
+  if (!controllerOf(pod)) return { tone: 'warn', word: 'Will not be recreated' };
   const losesData = pod.spec.volumes?.some((volume) => volume.emptyDir);
   return losesData ? { tone: 'warn', word: 'Loses its emptyDir' } : { tone: 'info', word: 'Will be replaced' };
 }

@@ -55,7 +55,7 @@ export async function checkSession() {
     if (key === sessionKey()) await accept(response);
   } catch (error) {
     if (key !== sessionKey()) return;
-    if (error.status === 401) return forget('Your session has ended, or its token has. Sign in again to go on.');
+    if (error.status === 401) return forget('Your session or its token has expired. Sign in again to continue.');
     session.lost = { since: answered, why: error.message };
     redraw();
   }

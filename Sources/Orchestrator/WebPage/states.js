@@ -72,7 +72,7 @@ export function podState(pod) {
   }
   if (failing) return state('bad', failing.word, blame);
   if (conditionOf(pod, 'Ready')?.status === 'True') return state('good', 'Running');
-  if (pod.spec.schedulingGates?.length) return state('busy', 'Held back', 'It has scheduling gates.');
+  if (pod.spec.schedulingGates?.length) return state('busy', 'Gated', 'It has scheduling gates.');
   if (!pod.spec.nodeName) return state('busy', 'Waiting', 'It has no node yet.');
   return state('busy', phase === 'Running' ? 'Not ready' : 'Starting');
 }
@@ -90,7 +90,7 @@ function replicatedState(object) {
   const present = status.replicas ?? status.currentNumberScheduled ?? 0;
   const updated = kind === 'ReplicaSet' ? present : status.updatedReplicas ?? status.updatedNumberScheduled ?? 0;
   const failure = conditionOf(object, 'ReplicaFailure');
-  if (failure?.status === 'True') return state('bad', 'Cannot make pods', failure.message);
+  if (failure?.status === 'True') return state('bad', 'Cannot create pods', failure.message);
   if (spec.paused) return state('off', 'Paused');
   if (conditionOf(object, 'Progressing')?.status === 'False') {
     return state('bad', 'Stuck', 'The rollout has made no progress within its deadline.');
@@ -113,7 +113,7 @@ function jobState(job) {
 /** Of a node as the server's census tells it. */
 export function nodeRowState({ ready, cordoned, pressures }) {
   if (ready === 'False') return state('bad', 'Not ready');
-  if (ready !== 'True') return state('bad', 'Silent', 'The node does not report.');
+  if (ready !== 'True') return state('bad', 'Silent', 'The node is not reporting its status.');
   if (cordoned) return state('off', 'Cordoned', 'It gets no new pods.');
   const lacks = pressures.map((type) => type.replace('Pressure', '').toLowerCase());
   return lacks.length ? state('warn', 'Under pressure', `It is short of ${lacks.join(', ')}.`) : state('good', 'Ready');

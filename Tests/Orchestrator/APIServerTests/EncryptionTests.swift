@@ -59,7 +59,7 @@ struct EncryptionTests {
 
     let other = try configuration(file(("'*.*'", key(cipher, "one", secret: String(repeating: "x", count: 32)))))
     let wrong = EncryptionConfiguration.Reading.undecryptable(
-      why: "the configured key \(cipher):one is not the one that it was written with, or it is damaged")
+      why: "the object is corrupt, or the configured key \(cipher):one is not the key that encrypted it")
     #expect(other.read(stored, at: place) == wrong)
     for length in [stored.count - 1, 40, 30] { #expect(own.read(Array(stored.prefix(length)), at: place) == wrong) }
     if cipher == "aesgcm" { #expect(own.read(stored, at: place + [0x79]) == wrong) }

@@ -64,11 +64,11 @@ struct ManifestTests {
     let broken = [
       map("a") + "---\nkind: Secret\ndata: sesame: x\n": "m.yaml:8: mapping values are not allowed in this context",
       map("a") + "---\n\nkind: Pod\n": "m.yaml:8: an object needs apiVersion and kind",
-      map("a") + map("a"): "m.yaml:7: ConfigMap \"a\" is in line 2 already",
+      map("a") + map("a"): "m.yaml:7: ConfigMap \"a\" is already defined on line 2",
       "a:\n\tb: 1": "m.yaml:2: found character that cannot start any token (the line is indented with a tab)",
       "a:\u{A0}1\nb: 2": "m.yaml:2: mapping values are not allowed in this context (line 1 has a no-break space)",
       "{}\n{},": "m.yaml:2: text follows the end of a document",
-      "words": "m.yaml:1: this is no Kubernetes object",
+      "words": "m.yaml:1: not a Kubernetes object",
     ]
     for (text, message) in broken {
       #expect(throws: Manifest.Failure(message)) { try manifest(text) }
@@ -242,7 +242,7 @@ struct ManifestTests {
       try second.write("web.yaml", map("web", "second"))
       try second.write("b.yaml", map("shared", "second"))
       try await waitForEvent("web.yaml is not applied from \(first.path)", admin)
-      try await waitForEvent("a.yaml:2: ConfigMap \"shared\" is left to b.yaml", admin)
+      try await waitForEvent("a.yaml:2: ConfigMap \"shared\" is managed by b.yaml", admin)
       try await waitFor("the second") { await value(of: "web", admin) == "second" }
       try await waitFor("the second") { await value(of: "shared", admin) == "second" }
 

@@ -65,7 +65,7 @@ struct ObjectGrowthTests {
     let volume: Value = ["name": Value("kube-api-access-" + String(repeating: "x", count: 100_000))]
     let pod: Value = ["metadata": ["name": "a"], "spec": ["volumes": [volume], "containers": empties(100)]]
     let answer = await refusal { try await client.create(.pods, namespace: "default", pod) }
-    #expect(answer.hasPrefix("413 Request entity too large: with what admission plugins add"))
+    #expect(answer.hasPrefix("413 Request entity too large: after admission plugins ran"))
 
     let constraint: Value = ["labelSelector": [:], "matchLabelKeys": Value([String](repeating: "a", count: 1_000))]
     let spread: Value = [

@@ -32,7 +32,7 @@ import Testing
     let (value, keys) = try YAML.read(Array("a:\n- b: 1\n  b: 2\n".utf8))
     #expect(value == ["a": [["b": 2]]])
     #expect(keys.map { "\($0.line) \($0.path)" } == ["3 a[0].b"])
-    #expect(throws: YAML.FileFailure(line: 4, problem: "the key \"b\" comes twice")) {
+    #expect(throws: YAML.FileFailure(line: 4, problem: "the key \"b\" appears twice")) {
       try YAML.documents(in: Array("a: 1\n---\nb: 1\nb: 2\n".utf8))
     }
   }

@@ -154,7 +154,7 @@ struct KubeconfigAccessTests {
     #expect(try failure("echo sesame") == "sh printed no ExecCredential of \(ExecPlugin.apiVersions[0]) in JSON")
     #expect(try failure(printing(#""clientKeyData": "x""#)) == "sh must print a token, or a certificate and its key")
     #expect(try failure("exec yes") == "sh printed more than 1 MiB")
-    #expect(try failure("exec sleep 100") { $0.timeout = .milliseconds(100) }?.contains("did not end within") == true)
+    #expect(try failure("exec sleep 100") { $0.timeout = .milliseconds(100) }?.contains("did not exit within") == true)
     #expect(try failure("") { $0.command = "/nowhere/login" } == "/nowhere/login was not found. Get it.")
   }
 }

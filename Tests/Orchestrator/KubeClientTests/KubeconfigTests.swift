@@ -85,7 +85,7 @@ struct KubeconfigTests {
       ),
       (
         text(user: "client-certificate-data: QQ=="),
-        "client-certificate and client-key need each other"
+        "client-certificate and client-key must be set together"
       ),
       (text(user: "auth-provider: {name: oidc}"), "the user's auth-provider is not supported"),
       (text(user: "exec: {args: [a]}"), "exec needs a command"),

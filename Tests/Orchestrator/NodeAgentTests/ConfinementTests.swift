@@ -50,7 +50,7 @@ import Testing
     ]
     let pod = PodManifest(["spec": ["containers": [["name": "c", "ports": ports]]]])
     #expect(HostPort.wanted(pod).map { "\($0.address?.description ?? "all") \($0.port)" } == ["127.0.0.1 2", "all 3"])
-    #expect(HostPort.omissions(pod) == ["hostPort 1 (closed: hostIP \"\(address)\" is no IPv4 address)"])
+    #expect(HostPort.omissions(pod) == ["hostPort 1 (not opened: hostIP \"\(address)\" is not an IPv4 address)"])
   }
 
   @Test func `line feeds add no lines to a pod's resolver and hosts files`() {

@@ -156,7 +156,7 @@ struct RegistryAccessTests {
       (.answers("HTTP/1.1 400 Bad Request\r\n\r\n"), "https", "does not answer with TLS; if it speaks plain HTTP"),
       (.answers("SSH-2.0-OpenSSH\r\n"), "http", "does not answer with HTTP"),
       (
-        .answers("HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\n<html>"), "http", "check that the address is a registry's"
+        .answers("HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\n<html>"), "http", "check that the address is a registry"
       ),
       (.answers("HTTP/1.1 429 Slow\r\nContent-Length: 0\r\n\r\n"), "http", "too many requests"),
       (.answers("HTTP/1.1 401 No\r\nWWW-Authenticate: Negotiate\r\n\r\n"), "http", "by negotiate only"),
@@ -212,7 +212,7 @@ struct RegistryAccessTests {
     try use("")
     for image in images {
       let error = await node.pull(image) ?? ""
-      #expect(error.contains("the proxy 127.0.0.1:\(port) wants a valid user and password"))
+      #expect(error.contains("the proxy 127.0.0.1:\(port) requires a valid user and password"))
     }
     try use("ann:secret@")
     let error = await node.pull("localhost.test:\(secure.port)/app:v1") ?? ""
@@ -324,6 +324,6 @@ struct RegistryAccessTests {
       MockImage { try skippable + frame($0.prefix(1_000)) + frame($0.dropFirst(1_000)) + skippable })
     #expect(await node.pull("\(whole.address)/app:v1") == nil)
     let short = try await MockRegistry(MockImage { Array(try frame($0[...]).dropLast(9)) })
-    #expect(await node.pull("\(short.address)/app:v1")?.contains("zstd: the stream ends in the middle") == true)
+    #expect(await node.pull("\(short.address)/app:v1")?.contains("zstd: the stream is truncated") == true)
   }
 }

@@ -125,9 +125,9 @@ import Testing
       "mirrors.\"a.example\" has the unknown key \"endpoints\""
     ),
     ("registries.yaml", "mirrors: {a: {endpoint: [\"https://u:hunter2@h\"]}}", "mirrors.a.endpoint[0] must be an http"),
-    ("registries.yaml", "mirrors: {a: {rewrite: {\"(\": x}}}", "is no regular expression"),
+    ("registries.yaml", "mirrors: {a: {rewrite: {\"(\": x}}}", "is not a valid regular expression"),
     ("registries.yaml", "mirrors: {}\n---\nconfigs: {}", "line 3: a second document"),
-    ("registries.yaml", "auths: {a: {password:hunter2, password:hunter2}}", "the key \"password\" comes twice"),
+    ("registries.yaml", "auths: {a: {password:hunter2, password:hunter2}}", "the key \"password\" appears twice"),
     ("registries.yaml", "mirrors: [a]", "mirrors must be a mapping"),
     ("registries.yaml", "configs:\n  a:\n    auth: {password: \"hunter2}\n", "line "),
     ("registries.yaml", "configs: {a: {auth: {auth: hunter2}}}", "configs.a.auth.auth must be USERNAME:PASSWORD"),
@@ -135,10 +135,10 @@ import Testing
     ("registries.yaml", "configs: {a: {tls: {key_file: k}}}", "has a key_file but no cert_file"),
     ("certs.d/a/hosts.toml", "\nserver = hunter2", "line 2: expected a quoted string"),
     ("certs.d/a/hosts.toml", "[host.https://a]", "line 1: expected ]"),
-    ("certs.d/a/hosts.toml", "server = \"a", "a string has no end"),
-    ("certs.d/a/hosts.toml", "ca = 'a'\nca = 'b'", "line 2: this key is there twice"),
+    ("certs.d/a/hosts.toml", "server = \"a", "unterminated string"),
+    ("certs.d/a/hosts.toml", "ca = 'a'\nca = 'b'", "line 2: duplicate key"),
     ("certs.d/a/hosts.toml", "capabilities = ['pul']", "capabilities may hold"),
-    ("certs.d/a/hosts.toml", "header.x = \"hunter2\\r\\nhost: b\"", "header.x must not hold line ends"),
+    ("certs.d/a/hosts.toml", "header.x = \"hunter2\\r\\nhost: b\"", "header.x must not contain line breaks"),
     ("certs.d/a/hosts.toml", "ca = " + String(repeating: "[", count: 10_000), "nested too deeply"),
   ])
   func `a fault is told with its file and place, and without passwords`(file: String, text: String, fault: String)

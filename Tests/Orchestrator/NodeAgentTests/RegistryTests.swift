@@ -118,7 +118,8 @@ struct RegistryTests {
       await #expect {
         try await puller.pull(absent, credentials: [credential])
       } throws: { error in
-        "\(error)".hasPrefix("failed to pull and unpack image \"\(absent)\": not found: registry \(address): it has no")
+        "\(error)".hasPrefix(
+          "failed to pull and unpack image \"\(absent)\": not found: registry \(address): the registry has no")
       }
     }
     #expect(Disk.names(in: root + "/incoming").isEmpty)

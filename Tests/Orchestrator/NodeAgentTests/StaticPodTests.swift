@@ -51,8 +51,8 @@ struct StaticPodTests {
   @Test(
     "what is no pod is refused with the reason",
     arguments: [
-      ("kind: Service\napiVersion: v1", "it is no v1 Pod"),
-      ("kind: Pod\napiVersion: v1\nspec: {containers: [{name: a, image: b}]}", "it has no metadata.name"),
+      ("kind: Service\napiVersion: v1", "not a v1 Pod"),
+      ("kind: Pod\napiVersion: v1\nspec: {containers: [{name: a, image: b}]}", "metadata.name is missing"),
       ("kind: Pod\napiVersion: v1\nmetadata: {name: a}\nspec: {containers: []}", "spec.containers"),
       ("kind: Pod\napiVersion: v1\nmetadata: {name: A}\nspec: {containers: [{name: a, image: b}]}", "metadata.name"),
       ("{", "yaml"),
@@ -77,7 +77,7 @@ struct StaticPodTests {
     let (pods, problems) = (reading.pods, reading.problems)
     #expect(pods.map(\.key) == ["default/web-n", "default/other-n"])
     #expect(Set(problems.keys) == ["\(folder)/b.yaml", "\(folder)/c.json"])
-    #expect(problems["\(folder)/b.yaml"] == "another manifest has the pod default/web-n")
+    #expect(problems["\(folder)/b.yaml"] == "another manifest already defines pod default/web-n")
   }
 
   @Test("every document is a pod, and a file that is being written, empty or broken keeps its pods")
@@ -113,7 +113,7 @@ struct StaticPodTests {
     #expect(try save("# none") == [])
     // With nothing to keep, what can be used runs.
     #expect(try save(text + "\n---\nkind: Service") == [both[0]])
-    #expect(reading.problems[path] == "line 7: it is no v1 Pod")
+    #expect(reading.problems[path] == "line 7: not a v1 Pod")
     try FileManager.default.removeItem(atPath: path)
     #expect(read() == [])
   }

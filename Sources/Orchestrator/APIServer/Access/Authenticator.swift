@@ -124,7 +124,7 @@ final class Authenticator: Sendable {
       }
       guard columns.count >= 3, !columns[0].isEmpty, !columns[1].isEmpty else {
         throw PKIError(
-          "\(path), line \(index + 1): a token line is token,user,uid and perhaps \"group1,group2\""
+          "\(path), line \(index + 1): expected token,user,uid and optionally \"group1,group2\""
         )
       }
       let groups = columns.count > 3 ? columns[3].split(separator: ",").map(String.init) : []

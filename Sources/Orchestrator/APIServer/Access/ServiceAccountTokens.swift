@@ -64,7 +64,7 @@ final class ServiceAccountTokens: Sendable {
     self.extendsExpiration = extendsExpiration
     self.issuers = issuers.isEmpty ? [Self.usualIssuer] : issuers
     guard let key = try TokenKey.all(in: pem, name: "the service account signing key").first(where: \.canSign) else {
-      throw PKIError("the service account signing key is no private key")
+      throw PKIError("the service account signing key is not a private key")
     }
     signingKey = key
     var seen: Set<String> = []

@@ -40,7 +40,7 @@ struct NodeRestriction: Sendable {
     case "persistentvolumes":
       let volume = try await reader.find("", "persistentvolumes", "", call.info.name)
       guard let volume, !Self.isVolume(volume, on: node) else { return }
-      throw refusal(call, "node \(quoted(node)) can only \(verb) volumes of its own")
+      throw refusal(call, "node \(quoted(node)) can only \(verb) its own volumes")
     default: return
     }
   }
@@ -88,7 +88,7 @@ struct NodeRestriction: Sendable {
       let claim = try await reader.find(
         "", "persistentvolumeclaims", reference["namespace"].string ?? "", reference["name"].string ?? "")
       if Self.isVolume(object, on: node), let claim, VolumeClaimView(claim).selectedNode == node { return }
-      why = "node \(quoted(node)) can only create volumes of its own, for claims that it was selected for"
+      why = "node \(quoted(node)) can only create its own volumes, for claims that it was selected for"
     default: return
     }
     throw .forbidden(resource.groupResource, name: Admission.nameForRefusals(of: object), why: why)

@@ -51,7 +51,7 @@ struct APIServiceKeeper: Sendable {
         }
         seen = now
       } catch {
-        logger.warning("APIServices can't be kept", metadata: ["error": "\(error.message)"])
+        logger.warning("cannot sync APIServices", metadata: ["error": "\(error.message)"])
       }
     }
   }

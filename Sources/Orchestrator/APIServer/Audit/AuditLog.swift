@@ -59,7 +59,7 @@ final class AuditLog: Sendable {
       return (true, state.waiting.count == 1)
     }
     if isFirst { thread.async { self.drain() } }
-    if !isTaken { noteLoss("they come faster than they can be written") }
+    if !isTaken { noteLoss("events arrive faster than they can be written") }
   }
 
   /// Waits until what was recorded is written, or for `Limits.flushWait`.

@@ -66,10 +66,11 @@ struct EncryptionConfiguration: Sendable {
     let name = EncryptionProvider.name(in: stored)
     if name == "identity" {
       return .undecryptable(
-        why: "it is not encrypted, and the encryption configuration has no provider identity for its resource")
+        why: "it is not encrypted, and the encryption configuration has no identity provider for its resource")
     }
     if providers.contains(where: { $0.recognizes(stored) }) {
-      return .undecryptable(why: "the configured key \(name) is not the one that it was written with, or it is damaged")
+      return .undecryptable(
+        why: "the object is corrupt, or the configured key \(name) is not the key that encrypted it")
     }
     return .undecryptable(
       why: "it was written with the key \(name), "
@@ -145,12 +146,12 @@ struct EncryptionConfiguration: Sendable {
     let resource = GroupResource(group: parts.count > 1 ? parts[1] : "", resource: parts[0])
     if text == "*" { throw entry.error("write '*.' for the core group, or '*.*' for all resources") }
     if resource.resource.isEmpty || text != text.lowercased() || text.contains(where: { " /,".contains($0) }) {
-      throw entry.error("\(quoted(text)) is no resource such as secrets or deployments.apps")
+      throw entry.error("\(quoted(text)) is not a resource name such as secrets or deployments.apps")
     }
     if resource.group == "*", resource.resource != "*" {
       throw entry.error("\(quoted(text)): one resource can't be named across all groups")
     }
-    if resource.group == "events.k8s.io" { throw entry.error("\(quoted(text)) are stored as 'events': name those") }
+    if resource.group == "events.k8s.io" { throw entry.error("\(quoted(text)) are stored as 'events': use that name") }
     // The core group has no custom resources: such a rule would never encrypt anything.
     if resource.group.isEmpty, resource.resource != "*", Scheme.builtIn.resource(resource) == nil {
       throw entry.error("the core group has no resource \(quoted(text)); others are written as deployments.apps")

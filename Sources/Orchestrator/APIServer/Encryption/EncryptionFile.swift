@@ -67,7 +67,7 @@ struct EncryptionFile: Sendable {
           if error is ConfigurationError { (handled, lastFailure) = (found, nil) }
           if "\(error)" != lastFailure {
             logger.error(
-              "the encryption configuration {path} can't be used, and the one before it stays: {error}",
+              "cannot use the encryption configuration {path}; keeping the previous one: {error}",
               metadata: ["path": "\(path)", "error": "\(error)"])
           }
           lastFailure = "\(error)"

@@ -38,7 +38,7 @@ struct KeyRecord: Sendable {
       let box = try? AES.GCM.SealedBox(combined: Data(stored.dropFirst(Self.marker.count))),
       let plain = try? AES.GCM.open(box, using: SymmetricKey(data: secret), authenticating: Self.marker + key),
       plain.count >= 8
-    else { throw ConfigurationError("it is damaged, or a newer release wrote it") }
+    else { throw ConfigurationError("the record is corrupt or from a newer release") }
     let file = Array(plain.dropFirst(8))
     return Content(
       generation: plain.prefix(8).reduce(0) { $0 << 8 | UInt64($1) }, file: file,

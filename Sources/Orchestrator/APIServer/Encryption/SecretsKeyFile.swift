@@ -85,7 +85,7 @@ public struct SecretsKeyFile: Sendable {
     let changed = try EncryptionConfiguration(file: text)
     // Another command's key may be in use already.
     guard try folder.replaceFile(by: text, base: nil, if: { [bytes] in $0.file == bytes }) else {
-      throw ConfigurationError("somebody else has changed \(path); begin again")
+      throw ConfigurationError("another process changed \(path); try again")
     }
     bytes = text
     configuration = changed

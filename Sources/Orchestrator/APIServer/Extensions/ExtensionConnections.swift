@@ -88,7 +88,7 @@ final class ExtensionConnections: Sendable {
   private func addresses(
     of place: ExtensionAddress
   ) throws -> (target: HTTPTarget, addresses: [ServiceEndpoints.Address]) {
-    guard let target = place.target else { throw WebhookFailure("the URL can't be read") }
+    guard let target = place.target else { throw WebhookFailure("invalid URL") }
     guard let service = place.service else {
       return (target, [ServiceEndpoints.Address(host: target.host, port: target.port)])
     }

@@ -81,7 +81,7 @@ struct FlowControlKeeper: Sendable {
         try await StandardFlowControl.keep(reader: reader, pipeline: pipeline)
       } catch {
         if Task.isCancelled { return }
-        logger.warning("FlowSchemas and their levels can't be kept", metadata: ["error": "\(error.message)"])
+        logger.warning("cannot sync FlowSchemas and priority levels", metadata: ["error": "\(error.message)"])
       }
     }
   }

@@ -106,9 +106,9 @@ final class FlowController: Sendable {
           Self.metricPrefix + name, PrometheusText.labels([("priority_level", level.name)]), "\(value(level))")
       }
     }
-    gauge("nominal_limit_seats", "A level's seats while nobody borrows.") { $0.share.nominal }
-    gauge("lower_limit_seats", "The seats that a level never lends.") { $0.share.lower }
-    gauge("upper_limit_seats", "A level's seats with all that it may borrow.") { $0.share.upper }
-    gauge("current_limit_seats", "A level's seats now.") { $0.seats }
+    gauge("nominal_limit_seats", "Nominal seats of a priority level.") { $0.share.nominal }
+    gauge("lower_limit_seats", "Minimum seats of a priority level.") { $0.share.lower }
+    gauge("upper_limit_seats", "Maximum seats of a priority level.") { $0.share.upper }
+    gauge("current_limit_seats", "Current seats of a priority level.") { $0.seats }
   }
 }

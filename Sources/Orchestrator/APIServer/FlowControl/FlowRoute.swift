@@ -98,11 +98,11 @@ final class FlowRoute: Sendable {
       page.family(prefix + name, type, help)
       for (labels, counts) in all { page.sample(prefix + name, labels, "\(value(counts))") }
     }
-    family("dispatched_requests_total", "counter", "Requests that got a seat.") { $0.waits.counts.reduce(0, +) }
-    family("current_inqueue_requests", "gauge", "Requests that wait for a seat.") { $0.waiting }
-    family("current_executing_requests", "gauge", "Requests that have a seat.") { $0.executing }
+    family("dispatched_requests_total", "counter", "Dispatched requests.") { $0.waits.counts.reduce(0, +) }
+    family("current_inqueue_requests", "gauge", "Queued requests.") { $0.waiting }
+    family("current_executing_requests", "gauge", "Executing requests.") { $0.executing }
     family("current_executing_seats", "gauge", "Seats in use.") { $0.executing }
-    page.family(prefix + "rejected_requests_total", "counter", "Requests that got no seat, by reason.")
+    page.family(prefix + "rejected_requests_total", "counter", "Rejected requests, by reason.")
     for (labels, counts) in all {
       for reason in PriorityLevel.Refusal.allCases {
         guard let count = counts.refused[reason] else { continue }
@@ -118,7 +118,7 @@ final class FlowRoute: Sendable {
       add("request_wait_duration_seconds", "execute=\"true\",\(labels)", counts.waits)
       add("request_wait_duration_seconds", "execute=\"false\",\(labels)", counts.futileWaits)
     }
-    page.family(prefix + "request_execution_seconds", "histogram", "How long requests had their seats.")
+    page.family(prefix + "request_execution_seconds", "histogram", "Request execution time.")
     for (labels, counts) in all { add("request_execution_seconds", labels, counts.executions) }
   }
 }

@@ -29,7 +29,7 @@ enum NodeIdentity: Sendable {
       case .subject(let node):
         Authenticator.subject(of: certificate)?.name == "system:node:\(node)" ? nil : "is not system:node:\(node)"
       case .key(let hash):
-        CertificateText.publicKeyHash(der: certificate) == hash ? nil : "has not the key that the node has announced"
+        CertificateText.publicKeyHash(der: certificate) == hash ? nil : "does not have the key that the node announced"
       case .host(let host):
         CertificateText.isValid(der: certificate, for: host) ? nil : "has no certificate for \(host)"
       }

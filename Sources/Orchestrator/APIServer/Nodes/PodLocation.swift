@@ -14,7 +14,7 @@ enum PodLocation {
     guard let node = reader.node(named: nodeName)
     else { throw .notFound(GroupResource(group: "", resource: "nodes"), name: nodeName) }
     guard let address = nodes.address(of: node) else {
-      throw .serviceUnavailable("node \(nodeName) has not told where it listens")
+      throw .serviceUnavailable("node \(nodeName) has not reported its address and port")
     }
     return address
   }

@@ -95,13 +95,12 @@ public struct ClusterPKI: Sendable {
       }
       guard authority.certificate.notValidAfter > now else {
         throw PKIError(
-          "\(folder)/ca.crt ended on \(authority.certificate.notValidAfter): "
-            + "move \(folder) away to make a new authority")
+          "\(folder)/ca.crt expired on \(authority.certificate.notValidAfter): move \(folder) away to create a new CA")
       }
       authorityPEM = certificateText
     } else if certificateText != nil || keyText != nil {
       let missing = certificateText == nil ? "ca.crt" : "ca.key"
-      throw PKIError("\(folder)/\(missing) is missing while its counterpart is there")
+      throw PKIError("\(folder)/\(missing) is missing but the other file of the key pair exists")
     } else {
       authority = try CertificateAuthority(
         commonName: name, now: now, validity: Self.validity)

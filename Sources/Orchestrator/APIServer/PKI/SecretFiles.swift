@@ -16,7 +16,7 @@ public struct SecretFiles: Sendable {
     if !FileManager.default.fileExists(atPath: above), above != directory { try parent.prepare(mode: mode) }
     // Another process may have made it meanwhile.
     guard mkdir(directory, mode) == 0 || errno == EEXIST && access(directory + "/.", F_OK) == 0 else {
-      throw PKIError("can't make the directory \(directory): \(reason())")
+      throw PKIError("can't create the directory \(directory): \(reason())")
     }
     // A parent that may be written and not read can't be opened for a sync.
     if access(above, R_OK) == 0 { try parent.sync() }

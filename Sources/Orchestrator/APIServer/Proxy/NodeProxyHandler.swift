@@ -16,7 +16,7 @@ struct NodeProxyHandler: Sendable {
     }
     try await dynamicAdmission.admitConnect(call)
     guard let address = nodes.address(of: node) else {
-      throw .serviceUnavailable("node \(wanted.name) has not told where it listens")
+      throw .serviceUnavailable("node \(wanted.name) has not reported its address and port")
     }
     guard wanted.port.isEmpty || wanted.port == "\(address.port)" else {
       throw .badRequest("port \(quoted(wanted.port)) of node \(wanted.name) is not the node agent's")

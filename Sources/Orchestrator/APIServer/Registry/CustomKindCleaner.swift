@@ -45,7 +45,7 @@ struct CustomKindCleaner: Sendable {
   private func acceptNames(freedBy definition: StoredObject) async {
     do throws(StatusError) { try await retryNames(freedBy: definition) } catch {
       logger.warning(
-        "kinds with the names of {definition} can't be judged",
+        "cannot recheck CRDs whose names conflicted with {definition}",
         metadata: ["definition": "\(definition.name)", "error": "\(error.message)"])
     }
   }
@@ -73,7 +73,7 @@ struct CustomKindCleaner: Sendable {
         if try await cleanOnce(definition) { return }
       } catch {
         logger.warning(
-          "the custom kind {definition} can't be ended yet",
+          "cannot finish deleting the CRD {definition} yet",
           metadata: ["definition": "\(definition.name)", "error": "\(error.message)"])
       }
       try? await Task.sleep(for: Limits.interval)

@@ -9,7 +9,7 @@ extension StatusError {
       case .compacted:
         .expired("The resourceVersion for the provided list is too old.")
       case .futureRevision:
-        .timeout("the requested resource version is not there yet", retryAfterSeconds: 1)
+        .timeout("the requested resource version is not available yet", retryAfterSeconds: 1)
       case .unavailable: .serviceUnavailable("the store can't be reached: \(error.message)")
       case .unknownOutcome:
         .timeout("the store gave no answer: \(error.message)", retryAfterSeconds: 1)

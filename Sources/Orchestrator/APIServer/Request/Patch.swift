@@ -43,7 +43,7 @@ struct Patch: Sendable {
       case .merge: return try MergePatch.apply(value, to: object)
       case .strategic: return try StrategicMergePatch.apply(value, to: object, schema: schema)
       // Merged by ownership, not by this: `FieldManager.apply`.
-      case .apply: throw PatchError(fault: .malformed, message: "apply is no plain patch")
+      case .apply: throw PatchError(fault: .malformed, message: "server-side apply cannot be handled as a plain patch")
       }
     } catch {
       throw error.status

@@ -55,7 +55,7 @@ struct Bootstrap: Sendable {
         break
       } catch {
         logger.warning(
-          "can't make the system's objects yet", metadata: ["error": "\(error.message)"])
+          "can't create the system objects yet", metadata: ["error": "\(error.message)"])
         try? await Task.sleep(for: .milliseconds(500))
       }
     }
@@ -95,7 +95,7 @@ struct Bootstrap: Sendable {
       }
       // `kubectl delete services --all` takes it along.
       do throws(StatusError) { try await makeService() } catch {
-        logger.warning("can't make the Service kubernetes", metadata: ["error": "\(error.message)"])
+        logger.warning("can't create the Service kubernetes", metadata: ["error": "\(error.message)"])
       }
     }
   }
@@ -303,7 +303,7 @@ struct Bootstrap: Sendable {
         try await ensure(apiVersion, "clusterroles", StandardRoles.successor(of: earlier, as: wanted))
       } catch  where error.code < 500 {
         logger.warning(
-          "the rules of a role can't be moved", metadata: ["name": "\(name)", "error": "\(error.message)"])
+          "cannot migrate a ClusterRole's rules", metadata: ["name": "\(name)", "error": "\(error.message)"])
       }
     }
   }

@@ -56,7 +56,7 @@ final class HealthChecks: Sendable {
       checks.append(
         (
           "poststarthook/start-system-namespaces",
-          state.isBootstrapped ? nil : "the system namespaces are not there yet"
+          state.isBootstrapped ? nil : "the system namespaces do not exist yet"
         ))
     }
     return checks

@@ -159,7 +159,7 @@ public final class KubeAPIServer: Sendable {
     let credentials = try ServerCredentials(configuration, hosts: Self.hosts(configuration))
     self.credentials = credentials
     guard let serviceRange = AddressRange(configuration.serviceRange) else {
-      throw PKIError("the service range \(configuration.serviceRange) is no block of addresses")
+      throw PKIError("the service range \(configuration.serviceRange) is not a valid CIDR")
     }
     self.serviceRange = serviceRange
     tls = Mutex(credentials.tls)
@@ -282,7 +282,8 @@ public final class KubeAPIServer: Sendable {
     let undecryptable = "apiserver_storage_undecryptable_objects"
     page.family(undecryptable, "gauge", "Objects in the store that this server has no key for.")
     page.sample(undecryptable, "", "\(cache.undecryptableCount)")
-    page.family(SecretsKeyFile.sharingMetric, "gauge", "Whether the encryption configuration is shared by the store.")
+    page.family(
+      SecretsKeyFile.sharingMetric, "gauge", "Whether the encryption configuration is shared through the store.")
     page.sample(SecretsKeyFile.sharingMetric, "", store.keys.sharing == nil ? "0" : "1")
     let hash = store.configuration.hash
     guard !hash.isEmpty else { return }

@@ -139,13 +139,13 @@ final class RequestMetrics: Sendable {
       }
     }
     let duration = "apiserver_request_duration_seconds"
-    page.family(duration, "histogram", "How long requests took, streams apart.")
+    page.family(duration, "histogram", "Request duration, excluding streams.")
     for (key, series) in all where series.durations.counts.contains(where: { $0 > 0 }) {
       page.histogram(
         duration, key.labels, bounds: Self.bounds, counts: series.durations.counts, sum: series.durations.sum)
     }
     let inFlight = "apiserver_current_inflight_requests"
-    page.family(inFlight, "gauge", "Requests under way.")
+    page.family(inFlight, "gauge", "Requests in flight.")
     page.sample(inFlight, "request_kind=\"mutating\"", "\(state.inFlight.mutating)")
     page.sample(inFlight, "request_kind=\"readOnly\"", "\(state.inFlight.readOnly)")
     page.family("apiserver_longrunning_requests", "gauge", "Watches and other streams.")

@@ -41,7 +41,7 @@ extension WatchCache {
         if Task.isCancelled { break }
         // Compacted while we were away, or the store is unreachable: what we have may lie behind, so
         // watchers must list again once it is filled anew.
-        logger.warning("following the store failed", metadata: ["error": "\(error)"])
+        logger.warning("watching the store failed", metadata: ["error": "\(error)"])
         try? await Task.sleep(for: .milliseconds(200))
       }
     }

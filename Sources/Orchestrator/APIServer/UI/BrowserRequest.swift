@@ -66,7 +66,8 @@ struct BrowserRequest: Sendable {
       let inner = RequestTarget(target.rawPath.dropFirst(3) + (target.rawQuery.isEmpty ? "" : "?" + target.rawQuery))
     else { throw .unknownPath }
     guard RequestInfo(method: request.method, target: inner.withoutWatchPath).subresource != "proxy" else {
-      throw StatusError(code: 403, reason: .forbidden, message: "a session does not open proxies: use kubectl proxy")
+      throw StatusError(
+        code: 403, reason: .forbidden, message: "browser sessions cannot use proxy endpoints: use kubectl proxy")
     }
     forwarded.target = inner
     return forwarded

@@ -53,7 +53,9 @@ struct PageEndpoints: Sendable {
     let text = { (name: String) in request.target.value(of: name) ?? "" }
     let namespace = text("namespace")
     // It becomes part of a key.
-    guard !namespace.utf8.contains(UInt8(ascii: "/")) else { throw .badRequest("\(quoted(namespace)) is no namespace") }
+    guard !namespace.utf8.contains(UInt8(ascii: "/")) else {
+      throw .badRequest("\(quoted(namespace)) is not a valid namespace name")
+    }
     switch path {
     case "data/store":
       if let why = authorizer.refusal(of: RequestInfo(path: "/metrics", verb: "get"), by: user) {
@@ -81,7 +83,7 @@ struct PageEndpoints: Sendable {
   private func link(_ request: HTTPRequest, _ user: UserInfo) async throws(StatusError) -> Value {
     guard WebUI.sender == nil, !request.fields.contains("Impersonate-User") else {
       throw StatusError(
-        code: 403, reason: .forbidden, message: "only a user's own certificate or token makes a link to sign in")
+        code: 403, reason: .forbidden, message: "creating a sign-in link requires the user's own certificate or token")
     }
     var grant: WebSessions.Grant?
     if let token = request.fields["Authorization"]?.split(separator: " ").last {

@@ -18,7 +18,7 @@ final class PlacementExplainer: Sendable {
 
   func explain(_ stored: StoredObject, _ objects: Objects) async throws(StatusError) -> Value {
     guard !isBusy.exchange(true, ordering: .acquiring) else {
-      throw .tooManyRequests("another decision is being explained", retryAfterSeconds: 1)
+      throw .tooManyRequests("another scheduling explanation is in progress", retryAfterSeconds: 1)
     }
     defer { isBusy.store(false, ordering: .releasing) }
     let pod = PodView(stored.value)

@@ -57,7 +57,7 @@ struct WebUI: Sendable {
     // `martlet ui` and kubectl show what they always show.
     guard isSession || browser.key != nil else { return await router(request) }
     guard browser.isFromOwnOrigin else {
-      throw StatusError(code: 403, reason: .forbidden, message: "sessions are for requests from this server's own page")
+      throw StatusError(code: 403, reason: .forbidden, message: "sessions are valid only for same-origin requests")
     }
     if isSession, request.method == "POST" { return try await signIn(browser) }
     let forwarded = try browser.forwarded()

@@ -60,7 +60,7 @@ struct AdmissionAnswer: Sendable, Equatable {
 
   private static func patch(_ text: String, type: Value) throws(WebhookFailure) -> Value {
     guard type == "JSONPatch" else { throw WebhookFailure("unsupported patch type \(quoted(type.string ?? ""))") }
-    guard let bytes = Base64.decode(text) else { throw invalid("response.patch is no base64") }
+    guard let bytes = Base64.decode(text) else { throw invalid("response.patch is not valid base64") }
     do {
       return .array(try JSONPatch.operations(of: Value(json: bytes)))
     } catch {

@@ -69,7 +69,7 @@ final class WritePipeline: Sendable {
       case .definitionsChanged:
         if attempts < Limits.attempts { continue }
         throw .conflict(
-          resource.groupResource, name: Self.name(write, state), why: "other definitions keep being written")
+          resource.groupResource, name: Self.name(write, state), why: "too many concurrent CRD writes")
       }
     }
   }

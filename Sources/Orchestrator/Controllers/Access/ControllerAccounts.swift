@@ -48,13 +48,14 @@ public struct ControllerAccounts: Sendable {
       let question: Value = [
         "resourceAttributes": ["verb": "update", "group": Value(group), "resource": Value(resource)]
       ]
-      let status = await persist("the rights for \(resource) are unknown", context) {
+      let status = await persist("cannot determine the permissions for \(resource)", context) {
         try await context.client.review("authorization.k8s.io", "SelfSubjectAccessReview", question)
       }
       guard let status else { return }
       if status["allowed"] == true { return await controller() }
       context.log.notice(
-        "the controller of {resource} doesn't run: this user may not update them", metadata: ["resource": "\(resource)"]
+        "the {resource} controller is not running: this user may not update that resource",
+        metadata: ["resource": "\(resource)"]
       )
     case .account(let name):
       let failure = "no token for the service account \(name)"

@@ -87,7 +87,7 @@ struct CertificateController: Sendable {
       do {
         try await context.client.delete(.certificateSigningRequests, name: view.name, uid: view.uid)
       } catch {
-        context.log.debug("an old request stays for now", metadata: ["error": "\(error)"])
+        context.log.debug("cannot delete an old certificate signing request yet", metadata: ["error": "\(error)"])
       }
     }
   }

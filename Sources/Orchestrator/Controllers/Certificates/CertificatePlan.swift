@@ -80,7 +80,7 @@ enum CertificatePlan: Equatable {
     let purpose = [nodeServingSigner, kubeletServingSigner].contains(signer) ? "server auth" : "client auth"
     guard usages.contains(purpose),
       usages.isSubset(of: [purpose, "digital signature", "key encipherment"])
-    else { return "the usages must be \(purpose), digital signature and perhaps key encipherment" }
+    else { return "the usages must be \(purpose), digital signature and optionally key encipherment" }
     if signer == kubeletServingSigner {
       if wish.alternativeNames.isEmpty { return "DNS or IP subjectAltName is required" }
       if !wish.namesOnlyHosts { return "email and URI subjectAltNames are not allowed" }

@@ -138,7 +138,7 @@ struct StatefulSetController: Sendable {
     if let known = context.informer(.volumeClaims).get(namespace: key.namespace, name: name) {
       guard ClaimOwners.isLeaving(known, before: pod) else { return }
       throw StatusError.conflict(
-        GroupResource(group: "", resource: "persistentvolumeclaims"), name: name, why: "it is being deleted")
+        GroupResource(group: "", resource: "persistentvolumeclaims"), name: name, why: "the claim is being deleted")
     }
     do {
       try await context.client.create(.volumeClaims, namespace: key.namespace, claim)

@@ -26,10 +26,10 @@ extension APIClient {
           log.warning("{warning}", metadata: ["msg": "check the kubeconfig", "warning": "\(warning)"])
         }
         known = found
-        log.info("took up the new credentials of {path}", metadata: ["path": "\(path)"])
+        log.info("reloaded the credentials from {path}", metadata: ["path": "\(path)"])
       } catch {
         // Half-written, or gone: what is known may well go on working.
-        log.debug("the kubeconfig can't be read again: {error}", metadata: ["error": "\(error)"])
+        log.debug("cannot reload the kubeconfig: {error}", metadata: ["error": "\(error)"])
       }
     }
   }

@@ -48,7 +48,7 @@ struct ExecPlugin: Sendable, Equatable {
   func run() throws -> Credential {
     let isInteractive = interactiveMode != .never && isatty(STDIN_FILENO) == 1
     guard isInteractive || interactiveMode != .always else {
-      throw failure("has interactiveMode: Always, but the standard input is no terminal")
+      throw failure("has interactiveMode: Always, but the standard input is not a terminal")
     }
     guard let path = command.contains("/") ? command : Executable.find(command), access(path, F_OK) == 0 else {
       throw failure("was not found" + (installHint.map { ". \($0)" } ?? ""))
@@ -90,7 +90,7 @@ struct ExecPlugin: Sendable, Equatable {
         return output
       } else {
         let signal = status & 0x7F
-        throw failure(signal == 0 ? "failed with exit status \(status >> 8)" : "was ended by signal \(signal)")
+        throw failure(signal == 0 ? "failed with exit status \(status >> 8)" : "was killed by signal \(signal)")
       }
     }
     if !hasEnded {
@@ -99,7 +99,7 @@ struct ExecPlugin: Sendable, Equatable {
     }
     throw failure(
       output.count > Limits.outputBytes
-        ? "printed more than \(Limits.outputBytes >> 20) MiB" : "did not end within \(timeout)")
+        ? "printed more than \(Limits.outputBytes >> 20) MiB" : "did not exit within \(timeout)")
   }
 
   private func credential(in output: [UInt8]) throws -> Credential {
@@ -117,7 +117,7 @@ struct ExecPlugin: Sendable, Equatable {
       credential.token != nil || credential.keyPEM != nil
     else { throw failure("must print a token, or a certificate and its key") }
     guard credential.expiry != nil || status["expirationTimestamp"].isNull else {
-      throw failure("printed an expirationTimestamp that is no RFC 3339 time")
+      throw failure("printed an expirationTimestamp that is not an RFC 3339 time")
     }
     return credential
   }

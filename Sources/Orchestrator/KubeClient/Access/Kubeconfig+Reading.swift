@@ -88,7 +88,7 @@ extension Kubeconfig {
     certificatePEM = try pem("client-certificate", in: user)
     keyPEM = try pem("client-key", in: user)
     guard (certificatePEM == nil) == (keyPEM == nil) else {
-      throw Failure(description: "client-certificate and client-key need each other")
+      throw Failure(description: "client-certificate and client-key must be set together")
     }
     var given = try user.text("token")
     if let path = try user.path("tokenFile") {
@@ -115,7 +115,7 @@ extension Kubeconfig {
       headers.append(("impersonate-extra-" + PercentEncoding.encode(member.key), try extra.texts(member.key)))
     }
     impersonation = try headers.flatMap { name, values in
-      try values.map { Header(name: name, value: try Self.headerValue($0, of: "whom the user acts as")) }
+      try values.map { Header(name: name, value: try Self.headerValue($0, of: "the impersonated identity")) }
     }
     if headers[0].values.isEmpty, !impersonation.isEmpty {
       throw Failure(description: "as-uid, as-groups and as-user-extra need a user name in 'as'")
@@ -187,7 +187,7 @@ extension Kubeconfig {
   static func headerValue(_ text: String, of what: String) throws -> String {
     let value = text.trimmingCharacters(in: .whitespacesAndNewlines)
     guard value.utf8.allSatisfy({ $0 >= 32 && $0 != 127 }) else {
-      throw Failure(description: "\(what) must not hold line ends or other control characters")
+      throw Failure(description: "\(what) must not contain line breaks or other control characters")
     }
     return value
   }
@@ -227,7 +227,7 @@ extension Kubeconfig {
     func unknownKeys(besides known: [String]) -> [String] {
       let unknown = value.members.filter { !known.contains($0.key) && !$0.value.isEmpty }.map(\.key)
       return unknown.map { "the key \(TextFile.quotedKey($0)) of \(name) is unknown and has no effect" }
-        + strays.map { "the key \(TextFile.quotedKey($0)) stands beside \(name), not inside, and has no effect" }
+        + strays.map { "the key \(TextFile.quotedKey($0)) is next to \(name), not inside it, and has no effect" }
     }
 
     /// Nil for what is missing, empty or null.

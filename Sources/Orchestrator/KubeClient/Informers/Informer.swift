@@ -164,7 +164,7 @@ public final class Informer: Sendable {
         failed(error)
         log.log(
           level: error is HTTPClientError || (error as? StatusError)?.code == 410 ? .debug : .warning,
-          "list and watch start anew", metadata: ["kind": "\(type.plural)", "error": "\(error)"])
+          "restarting list and watch", metadata: ["kind": "\(type.plural)", "error": "\(error)"])
         try? await Task.sleep(for: backoff.next())
       }
     }

@@ -62,7 +62,7 @@ public struct LeaderElection: Sendable {
     guard settings.isEnabled else { return await work() }
     let isLeading = LeadershipFlag()
     ComponentMetrics.shared.follow(
-      .init("leader_election_master_status", "1 for the one of several replicas that works."),
+      .init("leader_election_master_status", "1 if this replica is the leader."),
       [("name", settings.name)]
     ) { isLeading.value.load(ordering: .relaxed) ? 1 : 0 }
     let clock = ContinuousClock()
@@ -114,7 +114,7 @@ public struct LeaderElection: Sendable {
       switch outcome {
       case .held: renewed = asked
       case .taken:
-        log.error("leadership lost: another took the lease", metadata: ["lease": "\(name)"])
+        log.error("leadership lost: another replica took the lease", metadata: ["lease": "\(name)"])
         return
       case .failed, nil:
         guard clock.now - renewed >= settings.renewDeadline else { continue }

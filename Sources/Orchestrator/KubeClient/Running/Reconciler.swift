@@ -42,11 +42,11 @@ public struct Reconciler<Key: Hashable & Sendable>: Sendable {
     let metrics = ComponentMetrics.shared
     let labels = [("name", name)]
     let queue = queue
-    metrics.follow(.init("workqueue_depth", "Keys that wait."), labels) { queue.counts.waiting }
+    metrics.follow(.init("workqueue_depth", "Current queue depth."), labels) { queue.counts.waiting }
     metrics.follow(.init("workqueue_adds_total", "Keys that were queued."), labels) {
       queue.counts.adds
     }
-    metrics.follow(.init("workqueue_retries_total", "Keys that were to be tried again."), labels) {
+    metrics.follow(.init("workqueue_retries_total", "Keys requeued for a retry."), labels) {
       queue.counts.retries
     }
   }

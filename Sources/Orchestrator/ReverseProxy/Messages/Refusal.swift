@@ -32,12 +32,12 @@ enum Refusal: Int, Error {
     case .noRoute: "404 page not found\n"
     case .methodNotAllowed: "405 CONNECT is not served\n"
     case .requestTimeout: "408 the request did not arrive in time\n"
-    case .headTooLarge: "431 the request's head is too large\n"
+    case .headTooLarge: "431 the request headers are too large\n"
     case .unknownEncoding: "501 the only transfer encoding is chunked\n"
     case .badGateway: "502 the service gave no valid response\n"
     case .noEndpoints: "503 the service has no ready endpoint, or its route is closed\n"
     case .gatewayTimeout: "504 the service did not respond in time\n"
-    case .unknownVersion: "505 the versions of HTTP are 1.0, 1.1 and 2\n"
+    case .unknownVersion: "505 supported HTTP versions are 1.0, 1.1 and 2\n"
     }
   }
 }

@@ -102,7 +102,7 @@ public final class PolicyEnforcer: Sendable {
       if isInDoubt.exchange(false, ordering: .sequentiallyConsistent), written?.isEmpty == false,
         await NftCommand.isMissing(chain: "\(PolicyScript.table) forward")
       {
-        log.warning("somebody has removed the rules of network policies, writing all of them anew")
+        log.warning("the network policy rules were removed externally; rewriting them")
         written = nil
       }
       if rules == written { continue }
@@ -123,7 +123,7 @@ public final class PolicyEnforcer: Sendable {
       } catch {
         // A change may fail where everything anew doesn't.
         if written == nil {
-          log.error("the rules of network policies were not taken: {error}", metadata: ["error": "\(error)"])
+          log.error("cannot apply the network policy rules: {error}", metadata: ["error": "\(error)"])
           complain(of: rules.policies, "Not enforced on node \(nodeName), whose kernel refuses the rules: \(error)")
           try? await Task.sleep(for: backoff.next())
         }

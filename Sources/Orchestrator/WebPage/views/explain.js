@@ -10,7 +10,7 @@ import { badge, button, card, link, loaded, note, table } from '../widgets.js';
 const SCORES = new Map([
   ['NodeResourcesFit', 'free room'], ['NodeResourcesBalancedAllocation', 'balance of CPU and memory'],
   ['TaintToleration', 'taints'], ['NodeAffinity', 'node affinity'], ['InterPodAffinity', 'pod affinity'],
-  ['PodTopologySpread', 'spreading'], ['ImageLocality', 'images at hand'],
+  ['PodTopologySpread', 'spreading'], ['ImageLocality', 'image locality'],
 ]);
 
 function decision(pod, { total, feasible, nodes, chosen, objections, preemption, gates }) {
@@ -19,7 +19,7 @@ function decision(pod, { total, feasible, nodes, chosen, objections, preemption,
     key: name,
     cells: [
       [link(nodeReference(name)), name === nodeName && h('small', null, ' has it')],
-      badge(filters.length ? { tone: 'bad', word: 'Cannot take it' }
+      badge(filters.length ? { tone: 'bad', word: 'Does not fit' }
         : name === chosen ? { tone: 'good', word: 'Chosen' } : { tone: 'info', word: 'Fits' }),
       filters.length ? '' : number(points),
       filters.length
@@ -31,8 +31,9 @@ function decision(pod, { total, feasible, nodes, chosen, objections, preemption,
     chosen ? note('good', `${number(feasible)} of ${count(total, 'node')} can take this pod. Now the scheduler would `
       + `choose ${chosen}.`, nodeName && ` The pod is on ${nodeName}.`)
       : note('warn', total ? `No node can take this pod, out of ${number(total)}.` : 'The cluster has no nodes.'),
-    preemption && note('info', `On ${preemption.node} these would make room: ${short(preemption.victims.join(', '))}.`),
-    gates.length > 0 && note('info', `Nothing is decided before these gates are gone: ${short(gates.join(', '))}.`),
+    preemption && note('info',
+      `On ${preemption.node} preempting these pods would make room: ${short(preemption.victims.join(', '))}.`),
+    gates.length > 0 && note('info', `Scheduling waits until these gates are removed: ${short(gates.join(', '))}.`),
     schedulerName !== 'default-scheduler' && note('info', `Another scheduler decides for this pod: ${schedulerName}.`),
     total > nodes.length && objections.length > 0 && card('Objections', table(['Reason', 'Nodes'],
       objections.map((each) => ({ cells: [short(each.reason), number(each.nodes)] })))),
@@ -56,8 +57,8 @@ export function explainTab({ object: pod }) {
     drawNow();
   };
   return [
-    h('div.toolbar', null, h('p', null, 'Decided anew by the scheduler’s own rules, as if the pod had no node.'),
-      button('Decide again', again)),
+    h('div.toolbar', null, h('p', null, 'Evaluated again by the scheduler’s own rules, as if the pod had no node.'),
+      button('Evaluate again', again)),
     loaded(source, (value) => decision(pod, value)),
   ];
 }

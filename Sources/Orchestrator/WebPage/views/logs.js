@@ -134,7 +134,7 @@ export function logsTab({ object: pod, query }) {
   return h('section.card', null,
     h('div.toolbar', null, menu,
       (query.previous || container.status?.restartCount > 0)
-        && checkbox('The run before', query.previous, (previous) => setQuery({ previous })),
+        && checkbox('Previous run', query.previous, (previous) => setQuery({ previous })),
       checkbox('Times (UTC)', query.times, (times) => setQuery({ times })),
       h('p'), filter('Filter lines', query.filter, (text) => setQuery({ filter: text }))),
     log.node,

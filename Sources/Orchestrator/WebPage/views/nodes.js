@@ -49,7 +49,7 @@ export function nodesView(_, query) {
   return [
     heading('Nodes',
       sums ? `${number(sums.ready)} of ${count(sums.total, 'node')} ready, ${number(sums.cordoned)} cordoned.` : '…',
-      checkbox('Only with trouble', query.trouble, (trouble) => setQuery({ trouble, from: null })),
+      checkbox('Only with problems', query.trouble, (trouble) => setQuery({ trouble, from: null })),
       filter('Filter by name', query.name, (name) => setQuery({ name, from: null }))),
     h('section.card', null, loaded(nodes, ({ items }) => nodeTable(items))),
     (matches > PAGE || offset > 0) && h('nav.pager', { 'aria-label': 'Pages' },

@@ -50,7 +50,7 @@ function body(kind, object, tab, query) {
       h('a', { key: label, href: objectAddress(object, name), 'aria-current': name === tab && 'page' }, label))),
     h('div.view', { key: `${object.metadata.uid} ${tab}` },
       draw ? draw({ kind, object, query })
-        : h('div.loading', null, note('off', 'This tab needs more rights, or does not exist.'))),
+        : h('div.loading', null, note('off', 'This tab needs more permissions, or does not exist.'))),
   ];
 }
 
@@ -69,6 +69,6 @@ export function objectView([group = '', kindName = '', space = '-', name = '', t
     heading(short(name, 260), state && h('span.verdict', null, badge(state), state.why),
       object && actions(kind, object)),
     loaded(source, () => (object ? body(kind, object, tab, query)
-      : note('info', `There is no such ${kindName}. If it was deleted and is made again, it appears here.`))),
+      : note('info', `There is no such ${kindName}. If it was deleted and is recreated, it appears here.`))),
   ];
 }

@@ -67,7 +67,7 @@ export function overview() {
         tile('Memory', bytes(room.allocatable.memory), capacity('memory')),
       ],
       store.value && writesTile('Store', store.value,
-        store.value.leader ? [h('b', null, store.value.leader.name), ' leads'] : 'Nobody leads')),
+        store.value.leader ? [h('b', null, store.value.leader.name), ' leads'] : 'No leader')),
     pods.error && loaded({ error: pods.error }),
     h('div.columns', null,
       h('div', null,

@@ -43,7 +43,7 @@ function listing(kind, namespace, labelSelector) {
     h('section.card', null, loaded(source, draw)),
     (next || tokens.length > 0) && h('nav.pager', { 'aria-label': 'Pages' },
       h('span', { role: 'status' }, `Page ${tokens.length + 1}`,
-        tokens.length > 0 && ', as it was when you left the first'),
+        tokens.length > 0 && ', from a snapshot taken when you left page 1'),
       turn('Previous', tokens.length > 0, () => tokens.pop()), turn('Next', next, () => tokens.push(next))),
   ];
 }
@@ -64,6 +64,6 @@ export function resourcesView([group = 'core', name = 'Service'], query) {
       }),
       kind?.namespaced && namespacePicker(namespace ?? '', (chosen) => setQuery({ namespace: chosen }), { offersAll }),
       filter('Labels, as in app=web', query.labels, (labels) => setQuery({ labels }))),
-    loaded(kinds, () => (kind ? listing(kind, namespace, query.labels) : empty('The server has no such kind.'))),
+    loaded(kinds, () => (kind ? listing(kind, namespace, query.labels) : empty('The server has no such resource.'))),
   ];
 }

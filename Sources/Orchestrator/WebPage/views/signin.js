@@ -13,7 +13,7 @@ export function signInView() {
     try {
       await signIn({ token: event.target.elements.token.value.trim() });
     } catch (error) {
-      state.failure = error.status === 401 ? 'The server does not know this token, or it has ended.' : error.message;
+      state.failure = error.status === 401 ? 'The server does not know this token, or it has expired.' : error.message;
       redraw();
     }
   };

@@ -72,12 +72,12 @@ function survey(store) {
     h('div.tiles', null,
       tile('Leader', leader?.name ?? 'None', leader && h('p.why', null, `In term ${number(leader.term)}`)),
       tile('Quorum', [answering, h('small', null, ` of ${voters.length} answer`)], h('p.why', null, margin)),
-      tile('Revision', number(revision), h('p.why', null, 'Each write makes one')),
+      tile('Revision', number(revision), h('p.why', null, 'Grows with each write')),
       writesTile('Load', store)),
     card('Members', members.length
       ? table(['Member', 'Role', 'Revision', 'Lag', 'Size', 'Latency', 'Version'], members.map(memberRow))
       : empty('No member answers.')),
-    h('p.why', null, 'Lag is what a member has yet to apply of the log. Latency is that of a linearizable read '
+    h('p.why', null, 'Lag counts the log entries a member has yet to apply. Latency is that of a linearizable read '
       + 'through the member, from the API server.'),
   ];
 }

@@ -85,7 +85,7 @@ class Terminal {
     this.#socket.onclose = () => {
       observer.disconnect();
       if (this.state.tone === 'good') this.#tell('bad', 'Connection lost');
-      if (this.state.tone === 'busy') this.#tell('bad', 'Not opened', 'It was refused, or the node is away.');
+      if (this.state.tone === 'busy') this.#tell('bad', 'Not opened', 'Refused, or the node is unreachable.');
     };
     signal.addEventListener('abort', () => this.#socket.close());
     this.#listen();
@@ -170,5 +170,5 @@ export function terminalTab({ object: pod, query }) {
       isRunning && (!terminal || terminal.isOver) && button('Open a shell', open, { class: 'primary' })),
     terminal ? terminal.node
       : empty(isRunning
-        ? 'Runs bash or sh in the container, until you leave this tab.' : 'The container does not run.'));
+        ? 'Runs bash or sh in the container, until you leave this tab.' : 'The container is not running.'));
 }

@@ -113,7 +113,7 @@ import Testing
     ]
     let messages = Self.messages(spec)
     #expect(messages.count == 1)
-    #expect(messages.first?.contains("too many variables need each other") == true)
+    #expect(messages.first?.contains("variable references are nested too deeply") == true)
   }
 
   @Test("may do so much work and no more") func budget() {
