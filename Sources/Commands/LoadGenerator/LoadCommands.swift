@@ -36,7 +36,7 @@ struct Put: ParsableCommand {
 
   @Option(
     name: .long,
-    help: "Note acknowledged puts in this file (with several threads, one file each: FILE.0 ...).")
+    help: "Record acknowledged puts in this file (with several threads, one file each: FILE.0 ...).")
   var record: String?
 
   func validate() throws {
@@ -53,7 +53,7 @@ struct Put: ParsableCommand {
 
 /// Which reads are asked for.
 struct ReadOptions: ParsableArguments {
-  @Flag(name: .long, help: "Let each member answer from what it has (default: linearizable).")
+  @Flag(name: .long, help: "Let each member answer from its local state (default: linearizable).")
   var serializable = false
 
   @Flag(name: .long, help: "The keys are there already: don't put them first.")
@@ -86,7 +86,7 @@ struct Mixed: ParsableCommand {
   var gets = 0.8
 
   func validate() throws {
-    if !(0...1).contains(gets) { throw ValidationError("--gets is 0 to 1") }
+    if !(0...1).contains(gets) { throw ValidationError("--gets must be 0 to 1") }
   }
 
   func run() throws {
@@ -104,7 +104,7 @@ struct Txn: ParsableCommand {
   func validate() throws {
     if options.keyCount < UInt64(options.connections * options.outstanding * 2) {
       throw ValidationError(
-        "--key-count must be twice the requests under way, so that no two update one object")
+        "--key-count must be twice the requests in flight, so that no two update one object")
     }
   }
 
@@ -155,7 +155,7 @@ struct Attach: ParsableCommand {
 
 struct Verify: ParsableCommand {
   static let configuration = CommandConfiguration(
-    abstract: "Reads back what `put --record` noted; fails unless all of it is there.")
+    abstract: "Reads back what `put --record` recorded; fails unless all of it is there.")
   @OptionGroup var options: RunOptions
   @Argument(help: "The file that was recorded.")
   var file: String

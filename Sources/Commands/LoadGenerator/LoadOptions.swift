@@ -31,13 +31,13 @@ struct RunOptions: ParsableArguments {
     help: "The servers, as host:port; connections are spread over them in turn.")
   var endpoints: [Endpoint] = [Endpoint(host: "127.0.0.1", port: 2379)]
 
-  @Option(name: .customLong("cacert"), help: "Speak TLS, and trust the authorities in this PEM file.")
+  @Option(name: .customLong("cacert"), help: "Use TLS, and trust the CAs in this PEM file.")
   var authorities: String?
 
   @Option(name: .long, help: "Connections.")
   var connections = 8
 
-  @Option(name: .long, help: "Requests under way on each connection.")
+  @Option(name: .long, help: "Requests in flight on each connection.")
   var outstanding = 16
 
   @Flag(
@@ -59,10 +59,10 @@ struct RunOptions: ParsableArguments {
   @Option(name: .long, help: "Seconds of the same load before it is measured.")
   var warmUp = 1.0
 
-  @Option(name: .long, help: "Bytes of a key.")
+  @Option(name: .long, help: "Key size in bytes.")
   var keySize = 24
 
-  @Option(name: .long, help: "Bytes of a value.")
+  @Option(name: .long, help: "Value size in bytes.")
   var valueSize = 256
 
   @Option(name: .long, help: "What values look like: random or json.")
@@ -97,16 +97,16 @@ struct RunOptions: ParsableArguments {
       if !condition { throw ValidationError(message) }
     }
     try require(!endpoints.isEmpty, "at least one endpoint is needed")
-    try require((1...10_000).contains(connections), "--connections is 1 to 10,000")
-    try require((1...10_000).contains(outstanding), "--outstanding is 1 to 10,000")
-    try require((1...256).contains(threads), "--threads is 1 to 256")
-    try require(rate.map { $0 > 0 } ?? true, "--rate is above 0")
-    try require(duration > 0 && duration < 1e6 && warmUp >= 0 && warmUp < 1e6, "times are positive")
-    try require((1...16_384).contains(keySize), "--key-size is 1 to 16,384")
-    try require((0...(16 << 20)).contains(valueSize), "--value-size is 0 to 16 MiB")
-    try require(keyCount > 0, "--key-count is above 0")
+    try require((1...10_000).contains(connections), "--connections must be 1 to 10,000")
+    try require((1...10_000).contains(outstanding), "--outstanding must be 1 to 10,000")
+    try require((1...256).contains(threads), "--threads must be 1 to 256")
+    try require(rate.map { $0 > 0 } ?? true, "--rate must be above 0")
+    try require(duration > 0 && duration < 1e6 && warmUp >= 0 && warmUp < 1e6, "durations must be positive")
+    try require((1...16_384).contains(keySize), "--key-size must be 1 to 16,384")
+    try require((0...(16 << 20)).contains(valueSize), "--value-size must be 0 to 16 MiB")
+    try require(keyCount > 0, "--key-count must be above 0")
     try require(
       KeySpace(keySize: keySize).capacity >= keyCount,
-      "keys of \(keySize) bytes can't be \(keyCount) different ones")
+      "\(keySize)-byte keys are too short for \(keyCount) distinct keys")
   }
 }

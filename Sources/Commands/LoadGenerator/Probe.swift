@@ -12,7 +12,7 @@ struct Probe: ParsableCommand {
   static let configuration = CommandConfiguration(
     abstract: "Measures the bare chain client, leader, first follower, with a sync on each member.")
 
-  @Option(name: .long, help: "A folder on the disk that the syncs shall reach.")
+  @Option(name: .long, help: "A directory on the disk to measure.")
   var directory = "."
 
   @Option(name: .long, help: "Seconds to run.")
@@ -31,9 +31,9 @@ struct Probe: ParsableCommand {
   var role = "client"
 
   func validate() throws {
-    if !(1...65_536).contains(size) { throw ValidationError("--size is 1 to 65,536") }
-    if !(1...6).contains(followers) { throw ValidationError("--followers is 1 to 6") }
-    if !(duration > 0 && duration < 1e6) { throw ValidationError("--duration is positive") }
+    if !(1...65_536).contains(size) { throw ValidationError("--size must be 1 to 65,536") }
+    if !(1...6).contains(followers) { throw ValidationError("--followers must be 1 to 6") }
+    if !(duration > 0 && duration < 1e6) { throw ValidationError("--duration must be positive") }
   }
 
   func run() throws {

@@ -130,7 +130,7 @@ final class WatchRun {
     let done = DispatchSemaphore(value: 0)
     future.whenComplete { _ in done.signal() }
     if done.wait(timeout: .now() + Self.patience) == .timedOut {
-      throw GeneratorError("not all \(what) were there in \(Self.patience) s")
+      throw GeneratorError("not all \(what) arrived within \(Self.patience) s")
     }
     try future.wait()
   }
@@ -436,7 +436,7 @@ struct Watch: ParsableCommand {
 
   func validate() throws {
     if watchers < 1 || prefixes < 1 || prefixes > watchers {
-      throw ValidationError("--watchers and --prefixes are positive, and no prefix goes unwatched")
+      throw ValidationError("--watchers and --prefixes must be positive, with a watcher for every prefix")
     }
   }
 

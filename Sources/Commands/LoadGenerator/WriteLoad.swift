@@ -12,10 +12,10 @@ package struct WriteLoad: ParsableArguments, Sendable {
   @Option(help: "Connections, spread over the endpoints.")
   var connections: Int = 64
 
-  @Option(help: "Puts under way on each connection.")
+  @Option(help: "Puts in flight on each connection.")
   var outstanding: Int = 16
 
-  @Option(help: "Bytes of a value.")
+  @Option(help: "Value size in bytes.")
   var valueSize: Int = 256
 
   @Option(help: "Puts a second, with latency counted from when each was due (default: as many as the store takes).")
@@ -30,7 +30,7 @@ package struct WriteLoad: ParsableArguments, Sendable {
 
   package func validate() throws {
     guard total == nil || duration == nil else { throw ValidationError("give --total or --duration, not both") }
-    guard total != 0 else { throw ValidationError("--total is above 0") }
+    guard total != 0 else { throw ValidationError("--total must be above 0") }
     try options().validate()
   }
 
@@ -46,7 +46,7 @@ package struct WriteLoad: ParsableArguments, Sendable {
   /// The load in one line.
   package var summary: String {
     let amount = duration.map { "Puts for \($0) s" } ?? "\(total ?? Self.defaultTotal) puts"
-    return "\(amount), values of \(valueSize) bytes, \(connections) connections with \(outstanding) under way on each"
+    return "\(amount), values of \(valueSize) bytes, \(connections) connections with \(outstanding) in flight on each"
   }
 
   /// How much of the run is done, from 0 to 1.

@@ -31,18 +31,18 @@ struct MartletSim: ParsableCommand {
   @Option(help: "How many seeds to run; without it 100, or as many as --hours takes.")
   var seeds: UInt64?
 
-  @Option(help: "Run seeds until so many hours are simulated.")
+  @Option(help: "Run seeds until this many hours are simulated.")
   var hours: Double?
 
   @Option(help: "How long faults go on in each run, in simulated seconds.")
   var seconds = 30
 
-  @Option(help: "Let faults happen and clients ask so many times as rarely: for long runs.")
+  @Option(help: "Make faults and requests rarer by this factor, for long runs.")
   var sparseness: UInt64 = 1
 
   @Option(
     help: ArgumentHelp(
-      "Let all clients ask at one moment, every so many milliseconds: for long runs.", valueName: "milliseconds"))
+      "Let all clients ask at one moment, every this many milliseconds: for long runs.", valueName: "milliseconds"))
   var bursts: Int?
 
   @Option(help: "How many clients there are. (default: 8)")
@@ -51,10 +51,10 @@ struct MartletSim: ParsableCommand {
   @Option(help: "Members of the cluster; without it most seeds have three, some one or five.")
   var members: Int?
 
-  @Option(help: "Stop after so many seconds, wherever the series stands.")
+  @Option(help: "Stop after this many seconds, wherever the series stands.")
   var limit: Int?
 
-  @Flag(help: "End with the first seed that fails.")
+  @Flag(help: "Stop at the first seed that fails.")
   var stopAtFailure = false
 
   @Flag(help: "Print everything that happens.")

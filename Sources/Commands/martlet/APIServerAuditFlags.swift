@@ -28,7 +28,7 @@ struct APIServerAuditFlags: ParsableArguments {
   /// Opens the log.
   func apply(to configuration: inout KubeAPIServer.Configuration) throws {
     guard auditLogFormat == "json" else {
-      throw UsageFailure("--audit-log-format \(auditLogFormat): it is always json")
+      throw UsageFailure("--audit-log-format \(auditLogFormat): only json is supported")
     }
     guard (0...1_000_000).contains(auditLogMaxsize), (0...36_500).contains(auditLogMaxage), auditLogMaxbackup >= 0
     else {
@@ -37,7 +37,7 @@ struct APIServerAuditFlags: ParsableArguments {
     }
     if auditPolicyFile == nil, auditLogPath == nil { return }
     guard let auditPolicyFile, let auditLogPath, !auditPolicyFile.isEmpty, !auditLogPath.isEmpty else {
-      throw UsageFailure("--audit-policy-file and --audit-log-path go together: with one alone nothing is recorded")
+      throw UsageFailure("--audit-policy-file and --audit-log-path must be given together")
     }
     configuration.audit = KubeAPIServer.Configuration.Audit(policyFile: auditPolicyFile, write: try open(auditLogPath))
   }

@@ -18,33 +18,32 @@ struct APIServerCommand: AsyncParsableCommand {
         martlet apiserver --etcd-servers http://127.0.0.1:2379 --data-dir ./apiserver
         kubectl --kubeconfig ./apiserver/kubeconfig get namespaces
 
-      On its first start it makes a certificate authority in DATA-DIR/pki, certificates for itself, the \
-      administrator, the scheduler and the controllers, and a kubeconfig file for each of them in \
-      DATA-DIR. Certificates that are near their end are renewed at start. Clients identify themselves by \
-      certificate or by bearer token (DATA-DIR/pki/admin.token is the administrator's).
+      On its first start it creates a CA in DATA-DIR/pki, certificates for itself, the administrator, the scheduler \
+      and the controllers, and a kubeconfig file for each of them in DATA-DIR. Certificates close to expiry are \
+      renewed at start. Clients identify themselves by certificate or by bearer token (DATA-DIR/pki/admin.token is the \
+      administrator's).
 
-      Where --tls-cert-file, --client-ca-file, --service-account-signing-key-file and \
-      --kubelet-client-certificate are given and no directory is, as by kubeadm, it uses these files alone, \
-      writes none, and listens on all addresses.
+      If --tls-cert-file, --client-ca-file, --service-account-signing-key-file and --kubelet-client-certificate are \
+      given and no directory is, as by kubeadm, it uses only these files, writes none, and listens on all addresses.
       """)
 
   @Option(help: "URLs of the store's members, separated by commas.")
   var etcdServers = "http://127.0.0.1:2379"
 
-  @Option(help: "PEM file of the authorities that the store's certificates lead to (https).")
+  @Option(help: "CA bundle (PEM) that verifies the store's certificates.")
   var etcdCafile: String?
 
   @Option(help: "PEM file of the client certificate for the store (https).")
   var etcdCertfile: String?
 
-  @Option(help: "PEM file of that certificate's key.")
+  @Option(help: "Private key (PEM) for --etcd-certfile.")
   var etcdKeyfile: String?
 
   @Flag(help: "Use an http:// URL of the store only while root or this process's user listens there, on this machine.")
   var etcdVerifyListener: Bool = false
 
   @Option(
-    help: "How often the store's history is compacted, up to where it was an interval before; 0 for never.")
+    help: "Interval between store compactions; each keeps one interval of history. 0 disables them.")
   var etcdCompactionInterval = "5m0s"
 
   @Option(help: "Directory of certificates and kubeconfig files (default: --cert-dir, or martlet-apiserver).")
@@ -64,13 +63,13 @@ struct APIServerCommand: AsyncParsableCommand {
   @Option(help: "Address that clients reach this server by (default: the one listened on).")
   var advertiseAddress: String?
 
-  @Option(help: "Further name or address for the certificate; may be repeated.")
+  @Option(help: "Additional name or address for the certificate; may be repeated.")
   var certificateHost: [String] = []
 
-  @Option(help: "Range of the services' cluster addresses; its first one names the API itself.")
+  @Option(help: "CIDR for Service cluster IPs; the first goes to the kubernetes Service.")
   var serviceClusterIpRange = "10.96.0.0/12"
 
-  @Option(help: "Range of the nodes' ports that services may take.")
+  @Option(help: "Port range for NodePort Services.")
   var serviceNodePortRange = "30000-32767"
 
   @Option(
@@ -84,19 +83,19 @@ struct APIServerCommand: AsyncParsableCommand {
   @Option(help: "How long new pods stay on a node that doesn't answer, in seconds.")
   var defaultUnreachableTolerationSeconds: Int64 = 300
 
-  @Option(help: "How long a request may take, watches and other streams apart.")
+  @Option(help: "Request timeout, except for watches and other streams.")
   var requestTimeout = "1m0s"
 
-  @Option(help: "How many reads are served at a time, watches and other streams apart; 0 for any number.")
+  @Option(help: "Maximum concurrent reads, excluding watches and other streams; 0 for no limit.")
   var maxRequestsInflight = 400
 
-  @Option(help: "How many writes are served at a time; 0 for any number.")
+  @Option(help: "Maximum concurrent writes; 0 for no limit.")
   var maxMutatingRequestsInflight = 200
 
-  @Option(help: "Whether priority levels share the sum of these two limits, and queue what is beyond it.")
+  @Option(help: "Enable API Priority and Fairness: priority levels share both in-flight limits and queue the excess.")
   var enablePriorityAndFairness = true
 
-  @Option(help: "How long the server serves on, saying that it isn't ready, when it is told to stop.")
+  @Option(help: "How long to keep serving after a stop signal, while reporting not ready.")
   var shutdownDelayDuration = "0s"
 
   @Option(help: "File of bearer tokens: lines of token,user,uid,\"group1,group2\".")
@@ -115,7 +114,7 @@ struct APIServerCommand: AsyncParsableCommand {
 
   func run() async throws {
     guard let level = Logger.Level(rawValue: logLevel) else {
-      throw UsageFailure("--log-level '\(logLevel)' is none of trace, debug, info, warning, error")
+      throw UsageFailure("--log-level '\(logLevel)' is not one of trace, debug, info, warning, error")
     }
     OpenFiles.raiseLimit()
     var logger = Logger(label: "martlet.apiserver")
@@ -141,13 +140,13 @@ struct APIServerCommand: AsyncParsableCommand {
   private func makeConfiguration() throws -> KubeAPIServer.Configuration {
     let endpoints = try etcdServers.split(separator: ",").map { text in
       guard let endpoint = StoreClient.Endpoint(String(text)) else {
-        throw UsageFailure("--etcd-servers: '\(text)' is no URL such as http://127.0.0.1:2379")
+        throw UsageFailure("--etcd-servers: '\(text)' is not a URL such as http://127.0.0.1:2379")
       }
       return endpoint
     }
     guard !endpoints.isEmpty else { throw UsageFailure("--etcd-servers names no member") }
     guard (0...65_535).contains(securePort) else {
-      throw UsageFailure("--secure-port \(securePort) is no port")
+      throw UsageFailure("--secure-port \(securePort) is not a valid port")
     }
     _ = try keyPair(etcdCertfile, etcdKeyfile, flags: "--etcd-certfile and --etcd-keyfile")
     guard etcdCafile == nil && etcdCertfile == nil || endpoints.allSatisfy(\.isSecure) else {
@@ -185,13 +184,13 @@ struct APIServerCommand: AsyncParsableCommand {
     configuration.extraHosts = certificateHost
     guard AddressRange(serviceClusterIpRange) != nil else {
       throw UsageFailure(
-        "--service-cluster-ip-range '\(serviceClusterIpRange)' is no range such as 10.96.0.0/12")
+        "--service-cluster-ip-range '\(serviceClusterIpRange)' is not a range such as 10.96.0.0/12")
     }
     configuration.serviceRange = serviceClusterIpRange
     let ports = serviceNodePortRange.split(separator: "-").compactMap { Int64($0) }
     guard ports.count == 2, ports[0] >= 1, ports[0] <= ports[1], ports[1] <= 65_535 else {
       throw UsageFailure(
-        "--service-node-port-range '\(serviceNodePortRange)' is no range such as 30000-32767")
+        "--service-node-port-range '\(serviceNodePortRange)' is not a range such as 30000-32767")
     }
     configuration.servicePorts = ports[0]...ports[1]
     guard ["lease", "none"].contains(endpointReconcilerType) else {
@@ -208,7 +207,7 @@ struct APIServerCommand: AsyncParsableCommand {
     configuration.requestTimeout = requestTimeout
     configuration.shutdownDelay = shutdownDelay
     guard maxRequestsInflight >= 0, maxMutatingRequestsInflight >= 0 else {
-      throw UsageFailure("limits of requests must not be negative")
+      throw UsageFailure("in-flight request limits must not be negative")
     }
     configuration.mostReads = maxRequestsInflight
     configuration.mostWrites = maxMutatingRequestsInflight
@@ -221,7 +220,7 @@ struct APIServerCommand: AsyncParsableCommand {
     configuration.nodes = try node.map { text in
       let halves = text.split(separator: "=", maxSplits: 1)
       guard let name = halves.first, !name.contains("/") else {
-        throw UsageFailure("--node: '\(text)' is no node's name")
+        throw UsageFailure("--node: '\(text)' is not a valid node name")
       }
       return KubeAPIServer.Configuration.Node(
         name: String(name),

@@ -7,11 +7,11 @@ struct APIServerEncryptionFlags: ParsableArguments {
     help: ArgumentHelp(
       """
       EncryptionConfiguration that says which resources are encrypted in the store (default: \
-      DATA-DIR/pki/encryption-config.yaml, if it is there; changes of that file always count at once).
+      DATA-DIR/pki/encryption-config.yaml, if it exists; that file is always reloaded when it changes).
       """, valueName: "file"))
   var encryptionProviderConfig: String?
 
-  @Option(help: "Whether changes of --encryption-provider-config count without a restart.")
+  @Option(help: "Reload --encryption-provider-config when the file changes.")
   var encryptionProviderConfigAutomaticReload = false
 
   func apply(to configuration: inout KubeAPIServer.Configuration) throws {

@@ -6,40 +6,40 @@ import Foundation
 ///
 /// Kubernetes' envtest starts a server with just these.
 struct APIServerIdentityFlags: ParsableArguments {
-  @Option(help: "PEM file of the server's certificate (default: one that it makes).")
+  @Option(help: "PEM file of the server's certificate (default: generated).")
   var tlsCertFile: String?
 
-  @Option(help: "PEM file of that certificate's key.")
+  @Option(help: "Private key (PEM) for --tls-cert-file.")
   var tlsPrivateKeyFile: String?
 
   @Option(help: "Directory where apiserver.crt and apiserver.key are taken from, if they are there.")
   var certDir: String?
 
-  @Option(help: "PEM file of authorities besides the cluster's own whose clients' certificates count.")
+  @Option(help: "CA bundle (PEM) for client certificates, trusted in addition to the cluster CA.")
   var clientCaFile: String?
 
-  @Option(help: "PEM file of the RSA or P-256 key that signs service accounts' tokens (default: one that it makes).")
+  @Option(help: "PEM file of the RSA or P-256 key that signs service accounts' tokens (default: generated).")
   var serviceAccountSigningKeyFile: String?
 
-  @Option(help: "PEM file of more keys whose tokens count; may be repeated.")
+  @Option(help: "PEM file of additional keys that verify service account tokens; may be repeated.")
   var serviceAccountKeyFile: [String] = []
 
   @Option(help: "Whether a request without credentials is the user system:anonymous; else it gets 401.")
   var anonymousAuth = true
 
-  @Option(help: "Whether the bootstrap tokens in kube-system count, by which nodes join.")
+  @Option(help: "Accept the bootstrap tokens in kube-system, which nodes use to join.")
   var enableBootstrapTokenAuth = true
 
   @Option(
     help: ArgumentHelp(
-      "URL that service accounts' tokens say they are from; of several, those of all are taken.",
+      "Issuer URL of service account tokens. If repeated, tokens of all issuers are accepted.",
       valueName: "url"))
   var serviceAccountIssuer: [String] = []
 
-  @Option(help: "Whether the tokens of pods are good for a year, for programs that read theirs only once.")
+  @Option(help: "Make pods' tokens valid for a year, for programs that read their token only once.")
   var serviceAccountExtendTokenExpiration = true
 
-  @Option(help: "ServiceAccount: new pods get no service account, which none needs where no controllers run.")
+  @Option(help: "Admission plugins to disable. Only ServiceAccount can be, for use without controllers.")
   var disableAdmissionPlugins = ""
 
   @Option(help: "Node,RBAC (the default), or RBAC: nodes have only the rights that roles give them.")
@@ -75,7 +75,7 @@ struct APIServerIdentityFlags: ParsableArguments {
     configuration.extendsTokenExpiration = serviceAccountExtendTokenExpiration
     let disabled = disableAdmissionPlugins.split(separator: ",")
     if let other = disabled.first(where: { $0 != "ServiceAccount" }) {
-      throw UsageFailure("--disable-admission-plugins: \(other) can't be left out, only ServiceAccount can")
+      throw UsageFailure("--disable-admission-plugins: \(other) can't be disabled, only ServiceAccount can")
     }
     configuration.givesServiceAccounts = disabled.isEmpty
     let enabled = enableAdmissionPlugins.flatMap { $0.split(separator: ",") }
@@ -90,10 +90,10 @@ struct APIServerIdentityFlags: ParsableArguments {
     if let other = modes.first(where: { !["Node", "RBAC", "AlwaysAllow"].contains($0) }) {
       throw UsageFailure("--authorization-mode: \(other) is not supported; use Node,RBAC or RBAC")
     }
-    guard modes.contains("RBAC") else { throw UsageFailure("--authorization-mode: RBAC can't be left out") }
+    guard modes.contains("RBAC") else { throw UsageFailure("--authorization-mode: RBAC can't be disabled") }
     configuration.authorizesNodes = modes.contains("Node")
     guard allowPrivileged == "true" else {
-      throw UsageFailure("--allow-privileged \(allowPrivileged): namespaces' labels say what pods may do")
+      throw UsageFailure("--allow-privileged \(allowPrivileged): use Pod Security labels on namespaces")
     }
   }
 }

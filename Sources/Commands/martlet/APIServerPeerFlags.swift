@@ -4,37 +4,37 @@ import NodeAgent
 
 /// How the API server calls kubelets and servers of other groups, by kube-apiserver's flags.
 struct APIServerPeerFlags: ParsableArguments {
-  @Option(help: "PEM file of the certificate that is shown to kubelets (default: one that it makes).")
+  @Option(help: "Client certificate (PEM) for kubelets (default: generated).")
   var kubeletClientCertificate: String?
 
-  @Option(help: "PEM file of that certificate's key.")
+  @Option(help: "Private key (PEM) for --kubelet-client-certificate.")
   var kubeletClientKey: String?
 
-  @Option(help: "PEM file of the authorities that kubelets' certificates must lead to.")
+  @Option(help: "CA bundle (PEM) that verifies kubelet certificates.")
   var kubeletCertificateAuthority: String?
 
   @Option(help: "Types of a node's addresses, in the order in which they are tried.")
   var kubeletPreferredAddressTypes = "InternalIP,ExternalIP,Hostname"
 
-  @Option(help: "PEM file of the certificate that is shown to servers of other groups (default: one that it makes).")
+  @Option(help: "Client certificate (PEM) for aggregated API servers (default: generated).")
   var proxyClientCertFile: String?
 
-  @Option(help: "PEM file of that certificate's key.")
+  @Option(help: "Private key (PEM) for --proxy-client-cert-file.")
   var proxyClientKeyFile: String?
 
-  @Option(help: "PEM file of that certificate's authority, which those servers are told.")
+  @Option(help: "CA (PEM) with which aggregated API servers verify the proxy client certificate.")
   var requestheaderClientCaFile: String?
 
-  @Option(help: "Common names that those servers are told to accept (default: any).")
+  @Option(help: "Common names that aggregated API servers accept (default: any).")
   var requestheaderAllowedNames = ""
 
-  @Option(help: "Headers in which they are told to find the user.")
+  @Option(help: "Headers that carry the user name to aggregated API servers.")
   var requestheaderUsernameHeaders = "X-Remote-User"
 
-  @Option(help: "Headers in which they are told to find the groups.")
+  @Option(help: "Headers that carry the groups to aggregated API servers.")
   var requestheaderGroupHeaders = "X-Remote-Group"
 
-  @Option(help: "Prefixes of the headers in which they are told to find a user's extras.")
+  @Option(help: "Prefixes of headers that carry extra user attributes to aggregated API servers.")
   var requestheaderExtraHeadersPrefix = "X-Remote-Extra-"
 
   private static let addressTypes = ["Hostname", "InternalDNS", "InternalIP", "ExternalDNS", "ExternalIP"]
@@ -60,7 +60,7 @@ struct APIServerPeerFlags: ParsableArguments {
     proxy.clientFiles = try keyPair(
       proxyClientCertFile, proxyClientKeyFile, flags: "--proxy-client-cert-file and --proxy-client-key-file")
     guard (proxy.clientFiles == nil) == (requestheaderClientCaFile == nil) else {
-      throw UsageFailure("--proxy-client-cert-file and --requestheader-client-ca-file go together")
+      throw UsageFailure("--proxy-client-cert-file and --requestheader-client-ca-file must be given together")
     }
     proxy.authorityFile = requestheaderClientCaFile
     proxy.allowedNames = list(requestheaderAllowedNames)

@@ -14,9 +14,9 @@ import Scheduler
 struct SchedulerCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "scheduler",
-    abstract: "Run the scheduler: gives each new pod a node.",
+    abstract: "Run the scheduler, which assigns pods to nodes.",
     discussion: """
-      Several may run; the one that holds the Lease kube-system/kube-scheduler works.
+      Several may run; the one that holds the Lease kube-system/kube-scheduler is active.
 
         martlet scheduler --kubeconfig martlet-data/scheduler.kubeconfig
       """)
@@ -45,11 +45,11 @@ struct ControllersCommand: AsyncParsableCommand {
     abstract:
       "Run the controllers: workloads, services' endpoints, nodes, namespaces, garbage collection.",
     discussion: """
-      Deployment, ReplicaSet, DaemonSet, StatefulSet, Job (and removal after they finish), CronJob, \
-      Endpoints, EndpointSlice (and mirroring), disruption budgets, namespaces, default service accounts, \
-      root certificates, node lifecycle, taint eviction, pod and object garbage collection.
+      Deployment, ReplicaSet, DaemonSet, StatefulSet, Job (and removal after they finish), CronJob, Endpoints, \
+      EndpointSlice (and mirroring), disruption budgets, namespaces, default service accounts, root certificates, node \
+      lifecycle, taint eviction, pod and object garbage collection.
 
-      Several may run; the one that holds the Lease kube-system/kube-controller-manager works.
+      Several may run; the one that holds the Lease kube-system/kube-controller-manager is active.
 
         martlet controllers --kubeconfig martlet-data/controller-manager.kubeconfig
       """,
@@ -65,7 +65,7 @@ struct ControllersCommand: AsyncParsableCommand {
   @OptionGroup var podCIDRs: PodCIDRFlags
   @OptionGroup var loadBalancer: LoadBalancerFlags
 
-  @Option(help: "Folder of manifests that are applied and kept applied, whoever holds the lease.")
+  @Option(help: "Directory of manifests to apply and keep applied, regardless of leader election.")
   var manifestsDir: String?
 
   func run() async throws {
@@ -98,10 +98,10 @@ struct ControllersCommand: AsyncParsableCommand {
 /// How one of several replicas is chosen, by the flags of Kubernetes' components.
 struct ElectionOptions: ParsableArguments {
   @Option(
-    help: "Whether to work only while holding the lease; false for a component that runs once.")
+    help: "Use leader election; set to false if only one instance runs.")
   var leaderElect = true
 
-  @Option(help: "How long the others wait after they last saw the leader renew.")
+  @Option(help: "How long candidates wait after the leader's last renewal before taking over.")
   var leaderElectLeaseDuration = "15s"
 
   @Option(help: "How long the leader tries to renew before it stops working.")
@@ -122,7 +122,7 @@ struct ElectionOptions: ParsableArguments {
   ) throws -> LeaderElection.Settings {
     func duration(_ text: String, _ flag: String) throws -> Duration {
       guard let duration = GoDuration.parse(text) else {
-        throw UsageFailure("--\(flag) '\(text)' is no duration such as 15s")
+        throw UsageFailure("--\(flag) '\(text)' is not a duration such as 15s")
       }
       return duration
     }
@@ -154,18 +154,18 @@ struct ElectionOptions: ParsableArguments {
 
 /// What every client of the API server takes.
 struct ComponentOptions: ParsableArguments {
-  @Option(help: "Kubeconfig file that says where the API server is and who this component is.")
+  @Option(help: "Kubeconfig file with the API server's address and this component's credentials.")
   var kubeconfig: String?
 
   @Option(
     help: ArgumentHelp(
       """
-      API server to ask instead of the kubeconfig's; several, separated by commas or by repeating the flag, are \
-      asked one after the other when one fails.
+      API server to use instead of the kubeconfig's; several, separated by commas or by repeating the flag, are tried \
+      in order when one fails.
       """, valueName: "url"))
   var server: [String] = []
 
-  @Option(help: "File of further API servers' URLs, one a line; it is read again every two seconds.")
+  @Option(help: "File of additional API server URLs, one per line; reloaded every two seconds.")
   var serverFile: String?
 
   @Option(help: "debug, info, warning, error or critical.")

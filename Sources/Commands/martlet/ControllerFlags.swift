@@ -7,7 +7,7 @@ struct ControllerFlags: ParsableArguments {
   @Option(help: "Whether each controller acts as its own service account, with the rights of Kubernetes' role for it.")
   var useServiceAccountCredentials = false
 
-  @Option(help: "PEM file of the authorities that pods get (default: the kubeconfig's).")
+  @Option(help: "Root CA bundle (PEM) given to pods (default: the kubeconfig's).")
   var rootCaFile: String?
 
   // All controllers run; the API server signs every token; the cluster's name is for cloud providers.

@@ -8,7 +8,7 @@ import NodeAgent
 struct DNSCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "dns",
-    abstract: "Answer the DNS queries of this node's pods, also while its agent is away.",
+    abstract: "Answer the DNS queries of this node's pods, even while the node agent is down.",
     discussion: """
       It serves the same names as the node agent, on the same address: the pods' gateway. Either of them may \
       stop, and the other answers. Once it serves it needs no API server.
@@ -21,22 +21,22 @@ struct DNSCommand: AsyncParsableCommand {
   @Option(help: "Name of the node (default: the host name).")
   var nodeName: String?
 
-  @Option(help: "What the names of services end in; the same as the agent's.")
+  @Option(help: "DNS domain of the cluster; must match the node agent's.")
   var clusterDomain = "cluster.local"
 
-  @Option(help: "Addresses of this node's pods, whose first is their gateway (default: the Node's spec.podCIDR).")
+  @Option(help: "This node's pod CIDR; its first address is the gateway (default: the Node's spec.podCIDR).")
   var podCidr: String?
 
-  @Option(help: "Port to serve; pods ask 53.")
+  @Option(help: "Port to listen on; pods query port 53.")
   var port = 53
 
   @Option(
     help: ArgumentHelp(
-      "Unix socket by which this process, once it serves, tells the one before it to leave.", valueName: "path"))
+      "Unix socket used to stop the previous DNS process once this one is serving.", valueName: "path"))
   var handoverSocket: String?
 
   func run() async throws {
-    guard (1...65_535).contains(port) else { throw UsageFailure("--port \(port) is no port") }
+    guard (1...65_535).contains(port) else { throw UsageFailure("--port \(port) is not a valid port") }
     let block = try podCidr.map { text -> IPv4Block in
       guard let block = IPv4Block(text), block.prefixLength <= 29 else {
         throw UsageFailure("--pod-cidr must be a network of at least 8 addresses such as 10.244.0.0/24, not '\(text)'")
@@ -71,11 +71,11 @@ struct DNSCommand: AsyncParsableCommand {
           do { try await handover.takeOver() } catch {
             // Two that serve do less harm than none.
             log.error(
-              "--handover-socket: {error}; this process serves on, and no successor can end it",
+              "--handover-socket: {error}; this process keeps serving, and no successor can stop it",
               metadata: ["error": "\(error)"])
             return
           }
-          if !Task.isCancelled { log.info("another process serves the names now; leaving") }
+          if !Task.isCancelled { log.info("another process has taken over DNS; exiting") }
           return group.cancelAll()
         }
       }

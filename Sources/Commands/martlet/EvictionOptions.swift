@@ -15,7 +15,7 @@ struct EvictionOptions: ParsableArguments {
 
   @Option(
     parsing: .unconditional,
-    help: "The most seconds that a pod gets to stop at a soft threshold; negative for what it asks for.")
+    help: "Maximum pod grace period in seconds for soft evictions; negative uses the pod's own.")
   var evictionMaxPodGracePeriod: Int64 = 0
 
   @Option(help: "How much is freed beyond a threshold that was met, such as nodefs.available=1Gi.")

@@ -13,8 +13,8 @@ struct ExplainCommand: AsyncParsableCommand {
     commandName: "explain",
     abstract: "Print the whole scheduling decision for a pod: each node, each filter, each score.",
     discussion: """
-      The decision is made anew, by the scheduler's own functions, from what the API server says now. For a pod \
-      that has a node already it is the decision that would be made if it hadn't.
+      The decision is recomputed by the scheduler's own code from the current cluster state. A pod that is already \
+      scheduled is treated as pending.
 
         martlet explain pod/web-6d4cf56db6-x2x9k
         martlet explain pod/web -n shop --kubeconfig martlet-data/kubeconfig
@@ -52,7 +52,7 @@ struct ExplainCommand: AsyncParsableCommand {
     let parts = pod.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
     if parts.count == 1 { return pod }
     guard parts.count == 2, ["pod", "pods", "po"].contains(parts[0]), !parts[1].isEmpty else {
-      throw UsageFailure("'\(pod)' is no pod: say pod/NAME")
+      throw UsageFailure("'\(pod)' is not a pod: use pod/NAME")
     }
     return parts[1]
   }
@@ -70,7 +70,7 @@ struct ExplainCommand: AsyncParsableCommand {
     if !wanted.nodeName.isEmpty { text += "\nThe pod is on \(wanted.nodeName)." }
     if wanted.isFinished { text += "\nThe pod has ended (\(wanted.phase.rawValue))." }
     if wanted.schedulerName != "default-scheduler" {
-      text += "\nIt is another scheduler's to decide: \(wanted.schedulerName)."
+      text += "\nThe pod uses another scheduler: \(wanted.schedulerName)."
     }
     return text
   }

@@ -18,7 +18,7 @@ enum ImageImportReport {
     for store in stores where store.readers().isEmpty {
       lines.append(
         "warning: no node is known to read \(store.root): none has started with it yet, or only one of an earlier "
-          + "release. To reach the nodes that run, give their --data-dir")
+          + "release. To reach the running nodes, give their --data-dir")
     }
     let kubeconfigs = (clusters.map { $0 + "/kubeconfig" } + (running + stopped).compactMap(\.kubeconfig))
       .compactMap { try? Kubeconfig(path: $0) }

@@ -12,8 +12,8 @@ struct IngressCommand: AsyncParsableCommand {
     commandName: "ingress",
     abstract: "Serve Ingresses on this node: HTTP, HTTPS, WebSockets and gRPC.",
     discussion: """
-      Serves the Ingresses of the class 'martlet', which is the default one, and passes requests straight to pods. \
-      A port that another program has is tried again every two seconds.
+      Serves the Ingresses of the class 'martlet', which is the default one, and passes requests straight to pods. A \
+      port that is in use is retried every two seconds.
 
       A second process with the same --handover-socket takes the ports from the first without a failed request.
 
@@ -37,7 +37,7 @@ struct IngressCommand: AsyncParsableCommand {
   @Option(help: ArgumentHelp("Unix socket by which one process gives the ports to the next.", valueName: "path"))
   var handoverSocket: String?
 
-  @Option(help: "How long requests and streams may go on in the old process after a handover.")
+  @Option(help: "How long requests and streams may continue in the old process after a handover.")
   var drainTimeout = "10m"
 
   @Option(help: "How long a pod may take to begin its response.")

@@ -8,7 +8,7 @@ func checkKeyPair(certificate: String, key: String) throws {
 
 /// The checked files of two flags that go together; nil where neither is given.
 func keyPair(_ certificate: String?, _ key: String?, flags: String) throws -> (certificate: String, key: String)? {
-  guard (certificate == nil) == (key == nil) else { throw UsageFailure("\(flags) go together") }
+  guard (certificate == nil) == (key == nil) else { throw UsageFailure("\(flags) must be given together") }
   guard let certificate, let key else { return nil }
   try checkKeyPair(certificate: certificate, key: key)
   return (certificate, key)

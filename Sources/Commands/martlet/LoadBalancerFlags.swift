@@ -8,8 +8,8 @@ struct LoadBalancerFlags: ParsableArguments {
 
   @Option(
     help: """
-      TCP ports that no such Service gets, separated by commas. The ports of API servers and node agents are always \
-      among them.
+      TCP ports that no LoadBalancer Service may use, separated by commas. The ports of API servers and node agents \
+      are always reserved.
       """)
   var loadBalancerReservedPorts = LoadBalancerSettings().reservedPorts.sorted().map(String.init).joined(separator: ",")
 

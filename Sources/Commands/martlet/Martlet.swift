@@ -18,8 +18,8 @@ struct Martlet: AsyncParsableCommand {
 
         martlet up
 
-      then talk to the store with etcdctl and to the orchestrator with kubectl, as it tells you. \
-      The same parts run apart, each as a subcommand of its own.
+      then talk to the store with etcdctl and to the orchestrator with kubectl, using the commands it prints. Each \
+      component can also run separately, as a subcommand.
       """,
     version:
       "martlet \(Version.martlet) (etcd API \(Version.etcd), Kubernetes API \(Version.kubernetes))",

@@ -14,21 +14,21 @@ struct NodeCommand: AsyncParsableCommand {
     commandName: "node",
     abstract: "Run pods on this machine: register it, and start what the scheduler binds to it.",
     discussion: """
-      Pods run as Linux containers through crun, and go on while the agent is restarted. Needs root and \
-      crun (apt-get install crun). Images come from the node's own store: see 'martlet image --help'.
+      Pods run as Linux containers through crun, and keep running while the agent is restarted. Needs root and crun \
+      (apt-get install crun). Images come from the node's own store: see 'martlet image --help'.
 
         martlet node --kubeconfig node-a.kubeconfig --node-name a \\
           --data-dir /var/lib/martlet/node --client-ca-file ca.crt \\
           --tls-cert-file node-a.crt --tls-private-key-file node-a.key
 
-      A machine joins a running cluster with what 'martlet token create --print-join-command' prints; it gets \
-      its certificates from the cluster and keeps them in DATA-DIR/pki:
+      A machine joins a running cluster with what 'martlet token create --print-join-command' prints; it gets its \
+      certificates from the cluster and keeps them in DATA-DIR/pki:
 
         martlet node --join https://10.0.0.1:6443 --token abcdef.0123456789abcdef \\
           --ca-cert-hash sha256:... --supervise
 
-      With --supervise it is 'martlet up --join': service proxy, DNS and Ingress run beside the agent, and what dies \
-      is started again. --service, --preload-image and --extra-config are then taken, too.
+      With --supervise it is 'martlet up --join': service proxy, DNS and Ingress run beside the agent, and are \
+      restarted if they exit. --service, --preload-image and --extra-config are then accepted, too.
       """)
 
   @OptionGroup var component: ComponentOptions
@@ -45,13 +45,13 @@ struct NodeCommand: AsyncParsableCommand {
   @Option(help: "Address of the node (default: that of the default route, or 127.0.0.1).")
   var address: String?
 
-  @Option(help: "PEM file of the port's certificate, and of those that lead to its authority.")
+  @Option(help: "Serving certificate (PEM), followed by any intermediate CAs.")
   var tlsCertFile: String?
 
-  @Option(help: "PEM file of that certificate's key.")
+  @Option(help: "Private key (PEM) for --tls-cert-file.")
   var tlsPrivateKeyFile: String?
 
-  @Option(help: "PEM file of the authority that clients' certificates lead to.")
+  @Option(help: "CA bundle (PEM) that verifies client certificates.")
   var clientCaFile: String?
 
   @Option(help: "URL of the API server of a cluster to join, instead of a kubeconfig and certificates.")
@@ -63,7 +63,7 @@ struct NodeCommand: AsyncParsableCommand {
   @Option(help: ArgumentHelp("File that holds the token, in place of --token.", valueName: "file"))
   var tokenFile: String?
 
-  @Option(help: "Hash of the cluster's authority for --join: sha256: and 64 hexadecimal digits.")
+  @Option(help: "Hash of the cluster's CA certificate for --join: sha256: and 64 hexadecimal digits.")
   var caCertHash: String?
 
   @Flag(help: "With --join: ask for a certificate with this node's name and address, which a person must approve.")
@@ -74,10 +74,10 @@ struct NodeCommand: AsyncParsableCommand {
 
   @OptionGroup var registries: RegistryFlags
 
-  @Option(help: "Percent of the disk in use above which images that nobody uses are removed.")
+  @Option(help: "Disk usage in percent above which unused images are removed.")
   var imageGcHighThreshold = 85
 
-  @Option(help: "Percent of the disk in use to which their removal is to lead.")
+  @Option(help: "Disk usage in percent at which image garbage collection stops.")
   var imageGcLowThreshold = 80
 
   @Option(help: "How long an image stays after its last use, unless an eviction threshold is met.")
@@ -89,36 +89,36 @@ struct NodeCommand: AsyncParsableCommand {
   @Option(help: "Addresses of services, which 'martlet proxy' on this node serves.")
   var serviceCidr = "10.96.0.0/12"
 
-  @Option(help: "Whom pods ask for names (default: this agent, which knows the cluster's services).")
+  @Option(help: "DNS server address for pods (default: this agent's built-in cluster DNS).")
   var clusterDns: String?
 
-  @Option(help: "What the names of services end in.")
+  @Option(help: "DNS domain of the cluster.")
   var clusterDomain = "cluster.local"
 
   @Option(help: "Name of the bridge that connects the pods.")
   var bridge = "martlet0"
 
-  @Option(help: "The cgroup below which the pods' cgroups lie.")
+  @Option(help: "Parent cgroup of all pods.")
   var cgroupRoot = "/martlet"
 
   @Option(help: "How long the node's lease lasts, in seconds; it is renewed four times as often.")
   var nodeLeaseDurationSeconds = 40
 
-  @Option(help: "How often the node is looked at for its status.")
+  @Option(help: "How often the node's status is checked.")
   var nodeStatusUpdateFrequency = "10s"
 
-  @Option(help: "How often what pods use is looked at, for kubectl top.")
+  @Option(help: "How often pod resource usage is sampled, for kubectl top.")
   var housekeepingInterval = "10s"
 
   @Option(help: "A manifest of a static pod, or a directory of them.")
   var podManifestPath: String?
 
-  @Option(help: "How often the manifests are read though nothing told of a change.")
+  @Option(help: "How often static pod manifests are reread without a change notification.")
   var fileCheckFrequency = "20s"
 
   @Option(
     help: ArgumentHelp(
-      "Kernel parameters that pods may set besides the safe ones, parted by commas; net.* means all that begin so.",
+      "Unsafe sysctls that pods may set, separated by commas; patterns such as net.* are allowed.",
       valueName: "names"))
   var allowedUnsafeSysctls = ""
 
@@ -128,7 +128,7 @@ struct NodeCommand: AsyncParsableCommand {
 
   func run() async throws {
     JoinCredential.hideInThisProcess()
-    guard (0...65_535).contains(port) else { throw UsageFailure("--port \(port) is no port") }
+    guard (0...65_535).contains(port) else { throw UsageFailure("--port \(port) is not a valid port") }
     if let podCidr, IPv4Block(podCidr).map({ $0.prefixLength > 29 }) ?? true {
       throw UsageFailure(
         "--pod-cidr must be a network of at least 8 addresses such as 10.244.0.0/24, "
@@ -333,7 +333,7 @@ struct ShimCommand: ParsableCommand {
     commandName: "shim", abstract: "Hold one pod's sandbox (started by the node agent).",
     shouldDisplay: false)
 
-  @Flag(help: "Undo what a shim that died has left.")
+  @Flag(help: "Clean up after a dead shim.")
   var cleanUp = false
 
   @Argument(help: "The sandbox's directory.")

@@ -4,25 +4,25 @@ import Primitives
 
 /// The flags of ``NodeMonitoring``, by kube-controller-manager's names.
 struct NodeMonitoringFlags: ParsableArguments {
-  @Option(help: "How often the controllers look whether nodes have fallen silent.")
+  @Option(help: "How often node heartbeats are checked.")
   var nodeMonitorPeriod = "5s"
 
-  @Option(help: "Silence after which a node counts as lost.")
+  @Option(help: "Time without a heartbeat after which a node is marked unhealthy.")
   var nodeMonitorGracePeriod = "50s"
 
-  @Option(help: "The same for a node that has never reported.")
+  @Option(help: "Grace period for a node that has never reported.")
   var nodeStartupGracePeriod = "1m0s"
 
-  @Option(help: "Lost nodes a second whose pods begin to leave.")
+  @Option(help: "Unhealthy nodes per second on which pod eviction starts.")
   var nodeEvictionRate = 0.1
 
-  @Option(help: "The same while many nodes of a large cluster are lost.")
+  @Option(help: "Eviction rate in a large cluster once --unhealthy-zone-threshold is reached.")
   var secondaryNodeEvictionRate = 0.01
 
-  @Option(help: "Nodes above which a cluster is large; in a smaller one no pod leaves while many are lost.")
+  @Option(help: "Node count above which a cluster is large; smaller ones stop evicting at --unhealthy-zone-threshold.")
   var largeClusterSizeThreshold = 50
 
-  @Option(help: "The part of the nodes that must be lost to be many.")
+  @Option(help: "Fraction of unhealthy nodes at which eviction slows down or stops.")
   var unhealthyZoneThreshold = 0.55
 
   func settings() throws -> NodeMonitoring {

@@ -5,19 +5,19 @@ import Primitives
 
 /// How `martlet node` ends its pods.
 struct NodeShutdownOptions: ParsableArguments {
-  @Flag(help: "End all pods when the agent ends. Without it they go on, and the next agent finds them.")
+  @Flag(help: "Stop all pods when the agent exits. By default they keep running, and the next agent adopts them.")
   var stopPodsOnExit = false
 
   @Flag(
     help: """
-      Run no agent: end all pods of --data-dir, and remove their mounts, bridge, routes, host ports and cgroups. \
+      Run no agent: stop all pods of --data-dir, and remove their mounts, bridge, routes, host ports and cgroups. \
       Needs no API server. Volumes and logs stay.
       """)
   var cleanup = false
 
   @Option(
     help: """
-      The longest that containers get to stop (default: 90s when the machine shuts down, 10s for --cleanup and \
+      Maximum time for containers to stop (default: 90s when the machine shuts down, 10s for --cleanup and \
       --stop-pods-on-exit).
       """)
   var shutdownGracePeriod: String?

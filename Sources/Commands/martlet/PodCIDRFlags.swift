@@ -5,16 +5,16 @@ import KubeAPI
 /// kube-controller-manager's flags for the allocation of pod CIDRs.
 struct PodCIDRFlags: ParsableArguments {
   @Option(
-    help: "Whether each node without addresses for its pods is given a block of --cluster-cidr.")
+    help: "Allocate a pod CIDR from --cluster-cidr to each node that has none.")
   var allocateNodeCidrs = false
 
   @Option(help: "Addresses of all pods, such as 10.244.0.0/16.")
   var clusterCidr: String?
 
-  @Option(help: "Length of the nodes' blocks' prefixes (default: 24, for IPv6 64).")
+  @Option(help: "Prefix length of each node's pod CIDR (default: 24, for IPv6 64).")
   var nodeCidrMaskSize: Int?
 
-  @Option(help: "Addresses of services, which no node gets.")
+  @Option(help: "Service CIDR, excluded from pod CIDR allocation.")
   var serviceClusterIpRange: String?
 
   /// - Returns: nil where nodes bring their own.
@@ -29,12 +29,12 @@ struct PodCIDRFlags: ParsableArguments {
       services = AddressRange(serviceClusterIpRange)
       if services == nil {
         throw UsageFailure(
-          "--service-cluster-ip-range '\(serviceClusterIpRange)' is no range such as 10.96.0.0/12")
+          "--service-cluster-ip-range '\(serviceClusterIpRange)' is not a range such as 10.96.0.0/12")
       }
     }
     let length = nodeCidrMaskSize ?? (cluster.isV6 ? 64 : 24)
     guard let allocator = PodCIDRAllocator(cluster: cluster, prefixLength: length, services: services) else {
-      throw UsageFailure("--node-cidr-mask-size \(length): there are no such blocks in \(text)")
+      throw UsageFailure("--node-cidr-mask-size \(length): no subnet of this size can be allocated from \(text)")
     }
     return allocator
   }

@@ -15,12 +15,12 @@ struct ProxyCommand: AsyncParsableCommand {
     commandName: "proxy",
     abstract: "Route services on this node, and enforce network policies.",
     discussion: """
-      By nftables it keeps the table 'ip martlet' what the cluster's services say; each change is one transaction, \
-      and no established connection meets it. Network policies have the tables 'martlet-policy', while they \
-      isolate a pod of this node. That needs root and nft (apt-get install nftables).
+      In nftables mode the proxy keeps the table 'ip martlet' in sync with the cluster's Services; each change is one \
+      transaction, and established connections are unaffected. Network policies use the tables 'martlet-policy', while \
+      they isolate a pod of this node. That needs root and nft (apt-get install nftables).
 
-      In userspace it listens at node ports itself, and at those ClusterIPs that are addresses of this machine, and \
-      passes on what comes over TCP and UDP. That needs no privilege, and enforces no policy.
+      In userspace mode the proxy listens at node ports itself, and at those ClusterIPs that are addresses of this \
+      machine, and forwards TCP and UDP traffic. That needs no privilege, and enforces no policy.
 
         martlet proxy --kubeconfig node-a.kubeconfig --node-name a
       """)
@@ -35,14 +35,14 @@ struct ProxyCommand: AsyncParsableCommand {
   @Option(help: "Name of the node (default: the host name).")
   var nodeName: String?
 
-  @Option(help: "Addresses of all pods: what they send elsewhere gets the node's own address.")
+  @Option(help: "Pod CIDR of the cluster; pod traffic that leaves it is masqueraded.")
   var clusterCidr: String?
 
   @Option(
     help: "How to route: nftables or userspace (default: nftables, and userspace without the privilege for it).")
   var proxyMode: Mode?
 
-  @Option(help: "Whether node ports and load balancers answer at 127.0.0.1, which takes route_localnet.")
+  @Option(help: "Whether node ports and load balancers answer at 127.0.0.1, which needs route_localnet.")
   var localhostNodeports = true
 
   @Option(help: "TCP ports of this machine that no service takes over, separated by commas.")
@@ -51,10 +51,10 @@ struct ProxyCommand: AsyncParsableCommand {
   @Option(help: ArgumentHelp("Address and port for /healthz and /livez; empty for none.", valueName: "address"))
   var healthzBindAddress = "0.0.0.0:10256"
 
-  @Flag(help: "Take the rules away when the proxy ends. Without it services work on, as they were.")
+  @Flag(help: "Remove the nftables rules on exit. By default they stay, and Services keep working.")
   var removeRulesOnExit = false
 
-  @Flag(help: "Take the rules away and end.")
+  @Flag(help: "Remove the nftables rules and exit.")
   var cleanup = false
 
   func run() async throws {

@@ -11,7 +11,7 @@ struct RegistryFlags: ParsableArguments {
   @Option(
     help: ArgumentHelp(
       """
-      Mirrors, passwords and authorities of registries, in the format of k3s (default: DATA-DIR/registries.yaml and \
+      Mirrors, passwords and CAs of registries, in the format of k3s (default: DATA-DIR/registries.yaml and \
       /etc/martlet/registries.yaml, or .yml).
       """, valueName: "file"))
   var privateRegistry: String?
@@ -26,7 +26,7 @@ struct RegistryFlags: ParsableArguments {
 
   @Option(
     help: ArgumentHelp(
-      "A further directory that may hold registries.yaml and certs.d; it counts after DATA-DIR. May be repeated.",
+      "Another directory that may hold registries.yaml and certs.d; DATA-DIR takes precedence. May be repeated.",
       valueName: "directory"))
   var registryConfigDir: [String] = []
 

@@ -11,8 +11,8 @@ struct SecretsEncryptCommand: ParsableCommand {
     abstract: "Encrypt Secrets in the store, and rotate their key.",
     discussion: """
       Run it on one control-plane machine while the cluster runs. It changes DATA-DIR/pki/encryption-config.yaml, \
-      which reaches the other machines through the store, also those that are down now. It may be interrupted and \
-      begun again. Old keys stay in the file, for backups.
+      which reaches the other machines through the store, including those that are down now. It may be interrupted and \
+      rerun. Old keys stay in the file, for backups.
       """,
     subcommands: [Status.self, Enable.self, Disable.self, RotateKeys.self, Reencrypt.self])
 
@@ -29,7 +29,7 @@ struct SecretsEncryptCommand: ParsableCommand {
   }
 
   struct Status: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Tell the keys, and whether all API servers have them.")
+    static let configuration = CommandConfiguration(abstract: "List the keys, and whether all API servers have them.")
     @OptionGroup var place: Place
 
     func run() async throws { try await SecretsEncryption(dataDirectory: place.directory).printStatus() }
@@ -37,7 +37,7 @@ struct SecretsEncryptCommand: ParsableCommand {
 
   struct Enable: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Make a key unless there is one, and encrypt all Secrets.")
+      abstract: "Create a key if none exists, and encrypt all Secrets.")
     @OptionGroup var place: Place
     @OptionGroup var key: NewKey
 
@@ -50,7 +50,7 @@ struct SecretsEncryptCommand: ParsableCommand {
   }
 
   struct Disable: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Store all Secrets in the clear again. The keys stay.")
+    static let configuration = CommandConfiguration(abstract: "Store all Secrets unencrypted. The keys are kept.")
     @OptionGroup var place: Place
 
     func run() async throws {
@@ -62,7 +62,7 @@ struct SecretsEncryptCommand: ParsableCommand {
   }
 
   struct RotateKeys: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Make a new key, and encrypt all Secrets with it.")
+    static let configuration = CommandConfiguration(abstract: "Create a new key, and encrypt all Secrets with it.")
     @OptionGroup var place: Place
     @OptionGroup var key: NewKey
 
@@ -75,7 +75,7 @@ struct SecretsEncryptCommand: ParsableCommand {
   }
 
   struct Reencrypt: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Store all Secrets anew by the file's first provider.")
+    static let configuration = CommandConfiguration(abstract: "Rewrite all Secrets with the first configured provider.")
     @OptionGroup var place: Place
 
     func run() async throws {
@@ -124,7 +124,7 @@ private struct SecretsEncryption {
     while let (server, own) = try await reports().first, own.isSharing {
       file = try SecretsKeyFile(dataDirectory: dataDirectory)
       if own.hash == file.hash, file.isPublished { return }
-      try await pause.wait(for: ["\(server) hasn't taken up \(file.path); its log says why"])
+      try await pause.wait(for: ["\(server) hasn't loaded \(file.path); its log says why"])
     }
   }
 
@@ -135,17 +135,17 @@ private struct SecretsEncryption {
     try await checkOtherFiles()
     let name = "key-\(Int(Date().timeIntervalSince1970))-\(UInt16.random(in: 1_000...9_999))"
     try file.addKey(named: name, cipher: cipher)
-    try await waitForServers("Step 1 of 2: the key \(cipher):\(name) reads.")
+    try await waitForServers("Step 1 of 2: the key \(cipher):\(name) is enabled for decryption.")
     try file.promoteLastKey()
-    try await waitForServers("Step 2 of 2: it writes.")
+    try await waitForServers("Step 2 of 2: the key is used for encryption.")
   }
 
   mutating func introduceIdentity() async throws {
     try await checkOtherFiles()
     try file.addIdentity()
-    try await waitForServers("Step 1 of 2: Secrets in the clear are read.")
+    try await waitForServers("Step 1 of 2: unencrypted Secrets can be read.")
     try file.promoteLastKey()
-    try await waitForServers("Step 2 of 2: they are written in the clear.")
+    try await waitForServers("Step 2 of 2: Secrets are written unencrypted.")
   }
 
   /// This file would be copied over those of servers that don't share theirs: it must not lack a key that they have.
@@ -172,12 +172,12 @@ private struct SecretsEncryption {
       } catch let error as StatusError {
         if error.code == 404 { continue }
         failures += 1
-        printNow("The Secret \(key) was not stored anew: \(error.message)")
+        printNow("The Secret \(key) was not rewritten: \(error.message)")
       }
     }
     printNow("\(count) Secrets are stored by \(file.providers.first ?? "identity").")
     guard failures == 0 else {
-      throw StartFailure("\(failures) Secrets are as they were; `martlet secrets-encrypt reencrypt` tries again")
+      throw StartFailure("\(failures) Secrets were not rewritten; `martlet secrets-encrypt reencrypt` tries again")
     }
     if file.encryptsSecrets { printNow("A backup must hold the keys in \(file.path); 'martlet snapshot save' does.") }
   }
@@ -187,7 +187,7 @@ private struct SecretsEncryption {
     var pause = Pause()
     while true {
       guard try SecretsKeyFile(dataDirectory: dataDirectory).hash == file.hash else {
-        throw StartFailure("somebody else has changed the encryption configuration meanwhile; begin again")
+        throw StartFailure("the encryption configuration was changed concurrently; try again")
       }
       let reports = try await reports()
       let isShared = reports.first?.report.isSharing == true
@@ -231,7 +231,7 @@ private struct SecretsEncryption {
     do {
       endpoints = try await client.list(.endpoints, namespace: "default", fieldSelector: "metadata.name=kubernetes")
     } catch {
-      throw StartFailure("the API server can't be asked; does the cluster run? \(error)")
+      throw StartFailure("the API server request failed; is the cluster running? \(error)")
     }
     for subset in endpoints["items"][0]["subsets"].elements {
       for address in subset["addresses"].elements {

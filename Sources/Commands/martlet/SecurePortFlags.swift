@@ -13,16 +13,16 @@ import PKI
 /// Everybody may ask for health. For anything else the API server is asked whose the bearer token is, and whether that
 /// user may.
 struct SecurePortFlags: ParsableArguments {
-  @Option(help: "Address of an HTTPS port for health and metrics, which takes the plain one's place.")
+  @Option(help: "Address of an HTTPS port for health and metrics, which replaces the HTTP port.")
   var bindAddress: String?
 
-  @Option(help: "That port; 0 for none (default: Kubernetes' port).")
+  @Option(help: "HTTPS port for health and metrics; 0 for none (default: Kubernetes' port).")
   var securePort: Int?
 
-  @Option(help: "Kubeconfig by which the tokens of that port's clients are reviewed (default: --kubeconfig).")
+  @Option(help: "Kubeconfig for TokenReviews of the HTTPS port's clients (default: --kubeconfig).")
   var authenticationKubeconfig: String?
 
-  @Option(help: "Kubeconfig by which their rights are reviewed (default: --kubeconfig).")
+  @Option(help: "Kubeconfig for SubjectAccessReviews of the HTTPS port's clients (default: --kubeconfig).")
   var authorizationKubeconfig: String?
 
   // Certificates give no access to the port.
@@ -40,7 +40,7 @@ struct SecurePortFlags: ParsableArguments {
     Task { await MetricsPort.becomeReady(client) }
     Task { await MetricsPort.serve(plain, log: log) }
     let (address, port) = (bindAddress ?? "127.0.0.1", securePort ?? usual)
-    guard (0...65_535).contains(port) else { throw UsageFailure("--secure-port \(port) is no port") }
+    guard (0...65_535).contains(port) else { throw UsageFailure("--secure-port \(port) is not a valid port") }
     guard isSecure, port != 0 else { return }
     do {
       func reviewer(_ path: String?) throws -> APIClient {
@@ -92,7 +92,7 @@ struct SecurePortFlags: ParsableArguments {
       }
       return refuse(403, "forbidden: User \(quoted(user["username"].string ?? "")) cannot get path \(quoted(path))")
     } catch {
-      return refuse(503, "the API server can't be asked who may")
+      return refuse(503, "the API server's access review failed")
     }
   }
 }

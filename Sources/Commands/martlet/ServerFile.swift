@@ -48,7 +48,7 @@ struct ServerFile: Sendable {
     let others = words.count - servers.count
     if others > 0 {
       log.warning(
-        "{path} has {count} entries that are not like https://HOST:PORT and are left out",
+        "{path} has {count} entries that are not like https://HOST:PORT and are ignored",
         metadata: ["path": "\(path)", "count": "\(others)"])
     }
     while !Task.isCancelled {

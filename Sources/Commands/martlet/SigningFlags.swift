@@ -3,17 +3,17 @@ import PKI
 
 /// The authority that signs the certificates of nodes that join, by kube-controller-manager's flags.
 struct SigningFlags: ParsableArguments {
-  @Option(help: "PEM file of the authority that signs nodes' certificates; needed for nodes that join.")
+  @Option(help: "PEM file of the CA that signs nodes' certificates; needed for nodes that join.")
   var clusterSigningCertFile: String?
 
-  @Option(help: "PEM file of that authority's key.")
+  @Option(help: "Private key (PEM) for --cluster-signing-cert-file.")
   var clusterSigningKeyFile: String?
 
   /// - Returns: nil where none is given.
   func authority() throws -> CertificateAuthority? {
     guard let certificate = clusterSigningCertFile, let key = clusterSigningKeyFile else {
       guard clusterSigningCertFile == nil, clusterSigningKeyFile == nil else {
-        throw UsageFailure("--cluster-signing-cert-file and --cluster-signing-key-file go together")
+        throw UsageFailure("--cluster-signing-cert-file and --cluster-signing-key-file must be given together")
       }
       return nil
     }

@@ -19,8 +19,8 @@ struct StoreCommand: AsyncParsableCommand {
     discussion: """
       With --config-file FILE all flags come from etcd's YAML form instead.
 
-      Flags are etcd's, with one dash or two, with a blank or '='; each is also read from the environment \
-      (--data-dir from ETCD_DATA_DIR). A member alone:
+      Flags are etcd's, with one dash or two, with a space or '='; each is also read from the environment (--data-dir \
+      from ETCD_DATA_DIR). A single member:
 
         martlet store
 
@@ -41,40 +41,41 @@ struct StoreCommand: AsyncParsableCommand {
   @Option(help: "Human-readable name of this member.")
   var name = "default"
 
-  @Option(help: "Directory of the log and the snapshots (default: NAME.martlet).")
+  @Option(help: "Directory of the WAL and the snapshots (default: NAME.martlet).")
   var dataDir: String?
 
-  @Option(help: "Directory of the log alone (default: wal in the data directory).")
+  @Option(help: "Dedicated WAL directory (default: wal in the data directory).")
   var walDir: String?
 
   @Option(help: "URLs to listen on for clients, separated by commas.")
   var listenClientUrls = "http://localhost:2379"
 
-  @Option(help: "Client URLs to tell the cluster and clients (default: those listened on).")
+  @Option(help: "Client URLs to advertise to the cluster and clients (default: those listened on).")
   var advertiseClientUrls: String?
 
   @Option(help: "URLs to listen on for the other members.")
   var listenPeerUrls = "http://localhost:2380"
 
-  @Option(help: "Peer URLs to tell the cluster.")
+  @Option(help: "Peer URLs to advertise to the cluster.")
   var initialAdvertisePeerUrls = "http://localhost:2380"
 
   @Option(help: "All members when the cluster starts: NAME=URL, separated by commas.")
   var initialCluster: String?
 
-  @Option(help: "'new' for a cluster that starts, 'existing' to join one that runs.")
+  @Option(help: "'new' to bootstrap a cluster, 'existing' to join a running one.")
   var initialClusterState = "new"
 
-  @Option(help: "Tells clusters apart that are started with the same URLs.")
+  @Option(help: "Token that distinguishes clusters started with the same URLs.")
   var initialClusterToken = usualClusterToken
 
   @Option(help: "Domain whose SRV records name the members, instead of --initial-cluster.")
   var discoverySrv: String?
 
-  @Option(help: "Which of the domain's clusters (_etcd-server-NAME._tcp).")
+  @Option(help: "SRV service name suffix (_etcd-server-NAME._tcp).")
   var discoverySrvName: String?
 
-  @Option(help: "Make a cluster of one of this member's data. The others are removed: for when they are lost.")
+  @Option(
+    help: "Start a one-member cluster from this member's data, removing all other members. For disaster recovery.")
   var forceNewCluster = false
 
   @Option(help: "Log entries between snapshots (default: decided by the size of the log).")
@@ -86,24 +87,24 @@ struct StoreCommand: AsyncParsableCommand {
   @Option(help: "Milliseconds without a leader after which a member stands for election.")
   var electionTimeout: UInt64 = 1000
 
-  @Option(help: "Most milliseconds that concurrent writes wait for each other, to share a sync; 0 for none.")
+  @Option(help: "Maximum milliseconds that concurrent writes wait for each other, to share a sync; 0 for none.")
   var groupCommitInterval: UInt64 = 6
 
   @Option(help: "debug, info, warn, error, panic or fatal.")
   var logLevel = "info"
 
   @Option(
-    help: "Bytes of state after which writes are refused (0: 2 GiB, as in etcd; below 0: no bound)."
+    help: "Bytes of state after which writes are refused (0: 2 GiB, as in etcd; below 0: no limit)."
   )
   var quotaBackendBytes: Int64 = 0
 
   @Option(help: "Bytes of memory that the member may use (0: its cgroup's limit, or the machine's memory).")
   var memoryBudgetBytes: Int = 0
 
-  @Option(help: "The largest request taken from a client, in bytes.")
+  @Option(help: "Maximum client request size, in bytes.")
   var maxRequestBytes = 1_572_864
 
-  @Option(help: "The most operations in a transaction.")
+  @Option(help: "Maximum operations in a transaction.")
   var maxTxnOps = 128
 
   @OptionGroup(title: "Operation")

@@ -87,8 +87,8 @@ struct StoreConfigFile {
   private func checkFolder(named text: String, by flag: String) throws {
     guard flag == "data-dir", !text.isEmpty, access("\(text)/snap", F_OK) == 0 else { return }
     throw failure(
-      "data-dir: \(text) says that none is given, but there is a member's data in the folder '\(text)': "
-        + "write data-dir: ./\(text) to go on with it")
+      "data-dir: \(text) is read as unset, but there is a member's data in the folder '\(text)': write data-dir: "
+        + "./\(text) to keep using it")
   }
 
   /// Whether a key can stand behind `--`. What follows an equals sign would be taken for the value, and some marks melt

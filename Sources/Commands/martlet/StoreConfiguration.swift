@@ -65,7 +65,7 @@ struct StoreConfiguration: Sendable {
     let hasRun = (try? FileManager.default.contentsOfDirectory(atPath: "\(dataDirectory)/snap"))?.isEmpty == false
     warnings = []
     if let url = advertised.first(where: \.isAnyAddress)?.url {
-      let reason = "--advertise-client-urls must name addresses that clients can connect to, and \(url) is none"
+      let reason = "--advertise-client-urls must name addresses that clients can connect to, and \(url) is not one"
       // As in etcd, whoever says so himself is believed. So is a member that has run with it: clients that know the
       // address otherwise are served.
       guard hasRun || flags.advertiseClientUrls != nil else { throw UsageFailure(reason) }
@@ -78,8 +78,8 @@ struct StoreConfiguration: Sendable {
     }
     guard let own = initialCluster.first(where: { $0.name == flags.name }) else {
       throw UsageFailure(
-        "--initial-cluster does not name this member: there is no '\(flags.name)=' in it "
-          + "(--name says who this member is)")
+        "--initial-cluster does not name this member: there is no '\(flags.name)=' in it (--name sets this "
+          + "member's name)")
     }
     guard agrees(own) else {
       throw UsageFailure(

@@ -16,8 +16,7 @@ struct StoreDiscovery: Sendable {
     guard let domain = flags.discoverySrv, !domain.isEmpty else { return nil }
     guard flags.initialCluster?.nilIfEmpty == nil else {
       throw UsageFailure(
-        "multiple discovery or bootstrap flags are set: --initial-cluster and --discovery-srv both say who the "
-          + "members are")
+        "multiple discovery or bootstrap flags are set: --initial-cluster and --discovery-srv both specify the members")
     }
     self.domain = domain
     suffix = flags.discoverySrvName ?? ""
@@ -54,7 +53,7 @@ struct StoreDiscovery: Sendable {
     }
     guard members.contains(where: { $0.name == name }) else {
       throw StartFailure(
-        "cannot find local member \"\(name)\" in SRV records of \(domain): none leads to "
+        "cannot find local member \"\(name)\" in SRV records of \(domain): none resolves to "
           + "\(ownURLs.map(\.url).joined(separator: ",")) (--initial-advertise-peer-urls)")
     }
     return members

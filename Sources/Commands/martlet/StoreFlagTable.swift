@@ -46,14 +46,14 @@ enum StoreFlagTable {
 
   private static let noBackend = "there is no backend: changes are durable when they are acknowledged"
   private static let noFragments = "nothing becomes fragmented"
-  private static let slices = "compaction goes in slices that hold nobody up"
+  private static let slices = "compaction is incremental and doesn't block requests"
   private static let noAddressCheck =
-    "the addresses in clients' certificates are looked at only where names are demanded of them"
+    "client certificate SANs are checked only if allowed names are set"
   private static let noSelfCalls = "the JSON gateway doesn't call the member over the network"
   private static let noTraces = "traces are not exported"
   private static let noDiscovery = "give the members with --initial-cluster or --discovery-srv"
   private static let alwaysChecked =
-    "members compare their states by themselves (--corrupt-check-time says how often)"
+    "members compare their states automatically (--corrupt-check-time says how often)"
 
   static let flags: [String: Flag] = [
     // MARK: Storage
@@ -88,14 +88,14 @@ enum StoreFlagTable {
     "compact-hash-check-time": .withoutEffect(alwaysChecked),
     "downgrade-check-time": .withoutEffect("there is nothing to downgrade to"),
     "feature-gates": .withoutEffect(
-      "what is behind gates in etcd is either always on here or doesn't apply"),
+      "etcd's gated features are either always on or don't apply"),
 
     // MARK: Network
     "socket-reuse-port": .always(false, "one process serves a port"),
     "socket-reuse-address": .withoutEffect("addresses are always reused", isSwitch: true),
-    "cors": .only("*", "", because: "scripts from anywhere may ask; put a proxy in front to be stricter"),
+    "cors": .only("*", "", because: "all origins are allowed; put a proxy in front to be stricter"),
     "host-whitelist": .only(
-      "*", "", because: "any Host header is taken; put a proxy in front to be stricter"),
+      "*", "", because: "any Host header is accepted; put a proxy in front to be stricter"),
     "enable-v2": .always(false, "the v2 API is not served"),
     "enable-v2v3": Flag(usual: "", treatment: .withoutEffect("the v2 API is not served")),
     "v2-deprecation": .withoutEffect("there is no v2 store"),
@@ -109,7 +109,7 @@ enum StoreFlagTable {
       isSwitch: true, restricting: "false", treatment: .withoutEffect(noAddressCheck)),
     "skip-client-san-verification": .withoutEffect(noAddressCheck, isSwitch: true),
     "client-cert-file": .withoutEffect(noSelfCalls), "client-key-file": .withoutEffect(noSelfCalls),
-    "set-member-localaddr": .always(false, "the system chooses the address that members are called from"),
+    "set-member-localaddr": .always(false, "the system chooses the source address of peer connections"),
 
     // MARK: Discovery
     "discovery": .empty(noDiscovery), "discovery-proxy": .empty(noDiscovery),
@@ -126,13 +126,13 @@ enum StoreFlagTable {
     "discovery-password": .empty(noDiscovery),
 
     // MARK: Observing
-    "enable-pprof": .withoutEffect("there is no Go runtime to look into; use perf", isSwitch: true),
+    "enable-pprof": .withoutEffect("there is no Go runtime to profile; use perf", isSwitch: true),
     "logger": .only("zap", "capnslog", because: "--log-format chooses the form of the log"),
     "log-package-levels": .withoutEffect("--log-level is for all of the log"),
     "debug": .withoutEffect("the level is that of --log-level", isSwitch: true),
     "log-output": .withoutEffect("the log goes where --log-outputs says"),
     "disable-log-sampling": .withoutEffect("only repeated warnings are left out, and counted", isSwitch: true),
-    "warning-unary-request-duration": .withoutEffect("how long calls take is told by /metrics"),
+    "warning-unary-request-duration": .withoutEffect("request latency is reported in /metrics"),
     "enable-distributed-tracing": .always(false, noTraces),
     "distributed-tracing-address": .withoutEffect(noTraces),
     "distributed-tracing-service-name": .withoutEffect(noTraces),

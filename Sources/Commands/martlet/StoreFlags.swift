@@ -43,7 +43,7 @@ enum StoreFlags {
     guard arguments.first == "store" else { return arguments }
     if let program = arguments.dropFirst().first, proxies.contains(program) {
       throw UsageFailure(
-        "'\(program)' is left to etcd, whose own works in front of this store: etcd \(program) start --endpoints=...")
+        "'\(program)' is not included; etcd's works in front of this store: etcd \(program) start --endpoints=...")
     }
     if let path = configFile(arguments, environment) {
       let flags = try StoreConfigFile.arguments(in: path).map(withPlainValue)
@@ -150,7 +150,7 @@ enum StoreFlags {
   /// For `StoreOperationFlags`: something that was given and left out, with the reason.
   static func leftOut(_ what: String, because reason: String) -> String { "--\(withoutEffect)=\(what): \(reason)" }
 
-  private static let isOverruled = "the configuration file is all there is"
+  private static let isOverruled = "only the configuration file is used"
 
   /// The flags and variables that stand beside a configuration file.
   private static func overruled(_ arguments: [String], _ environment: [String: String]) -> [String] {

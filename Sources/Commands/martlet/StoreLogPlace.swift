@@ -30,16 +30,16 @@ enum StoreLogPlace {
     let hasRun = (try? FileManager.default.contentsOfDirectory(atPath: "\(data)/snap"))?.isEmpty == false
     guard hasLog || !hasRun else {
       throw StartFailure(
-        "the log of \(data) lies in \(before), not in \(place): start the member with --wal-dir=\(before), or "
-          + "move the files of the log to \(place) first")
+        "the WAL of \(data) is in \(before), not in \(place): start the member with --wal-dir=\(before), or move "
+          + "the files of the WAL to \(place) first")
     }
     guard !hasLog || !holdsLog(before) || isOneFolder(before, place) else {
       throw StartFailure(
-        "the log of \(data) lay in \(before), and there is one in \(place), too: remove the one in \(before) if it was "
-          + "copied from there, or else start the member with --wal-dir=\(before)")
+        "the WAL of \(data) was in \(before), and there is one in \(place), too: remove the one in \(before) if "
+          + "it was copied from there, or else start the member with --wal-dir=\(before)")
     }
     do { try remember(given == nil ? nil : place, in: data) } catch {
-      throw StartFailure("cannot note in \(data) where the log lies: \(error)")
+      throw StartFailure("cannot record the WAL location in \(data): \(error)")
     }
     return place
   }

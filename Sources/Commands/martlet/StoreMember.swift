@@ -79,7 +79,7 @@ struct StoreMember {
         "memory-budget-from": "\(configuration.memory.source)",
       ])
     for rejected in recovered.rejected {
-      log.error("a snapshot can't be used; an older one is", metadata: ["reason": "\(rejected)"])
+      log.error("a snapshot is unusable; using an older one", metadata: ["reason": "\(rejected)"])
     }
 
     let group = MultiThreadedEventLoopGroup(
@@ -211,16 +211,16 @@ struct StoreMember {
   private func refuseForeignData() throws {
     guard access("\(configuration.dataDirectory)/member/wal", F_OK) != 0 else {
       throw StartFailure(
-        "the data directory \(configuration.dataDirectory) holds etcd's data (\"member\"), whose files "
-          + "are not ours: give this member a --data-dir of its own, which 'martlet util import' can make of "
-          + "a snapshot of that etcd")
+        "the data directory \(configuration.dataDirectory) holds etcd's data (\"member\"), which has a different "
+          + "format: give this member a --data-dir of its own, which 'martlet util import' can create from a snapshot "
+          + "of that etcd")
     }
   }
 
   private static let foreignFounding: ReplicaFailure = ReplicaFailure(
-    "most members of the cluster began with another state than this one. 'snapshot restore' founds a new cluster: "
-      + "restore every member from the same file, with the same release. To replace this member alone, remove it with "
-      + "'etcdctl member remove', empty its data directory and add it again")
+    "most members of the cluster began with another state than this one. 'snapshot restore' creates a new "
+      + "cluster: restore every member from the same file, with the same release. To replace this member alone, "
+      + "remove it with 'etcdctl member remove', empty its data directory and add it again")
 
   private func foundingMark(of member: NodeID) throws -> FoundingMark? {
     do {
@@ -254,11 +254,11 @@ struct StoreMember {
   ) throws {
     let removed: [ClusterMember]
     do { removed = try recovered.standAlone(identity, disk: disk) } catch {
-      throw StartFailure("cannot make a new cluster of this member: \(error)")
+      throw StartFailure("cannot create a new cluster from this member: \(error)")
     }
     for member in removed {
       log.warning(
-        "this member goes on without another one, which is removed (--force-new-cluster)",
+        "removing another member from the cluster (--force-new-cluster)",
         metadata: ["member": "\(member.id)", "name": "\(member.name)"])
     }
   }

@@ -19,25 +19,25 @@ struct StoreOperationFlags: ParsableArguments {
   @Option(help: "Refuse changes of members that would endanger the quorum.")
   var strictReconfigCheck = true
 
-  @Option(help: "The most learners in the cluster.")
+  @Option(help: "Maximum learners in the cluster.")
   var maxLearners = 1
 
-  @Option(help: "The most calls at a time on one connection of a client.")
+  @Option(help: "Maximum concurrent streams on each client connection.")
   var maxConcurrentStreams: UInt32 = 20_000
 
-  @Option(help: "How often a client may PING its connection; who does so too often loses it.")
+  @Option(help: "Minimum interval between a client's pings; clients that ping more often are disconnected.")
   var grpcKeepaliveMinTime = "5s"
 
-  @Option(help: "Silence of a client after which it is PINGed (0: never; etcd's is 2h).")
+  @Option(help: "Idle time after which a client is pinged (0: never; etcd's is 2h).")
   var grpcKeepaliveInterval = "60s"
 
-  @Option(help: "How long a client may take to answer that before its connection is closed.")
+  @Option(help: "How long a client may take to answer a ping before its connection is closed.")
   var grpcKeepaliveTimeout = "20s"
 
-  @Option(help: "Where this member is a learner: ask to be promoted as soon as it has caught up.")
+  @Option(help: "If this member is a learner, ask to be promoted as soon as it has caught up.")
   var autoPromote = false
 
-  @Option(help: "How long a member that starts again waits for a leader before it serves what it has.")
+  @Option(help: "How long a restarted member waits for a leader before serving its local state.")
   var waitClusterReadyTimeout = "5s"
 
   @Option(help: "How often members compare their states (0: never).")
@@ -47,17 +47,17 @@ struct StoreOperationFlags: ParsableArguments {
   var enableGrpcGateway = true
 
   @Option(
-    help: "URLs for HTTP clients alone (gateway, health, metrics); the client URLs then serve gRPC alone."
+    help: "URLs for HTTP clients only (gateway, health, metrics); the client URLs then serve gRPC only."
   )
   var listenClientHttpUrls: String?
 
-  @Option(help: "How long a quiet watcher that asked for it waits for a sign of progress.")
+  @Option(help: "Interval between progress notifications to idle watchers that request them.")
   var watchProgressNotifyInterval = "10m"
 
-  @Option(help: "URLs for /metrics and the health checks alone, separated by commas.")
+  @Option(help: "URLs for /metrics and the health checks only, separated by commas.")
   var listenMetricsUrls: String?
 
-  @Option(help: "basic, or extensive: how long calls take is told, too.")
+  @Option(help: "basic, or extensive to add request latency histograms.")
   var metrics = "basic"
 
   @Option(help: "Where the log goes: stderr, stdout or files, separated by commas.")
@@ -70,10 +70,10 @@ struct StoreOperationFlags: ParsableArguments {
   @Option(help: "Log a warning when applying writes or answering reads takes longer.")
   var warningApplyDuration: String = "100ms"
 
-  @Option(help: "Put the log's file aside when it has become large.")
+  @Option(help: "Rotate the log file by size.")
   var enableLogRotation = false
 
-  @Option(help: "When that is, and how many are kept: maxsize (MB), maxage (days), maxbackups, localtime, compress.")
+  @Option(help: "Log rotation settings: maxsize (MB), maxage (days), maxbackups, localtime, compress.")
   var logRotationConfigJson = ""
 
   @Option(help: "Never wait for the disk. A crash of the machine loses data: for tests only.")
@@ -150,14 +150,14 @@ struct StoreOperation: Sendable {
     var notices = flags.withoutEffect
     if watchProgressInterval != progress {
       let given = "--watch-progress-notify-interval=\(flags.watchProgressNotifyInterval)"
-      notices.append("\(given): it is \(watchProgressInterval)")
+      notices.append("\(given): using \(watchProgressInterval)")
     }
     // Released builds took any value of these two.
     if !["json", "console"].contains(flags.logFormat) {
-      notices.append("--log-format=\(flags.logFormat): it is json or console")
+      notices.append("--log-format=\(flags.logFormat): expected json or console")
     }
     let slow = GoDuration.parse(flags.warningApplyDuration)
-    if slow == nil { notices.append("--warning-apply-duration=\(flags.warningApplyDuration): it is no duration") }
+    if slow == nil { notices.append("--warning-apply-duration=\(flags.warningApplyDuration): not a duration") }
     slowRequestDuration = slow.flatMap { $0 == .zero ? nil : $0 } ?? ReplicaSettings().slowRequestDuration
     leftOut = StoreOperation.summary(of: notices)
     isSynced = !flags.unsafeNoFsync

@@ -50,8 +50,8 @@ struct StoreOrigin: Sendable {
       let known = roster.members.first { $0.id == own }
       guard roster.removed.contains(own) || known?.name.isEmpty == false else { continue }
       throw StartFailure(
-        "member \(own) has already been bootstrapped, but the data directory \(configuration.dataDirectory) is empty; "
-          + "remove the member and add it anew")
+        "member \(own) has already been bootstrapped, but the data directory \(configuration.dataDirectory) is "
+          + "empty; remove the member and add it again")
     }
   }
 
@@ -95,7 +95,7 @@ struct StoreOrigin: Sendable {
     guard own.name.isEmpty else {
       throw StartFailure(
         "cannot join the cluster: member \(own.id) has been started before, as '\(own.name)', but the data "
-          + "directory \(configuration.dataDirectory) is empty; remove the member and add it anew")
+          + "directory \(configuration.dataDirectory) is empty; remove the member and add it again")
     }
     return StoreOrigin(
       identity: ClusterIdentity(cluster: cluster, member: own.id), members: roster.members,

@@ -36,7 +36,7 @@ struct StoreSecurity: Sendable {
     protectedPrefixes = flags.protectedPrefixes.commaSeparated.map { Array($0.utf8) }
     trustedUsers = Set(
       try flags.trustedUids.commaSeparated.map { text in
-        guard let user = UInt32(text) else { throw UsageFailure("--trusted-uids: '\(text)' is no numeric user id") }
+        guard let user = UInt32(text) else { throw UsageFailure("--trusted-uids: '\(text)' is not a numeric user id") }
         return user
       })
     guard trustedUsers.isEmpty || !protectedPrefixes.isEmpty else {
@@ -59,7 +59,7 @@ struct StoreSecurity: Sendable {
     try peers.setFiles(
       flags.peerCertFile, flags.peerKeyFile, "--peer-cert-file", "--peer-key-file")
     guard flags.peerClientCertFile.isEmpty == flags.peerClientKeyFile.isEmpty else {
-      throw UsageFailure("--peer-client-cert-file and --peer-client-key-file go together")
+      throw UsageFailure("--peer-client-cert-file and --peer-client-key-file must be given together")
     }
     peers.clientCertificateFile = flags.peerClientCertFile.nilIfEmpty
     peers.clientKeyFile = flags.peerClientKeyFile.nilIfEmpty
@@ -116,15 +116,15 @@ struct StoreSecurity: Sendable {
   ) throws {
     guard options.requiresClientCertificate || options.trustedCAFile != nil else { return }
     guard urls.contains(where: \.isTLS) else {
-      throw UsageFailure("\(flags) keep nobody out of http:// URLs: use https:// URLs, or remove them")
+      throw UsageFailure("\(flags) don't protect http:// URLs: use https:// URLs, or remove them")
     }
     guard !options.isSelfSigned else {
-      throw UsageFailure("\(flags) keep nobody out with \(selfSignedFlag): give a certificate, or remove them")
+      throw UsageFailure("\(flags) have no effect with \(selfSignedFlag): give a certificate, or remove them")
     }
   }
 
   private static func unasked(_ flags: [String]) -> String {
-    "\(flags.joined(separator: ", ")) look at certificates, which nobody is asked for: give a trusted CA file too"
+    "\(flags.joined(separator: ", ")) need client certificates, but none are requested: give a trusted CA file too"
   }
 
   private static func sharedOptions(_ flags: StoreSecurityFlags) throws -> TLSOptions {
@@ -156,7 +156,7 @@ extension TLSOptions {
     _ certificate: String, _ key: String, _ certificateFlag: String, _ keyFlag: String
   ) throws {
     guard certificate.isEmpty == key.isEmpty else {
-      throw UsageFailure("\(certificateFlag) and \(keyFlag) go together: one is missing")
+      throw UsageFailure("\(certificateFlag) and \(keyFlag) must be given together: one is missing")
     }
     certificateFile = certificate.nilIfEmpty
     keyFile = key.nilIfEmpty

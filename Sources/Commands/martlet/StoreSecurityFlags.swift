@@ -4,24 +4,24 @@ import ArgumentParser
 struct StoreSecurityFlags: ParsableArguments {
   @Option(
     help: """
-      Tokens that logins are answered with: 'simple', or 'jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m'.
+      Type of authentication token: 'simple', or 'jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m'.
       """)
   var authToken = "simple"
 
-  @Option(help: "Seconds after its last use at which a member forgets a simple token.")
+  @Option(help: "Seconds of inactivity after which a simple token expires.")
   var authTokenTtl: UInt64 = 300
 
-  @Option(help: "How slow password hashes are: the logarithm of bcrypt's rounds, 4 to 31.")
+  @Option(help: "bcrypt cost factor for password hashes, 4 to 31.")
   var bcryptCost = 10
 
   @Option(
     help: """
       Key prefixes, separated by commas, that only root outside of pods, this process's user and clients with a \
-      certificate reach. Only they administer the store.
+      certificate can access. Only they can administer the store.
       """)
   var protectedPrefixes: String = ""
 
-  @Option(help: "More users that reach --protected-prefixes: numeric ids, separated by commas.")
+  @Option(help: "Additional users that can access --protected-prefixes: numeric ids, separated by commas.")
   var trustedUids: String = ""
 
   // MARK: The client port
@@ -32,7 +32,7 @@ struct StoreSecurityFlags: ParsableArguments {
   @Option(help: "Key (PEM) of --cert-file.")
   var keyFile = ""
 
-  @Option(help: "Certificates that clients' must lead to; asks clients for one.")
+  @Option(help: "CA bundle that verifies client certificates; clients are asked to present one.")
   var trustedCaFile = ""
 
   @Option(help: "Require clients' certificates; their common names are users.")
@@ -44,10 +44,10 @@ struct StoreSecurityFlags: ParsableArguments {
   @Option(help: "Common names that clients' certificates may have, separated by commas.")
   var clientCertAllowedCn = ""
 
-  @Option(help: "Names for one of which a client's certificate must be good, separated by commas.")
+  @Option(help: "Host names, separated by commas; a client certificate must be valid for one of them.")
   var clientCertAllowedHostname = ""
 
-  @Option(help: "Make a certificate that signs itself for https:// client URLs.")
+  @Option(help: "Generate a self-signed certificate for https:// client URLs.")
   var autoTls = false
 
   // MARK: The peer port
@@ -64,7 +64,7 @@ struct StoreSecurityFlags: ParsableArguments {
   @Option(help: "Key of --peer-client-cert-file.")
   var peerClientKeyFile = ""
 
-  @Option(help: "Certificates that other members' must lead to.")
+  @Option(help: "CA bundle that verifies peer certificates.")
   var peerTrustedCaFile = ""
 
   @Option(help: "Require other members' certificates.")
@@ -76,10 +76,10 @@ struct StoreSecurityFlags: ParsableArguments {
   @Option(help: "Common names that other members' certificates may have, separated by commas.")
   var peerCertAllowedCn = ""
 
-  @Option(help: "Names for one of which other members' certificates must be good.")
+  @Option(help: "Allowed host names; a peer certificate must be valid for one of them.")
   var peerCertAllowedHostname = ""
 
-  @Option(help: "Make a certificate that signs itself for https:// peer URLs.")
+  @Option(help: "Generate a self-signed certificate for https:// peer URLs.")
   var peerAutoTls = false
 
   // MARK: Both
@@ -90,9 +90,9 @@ struct StoreSecurityFlags: ParsableArguments {
   @Option(help: "TLS 1.2 cipher suites, separated by commas (default: the usual ones).")
   var cipherSuites = ""
 
-  @Option(help: "Oldest version of TLS: TLS1.2 or TLS1.3.")
+  @Option(help: "Minimum TLS version: TLS1.2 or TLS1.3.")
   var tlsMinVersion = "TLS1.2"
 
-  @Option(help: "Newest version of TLS: TLS1.2 or TLS1.3 (default: the newest there is).")
+  @Option(help: "Maximum TLS version: TLS1.2 or TLS1.3 (default: the newest supported).")
   var tlsMaxVersion = ""
 }

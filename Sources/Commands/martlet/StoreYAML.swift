@@ -31,13 +31,13 @@ struct StoreYAML {
         let parser = try Parser(yaml: text)
         root = try parser.nextRoot()
         if Self.hasMore(parser) {
-          passedOver.append(("what stands behind '---'", "only the first document of the file counts"))
+          passedOver.append(("the content after '---'", "only the first document of the file is read"))
         }
         break
       } catch YamlError.duplicatedKeysInMapping(let keys, let context) where passedOver.count < Self.mostRepeatedKeys {
         text = Self.renamingKey(at: context.mark, in: text)
         let key = TextFile.quotedKey(keys.first ?? "")
-        passedOver.append((key, "it stands in the file again, and the last one counts"))
+        passedOver.append((key, "the key is repeated, and the last value is used"))
       } catch {
         throw UsageFailure("--config-file \(path) is not YAML: \(Self.reason(error))")
       }
@@ -85,7 +85,7 @@ struct StoreYAML {
       .composer(_, let problem, let mark, _):
       "line \(mark.line), column \(mark.column): \(problem)"
     case .reader(let problem, _, _, _): problem
-    case .duplicatedKeysInMapping(_, let context): "line \(context.mark.line): too many keys stand twice"
+    case .duplicatedKeysInMapping(_, let context): "line \(context.mark.line): too many duplicate keys"
     default: "it can't be parsed"
     }
   }

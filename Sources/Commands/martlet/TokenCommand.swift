@@ -7,10 +7,10 @@ import Primitives
 /// `martlet token`: what machines join a cluster with.
 struct TokenCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "token", abstract: "Make, list and delete the tokens by which machines join.",
+    commandName: "token", abstract: "Create, list and delete the tokens by which machines join.",
     discussion: """
-      A token lets its bearer ask for a node's certificate; it ends after --ttl. Each is a \
-      Secret of the type bootstrap.kubernetes.io/token in the namespace kube-system, as kubeadm's are.
+      A token lets its bearer ask for a node's certificate; it expires after --ttl. Each is a Secret of the type \
+      bootstrap.kubernetes.io/token in the namespace kube-system, as kubeadm's are.
 
         martlet token create --print-join-command                  # for a node
         martlet token create --print-join-command --control-plane  # for a full member; keep it secret
@@ -22,20 +22,20 @@ struct TokenCommand: ParsableCommand {
   private static let letters = Array("abcdefghijklmnopqrstuvwxyz0123456789")
 
   struct Create: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Make a token and print it.")
+    static let configuration = CommandConfiguration(abstract: "Create a token and print it.")
 
     @OptionGroup var administrator: AdministratorFlags
 
-    @Option(help: "How long the token is good; 0 for ever.")
+    @Option(help: "Lifetime of the token; 0 never expires.")
     var ttl = "24h0m0s"
 
-    @Option(help: "What it is for.")
+    @Option(help: "Description of the token's purpose.")
     var description = ""
 
     @Flag(help: "Print the whole command that a machine joins with.")
     var printJoinCommand = false
 
-    @Flag(help: "The machine is to run a store member and a control plane, too. Run this on one that does.")
+    @Flag(help: "Create a token for a new control-plane machine. Run this on an existing one.")
     var controlPlane = false
 
     func run() async throws {
@@ -122,7 +122,7 @@ struct TokenCommand: ParsableCommand {
     func run() async throws {
       let id = token.split(separator: ".", omittingEmptySubsequences: false).first.map(String.init) ?? ""
       guard id.count == 6, id.allSatisfy({ TokenCommand.letters.contains($0) }) else {
-        throw UsageFailure("'\(token)' is no token: it has six letters before its dot")
+        throw UsageFailure("'\(token)' is not a token: expected six characters before the dot")
       }
       let (client, _) = try TokenCommand.connect(administrator.find().kubeconfig)
       try await TokenCommand.reporting {

@@ -8,8 +8,8 @@ struct UICommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "ui", abstract: "Print a link that opens the cluster's live page in a browser.",
     discussion: """
-      The link works once, within 10 minutes. Whoever opens it has the rights of the kubeconfig's user for 8 hours, \
-      or until that user's token or certificate ends.
+      The link works once, within 10 minutes. Whoever opens it has the rights of the kubeconfig's user for 8 hours, or \
+      until that user's token or certificate expires.
 
         martlet ui
         martlet ui --kubeconfig viewer.kubeconfig
@@ -31,7 +31,7 @@ struct UICommand: AsyncParsableCommand {
     let kubeconfig = try Kubeconfig(path: path)
     let answer = try await APIClient(kubeconfig, userAgent: "martlet-ui").post("/ui/links")
     guard let server = kubeconfig.servers.first, let secret = answer["secret"].string else {
-      throw StartFailure("the server made no link")
+      throw StartFailure("the server returned no link")
     }
     return "\(server)/ui/#link=\(secret)"
   }

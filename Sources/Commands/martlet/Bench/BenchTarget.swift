@@ -66,7 +66,7 @@ struct BenchTarget {
     }
     progress.clear()
     do { try await keys.remove(client) } catch {
-      CtlOutput.complain("The load's keys are left (\(error)). To delete them: martlet ctl del --prefix \(prefix)")
+      CtlOutput.complain("Cleanup failed (\(error)). To delete them: martlet ctl del --prefix \(prefix)")
     }
     guard !progress.isInterrupted else { throw CtlFailure(.interrupted, "interrupted") }
     return report

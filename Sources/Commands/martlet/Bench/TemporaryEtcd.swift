@@ -39,7 +39,7 @@ final class TemporaryEtcd {
     for index in 0..<count {
       let folder = "\(FileManager.default.currentDirectoryPath)/martlet-bench-etcd-\(getpid())-\(index)"
       guard mkdir(folder, 0o700) == 0 else {
-        throw StartFailure("\(folder) can't be made for etcd's data: \(String(cString: strerror(errno)))")
+        throw StartFailure("cannot create \(folder) for etcd's data: \(String(cString: strerror(errno)))")
       }
       var child = ChildProcess(
         "/bin/sh",

@@ -6,7 +6,7 @@ import SwiftProtobuf
 /// `martlet ctl auth`
 struct AuthCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "auth", abstract: "Authentication as a whole.",
+    commandName: "auth", abstract: "Manage authentication.",
     subcommands: [Enable.self, Disable.self, Status.self])
 
   static func check(_ arguments: [String], _ name: String) throws {
@@ -69,7 +69,7 @@ struct AuthCommand: ParsableCommand {
   }
 
   struct Status: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Say whether authentication is on.")
+    static let configuration = CommandConfiguration(abstract: "Show whether authentication is on.")
     @OptionGroup var options: CtlOptions
     @Argument(help: .hidden) var arguments: [String] = []
 

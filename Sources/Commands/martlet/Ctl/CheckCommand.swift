@@ -22,7 +22,7 @@ struct CheckCommand: ParsableCommand {
     @Option(help: "The prefix for writing the check's keys.") var prefix = "/etcdctl-check-perf/"
     @Flag(help: "Compact storage with last revision after the check.") var autoCompact = false
     @Flag(help: "Defragment storage after the check.") var autoDefrag = false
-    @Option(help: .init("Seconds that it lasts.", visibility: .hidden)) var duration = 60
+    @Option(help: .init("Duration in seconds.", visibility: .hidden)) var duration = 60
 
     /// Writes a second, and clients that send them: etcdctl's workloads.
     private static let loads: [String: (rate: Int, clients: Int)] = [

@@ -86,7 +86,7 @@ enum CtlArguments {
       }
       guard isKey || !argument.hasStandIns else {
         throw CtlFailure.arguments(
-          "\(GoText.quoted(argument.argumentBytes)) is not UTF-8, as all but keys and values must be")
+          "\(GoText.quoted(argument.argumentBytes)) is not UTF-8; only keys and values may be binary")
       }
     }
   }

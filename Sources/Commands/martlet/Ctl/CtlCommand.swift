@@ -6,8 +6,8 @@ struct CtlCommand: ParsableCommand {
     commandName: "ctl",
     abstract: "Talk to a store as etcdctl does: the same commands, flags and outputs.",
     discussion: """
-      Flags of all commands may stand before the command's name, and come from the environment too \
-      (ETCDCTL_ENDPOINTS, ETCDCTL_USER and so on).
+      Global flags may precede the command name, and are read from the environment too (ETCDCTL_ENDPOINTS, \
+      ETCDCTL_USER and so on).
 
         martlet ctl put greeting hello
         martlet ctl get --prefix "" -w json

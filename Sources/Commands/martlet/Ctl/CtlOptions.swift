@@ -23,32 +23,32 @@ struct CtlOptions: ParsableArguments {
   @Flag(help: "Print byte strings as hex encoded strings.")
   var hex = false
 
-  @Option(help: "For one attempt to connect (default 2s).")
+  @Option(help: "Timeout for each connection attempt (default 2s).")
   var dialTimeout: String?
 
-  @Option(help: "For short running commands, connecting excluded (default 5s).")
+  @Option(help: "Timeout for short running commands, connecting excluded (default 5s).")
   var commandTimeout: String?
 
   @Option(
-    help: .init("Taken for etcdctl's sake; connections end by themselves.", visibility: .hidden))
+    help: .init("Ignored; accepted for etcdctl compatibility.", visibility: .hidden))
   var keepaliveTime: String?
 
-  @Option(help: .init("Taken for etcdctl's sake.", visibility: .hidden))
+  @Option(help: .init("Ignored; accepted for etcdctl compatibility.", visibility: .hidden))
   var keepaliveTimeout: String?
 
-  @Flag(inversion: .prefixedNo, help: "Plain connections where nothing else is said.")
+  @Flag(inversion: .prefixedNo, help: "Connect without TLS by default.")
   var insecureTransport = true
 
   @Option(name: [.customShort("d"), .long], help: "Domain whose SRV records name the endpoints.")
   var discoverySrv: String?
 
-  @Option(help: "Which of the domain's clusters (_etcd-client-NAME._tcp).")
+  @Option(help: "SRV service name suffix (_etcd-client-NAME._tcp).")
   var discoverySrvName: String?
 
-  @Flag(inversion: .prefixedNo, help: "Take endpoints without TLS from SRV records.")
+  @Flag(inversion: .prefixedNo, help: "Accept endpoints without TLS from SRV records.")
   var insecureDiscovery = true
 
-  @Flag(help: "Take whatever certificate a server shows (never for data).")
+  @Flag(help: "Skip server certificate verification (for testing only).")
   var insecureSkipTlsVerify = false
 
   @Option(help: "The client's certificate.")
@@ -57,13 +57,13 @@ struct CtlOptions: ParsableArguments {
   @Option(help: "The client's key.")
   var key: String?
 
-  @Option(help: "The authorities that servers' certificates are verified by.")
+  @Option(help: "CA bundle that verifies server certificates.")
   var cacert: String?
 
   @Option(help: "NAME[:PASSWORD]; asks for a password that isn't given.")
   var user: String?
 
-  @Option(help: "The password of --user, which then is the name alone.")
+  @Option(help: "Password; --user is then only the user name.")
   var password: String?
 
   @Option(help: "A signed token, in place of --user.")
@@ -202,7 +202,7 @@ struct CtlSecurity {
     let endpoints = try names.map { name in
       guard var endpoint = StoreClient.Endpoint(name.trimmingCharacters(in: .whitespaces)) else {
         throw CtlFailure.arguments(
-          "invalid endpoint \(GoText.quoted(name)): it is HOST:PORT, a URL of that, or unix://PATH")
+          "invalid endpoint \(GoText.quoted(name)): expected HOST:PORT, a URL, or unix://PATH")
       }
       if !name.contains("://") { endpoint.isSecure = isSecure }
       return endpoint

@@ -15,8 +15,8 @@ extension CheckCommand {
       commandName: "datascale",
       abstract: "Check the memory usage of holding data for different workloads on a given server endpoint.",
       discussion: """
-        Puts keys and values of 512 bytes each, tells how much more memory the first endpoint's member then holds, \
-        and removes them again.
+        Puts keys and values of 512 bytes each, reports how much more memory the first endpoint's member then holds, \
+        and deletes the keys.
         """)
     @OptionGroup var options: CtlOptions
     @Option(help: "s (10000 keys), m (100000), l (1000000) or xl (3000000).") var load = "s"

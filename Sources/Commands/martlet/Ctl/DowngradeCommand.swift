@@ -7,7 +7,7 @@ import SwiftProtobuf
 struct DowngradeCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "downgrade",
-    abstract: "Downgrades of an etcd cluster (of a Martlet, no version is a valid target).",
+    abstract: "Downgrade an etcd cluster (Martlet has no valid target version).",
     subcommands: [Validate.self, Enable.self, Cancel.self])
 
   struct Validate: AsyncParsableCommand {
@@ -31,7 +31,7 @@ struct DowngradeCommand: ParsableCommand {
   }
 
   struct Cancel: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Give up a downgrade that was begun.")
+    static let configuration = CommandConfiguration(abstract: "Cancel a downgrade in progress.")
     @OptionGroup var options: CtlOptions
 
     func run() async throws { try await DowngradeCommand.ask(.cancel, "cancel", "", options) }

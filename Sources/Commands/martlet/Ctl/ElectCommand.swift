@@ -11,7 +11,7 @@ struct ElectCommand: AsyncParsableCommand {
     commandName: "elect", abstract: "Observe and take part in an election.")
 
   @OptionGroup var options: CtlOptions
-  @Argument(help: "The election's name, and what to say when elected.") var arguments: [String] = []
+  @Argument(help: "The election name and the proposal.") var arguments: [String] = []
   @Flag(name: [.short, .long], help: "Only observe.") var listen = false
 
   /// As etcd's client library has it.

@@ -9,7 +9,7 @@ import SwiftProtobuf
 /// `martlet ctl endpoint`
 struct EndpointCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "endpoint", abstract: "The endpoints, each by itself.",
+    commandName: "endpoint", abstract: "Query individual endpoints.",
     subcommands: [Health.self, Status.self, HashKV.self])
 
   /// Which endpoints are asked: those of the flags, or all that the members name.

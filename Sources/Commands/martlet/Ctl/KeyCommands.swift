@@ -19,7 +19,7 @@ struct GetCommand: AsyncParsableCommand {
   var printValueOnly = false
 
   // etcdctl's since 3.7.
-  @Flag(help: "Have the range sent in pieces, as servers of 3.7 and later can.")
+  @Flag(help: "Stream the range in chunks (needs a 3.7 or later server).")
   var stream = false
 
   func run() async throws {
@@ -155,7 +155,7 @@ struct PutCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "put", abstract: "Put the given key into the store.",
     discussion: """
-      Without a value, standard input is the value. A value that begins with '-' goes behind '--':
+      Without a value, standard input is the value. A value that begins with '-' goes after '--':
 
         martlet ctl put key -- -1
       """)
@@ -250,7 +250,7 @@ struct DelArguments: ParsableArguments {
   @Flag(help: "Delete keys that are greater than or equal to the given key.")
   var fromKey = false
 
-  @Flag(help: "Delete a range of keys (said for safety's sake; ranges are deleted without it too).")
+  @Flag(help: "Delete a range of keys (optional; ranges are deleted without it too).")
   var range = false
 
   func message() throws -> Etcdserverpb_DeleteRangeRequest {

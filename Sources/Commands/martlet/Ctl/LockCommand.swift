@@ -9,7 +9,7 @@ struct LockCommand: AsyncParsableCommand {
     commandName: "lock", abstract: "Acquire a named lock.",
     discussion: """
       Prints the lock's key and holds it until SIGINT or SIGTERM; or runs a command under it, with ETCD_LOCK_KEY and \
-      ETCD_LOCK_REV in its environment, and ends with its status.
+      ETCD_LOCK_REV in its environment, and exits with the command's status.
       """)
 
   @OptionGroup var options: CtlOptions

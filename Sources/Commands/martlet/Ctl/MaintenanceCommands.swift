@@ -92,7 +92,7 @@ struct AlarmCommand: ParsableCommand {
 struct DefragCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "defrag",
-    abstract: "Defragment the endpoints' storage (a Martlet only gives free memory back to the system).")
+    abstract: "Defragment the endpoints' storage (Martlet only returns free memory to the system).")
   @OptionGroup var selection: EndpointCommand.Selection
 
   func run() async throws {
@@ -119,7 +119,7 @@ struct MoveLeaderCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "move-leader", abstract: "Make another member the leader.")
   @OptionGroup var options: CtlOptions
-  @Argument(help: "The id of the member that is to lead.") var arguments: [String] = []
+  @Argument(help: "The id of the new leader.") var arguments: [String] = []
 
   func run() async throws {
     guard arguments.count == 1 else {

@@ -53,7 +53,7 @@ struct MemberCommand: ParsableCommand {
     @OptionGroup var options: CtlOptions
     @Argument(help: "The member's name.") var arguments: [String] = []
     @Option(help: "Comma separated peer URLs for the new member.") var peerUrls = ""
-    @Flag(help: "The new member learns, and has no vote.") var learner = false
+    @Flag(help: "Add the member as a non-voting learner.") var learner = false
 
     func run() async throws {
       guard let name = arguments.first else {

@@ -19,20 +19,20 @@ struct MirrorCommand: AsyncParsableCommand {
   @OptionGroup var options: CtlOptions
   @Argument(help: "The endpoint of the other cluster.") var arguments: [String] = []
   @Option(help: "Key-value prefix to mirror.") var prefix = ""
-  @Option(help: "The prefix that stands in its place over there (default: the same).")
+  @Option(help: "Prefix that replaces --prefix at the destination (default: the same).")
   var destPrefix = ""
-  @Flag(help: "Nothing stands in the prefix's place over there.") var noDestPrefix = false
+  @Flag(help: "Strip --prefix from keys at the destination.") var noDestPrefix = false
   @Option(help: "The revision to start from: only changes from there on are copied.")
   var rev: Int64 = 0
-  @Option(help: "Most operations in one transaction over there.") var maxTxnOps = 128
-  @Option(help: "The certificate that is shown over there.") var destCert: String?
-  @Option(help: "Its key.") var destKey: String?
-  @Option(help: "Authorities that the other cluster's certificates are verified by.")
+  @Option(help: "Maximum operations in one transaction at the destination.") var maxTxnOps = 128
+  @Option(help: "Client certificate for the destination.") var destCert: String?
+  @Option(help: "Private key for --dest-cert.") var destKey: String?
+  @Option(help: "CA bundle that verifies the destination's certificates.")
   var destCacert: String?
-  @Flag(inversion: .prefixedNo, help: "Plain connections over there.") var destInsecureTransport =
+  @Flag(inversion: .prefixedNo, help: "Connect to the destination without TLS.") var destInsecureTransport =
     true
-  @Option(help: "NAME[:PASSWORD] over there.") var destUser: String?
-  @Option(help: "The password over there.") var destPassword: String?
+  @Option(help: "NAME[:PASSWORD] for the destination.") var destUser: String?
+  @Option(help: "The password for the destination.") var destPassword: String?
 
   func run() async throws {
     guard arguments.count == 1 else {

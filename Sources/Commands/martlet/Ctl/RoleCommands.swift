@@ -208,7 +208,7 @@ struct RoleCommand: ParsableCommand {
   }
 
   struct RevokePermission: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Take access to keys from a role.")
+    static let configuration = CommandConfiguration(abstract: "Revoke a role's access to keys.")
     @OptionGroup var options: CtlOptions
     @OptionGroup var range: Range
     @Argument(help: "The role, the key, and where the range ends.") var arguments: [String] = []

@@ -13,7 +13,7 @@ import SwiftProtobuf
 struct SnapshotCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "snapshot", abstract: "Take a snapshot of a member's store.",
-    discussion: "To look at snapshots, and to found a cluster from one: 'martlet util'.",
+    discussion: "To inspect or restore a snapshot, see 'martlet util'.",
     subcommands: [Save.self, Status.self, Restore.self])
 
   struct Save: AsyncParsableCommand {

@@ -25,7 +25,7 @@ struct TxnCommand: AsyncParsableCommand {
 
   @OptionGroup var options: CtlOptions
   @Argument(help: .hidden) var arguments: [String] = []
-  @Flag(name: [.short, .long], help: "Say what comes next.") var interactive = false
+  @Flag(name: [.short, .long], help: "Prompt for each part of the transaction.") var interactive = false
 
   /// A transaction may wait for nothing; etcdctl sets no bound at all.
   private static let timeout = Duration.seconds(60)

@@ -11,9 +11,9 @@ struct WatchCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "watch", abstract: "Watch events of keys or prefixes.",
     discussion: """
-      What stands behind '--' is run for each event, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, \
-      ETCD_WATCH_KEY and ETCD_WATCH_VALUE in its environment. The key may also come from ETCDCTL_WATCH_KEY, and \
-      the range's end from ETCDCTL_WATCH_RANGE_END.
+      The command after '--' is run for each event, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY \
+      and ETCD_WATCH_VALUE in its environment. The key may also come from ETCDCTL_WATCH_KEY, and the range's end from \
+      ETCDCTL_WATCH_RANGE_END.
 
         martlet ctl watch --prefix config/ -- ./reload
       """)

@@ -35,16 +35,16 @@ struct MoveCommands: ParsableCommand {
 
   struct CutOver: ParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Replace etcd by Martlet. Run it on every machine; it begins when it waits on all of them.",
+      abstract: "Replace etcd with Martlet. The cut-over begins once this command runs on every machine.",
       discussion: """
-        All keys are compared with etcd's. Then etcd is fenced, the last changes are copied, and the command \
-        after '--' stops etcd on this machine, so that the member can take its client URLs. Writes pause until \
-        etcd is gone on all machines, so kill it: a graceful stop waits for watches.
+        All keys are compared with etcd's. Then etcd is fenced, the last changes are copied, and the command after \
+        '--' stops etcd on this machine, so that the member can take its client URLs. Writes pause until etcd is gone \
+        on all machines, so kill it: a graceful stop waits for watches.
 
           martlet util move cut-over --data-dir /var/lib/martlet -- \\
             sh -c 'systemctl kill -s KILL etcd; systemctl disable --now etcd'
 
-        If anything fails before etcd is stopped, or this command is interrupted, etcd goes on. Run it again.
+        If anything fails before etcd is stopped, or this command is interrupted, etcd keeps serving. Run it again.
         """)
 
     @OptionGroup var member: Member
@@ -55,7 +55,7 @@ struct MoveCommands: ParsableCommand {
     func run() throws {
       guard let name = stopCommand.first else { throw UsageFailure("give the command that stops etcd after '--'") }
       guard let program = name.contains("/") ? name : Executable.find(name), access(program, X_OK) == 0 else {
-        throw UsageFailure("the command that is to stop etcd can't be run: there is no program \(name)")
+        throw UsageFailure("cannot run the command that stops etcd: there is no program \(name)")
       }
       let connection = try member.connect()
       let revision = try waitForCommit(connection)
@@ -68,8 +68,8 @@ struct MoveCommands: ParsableCommand {
       process.waitUntilExit()
       guard process.terminationStatus == 0 else {
         throw StartFailure(
-          "\(name) ended with status \(process.terminationStatus). etcd stays fenced: stop it now, and the member "
-            + "takes over")
+          "\(name) exited with status \(process.terminationStatus). etcd stays fenced: stop it now, and the "
+            + "member takes over")
       }
       while let status = try connection.nextStatus() {
         if status.phase == .failed { throw StartFailure("\(status)") }
@@ -87,7 +87,7 @@ struct MoveCommands: ParsableCommand {
         if status.isCommitted { return status.revision }
         if status.phase == .failed { throw StartFailure("\(status)") }
         if let attempt, status.attempt != attempt {
-          throw StartFailure("the cut-over was aborted, and etcd goes on: \(status.reason)")
+          throw StartFailure("the cut-over was aborted, and etcd keeps serving: \(status.reason)")
         }
         if attempt == nil, status.phase != nil {
           attempt = status.attempt

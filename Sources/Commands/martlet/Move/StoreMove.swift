@@ -29,7 +29,7 @@ struct StoreMove: Sendable {
   func waitForCutOver(_ replica: ReplicaService, listen: @escaping () async throws -> Void) async throws {
     guard followsEtcd else {
       guard let phase = replica.view.move?.phase, phase != .done else { return }
-      throw MoveFailure("this cluster follows an etcd and may serve nobody yet: start the member with --move-from")
+      throw MoveFailure("this cluster follows an etcd and can't serve clients yet: start the member with --move-from")
     }
     let member = try MoveMember(
       replica: replica, directory: configuration.dataDirectory,

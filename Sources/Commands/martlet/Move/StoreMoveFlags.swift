@@ -13,13 +13,13 @@ struct StoreMoveFlags: ParsableArguments {
   @Option(help: "The client certificate shown to etcd.")
   var moveFromCert: String?
 
-  @Option(help: "Its key.")
+  @Option(help: "Private key for --move-from-cert.")
   var moveFromKey: String?
 
   @Option(help: "A user of etcd with the role root.")
   var moveFromUser: String?
 
-  @Option(help: "A file with that user's password.")
+  @Option(help: "File with the password of --move-from-user.")
   var moveFromPasswordFile: String?
 
   func validate() throws {

@@ -36,10 +36,10 @@ final class ClientSnapshotFile {
 
   /// Checks the checksum. O(file).
   func verify(skipsHashCheck: Bool) throws {
-    do { _ = try backend() } catch { throw StartFailure("\(path) is no snapshot: \(error)") }
+    do { _ = try backend() } catch { throw StartFailure("\(path) is not a snapshot: \(error)") }
     guard hasChecksum || skipsHashCheck else {
       throw StartFailure(
-        "\(path) has no SHA-256 at its end, as a copy of a member's file hasn't; snapshot missing hash but "
+        "\(path) has no SHA-256 at its end (normal for a copied member file); snapshot missing hash but "
           + "--skip-hash-check=false")
     }
     if skipsHashCheck { return }

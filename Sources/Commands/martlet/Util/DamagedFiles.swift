@@ -73,7 +73,7 @@ struct DamagedFiles {
     guard try fileSystem.size("\(to)/\(file)") == nil else {
       throw PersistenceError(
         .foreign,
-        "a file can't come back from \(from): another is in its place; if that is a new member's, remove \(note)",
+        "cannot move a file back from \(from): the destination exists; if it belongs to a new member, remove \(note)",
         path: "\(to)/\(file)")
     }
     try fileSystem.perform([.rename(from: "\(from)/\(file)", to: "\(to)/\(file)")])

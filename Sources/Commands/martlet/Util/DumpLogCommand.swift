@@ -8,11 +8,11 @@ import Replica
 struct DumpLogCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "dump-log",
-    abstract: "List the entries in the log of a data directory that no member uses.",
+    abstract: "List the WAL entries of a stopped member.",
     discussion: """
-      One line for each thing that an entry asks for: its index and term, then what it is. Values of keys, hashes of \
+      One line for each operation in an entry: its index and term, then the operation. Values of keys, hashes of \
       passwords and tokens are not shown. Entries that a later leader replaced are listed too, before those that \
-      replaced them, as they lie in the log.
+      replaced them, in WAL order.
 
         martlet util dump-log --data-dir m1.martlet --type put,txn --start-index 1000
         martlet util dump-log --data-dir m1.martlet -w json
@@ -29,7 +29,7 @@ struct DumpLogCommand: ParsableCommand {
 
   @Option(
     help:
-      "Only these, separated by commas: put, delete-range, txn, compact, lease-grant, no-op and so on."
+      "Operation types to list, separated by commas: put, delete-range, txn, compact, lease-grant, no-op and so on."
   )
   var type: String?
 
@@ -53,7 +53,7 @@ struct DumpLogCommand: ParsableCommand {
     } catch {
       throw StartFailure(
         error.code == .locked
-          ? "a member runs on \(dataDir); stop it first, or copy the directory"
+          ? "a member is using \(dataDir); stop it first, or copy the directory"
           : error.code == .missing ? "\(dataDir) holds no log: \(error)" : "\(error)")
     }
     for problem in inspection.problems { CtlOutput.complain("martlet: \(problem)") }

@@ -5,10 +5,10 @@ import Replica
 
 /// Which member of a new cluster a data directory is made for: flags as `etcdutl snapshot restore` has them.
 struct FoundingMember: ParsableArguments {
-  @Option(help: "The directory to make (default: NAME.martlet).")
+  @Option(help: "The data directory to create (default: NAME.martlet).")
   var dataDir: String?
 
-  @Option(help: "The directory of the log alone (default: wal in the data directory).")
+  @Option(help: "Dedicated WAL directory (default: wal in the data directory).")
   var walDir: String?
 
   @Option(help: "Human-readable name of the member.")
@@ -20,7 +20,7 @@ struct FoundingMember: ParsableArguments {
   @Option(help: "This member's peer URLs.")
   var initialAdvertisePeerUrls = "http://localhost:2380"
 
-  @Option(help: "Tells clusters apart that are started with the same URLs.")
+  @Option(help: "Token that distinguishes clusters started with the same URLs.")
   var initialClusterToken = "etcd-cluster"
 
   /// The flags, made definite.

@@ -10,18 +10,18 @@ import Replica
 struct ImportCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "import",
-    abstract: "Make the data directory of a new cluster's member from an etcd snapshot.",
+    abstract: "Create the data directory of a new cluster's member from an etcd snapshot.",
     discussion: """
-      Takes over all of an etcd v3 store: keys with the history that the snapshot has, their revisions and \
-      versions, leases, users, roles and alarms. Members are not: as with 'etcdutl snapshot restore', the \
-      flags say who the new cluster's are, and each of them is made from the same file.
+      Imports all of an etcd v3 store: keys with the history that the snapshot has, their revisions and versions, \
+      leases, users, roles and alarms. Members are not imported: as with 'etcdutl snapshot restore', the flags define \
+      the new cluster's members, and each is created from the same file.
 
         etcdctl snapshot save etcd.snap
         martlet util import etcd.snap --data-dir imported
         martlet store --data-dir imported
 
-      Revisions stay what they are, so take the snapshot when nobody writes any more. Where somebody may have, \
-      --bump-revision passes revisions over, and clients that watch are told to begin anew.
+      Revisions are preserved, so take the snapshot after all writes have stopped. If later writes are possible, \
+      --bump-revision increases the revision, so that watching clients relist.
       """)
 
   @Argument(help: "The snapshot file, of etcd 3.")
@@ -30,13 +30,13 @@ struct ImportCommand: ParsableCommand {
   @OptionGroup(title: "Member")
   var member: FoundingMember
 
-  @Option(help: "How many revisions are passed over.")
+  @Option(help: "Amount to increase the revision by.")
   var bumpRevision: Int64 = 0
 
-  @Flag(help: "Compact everything before (required with --bump-revision, disallowed otherwise).")
+  @Flag(help: "Compact all earlier revisions (required with --bump-revision, disallowed otherwise).")
   var markCompacted = false
 
-  @Flag(help: "Ignore the SHA-256 at the snapshot's end, or that there is none.")
+  @Flag(help: "Accept a snapshot whose SHA-256 is wrong or missing.")
   var skipHashCheck = false
 
   func run() throws {
@@ -82,8 +82,8 @@ struct ImportCommand: ParsableCommand {
     }
     for alarm in summary.alarms {
       print(
-        "note: alarm \(alarm.kind) of member \(String(alarm.member, radix: 16)) is raised, as it was; "
-          + "see 'etcdctl alarm list'")
+        "note: alarm \(alarm.kind) of member \(String(alarm.member, radix: 16)) is still raised; see 'etcdctl "
+          + "alarm list'")
     }
   }
 }

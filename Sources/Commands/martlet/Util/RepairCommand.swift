@@ -16,9 +16,9 @@ struct RepairCommand: AsyncParsableCommand {
     commandName: "repair",
     abstract: "Replace a stopped member, whose files are damaged, by a new one with the same peer URLs.",
     discussion: """
-      Moves the files aside (into damaged-0, where they lie), removes the member from the cluster and adds it anew; \
-      then start it with --initial-cluster-state existing, and it gets everything from the others. Does nothing where \
-      the files are sound. If it was cut short, run it again.
+      Moves the files aside (into damaged-0, in the same directory), removes the member from the cluster and adds it \
+      again; then start it with --initial-cluster-state existing, and it gets everything from the others. Does nothing \
+      if the files are intact. If the command was interrupted, run it again.
 
         martlet util repair --data-dir m1.martlet \\
           --endpoints http://m2:2379,http://m3:2379
@@ -27,7 +27,7 @@ struct RepairCommand: AsyncParsableCommand {
   @Option(help: "The member's data directory.")
   var dataDir: String
 
-  @Option(help: "The member's id in hexadecimal, where its files no longer tell it.")
+  @Option(help: "The member's id in hexadecimal, if it can't be read from the files.")
   var member: String?
 
   @OptionGroup var options: CtlOptions
@@ -42,7 +42,7 @@ struct RepairCommand: AsyncParsableCommand {
     try files.putBack()
     let damage = try Self.damage(of: dataDir, log: log)
     guard let damage else {
-      throw StartFailure("\(dataDir) is sound: there is nothing to repair")
+      throw StartFailure("\(dataDir) is intact: there is nothing to repair")
     }
     CtlOutput.line("damaged: \(damage)")
     let owner = try? WriteAheadLog.identity(in: log, fileSystem: LinuxFileSystem())
@@ -68,13 +68,13 @@ struct RepairCommand: AsyncParsableCommand {
       }
     } catch {
       try files.putBack()
-      throw StartFailure("the member could not be removed, and everything is as it was: \(error)")
+      throw StartFailure("the member could not be removed, and nothing was changed: \(error)")
     }
     try files.keepAside()
     guard let old else {
       throw StartFailure(
-        "member \(GoText.member(id)) had been removed before, and its files are now kept in \(kept): add it anew with "
-          + "'martlet ctl member add NAME --peer-urls=URLS'")
+        "member \(GoText.member(id)) had been removed before, and its files are now kept in \(kept): add it again "
+          + "with 'martlet ctl member add NAME --peer-urls=URLS'")
     }
     CtlOutput.line("removed member \(GoText.member(id)); its files are kept in \(kept)")
     let added: Etcdserverpb_MemberAddResponse
@@ -89,7 +89,7 @@ struct RepairCommand: AsyncParsableCommand {
       }
     } catch {
       throw StartFailure(
-        "the member could not be added anew (\(error)): add it with 'martlet ctl member add \(old.name) "
+        "the member could not be added again (\(error)): add it with 'martlet ctl member add \(old.name) "
           + "--peer-urls=\(old.peerUrls.joined(separator: ","))'")
     }
     let members = added.members.flatMap { member in
@@ -105,7 +105,7 @@ struct RepairCommand: AsyncParsableCommand {
     let fileSystem = LinuxFileSystem()
     let names: [String]
     do { names = try fileSystem.list("\(data)/snap") } catch {
-      throw StartFailure("\(data) is no data directory of Martlet: \(error)")
+      throw StartFailure("\(data) is not a data directory of Martlet: \(error)")
     }
     guard names.contains(where: { $0.hasSuffix(".snapshot") }) else { return "there is no snapshot in \(data)/snap" }
     for name in names where name.hasSuffix(".snapshot") {
@@ -126,7 +126,7 @@ struct RepairCommand: AsyncParsableCommand {
       return inspection.problems.first.map { "\($0)" } ?? unreadable
     } catch {
       guard error.code != .locked else {
-        throw StartFailure("a member runs on \(data); stop it first")
+        throw StartFailure("a member is using \(data); stop it first")
       }
       return "\(error)"
     }
@@ -140,7 +140,7 @@ struct RepairCommand: AsyncParsableCommand {
       return id
     }
     guard let owner else {
-      throw StartFailure("the files don't tell whose they are: give the member's id with --member")
+      throw StartFailure("the files don't identify their member: give the member's id with --member")
     }
     return owner.memberID.rawValue
   }

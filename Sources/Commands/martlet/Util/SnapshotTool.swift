@@ -7,10 +7,10 @@ import Replica
 struct SnapshotTool: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "snapshot",
-    abstract: "Take a snapshot, check one, or found a cluster from one.",
+    abstract: "Take a snapshot, check one, or restore a cluster from one.",
     discussion: """
-      A snapshot is made by the running store. It is the database that etcd would have, so that \
-      'etcdutl snapshot status' and 'restore' take it as well:
+      A snapshot is made by the running store. It uses etcd's database format, so that 'etcdutl snapshot status' and \
+      'restore' accept it as well:
 
         martlet util snapshot save backup.snap --endpoints http://127.0.0.1:2379
         martlet util snapshot status backup.snap -w table
@@ -21,7 +21,7 @@ struct SnapshotTool: ParsableCommand {
 
   struct Save: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Get a snapshot from a member that runs: 'martlet ctl snapshot save'.")
+      abstract: "Get a snapshot from a running member: 'martlet ctl snapshot save'.")
 
     @OptionGroup var save: SnapshotCommand.Save
 
@@ -30,10 +30,10 @@ struct SnapshotTool: ParsableCommand {
 
   struct Status: ParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Verify a snapshot and tell its hash, revision, keys and size.",
+      abstract: "Verify a snapshot and print its hash, revision, keys and size.",
       discussion: """
-        The keys are the entries of all buckets, as etcdutl counts them. A copy of an etcd member's member/snap/db \
-        is taken, too.
+        The keys are the entries of all buckets, as etcdutl counts them. A copy of an etcd member's member/snap/db is \
+        accepted, too.
         """)
 
     @Argument(help: "The snapshot file.")
@@ -54,7 +54,7 @@ struct SnapshotTool: ParsableCommand {
       try snapshot.verify(skipsHashCheck: !snapshot.hasChecksum)
       let status: EtcdBackend.Status
       do { status = try snapshot.backend().status() } catch {
-        throw StartFailure("\(file) is no sound snapshot: \(error)")
+        throw StartFailure("\(file) is not a valid snapshot: \(error)")
       }
       let (keys, size) = (status.totalKeys, status.databaseBytes)
       let table = TextTable(
@@ -85,12 +85,12 @@ struct SnapshotTool: ParsableCommand {
 
   struct Restore: ParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Make the data directory of a new cluster's member from a snapshot.",
+      abstract: "Create the data directory of a new cluster's member from a snapshot.",
       discussion: """
-        Every member of the new cluster is restored from the same file, each with its own name and peer \
-        URL and all with the same --initial-cluster. Revisions are passed over by default, and all before \
-        compacted: clients that watched the lost cluster are told to begin anew, and none takes a new \
-        revision for an old one that it has seen.
+        Every member of the new cluster is restored from the same file, each with its own name and peer URL and all \
+        with the same --initial-cluster. By default the revision is increased, and all earlier ones are compacted: \
+        clients that watched the lost cluster must relist, and none mistakes a new revision for an old one that it has \
+        seen.
         """)
 
     @Argument(help: "The snapshot file.")
@@ -99,23 +99,23 @@ struct SnapshotTool: ParsableCommand {
     @OptionGroup(title: "Member")
     var member: FoundingMember
 
-    @Option(help: "How many revisions are passed over.")
+    @Option(help: "Amount to increase the revision by.")
     var bumpRevision: Int64 = 1_000_000_000
 
-    @Flag(inversion: .prefixedNo, help: "Compact everything before (needed with a bump).")
+    @Flag(inversion: .prefixedNo, help: "Compact all earlier revisions (needed with a bump).")
     var markCompacted = true
 
     @Flag(help: "Ignore the SHA-256 at the snapshot's end.")
     var skipHashCheck = false
 
-    @Option(help: .init("Taken for etcdutl's sake; no file is mapped.", visibility: .hidden))
+    @Option(help: .init("Ignored; accepted for etcdutl compatibility.", visibility: .hidden))
     var initialMemoryMapSize: UInt64?
 
     func run() throws {
       guard bumpRevision >= 0 else { throw UsageFailure("--bump-revision must not be negative") }
       guard markCompacted || bumpRevision == 0 else {
         throw UsageFailure(
-          "--no-mark-compacted needs --bump-revision 0: the revisions passed over never happened")
+          "--no-mark-compacted needs --bump-revision 0: the skipped revisions have no history")
       }
       let place = try member.place()
       // A member's own snapshot has checksums inside, which reading it verifies.

@@ -6,7 +6,7 @@ struct UtilCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "util",
     abstract:
-      "Look at snapshots and data directories, and make the latter, without a running member.",
+      "Inspect snapshots, and check or create data directories, without a running member.",
     subcommands: [
       SnapshotTool.self, ImportCommand.self, VerifyCommand.self, DumpLogCommand.self,
       RepairCommand.self, MoveCommands.self, Defrag.self, Versions.self,
@@ -15,7 +15,7 @@ struct UtilCommand: ParsableCommand {
   /// For scripts that call etcdutl's after a compaction.
   struct Defrag: ParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Defragment a data directory (an etcd's needs it; here there is nothing to do).")
+      abstract: "Does nothing: Martlet's data needs no defragmentation. For etcdutl compatibility.")
 
     @Option(help: "The member's data directory.")
     var dataDir: String
@@ -25,7 +25,7 @@ struct UtilCommand: ParsableCommand {
 
     func run() throws {
       do { _ = try LinuxFileSystem().list(dataDir + "/snap") } catch {
-        throw StartFailure("\(dataDir) is no data directory of Martlet: \(error)")
+        throw StartFailure("\(dataDir) is not a data directory of Martlet: \(error)")
       }
       CtlOutput.complain("\(dataDir): nothing becomes fragmented")
     }

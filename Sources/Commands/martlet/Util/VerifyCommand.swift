@@ -8,11 +8,11 @@ import Replica
 struct VerifyCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "verify",
-    abstract: "Check the log and the snapshots of a data directory that no member uses.",
+    abstract: "Check the WAL and the snapshots of a stopped member.",
     discussion: """
-      Reads every byte: snapshots with all that is in them, segments of the log batch by batch, and each entry. What \
-      is wrong is told with file and offset. The status is 0 where the member would start from these files, with \
-      nothing damaged; 1 otherwise.
+      Reads every byte: snapshots with all that is in them, segments of the log batch by batch, and each entry. \
+      Problems are reported with file and offset. The exit status is 0 if the member would start from these files, \
+      with nothing damaged; 1 otherwise.
       """)
 
   @Option(help: "The member's data directory.")
@@ -40,7 +40,7 @@ struct VerifyCommand: ParsableCommand {
     let directory = dataDir + "/snap"
     let names: [String]
     do { names = try LinuxFileSystem().list(directory) } catch {
-      throw StartFailure("\(dataDir) is no data directory of Martlet: \(error)")
+      throw StartFailure("\(dataDir) is not a data directory of Martlet: \(error)")
     }
     var newest = LogIndex.zero
     var files = 0
@@ -81,7 +81,7 @@ struct VerifyCommand: ParsableCommand {
       }
     } catch {
       throw StartFailure(
-        error.code == .locked ? "a member runs on \(dataDir); stop it first" : "\(error)")
+        error.code == .locked ? "a member is using \(dataDir); stop it first" : "\(error)")
     }
     for problem in inspection.problems {
       report.problem(
@@ -101,7 +101,7 @@ struct VerifyCommand: ParsableCommand {
     if begin > snapshot.next {
       report.problem(
         directory, nil,
-        "the log begins at entry \(begin), but the newest sound snapshot ends at \(snapshot)")
+        "the log begins at entry \(begin), but the newest intact snapshot ends at \(snapshot)")
     }
     report.sound(
       directory,

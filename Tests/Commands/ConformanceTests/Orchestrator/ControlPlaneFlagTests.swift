@@ -88,7 +88,7 @@ struct ControlPlaneFlagTests {
     let cases = [
       (["--encryption-provider-config", "none"], "--encryption-provider-config none: No such file"),
       (["--audit-policy-file", "none", "--audit-log-path", "-"], "--audit-policy-file none: No such file"),
-      (["--audit-log-path", "-"], "--audit-policy-file and --audit-log-path go together"),
+      (["--audit-log-path", "-"], "--audit-policy-file and --audit-log-path must be given together"),
     ]
     for (flags, message) in cases {
       let outcome = try martlet.run(["apiserver", "--data-dir", folder.path] + flags)

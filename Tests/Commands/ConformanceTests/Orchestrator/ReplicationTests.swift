@@ -80,7 +80,7 @@ struct ReplicationTests {
       "controllers", "--kubeconfig", "none", "--leader-elect-retry-period", "2 seconds",
     ])
     #expect(typo.status == 2)
-    #expect(typo.errors.contains("--leader-elect-retry-period '2 seconds' is no duration"))
+    #expect(typo.errors.contains("--leader-elect-retry-period '2 seconds' is not a duration"))
   }
 }
 

@@ -26,7 +26,7 @@ extension StoreConformance {
         ["store", "--config-file", file, "--name", "other"], environment: ["ETCD_LOG_LEVEL": "debug"])
       defer { process.kill() }
       let isNamed = waitUntil(seconds: 15) {
-        process.errors.contains("--name, ETCD_LOG_LEVEL: the configuration file is all there is")
+        process.errors.contains("--name, ETCD_LOG_LEVEL: only the configuration file is used")
       }
       #expect(isNamed, "\(process.errors)")
     }
@@ -207,7 +207,7 @@ extension StoreConformance {
       ("strict-reconfig-check: no\nmax-learners: 0\n", "--max-learners must be"),
       (
         "client-transport-security: {allowed-hostname: a.example}\n",
-        "--client-cert-allowed-hostname look at certificates"
+        "--client-cert-allowed-hostname need client certificates"
       ),
     ])
     func mistakesInTheFile(text: String, expected: String) throws {

@@ -85,7 +85,7 @@ extension StoreConformance {
       #expect(waitUntil(seconds: 20) { isHealthy(cluster.members[0].clientPort) }, "\(cluster.log(of: 0))")
       #expect(try memberIDs(left) == [try #require(ids.first)], "the id stays")
       #expect(try left(["get", "k", "--prefix", "--count-only", "-w", "fields"]).contains("\"Count\" : 20\n"))
-      #expect(cluster.log(of: 0).contains("this member goes on without another one"))
+      #expect(cluster.log(of: 0).contains("removing another member"))
       // One that comes back is told that it is none any more, and doesn't disturb.
       try cluster.start(1)
       #expect(waitUntil(seconds: 20) { cluster.members[1].process?.isRunning == false }, "\(cluster.log(of: 1))")
@@ -96,7 +96,7 @@ extension StoreConformance {
         #expect(cluster.stop(0) == 0)
         try cluster.start(0, environment: environment)
         #expect(waitUntil(seconds: 20) { isHealthy(cluster.members[0].clientPort) }, "\(cluster.log(of: 0))")
-        #expect(!cluster.log(of: 0).contains("goes on without another one"))
+        #expect(!cluster.log(of: 0).contains("removing another member"))
         #expect(try left(["get", "after"]) == "after\n1\n")
       }
       // It grows again.

@@ -68,11 +68,11 @@ extension StoreConformance {
       let lines = outcome.split(separator: "\n").filter { $0.hasPrefix("martlet:") || $0.hasPrefix("status") }
       #expect(
         lines == [
-          "martlet: cannot find local member \"x\" in SRV records of cluster.test: none leads to http://127.0.0.1:9 (--initial-advertise-peer-urls)",
+          "martlet: cannot find local member \"x\" in SRV records of cluster.test: none resolves to http://127.0.0.1:9 (--initial-advertise-peer-urls)",
           "status 1",
           "martlet: cannot find the members by --discovery-srv nowhere.test: dns lookup errors: lookup _etcd-server-ssl._tcp.nowhere.test: no such host and lookup _etcd-server._tcp.nowhere.test: no such host",
           "status 1",
-          "martlet: multiple discovery or bootstrap flags are set: --initial-cluster and --discovery-srv both say who the members are",
+          "martlet: multiple discovery or bootstrap flags are set: --initial-cluster and --discovery-srv both specify the members",
           "status 2",
         ], "\(outcome)")
       #expect(outcome.contains("lookup _etcd-server-blue._tcp.cluster.test"), "\(outcome)")

@@ -82,7 +82,7 @@ extension StoreConformance {
       #expect(try tool(flipped).contains("1 martlet: \(folder.path)/other is damaged"))
       #expect(try tool(whole.dropLast(32)).contains("snapshot missing hash"))
       #expect(try tool(whole.prefix(8192)).contains("cut short"))
-      #expect(try tool(Data("no database at all".utf8)).contains("is no snapshot"))
+      #expect(try tool(Data("no database at all".utf8)).contains("is not a snapshot"))
       #expect(try tool(whole, ["--bump-revision", "5"]).hasPrefix("2 martlet: --mark-compacted"))
       #expect(try tool(whole, ["--mark-compacted"]).hasPrefix("2 martlet: --mark-compacted"))
       #expect(!FileManager.default.fileExists(atPath: "\(folder.path)/data"))

@@ -121,7 +121,7 @@ extension StoreConformance {
       }
       #expect(try run("etcd", ["--version"]).output.hasPrefix("etcd Version: 3."))
       let proxy = try run("etcd", ["grpc-proxy", "start", "--endpoints=127.0.0.1:1"])
-      #expect(proxy.status == 2 && proxy.errors.hasPrefix("martlet: 'grpc-proxy' is left to etcd"), "\(proxy.errors)")
+      #expect(proxy.status == 2 && proxy.errors.hasPrefix("martlet: 'grpc-proxy' is not included"), "\(proxy.errors)")
       #expect(try run("etcdctl", ["version"]).output.hasPrefix("etcdctl version: 3."))
       #expect(try run("etcdutl", ["snapshot", "--help"]).output.contains("restore"))
       #expect(try run("kube-apiserver", ["--help"]).output.contains("--etcd-servers"))

@@ -308,12 +308,12 @@ extension StoreConformance {
     @Test(
       "Flags that don't fit are refused with the reason",
       arguments: [
-        (["--cert-file", "x"], "--cert-file and --key-file go together"),
+        (["--cert-file", "x"], "--cert-file and --key-file must be given together"),
         (["--listen-client-urls", "https://127.0.0.1:1"], "https:// URLs need a certificate"),
         (["--tls-min-version", "TLS1.1"], "--tls-min-version must be TLS1.2 or TLS1.3"),
         (["--tls-min-version", "TLS1.3", "--tls-max-version", "TLS1.2"], "must not be above"),
         (["--tls-min-version=TLS1.3", "--cipher-suites=x"], "--cipher-suites cannot be chosen"),
-        (["--client-crl-file", "x"], "nobody is asked for"),
+        (["--client-crl-file", "x"], "none are requested"),
         (
           ["--cipher-suites", "NONSENSE"],
           #"unexpected TLS cipher suite "NONSENSE""#

@@ -17,7 +17,7 @@ extension StoreConformance {
       try ctl(["user", "add", "alice:secret"])
       let data = cluster.dataDirectory(of: 0)
       let running = try util(["verify", "--data-dir", data])
-      #expect(running.status == 1 && running.errors.contains("a member runs on"), "\(running)")
+      #expect(running.status == 1 && running.errors.contains("a member is using"), "\(running)")
       #expect(cluster.stop(0) == 0)
 
       let verified = try util(["verify", "--data-dir", data])
