@@ -290,7 +290,7 @@ def refuses_a_viewer_and_ends_with_the_token(cluster, page):
         == 403
     )
     cluster.call("DELETE", "/api/v1/namespaces/shop/serviceaccounts/viewer")
-    page.see("Your session has ended")
+    page.see("Your session or its token has expired")
 
 
 CASES = [

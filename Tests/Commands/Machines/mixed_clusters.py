@@ -312,7 +312,7 @@ def real_control_plane(control: Machine, worker: Machine) -> None:
     address = start_web(cluster)
     use_web(cluster)
     use_service(cluster, worker)
-    dns.wait_for_text("serving names")
+    dns.wait_for_text("serving DNS")
     wait_until("a pod finds the service by name",
                lambda: cluster.kubectl("exec web -c web -- wget -qO- http://web.default/") == "hello\n")
     wait_until("and the pods of a headless one",

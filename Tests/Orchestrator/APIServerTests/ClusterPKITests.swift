@@ -70,7 +70,7 @@ struct ClusterPKITests {
     #expect(error?.description.contains("ca.key is missing") == true)
     try FileManager.default.copyItem(atPath: other.path + "/pki/ca.key", toPath: key)
     error = #expect(throws: PKIError.self) { try ClusterPKI(directory: directory.path) }
-    #expect(error?.description.contains("ca.key: the authority's key is not that of its certificate") == true)
+    #expect(error?.description.contains("ca.key: the CA key does not match the CA certificate") == true)
   }
 }
 

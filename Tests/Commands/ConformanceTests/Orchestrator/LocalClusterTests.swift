@@ -29,7 +29,7 @@ struct LocalClusterTests {
 
     // Ready means that services, names and Ingresses are served.
     #expect(!cluster.up.output.contains("is not serving yet"), "\(cluster.up.output)")
-    for (part, line) in [("proxy", "service ports written"), ("dns", "serving names on")] {
+    for (part, line) in [("proxy", "service ports written"), ("dns", "serving DNS on")] {
       let log = try String(contentsOfFile: "\(cluster.directory)/logs/\(part)-test-node.log", encoding: .utf8)
       #expect(log.contains(line))
     }

@@ -99,7 +99,7 @@ struct NameServerTests {
 
     // One that knows no services yet neither answers nor ends the one that does.
     let late = try start("--pod-cidr", "127.0.0.0/24", "--log-level", "debug")
-    try #require(waitUntil(seconds: 30) { late.errors.contains("list and watch start anew") })
+    try #require(waitUntil(seconds: 30) { late.errors.contains("restarting list and watch") })
     #expect((0..<50).allSatisfy { _ in Self.resolves(port) } && serving.isRunning)
     let stream = try LoopbackConnection(port: port)
     stream.send([0, UInt8(Self.question.count)] + Self.question)

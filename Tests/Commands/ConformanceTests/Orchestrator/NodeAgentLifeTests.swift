@@ -137,7 +137,7 @@ struct NodeAgentLifeTests {
     for pid in node.processes("shim") { kill(pid, SIGKILL) }
     try node.startAPIServer()
     try node.eventually("both shims are replaced") {
-      node.agent?.errors.components(separatedBy: "another one has its containers").count == 3
+      node.agent?.errors.components(separatedBy: "a new shim took over its containers").count == 3
     }
     node.stopAgent(SIGTERM)
     try node.startAgent(address: "192.0.2.2")

@@ -186,10 +186,10 @@ struct NodeFeatureTests {
       wrong[index + 1] = "sha256:" + String(repeating: "0", count: 64)
     }
     let refused = try martlet.run(wrong + ["--pod-cidr", "10.244.9.0/24"], seconds: 20)
-    #expect(refused.status == 1 && refused.errors.contains("somebody is in between"), "\(refused)")
+    #expect(refused.status == 1 && refused.errors.contains("is being intercepted"), "\(refused)")
     // Addresses that another node's pods have.
     let taken = try martlet.run(words + ["--pod-cidr", "10.244.0.0/24"], seconds: 30)
-    #expect(taken.status == 1 && taken.errors.contains("give this node others"), "\(taken)")
+    #expect(taken.status == 1 && taken.errors.contains("give this node a different range"), "\(taken)")
 
     // Asked for none, it is given some.
     var node = try martlet.start(words)

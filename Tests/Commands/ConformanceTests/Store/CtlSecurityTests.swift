@@ -47,7 +47,7 @@ extension StoreConformance.CtlCommands {
     try certificates.issue("printer", by: "ca", for: "serverAuth")
     let (printer, key) = (certificates.path("printer.crt"), certificates.path("printer.key"))
     let unfit = try ctl(trust + ["--cert", printer, "--key", key], endpoint: endpoint, seconds: 1)
-    #expect(unfit.errors.contains("\(printer) is no certificate for a TLS client"), "\(unfit.errors)")
+    #expect(unfit.errors.contains("\(printer) is not a valid certificate for a TLS client"), "\(unfit.errors)")
     #expect(!unfit.errors.contains(".build/"), "\(unfit.errors)")
     let mixed = try ctl(trust + ["--cert", certificates.path("alice.crt"), "--key", key], endpoint: endpoint)
     #expect(mixed.errors.hasPrefix("Error: the private key \(key) does not match the certificate"), "\(mixed.errors)")

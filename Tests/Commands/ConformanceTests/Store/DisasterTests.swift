@@ -145,7 +145,7 @@ extension StoreConformance {
       try cluster.start(0)
       #expect(waitUntil(seconds: 10) { cluster.members[0].process?.isRunning == false })
       #expect(cluster.members[0].process?.status == 1)
-      #expect(cluster.log(of: 0).contains("but no log"), "\(cluster.log(of: 0))")
+      #expect(cluster.log(of: 0).contains("log is missing"), "\(cluster.log(of: 0))")
       // As where the log's disk isn't mounted. Both commands took that for sound.
       try FileManager.default.createDirectory(atPath: "\(data)/wal", withIntermediateDirectories: true)
       for command in ["verify", "repair"] {

@@ -56,7 +56,7 @@ extension StoreConformance {
       #expect(try isRefused("printer"), "a certificate for servers")
       let log = cluster.log(of: 0)
       for reason in [
-        "the certificate of \"stranger\" leads to none of those in \(certificates.path("ca.crt"))",
+        "the certificate of \"stranger\" is not signed by any of the CAs in \(certificates.path("ca.crt"))",
         "the certificate of \"printer\" can't be used: its extended key usage is serverAuth",
       ] { #expect(log.contains(reason), "\(log)") }
       #expect(!log.contains(".build/"), "paths of the machine that built the program: \(log)")
@@ -173,7 +173,7 @@ extension StoreConformance {
         (pair + ["--peer-cert-file", own, "--peer-key-file", foreign], "the private key \(foreign) does not match"),
         (["--cert-file", key, "--key-file", key], "\(key) holds no certificate"),
         (pair + ["--trusted-ca-file", "/nowhere/ca.crt"], "cannot read /nowhere/ca.crt: No such file"),
-        (pair + ["--trusted-ca-file", own, "--client-crl-file", own], "\(own) holds no list of revoked certificates"),
+        (pair + ["--trusted-ca-file", own, "--client-crl-file", own], "\(own) holds no certificate revocation list"),
       ] {
         let outcome = try Peers.martlet!.run(
           ["store", "--data-dir", folder.path + "/data", "--listen-client-urls", "https://127.0.0.1:1"] + flags)

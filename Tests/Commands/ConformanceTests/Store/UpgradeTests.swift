@@ -58,7 +58,7 @@ extension StoreConformance {
       #expect(cluster.members[2].process?.status == 1)
       #expect(
         cluster.log(of: 2).contains(
-          "the cluster's data is of feature level \(Self.newest), and this release knows levels 1 to 1: it is too old."
+          "the cluster's data has feature level \(Self.newest), and this release knows levels 1 to 1: this release is too old."
         ),
         "\(cluster.log(of: 2))")
       // Its data is untouched: the release that knows the level goes on with it.
@@ -75,7 +75,7 @@ extension StoreConformance {
       #expect(waitUntil(seconds: 15) { cluster.members[0].process?.isRunning == false })
       #expect(
         cluster.log(of: 0).contains(
-          "and this release knows levels \(Self.newest + 1) to \(Self.newest + 2): it is too new."),
+          "and this release knows levels \(Self.newest + 1) to \(Self.newest + 2): this release is too new."),
         "\(cluster.log(of: 0))")
     }
 

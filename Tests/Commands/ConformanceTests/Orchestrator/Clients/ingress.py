@@ -571,7 +571,7 @@ def check_handover():
         long_call = echo(iter(messages.get, None), timeout=120)
         assert next(long_call) == b"before"
         old, ingress = ingress, start_ingress()
-        eventually("the ports are handed over", lambda: "successor has taken" in old.log.read_text())
+        eventually("the ports are handed over", lambda: "took over the ports" in old.log.read_text())
         eventually("a kept connection is told to leave", lambda: idle.seen() and idle.sock is None)
         assert echoes(tunnel) and list(echo(iter([b"new"]), timeout=30)) == [b"new"] and old.poll() is None
         tunnel.close()
