@@ -30,11 +30,9 @@ let core = fast + optimized
 // A request to the API server passes through dozens of async functions, and each would look for its executor anew.
 let staysOnExecutor: [SwiftSetting] = [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]
 
-// A command line runs once and then waits. Nothing else is left to compile beside it, so that optimizing it would hold up
-// every build for a minute. `Scripts/package` takes that minute for a smaller program.
-let isPackaged = Context.environment["ICU_DATA"] != nil
-let commandLine: [SwiftSetting] =
-  strict + [.unsafeFlags([isPackaged ? "-Osize" : "-Onone"], .when(configuration: .release))]
+// What runs once and then waits isn't optimized, and what waits for the kernel is optimized for size.
+let seldom: [SwiftSetting] = [.unsafeFlags(["-Onone"], .when(configuration: .release))]
+let small: [SwiftSetting] = [.unsafeFlags(["-Osize"], .when(configuration: .release))]
 
 // `struct stat` belongs to the module that the compiler happens to load first; beside Foundation that may be
 // CoreFoundation, which nobody can import.
@@ -42,25 +40,18 @@ let strictBesideFoundation: [SwiftSetting] = [
   .swiftLanguageMode(.v6), .treatAllWarnings(as: .error), .enableUpcomingFeature("ExistentialAny"),
 ]
 
-// The program loads no plug-ins, so it exports no symbols. Packed relocations need glibc 2.36, which Debian 12 has.
-let small = [
-  "--no-export-dynamic", "-z", "pack-relative-relocs", "--no-eh-frame-hdr",
-  "--script=\(Context.packageDirectory)/Scripts/prepare/no-unwind-tables.ld",
-].flatMap { ["-Xlinker", $0] }
-
 // The product runs where no Swift is installed: the runtime and Foundation are in it. `--static-swift-stdlib` would do the
 // same, but only for who remembers to say it.
-// `Scripts/package` puts a smaller object before Foundation's data of all languages.
+// `Scripts/package` names a file with more flags. They change the link alone, so nothing is compiled again.
 let selfContained: [LinkerSetting] = [
   .unsafeFlags(
-    [Context.environment["ICU_DATA"]].compactMap { $0 } + [
+    (Context.environment["LINK_FLAGS_FILE"].map { ["@" + $0] } ?? []) + [
       "-static-stdlib", "-use-ld=lld", "-lFoundationInternationalization", "-l_FoundationICU", "-l_FoundationCShims",
       "-l_FoundationCollections", "-lCoreFoundation", "-lstdc++",
-    ] + (isPackaged ? small : []))
+    ])
 ]
 
-// Who depends on this package gets the client library, and neither the server nor what only that needs. SwiftPM reads a
-// dependency's manifest first out of its clone, whose root it calls "/", and then among its checkouts.
+// SwiftPM reads a dependency's manifest first out of its clone, whose root it calls "/", and then among its checkouts.
 let isDependency =
   Context.packageDirectory == "/"
   || (Context.packageDirectory.split(separator: "/").dropLast().last == "checkouts"
@@ -91,19 +82,15 @@ let histogram: Target.Dependency = .product(name: "Histogram", package: "hdrhist
 
 let orchestratorFuzzing: [Target.Dependency] = [
   "Primitives", "Mutation", "Compression", "DNS", "HTTP2", "HTTPServer", "SPDY", "CEL", "KubeAPI", "KubeYAML",
-  "APIServer", "NodeAgent", "ReverseProxy", nioCore, nioEmbedded, nioHTTP1,
+  "KubeKinds", "APIServer", "Images", "Containers", "ReverseProxy", nioCore, nioEmbedded,
+  nioHTTP1,
 ]
 
 let package = Package(
   name: "martlet",
   platforms: [.macOS(.v15)],
-  products: [
-    .library(name: "EtcdClient", targets: ["EtcdClient"]),
-    .executable(name: "martlet", targets: ["martlet"]),
-    .executable(name: "martlet-sim", targets: ["martlet-sim"]),
-    .executable(name: "martlet-bench", targets: ["martlet-bench"]),
-    .executable(name: "martlet-counts", targets: ["martlet-counts"]),
-  ],
+  // A dependant resolves only the packages that these need. SwiftPM adds a product for each executable by itself.
+  products: [.library(name: "EtcdClient", targets: ["EtcdClient"])],
   dependencies: [
     tested("https://github.com/apple/swift-argument-parser", "1.8.2"),
     tested("https://github.com/apple/swift-asn1", "1.7.4"),
@@ -131,19 +118,19 @@ let package = Package(
       name: "CZstd", path: "Sources/System/CZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"])]),
 
     // MARK: Shared
-    .target(name: "EtcdProto", dependencies: [protobuf], path: "Sources/Shared/EtcdProto", exclude: ["Protos"]),
+    .target(
+      name: "EtcdProto", dependencies: [protobuf], path: "Sources/Shared/EtcdProto", exclude: ["Protos"],
+      swiftSettings: small),
     .target(name: "EventLoops", dependencies: [nioCore], path: "Sources/Shared/EventLoops", swiftSettings: fastInside),
     .target(
-      name: "HTTP1Client", dependencies: ["EventLoops", nioCore, nioPosix, nioHTTP1, nioSSL],
+      name: "HTTP1Client", dependencies: ["EventLoops", "Primitives", nioCore, nioPosix, nioHTTP1, nioSSL],
       path: "Sources/Shared/HTTP1Client", swiftSettings: fast),
     .target(name: "TextFiles", path: "Sources/Shared/TextFiles", swiftSettings: strict),
     .target(
-      name: "PKI", dependencies: ["TextFiles", certificates, asn1, crypto], path: "Sources/Shared/PKI",
-      swiftSettings: strict),
+      name: "PKI", dependencies: ["TextFiles", "Primitives", certificates, asn1, crypto], path: "Sources/Shared/PKI",
+      swiftSettings: strict + small),
     .target(name: "Compression", dependencies: ["CZlib"], path: "Sources/Shared/Compression", swiftSettings: strict),
-    .target(name: "Spawn", dependencies: ["CLinux"], path: "Sources/Shared/Spawn", swiftSettings: strict),
     .target(name: "Prometheus", path: "Sources/Shared/Prometheus", swiftSettings: strict),
-    .target(name: "JWT", path: "Sources/Shared/JWT", swiftSettings: strict),
     .target(name: "DNS", dependencies: ["CResolve"], path: "Sources/Shared/DNS", swiftSettings: strict),
     .target(name: "Primitives", dependencies: ["CProcessor"], path: "Sources/Shared/Primitives", swiftSettings: core),
     .target(name: "EtcdWire", dependencies: ["Primitives"], path: "Sources/Shared/EtcdWire", swiftSettings: core),
@@ -157,8 +144,8 @@ let package = Package(
     .target(
       name: "HTTPServer",
       dependencies: [
-        "Compression", "EventLoops", "HTTP2", nioCore, nioPosix, nioHTTP1, nioWebSocket, nioTLS, nioSSL, crypto,
-        logging,
+        "Compression", "EventLoops", "HTTP2", "Primitives", nioCore, nioPosix, nioHTTP1, nioWebSocket, nioTLS, nioSSL,
+        crypto, logging,
       ],
       path: "Sources/Shared/HTTPServer", swiftSettings: fast),
     .target(
@@ -170,13 +157,21 @@ let package = Package(
     .target(
       name: "EtcdMessages", dependencies: ["Primitives", "EtcdProto", "EtcdTransport", "HTTP2", nioPosix, protobuf],
       path: "Sources/Shared/EtcdMessages", swiftSettings: fast),
+    .target(
+      name: "Linux", dependencies: ["CLinux", "Primitives", "TextFiles", nioPosix], path: "Sources/Shared/Linux",
+      swiftSettings: strictBesideFoundation + small),
+    .target(
+      name: "Diagnostics", dependencies: ["Compression", "Linux", "Primitives", arguments, logging, nioCore],
+      path: "Sources/Shared/Diagnostics", swiftSettings: strict + seldom),
 
     // MARK: Store
     .target(
       name: "TransportSecurity",
-      dependencies: ["TextFiles", nioCore, nioPosix, nioTLS, nioSSL, certificates, asn1, crypto, logging],
-      path: "Sources/Store/TransportSecurity", swiftSettings: strictBesideFoundation),
-    .target(name: "Bolt", dependencies: ["Primitives"], path: "Sources/Store/Bolt", swiftSettings: strict),
+      dependencies: [
+        "TextFiles", "Primitives", nioCore, nioPosix, nioTLS, nioSSL, certificates, asn1, crypto, logging,
+      ],
+      path: "Sources/Store/TransportSecurity", swiftSettings: strictBesideFoundation + small),
+    .target(name: "Bolt", dependencies: ["Primitives"], path: "Sources/Store/Bolt", swiftSettings: strict + small),
     .target(name: "Raft", dependencies: ["Primitives"], path: "Sources/Store/Raft", swiftSettings: core),
     .target(
       name: "MVCC", dependencies: ["CProcessor", "Primitives", "EtcdWire"], path: "Sources/Store/MVCC",
@@ -186,16 +181,16 @@ let package = Package(
       swiftSettings: core),
     .target(
       name: "EtcdStorage", dependencies: ["Primitives", "EtcdWire", "MVCC", "Bolt"], path: "Sources/Store/EtcdStorage",
-      swiftSettings: strict),
+      swiftSettings: strict + small),
     .target(
       name: "Replica", dependencies: ["Primitives", "EtcdWire", "Raft", "MVCC", "Persistence", "EtcdStorage"],
       path: "Sources/Store/Replica", swiftSettings: core),
     .target(
       name: "EtcdServer",
       dependencies: [
-        "Primitives", "Compression", "EtcdWire", "EtcdProto", "MVCC", "Replica", "HTTP2", "TransportSecurity",
-        "CCrypt", nioCore, nioPosix, nioHTTP1, nioWebSocket, certificates, asn1, crypto, cryptoExtras, logging,
-        protobuf, "Prometheus", "JWT", "TextFiles",
+        "Primitives", "Compression", "EtcdWire", "EtcdProto", "MVCC", "Replica", "HTTP2", "TransportSecurity", "CCrypt",
+        "Prometheus", "TextFiles", "PKI", nioCore, nioPosix, nioHTTP1, nioWebSocket, certificates, asn1, crypto,
+        cryptoExtras, logging, protobuf,
       ],
       path: "Sources/Store/EtcdServer", swiftSettings: fastInside + optimized),
     .target(
@@ -205,22 +200,33 @@ let package = Package(
       name: "EtcdMove",
       dependencies: [
         "Primitives", "EtcdWire", "EtcdProto", "EtcdTransport", "EtcdMessages", "MVCC", "EtcdStorage", "Replica",
-        nioPosix, crypto, logging, protobuf,
+        "Linux", nioPosix, crypto, logging, protobuf,
       ],
-      path: "Sources/Store/EtcdMove", swiftSettings: strictBesideFoundation),
+      path: "Sources/Store/EtcdMove", swiftSettings: strictBesideFoundation + small),
+    .target(
+      name: "StoreMember",
+      dependencies: [
+        "CMalloc", "DNS", "Diagnostics", "EtcdMessages", "EtcdMove", "EtcdProto", "EtcdServer", "EtcdStorage",
+        "EtcdTransport", "Linux", "MVCC", "PeerTransport", "Persistence", "Primitives", "Replica", "TextFiles",
+        "TransportSecurity", crypto, logging, nioCore, nioPosix, yams,
+      ],
+      path: "Sources/Store/StoreMember", swiftSettings: strict + seldom),
 
     // MARK: Orchestrator
     .target(
-      name: "Netfilter", dependencies: ["CLinux", "Spawn"], path: "Sources/Orchestrator/Netfilter",
-      swiftSettings: strict),
+      name: "Netfilter", dependencies: ["CLinux", "Linux", "Primitives"], path: "Sources/Orchestrator/Netfilter",
+      swiftSettings: strict + small),
     .target(name: "CEL", dependencies: ["Primitives"], path: "Sources/Orchestrator/CEL", swiftSettings: fast),
     .target(
-      name: "KubeAPI", dependencies: ["Primitives", "CEL"], path: "Sources/Orchestrator/KubeAPI", swiftSettings: fast),
+      name: "KubeAPI", dependencies: ["Primitives"], path: "Sources/Orchestrator/KubeAPI", swiftSettings: fast),
+    .target(
+      name: "KubeKinds", dependencies: ["CEL", "KubeAPI", "Primitives"], path: "Sources/Orchestrator/KubeKinds",
+      swiftSettings: fast),
     .target(
       name: "KubeClient",
       dependencies: [
-        "KubeAPI", "KubeYAML", "EventLoops", "HTTP1Client", "Prometheus", "Spawn", "TextFiles", nioCore, nioPosix,
-        nioSSL, logging,
+        "KubeAPI", "KubeYAML", "EventLoops", "HTTP1Client", "Prometheus", "TextFiles", "Linux", "Primitives", nioCore,
+        nioPosix, nioSSL, logging,
       ],
       path: "Sources/Orchestrator/KubeClient", swiftSettings: fast),
     .target(
@@ -230,30 +236,53 @@ let package = Package(
       name: "APIServer",
       dependencies: [
         "Primitives", "KubeAPI", "KubeYAML", "PKI", "HTTP1Client", "EtcdTransport", "HTTPServer", "Compression",
-        "Prometheus", "JWT", certificates, asn1, crypto, cryptoExtras, nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS,
-        logging, "IngressRules", "CWebPage", "EtcdWire", "Scheduler", "SPDY", "EventLoops", "CLZ4", "TextFiles",
+        "Prometheus", "IngressRules", "CWebPage", "EtcdWire", "Scheduler", "SPDY", "EventLoops", "CLZ4", "TextFiles",
+        "KubeKinds", "Linux", certificates, asn1, crypto, cryptoExtras, nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS,
+        logging,
       ],
       path: "Sources/Orchestrator/APIServer", swiftSettings: fastInside + staysOnExecutor),
     .target(
       name: "Controllers",
-      dependencies: ["Primitives", "KubeAPI", "KubeClient", "IngressRules", "PKI", "JWT", crypto, logging],
+      dependencies: ["Primitives", "KubeAPI", "KubeClient", "IngressRules", "PKI", "KubeKinds", crypto, logging],
       path: "Sources/Orchestrator/Controllers", swiftSettings: fastInside),
     .target(
       name: "Manifests", dependencies: ["KubeAPI", "KubeYAML", "KubeClient", "TextFiles", crypto, logging],
-      path: "Sources/Orchestrator/Manifests", swiftSettings: strictBesideFoundation),
+      path: "Sources/Orchestrator/Manifests", swiftSettings: strictBesideFoundation + small),
+    .target(
+      name: "Images",
+      dependencies: [
+        "CLinux", "CZstd", "Compression", "HTTP1Client", "KubeAPI", "KubeYAML", "Linux", "Primitives", "TextFiles",
+        crypto, logging, nioCore, nioPosix, nioSSL,
+      ],
+      path: "Sources/Orchestrator/Images", swiftSettings: strictBesideFoundation + small),
+    .target(
+      name: "Containers",
+      dependencies: [
+        "CLinux", "HTTP1Client", "HTTPServer", "Images", "KubeAPI", "KubeClient", "Linux", "Netfilter", "Primitives",
+        logging, nioCore, nioPosix,
+      ],
+      path: "Sources/Orchestrator/Containers", swiftSettings: strictBesideFoundation + small),
+    .target(
+      name: "ClusterDNS",
+      dependencies: [
+        "CLinux", "DNS", "HTTP1Client", "KubeAPI", "KubeClient", "Linux", "Primitives", "TextFiles", logging, nioCore,
+        nioPosix,
+      ],
+      path: "Sources/Orchestrator/ClusterDNS", swiftSettings: strictBesideFoundation + small),
     .target(
       name: "NodeAgent",
       dependencies: [
-        "Primitives", "KubeAPI", "KubeYAML", "KubeClient", "HTTP1Client", "HTTP2", "HTTPServer", "CLinux",
-        "Compression", "Spawn", "Prometheus", "Netfilter", "PKI", "DNS", certificates, asn1, crypto, nioCore, nioPosix,
-        nioSSL, logging, "CZstd", "SPDY", "TextFiles",
+        "Primitives", "KubeAPI", "KubeYAML", "KubeClient", "HTTP1Client", "HTTP2", "HTTPServer", "CLinux", "Prometheus",
+        "Netfilter", "PKI", "SPDY", "TextFiles", "ClusterDNS", "Containers", "Images", "KubeKinds", "Linux",
+        certificates, crypto, nioCore, nioPosix, nioSSL, logging,
       ],
-      path: "Sources/Orchestrator/NodeAgent", swiftSettings: strictBesideFoundation),
+      path: "Sources/Orchestrator/NodeAgent", swiftSettings: strictBesideFoundation + small),
     .target(
       name: "Scheduler", dependencies: ["Primitives", "KubeAPI", "KubeClient", logging],
       path: "Sources/Orchestrator/Scheduler", swiftSettings: fastInside),
     .target(
-      name: "ServiceProxy", dependencies: ["KubeAPI", "KubeClient", "Netfilter", nioCore, nioPosix, logging],
+      name: "ServiceProxy",
+      dependencies: ["KubeAPI", "KubeClient", "Netfilter", "Linux", "Primitives", nioCore, nioPosix, logging],
       path: "Sources/Orchestrator/ServiceProxy", swiftSettings: strict),
     .target(
       name: "ReverseProxy",
@@ -268,23 +297,78 @@ let package = Package(
         "KubeAPI", "KubeClient", "IngressRules", "ReverseProxy", "PKI", certificates, asn1, crypto, nioSSL, logging,
         "Primitives",
       ],
-      path: "Sources/Orchestrator/Ingress", swiftSettings: strict),
+      path: "Sources/Orchestrator/Ingress", swiftSettings: strict + small),
+
+    // MARK: Cluster
+    .target(
+      name: "ClusterPlan", dependencies: ["Primitives"], path: "Sources/Cluster/ClusterPlan",
+      swiftSettings: strict + seldom),
+    .target(
+      name: "Machines",
+      dependencies: [
+        "APIServer", "ClusterPlan", "Diagnostics", "EtcdMessages", "EtcdProto", "EtcdTransport", "HTTP1Client",
+        "KubeAPI", "KubeClient", "Linux", "NodeAgent", "PKI", "Primitives", "TextFiles", crypto, logging, protobuf,
+      ],
+      path: "Sources/Cluster/Machines", swiftSettings: strict + seldom),
+    .target(
+      name: "Supervisor",
+      dependencies: [
+        "APIServer", "CLinux", "ClusterPlan", "Controllers", "Diagnostics", "HTTP1Client", "Images", "KubeAPI",
+        "KubeClient", "Linux", "Machines", "Netfilter", "NodeAgent", "Primitives", "Replica", "StoreMember", logging,
+      ],
+      path: "Sources/Cluster/Supervisor", swiftSettings: strict + seldom),
+    .target(
+      name: "Backup",
+      dependencies: [
+        "ClusterPlan", "Diagnostics", "EtcdMessages", "EtcdProto", "EtcdStorage", "EtcdTransport", "KubeAPI",
+        "KubeClient", "Linux", "Machines", "Persistence", "Primitives", "Replica", "StoreMember", crypto, logging,
+      ],
+      path: "Sources/Cluster/Backup", swiftSettings: strict + seldom),
 
     // MARK: Commands
     .target(
       name: "LoadGenerator",
       dependencies: ["Primitives", "EtcdWire", "HTTP2", nioCore, nioPosix, nioSSL, arguments, histogram],
       path: "Sources/Commands/LoadGenerator", swiftSettings: fastInside),
-    .executableTarget(
-      name: "martlet",
+    .target(
+      name: "EtcdTools",
       dependencies: [
-        "Primitives", "Raft", "Persistence", "Replica", "PeerTransport", "EtcdServer", "TransportSecurity", "DNS",
-        "HTTP1Client", "EtcdTransport", "EtcdMessages", "EtcdProto", "EtcdStorage", "HTTP2", "APIServer", "Scheduler",
-        "Controllers", "NodeAgent", "ServiceProxy", "Netfilter", "PKI", "KubeAPI", "KubeClient", "HTTPServer", "CLinux",
-        "Compression", "Spawn", "Prometheus", arguments, logging, crypto, protobuf, yams, nioCore, nioPosix, nioSSL,
-        "Manifests", "Ingress", "ReverseProxy", "LoadGenerator", "TextFiles", "EtcdMove", "MVCC", "CMalloc",
+        "DNS", "Diagnostics", "EtcdMessages", "EtcdMove", "EtcdProto", "EtcdStorage", "EtcdTransport", "HTTP1Client",
+        "HTTP2", "Linux", "MVCC", "Persistence", "Primitives", "Raft", "Replica", "StoreMember", "TextFiles",
+        "TransportSecurity", arguments, nioCore, nioSSL, protobuf,
       ],
-      path: "Sources/Commands/martlet", swiftSettings: commandLine, linkerSettings: selfContained),
+      path: "Sources/Commands/EtcdTools", swiftSettings: strict + seldom),
+    .target(
+      name: "StoreCommands",
+      dependencies: [
+        "CLinux", "Diagnostics", "EtcdMessages", "EtcdProto", "EtcdServer", "EtcdTools", "EtcdTransport", "HTTP1Client",
+        "Linux", "LoadGenerator", "Primitives", "Replica", "StoreMember", "TextFiles", "TransportSecurity", arguments,
+        logging, nioSSL, protobuf,
+      ],
+      path: "Sources/Commands/StoreCommands", swiftSettings: strict + seldom),
+    .target(
+      name: "OrchestratorCommands",
+      dependencies: [
+        "APIServer", "ClusterDNS", "Containers", "Controllers", "Diagnostics", "EtcdTransport", "HTTP1Client",
+        "HTTPServer", "Images", "Ingress", "KubeAPI", "KubeClient", "Linux", "Machines", "Manifests", "Netfilter",
+        "NodeAgent", "PKI", "Primitives", "Prometheus", "ReverseProxy", "Scheduler", "ServiceProxy", "StoreMember",
+        "Supervisor", "TextFiles", "TransportSecurity", arguments, crypto, logging, nioCore, nioPosix,
+      ],
+      path: "Sources/Commands/OrchestratorCommands", swiftSettings: strict + seldom),
+    .target(
+      name: "ClusterCommands",
+      dependencies: [
+        "APIServer", "Backup", "ClusterPlan", "Diagnostics", "EtcdTransport", "KubeAPI", "KubeClient", "Linux",
+        "Machines", "OrchestratorCommands", "Primitives", "StoreCommands", "StoreMember", "Supervisor", arguments,
+        logging,
+      ],
+      path: "Sources/Commands/ClusterCommands", swiftSettings: strict + seldom),
+    .executableTarget(
+      name: "martlet-store", dependencies: ["StoreCommands"], path: "Sources/Commands/martlet-store",
+      swiftSettings: strict, linkerSettings: selfContained),
+    .executableTarget(
+      name: "martlet", dependencies: ["ClusterCommands"], path: "Sources/Commands/martlet", swiftSettings: strict,
+      linkerSettings: selfContained),
     .executableTarget(
       name: "martlet-sim", dependencies: ["Primitives", "Simulator", arguments], path: "Sources/Commands/martlet-sim",
       swiftSettings: strict),
@@ -324,8 +408,8 @@ let package = Package(
       name: "FuzzTargets",
       dependencies: [
         "Primitives", "EtcdWire", "Raft", "MVCC", "Persistence", "Replica", "HTTP2", "SimulatedStorage", "EtcdStorage",
-        "EtcdServer", "EtcdProto", "PeerTransport", nioCore, nioEmbedded, nioWebSocket, protobuf, yams, "Mutation",
-        "TextFiles",
+        "EtcdServer", "EtcdProto", "PeerTransport", "Mutation", "StoreMember", nioCore, nioEmbedded, nioWebSocket,
+        protobuf,
       ],
       path: "Tests/Testing/FuzzTargets", swiftSettings: strict),
     .testTarget(
@@ -370,6 +454,15 @@ let package = Package(
       dependencies: ["Primitives", "EtcdClient", "EtcdTransport", "TestKit", "martlet-client-example"],
       path: "Tests/Shared/EtcdClientTests", swiftSettings: strict),
     .testTarget(
+      name: "LinuxTests", dependencies: ["Linux", "Primitives"], path: "Tests/Shared/LinuxTests", swiftSettings: strict),
+    .testTarget(
+      name: "StoreMemberTests",
+      dependencies: [
+        "EtcdMessages", "EtcdProto", "EtcdTransport", "Persistence", "Primitives", "StoreMember", "TestKit", logging,
+        protobuf,
+      ],
+      path: "Tests/Store/StoreMemberTests", swiftSettings: strict),
+    .testTarget(
       name: "RaftTests", dependencies: ["Primitives", "Raft", "TestKit"], path: "Tests/Store/RaftTests",
       exclude: ["Golden"], swiftSettings: strict),
     .testTarget(
@@ -402,13 +495,13 @@ let package = Package(
       path: "Tests/Store/EtcdStorageTests", swiftSettings: strict),
     .testTarget(
       name: "EtcdMoveTests",
-      dependencies: ["Primitives", "EtcdProto", "MVCC", "Bolt", "EtcdStorage", "Replica", "EtcdMove", protobuf],
+      dependencies: ["Primitives", "EtcdProto", "MVCC", "EtcdStorage", "Replica", "EtcdMove", protobuf],
       path: "Tests/Store/EtcdMoveTests", swiftSettings: strictBesideFoundation),
     .testTarget(
       name: "CELTests", dependencies: ["CEL"], path: "Tests/Orchestrator/CELTests", exclude: ["Tables"],
       swiftSettings: strict),
     .testTarget(
-      name: "KubeAPITests", dependencies: ["Primitives", "CEL", "KubeAPI", "KubeYAML", "TestKit"],
+      name: "KubeAPITests", dependencies: ["Primitives", "CEL", "KubeAPI", "KubeYAML", "TestKit", "KubeKinds"],
       path: "Tests/Orchestrator/KubeAPITests", exclude: ["Golden"], swiftSettings: strict),
     .testTarget(
       name: "KubeClientTests",
@@ -420,24 +513,29 @@ let package = Package(
     .testTarget(
       name: "APIServerTests",
       dependencies: [
-        "Primitives", "KubeAPI", "APIServer", "EtcdTransport", "HTTP1Client", "HTTPServer", "KubeClient",
-        "Controllers", "Manifests", "Prometheus", "Scheduler", "TestKit", crypto, nioHTTP1, nioPosix, logging, "PKI",
+        "Primitives", "KubeAPI", "APIServer", "EtcdTransport", "HTTP1Client", "HTTPServer", "KubeClient", "Controllers",
+        "Manifests", "Prometheus", "Scheduler", "TestKit", "PKI", "KubeKinds", crypto, nioHTTP1, nioPosix, logging,
+        nioCore,
       ],
       path: "Tests/Orchestrator/APIServerTests", exclude: ["Golden", "ControlPlane/Golden"], swiftSettings: strict),
     .testTarget(
       name: "ControllersTests",
-      dependencies: ["KubeAPI", "KubeClient", "PKI", "Controllers", "IngressRules", "TestKit", logging],
+      dependencies: [
+        "KubeAPI", "KubeClient", "PKI", "Controllers", "IngressRules", "TestKit", "KubeKinds", "Primitives", logging,
+      ],
       path: "Tests/Orchestrator/ControllersTests", exclude: ["Golden"], swiftSettings: strict),
     // The pods' shim alone, which the tests of the runtime start.
     .executableTarget(
-      name: "martlet-shim-fixture", dependencies: ["NodeAgent", logging, nioPosix],
+      name: "martlet-shim-fixture", dependencies: ["Containers", "Images", "Linux", "Primitives", logging, nioPosix],
       path: "Tests/Orchestrator/ShimFixture", swiftSettings: strict),
     .testTarget(
       name: "SchedulerTests", dependencies: ["KubeAPI", "Scheduler", "TestKit", "KubeClient"],
       path: "Tests/Orchestrator/SchedulerTests", exclude: ["Golden"], swiftSettings: strict),
     .testTarget(
       name: "ServiceProxyTests",
-      dependencies: ["KubeAPI", "KubeClient", "Netfilter", "ServiceProxy", "TestKit", nioCore, nioPosix, logging],
+      dependencies: [
+        "KubeAPI", "KubeClient", "Netfilter", "ServiceProxy", "TestKit", "Primitives", nioCore, nioPosix, logging,
+      ],
       path: "Tests/Orchestrator/ServiceProxyTests", exclude: ["Golden"], swiftSettings: strict),
     .testTarget(
       name: "IngressTests",
@@ -447,9 +545,22 @@ let package = Package(
       name: "NodeAgentTests",
       dependencies: [
         "KubeAPI", "NodeAgent", "Netfilter", "CLinux", "HTTP1Client", "HTTPServer", "TestKit", "martlet-shim-fixture",
-        logging, nioCore, nioPosix, "DNS", "Spawn", "SPDY",
+        "DNS", "SPDY", "ClusterDNS", "Containers", "Images", "KubeClient", "Linux", "Primitives", logging, nioCore,
+        nioPosix,
       ],
       path: "Tests/Orchestrator/NodeAgentTests", exclude: ["Golden"], swiftSettings: strictBesideFoundation),
+    .testTarget(
+      name: "ClusterPlanTests", dependencies: ["ClusterPlan", "Primitives", "TestKit"],
+      path: "Tests/Cluster/ClusterPlanTests", exclude: ["Golden"], swiftSettings: strict),
+    .testTarget(
+      name: "SupervisorTests", dependencies: ["ClusterPlan", "Primitives", "Supervisor", "TestKit"],
+      path: "Tests/Cluster/SupervisorTests", swiftSettings: strict),
+    .testTarget(
+      name: "BackupTests", dependencies: ["Backup"], path: "Tests/Cluster/BackupTests", swiftSettings: strict),
+    .testTarget(
+      name: "CommandLineTests",
+      dependencies: ["Diagnostics", "StoreCommands", "StoreMember", "TestKit", arguments],
+      path: "Tests/Commands/CommandLineTests", swiftSettings: strict),
     // Real members under faults; `Scripts/find-bugs/fault-run`, and for a minute `ConformanceTests`.
     .executableTarget(
       name: "martlet-faults",
@@ -474,29 +585,18 @@ let package = Package(
   ]
 )
 
-// The packaged program has small code where it waits for the kernel or runs seldom.
-if isPackaged {
-  let seldom: Set<String> = [
-    "Bolt", "EtcdMessages", "EtcdProto", "EtcdStorage", "Ingress", "Manifests", "Netfilter", "NodeAgent", "PKI",
-    "EtcdMove",
-  ]
-  for target in package.targets where seldom.contains(target.name) {
-    target.swiftSettings = (target.swiftSettings ?? []) + [.unsafeFlags(["-Osize"])]
-  }
-}
-
 // The orchestrator's fuzz targets import internal decoders with `@testable`, which a plain release build refuses. So their
-// driver exists only when `Scripts/find-bugs/fuzz` asks for it. Its sources are links to the tests' and to the store's.
+// driver exists only when `Scripts/find-bugs/fuzz` asks for it.
 if Context.environment["ONLY_TARGETS"] == "martlet-fuzz-orchestrator" {
   package.targets.append(
     .executableTarget(
-      name: "martlet-fuzz-orchestrator", dependencies: orchestratorFuzzing, path: "Tests/Testing/OrchestratorFuzzer",
+      name: "martlet-fuzz-orchestrator", dependencies: orchestratorFuzzing, path: "Tests/Testing",
+      sources: ["Fuzzer", "OrchestratorFuzzTests/Targets"],
       swiftSettings: strict + [.define("ORCHESTRATOR")]))
 }
 
-// Some targets alone, with what they need: a dependant's, or for builds that take long `Scripts/find-bugs/sanitize ci`.
-let only = isDependency ? "EtcdClient" : Context.environment["ONLY_TARGETS"]
-if let only {
+// Some targets alone, with what they need: SwiftPM builds all tests or none, which takes too long under a sanitizer.
+if let only = Context.environment["ONLY_TARGETS"] {
   var wanted: Set<String> = []
   var packages: Set<String> = []
   var open = only.split(separator: " ").map(String.init)
@@ -511,7 +611,7 @@ if let only {
     }
   }
   package.targets.removeAll { !wanted.contains($0.name) }
-  package.products.removeAll { !isDependency || $0.name != "EtcdClient" }
+  package.products.removeAll()
   package.dependencies.removeAll {
     guard case .sourceControl(_, let location, _) = $0.kind else { return false }
     return !packages.contains { location.hasSuffix("/\($0)") }

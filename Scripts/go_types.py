@@ -1,1 +1,3 @@
-prepare/go_types.py
+"""The path that the first release had."""
+
+from prepare.go_types import *  # noqa: F403

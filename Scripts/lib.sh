@@ -23,7 +23,9 @@ need() {
 
 command -v swift >/dev/null || { echo "Swift 6.3 is needed: https://www.swift.org/install" >&2; exit 1; }
 
-build_packages=(liblz4-dev libcrypt-dev zlib1g-dev libzstd-dev pkg-config python3)
+store_packages=(liblz4-dev libcrypt-dev zlib1g-dev pkg-config python3)
+build_packages=("${store_packages[@]}" libzstd-dev)
+need_for_store() { need "${store_packages[@]}"; }
 # What the build needs.
 need_for_build() { need "${build_packages[@]}"; }
 # That, and what nodes use: crun, busybox for the demo image, nft and ip.
@@ -62,17 +64,18 @@ precompile_headers() {
   export CCC_OVERRIDE_OPTIONS="# x-g s/-std=c\\+\\+17/--config=$folder/options/"
 }
 
-# build_release PRODUCT... : builds these with all optimizations. The first build takes 32 minutes of one core.
+# build_release PRODUCT... : builds these with all optimizations.
 build_release() {
-  local product
+  local product minutes
   precompile_headers
   for product in "$@"; do
     if [ -e ".build/release/$product" ]; then
       say "building $product: what changed"
     else
-      say "building $product: the first time some $((32 / $(nproc) + 1)) minutes on $(nproc) cores, less if others were built"
+      if [ "$product" = martlet-store ]; then minutes=20; else minutes=38; fi
+      say "building $product: the first time some $((minutes / $(nproc) + 1)) minutes on $(nproc) cores, less if others were built"
     fi
     swift build -c release --product "$product"
-    [ "$product" != martlet ] || Scripts/prepare/stamp-build .build/release/martlet
+    case $product in martlet | martlet-store) Scripts/prepare/stamp-build ".build/release/$product" ;; esac
   done
 }

@@ -1,1 +1,3 @@
-prepare/real_kubernetes.py
+"""The path that the first release had."""
+
+from prepare.real_kubernetes import *  # noqa: F403

@@ -1,1 +1,2 @@
-find-bugs/sanitize-runtime.c
+// The path that the first release had.
+#include "find-bugs/sanitize-runtime.c"

@@ -1,6 +1,6 @@
 """The command lines and credentials of a real Kubernetes control plane.
 
-`Scripts/prepare/fetch-peers` fetches 1.34, and `Scripts/prepare/build-kubernetes` builds 1.20.
+`Scripts/prepare/fetch-peers` fetches 1.34.
 """
 
 import json
@@ -9,6 +9,7 @@ import secrets
 import subprocess
 
 PEERS = pathlib.Path(__file__).resolve().parent.parent.parent / ".cache" / "peers"
+# "1.20" is the name that earlier releases had for the folder of `build-kubernetes`.
 PROGRAMS = {"1.20": PEERS / "kubernetes", "1.34": PEERS / "kubernetes-1.34" / "bin"}
 
 
@@ -18,7 +19,7 @@ class Kubernetes:
     directory: for `kubeconfig` and everything else they keep. port: the API server's; the two next ones are used too.
     """
 
-    def __init__(self, directory, port, version="1.20"):
+    def __init__(self, directory, port, version="1.34"):
         self.version, self.programs = version, PROGRAMS[version]
         self.directory, self.port = directory, port
         self.pki = directory / "pki"
@@ -68,6 +69,5 @@ class Kubernetes:
     def _client(self, name, offset):
         # Their own limits, 20 and 50 requests a second, would be all that is seen.
         return ["--kubeconfig", str(self.directory / "kubeconfig"), "--bind-address", "127.0.0.1",
-                *(["--port", "0"] if self.version == "1.20" else []),
                 "--secure-port", str(self.port + offset), "--cert-dir", str(self.directory / name),
                 "--kube-api-qps", "10000", "--kube-api-burst", "10000"]

@@ -12,7 +12,7 @@ import Testing
 
   /// What every member must come to the same answer with: no I/O, no clock, no concurrency, nothing that differs
   /// between two processes.
-  static let pure = ["Primitives", "EtcdWire", "Raft", "MVCC"]
+  static let pure = ["Primitives", "EtcdWire", "Raft", "MVCC", "ClusterPlan"]
   static let forbiddenInPure = [
     "Hasher(", " Date(", "Foundation.Date", "ContinuousClock", "SuspendingClock", "Task {", "async ", "await ",
     "SystemRandomNumberGenerator", ".random(in:", "Double(", ": Double", ": Float", "print(",
@@ -93,6 +93,29 @@ import Testing
           Set([folder, target.folder]) != ["Store", "Orchestrator"], "\(target.name) depends on \(name)")
       }
     }
+  }
+
+  /// All that is compiled before a target.
+  static func closure(of name: String) -> Set<String> {
+    var (found, open): (Set<String>, [String]) = ([], [name])
+    while let next = open.popLast() {
+      if found.insert(next).inserted { open += Manifest.ours.targets[next]?.dependencies ?? [] }
+    }
+    return found
+  }
+
+  @Test(arguments: ["Scheduler", "ServiceProxy", "Ingress", "ClusterDNS", "Images", "Containers", "Manifests"])
+  func aChangeInValidationDoesNotRebuild(target: String) {
+    #expect(Self.closure(of: target).intersection(["KubeAPI", "KubeKinds", "CEL"]) == ["KubeAPI"])
+  }
+
+  @Test func theStoresProgramBuildsNoOrchestrator() {
+    let folders = Self.closure(of: "martlet-store").compactMap { Manifest.ours.targets[$0]?.folder }
+    #expect(Set(folders) == ["System", "Shared", "Store", "Commands"])
+  }
+
+  @Test(arguments: ["martlet", "martlet-store"]) func aProgramIsOnlyItsMain(target: String) throws {
+    #expect(try Manifest.ours.targets[target]?.files().map(\.name) == ["\(target)/main.swift"])
   }
 
   // MARK: Sources

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import KubeKinds
 import Synchronization
 
 /// Empties namespaces that are being deleted.

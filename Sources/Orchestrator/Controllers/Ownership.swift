@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import KubeKinds
 
 /// Finds the owners to look at when an object changes: the scaffolding that controllers share.
 extension ControllerContext {

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import KubeKinds
 
 /// Counts what quotas bound: when a quota is made or changed, and now and then.
 ///

@@ -1,12 +1,14 @@
 import CLinux
 import Dispatch
 import Glibc
-import Spawn
+import Linux
+import Primitives
 
 /// Runs `nft -f -`.
 public enum NftCommand {
-  public struct Failure: Error, CustomStringConvertible {
+  public struct Failure: CausedError, CustomStringConvertible {
     public var description: String
+    public var cause: (any Error)?
   }
 
   /// How long nft may take: thousands of services take a quarter of a second.
@@ -34,7 +36,8 @@ public enum NftCommand {
       try await run("list chain \(chain)\n")
       return false
     } catch {
-      return "\(error)".contains("No such file")
+      // nft has one exit code for all failures. If it can list the tables, the chain was the reason.
+      return (try? await run("list tables\n")) != nil
     }
   }
 
@@ -77,7 +80,7 @@ public enum NftCommand {
       defer { for descriptor in [nft.input, nft.error] { close(descriptor) } }
       pid = try nft.spawn()
     } catch {
-      throw Failure(description: "nft can't be started: \(error)")
+      throw Failure(description: "nft can't be started: \(error)").caused(by: error)
     }
     let printed = feed(Array(script.utf8), &input[1], output[0], keeping: keepsOutput ? listingBytes : complaintBytes)
     let status = ChildProcess.wait(for: pid)

@@ -29,6 +29,14 @@ public enum NftMonitor {
     return stream
   }
 
+  /// Whether the kernel denies this process access to nftables: root in a container often lacks CAP_NET_ADMIN.
+  public static var isForbidden: Bool {
+    let socket = clinux_netfilter_socket()
+    guard socket >= 0 else { return socket == -EPERM }
+    defer { close(socket) }
+    return !subscribe(socket) && errno == EPERM
+  }
+
   private static func subscribe(_ socket: Int32) -> Bool {
     // `sockaddr_nl`, which Swift doesn't import, is shorter than `sockaddr`: family, padding, port, groups.
     var address = sockaddr()

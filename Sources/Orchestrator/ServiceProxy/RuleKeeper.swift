@@ -1,4 +1,5 @@
 import Dispatch
+import Linux
 import Logging
 import Netfilter
 

@@ -1,4 +1,5 @@
 import KubeAPI
+import Primitives
 
 /// What a node does with packets to services: every service port, and where its packets go.
 ///
@@ -16,9 +17,9 @@ public struct RuleSet: Equatable, Sendable {
   /// - Parameter blocks: ServiceCIDR objects, which may overlap. The kernel's sets of networks may not.
   public init(_ ports: some Sequence<ServicePort>, blocks: [Value] = []) {
     for port in ports { self.ports[port.id] = port }
-    let networks = blocks.flatMap { $0["spec"]["cidrs"].strings }.compactMap { AddressBlock($0)?.masked }
+    let networks = blocks.flatMap { $0["spec"]["cidrs"].strings }.compactMap { CIDR($0)?.masked }
       .filter { !$0.isV6 }.sorted { $0.prefixLength < $1.prefixLength }
-    var widest: [AddressBlock] = []
+    var widest: [CIDR] = []
     for network in networks where !widest.contains(where: { $0.contains(network) }) { widest.append(network) }
     serviceNetworks = widest.map(\.description).sorted()
   }
@@ -113,7 +114,7 @@ public struct NodePlace: Equatable, Sendable {
     self.init(name: name, zone: node["metadata"]["labels"]["topology.kubernetes.io/zone"].string)
     self.reservedPorts = reservedPorts
     // A service on port 53 must take neither the pods' name server nor the machine's resolver.
-    let gateway = PodCIDR(of: node)?.gateway
+    let gateway = CIDR(podsOf: node)?.gateway
     addresses = Set(machine.filter { $0 >> 24 != 127 && $0 != gateway }).sorted().map(RuleSet.text)
     if servesLoopback { addresses.append(Self.loopback) }
   }
@@ -161,7 +162,7 @@ extension RuleSet {
     if granted != nil { balancer += place.addresses.filter { !balancer.contains($0) } }
     let externalIPs = spec["externalIPs"].strings.filter(isIPv4)
     let clients = spec["loadBalancerSourceRanges"].strings
-    let networks = clients.compactMap { AddressBlock($0.filter { $0 != " " })?.masked }.filter { !$0.isV6 }
+    let networks = clients.compactMap { CIDR($0.filter { $0 != " " })?.masked }.filter { !$0.isV6 }
       .map(\.description)
     let internalIsLocal = spec["internalTrafficPolicy"].string == "Local"
     let externalIsLocal = spec["externalTrafficPolicy"].string == "Local"

@@ -1,7 +1,7 @@
 import KubeAPI
 import KubeClient
+import Linux
 import Logging
-import Netfilter
 import Synchronization
 
 /// Keeps a node's rules what the cluster's services say.

@@ -1,8 +1,10 @@
 import CResolve
+import Primitives
 
 /// Why a service was not found.
-public struct DiscoveryError: Error, Sendable, CustomStringConvertible {
+public struct DiscoveryError: CausedError, Sendable, CustomStringConvertible {
   public var description: String
+  public var cause: (any Error)?
 }
 
 /// Finds etcd's services by the names that they have in the Domain Name System. Source: etcd's "Clustering Guide",
@@ -79,7 +81,7 @@ public enum ServiceDiscovery {
       return ServiceRecord.inOrder(records, using: &random)
     } catch {
       throw DiscoveryError(
-        description: "lookup \(name): the answer can't be read: \(error) (byte \(error.offset))")
+        description: "lookup \(name): the answer can't be read: \(error) (byte \(error.offset))", cause: error)
     }
   }
 }

@@ -46,7 +46,7 @@ extension Etcd {
         case .pem(let text): return PEM.normalized(text)
         case .file(let path):
           do { return try TextFile.readPEM(path) } catch {
-            throw EtcdClientError(.invalidConfiguration, "\(error.path) can't be read: \(error.reason)")
+            throw EtcdClientError(.invalidConfiguration, "\(error.path) can't be read: \(error.reason)", cause: error)
           }
         }
       }
@@ -79,7 +79,7 @@ extension Etcd {
       tls.serverName = serverName
       tls.verifiesServer = !insecureSkipVerify
       do { _ = try tls.configuration(for: []) } catch {
-        throw EtcdClientError(.invalidConfiguration, "certificate or key can't be used: \(error)")
+        throw EtcdClientError(.invalidConfiguration, "certificate or key can't be used: \(error)", cause: error)
       }
       return tls
     }

@@ -19,10 +19,13 @@ public struct EtcdClientError: Error, Sendable, CustomStringConvertible {
   public var grpcStatus: Int?
   /// The oldest readable revision, if the code is ``Code/compacted`` and the server reported it.
   public var compactRevision: Int64?
+  /// The underlying error, if there is one. Its type may change between releases: decide by ``code``.
+  public var cause: (any Error)?
 
-  init(_ code: Code, _ message: String) {
+  init(_ code: Code, _ message: String, cause: (any Error)? = nil) {
     self.code = code
     self.message = message
+    self.cause = cause
   }
 
   /// The same text as ``message``.
@@ -106,6 +109,7 @@ public struct EtcdClientError: Error, Sendable, CustomStringConvertible {
 extension EtcdClientError {
   init(_ error: StoreError) {
     message = error.status?.message ?? error.message
+    cause = error.cause
     grpcStatus = error.status?.code.rawValue
     compactRevision = error.compactRevision?.rawValue
     code =

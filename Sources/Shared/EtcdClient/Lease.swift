@@ -105,7 +105,7 @@ extension Etcd {
         default: break
         }
         if ContinuousClock.now >= expiry {
-          throw EtcdClientError(.leaseExpired, "the lease could not be renewed in time: \(error.message)")
+          throw EtcdClientError(.leaseExpired, "the lease could not be renewed in time: \(error.message)", cause: error)
         }
         pause = .milliseconds(100)
       }

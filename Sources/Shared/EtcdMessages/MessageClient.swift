@@ -56,7 +56,7 @@ public final class MessageClient: Sendable {
   ) async throws(StoreError) -> Answer {
     let bytes: [UInt8]
     do { bytes = try request.serializedBytes() } catch {
-      throw StoreError(.refused, "the request can't be encoded: \(error)")
+      throw StoreError(.refused, "the request can't be encoded: \(error)").caused(by: error)
     }
     let deadline = ContinuousClock.now + (timeout ?? settings.callTimeout)
     var hasLoggedInAgain = false
@@ -84,7 +84,7 @@ public final class MessageClient: Sendable {
         continue
       }
       do { return try Answer(serializedBytes: answer) } catch {
-        throw StoreError(.malformedAnswer, "the response can't be decoded: \(error)")
+        throw StoreError(.malformedAnswer, "the response can't be decoded: \(error)").caused(by: error)
       }
     }
   }
@@ -208,7 +208,7 @@ public final class MessageClient: Sendable {
       if error.status?.message == "etcdserver: authentication is not enabled" { return nil }
       throw error
     } catch {
-      throw StoreError(.malformedAnswer, "the login response can't be decoded: \(error)")
+      throw StoreError(.malformedAnswer, "the login response can't be decoded: \(error)").caused(by: error)
     }
   }
 
@@ -249,7 +249,7 @@ public final class MessageStream<Request: Message, Answer: Message>: Sendable {
   public func send(_ request: Request) async throws(StoreError) {
     let bytes: [UInt8]
     do { bytes = try request.serializedBytes() } catch {
-      throw StoreError(.refused, "the request can't be encoded: \(error)")
+      throw StoreError(.refused, "the request can't be encoded: \(error)").caused(by: error)
     }
     try await stream.send(bytes)
   }
@@ -258,7 +258,7 @@ public final class MessageStream<Request: Message, Answer: Message>: Sendable {
   public func next() async throws(StoreError) -> Answer? {
     guard let bytes = try await stream.next() else { return nil }
     do { return try Answer(serializedBytes: bytes) } catch {
-      throw StoreError(.malformedAnswer, "the response can't be decoded: \(error)")
+      throw StoreError(.malformedAnswer, "the response can't be decoded: \(error)").caused(by: error)
     }
   }
 

@@ -245,7 +245,7 @@ public enum StoreMessages {
           return .failure(error)
         }
       } catch {
-        return .failure(StoreError(.malformedAnswer, "the response can't be decoded: \(error)"))
+        return .failure(StoreError(.malformedAnswer, "the response can't be decoded: \(error)").caused(by: error))
       }
     }
     return try result.get()

@@ -188,7 +188,7 @@ public enum StoreUpdate: Sendable {
 }
 
 /// Why a request to the store failed.
-public struct StoreError: Error, Sendable, CustomStringConvertible {
+public struct StoreError: CausedError, Sendable, CustomStringConvertible {
   public enum Code: Hashable, Sendable {
     /// No member answered, or the one that did can't serve. Nothing was changed.
     case unavailable
@@ -213,6 +213,7 @@ public struct StoreError: Error, Sendable, CustomStringConvertible {
   public var compactRevision: Revision?
   /// What the server answered, if it did.
   public internal(set) var status: GRPCStatus?
+  public var cause: (any Error)?
 
   public init(_ code: Code, _ message: String, compactRevision: Revision? = nil) {
     self.code = code

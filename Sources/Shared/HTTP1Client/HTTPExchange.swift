@@ -2,6 +2,7 @@ import EventLoops
 import NIOCore
 import NIOHTTP1
 import NIOSSL
+import Primitives
 import Synchronization
 
 /// A request to be sent: everything but where it goes.
@@ -95,7 +96,7 @@ public struct ResponseBody: AsyncSequence, Sendable {
 }
 
 /// Why a request got no response.
-public struct HTTPClientError: Error, Sendable, CustomStringConvertible {
+public struct HTTPClientError: CausedError, Sendable, CustomStringConvertible {
   public enum Code: Sendable, Hashable {
     /// No connection could be made: surely nothing was processed.
     case cannotConnect

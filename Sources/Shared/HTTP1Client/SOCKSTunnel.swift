@@ -1,5 +1,6 @@
 import Glibc
 import NIOCore
+import Primitives
 
 /// Asks a SOCKS5 proxy for a tunnel. The handlers behind it hear that the channel is active only once the tunnel stands.
 ///
@@ -23,10 +24,7 @@ final class SOCKSTunnelHandler: ChannelInboundHandler {
   /// - Parameter host: a name is resolved by the proxy.
   init(host: String, port: Int, login: HTTPProxy.Login?) {
     self.login = login
-    var packed = [UInt8](repeating: 0, count: 16)
-    var address: [UInt8] = [3] + Self.counted(host)
-    if inet_pton(AF_INET, host, &packed) == 1 { address = [1] + packed[..<4] }
-    if inet_pton(AF_INET6, host, &packed) == 1 { address = [4] + packed }
+    let address: [UInt8] = IPAddress(host).map { [$0.isV6 ? 4 : 1] + $0.bytes } ?? [3] + Self.counted(host)
     request = [5, 1, 0] + address + [UInt8(truncatingIfNeeded: port >> 8), UInt8(truncatingIfNeeded: port)]
   }
 

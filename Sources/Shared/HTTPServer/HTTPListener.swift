@@ -6,6 +6,7 @@ import NIOHTTP1
 import NIOPosix
 import NIOSSL
 import NIOTLS
+import Primitives
 import Synchronization
 
 /// A port that serves HTTP: the API server's and the node agent's.
@@ -113,7 +114,7 @@ public final class HTTPListener: Sendable {
     do {
       channel = try await bootstrap.bind(host: address, port: port).get()
     } catch {
-      throw HTTPServerError(.cannotListen, "can't listen on \(address):\(port): \(error)")
+      throw HTTPServerError(.cannotListen, "can't listen on \(address):\(port): \(error)").caused(by: error)
     }
     bound.withLock { $0 = channel }
     return channel.localAddress?.port ?? port

@@ -1,5 +1,7 @@
+import Primitives
+
 /// Why a listener could not start or a response could not be sent.
-public struct HTTPServerError: Error, Sendable, CustomStringConvertible {
+public struct HTTPServerError: CausedError, Sendable, CustomStringConvertible {
   public enum Code: Hashable, Sendable {
     /// The address is in use, not ours, or not permitted.
     case cannotListen
@@ -13,6 +15,7 @@ public struct HTTPServerError: Error, Sendable, CustomStringConvertible {
   public var code: Code
   /// One line that says what happened and, where there is one, the fix.
   public var message: String
+  public var cause: (any Error)?
 
   public init(_ code: Code, _ message: String) {
     self.code = code

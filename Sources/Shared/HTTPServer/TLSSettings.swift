@@ -1,4 +1,5 @@
 import NIOSSL
+import Primitives
 
 /// How a listener encrypts: its own certificate, and whose client certificates it accepts.
 public struct TLSSettings: Sendable, Equatable {
@@ -52,7 +53,8 @@ public struct TLSSettings: Sendable, Equatable {
       return try NIOSSLContext(configuration: configuration)
     } catch {
       throw HTTPServerError(
-        .invalidTLSSettings, "the server's certificate or key can't be used: \(error)")
+        .invalidTLSSettings, "the server's certificate or key can't be used: \(error)"
+      ).caused(by: error)
     }
   }
 }

@@ -1,5 +1,6 @@
 import Crypto
 import Foundation
+import Primitives
 import SwiftASN1
 import TextFiles
 import X509
@@ -21,7 +22,7 @@ public struct CertificateAuthority: Sendable {
       certificate = try Certificate(pemEncoded: PEM.first("CERTIFICATE", in: certificatePEM))
       key = try Certificate.PrivateKey(pemEncoded: PEM.first("PRIVATE KEY", in: keyPEM))
     } catch {
-      throw CertificationError("the CA certificate or key can't be read: \(error)")
+      throw CertificationError("the CA certificate or key can't be read", cause: error)
     }
     guard certificate.publicKey == key.publicKey else {
       throw CertificationError("the CA key does not match the CA certificate")
@@ -125,17 +126,12 @@ public struct CertificateAuthority: Sendable {
   }
 
   /// The 4 or 16 bytes of a numeric address, or nil for a name.
-  public static func addressBytes(_ text: String) -> [UInt8]? {
-    var v4 = in_addr()
-    if inet_pton(AF_INET, text, &v4) == 1 { return withUnsafeBytes(of: v4) { Array($0) } }
-    var v6 = in6_addr()
-    if inet_pton(AF_INET6, text, &v6) == 1 { return withUnsafeBytes(of: v6) { Array($0) } }
-    return nil
-  }
+  public static func addressBytes(_ text: String) -> [UInt8]? { IPAddress(text)?.bytes }
 }
 
 /// Why a certificate can't be made or read; one line.
-public struct CertificationError: Error, Sendable, CustomStringConvertible {
+public struct CertificationError: MessageError, Sendable, CustomStringConvertible {
   public let description: String
+  public var cause: (any Error)?
   public init(_ description: String) { self.description = description }
 }

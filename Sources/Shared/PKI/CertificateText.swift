@@ -1,5 +1,6 @@
 import Crypto
 import Foundation
+import Primitives
 import SwiftASN1
 import TextFiles
 import X509
@@ -14,7 +15,7 @@ public enum CertificateText {
   /// `--ca-cert-hash` compares. Source: kubeadm, "Token-based discovery with CA pinning".
   public static func publicKeyHash(_ pem: String) throws -> String {
     do { return try hash(of: try Certificate(pemEncoded: PEM.first("CERTIFICATE", in: pem)).publicKey) } catch {
-      throw CertificationError("the CA certificate can't be read: \(error)")
+      throw CertificationError("the CA certificate can't be read", cause: error)
     }
   }
 

@@ -1,5 +1,6 @@
 import Crypto
 import Foundation
+import Primitives
 import SwiftASN1
 import TextFiles
 import X509
@@ -36,7 +37,7 @@ public struct SigningRequest: Sendable {
     }
     let request: CertificateSigningRequest
     do { request = try CertificateSigningRequest(pemEncoded: PEM.normalized(pem)) } catch {
-      throw CertificationError("unable to parse csr: \(error)")
+      throw CertificationError("unable to parse csr", cause: error)
     }
     guard request.publicKey.isValidSignature(request.signature, for: request) else {
       throw CertificationError("the request is not signed with its own key")

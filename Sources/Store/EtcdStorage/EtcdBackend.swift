@@ -87,7 +87,7 @@ public struct EtcdBackend {
         revision: summary.revision, compactRevision: compacted, stateHash: UInt64(survey.checksum),
         leases: leases, auth: auth, restorer: restorer)
     } catch {
-      throw EtcdBackendError("the leases are invalid: \(error.message)")
+      throw EtcdBackendError("the leases are invalid: \(error.message)").caused(by: error)
     }
     let count = try RecordTransfer(records, compactRevision: compacted, strays: survey.strays)
       .run(into: &assembler)
@@ -97,7 +97,7 @@ public struct EtcdBackend {
       summary.olderRecords = count - summary.keys
       return (store, summary)
     } catch {
-      throw EtcdBackendError("the records are inconsistent: \(error.message)")
+      throw EtcdBackendError("the records are inconsistent: \(error.message)").caused(by: error)
     }
   }
 
@@ -228,7 +228,7 @@ public struct EtcdBackend {
     do {
       return try AuthState(isEnabled: isEnabled, revision: revision, users: users, roles: roles)
     } catch {
-      throw EtcdBackendError("the users and roles are invalid: \(error)")
+      throw EtcdBackendError("the users and roles are invalid", cause: error)
     }
   }
 
@@ -295,9 +295,10 @@ public struct EtcdAlarm: Hashable, Sendable {
 }
 
 /// Why a bbolt database can't be taken for etcd's.
-public struct EtcdBackendError: Error, Hashable, Sendable, CustomStringConvertible {
+public struct EtcdBackendError: MessageError, Sendable, CustomStringConvertible {
   public var description: String
-  init(_ description: String) { self.description = description }
+  public var cause: (any Error)?
+  public init(_ description: String) { self.description = description }
 }
 
 extension AuthPermission {
@@ -335,7 +336,7 @@ func fields(
       failure = error
     }
   }
-  if let failure { throw EtcdBackendError("\(what) can't be read: \(failure)") }
+  if let failure { throw EtcdBackendError("\(what) can't be read", cause: failure) }
 }
 
 /// A big-endian integer; nil where there are fewer bytes.

@@ -116,7 +116,8 @@ struct RecordTransfer {
     }
     if let failure {
       throw EtcdBackendError(
-        "the record of revision \(position.main) conflicts with earlier records: \(failure.message)")
+        "the record of revision \(position.main) conflicts with earlier records: \(failure.message)"
+      ).caused(by: failure)
     }
   }
 }

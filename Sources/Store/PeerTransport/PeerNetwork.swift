@@ -145,7 +145,7 @@ public final class PeerNetwork: PeerSender {
         listeners.withLock { $0.append(channel) }
       } catch {
         throw PeerNetworkError(
-          "cannot listen for peers on \(address.host):\(address.port): \(error)")
+          "cannot listen for peers on \(address.host):\(address.port)", cause: error)
       }
     }
     try await loop.submit { [self] in
@@ -246,7 +246,8 @@ public final class PeerNetwork: PeerSender {
 }
 
 /// Why the transport could not start.
-public struct PeerNetworkError: Error, CustomStringConvertible {
+public struct PeerNetworkError: MessageError, CustomStringConvertible {
   public var description: String
-  init(_ description: String) { self.description = description }
+  public var cause: (any Error)?
+  public init(_ description: String) { self.description = description }
 }

@@ -1,7 +1,7 @@
 import Primitives
 
 /// Why something could not be read from or kept on disk, and what to do about it.
-public struct PersistenceError: Error, Hashable, Sendable, CustomStringConvertible {
+public struct PersistenceError: CausedError, Sendable, CustomStringConvertible {
   /// The kind of failure. New kinds may come; a `switch` over them needs a default.
   public struct Code: Hashable, Sendable, CustomStringConvertible {
     enum Kind: String {
@@ -44,6 +44,7 @@ public struct PersistenceError: Error, Hashable, Sendable, CustomStringConvertib
   public var path: String?
   /// The position in the file, in bytes from its start, where that is known.
   public var offset: UInt64?
+  public var cause: (any Error)?
 
   public init(_ code: Code, _ message: String, path: String? = nil, offset: UInt64? = nil) {
     self.code = code

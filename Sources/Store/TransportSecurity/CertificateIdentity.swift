@@ -1,4 +1,5 @@
 import NIOSSL
+import Primitives
 import SwiftASN1
 import X509
 
@@ -58,11 +59,5 @@ struct CertificateIdentity {
   }
 
   /// The 4 or 16 bytes of a numeric address, or nil for a name.
-  static func addressBytes(_ text: String) -> [UInt8]? {
-    var v4 = in_addr()
-    if inet_pton(AF_INET, text, &v4) == 1 { return withUnsafeBytes(of: v4) { Array($0) } }
-    var v6 = in6_addr()
-    if inet_pton(AF_INET6, text, &v6) == 1 { return withUnsafeBytes(of: v6) { Array($0) } }
-    return nil
-  }
+  static func addressBytes(_ text: String) -> [UInt8]? { IPAddress(text)?.bytes }
 }

@@ -1,5 +1,6 @@
 import Foundation
 import NIOSSL
+import Primitives
 
 /// What the files of one port hold at one time.
 struct LoadedFiles {
@@ -34,7 +35,8 @@ struct LoadedFiles {
     }
     func context(_ configuration: TLSConfiguration) throws -> NIOSSLContext {
       do { return try NIOSSLContext(configuration: configuration) } catch {
-        throw TransportSecurityError("the certificates can't be used for TLS: \(TLSFailure.plain("\(error)"))")
+        throw TransportSecurityError("the certificates can't be used for TLS: \(TLSFailure.plain("\(error)"))").caused(
+          by: error)
       }
     }
 

@@ -1,3 +1,5 @@
+import Primitives
+
 /// How one port encrypts, as etcd's flags say it: its own certificate, and whose it takes.
 public struct TLSOptions: Sendable {
   public enum Version: String, Sendable, CaseIterable {
@@ -47,8 +49,9 @@ public struct TLSOptions: Sendable {
 }
 
 /// Why a connection, or a port, can't be secured as asked for.
-public struct TransportSecurityError: Error, Sendable, CustomStringConvertible {
+public struct TransportSecurityError: MessageError, Sendable, CustomStringConvertible {
   public var description: String
+  public var cause: (any Error)?
   public init(_ description: String) { self.description = description }
 }
 

@@ -109,9 +109,6 @@ public final class SimulatedDisk: FileSystem {
     state.withLock { $0.operationsLeft = count }
   }
 
-  /// Whether the power failed and ``crash()`` hasn't been called since.
-  public var isOff: Bool { state.withLock { $0.operationsLeft == 0 } }
-
   /// How many operations were asked for, and how many of them were syncs.
   public var operationCount: Int { state.withLock { $0.operations } }
   public var syncCount: Int { state.withLock { $0.syncs } }

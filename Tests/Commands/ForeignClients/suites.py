@@ -228,7 +228,7 @@ class ControlPlane:
     name = "kubernetes"
 
     def fetch(self):
-        subprocess.run([root / "Scripts/prepare/build-kubernetes"], check=True)
+        subprocess.run([root / "Scripts/prepare/fetch-peers"], check=True)
 
     def run(self, command, work):
         members = three_members(command, work)

@@ -2,6 +2,7 @@ import HTTP1Client
 import HTTPServer
 import KubeAPI
 import KubeClient
+import KubeKinds
 import Testing
 
 @testable import APIServer

@@ -1,6 +1,7 @@
 import Dispatch
 import Foundation
 import KubeAPI
+import KubeKinds
 import TestKit
 import Testing
 

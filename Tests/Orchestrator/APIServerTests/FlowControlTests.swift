@@ -1,6 +1,7 @@
 import Foundation
 import HTTPServer
 import KubeAPI
+import KubeKinds
 import Testing
 
 @testable import APIServer

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import KubeKinds
 import Logging
 import Testing
 

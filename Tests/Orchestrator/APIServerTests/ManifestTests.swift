@@ -147,7 +147,7 @@ struct ManifestTests {
       try await waitFor("the new content") { await value(of: "two", admin) == "2" }
 
       try folder.write("app.yaml", "")
-      try await waitForEvent("app.yaml: it is empty", admin)
+      try await waitForEvent("app.yaml: the file is empty", admin)
       try folder.write("app.yaml", map("one", "3") + map("two", "3"))
       try await waitFor("the repair") { await value(of: "two", admin) == "3" }
 

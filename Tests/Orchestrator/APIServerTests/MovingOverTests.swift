@@ -1,6 +1,7 @@
 import EtcdTransport
 import Foundation
 import KubeAPI
+import KubeKinds
 import TestKit
 import Testing
 

@@ -1,6 +1,7 @@
 import HTTPServer
 import KubeAPI
 import KubeClient
+import KubeKinds
 import Synchronization
 
 @testable import APIServer

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Testing
 
 @testable import APIServer
@@ -263,4 +264,8 @@ struct WarningsTests {
     warnings.add([long, "too long", "b"])
     #expect(warnings.all == ["a", long, "b"])
   }
+}
+
+extension WebhookFailure: Equatable {
+  public static func == (a: Self, b: Self) -> Bool { a.reason == b.reason }
 }

@@ -2,6 +2,7 @@ import Foundation
 import HTTPServer
 import KubeAPI
 import KubeClient
+import KubeKinds
 import Primitives
 import Synchronization
 import Testing

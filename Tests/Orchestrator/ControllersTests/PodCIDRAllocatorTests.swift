@@ -1,4 +1,4 @@
-import KubeAPI
+import Primitives
 import Testing
 
 @testable import Controllers
@@ -26,23 +26,23 @@ struct PodCIDRAllocatorTests {
       ("::/0", 1, ["::/1", "8000::/1"], nil),
     ] as [(String, Int, [String], String?)])
   func first(cluster: String, length: Int, taken: [String], expected: String?) throws {
-    let all = try #require(AddressRange(cluster))
+    let all = try #require(CIDR(pool: cluster))
     let allocator = try #require(PodCIDRAllocator(cluster: all, prefixLength: length))
-    let found = allocator.first(besides: taken.compactMap { AddressRange($0) })
+    let found = allocator.first(besides: taken.compactMap { CIDR(pool: $0) })
     #expect(found?.description == expected)
   }
 
   @Test("isn't what services have")
   func services() throws {
-    let all = try #require(AddressRange("10.0.0.0/8"))
+    let all = try #require(CIDR(pool: "10.0.0.0/8"))
     let allocator = try #require(
-      PodCIDRAllocator(cluster: all, prefixLength: 24, services: AddressRange("10.0.0.0/16")))
+      PodCIDRAllocator(cluster: all, prefixLength: 24, services: CIDR(pool: "10.0.0.0/16")))
     #expect(allocator.first(besides: [])?.description == "10.1.0.0/24")
   }
 
   @Test("must be in the cluster's")
   func lengths() throws {
-    let cluster = try #require(AddressRange("10.244.0.0/16"))
+    let cluster = try #require(CIDR(pool: "10.244.0.0/16"))
     #expect(PodCIDRAllocator(cluster: cluster, prefixLength: 15) == nil)
     #expect(PodCIDRAllocator(cluster: cluster, prefixLength: 31) == nil)
   }

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import KubeAPI
+@testable import KubeKinds
 
 /// What is made of the definitions of custom kinds.
 @Suite("Custom kinds") struct CustomKindTests {

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import KubeAPI
+@testable import KubeKinds
 
 @Suite("A type's fields")
 struct FieldNamesTests {

@@ -2,6 +2,7 @@ import CEL
 import Testing
 
 @testable import KubeAPI
+@testable import KubeKinds
 
 /// Small requests that stand for gigabytes of defaults, errors or paths.
 @Suite("What a request grows into", .timeLimit(.minutes(60))) struct GrowthTests {

@@ -1,5 +1,6 @@
 import Foundation
 import KubeAPI
+import KubeKinds
 import TestKit
 import Testing
 
@@ -25,7 +26,7 @@ struct GuideTests {
 
   private static var table: String {
     var lines = [
-      "| kind | in | kubectl says | verbs besides the usual | subresources | field selectors |",
+      "| kind | API version | resource names | verbs, if unusual | subresources | field selectors |",
       "|---|---|---|---|---|---|",
     ]
     for resource in Scheme.builtIn.resources {
@@ -36,7 +37,7 @@ struct GuideTests {
         ? ""
         : resource.isStored
           ? "no \(missing.joined(separator: ", "))"
-          : "\(resource.verbs.joined(separator: ", ")) alone"
+          : "\(resource.verbs.joined(separator: ", ")) only"
       let scope = resource.isNamespaced ? "" : " (no namespace)"
       lines.append(
         "| " + [

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import KubeYAML
 import Testing
 

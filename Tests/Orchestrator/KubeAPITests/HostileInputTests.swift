@@ -1,5 +1,7 @@
 import KubeAPI
+import KubeKinds
 import KubeYAML
+import Primitives
 import Testing
 
 /// Inputs within a request's size that would overflow a number or take quadratic time.

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Testing
 
 /// What the limit ranges of a namespace make of pods and claims.

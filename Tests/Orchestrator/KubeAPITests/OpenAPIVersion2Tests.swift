@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Testing
 
 @Suite("OpenAPI v2")

@@ -2,6 +2,7 @@ import Primitives
 import Testing
 
 @testable import KubeAPI
+@testable import KubeKinds
 
 @Suite struct PatchTests {
   /// Many operations on a large list take time for the operations, not for copies of the list.

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import KubeAPI
+@testable import KubeKinds
 
 /// What the Pod Security Standards forbid, in Kubernetes' words.
 @Suite("Pod security") struct PodSecurityTests {

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Testing
 
 /// Kubernetes' protobuf bodies. Whole objects from real clients are in APIServerTests' transcripts.

@@ -1,5 +1,6 @@
 import Foundation
 import KubeAPI
+import KubeKinds
 import TestKit
 import Testing
 

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Testing
 
 /// What objects use of quotas, and what becomes of writes.

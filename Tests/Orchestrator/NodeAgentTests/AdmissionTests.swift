@@ -2,6 +2,7 @@ import KubeAPI
 import Synchronization
 import Testing
 
+@testable import Containers
 @testable import NodeAgent
 
 @Suite("Whether a node takes a pod") struct AdmissionTests {

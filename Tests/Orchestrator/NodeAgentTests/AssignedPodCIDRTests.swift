@@ -1,9 +1,11 @@
 import Foundation
 import KubeAPI
 import Logging
+import Primitives
 import Synchronization
 import Testing
 
+@testable import Linux
 @testable import NodeAgent
 
 /// Where a node has the addresses for its pods from.

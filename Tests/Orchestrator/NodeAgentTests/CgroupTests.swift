@@ -1,6 +1,7 @@
 import Glibc
 import Testing
 
+@testable import Containers
 @testable import NodeAgent
 
 @Suite("What the kernel's files tell") struct CgroupTests {

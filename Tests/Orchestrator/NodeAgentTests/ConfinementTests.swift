@@ -1,8 +1,12 @@
 import Glibc
 import KubeAPI
+import Primitives
 import TestKit
 import Testing
 
+@testable import ClusterDNS
+@testable import Containers
+@testable import Linux
 @testable import NodeAgent
 
 @Suite("What a pod asks to be restricted by") struct ConfinementTests {

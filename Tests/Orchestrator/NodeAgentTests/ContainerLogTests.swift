@@ -4,6 +4,8 @@ import KubeAPI
 import TestKit
 import Testing
 
+@testable import Containers
+@testable import Linux
 @testable import NodeAgent
 
 @Suite("Container logs") struct ContainerLogTests {

@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-@testable import NodeAgent
+@testable import Linux
 
 @Suite("Files and directories") struct DiskTests {
   @Test func `whatever a container leaves can be removed`() throws {

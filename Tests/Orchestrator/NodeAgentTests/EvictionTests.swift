@@ -2,6 +2,7 @@ import KubeAPI
 import TestKit
 import Testing
 
+@testable import Linux
 @testable import NodeAgent
 
 /// A node of which every resource has a capacity of 100Gi.

@@ -1,7 +1,8 @@
 import TestKit
 import Testing
 
-@testable import NodeAgent
+@testable import Images
+@testable import Linux
 
 /// Which store `martlet image` finds in a data directory, and whom it knows to read it.
 @Suite struct ImageLocationTests {

@@ -3,7 +3,9 @@ import Foundation
 import KubeAPI
 import Testing
 
-@testable import NodeAgent
+@testable import Images
+@testable import KubeClient
+@testable import Linux
 
 @Suite("Image names") struct ImageNameTests {
   @Test(arguments: [

@@ -2,6 +2,7 @@ import KubeAPI
 import TestKit
 import Testing
 
+@testable import Containers
 @testable import NodeAgent
 
 /// A pod, a runtime that does as told, and a clock that moves when told.

@@ -4,7 +4,8 @@ import KubeAPI
 import Synchronization
 import TestKit
 
-@testable import NodeAgent
+@testable import Images
+@testable import Linux
 
 /// An image of one file, `/data`, as manifests and blobs by their references.
 struct MockImage: Sendable {

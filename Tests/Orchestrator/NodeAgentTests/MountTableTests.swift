@@ -1,6 +1,6 @@
 import Testing
 
-@testable import NodeAgent
+@testable import Linux
 
 @Suite("What is mounted") struct MountTableTests {
   @Test func `below a directory, inner mounts first`() {

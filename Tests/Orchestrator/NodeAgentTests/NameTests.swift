@@ -5,7 +5,7 @@ import NIOPosix
 import TestKit
 import Testing
 
-@testable import NodeAgent
+@testable import ClusterDNS
 
 /// The names of a cluster's services, and whom pods ask for them.
 @Suite struct NameTests {

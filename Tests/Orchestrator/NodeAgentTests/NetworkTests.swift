@@ -1,6 +1,10 @@
 import Foundation
+import Primitives
 import Testing
 
+@testable import Containers
+@testable import Images
+@testable import Linux
 @testable import NodeAgent
 
 @Suite("Pod network") struct NetworkTests {
@@ -40,7 +44,7 @@ import Testing
     var configuration = SandboxConfiguration(name: "db-0", namespace: "shop", uid: "u")
     configuration.hostname = "db-0"
     func content(_ node: String = "") -> String {
-      let address = configuration.network == .host ? nil : IPv4Address("10.244.0.2")
+      let address = configuration.network == .host ? nil : IPAddress(v4: "10.244.0.2")
       return String(
         decoding: HostsFile.content(configuration, address: address, node: Array(node.utf8)),
         as: UTF8.self)
@@ -79,22 +83,22 @@ import Testing
   }
 
   @Test func `addresses rest before they are given again`() throws {
-    let block = try #require(IPv4Block("10.0.0.0/29"))
+    let block = try #require(CIDR(v4Network: "10.0.0.0/29"))
     let network = PodNetwork(.init(block: block, bridge: "unused"))
     #expect(network.gateway.description == "10.0.0.1")
     let all = try (0..<5).map { _ in try network.allocate(for: "new").description }
     #expect(all == (2...6).map { "10.0.0.\($0)" })
     #expect(throws: RuntimeError.self) { try network.allocate(for: "new") }
-    network.release(try #require(IPv4Address("10.0.0.4")))
-    network.release(try #require(IPv4Address("10.0.0.2")))
+    network.release(try #require(IPAddress(v4: "10.0.0.4")))
+    network.release(try #require(IPAddress(v4: "10.0.0.2")))
     #expect(try network.allocate(for: "new").description == "10.0.0.2")
     #expect(try network.allocate(for: "new").description == "10.0.0.4")
   }
 
   @Test func `after a reboot a pod gets its address again, and no other pod does while one is free`() throws {
-    let network = PodNetwork(.init(block: try #require(IPv4Block("10.0.0.0/29")), bridge: "unused"))
+    let network = PodNetwork(.init(block: try #require(CIDR(v4Network: "10.0.0.0/29")), bridge: "unused"))
     for (last, pod) in [(6, "db"), (2, "db"), (3, "web"), (4, "gone"), (9, "of-another-block")] {
-      network.remember(try #require(IPv4Address("10.0.0.\(last)")), of: pod)
+      network.remember(try #require(IPAddress(v4: "10.0.0.\(last)")), of: pod)
     }
     let given = try ["of-another-block", "web", "new", "db", "late"].map { try network.allocate(for: $0).description }
     #expect(given == [5, 3, 6, 2, 4].map { "10.0.0.\($0)" })
@@ -103,11 +107,11 @@ import Testing
   @Test(arguments: [
     "10.0.0.0", "10.0.0.0/33", "10.0.0.1/24", "10.0.0.0/-1", "a/8", "10.0.0/24", "1.2.3.04/32", "",
   ])
-  func `malformed blocks are refused`(text: String) { #expect(IPv4Block(text) == nil) }
+  func `malformed blocks are refused`(text: String) { #expect(CIDR(v4Network: text) == nil) }
 
   @Test func `blocks`() {
-    #expect(IPv4Block("0.0.0.0/0")?.count == 1 << 32)
-    #expect(IPv4Block("255.255.255.255/32")?.contains(IPv4Address("255.255.255.255")!) == true)
-    #expect(IPv4Block("10.1.0.0/16")?.contains(IPv4Address("10.2.0.0")!) == false)
+    #expect(CIDR(v4Network: "0.0.0.0/0")?.size == 1 << 32)
+    #expect(CIDR(v4Network: "255.255.255.255/32")?.contains(IPAddress(v4: "255.255.255.255")!) == true)
+    #expect(CIDR(v4Network: "10.1.0.0/16")?.contains(IPAddress(v4: "10.2.0.0")!) == false)
   }
 }

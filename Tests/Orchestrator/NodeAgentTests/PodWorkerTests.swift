@@ -4,6 +4,11 @@ import Logging
 import Synchronization
 import Testing
 
+@testable import ClusterDNS
+@testable import Containers
+@testable import Images
+@testable import KubeClient
+@testable import Linux
 @testable import NodeAgent
 
 /// An API of one pod: takes statuses, tells events, deletes.

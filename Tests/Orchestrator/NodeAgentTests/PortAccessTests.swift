@@ -4,6 +4,7 @@ import Logging
 import Synchronization
 import Testing
 
+@testable import Containers
 @testable import NodeAgent
 
 @Suite("Who may ask at a node's port") struct PortAccessTests {

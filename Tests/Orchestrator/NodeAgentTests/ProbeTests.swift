@@ -6,6 +6,8 @@ import NIOPosix
 import TestKit
 import Testing
 
+@testable import Containers
+@testable import Images
 @testable import NodeAgent
 
 /// Probes against real servers on loopback.

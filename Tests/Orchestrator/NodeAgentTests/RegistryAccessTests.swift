@@ -6,7 +6,8 @@ import Synchronization
 import TestKit
 import Testing
 
-@testable import NodeAgent
+@testable import Images
+@testable import Linux
 
 /// Pulls from registries and through proxies that the tests start on the loopback.
 @Suite(.enabled(if: geteuid() == 0, "unpacking keeps owners: needs root"))
@@ -159,7 +160,7 @@ struct RegistryAccessTests {
         .answers("HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\n<html>"), "http", "check that the address is a registry"
       ),
       (.answers("HTTP/1.1 429 Slow\r\nContent-Length: 0\r\n\r\n"), "http", "too many requests"),
-      (.answers("HTTP/1.1 401 No\r\nWWW-Authenticate: Negotiate\r\n\r\n"), "http", "by negotiate only"),
+      (.answers("HTTP/1.1 401 No\r\nWWW-Authenticate: Negotiate\r\n\r\n"), "http", "only negotiate authentication"),
     ] as [(RudeServer.Manners, String, String)])
   func `an error names registry, reason and remedy`(manners: RudeServer.Manners, scheme: String, words: String)
     async throws

@@ -3,7 +3,7 @@ import HTTP1Client
 import KubeAPI
 import Testing
 
-@testable import NodeAgent
+@testable import Images
 
 /// What `registries.yaml`, `hosts.toml` and the proxy variables mean. Nothing here connects.
 @Suite struct RegistrySettingsTests {

@@ -6,7 +6,8 @@ import Synchronization
 import TestKit
 import Testing
 
-@testable import NodeAgent
+@testable import Images
+@testable import Linux
 
 /// A registry that gives its images as Docker Hub does: by a token, an index, and blobs that lie elsewhere.
 private final class Registry: Sendable {

@@ -2,6 +2,9 @@ import KubeAPI
 import TestKit
 import Testing
 
+@testable import Containers
+@testable import Images
+@testable import Linux
 @testable import NodeAgent
 
 /// `bundle` with a container of a pod as input prints the OCI configuration that crun is given;

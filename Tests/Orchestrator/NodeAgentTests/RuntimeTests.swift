@@ -4,12 +4,14 @@ import HTTPServer
 import KubeAPI
 import Logging
 import NIOPosix
-import Spawn
+import Primitives
 import Synchronization
 import TestKit
 import Testing
 
-@testable import NodeAgent
+@testable import Containers
+@testable import Images
+@testable import Linux
 
 /// Why the machine can't run containers, or nil if it can.
 let runtimeObstacle: String? = {
@@ -66,7 +68,7 @@ final class RuntimeFixture {
   ) throws -> CrunRuntime {
     var settings = CrunRuntime.Settings(
       root: root + "/runtime", images: images, shimCommand: [shimPath])
-    settings.podCIDR = podCIDR.flatMap(IPv4Block.init)
+    settings.podCIDR = podCIDR.flatMap(CIDR.init(v4Network:))
     settings.bridge = "mttest\(getpid() % 10_000)"
     settings.cgroupParent = cgroupParent
     return try CrunRuntime(

@@ -2,9 +2,12 @@ import Foundation
 import HTTPServer
 import KubeAPI
 import Netfilter
+import Primitives
 import TestKit
 import Testing
 
+@testable import Containers
+@testable import Linux
 @testable import NodeAgent
 
 /// Pods from files, and the mirrors that show them.
@@ -150,7 +153,7 @@ struct HostPortTests {
     #expect(
       ports == [
         HostPort(address: nil, port: 8080, containerPort: 80, transport: .tcp),
-        HostPort(address: IPv4Address("10.0.0.1"), port: 5353, containerPort: 53, transport: .udp),
+        HostPort(address: IPAddress(v4: "10.0.0.1"), port: 5353, containerPort: 53, transport: .udp),
       ])
     #expect(ports.compactMap { HostPort(json: $0.json) } == ports)
     pod["spec"]["hostNetwork"] = true
@@ -159,7 +162,7 @@ struct HostPortTests {
 
   @Test("the table is written as a whole, and taken away when nothing is left in it")
   func script() throws {
-    let address = try #require(IPv4Address("10.244.0.5"))
+    let address = try #require(IPAddress(v4: "10.244.0.5"))
     let ports = [HostPort(address: nil, port: 8080, containerPort: 80, transport: .tcp)]
     let script = HostPortTable.script([(address, ports)], bridge: "b0")
     #expect(script.hasPrefix("add table ip martlet-hostports\ndelete table ip martlet-hostports\nadd table"))
@@ -174,10 +177,11 @@ struct HostPortTests {
     let written = Written()
     let table = HostPortTable(bridge: "b0") { script in
       if script.contains(" . 666 ") { throw RuntimeError(.system, "no") }
+      if script.hasPrefix("list tables") { return }
       if script.hasPrefix("list") { throw RuntimeError(.system, "No such file or directory") }
       await written.add(script)
     }
-    let address = try #require(IPv4Address("10.244.0.5"))
+    let address = try #require(IPAddress(v4: "10.244.0.5"))
     await #expect(throws: RuntimeError.self) {
       try await table.open(
         [HostPort(address: nil, port: 666, containerPort: 80, transport: .tcp)], to: address,
@@ -197,12 +201,12 @@ struct HostPortTests {
 
   @Test("UDP flows to the pod that had the port before are stale, others aren't")
   func staleFlows() throws {
-    func address(_ text: String) throws -> IPv4Address { try #require(IPv4Address(text)) }
+    func address(_ text: String) throws -> IPAddress { try #require(IPAddress(v4: text)) }
     let (node, pod) = (try address("192.0.2.9"), try address("10.244.0.5"))
     func isStale(_ asked: String, _ port: UInt16, _ answering: String) throws -> Bool {
       let flow = ConntrackTable.Flow(
-        source: 1, sourcePort: 4_000, destination: try address(asked).rawValue, destinationPort: port,
-        replySource: try address(answering).rawValue, replySourcePort: 53)
+        source: 1, sourcePort: 4_000, destination: try address(asked).v4Number, destinationPort: port,
+        replySource: try address(answering).v4Number, replySourcePort: 53)
       let ports = [HostPort(address: nil, port: 5_353, containerPort: 53, transport: .udp)]
       return HostPortTable.isStale(flow, ports, pod, node: [node])
     }

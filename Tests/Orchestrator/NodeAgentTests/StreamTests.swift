@@ -5,6 +5,8 @@ import NIOCore
 import NIOPosix
 import Testing
 
+@testable import Containers
+@testable import KubeClient
 @testable import NodeAgent
 @testable import SPDY
 

@@ -2,6 +2,7 @@ import KubeAPI
 import Synchronization
 import Testing
 
+@testable import KubeClient
 @testable import NodeAgent
 
 @Suite("A pod's tokens") struct TokenTests {

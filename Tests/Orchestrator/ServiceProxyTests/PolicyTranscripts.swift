@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import Primitives
 import TestKit
 import Testing
 
@@ -33,7 +34,7 @@ struct PolicyWorld {
     }
     return PolicyCompiler(
       pods: pods.values.compactMap { PolicyPod($0) }, namespaces: namespaces, node: "n1",
-      podCIDR: PodCIDR(of: ["spec": ["podCIDR": "10.244.1.0/24"]]))
+      podCIDR: CIDR(podsOf: ["spec": ["podCIDR": "10.244.1.0/24"]]))
   }
 
   /// Whether pods have changed since the plan heard of them.
@@ -123,6 +124,6 @@ struct PolicyWorld {
     #expect(all.subtracting(0...9).subtracting(20...UInt32.max) == [10...19])
     #expect(all.subtracting(0...UInt32.max).isEmpty)
     #expect(([5...UInt32.max, 0...4, 7...8] as [ClosedRange<UInt32>]).merged == all)
-    #expect(AddressBlock("10.1.2.3/0")?.ipv4Range == all[0] && AddressBlock("0.0.0.7/32")?.ipv4Range == 7...7)
+    #expect(CIDR("10.1.2.3/0")?.ipv4Range == all[0] && CIDR("0.0.0.7/32")?.ipv4Range == 7...7)
   }
 }

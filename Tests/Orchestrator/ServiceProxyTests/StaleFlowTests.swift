@@ -79,11 +79,9 @@ struct StaleFlowTests {
 
   @Test("rules that others have cleared are missed, and nothing else is taken for that")
   func cleared() async {
-    for (complaint, isIntact) in [(nil, true), ("Error: No such file or directory", false), ("busy", true)]
-      as [(String?, Bool)]
-    {
-      let keeper = NftablesRules(.init(), log: Logger(label: "test")) { _ in
-        if let complaint { throw Complaint(description: complaint) }
+    for (failing, isIntact) in [("nothing", true), ("list chain", false), ("list", true)] {
+      let keeper = NftablesRules(.init(), log: Logger(label: "test")) { script in
+        if script.hasPrefix(failing) { throw Complaint(description: "failed") }
       }
       #expect(await keeper.isIntact() == isIntact)
     }

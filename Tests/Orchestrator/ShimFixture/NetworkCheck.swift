@@ -1,7 +1,10 @@
+import Containers
 import Glibc
+import Images
+import Linux
 import Logging
 import NIOPosix
-import NodeAgent
+import Primitives
 
 /// Runs two pods on a bridge and says what works. Its caller gives it a network namespace of its own.
 enum NetworkCheck {
@@ -20,7 +23,7 @@ enum NetworkCheck {
     var settings = CrunRuntime.Settings(
       root: directory + "/runtime", images: ImageStore(root: directory + "/images"),
       shimCommand: [NodeFiles.ownExecutable])
-    settings.podCIDR = IPv4Block("10.99.0.0/29")
+    settings.podCIDR = CIDR(v4Network: "10.99.0.0/29")
     settings.bridge = "mtcheck0"
     settings.cgroupParent = "/martlet-test-network-\(getpid())"
     var runtime = try CrunRuntime(
@@ -65,7 +68,7 @@ enum NetworkCheck {
     lines.append("old \(old.address ?? "")")
     for block in ["10.99.0.0/29", "10.98.0.0/29"] {
       await runtime.shutDown()
-      settings.podCIDR = IPv4Block(block)
+      settings.podCIDR = CIDR(v4Network: block)
       runtime = try CrunRuntime(
         settings, group: MultiThreadedEventLoopGroup.singleton, logger: Logger(label: "check"))
       try await runtime.recover()
@@ -105,7 +108,7 @@ enum NetworkCheck {
     (NodeFiles.text("/proc/net/route") ?? "").split(separator: "\n").compactMap { line in
       let words = line.split(separator: "\t")
       guard words.count > 1, words[0] == link, let number = UInt32(words[1], radix: 16) else { return nil }
-      return IPv4Address(rawValue: UInt32(bigEndian: number)).description
+      return IPAddress(v4Number: UInt32(bigEndian: number)).description
     }
   }
 

@@ -1,5 +1,5 @@
+import Containers
 import Glibc
-import NodeAgent
 
 // For tests of the runtime. In the product the shim is `martlet shim`.
 //

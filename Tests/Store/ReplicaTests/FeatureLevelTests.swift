@@ -96,7 +96,7 @@ import Testing
       core.applyChange(.setLevel(FeatureLevel(2)))
       core.stopIfLevelIsUnknown()
     }
-    #expect(cluster.cores[0].failure?.description == ReplicaFailure.removed.description)
+    #expect(cluster.cores[0].failure?.isRemoval == true)
   }
 
   @Test("A release that doesn't know the cluster's level says so", arguments: [1, 2, 3, 4])

@@ -3,6 +3,7 @@ import EtcdServer
 import EtcdWire
 import Foundation
 import Primitives
+import StoreMember
 import SwiftProtobuf
 
 // MARK: The JSON gateway
@@ -67,9 +68,6 @@ func configurationSeeds() -> [[UInt8]] {
     "a: &x [1, 2.5, ~, 0x1f]\nb: *x\n? c\n: |\n  text\n   more\n--- \n!!str d: \"\\u00e9\"\n",
   ].map { Array($0.utf8) }
 }
-
-/// What `StoreConfigFile`, whose source is shared with the program, throws there.
-struct UsageFailure: Error { init(_ description: String) {} }
 
 // MARK: Two readers of one message
 

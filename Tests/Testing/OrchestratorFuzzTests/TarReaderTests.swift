@@ -1,6 +1,6 @@
 import Testing
 
-@testable import NodeAgent
+@testable import Images
 
 /// Archives that mutation doesn't reach, made with the fuzz target's writer.
 @Suite struct TarReaderTests {

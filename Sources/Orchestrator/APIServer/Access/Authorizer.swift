@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// Decides whether a user may do what a request asks.
 protocol Authorizer: Sendable {

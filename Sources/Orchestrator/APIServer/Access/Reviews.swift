@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import KubeKinds
 
 /// Answers what a user, or another one, is and may: kinds that are only questions, never stored.
 ///

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// Authenticates the bearer tokens that depend on objects: service account tokens and bootstrap tokens.

@@ -1,7 +1,7 @@
 import Crypto
 import Foundation
-import JWT
 import KubeAPI
+import PKI
 import SwiftASN1
 import X509
 import _CryptoExtras

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// The built-in admission plugins that look at other objects. `WriteStep` has their order.

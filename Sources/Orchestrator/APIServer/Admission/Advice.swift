@@ -1,5 +1,6 @@
 import IngressRules
 import KubeAPI
+import KubeKinds
 
 extension Admission {
   /// Tells an author what is odd about an object: about the pods that it is or makes, most of all.

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// The admission plugins CertificateApproval and CertificateSigning. To approve or sign a CertificateSigningRequest, a
 /// user needs a permission on its signer, too: a certificate is as good as the user that it names.

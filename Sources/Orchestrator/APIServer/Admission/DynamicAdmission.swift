@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// Admission that the cluster's users configure: mutating policies and webhooks, then validating ones.

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// RBAC's privilege escalation check on writes of roles and bindings. `RoleAuthorizer` has the rules.
 struct EscalationCheck: Sendable {

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// The admission plugin NodeRestriction: a node writes only what belongs to it, so whoever takes a machine over can't
 /// speak for other nodes or their pods.

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// Holds pods to the standards that the labels of their namespace name. Source: Kubernetes, "Pod Security Admission".
 ///

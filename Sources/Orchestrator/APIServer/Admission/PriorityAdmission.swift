@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// How much pods matter. Source: Kubernetes, "Pod Priority and Preemption".
 extension Admission {

@@ -1,5 +1,6 @@
 import EtcdTransport
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// The admission plugin ResourceQuota. It charges quotas in the transaction of the write itself.

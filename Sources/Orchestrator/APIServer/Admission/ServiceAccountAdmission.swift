@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// Gives each new pod its service account and, unless the pod or the account declines, the means to use it: a

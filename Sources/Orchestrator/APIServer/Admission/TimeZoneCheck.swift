@@ -1,5 +1,6 @@
 import Foundation
 import KubeAPI
+import KubeKinds
 
 extension Admission {
   /// Lets rules and policies name the time zones of which the machine has data.

@@ -1,5 +1,6 @@
 import HTTP1Client
 import KubeAPI
+import KubeKinds
 import Logging
 import Primitives
 

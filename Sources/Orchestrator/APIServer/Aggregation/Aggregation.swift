@@ -1,6 +1,7 @@
 import HTTP1Client
 import HTTPServer
 import KubeAPI
+import KubeKinds
 import NIOHTTP1
 import Primitives
 import Synchronization

@@ -1,5 +1,6 @@
 import HTTP1Client
 import KubeAPI
+import KubeKinds
 import Synchronization
 
 /// What other servers publish of their groups, to stand in this server's OpenAPI documents.

@@ -1,6 +1,8 @@
 import HTTPServer
 import KubeAPI
+import KubeKinds
 import KubeYAML
+import Primitives
 
 /// One line of the audit log: an `audit.k8s.io/v1` Event as kube-apiserver writes it.
 ///

@@ -160,7 +160,7 @@ final class EncryptedStore: ObjectStore {
         }
       }
     } catch {
-      throw StoreError(.refused, "the object can't be encrypted: \(error)")
+      throw StoreError(.refused, "the object can't be encrypted: \(error)").caused(by: error)
     }
     return swap
   }

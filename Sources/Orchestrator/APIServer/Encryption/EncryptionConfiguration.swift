@@ -1,5 +1,6 @@
 import Crypto
 import KubeAPI
+import KubeKinds
 
 /// Which resources are stored by which providers: Kubernetes' `EncryptionConfiguration`.
 ///

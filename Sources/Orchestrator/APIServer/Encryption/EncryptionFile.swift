@@ -11,7 +11,8 @@ struct EncryptionFile: Sendable {
 
   /// All that a reload depends on.
   private struct Sighting: Equatable {
-    var disk: Result<KeyFolder.Reading, ConfigurationError>
+    /// Nil where the file can't be read.
+    var disk: KeyFolder.Reading?
     var recordRevision: Revision
   }
 
@@ -39,7 +40,7 @@ struct EncryptionFile: Sendable {
         configuration = try EncryptionConfiguration(file: file)
       }
     } catch {
-      throw ConfigurationError("--encryption-provider-config \(path): \(error)")
+      throw ConfigurationError("--encryption-provider-config \(path)", cause: error)
     }
     var sharing: EncryptionKeys.Sharing?
     if let folder, let pki { sharing = .init(record: try KeyRecord(pki), folder: folder, store: store) }
@@ -56,7 +57,7 @@ struct EncryptionFile: Sendable {
     while true {
       do { try await Task.sleep(for: Limits.interval) } catch { return }
       let disk = Result { () throws(ConfigurationError) in try read() }
-      let found = Sighting(disk: disk, recordRevision: store.keys.current.recordRevision)
+      let found = Sighting(disk: try? disk.get(), recordRevision: store.keys.current.recordRevision)
       if found == previous, found != handled, TextFile.isOpenForWriting(path) != true {
         do {
           try await takeUp(disk.get(), into: store.keys)

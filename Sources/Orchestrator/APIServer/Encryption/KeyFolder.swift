@@ -1,4 +1,5 @@
 import Foundation
+import Linux
 
 /// A machine's files of the encryption configuration, in `DATA/pki`. Several API servers and `martlet secrets-encrypt`
 /// may change them at the same time.

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeYAML
+import Primitives
 
 /// The data directory's encryption configuration, as `martlet secrets-encrypt` changes it.
 ///
@@ -37,7 +38,7 @@ public struct SecretsKeyFile: Sendable {
       bytes = try folder.read().file
       if let bytes { configuration = try EncryptionConfiguration(file: bytes) }
     } catch {
-      throw ConfigurationError("\(path): \(error)")
+      throw ConfigurationError("\(path)", cause: error)
     }
     if let bytes { document = try YAML.documents(in: bytes)[0].value }
   }

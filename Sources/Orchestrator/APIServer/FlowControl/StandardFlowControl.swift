@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// The priority levels and FlowSchemas that every cluster starts with: the mandatory ones, and the suggested ones here.

@@ -1,6 +1,7 @@
 import EtcdTransport
 import HTTPServer
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// Whether the parts of the control plane work: what `kubectl get componentstatuses` shows.

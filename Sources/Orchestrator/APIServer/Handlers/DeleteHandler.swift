@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import KubeKinds
 
 /// The verbs delete and deletecollection.
 struct DeleteHandler: Sendable {

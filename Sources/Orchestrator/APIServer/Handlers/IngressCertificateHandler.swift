@@ -2,6 +2,7 @@ import EtcdTransport
 import HTTPServer
 import IngressRules
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// Lists and watches the Secrets that Ingresses of our classes name, for the label selector `TLSSecret.selector`. It

@@ -1,6 +1,7 @@
 import Compression
 import HTTPServer
 import KubeAPI
+import KubeKinds
 
 /// A long list, written piece by piece from the cache's objects. As one array it would take the memory of the whole
 /// answer, several times, for each client.

@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// How a watch's events are written and sent.

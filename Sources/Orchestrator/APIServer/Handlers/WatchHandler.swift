@@ -1,6 +1,7 @@
 import EtcdTransport
 import HTTPServer
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// The verb watch.

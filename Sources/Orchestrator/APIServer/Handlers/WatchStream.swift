@@ -1,6 +1,7 @@
 import EventLoops
 import HTTPServer
 import KubeAPI
+import KubeKinds
 import NIOCore
 import NIOPosix
 import Primitives

@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// The verbs create, update and patch. They decode the request and hand an object to the `WritePipeline`.

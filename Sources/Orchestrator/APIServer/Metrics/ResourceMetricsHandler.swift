@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// metrics.k8s.io: answered by the nodes, never stored. With it `kubectl top` works.

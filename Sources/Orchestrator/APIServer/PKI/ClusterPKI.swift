@@ -1,7 +1,8 @@
-import PKI
 import Crypto
 import Foundation
-import KubeAPI
+import Linux
+import PKI
+import Primitives
 import SwiftASN1
 import TextFiles
 import X509
@@ -91,7 +92,7 @@ public struct ClusterPKI: Sendable {
     let keyText = try files.readOriginal("ca.key").map(PEM.normalized)
     if let certificateText, let keyText {
       do { authority = try CertificateAuthority(certificatePEM: certificateText, keyPEM: keyText) } catch {
-        throw PKIError("\(folder)/ca.crt and ca.key: \(error)")
+        throw PKIError("\(folder)/ca.crt and ca.key", cause: error)
       }
       guard authority.certificate.notValidAfter > now else {
         throw PKIError(
@@ -324,7 +325,8 @@ public struct ClusterPKI: Sendable {
 }
 
 /// Why the cluster's certificates can't be used; one line with the file's name.
-public struct PKIError: Error, Sendable, CustomStringConvertible {
+public struct PKIError: MessageError, Sendable, CustomStringConvertible {
   public let description: String
-  init(_ description: String) { self.description = description }
+  public var cause: (any Error)?
+  public init(_ description: String) { self.description = description }
 }

@@ -1,6 +1,7 @@
 import Foundation
 import HTTPServer
 import KubeAPI
+import Primitives
 import TextFiles
 
 /// The certificates and keys that an API server works with: the files that its flags name, and for the rest those of
@@ -87,11 +88,11 @@ struct ServerCredentials: Sendable {
   }
 
   private static func text(_ path: String) throws -> String {
-    do { return try TextFile.read(path) } catch { throw PKIError(error.description) }
+    do { return try TextFile.read(path) } catch { throw PKIError(cause: error) }
   }
 
   private static func pem(_ path: String) throws -> String {
-    do { return try TextFile.readPEM(path) } catch { throw PKIError(error.description) }
+    do { return try TextFile.readPEM(path) } catch { throw PKIError(cause: error) }
   }
 }
 

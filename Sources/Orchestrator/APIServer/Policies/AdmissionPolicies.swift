@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Logging
 
 /// Judges what clients want to write by the cluster's policies: expressions that this server evaluates itself.

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Logging
 
 /// What policies need of the server.

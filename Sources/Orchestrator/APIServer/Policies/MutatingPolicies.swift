@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Logging
 
 /// Changes what clients want to write by the cluster's MutatingAdmissionPolicies: what a mutating webhook does, without

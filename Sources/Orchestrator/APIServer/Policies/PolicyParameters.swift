@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// Finds the objects that a policy is configured by. Source: Kubernetes, "Validating Admission Policy", "Parameter
 /// resources".

@@ -1,4 +1,5 @@
 import KubeAPI
+import Primitives
 
 /// Which pod or Service a proxied request is for, and which of its ports: `[SCHEME:]NAME[:PORT]`.
 struct ProxyTarget: Sendable, Equatable {

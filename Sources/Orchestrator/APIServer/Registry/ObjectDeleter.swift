@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// Graceful deletion: preconditions, grace periods, finalizers and the propagation policy.

@@ -1,5 +1,6 @@
 import EtcdTransport
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// Reads one page of a list, from the watch cache where that is allowed and from the store otherwise.

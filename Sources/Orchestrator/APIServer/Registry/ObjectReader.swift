@@ -1,5 +1,6 @@
 import EtcdTransport
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// Reads single objects from the store or from the watch cache. `ObjectLister` reads lists.

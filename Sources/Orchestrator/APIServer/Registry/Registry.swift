@@ -1,4 +1,4 @@
-import KubeAPI
+import KubeKinds
 import Logging
 
 /// Builds the parts that read, admit, write and delete objects, and connects them. It has no behaviour of its own:

@@ -1,5 +1,6 @@
 import EtcdTransport
 import KubeAPI
+import KubeKinds
 
 extension StatusError {
   /// What a failure of the store means to a client.

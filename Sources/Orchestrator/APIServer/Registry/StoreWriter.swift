@@ -1,5 +1,6 @@
 import EtcdTransport
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// The end of every write: one compare-and-swap of the object's key, in one transaction with its companion keys

@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// What a DELETE asks for, from its body or its query.

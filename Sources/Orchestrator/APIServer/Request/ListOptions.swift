@@ -1,6 +1,7 @@
 import Foundation
 import HTTPServer
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// What a list or a watch asks for, read from the query and checked as Kubernetes checks it.

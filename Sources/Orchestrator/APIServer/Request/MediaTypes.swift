@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import KubeKinds
 
 /// How an answer is to be written: chosen from the request's `Accept`.
 ///

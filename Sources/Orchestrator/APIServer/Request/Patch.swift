@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import KubeKinds
 
 /// A patch as a client sent it.
 struct Patch: Sendable {

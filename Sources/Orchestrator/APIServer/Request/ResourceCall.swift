@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import KubeKinds
 
 /// An authorized request for a resource that this server serves. Every handler takes one.
 ///

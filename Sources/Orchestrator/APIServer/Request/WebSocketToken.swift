@@ -1,7 +1,7 @@
 import Foundation
 import HTTPServer
-import JWT
 import KubeAPI
+import PKI
 
 /// A bearer token among a WebSocket's subprotocols, the only header that a browser lets a page set.
 ///

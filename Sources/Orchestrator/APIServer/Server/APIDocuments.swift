@@ -1,5 +1,7 @@
 import HTTPServer
 import KubeAPI
+import KubeKinds
+import Linux
 import Synchronization
 
 /// What the server tells about itself: version, discovery, OpenAPI.

@@ -1,5 +1,6 @@
 import EtcdTransport
 import KubeAPI
+import KubeKinds
 import Logging
 import Primitives
 
@@ -26,7 +27,7 @@ struct Bootstrap: Sendable {
   let pipeline: WritePipeline
   let deleter: ObjectDeleter
   /// The cluster IPs of Services. The first one is the API server's.
-  let serviceRange: AddressRange
+  let serviceRange: CIDR
   let health: HealthChecks
   /// Where this server is reached.
   let address: String
@@ -167,7 +168,7 @@ struct Bootstrap: Sendable {
           "labels": ["component": "apiserver", "provider": "kubernetes"],
         ],
         "spec": [
-          "type": "ClusterIP", "clusterIP": Value(serviceRange.address(0)),
+          "type": "ClusterIP", "clusterIP": Value(serviceRange.assignableAddress(0)),
           "ports": [
             ["name": "https", "port": 443, "protocol": "TCP", "targetPort": Value(port)]
           ],

@@ -1,10 +1,12 @@
 import KubeAPI
 import KubeYAML
+import Primitives
 import TextFiles
 
 /// Why a file of settings can't be used.
-struct ConfigurationError: Error, Equatable, CustomStringConvertible {
+struct ConfigurationError: MessageError, CustomStringConvertible {
   let description: String
+  var cause: (any Error)?
   init(_ description: String) { self.description = description }
 }
 
@@ -30,7 +32,7 @@ struct ConfigurationField {
   ) throws(ConfigurationError) -> ConfigurationField {
     let value: Value
     do throws(YAML.FileFailure) { value = try YAML.document(in: bytes) } catch {
-      throw ConfigurationError(error.description)
+      throw ConfigurationError(cause: error)
     }
     guard !value.isNull else { throw ConfigurationError("it is empty") }
     guard value["kind"].string == kind, value["apiVersion"].string == apiVersion else {

@@ -3,6 +3,7 @@ import EventLoops
 import Foundation
 import HTTPServer
 import KubeAPI
+import KubeKinds
 import Logging
 import NIOPosix
 import Primitives
@@ -133,7 +134,7 @@ public final class KubeAPIServer: Sendable {
   private let auditLog: AuditLog?
   let cache: WatchCache
   private let registry: Registry
-  private let serviceRange: AddressRange
+  private let serviceRange: CIDR
   private let environment: ServerEnvironment
   private let health: HealthChecks
   /// As they were at the start.
@@ -158,7 +159,7 @@ public final class KubeAPIServer: Sendable {
     self.logger = logger
     let credentials = try ServerCredentials(configuration, hosts: Self.hosts(configuration))
     self.credentials = credentials
-    guard let serviceRange = AddressRange(configuration.serviceRange) else {
+    guard let serviceRange = CIDR(pool: configuration.serviceRange) else {
       throw PKIError("the service range \(configuration.serviceRange) is not a valid CIDR")
     }
     self.serviceRange = serviceRange
@@ -272,7 +273,7 @@ public final class KubeAPIServer: Sendable {
       let policy = try AuditPolicy(file: try ConfigurationField.bytes(ofFile: audit.policyFile))
       return AuditLog(policy: policy, environment: environment, logger: logger, write: audit.write)
     } catch {
-      throw ConfigurationError("--audit-policy-file \(audit.policyFile): \(error)")
+      throw ConfigurationError("--audit-policy-file \(audit.policyFile)", cause: error)
     }
   }
 
@@ -309,7 +310,7 @@ public final class KubeAPIServer: Sendable {
       "localhost", "127.0.0.1", "::1", "kubernetes", "kubernetes.default",
       "kubernetes.default.svc", "kubernetes.default.svc.cluster.local",
     ]
-    if let range = AddressRange(configuration.serviceRange) { hosts.append(range.address(0)) }
+    if let range = CIDR(pool: configuration.serviceRange) { hosts.append(range.assignableAddress(0)) }
     // A certificate can't hold a name outside ASCII.
     hosts += [ProcessInfo.processInfo.hostName].filter { $0.allSatisfy(\.isASCII) }
     hosts.append(advertised(configuration))

@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import KubeKinds
 
 /// Hands an authorized request for a resource to the handler of its verb or subresource.
 ///

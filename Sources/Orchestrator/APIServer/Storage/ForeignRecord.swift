@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// A value that kube-apiserver has stored, and the JSON that this server would have stored in its place.
 ///

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Synchronization
 
 /// Bounds the memory of objects' protobuf messages, which the objects hold themselves.

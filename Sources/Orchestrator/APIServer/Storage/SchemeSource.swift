@@ -1,4 +1,4 @@
-import KubeAPI
+import KubeKinds
 import Primitives
 import Synchronization
 

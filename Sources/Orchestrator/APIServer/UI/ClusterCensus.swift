@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// Counts pods and nodes for the page, so that no browser has to fetch 50,000 objects to show ten numbers.
 ///

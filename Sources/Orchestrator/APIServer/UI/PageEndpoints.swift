@@ -1,6 +1,7 @@
 import Foundation
 import HTTPServer
 import KubeAPI
+import KubeKinds
 import Primitives
 import SwiftASN1
 import X509

@@ -2,7 +2,7 @@ import CWebPage
 import Crypto
 import Foundation
 import HTTPServer
-import JWT
+import PKI
 
 /// The files of `Sources/Orchestrator/WebPage`, as `CWebPage` has put them into the program.
 enum PageFiles {

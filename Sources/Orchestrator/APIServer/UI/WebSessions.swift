@@ -1,8 +1,8 @@
 import Crypto
 import EtcdTransport
 import Foundation
-import JWT
 import KubeAPI
+import PKI
 import Primitives
 
 /// One-time links and sessions. They are records of the store, so all API servers know the same ones.

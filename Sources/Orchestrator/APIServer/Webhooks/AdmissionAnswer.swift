@@ -1,8 +1,11 @@
 import KubeAPI
+import KubeKinds
+import Primitives
 
 /// Why a webhook gave no answer that counts. Its failure policy says what becomes of the request.
-struct WebhookFailure: Error, Equatable {
+struct WebhookFailure: MessageError {
   let reason: String
+  var cause: (any Error)?
   init(_ reason: String) { self.reason = reason }
 }
 
@@ -64,7 +67,7 @@ struct AdmissionAnswer: Sendable, Equatable {
     do {
       return .array(try JSONPatch.operations(of: Value(json: bytes)))
     } catch {
-      throw WebhookFailure("received undecodable patch in webhook response: \(error)")
+      throw WebhookFailure("received undecodable patch in webhook response", cause: error)
     }
   }
 

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// What a client asks for, as webhooks are told of it: a write, or a connection to something.
 struct AdmissionRequest: Sendable {

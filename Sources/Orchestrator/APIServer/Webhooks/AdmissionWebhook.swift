@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// One webhook of a configuration, read once, so that requests are matched without parsing it again.
 struct AdmissionWebhook: Sendable {

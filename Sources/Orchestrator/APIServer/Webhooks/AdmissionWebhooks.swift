@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Logging
 
 /// Asks webhooks about what clients want to write: first those that may change it, then those that may refuse it.

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Synchronization
 
 /// Brings objects of custom kinds into the version that somebody wants, by the webhook that their definition names.

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// Which requests a webhook or a policy is for: by rules, and by the labels of the object and of its namespace.
 ///

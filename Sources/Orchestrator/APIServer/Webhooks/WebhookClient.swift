@@ -1,5 +1,6 @@
 import HTTP1Client
 import KubeAPI
+import Primitives
 
 /// Carries questions to webhooks and their answers back.
 struct WebhookClient: Sendable {
@@ -21,7 +22,7 @@ struct WebhookClient: Sendable {
       return try await ask(webhook.address, query: query, timeout: webhook.timeout, question)
     } catch {
       let url = webhook.address.target.map { "\($0)\(query)" } ?? ""
-      throw WebhookFailure("failed to call webhook: Post \(quoted(url)): \(error.reason)")
+      throw WebhookFailure("failed to call webhook: Post \(quoted(url)): \(error.reason)").caused(by: error)
     }
   }
 

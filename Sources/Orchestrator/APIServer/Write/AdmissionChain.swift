@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// Runs the steps of a write (`WriteStep`). It stores nothing.

@@ -1,5 +1,6 @@
 import EtcdTransport
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// Accepts the names of a CustomResourceDefinition that no other definition of its group has.

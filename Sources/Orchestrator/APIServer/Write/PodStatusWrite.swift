@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// The most frequent write in a cluster. It comes with the pod's whole spec, which needs no work where it is the stored one.
 enum PodStatusWrite {

@@ -1,5 +1,6 @@
 import EtcdTransport
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// Gives Services their cluster addresses and node ports.
@@ -26,7 +27,7 @@ struct ServiceAllocation: Sendable {
   }
 
   /// What API servers are started with. ServiceCIDRs add more.
-  let addresses: AddressRange
+  let addresses: CIDR
   let ports: ClosedRange<Int64>
 
   static let addressPrefix = "/registry/ipaddresses/"
@@ -68,7 +69,7 @@ struct ServiceAllocation: Sendable {
     let address = String(key.dropFirst(addressPrefix.count))
     let metadata = service.object["metadata"]
     // The address makes the Service's own identity another one, which no other object has either.
-    let number = String(UInt32(truncatingIfNeeded: IPAddress.number(address)?.number ?? 0), radix: 16)
+    let number = String(UInt32(truncatingIfNeeded: IPAddress(address)?.number ?? 0), radix: 16)
     let zeros = String(repeating: "0", count: 8 - number.count)
     let uid = "\(zeros)\(number)\((metadata["uid"].string ?? "").dropFirst(8))"
     let family: Value = address.contains(":") ? "IPv6" : "IPv4"
@@ -99,7 +100,7 @@ struct ServiceAllocation: Sendable {
   /// - Returns: what the writer itself has chosen.
   /// - Throws: 422 for a wish out of range, 500 where nothing is free.
   func assign(
-    _ service: inout Value, from old: Value, blocks: [AddressRange] = [], taken: Set<String>,
+    _ service: inout Value, from old: Value, blocks: [CIDR] = [], taken: Set<String>,
     random: inout RandomSource
   ) throws(StatusError) -> RequestedKeys {
     let before = Set(Self.keys(of: old))
@@ -162,7 +163,7 @@ struct ServiceAllocation: Sendable {
   }
 
   private func setAddress(
-    _ service: inout Value, _ blocks: [AddressRange], _ before: Set<String>, _ taken: Set<String>,
+    _ service: inout Value, _ blocks: [CIDR], _ before: Set<String>, _ taken: Set<String>,
     _ requested: inout RequestedKeys, _ errors: inout [FieldError], _ random: inout RandomSource
   ) throws(StatusError) {
     guard service["spec"]["clusterIP"] != "None" else { return }
@@ -172,7 +173,7 @@ struct ServiceAllocation: Sendable {
       // What isn't an address at all is the validation's to tell.
       guard IPAddress.isValid(wish), !before.contains(key) else { return }
       let value = service["spec"]["clusterIPs"]
-      if !addresses.contains(wish), !blocks.contains(where: { $0.contains(wish) }) {
+      if !addresses.isAssignable(wish), !blocks.contains(where: { $0.isAssignable(wish) }) {
         errors.append(
           .invalid(
             path, value,
@@ -185,12 +186,12 @@ struct ServiceAllocation: Sendable {
     }
     var address: String?
     for block in [addresses] + blocks where address == nil {
-      let count = block.count
+      let count = block.assignableCount
       // Kubernetes' rule for the part that is given away on request only.
       let reserved = min(max(16, count / 16), 256, count / 2)
       address =
-        choose(from: reserved..<count, taken, &random) { Self.addressPrefix + block.address($0) }
-        ?? choose(from: 0..<reserved, taken, &random) { Self.addressPrefix + block.address($0) }
+        choose(from: reserved..<count, taken, &random) { Self.addressPrefix + block.assignableAddress($0) }
+        ?? choose(from: 0..<reserved, taken, &random) { Self.addressPrefix + block.assignableAddress($0) }
     }
     guard let address else {
       throw .internalError("failed to allocate a serviceIP: range is full")

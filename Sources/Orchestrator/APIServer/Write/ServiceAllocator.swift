@@ -1,5 +1,6 @@
 import EtcdTransport
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// Runs `ServiceAllocation` with the cluster's ServiceCIDRs, and reads the keys in use after a collision.
@@ -52,11 +53,11 @@ struct ServiceAllocator: Sendable {
   }
 
   /// The blocks of addresses that ServiceCIDRs add.
-  private var serviceBlocks: [AddressRange] {
-    cache.list(prefix: "/registry/servicecidrs/", namespace: nil).objects.flatMap { object -> [AddressRange] in
+  private var serviceBlocks: [CIDR] {
+    cache.list(prefix: "/registry/servicecidrs/", namespace: nil).objects.flatMap { object -> [CIDR] in
       let block = object.value
       return block["metadata"]["deletionTimestamp"].isNull
-        ? block["spec"]["cidrs"].strings.compactMap { AddressRange($0) } : []
+        ? block["spec"]["cidrs"].strings.compactMap { CIDR(pool: $0) } : []
     }
   }
 

@@ -1,5 +1,6 @@
 import EtcdTransport
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// Makes the keys of `ServiceAllocation` agree with the Services, when a server starts.

@@ -1,5 +1,6 @@
 import EtcdTransport
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// Takes an object through the steps of a write (`WriteStep`) and stores it. Clients and the server itself write here.

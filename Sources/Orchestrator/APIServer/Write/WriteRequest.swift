@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// What stays the same while a write takes its steps.
 final class WriteRequest: Sendable {

@@ -1,4 +1,4 @@
-import KubeAPI
+import KubeKinds
 
 /// The steps of a write, in the order in which they run. Create, update, patch, apply and their dry runs all take this
 /// list. The order is kube-apiserver's: mutating admission, the kind's strategy, validating admission.

@@ -69,7 +69,7 @@ struct Evaluator {
 
   mutating func truth(of step: Step) throws(EvaluationError) -> Bool {
     let answer = try value(of: step)
-    guard let answer = answer.bool else { throw EvaluationError("no such overload") }
+    guard let answer = answer.bool else { throw EvaluationError.noSuchOverload() }
     return answer
   }
 

@@ -61,7 +61,7 @@ public struct Arguments: Sendable {
   public func list(_ index: Int) -> any DatumList { all[index].list ?? PlainList([]) }
   public func host<T: HostDatum>(_ index: Int, _: T.Type = T.self) throws(EvaluationError) -> T {
     guard case .host(let datum) = all[index], let own = datum as? T else {
-      throw EvaluationError("no such overload")
+      throw EvaluationError.noSuchOverload()
     }
     return own
   }

@@ -146,7 +146,7 @@ extension FunctionTable {
     var length = 0
     for index in 0..<list.count {
       guard let text = list.element(at: index).string else {
-        throw EvaluationError("no such overload")
+        throw EvaluationError.noSuchOverload()
       }
       texts.append(text)
       length += text.utf8.count + separator.utf8.count

@@ -4,6 +4,7 @@ public struct CompilationError: Error, Sendable, Equatable {
     /// In characters from the expression's beginning.
     let offset: Int
     public let message: String
+    public var isSyntaxError: Bool = false
   }
 
   /// In the order of the text.

@@ -61,7 +61,8 @@ struct Lexer {
   private mutating func fail(from start: Int) {
     issues.append(
       CompilationError.Issue(
-        offset: start, message: "Syntax error: token recognition error at: '\(text(from: start))'"))
+        offset: start, message: "Syntax error: token recognition error at: '\(text(from: start))'", isSyntaxError: true)
+    )
   }
 
   private func matches(_ symbol: String) -> Bool {

@@ -61,7 +61,7 @@ struct Parser {
   }
 
   private func syntaxError(_ message: String) -> Issue {
-    Issue(offset: token.offset, message: "Syntax error: \(message)")
+    Issue(offset: token.offset, message: "Syntax error: \(message)", isSyntaxError: true)
   }
 
   /// A token that could be left out is one too many; another one is a wrong one.

@@ -82,6 +82,8 @@ public struct EvaluationError: Error, Sendable, Equatable, CustomStringConvertib
   public let message: String
   /// The work that was granted is used up: nothing makes good for this one, not even `||`.
   public let isOverBudget: Bool
+  /// No overload of a function takes the arguments' types.
+  public private(set) var isMissingOverload: Bool = false
 
   public init(_ message: String) {
     self.message = message
@@ -103,7 +105,12 @@ public struct EvaluationError: Error, Sendable, Equatable, CustomStringConvertib
   }
   static func noSuchOverload(_ function: String, _ arguments: [Datum]) -> EvaluationError {
     let types = arguments.map(\.typeName).joined(separator: ", ")
-    return EvaluationError("no such overload: \(function)(\(types))")
+    return noSuchOverload(": \(function)(\(types))")
+  }
+  static func noSuchOverload(_ detail: String = "") -> EvaluationError {
+    var error = EvaluationError("no such overload" + detail)
+    error.isMissingOverload = true
+    return error
   }
   static func conversion(from datum: Datum, to type: String) -> EvaluationError {
     EvaluationError("type conversion error from '\(datum.typeName)' to '\(type)'")

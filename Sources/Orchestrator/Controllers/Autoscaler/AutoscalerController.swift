@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import Primitives
 import Synchronization
 
 /// Carries out `AutoscalerPlan`s, for each autoscaler every fifteen seconds.
@@ -90,7 +91,7 @@ struct AutoscalerController: Sendable {
       let items = list["items"].elements.map { (AnyObjectView($0).name, $0) }
       return .success(Dictionary(items) { first, _ in first })
     } catch {
-      return .failure(AutoscalerFailure("unable to fetch metrics from resource metrics API: \(error)"))
+      return .failure(AutoscalerFailure("unable to fetch metrics from resource metrics API", cause: error))
     }
   }
 }

@@ -1,4 +1,5 @@
 import KubeAPI
+import Primitives
 
 /// What an autoscaler's controller does next: how many pods there should be, and what the status says of why.
 ///
@@ -140,7 +141,7 @@ struct AutoscalerPlan: Equatable {
         resource, container: isContainer ? source["container"].string : nil, target: target, current: current,
         pods: pods, metrics: try samples(metrics, of: resource), now: now)
     } catch {
-      throw AutoscalerFailure("failed to get \(resource) \(estimateName(target)): \(error.message)")
+      throw AutoscalerFailure("failed to get \(resource) \(estimateName(target)): \(error.message)").caused(by: error)
     }
     var value: Value = [
       "name": Value(resource), "current": ["averageValue": Value(estimate.average)],

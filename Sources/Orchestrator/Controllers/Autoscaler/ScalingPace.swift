@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// How readily and how fast the number of pods follows what the metrics recommend.
 ///

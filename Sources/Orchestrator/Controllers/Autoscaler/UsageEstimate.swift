@@ -1,4 +1,5 @@
 import KubeAPI
+import Primitives
 
 /// How many pods a metric asks for, given what the present ones use.
 ///
@@ -162,7 +163,8 @@ struct UsageEstimate: Equatable {
 }
 
 /// Why an autoscaler can't tell how many pods there should be.
-struct AutoscalerFailure: Error, Equatable {
+struct AutoscalerFailure: MessageError {
   var message: String
+  var cause: (any Error)?
   init(_ message: String) { self.message = message }
 }

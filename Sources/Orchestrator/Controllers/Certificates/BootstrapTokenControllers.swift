@@ -1,8 +1,8 @@
 import Crypto
 import Foundation
-import JWT
 import KubeAPI
 import KubeClient
+import PKI
 
 /// The Secret of a bootstrap token. Source: Kubernetes, "Authenticating with Bootstrap Tokens".
 struct BootstrapToken {

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// What a Deployment's controller does next: one step of a rollout, and the status to show.
 ///

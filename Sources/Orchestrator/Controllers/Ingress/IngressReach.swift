@@ -1,5 +1,6 @@
 import IngressRules
 import KubeAPI
+import Primitives
 
 /// At which of the nodes' addresses requests reach the built-in Ingress. Pure.
 ///

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import Primitives
 import Synchronization
 
 /// Chooses each node's pod CIDR out of the cluster CIDR.
@@ -9,14 +10,14 @@ import Synchronization
 /// Source: Kubernetes, kube-controller-manager's `--allocate-node-cidrs`.
 public struct PodCIDRAllocator: Sendable {
   /// The addresses of all pods.
-  public let cluster: AddressRange
+  public let cluster: CIDR
   /// The prefix length of a pod CIDR.
   public let prefixLength: Int
   /// The addresses of services, of which no pod may have one; nil for unknown.
-  public let services: AddressRange?
+  public let services: CIDR?
 
   /// - Returns: nil where no CIDR of that length fits into `cluster`.
-  public init?(cluster: AddressRange, prefixLength: Int, services: AddressRange? = nil) {
+  public init?(cluster: CIDR, prefixLength: Int, services: CIDR? = nil) {
     guard prefixLength >= cluster.prefixLength, prefixLength <= (cluster.isV6 ? 126 : 30) else {
       return nil
     }
@@ -26,7 +27,7 @@ public struct PodCIDRAllocator: Sendable {
   }
 
   /// The first CIDR that overlaps none of `taken`; nil if there is none. O(n) for n CIDRs.
-  func first(besides taken: [AddressRange]) -> AddressRange? {
+  func first(besides taken: [CIDR]) -> CIDR? {
     let taken = taken + (services.map { [$0] } ?? [])
     var next = cluster.firstBlock(prefixLength: prefixLength)
     while let block = next {
@@ -68,7 +69,7 @@ struct PodCIDRController: Sendable {
   ) async throws {
     guard node["spec"]["podCIDR"].isEmpty else { return }
     let taken = context.informer(.nodes).list().compactMap { $0["spec"]["podCIDR"].string }
-      .compactMap { AddressRange($0) }
+      .compactMap { CIDR(pool: $0) }
     guard let block = allocator.first(besides: taken + given.all(besides: key.name)) else {
       context.events.record(
         node, .warning, reason: "CIDRNotAvailable",
@@ -87,7 +88,7 @@ struct PodCIDRController: Sendable {
       // It has gone, or has one: brought in the meantime, or given by an earlier try of which no answer came. That is
       // taken, though the cache doesn't show it yet.
       let now = try await context.client.list(.nodes, fieldSelector: "metadata.name=\(key.name)")["items"][0]
-      if let block = now["spec"]["podCIDR"].string.flatMap({ AddressRange($0) }) {
+      if let block = now["spec"]["podCIDR"].string.flatMap({ CIDR(pool: $0) }) {
         given.note(block, key.name)
       } else {
         given.forget(key.name)
@@ -98,11 +99,11 @@ struct PodCIDRController: Sendable {
 
 /// Assignments that the cache doesn't show yet.
 private final class AssignedCIDRs: Sendable {
-  private let blocks = Mutex<[String: AddressRange]>([:])
+  private let blocks = Mutex<[String: CIDR]>([:])
 
-  func note(_ block: AddressRange, _ node: String) { blocks.withLock { $0[node] = block } }
+  func note(_ block: CIDR, _ node: String) { blocks.withLock { $0[node] = block } }
   func forget(_ node: String) { _ = blocks.withLock { $0.removeValue(forKey: node) } }
-  func all(besides node: String) -> [AddressRange] {
+  func all(besides node: String) -> [CIDR] {
     blocks.withLock { blocks in blocks.filter { $0.key != node }.map(\.value) }
   }
 }

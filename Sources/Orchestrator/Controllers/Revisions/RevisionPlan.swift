@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import KubeKinds
 
 /// The history of a DaemonSet's or StatefulSet's templates, each in a ControllerRevision.
 ///

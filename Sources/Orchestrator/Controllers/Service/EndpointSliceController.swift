@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import Primitives
 
 /// Writes down which pods serve each Service: what proxies read.
 struct EndpointSliceController: Sendable {

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import Primitives
 
 /// Copies Endpoints that were written by hand, for Services without a selector, into EndpointSlices, which
 /// are all that proxies read. Source: Kubernetes, "EndpointSlices", "EndpointSlice mirroring".

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import Primitives
 import Synchronization
 
 /// Keeps the Endpoints of each Service with a selector: the older form of what EndpointSlices tell.

@@ -1,4 +1,5 @@
 import KubeAPI
+import Primitives
 
 /// How Services of type LoadBalancer get the nodes' addresses.
 public struct LoadBalancerSettings: Sendable {

@@ -1,4 +1,5 @@
 import KubeAPI
+import Primitives
 
 /// The pods behind a Service, and the ports by which each of them serves it.
 ///

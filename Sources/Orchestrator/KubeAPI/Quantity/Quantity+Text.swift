@@ -5,7 +5,7 @@ public struct QuantityError: Error, Equatable, Sendable, CustomStringConvertible
   public init(message: String) { self.message = message }
   public var description: String { message }
 
-  static let malformed = QuantityError(
+  public static let malformed = QuantityError(
     message: "quantities must match the regular expression "
       + "'^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'")
   static let suffix = QuantityError(message: "unable to parse quantity's suffix")

@@ -22,7 +22,7 @@ public enum Base64 {
   }
 
   /// Where `text` stops being base64, counted in bytes; nil if all of it is.
-  static func firstInvalidByte(of text: String) -> Int? {
+  public static func firstInvalidByte(of text: String) -> Int? {
     var ignored: [UInt8] = []
     return scan(text, into: &ignored)
   }

@@ -104,7 +104,7 @@ extension Value {
     }
 
     /// Removes members, those of them that there are. O(members + keys).
-    mutating func remove(_ keys: [String]) {
+    public mutating func remove(_ keys: [String]) {
       if keys.count < 2 || index == nil {
         for key in keys { remove(key) }
       } else {
@@ -128,7 +128,7 @@ extension Value {
     }
 
     /// Adds a member whose key is known to be new.
-    mutating func appendNew(_ key: String, _ value: Value) {
+    public mutating func appendNew(_ key: String, _ value: Value) {
       members.append(Member(key: key, value: value))
       if index != nil {
         index?[key] = members.count - 1
@@ -138,7 +138,7 @@ extension Value {
     }
 
     /// Replaces a value by its place among the members.
-    mutating func replaceValue(at position: Int, by value: Value) { members[position].value = value }
+    public mutating func replaceValue(at position: Int, by value: Value) { members[position].value = value }
 
     /// Changes each value in place.
     public mutating func mutateValues(_ change: (String, inout Value) -> Void) {

@@ -4,7 +4,7 @@ public enum PercentEncoding {
   public static func encode(_ text: String) -> String { encode(text, keeping: "") }
 
   /// - Parameter others: characters that stay as they are, too.
-  static func encode(_ text: String, keeping others: String) -> String {
+  public static func encode(_ text: String, keeping others: String) -> String {
     let digits = Array("0123456789ABCDEF".utf8)
     var bytes: [UInt8] = []
     for byte in text.utf8 {
@@ -22,7 +22,7 @@ public enum PercentEncoding {
   }
 
   /// The text with characters in the place of escapes; nil where one is none.
-  static func decode(_ text: some StringProtocol, plusIsBlank: Bool = false) -> String? {
+  public static func decode(_ text: some StringProtocol, plusIsBlank: Bool = false) -> String? {
     var bytes: [UInt8] = []
     var rest = Array(text.utf8)[...]
     while let byte = rest.popFirst() {

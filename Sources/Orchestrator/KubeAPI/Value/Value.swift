@@ -237,13 +237,13 @@ extension Value {
   }
 
   /// Inserts into an array; the index must be within it or at its end.
-  mutating func insert(_ element: Value, at index: Int) {
+  public mutating func insert(_ element: Value, at index: Int) {
     guard var own = takeArray() else { return }
     if index >= 0, index <= own.count { own.insert(element, at: index) }
     self = .array(own)
   }
 
-  mutating func removeElement(at index: Int) -> Value? {
+  public mutating func removeElement(at index: Int) -> Value? {
     guard var own = takeArray() else { return nil }
     defer { self = .array(own) }
     return own.indices.contains(index) ? own.remove(at: index) : nil

@@ -66,10 +66,12 @@ public struct PodView: ObjectView {
   public var heldLimits: ResourceAmounts { limits(isHeld: true) }
 
   /// What its containers request together, whatever the pod says for itself.
-  var containerRequests: ResourceAmounts { total(of: "requests", isHeld: false) }
+  public var containerRequests: ResourceAmounts { total(of: "requests", isHeld: false) }
 
   /// Whether a pod may request and limit a resource as a whole, in `spec.resources`.
-  static func isPodLevel(_ name: String) -> Bool { name == "cpu" || name == "memory" || name.hasPrefix("hugepages-") }
+  public static func isPodLevel(_ name: String) -> Bool {
+    name == "cpu" || name == "memory" || name.hasPrefix("hugepages-")
+  }
 
   /// The pod's own amounts take the place of its containers'.
   private func whole(_ part: String, isHeld: Bool) -> ResourceAmounts {

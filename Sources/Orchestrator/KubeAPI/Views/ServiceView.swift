@@ -7,9 +7,6 @@ public struct ServiceView: ObjectView {
   public var selector: Value { object["spec"]["selector"] }
   public var isHeadless: Bool { object["spec"]["clusterIP"] == "None" }
   public var ports: [Value] { object["spec"]["ports"].elements }
-  public var needsAddress: Bool { ServiceStrategy.needsAddress(object["spec"]) }
-  public var needsNodePorts: Bool { ServiceStrategy.needsNodePorts(object["spec"]) }
-  public var needsHealthPort: Bool { ServiceStrategy.needsHealthPort(object["spec"]) }
 
   /// The cluster addresses that it has.
   public var addresses: [String] {

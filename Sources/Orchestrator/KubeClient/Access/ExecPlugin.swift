@@ -1,6 +1,7 @@
 import Foundation
 import KubeAPI
-import Spawn
+import Linux
+import Primitives
 import TextFiles
 
 /// A program that a kubeconfig names to get the user's credentials, such as `aws eks get-token` or `kubelogin`.
@@ -74,7 +75,7 @@ struct ExecPlugin: Sendable, Equatable {
     var child = child
     child.output = ends[1]
     let pid: pid_t
-    do { pid = try child.spawn() } catch { throw failure("can't be started: \(error)") }
+    do { pid = try child.spawn() } catch { throw failure("can't be started: \(error)").caused(by: error) }
     let deadline = ContinuousClock.now + timeout
     var output: [UInt8] = []
     var piece = [UInt8](repeating: 0, count: 16 << 10)

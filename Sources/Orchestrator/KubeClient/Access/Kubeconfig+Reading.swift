@@ -2,6 +2,7 @@ import Foundation
 import HTTP1Client
 import KubeAPI
 import KubeYAML
+import Primitives
 import TextFiles
 
 /// The file's format. Source: Kubernetes, "kubeconfig (v1)". No message quotes a value that may be a secret.
@@ -9,13 +10,13 @@ extension Kubeconfig {
   public init(path: String) throws {
     let text: String
     do throws(TextFile.Failure) { text = try TextFile.read(path) } catch {
-      throw Failure(description: "cannot read the kubeconfig \(error.path): \(error.reason)")
+      throw Failure(description: "cannot read the kubeconfig \(error.path): \(error.reason)").caused(by: error)
     }
     do {
       // NSString's `deletingLastPathComponent` traps on a name of one letter.
       try self.init(text: text, directory: URL(fileURLWithPath: path).deletingLastPathComponent().path)
     } catch let failure as Failure {
-      throw Failure(description: "\(path): \(failure.description)")
+      throw Failure(description: "\(path): \(failure.description)").caused(by: failure)
     }
     warnings = warnings.map { "\(path): \($0)" }
   }
@@ -24,7 +25,7 @@ extension Kubeconfig {
   public init(text: String, directory: String) throws {
     let document: Value
     do throws(YAML.FileFailure) { document = try YAML.document(in: Array(text.utf8), scalars: .text) } catch {
-      throw Failure(description: "not YAML: \(error)")
+      throw Failure(description: "not YAML: \(error)").caused(by: error)
     }
     guard document.object != nil else { throw Failure(description: "not a kubeconfig: no mapping at the top") }
     let root = Section(value: document, name: "the file", directory: directory)
@@ -98,7 +99,8 @@ extension Kubeconfig {
       } catch {
         // What was taken for a relative path may be the token itself.
         let isShown = user.value["tokenFile"].string == path && path.hasPrefix("/")
-        throw Failure(description: "cannot read tokenFile\(isShown ? " \(error.path)" : ""): \(error.reason)")
+        throw Failure(description: "cannot read tokenFile\(isShown ? " \(error.path)" : ""): \(error.reason)").caused(
+          by: error)
       }
     }
     token = try given.map { try Self.headerValue($0, of: "the token") }
@@ -179,7 +181,7 @@ extension Kubeconfig {
     }
     guard let path else { return nil }
     do throws(TextFile.Failure) { return Array(try TextFile.readPEM(path).utf8) } catch {
-      throw Failure(description: "cannot read \(key) \(error.path): \(error.reason)")
+      throw Failure(description: "cannot read \(key) \(error.path): \(error.reason)").caused(by: error)
     }
   }
 

@@ -2,6 +2,7 @@ import Foundation
 import HTTP1Client
 import KubeAPI
 import NIOSSL
+import Primitives
 
 /// Where an API server is and how to prove oneself to it, as a kubeconfig file says.
 ///
@@ -52,8 +53,9 @@ public struct Kubeconfig: Sendable, Equatable {
   }
 
   /// Why a kubeconfig can't be used.
-  public struct Failure: Error, Sendable, CustomStringConvertible {
+  public struct Failure: CausedError, Sendable, CustomStringConvertible {
     public var description: String
+    public var cause: (any Error)?
   }
 
   /// The same cluster for the owner of a token: nothing of the file's user is left.

@@ -1,3 +1,5 @@
+import Containers
+import Images
 import KubeAPI
 
 extension Agent.Settings {

@@ -1,8 +1,10 @@
+import Containers
 import HTTP1Client
 import KubeAPI
 import KubeClient
 import Logging
 import PKI
+import Primitives
 import Synchronization
 
 /// The node's own objects in the API: its Node and its Lease; and its routes to others.
@@ -37,7 +39,7 @@ extension Agent {
           isRegistered = true
         }
         let known = try await client.get(.nodes, name: settings.nodeName)
-        try checkPodCIDR(given: AssignedPodCIDR.cidr(of: known))
+        try checkPodCIDR(given: CIDR.assigned(to: known))
         let uid = known["metadata"]["uid"]
         if nodeReference.withLock({ $0["metadata"]["uid"] }) != uid {
           nodeReference.withLock { $0["metadata"]["uid"] = uid }
@@ -126,7 +128,7 @@ extension Agent {
   /// another one since, for instance after it was deleted, the old one may be another node's.
   ///
   /// - Parameter block: the node's in the API; nil while it has none.
-  private func checkPodCIDR(given block: IPv4Block?) throws {
+  private func checkPodCIDR(given block: CIDR?) throws {
     guard settings.assignedPodCIDR != nil, let block, let own = runtime.network?.settings.block, block != own else {
       return
     }
@@ -141,11 +143,11 @@ extension Agent {
     let nodes = try await client.list(.nodes)["items"].elements
     for node in nodes {
       guard let name = node["metadata"]["name"].string, name != settings.nodeName,
-        let other = AssignedPodCIDR.cidr(of: node), other.contains(block.base) || block.contains(other.base)
+        let other = CIDR.assigned(to: node), other.overlaps(block)
       else { continue }
       // A block that stands in the API can't be changed there.
       let isWritten = nodes.contains {
-        $0["metadata"]["name"].string == settings.nodeName && AssignedPodCIDR.cidr(of: $0) != nil
+        $0["metadata"]["name"].string == settings.nodeName && CIDR.assigned(to: $0) != nil
       }
       let advice =
         isWritten
@@ -156,11 +158,11 @@ extension Agent {
   }
 
   /// Where the pods of a node are to be found; nil while it hasn't said so.
-  static func route(to node: Value) -> (block: IPv4Block, address: IPv4Address)? {
+  static func route(to node: Value) -> (block: CIDR, address: IPAddress)? {
     let addresses = node["status"]["addresses"].elements
-    guard let block = AssignedPodCIDR.cidr(of: node),
+    guard let block = CIDR.assigned(to: node),
       let address = addresses.first(where: { $0["type"].string == "InternalIP" })?["address"]
-        .string.flatMap({ IPv4Address($0) })
+        .string.flatMap({ IPAddress(v4: $0) })
     else { return nil }
     return (block, address)
   }
@@ -173,8 +175,8 @@ extension Agent {
       guard let network = runtime.network, node["metadata"]["name"].string != settings.nodeName else { return }
       if case .deleted = change {
         // Another node may have the block by now, and have been told of first.
-        if let block = AssignedPodCIDR.cidr(of: node),
-          !nodes.list().contains(where: { AssignedPodCIDR.cidr(of: $0) == block })
+        if let block = CIDR.assigned(to: node),
+          !nodes.list().contains(where: { CIDR.assigned(to: $0) == block })
         {
           network.deleteRoute(to: block)
         }
@@ -224,7 +226,7 @@ extension Agent {
   /// Writes down which routes there are, and removes those to nodes that were deleted while no agent ran.
   private func recordRoutes(to nodes: [Value]) {
     let others = nodes.filter { $0["metadata"]["name"].string != settings.nodeName }
-    let blocks = Set(others.compactMap(AssignedPodCIDR.cidr))
+    let blocks = Set(others.compactMap(CIDR.assigned))
     routeRecord.withLock { record in
       let known = record.read()
       guard known != blocks else { return }

@@ -1,6 +1,10 @@
+import ClusterDNS
+import Containers
 import HTTPServer
+import Images
 import KubeAPI
 import KubeClient
+import Linux
 import Logging
 import NIOPosix
 import Synchronization

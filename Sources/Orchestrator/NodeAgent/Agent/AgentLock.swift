@@ -1,4 +1,6 @@
+import Containers
 import Glibc
+import Linux
 
 /// Keeps a second agent, or a cleanup, out of a data directory. The kernel releases it however the process ends.
 final class AgentLock: Sendable {

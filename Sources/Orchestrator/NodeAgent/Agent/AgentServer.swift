@@ -1,7 +1,9 @@
+import Containers
 import Glibc
 import HTTPServer
 import KubeAPI
 import KubeClient
+import Linux
 import Logging
 
 /// The node's port: what the API server and monitoring ask of a node.

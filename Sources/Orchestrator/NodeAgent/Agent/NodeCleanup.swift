@@ -1,7 +1,10 @@
+import Containers
 import Glibc
+import Linux
 import Logging
 import NIOPosix
 import Netfilter
+import Primitives
 
 /// Ends the pods of a data directory and removes what their node has put on the machine, without an API server.
 ///
@@ -51,7 +54,7 @@ public enum NodeCleanup {
     do {
       try await NftCommand.run("add table \(HostPortTable.table)\ndelete table \(HostPortTable.table)\n")
     } catch {
-      throw RuntimeError(.network, "removing the host ports: \(error)")
+      throw RuntimeError(.network, "removing the host ports: \(error)").caused(by: error)
     }
   }
 

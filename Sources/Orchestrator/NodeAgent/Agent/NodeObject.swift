@@ -1,5 +1,8 @@
 import Glibc
+import Images
 import KubeAPI
+import Linux
+import Primitives
 
 /// What a machine is, for its Node object.
 public struct MachineFacts: Sendable, Equatable {
@@ -66,7 +69,7 @@ struct NodeObject: Sendable {
   let version: String
   let images: [Image]
   /// The addresses for the node's pods that a flag has chosen; nil where the controllers give them.
-  var podCIDR: IPv4Block?
+  var podCIDR: CIDR?
   /// What the node is short of; nil before it has looked, when the API's word stays.
   var pressures: Set<Pressure>?
 

@@ -1,3 +1,4 @@
+import Containers
 import Crypto
 import HTTP1Client
 import HTTPServer

@@ -1,4 +1,6 @@
 import Glibc
+import Linux
+import Primitives
 
 /// The file `routes`: the pod CIDRs of other nodes to which the agent has made routes, one a line.
 ///
@@ -8,11 +10,11 @@ struct RouteRecord: Sendable {
 
   private var path: String { directory + "/routes" }
 
-  func read() -> Set<IPv4Block> {
-    Set((NodeFiles.text(path) ?? "").split(separator: "\n").compactMap { IPv4Block(String($0)) })
+  func read() -> Set<CIDR> {
+    Set((NodeFiles.text(path) ?? "").split(separator: "\n").compactMap { CIDR(v4Network: String($0)) })
   }
 
-  func write(_ blocks: Set<IPv4Block>) throws(SystemError) {
+  func write(_ blocks: Set<CIDR>) throws(SystemError) {
     guard !blocks.isEmpty else {
       unlink(path)
       return

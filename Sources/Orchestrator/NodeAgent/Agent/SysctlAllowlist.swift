@@ -1,3 +1,4 @@
+import Containers
 import KubeAPI
 
 /// The kernel parameters that pods of this node may set.

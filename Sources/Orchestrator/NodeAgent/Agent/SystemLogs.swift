@@ -1,5 +1,6 @@
 import Glibc
 import HTTPServer
+import Linux
 
 /// What the machine's own programs log, as files under one directory.
 ///

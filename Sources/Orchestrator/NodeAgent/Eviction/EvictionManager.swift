@@ -1,6 +1,9 @@
+import Containers
 import Glibc
+import Images
 import KubeAPI
 import KubeClient
+import Linux
 import Logging
 
 /// The shell around ``PressureTracker``: measures, frees the disk, tells the node's conditions, and evicts.

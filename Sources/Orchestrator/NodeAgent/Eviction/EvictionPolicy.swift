@@ -1,4 +1,5 @@
 import KubeAPI
+import Linux
 import Primitives
 
 /// Something of the node that can run out. Source: Kubernetes, "Node-pressure Eviction", eviction signals.

@@ -1,7 +1,9 @@
 import HTTP1Client
 import KubeAPI
 import KubeClient
+import Linux
 import Logging
+import Primitives
 
 /// The node's pod CIDR, where the controller manager assigns it.
 ///
@@ -25,14 +27,11 @@ public struct AssignedPodCIDR: Sendable {
   let register: @Sendable () async throws -> Void
   let logger: Logger
 
-  /// A node's `spec.podCIDR`; nil for none.
-  static func cidr(of node: Value) -> IPv4Block? { node["spec"]["podCIDR"].string.flatMap { IPv4Block($0) } }
-
   /// The CIDR for an agent that starts: the one that the API has or, while no API server answers, the one that the
   /// node had last.
   ///
   /// - Throws: what keeps the CIDR from being saved, or cancellation.
-  public func obtain() async throws -> IPv4Block {
+  public func obtain() async throws -> CIDR {
     while true {
       do {
         return try await current()
@@ -55,7 +54,7 @@ public struct AssignedPodCIDR: Sendable {
   /// Returns when the API has a CIDR for the node.
   ///
   /// - Throws: what keeps the API server from answering, or the CIDR from being saved; cancellation.
-  func current() async throws -> IPv4Block {
+  func current() async throws -> CIDR {
     var hasTold = false
     while true {
       if let block = try await ask() {
@@ -76,16 +75,16 @@ public struct AssignedPodCIDR: Sendable {
   }
 
   private var path: String { directory + "/pod-cidr" }
-  private var kept: IPv4Block? {
-    NodeFiles.text(path)?.split(separator: "\n").first.flatMap { IPv4Block(String($0)) }
+  private var kept: CIDR? {
+    NodeFiles.text(path)?.split(separator: "\n").first.flatMap { CIDR(v4Network: String($0)) }
   }
 
-  private func ask() async throws -> IPv4Block? {
+  private func ask() async throws -> CIDR? {
     do {
       guard let node = try await within(Limits.answer, find) else {
         throw HTTPClientError(.timedOut, "timed out")
       }
-      return Self.cidr(of: node)
+      return CIDR.assigned(to: node)
     } catch let error as StatusError where error.code == 404 {
       try await register()
       return nil

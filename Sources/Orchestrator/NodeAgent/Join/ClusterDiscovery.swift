@@ -1,9 +1,11 @@
 import HTTP1Client
+import Images
 import KubeAPI
 import KubeClient
 import NIOCore
 import NIOSSL
 import PKI
+import Primitives
 
 /// How a machine that knows an API server's address and the hash of the cluster's authority comes to trust that server.
 ///
@@ -107,7 +109,7 @@ public struct ClusterDiscovery: Sendable {
         description:
           "\(server) doesn't answer (\(reason)): check that the cluster is running and no firewall blocks it")
     } catch {
-      throw NodeJoin.Failure(description: "cannot get the CA certificate from \(server): \(error)")
+      throw NodeJoin.Failure(description: "cannot get the CA certificate from \(server): \(error)").caused(by: error)
     }
   }
 }

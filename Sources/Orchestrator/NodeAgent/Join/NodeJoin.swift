@@ -1,8 +1,10 @@
-import PKI
 import Glibc
 import KubeAPI
 import KubeClient
+import Linux
 import Logging
+import PKI
+import Primitives
 
 /// How a machine that knows an API server's address, a bootstrap token and the hash of the cluster's authority
 /// becomes a node.
@@ -21,8 +23,9 @@ import Logging
 /// needs no token. A certificate of which less than a third of its life is left is renewed, at start and every hour.
 /// Source: Kubernetes, "TLS bootstrapping"; kubeadm, "Token-based discovery with CA pinning".
 public struct NodeJoin: Sendable {
-  public struct Failure: Error, CustomStringConvertible {
+  public struct Failure: CausedError, CustomStringConvertible {
     public var description: String
+    public var cause: (any Error)?
   }
 
   enum Limits {

@@ -1,4 +1,6 @@
+import Containers
 import KubeAPI
+import Linux
 import Prometheus
 
 extension ResourceMetrics {

@@ -1,6 +1,8 @@
+import Containers
 import HTTPServer
 import KubeAPI
 import KubeClient
+import Linux
 import Prometheus
 
 /// The documents about what is used, made of the last sample.

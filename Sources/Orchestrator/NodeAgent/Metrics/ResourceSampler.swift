@@ -1,4 +1,7 @@
+import Containers
 import KubeAPI
+import KubeClient
+import Linux
 
 /// Looks at what pods and the node use, from time to time, so that rates can be told.
 ///
@@ -104,12 +107,4 @@ actor ResourceSampler {
     guard nanoseconds > 0, new.cpuNanoseconds >= old.cpuNanoseconds else { return nil }
     return UInt64(Double(new.cpuNanoseconds - old.cpuNanoseconds) / nanoseconds * 1e9)
   }
-}
-
-/// What all sandboxes and containers have used.
-public struct RuntimeUsage: Sendable {
-  public var sandboxes: [SandboxID: ResourceUsage] = [:]
-  public var containers: [ContainerID: ResourceUsage] = [:]
-  public var interfaces: [SandboxID: [NetworkUsage]] = [:]
-  public init() {}
 }

@@ -1,5 +1,8 @@
+import Containers
 import Glibc
 import KubeAPI
+import KubeClient
+import Linux
 import Prometheus
 import Synchronization
 
@@ -181,18 +184,7 @@ struct StatsDetail: Sendable {
   }
 }
 
-/// What went through a network interface since it came up.
-public struct NetworkUsage: Sendable, Equatable {
-  public var name: String
-  var receivedBytes: UInt64
-  var receiveErrors: UInt64
-  var sentBytes: UInt64
-  var sendErrors: UInt64
-  var receivedPackets: UInt64 = 0
-  var receiveDrops: UInt64 = 0
-  var sentPackets: UInt64 = 0
-  var sendDrops: UInt64 = 0
-
+extension NetworkUsage {
   /// Whether it is the node's end of a pod's link.
   var isPodLink: Bool { name.utf8.count == 14 && name.hasPrefix("mt") && name.dropFirst(2).allSatisfy(\.isHexDigit) }
 
@@ -201,26 +193,5 @@ public struct NetworkUsage: Sendable, Equatable {
       "name": Value(name), "rxBytes": Value(receivedBytes), "rxErrors": Value(receiveErrors),
       "txBytes": Value(sentBytes), "txErrors": Value(sendErrors),
     ]
-  }
-
-  /// All but the loopback that a process sees.
-  public static func interfaces(ofProcess pid: String) -> [NetworkUsage] {
-    guard let bytes = try? Disk.read("/proc/\(pid)/net/dev", limit: 1 << 20) else { return [] }
-    return parse(String(decoding: bytes, as: UTF8.self))
-  }
-
-  /// Lines of `NAME: NUMBER …`, after two with titles: proc_pid_net(5).
-  static func parse(_ text: String) -> [NetworkUsage] {
-    text.split(separator: "\n").compactMap { line in
-      let halves = line.split(separator: ":", maxSplits: 1)
-      guard halves.count == 2 else { return nil }
-      let name = String(halves[0]).trimmingSpace
-      let numbers = halves[1].split(separator: " ").map { UInt64($0) ?? 0 }
-      guard numbers.count >= 12, name != "lo" else { return nil }
-      return NetworkUsage(
-        name: name, receivedBytes: numbers[0], receiveErrors: numbers[2], sentBytes: numbers[8],
-        sendErrors: numbers[10], receivedPackets: numbers[1], receiveDrops: numbers[3], sentPackets: numbers[9],
-        sendDrops: numbers[11])
-    }
   }
 }

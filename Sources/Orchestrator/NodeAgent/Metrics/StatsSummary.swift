@@ -1,3 +1,4 @@
+import Containers
 import KubeAPI
 
 /// `/stats/summary`: what the node and its pods use, as one document.

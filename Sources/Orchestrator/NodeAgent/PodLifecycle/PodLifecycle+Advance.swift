@@ -1,3 +1,4 @@
+import Containers
 import KubeAPI
 
 /// How a pod comes to run, and goes on running.

@@ -1,3 +1,4 @@
+import Containers
 import KubeAPI
 
 /// How containers and pods end: by deletion, by their own end, by a failed probe.

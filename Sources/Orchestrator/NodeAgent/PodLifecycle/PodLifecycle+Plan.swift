@@ -1,3 +1,4 @@
+import Containers
 import KubeAPI
 
 extension PodLifecycle {

@@ -1,3 +1,4 @@
+import Containers
 import KubeAPI
 
 /// How running containers get other amounts of CPU and memory.

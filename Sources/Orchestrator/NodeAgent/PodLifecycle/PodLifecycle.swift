@@ -1,3 +1,4 @@
+import Containers
 import KubeAPI
 
 /// Decides what a pod needs next.

@@ -1,3 +1,5 @@
+import Containers
+import Images
 import KubeAPI
 
 /// What the lifecycle of a pod depends on, read from the API object.

@@ -1,4 +1,6 @@
+import Containers
 import KubeAPI
+import Linux
 
 /// What becomes of the settings by which a pod asks to be confined: each is enforced, or keeps the pod from starting.
 ///

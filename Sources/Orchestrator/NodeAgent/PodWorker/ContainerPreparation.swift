@@ -1,5 +1,9 @@
+import Containers
 import Glibc
+import Images
 import KubeAPI
+import Linux
+import Primitives
 
 /// Turns a container of a pod's manifest into what the runtime needs.
 struct ContainerPreparation: Sendable {
@@ -380,7 +384,7 @@ struct ContainerPreparation: Sendable {
       guard document["defaultAction"].string != nil else { throw PreparationError("the profile has no defaultAction") }
       return document
     } catch {
-      throw PreparationError("cannot load seccomp profile \"\(path)\": \(error)")
+      throw PreparationError("cannot load seccomp profile \"\(path)\"", cause: error)
     }
   }
 }

@@ -1,3 +1,5 @@
+import Linux
+
 /// Where the files of the node's pods lie, below its data directory.
 ///
 /// ```

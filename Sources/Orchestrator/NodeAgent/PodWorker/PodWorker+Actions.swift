@@ -1,5 +1,8 @@
+import Containers
 import HTTP1Client
 import KubeAPI
+import KubeClient
+import Linux
 import Logging
 
 /// What a decision's actions do: stops, hooks, volumes.

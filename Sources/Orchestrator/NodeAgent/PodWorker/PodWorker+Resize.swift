@@ -1,4 +1,6 @@
+import Containers
 import KubeAPI
+import KubeClient
 import Logging
 
 /// Other resources for containers that run.

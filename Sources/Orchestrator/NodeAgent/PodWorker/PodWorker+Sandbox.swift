@@ -1,4 +1,8 @@
+import ClusterDNS
+import Containers
 import KubeAPI
+import KubeClient
+import Linux
 
 /// The pod's environment.
 extension PodWorker {

@@ -1,5 +1,8 @@
+import Containers
+import Images
 import KubeAPI
 import KubeClient
+import Linux
 
 /// From a container's image to its start.
 extension PodWorker {

@@ -1,4 +1,7 @@
+import Containers
 import KubeAPI
+import KubeClient
+import Linux
 
 /// Ends a pod that writes more on the node's disk than it may, or for which the node has no room any more.
 extension PodWorker {

@@ -1,5 +1,11 @@
+import ClusterDNS
+import Containers
 import HTTP1Client
+import Images
 import KubeAPI
+import KubeClient
+import KubeKinds
+import Linux
 import Logging
 
 /// Runs one pod: the shell around ``PodLifecycle``.

@@ -1,9 +1,13 @@
+import Containers
 import Glibc
 import HTTP1Client
 import KubeAPI
+import KubeClient
+import Linux
 import NIOCore
 import NIOPosix
 import NIOSSL
+import Primitives
 
 /// Carries probes and lifecycle hooks out: runs a program, asks over HTTP or gRPC, connects.
 ///
@@ -180,12 +184,12 @@ struct HandlerRunner: Sendable {
     if let error = error as? HTTPClientError, error.code == .timedOut {
       return "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
     }
-    for (sign, words) in [
-      ("refused", "connect: connection refused"), ("No route", "connect: no route to host"),
-      ("unreachable", "connect: network is unreachable"), ("imeout", "i/o timeout"),
-    ] where text.contains(sign) {
-      return "dial tcp \(place): \(words)"
+    let attempt = error.firstCause(NIOConnectionError.self)?.connectionErrors.last?.error ?? error
+    if let code = attempt.firstCause(IOError.self)?.errnoCode, [ECONNREFUSED, EHOSTUNREACH, ENETUNREACH].contains(code)
+    {
+      return "dial tcp \(place): connect: \(errorText(code).lowercased())"
     }
+    if case .connectTimeout? = attempt.firstCause(ChannelError.self) { return "dial tcp \(place): i/o timeout" }
     if let error = error as? HTTPClientError, error.code == .connectionLost { return "EOF" }
     return "dial tcp \(place): \(text)"
   }

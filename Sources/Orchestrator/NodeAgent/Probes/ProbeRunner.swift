@@ -1,4 +1,6 @@
+import Containers
 import KubeAPI
+import KubeClient
 
 /// Keeps one task for each probe of a pod's running containers, each at its own pace.
 ///

@@ -1,3 +1,4 @@
+import Containers
 import KubeAPI
 
 /// What the probes of a pod's containers have found, and what follows from it.

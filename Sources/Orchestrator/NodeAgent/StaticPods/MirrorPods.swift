@@ -1,5 +1,8 @@
+import Containers
+import Images
 import KubeAPI
 import KubeClient
+import Linux
 import Synchronization
 
 /// What a static pod's worker has instead of the API's pod: a *mirror*, an object in the API that shows the pod

@@ -1,6 +1,10 @@
 import Crypto
 import KubeAPI
+import KubeClient
+import KubeKinds
 import KubeYAML
+import Linux
+import Primitives
 import TextFiles
 
 /// A pod from a file on the node instead of from the API.
@@ -8,8 +12,9 @@ import TextFiles
 /// Source: Kubernetes, "Create static Pods". The pod is called after the file's pod and the node, its uid is a
 /// digest of what the file says, so that a changed file is another pod, and it outlasts every NoExecute taint.
 struct StaticManifest: Sendable {
-  struct Failure: Error, CustomStringConvertible {
+  struct Failure: CausedError, CustomStringConvertible {
     var description: String
+    var cause: (any Error)?
   }
 
   enum Limits {
@@ -65,7 +70,7 @@ struct StaticManifest: Sendable {
     } catch let failure as Failure {
       throw failure
     } catch {
-      throw Failure(description: "\((error as? StatusError)?.message ?? "\(error)")")
+      throw Failure(description: "\((error as? StatusError)?.message ?? "\(error)")").caused(by: error)
     }
   }
 

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeClient
 import Logging
 
 /// Keeps the pods running that files on the node describe, and mirrors in the API true to them.

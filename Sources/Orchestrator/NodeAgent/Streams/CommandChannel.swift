@@ -1,3 +1,4 @@
+import Containers
 import HTTPServer
 import KubeAPI
 import SPDY
@@ -34,18 +35,6 @@ protocol CommandChannel: Sendable {
   func send(_ bytes: [UInt8], isError: Bool) async throws
   /// Tells how it ended, and ends.
   func finish(_ status: Value) async
-}
-
-/// The programs' end: something that runs and has streams.
-protocol RunningCommand: Sendable {
-  /// Hands all output on until the command has ended.
-  func pump(_ send: @escaping @Sendable ([UInt8], _ isError: Bool) async throws -> Void) async
-    -> ExecEnd
-  func write(_ bytes: [UInt8]) async throws
-  func endInput()
-  func resize(columns: UInt16, rows: UInt16)
-  /// The client has gone.
-  func abandon()
 }
 
 /// Connects a client with a command until the command ends or the client goes.

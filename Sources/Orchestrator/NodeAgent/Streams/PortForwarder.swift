@@ -1,4 +1,6 @@
+import Containers
 import HTTPServer
+import Linux
 import SPDY
 import Synchronization
 

@@ -1,6 +1,7 @@
 import Glibc
 import KubeAPI
 import KubeClient
+import Linux
 import Logging
 
 /// The node's own storage: directories that outlive pods.

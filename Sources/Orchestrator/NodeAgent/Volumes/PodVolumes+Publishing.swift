@@ -1,5 +1,7 @@
 import Glibc
 import KubeAPI
+import KubeClient
+import Linux
 
 /// How content appears in a volume: all of it at once.
 extension PodVolumes {

@@ -1,4 +1,6 @@
+import Containers
 import KubeAPI
+import Linux
 import Synchronization
 
 /// Volumes that may hold Secrets or tokens, which never reach the disk.

@@ -1,12 +1,9 @@
+import Containers
 import Glibc
+import Images
 import KubeAPI
-
-/// Why a pod's volume or environment can't be prepared, in Kubernetes' words where it has any.
-struct PreparationError: Error, Sendable, CustomStringConvertible {
-  var message: String
-  init(_ message: String) { self.message = message }
-  var description: String { message }
-}
+import Linux
+import Primitives
 
 /// Fills a pod's volumes: directories on the node that its containers mount.
 ///
@@ -111,9 +108,9 @@ struct PodVolumes: Sendable {
       do {
         try await prepare(pod, name, source.key, source.value)
       } catch let error as SystemError {
-        throw PreparationError("MountVolume.SetUp failed for volume \"\(name)\" : \(error)")
+        throw PreparationError("MountVolume.SetUp failed for volume \"\(name)\" ", cause: error)
       } catch let error as PreparationError {
-        throw PreparationError("MountVolume.SetUp failed for volume \"\(name)\" : \(error)")
+        throw PreparationError("MountVolume.SetUp failed for volume \"\(name)\" ", cause: error)
       }
     }
   }

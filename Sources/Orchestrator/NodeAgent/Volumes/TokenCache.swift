@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeClient
 import Synchronization
 
 /// A pod's tokens, kept until they are to be renewed.

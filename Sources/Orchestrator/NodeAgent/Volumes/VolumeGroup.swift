@@ -1,5 +1,6 @@
 import CLinux
 import Glibc
+import Linux
 
 /// Gives all that lies in a volume to the group that a pod names (`fsGroup`).
 ///

@@ -1,4 +1,5 @@
 import KubeAPI
+import Primitives
 
 /// Resolves network policies for one node. Source: Kubernetes, "Network Policies".
 ///
@@ -47,12 +48,12 @@ struct PolicyCompiler {
   private let ownByNamespace: [String: [Int]]
   /// Each namespace's labels.
   private let namespaces: [String: Value]
-  let podCIDR: PodCIDR?
+  let podCIDR: CIDR?
   /// The port sets made so far. Each takes a look at every pod, and policies share them.
   private var portSets: [String: Set<ServicePort.Target>] = [:]
 
   /// - Parameter namespaces: Namespace objects.
-  init(pods: [PolicyPod], namespaces: [Value], node: String, podCIDR: PodCIDR?) {
+  init(pods: [PolicyPod], namespaces: [Value], node: String, podCIDR: CIDR?) {
     let pods = Self.withoutOutdatedAddresses(pods)
     var labels: [String: Value] = [:]
     for namespace in namespaces { labels[namespace["metadata"]["name"].string ?? ""] = namespace["metadata"]["labels"] }
@@ -184,8 +185,8 @@ struct PolicyCompiler {
   }
 
   private static func addresses(_ block: Value) -> [ClosedRange<UInt32>] {
-    guard let whole = block["cidr"].string.flatMap({ AddressBlock($0)?.ipv4Range }) else { return [] }
-    return block["except"].strings.compactMap { AddressBlock($0)?.ipv4Range }.reduce([whole]) { $0.subtracting($1) }
+    guard let whole = block["cidr"].string.flatMap({ CIDR($0)?.ipv4Range }) else { return [] }
+    return block["except"].strings.compactMap { CIDR($0)?.ipv4Range }.reduce([whole]) { $0.subtracting($1) }
   }
 
   // MARK: Ports

@@ -2,6 +2,7 @@ import KubeAPI
 import KubeClient
 import Logging
 import Netfilter
+import Primitives
 import Synchronization
 
 /// Keeps a node's packet filter what the cluster's network policies say.
@@ -58,7 +59,7 @@ public final class PolicyEnforcer: Sendable {
   /// Runs until the task is cancelled.
   public func run(removesRulesOnExit: Bool = false) async {
     nodes.addHandler { [signal] change in
-      if case .updated(let old, let new) = change, PodCIDR(of: old) == PodCIDR(of: new) { return }
+      if case .updated(let old, let new) = change, CIDR(podsOf: old) == CIDR(podsOf: new) { return }
       signal.yield()
     }
     await withTaskGroup(of: Void.self) { group in
@@ -146,7 +147,7 @@ public final class PolicyEnforcer: Sendable {
     }
     let current = subjects ?? PolicySubjects(client: client, log: log) { [signal] in signal.yield() }
     subjects = current
-    let podCIDR = nodes.list().first.flatMap { PodCIDR(of: $0) }
+    let podCIDR = nodes.list().first.flatMap { CIDR(podsOf: $0) }
     if current.hasChanged || podCIDR != plan.podCIDR {
       let (pods, namespaces) = await current.snapshot()
       plan.update(PolicyCompiler(pods: pods, namespaces: namespaces, node: nodeName, podCIDR: podCIDR))

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import Primitives
 
 /// Keeps one node's policy rules through changes, and compiles only what a change concerns. Pure.
 ///
@@ -18,7 +19,7 @@ struct PolicyPlan {
   private(set) var steps: Int = 0
 
   var hasPolicies: Bool { !policies.isEmpty }
-  var podCIDR: PodCIDR? { compiler.podCIDR }
+  var podCIDR: CIDR? { compiler.podCIDR }
 
   /// - Parameter policy: nil for one that is gone.
   mutating func update(_ key: ObjectKey, to policy: Value?) {

@@ -1,3 +1,5 @@
+import Primitives
+
 /// What one node lets its pods send and receive: network policies with their selectors resolved.
 ///
 /// Pure data, made by ``PolicyCompiler`` and printed by ``PolicyScript``. Each node judges its own pods alone: the
@@ -51,7 +53,7 @@ struct PolicyRules: Equatable, Sendable {
   var portSets: [String: Set<ServicePort.Target>] = [:]
   /// The addresses of this node's pods; empty unless one is starting.
   var known: Set<UInt32> = []
-  var podCIDR: PodCIDR?
+  var podCIDR: CIDR?
   /// The policies that select a pod of this node, as `namespace/name`.
   var policies: Set<String> = []
 

@@ -1,4 +1,5 @@
 import Netfilter
+import Primitives
 
 /// Prints policy rules as programs for `nft -f`, each of which the kernel takes as a whole or not at all.
 ///
@@ -59,7 +60,7 @@ enum PolicyScript {
     "add rule \(table) input jump out-starting",
   ]
 
-  private static func bridge(_ block: PodCIDR) -> [String] {
+  private static func bridge(_ block: CIDR) -> [String] {
     // A pod's hardware address is 0a:58 and its IP address.
     let pods = [block.pods.lowerBound, block.pods.upperBound].map { address in
       "0a:58:"

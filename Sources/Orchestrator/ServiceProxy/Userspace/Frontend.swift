@@ -1,4 +1,4 @@
-import KubeAPI
+import Primitives
 
 /// What a userspace proxy serves at one place of this machine: one port of one service at one of its addresses.
 struct Frontend: Equatable, Sendable {
@@ -66,6 +66,6 @@ struct Frontend: Equatable, Sendable {
   func admits(_ client: String) -> Bool {
     guard let clientNetworks else { return true }
     guard let client = RuleSet.number(client) else { return false }
-    return clientNetworks.contains { AddressBlock($0)?.contains(UInt128(client), isV6: false) == true }
+    return clientNetworks.contains { CIDR($0)?.contains(IPAddress(v4Number: client)) == true }
   }
 }

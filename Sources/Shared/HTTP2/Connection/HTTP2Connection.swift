@@ -226,12 +226,6 @@ public final class HTTP2Connection {
   /// Whether the stream is known: neither reset nor ended on both sides.
   public func isOpen(_ stream: StreamID) -> Bool { streams.find(stream.rawValue) >= 0 }
 
-  /// Whether the peer has ended its half of the stream (true as well for streams that are gone).
-  public func isReceiveClosed(_ stream: StreamID) -> Bool {
-    let slot = streams.find(stream.rawValue)
-    return slot < 0 || streams.slots[slot].receiveClosed
-  }
-
   /// A word of the user's about a stream; 0 until set and for unknown streams.
   public func tag(of stream: StreamID) -> UInt64 {
     let slot = streams.find(stream.rawValue)

@@ -77,9 +77,6 @@ public final class GRPCClientConnection: HTTP2Delegate {
 
   // MARK: Calls
 
-  /// Whether a call can be started now.
-  public var canStart: Bool { handler.connection.canOpenStream }
-
   /// Starts a unary call. Nil where the connection takes none now.
   public func call(
     _ head: HeaderTemplate, _ message: UnsafeRawBufferPointer, timeout: Duration? = nil,

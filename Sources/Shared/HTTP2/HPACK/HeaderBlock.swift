@@ -70,9 +70,6 @@ public final class HeaderBlock {
       start: storage + field.start + field.nameCount, count: field.valueCount)
   }
 
-  /// What field `index` was recognised as.
-  public func headerName(at index: Int) -> HeaderName { fields[index].name }
-
   /// The value of the first field of that name, borrowed.
   public func first(_ name: HeaderName) -> UnsafeRawBufferPointer? {
     for index in fields.indices where fields[index].name == name { return value(at: index) }

@@ -1,3 +1,5 @@
+import Primitives
+
 /// Every bound of a move, with its reason.
 enum MoveLimits {
   /// Bytes of a snapshot's records in one log entry: most entries then need no parts.
@@ -36,7 +38,8 @@ enum MoveLimits {
 }
 
 /// Why a step of a move failed, for the operator.
-public struct MoveFailure: Error, CustomStringConvertible {
+public struct MoveFailure: MessageError, CustomStringConvertible {
   public var description: String
+  public var cause: (any Error)?
   public init(_ description: String) { self.description = description }
 }

@@ -5,6 +5,7 @@ import EtcdStorage
 import Foundation
 import MVCC
 import NIOPosix
+import Primitives
 import SwiftProtobuf
 
 /// A snapshot of etcd, in a file without a name: it holds secrets, and is gone when the process ends in whatever way.
@@ -30,7 +31,8 @@ final class EtcdSnapshot: @unchecked Sendable {
     stream.finishSending()
     while let piece = try await within(MoveLimits.silence, "etcd's snapshot has stalled", { try await stream.next() }) {
       do { try file.write(contentsOf: piece.blob) } catch {
-        throw MoveFailure("cannot write etcd's snapshot in \(directory): \(error.localizedDescription)")
+        throw MoveFailure("cannot write etcd's snapshot in \(directory): \(error.localizedDescription)").caused(
+          by: error)
       }
     }
     try await NIOThreadPool.singleton.runIfActive { try self.verify() }

@@ -51,7 +51,8 @@ final class MoveContext: Sendable {
       switch await iterator.next()?.outcome {
       case .applied(let result, _) where MoveCommand.isAccepted(result): continue
       case .applied: throw MoveFailure("the state of the move changed while a step was being committed")
-      case .failed(let error): throw MoveFailure("the members did not commit a step of the move (\(error))")
+      case .failed(let error):
+        throw MoveFailure("the members did not commit a step of the move (\(error))").caused(by: error)
       default: throw CancellationError()
       }
     }

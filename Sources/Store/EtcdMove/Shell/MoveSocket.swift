@@ -1,5 +1,6 @@
 import Foundation
 import Glibc
+import Linux
 
 // The socket `move.sock` in a member's data directory. Only the member's user and root can connect.
 //
@@ -98,18 +99,10 @@ private func openSocket(
   let folder = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
   guard folder >= 0 else { throw failure() }
   defer { close(folder) }
-  var address = sockaddr_un()
-  address.sun_family = sa_family_t(AF_UNIX)
-  // The directory's own path may be too long for a socket's address.
-  withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: "/proc/self/fd/\(folder)/\(socketName)".utf8) }
   let descriptor = socket(AF_UNIX, CInt(SOCK_SEQPACKET.rawValue | SOCK_CLOEXEC.rawValue) | flags, 0)
   guard descriptor >= 0 else { throw failure() }
-  let isAttached = withUnsafePointer(to: &address) {
-    $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-      attach(descriptor, $0, socklen_t(MemoryLayout<sockaddr_un>.size))
-    }
-  }
-  guard isAttached else {
+  // The directory's own path may be too long for a socket's address.
+  guard UnixSocket.withAddress("/proc/self/fd/\(folder)/\(socketName)", { attach(descriptor, $0, $1) }) == true else {
     defer { close(descriptor) }
     throw failure()
   }

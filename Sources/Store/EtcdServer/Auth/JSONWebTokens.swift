@@ -1,7 +1,7 @@
 import Crypto
 import Foundation
-import JWT
 import MVCC
+import PKI
 import Primitives
 import SwiftASN1
 import TextFiles
@@ -60,7 +60,7 @@ public struct JSONWebTokens: Sendable {
     do { key = try Self.makeKey(method, privateFile, publicFile) } catch let error as AuthTokenError {
       throw error
     } catch {
-      throw AuthTokenError("--auth-token: the key files hold no key for \(name): \(error)")
+      throw AuthTokenError("--auth-token: the key files hold no key for \(name)", cause: error)
     }
   }
 
@@ -70,7 +70,7 @@ public struct JSONWebTokens: Sendable {
     guard text.contains("-----BEGIN CERTIFICATE-----") else { return file }
     do {
       return Data((try Certificate(pemEncoded: text).publicKey.serializeAsPEM().pemString + "\n").utf8)
-    } catch { throw AuthTokenError("--auth-token: pub-key is a certificate that can't be read: \(error)") }
+    } catch { throw AuthTokenError("--auth-token: pub-key is a certificate that can't be read", cause: error) }
   }
 
   private static func makeKey(_ method: Method, _ secret: Data?, _ open: Data?) throws -> Key {

@@ -7,7 +7,6 @@ import CCrypt
 enum PasswordHash {
   /// Costs that bcrypt knows; each step doubles the time. etcd's default is 10, some 60 ms.
   static let costs = 4...31
-  static let standardCost = 10
 
   /// Why a password can't be hashed.
   enum Refusal: Error {

@@ -1,4 +1,5 @@
 import Foundation
+import Primitives
 
 /// `--auth-token`: which tokens logins are answered with.
 public enum AuthTokenSettings: Sendable {
@@ -36,7 +37,8 @@ public enum AuthTokenSettings: Sendable {
 }
 
 /// Why tokens can't be made as asked for.
-public struct AuthTokenError: Error, Sendable, CustomStringConvertible {
+public struct AuthTokenError: MessageError, Sendable, CustomStringConvertible {
   public var description: String
+  public var cause: (any Error)?
   public init(_ description: String) { self.description = description }
 }

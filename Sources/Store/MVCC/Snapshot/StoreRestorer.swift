@@ -2,7 +2,7 @@ import EtcdWire
 import Primitives
 
 /// Why a snapshot can't be restored.
-public struct SnapshotError: Error, Hashable, Sendable, CustomStringConvertible {
+public struct SnapshotError: CausedError, Sendable, CustomStringConvertible {
   public enum Code: Hashable, Sendable {
     /// The stream isn't a snapshot, or one of a later format.
     case unknownFormat
@@ -15,6 +15,7 @@ public struct SnapshotError: Error, Hashable, Sendable, CustomStringConvertible 
   public var message: String
   /// Where, in bytes from the start of the stream.
   public var offset: Int
+  public var cause: (any Error)?
 
   public var description: String { "\(message), at byte \(offset) of the snapshot" }
 }
@@ -175,7 +176,7 @@ public struct StoreRestorer {
       store.auth = try AuthState(
         encoded: UnsafeRawBufferPointer(rebasing: bytes[4..<(4 + length)]))
     } catch {
-      throw self.error(.corrupt, "invalid users or roles: \(error)")
+      throw self.error(.corrupt, "invalid users or roles: \(error)").caused(by: error)
     }
     #if PLANTED_BUGS
       if PlantedBug.restoreWithoutPermissions.isPlanted {
@@ -231,7 +232,7 @@ public struct StoreRestorer {
   ) throws(SnapshotError) {
     let keyValue: KeyValue
     do throws(WireError) { keyValue = try KeyValue(bytes) } catch {
-      throw self.error(.corrupt, "a record that is not a KeyValue: \(error)")
+      throw self.error(.corrupt, "a record that is not a KeyValue: \(error)").caused(by: error)
     }
     guard !keyValue.key.isEmpty, keyValue.encodedSize == bytes.count else {
       throw error(.corrupt, "a record is not canonically encoded")

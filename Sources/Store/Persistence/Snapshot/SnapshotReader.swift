@@ -93,7 +93,7 @@ public struct SnapshotReader {
     }
     switch sections {
     case .success(let sections): self.sections = sections
-    case .failure(let error): throw corrupt("the index doesn't decode: \(error)", start)
+    case .failure(let error): throw corrupt("the index doesn't decode: \(error)", start).caused(by: error)
     }
     if let clusterID, position.clusterID != clusterID {
       throw PersistenceError(

@@ -194,7 +194,7 @@ enum BatchDecoder {
     do throws(ByteReaderError) {
       return try decode(&reader, flags: flags, wanted: wanted)
     } catch {
-      throw malformed("a batch doesn't decode: \(error)")
+      throw malformed("a batch doesn't decode: \(error)").caused(by: error)
     }
   }
 

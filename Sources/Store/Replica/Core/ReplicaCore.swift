@@ -413,7 +413,10 @@ public struct ReplicaCore {
 }
 
 /// Why the member must stop: going on could lose or falsify data.
-public struct ReplicaFailure: Error, Sendable, CustomStringConvertible {
+public struct ReplicaFailure: MessageError, Sendable, CustomStringConvertible {
   public var description: String
+  /// Whether this is ``removed``.
+  public internal(set) var isRemoval: Bool = false
+  public var cause: (any Error)?
   public init(_ description: String) { self.description = description }
 }

@@ -148,7 +148,7 @@ extension ReplicaCore {
           apply(entry)
         }
       } catch {
-        fail(ReplicaFailure("the log could not be read: \(error)"))
+        fail(ReplicaFailure("the log could not be read", cause: error))
       }
       // What was compacted or evicted is freed now, as it was when the member first applied these entries.
       repeat {

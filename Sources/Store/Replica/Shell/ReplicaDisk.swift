@@ -78,7 +78,7 @@ public final class ReplicaDisk: @unchecked Sendable {
       let reader = try SnapshotReader(path: file.path, clusterID: identity.cluster, fileSystem: fileSystem)
       return .success(try SnapshotContent.load(reader, within: memory?.store, onGrowth: onGrowth))
     } catch {
-      return .failure(ReplicaFailure("the leader's snapshot could not be loaded: \(error)"))
+      return .failure(ReplicaFailure("the leader's snapshot could not be loaded", cause: error))
     }
   }
 
@@ -89,7 +89,7 @@ public final class ReplicaDisk: @unchecked Sendable {
       catalog.add(file)
       return .success(SnapshotSummary(metadata: task.metadata, file: file))
     } catch {
-      return .failure(ReplicaFailure("\(error)"))
+      return .failure(ReplicaFailure(cause: error))
     }
   }
 
@@ -109,7 +109,7 @@ public final class ReplicaDisk: @unchecked Sendable {
         try SnapshotExport(
           writing: view, term: term, path: "\(directory)/\(exports)", fileSystem: fileSystem, check: checkIsWanted))
     } catch {
-      return .failure(ReplicaFailure("\(error)"))
+      return .failure(ReplicaFailure(cause: error))
     }
   }
 

@@ -172,7 +172,7 @@ extension SimulatedWorld {
 
   /// A member has stopped itself. It may, if its disk failed it or it was removed.
   private mutating func stopped(_ position: Int, _ failure: ReplicaFailure) throws {
-    if failure.description == ReplicaFailure.removed.description {
+    if failure.isRemoval {
       guard administrator.leaving.contains(members[position].id) else {
         throw Violation("member \(members[position].id) believes that it was removed", now)
       }

@@ -140,7 +140,9 @@ struct BackupTests {
     try world.stop(up)
   }
 
-  @Test(arguments: [("--cron=daily", "is no schedule"), ("--cron=0 0 30 2 *", "never"), ("--retention=-1", "negative")])
+  @Test(arguments: [
+    ("--cron=daily", "is not a schedule"), ("--cron=0 0 30 2 *", "never"), ("--retention=-1", "negative"),
+  ])
   func badSchedules(flag: String, reason: String) throws {
     let outcome = try Peers.martlet!.run(["snapshot", "schedule", "--endpoints=http://127.0.0.1:1", flag])
     #expect(outcome.status == 2 && outcome.errors.contains(reason), "\(outcome.errors)")

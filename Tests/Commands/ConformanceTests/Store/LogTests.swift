@@ -39,7 +39,7 @@ extension StoreConformance {
     func text() throws {
       let member = try Lone()
       let running = try Self.start(member, ["--max-wals=5"])
-      #expect(running.errors.contains("warning store: [martlet] given without effect: --max-wals: "))
+      #expect(running.errors.contains("warning store: [StoreMember] given without effect: --max-wals: "))
       #expect(running.errors.contains("address=127.0.0.1:\(member.clientPort) [EtcdServer] serving clients"))
     }
 

@@ -2,6 +2,7 @@ import Controllers
 import KubeAPI
 import KubeClient
 import Logging
+import Primitives
 import Testing
 
 /// Which nodes get addresses for their pods while others come and go.
@@ -17,7 +18,7 @@ struct PodCIDRAllocationTests {
     var log = Logger(label: "test")
     log.logLevel = .critical
     // Four of them.
-    let cluster = try #require(AddressRange("10.244.0.0/22"))
+    let cluster = try #require(CIDR(pool: "10.244.0.0/22"))
     let allocator = try #require(PodCIDRAllocator(cluster: cluster, prefixLength: 24))
     let manager = ControllerManager(
       client: try client("controller-manager.kubeconfig"), identity: "test", podCIDRAllocator: allocator, log: log)

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Testing
 
 /// What a ValidatingAdmissionPolicy says of a request.

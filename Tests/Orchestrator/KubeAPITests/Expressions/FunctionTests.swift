@@ -2,6 +2,7 @@ import CEL
 import Testing
 
 @testable import KubeAPI
+@testable import KubeKinds
 
 /// The functions that Kubernetes adds to expressions and that know its types. Source: Kubernetes, "Common Expression
 /// Language in Kubernetes".

@@ -3,6 +3,7 @@ import TestKit
 import Testing
 
 @testable import KubeAPI
+@testable import KubeKinds
 
 /// The expected numbers and texts are those of kube-apiserver 1.34.
 @Suite("The estimated cost of a rule") struct RuleCostTests {

@@ -2,6 +2,7 @@ import Primitives
 
 @testable import CEL
 @testable import KubeAPI
+@testable import KubeKinds
 
 /// A CEL expression is refused with the place of its error, or means the same in parentheses. Its cost is exact: it
 /// succeeds on that budget, and no operator hides that a smaller one has run out.

@@ -1,5 +1,6 @@
 import Glibc
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// Label and field selectors read the same when written again, as clients and the watch cache write them. A JSONPath
@@ -69,13 +70,13 @@ enum ScalarFuzzer: Fuzzer {
     var bytes = [UInt8](repeating: 0, count: isV6 ? 16 : 4)
     let isValid = !text.utf8.contains(0) && inet_pton(isV6 ? AF_INET6 : AF_INET, text, &bytes) == 1
     let expected: UInt128? = isValid ? bytes.reduce(0) { $0 << 8 | UInt128($1) } : nil
-    invariant(IPAddress.number(text)?.number == expected, "the C library reads another address")
+    invariant(IPAddress(text)?.number == expected, "the C library reads another address")
     return isValid
   }
 
   private static func block(_ text: String) -> Bool {
-    guard let block = AddressBlock(text) else { return false }
-    invariant(AddressBlock(block.description) == block && block.masked.contains(block), "an address block changes")
+    guard let block = CIDR(text) else { return false }
+    invariant(CIDR(block.description) == block && block.masked.contains(block), "an address block changes")
     return true
   }
 

@@ -1,7 +1,8 @@
 import KubeAPI
 import Primitives
 
-@testable import NodeAgent
+@testable import Containers
+@testable import Images
 
 /// An image's name reads the same in its long form and can't leave a directory or a URL's path. The image's own
 /// `/etc/passwd` and `/etc/group` can't override the user and group that a pod names.

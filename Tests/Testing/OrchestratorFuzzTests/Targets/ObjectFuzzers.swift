@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// The steps of a create, from JSON to validation. Decoding and defaults change nothing the second time, and a valid

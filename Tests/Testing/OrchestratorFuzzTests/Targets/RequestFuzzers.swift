@@ -4,7 +4,7 @@ import KubeAPI
 import Primitives
 
 @testable import APIServer
-@testable import NodeAgent
+@testable import Images
 @testable import ReverseProxy
 
 /// A request's target. The path that the Ingress matches has no dot segments, and the target that it forwards matches the

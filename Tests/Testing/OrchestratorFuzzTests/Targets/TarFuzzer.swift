@@ -1,6 +1,6 @@
 import Primitives
 
-@testable import NodeAgent
+@testable import Images
 
 /// An archive reads the same however it is cut and whether or not contents are skipped, and what was read and written
 /// again reads the same.

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// The body of a server-side apply, checked against its kind. It stays as it was written, with its zeros, nulls and
 /// empty maps: they tell what the manager owns.

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// The way between kubectl's client-side apply and server-side apply, in both directions.
 ///

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// The fields of an object that have no owners where a write goes.
 struct UnownedFields: Sendable {

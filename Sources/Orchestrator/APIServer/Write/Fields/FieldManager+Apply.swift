@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 // Server-side apply: merges what a manager wants into an object and keeps account of who owns which field.
 //

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// Keeps `metadata.managedFields` for one write: which manager last set which field.
 ///

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 extension MergeShape {
   /// The path element of an element of this list, which is a set or has keys. A key that is left out has its default,

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// The other versions of a resource. A manager's fields are paths in the version in which it wrote, so its entry is
 /// compared with the object in that version.

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// Carries the owners of an object's replicas to its Scale and back.
 ///

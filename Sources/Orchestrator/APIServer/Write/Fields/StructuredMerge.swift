@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 
 /// Merges a partial object into a whole one by the kind's schema. It knows nothing of owners, and removes nothing.
 enum StructuredMerge {

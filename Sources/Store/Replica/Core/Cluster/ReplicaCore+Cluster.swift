@@ -198,5 +198,10 @@ extension ReplicaFailure {
   /// Not a failure of the member: an operator took it out of the cluster.
   public static let removed = ReplicaFailure(
     "the member has been permanently removed from the cluster; to use this machine again, add it as a new "
-      + "member and start it with an empty data directory")
+      + "member and start it with an empty data directory", isRemoval: true)
+
+  private init(_ description: String, isRemoval: Bool) {
+    self.init(description)
+    self.isRemoval = isRemoval
+  }
 }

@@ -67,7 +67,7 @@ extension ReplicaCore {
       try wal.completed(result)
     } catch {
       // A failed sync is never retried: the kernel may have dropped the pages and call the next sync a success.
-      return fail(ReplicaFailure("the log could not be written: \(error)"))
+      return fail(ReplicaFailure("the log could not be written", cause: error))
     }
     if let start = write.startedAt { groupCommit.synced(nanoseconds: now.nanoseconds(since: start)) }
     if let ticket = write.raftTicket { raft.persisted(ticket) }

@@ -32,7 +32,7 @@ extension ReplicaCore {
     guard failure == nil else { return }
     switch result {
     case .maintenance(let result):
-      do { try wal.completed(result) } catch { fail(ReplicaFailure("\(error)")) }
+      do { try wal.completed(result) } catch { fail(ReplicaFailure(cause: error)) }
     case .readLog(let read, let result, let request):
       logRead(read, result, for: request)
     case .snapshotTaken(.success(let summary)):

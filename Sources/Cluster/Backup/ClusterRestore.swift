@@ -1,0 +1,165 @@
+import ClusterPlan
+import Foundation
+import KubeAPI
+import KubeClient
+import Linux
+import Machines
+import Persistence
+import Primitives
+import Replica
+import StoreMember
+
+/// Turns a data directory, fresh or used, into that of the first machine of the cluster in a snapshot.
+///
+/// Everything new is made in a staging folder. Only renames follow: the old things aside, the new ones in. Nothing is
+/// deleted, so a restore that was cut short is simply run again.
+public struct ClusterRestore {
+  public let directory: String
+  /// Of the members that a fresh `martlet up` starts.
+  public let storePorts: [Int]
+  public let bump: Int64
+
+  public init(directory: String, storePorts: [Int], bump: Int64) {
+    self.directory = directory
+    self.storePorts = storePorts
+    self.bump = bump
+  }
+
+  /// - Parameter path: absolute; an archive, or a snapshot of the store alone.
+  /// - Returns: the revision at which the cluster begins, and the folder of what was replaced, if anything was.
+  public func run(from path: String) throws -> (revision: Int64, aside: String?) {
+    try checkNothingRuns()
+    let archive = try Self.isStoreSnapshot(path) ? nil : SnapshotArchive(path: path)
+    let keys = try archive?.verify()
+    if archive == nil { try checkStoreSnapshot(path) }
+    let machine = try machineWithoutStore()
+
+    let staging = try StagingFolder(in: directory)
+    defer { staging.remove() }
+    // Keeps `martlet up` out until this process ends.
+    guard try Preflight.tryLock(directory) == nil else { throw isRunning }
+    let revision: Int64
+    do {
+      let extracted = "\(staging.path)/\(SnapshotArchive.storeName)"
+      try archive?.extractStore(to: extracted)
+      revision = try foundMembers(from: archive == nil ? path : extracted, in: staging.path + "/store")
+      try keys?.write(dataDirectory: staging.path)
+      if let machine { try SecretFiles(directory: staging.path).write(MachineState.fileName, machine) }
+      try SecretFiles(directory: staging.path + "/store").sync()
+    } catch {
+      throw StartFailure("cannot restore \(path): \(StagingFolder.reason(error)); nothing was changed").caused(
+        by: error)
+    }
+    // The store comes last: it never stands beside another cluster's keys.
+    let new = (keys == nil ? [] : ["pki"]) + (machine == nil ? [] : [MachineState.fileName]) + ["store"]
+    let outdated = ["api-servers"] + (keys.map(foreignCredentials) ?? [])
+    return (revision, try swap(in: new, from: staging.path, outdated: outdated))
+  }
+
+  // MARK: Checks
+
+  private func checkNothingRuns() throws {
+    let members = (try? FileManager.default.contentsOfDirectory(atPath: directory + "/store")) ?? []
+    let locks = [DataDirectory.lockFile] + members.map { "store/\($0)/LOCK" }
+    if locks.contains(where: { StagingFolder.isLocked("\(directory)/\($0)") }) { throw isRunning }
+  }
+
+  private var isRunning: StartFailure {
+    StartFailure("a cluster is running in \(directory); stop it first: martlet down --data-dir \(directory)")
+  }
+
+  /// By the magic number of a bbolt database's first page.
+  private static func isStoreSnapshot(_ path: String) throws -> Bool {
+    let front = try FileHandle(forReadingFrom: URL(filePath: path)).read(upToCount: 20) ?? Data()
+    guard !front.isEmpty else { throw StartFailure("\(path) is not a snapshot: it is empty") }
+    return Array(front.dropFirst(16)) == [0xED, 0xDA, 0x0C, 0xED]
+  }
+
+  private func checkStoreSnapshot(_ path: String) throws {
+    let file = try ClientSnapshotFile(path)
+    guard file.hasChecksum else {
+      throw StartFailure("\(path) is truncated or not a snapshot: it has no SHA-256 at its end; use another snapshot")
+    }
+    do { try file.verify(skipsHashCheck: false) } catch {
+      throw StartFailure("\(path) is damaged: it does not match the SHA-256 at its end; use another snapshot")
+    }
+    guard (try? ClusterKeys(dataDirectory: directory)) != nil else {
+      throw StartFailure(
+        "\(path) holds only the store, and \(directory)/pki lacks the cluster's keys: copy that directory from a "
+          + "control-plane machine, or restore a file from 'martlet snapshot save'")
+    }
+  }
+
+  /// The machine keeps its nodes' names and addresses, and forgets its place in the former cluster.
+  private func machineWithoutStore() throws -> String? {
+    let path = "\(directory)/\(MachineState.fileName)"
+    guard access(path, F_OK) == 0 else { return nil }
+    guard var machine = NodeFiles.text(path).flatMap({ try? Value(json: $0) }), machine.object != nil else {
+      throw StartFailure("\(path) can't be read as a JSON object; repair it or move it away")
+    }
+    for key in ["store", "workerOf", "isJoining"] { _ = machine.remove(key) }
+    return machine.indentedJSON() + "\n"
+  }
+
+  /// What nodes of this machine got from another cluster's authority, and would go on showing.
+  private func foreignCredentials(beside keys: ClusterKeys) -> [String] {
+    let names = (try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []
+    return names.filter { $0 == "node" || $0.hasPrefix("node-") }.flatMap { node -> [String] in
+      guard let authority = NodeFiles.text("\(directory)/\(node)/pki/ca.crt"), authority != keys.files["ca.crt"]
+      else { return [] }
+      return ["\(node)/pki", "\(node)/node.kubeconfig"]
+    }
+  }
+
+  // MARK: Changes
+
+  private func foundMembers(from snapshot: String, in folder: String) throws -> Int64 {
+    let token = "martlet-up"
+    let members = storePorts.enumerated().map { (name: "m\($0 + 1)", url: "http://127.0.0.1:\($1 + 1)") }
+    let cluster = try StoreConfiguration.parseCluster(members.map { "\($0.name)=\($0.url)" }.joined(separator: ","))
+    let founders = StoreIdentity.members(of: cluster, token: token)
+    // Every `martlet up` founds its store with the same flags, and so with the same id. With an id of its own, this
+    // one turns away a member of the lost cluster that comes back.
+    let stranger = StoreIdentity.memberID(peerURLs: [], token: UUID().uuidString)
+    let clusterID = StoreIdentity.clusterID(members: founders.map(\.id) + [stranger])
+    mkdir(folder, 0o755)
+    var revision: Int64 = 0
+    for member in members {
+      let identity = ClusterIdentity(
+        cluster: clusterID,
+        member: StoreIdentity.memberID(peerURLs: [member.url], token: token))
+      revision = try SnapshotRestore.restore(
+        snapshot, into: "\(folder)/\(member.name)", identity: identity, founders: founders, bump: bump,
+        fileSystem: LinuxFileSystem(), budget: MemoryLimit.ofThisProcess?.budget
+      ).rawValue
+    }
+    return revision
+  }
+
+  /// Renames, and renames back where one fails.
+  ///
+  /// - Parameter outdated: goes aside, and nothing takes its place.
+  /// - Returns: the folder of what went aside, if anything did.
+  private func swap(in new: [String], from staging: String, outdated: [String]) throws -> String? {
+    let old = (Array(new.reversed()) + outdated).filter { access("\(directory)/\($0)", F_OK) == 0 }
+    func folder(_ time: Int64) -> String { "\(directory)/before-restore-\(time)" }
+    var time = Timestamp.now.secondsSinceEpoch
+    while access(folder(time), F_OK) == 0 { time += 1 }
+    let aside = folder(time)
+    if !old.isEmpty { mkdir(aside, 0o700) }
+    var moves: [(from: String, to: String)] = []
+    for name in old {
+      moves.append(("\(directory)/\(name)", aside + "/" + name.replacingOccurrences(of: "/", with: "-")))
+    }
+    for name in new { moves.append(("\(staging)/\(name)", "\(directory)/\(name)")) }
+    for (index, move) in moves.enumerated() where rename(move.from, move.to) != 0 {
+      let reason = errorText(errno)
+      for done in moves[..<index].reversed() { rename(done.to, done.from) }
+      rmdir(aside)
+      throw StartFailure("cannot move \(move.from) to \(move.to): \(reason); nothing was changed")
+    }
+    if !old.isEmpty { try SecretFiles(directory: aside).sync() }
+    try SecretFiles(directory: directory).sync()
+    return old.isEmpty ? nil : aside
+  }
+}

@@ -1,0 +1,138 @@
+import Crypto
+import Diagnostics
+import Foundation
+import KubeAPI
+import Linux
+import Machines
+import Primitives
+
+/// One file from which a cluster comes back: a plain tar of a manifest, the cluster's keys and the store's snapshot.
+/// `Docs/Backup.md` describes the format.
+///
+/// The system's `tar` packs it and reads single members to a pipe. No name out of an archive ever becomes a path.
+public struct SnapshotArchive {
+  /// The first member.
+  public struct Manifest: Codable {
+    var format = 1
+    /// RFC 3339.
+    public var created: String
+    var machine: String
+    var martlet = Version.martlet
+    public var revision: Int64
+    var storeBytes: Int64
+    /// Of each other member, by its name, in hexadecimal.
+    var sha256: [String: String] = [:]
+  }
+
+  static let manifestName = "martlet-snapshot.json"
+  static let storeName = "store.db"
+  /// The most that the manifest or a key may have.
+  private static let mostTextBytes = 1 << 20
+  private static let tar = SystemProgram("tar")
+
+  /// Absolute: `tar` takes what stands before a colon in another path for a host.
+  let path: String
+  public let manifest: Manifest
+
+  /// Packs a folder that holds the store's snapshot as `storeName`, and syncs the archive.
+  static func pack(folder: String, keys: ClusterKeys, manifest: Manifest, to path: String) throws {
+    var manifest = manifest
+    try keys.write(dataDirectory: folder)
+    for (name, text) in keys.files { manifest.sha256["pki/" + name] = hexadecimal(SHA256.hash(data: Data(text.utf8))) }
+    var digest = SHA256()
+    let store = try FileHandle(forReadingFrom: URL(filePath: "\(folder)/\(storeName)"))
+    while let piece = try store.read(upToCount: 1 << 20), !piece.isEmpty { digest.update(data: piece) }
+    manifest.sha256[storeName] = hexadecimal(digest.finalize())
+    let encoder = JSONEncoder()
+    encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
+    try encoder.encode(manifest).write(to: URL(filePath: "\(folder)/\(manifestName)"))
+    try write(path) { file in
+      try tar.run(["-cf", "-", "-C", folder, manifestName] + manifest.sha256.keys.sorted()) {
+        try file.write(contentsOf: $0)
+      }
+    }
+  }
+
+  /// Reads the manifest.
+  public init(path: String) throws {
+    self.path = path
+    // Only the first member, so that an archive that was cut is told from a foreign one.
+    let arguments = ["-xOf", path, "--occurrence=1", Self.manifestName]
+    let text: Data
+    do { text = try Self.tar.output(arguments, mostBytes: Self.mostTextBytes) } catch let said as SystemProgram.Failure
+    {
+      throw StartFailure("\(path) is not a snapshot of a cluster, or its beginning is damaged (\(said))").caused(
+        by: said)
+    }
+    if let format = (try? Value(json: Array(text)))?["format"].integer, format > 1 {
+      throw StartFailure("\(path) has format \(format), which a newer release wrote; use that release")
+    }
+    guard let manifest = try? JSONDecoder().decode(Manifest.self, from: text), manifest.format == 1 else {
+      throw StartFailure("\(path) is damaged: \(Self.manifestName) can't be read; use another snapshot")
+    }
+    self.manifest = manifest
+  }
+
+  /// Checks every member against the manifest, and writes nothing. O(file).
+  ///
+  /// - Returns: the keys.
+  @discardableResult
+  public func verify() throws -> ClusterKeys {
+    let names = (ClusterKeys.required + ClusterKeys.optional).filter { manifest.sha256["pki/" + $0] != nil }
+    // A key that is passed over would show only when the cluster can't read its own data.
+    let known = Set(names.map { "pki/" + $0 } + [Self.storeName])
+    if let unknown = manifest.sha256.keys.first(where: { !known.contains($0) }) {
+      throw damaged("its manifest names \(GoText.quoted(unknown)), which this release does not know")
+    }
+    var files: [String: String] = [:]
+    for name in names {
+      var text = Data()
+      try read("pki/" + name, mostBytes: Int64(Self.mostTextBytes)) { text += $0 }
+      files[name] = String(decoding: text, as: UTF8.self)
+    }
+    try read(Self.storeName, mostBytes: manifest.storeBytes) { _ in }
+    do { return try ClusterKeys(files: files) } catch { throw damaged("\(error)").caused(by: error) }
+  }
+
+  /// Writes the store's snapshot to a new file.
+  func extractStore(to target: String) throws {
+    try Self.write(target) { file in
+      try read(Self.storeName, mostBytes: manifest.storeBytes) { try file.write(contentsOf: $0) }
+    }
+  }
+
+  private func read(_ member: String, mostBytes: Int64, receive: (Data) throws -> Void) throws {
+    var digest = SHA256()
+    var count: Int64 = 0
+    do {
+      try Self.tar.run(["-xOf", path, "--occurrence=1", member]) { piece in
+        count += Int64(piece.count)
+        guard count <= mostBytes else { throw damaged("\(member) has more than \(mostBytes) bytes") }
+        digest.update(data: piece)
+        try receive(piece)
+      }
+    } catch let said as SystemProgram.Failure {
+      throw damaged("\(member) is truncated or missing (\(said))").caused(by: said)
+    }
+    guard Self.hexadecimal(digest.finalize()) == manifest.sha256[member] else {
+      throw damaged("the SHA-256 of \(member) does not match")
+    }
+  }
+
+  private func damaged(_ how: String) -> StartFailure {
+    StartFailure("\(path) is damaged: \(how); use another snapshot")
+  }
+
+  /// Makes a file of mode 0600, lets `fill` write it, and syncs it.
+  private static func write(_ path: String, fill: (FileHandle) throws -> Void) throws {
+    let descriptor = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+    guard descriptor >= 0 else { throw StartFailure("cannot write \(path): \(errorText(errno))") }
+    let file = FileHandle(fileDescriptor: descriptor, closeOnDealloc: true)
+    try fill(file)
+    try file.synchronize()
+  }
+
+  private static func hexadecimal(_ digest: SHA256.Digest) -> String {
+    digest.map { GoText.hexadecimal(UInt64($0), digits: 2) }.joined()
+  }
+}

@@ -1,0 +1,37 @@
+/// Which scheduled snapshots of one machine go, when a new one has been made.
+public struct SnapshotRetention: Sendable {
+  /// Machines may share a folder: each minds its own.
+  public let machine: String
+  /// How many sound ones stay; zero keeps all.
+  public let count: Int
+
+  public init(machine: String, count: Int) {
+    self.machine = machine
+    self.count = count
+  }
+
+  private var prefix: String { "etcd-snapshot-\(machine)-" }
+
+  /// As k3s names them.
+  func name(at secondsSinceEpoch: Int64) -> String { "\(prefix)\(secondsSinceEpoch).tar" }
+
+  /// - Parameters:
+  ///   - names: all files of the folder. Only those that `name(at:)` makes can expire.
+  ///   - new: the snapshot that was just made. It stays, even where the clock went back.
+  ///   - isSound: a damaged snapshot takes no sound one's place. It goes when it is older than all that stay.
+  func expired(among names: [String], new: String, isSound: (String) -> Bool) -> [String] {
+    let older = names.compactMap { name -> (time: Int64, name: String)? in
+      guard name != new, let time = Int64(name.dropFirst(prefix.count).dropLast(".tar".count)), time >= 0,
+        name == self.name(at: time)
+      else { return nil }
+      return (time, name)
+    }
+    guard count > 0, older.count >= count else { return [] }
+    var kept = 1
+    return older.sorted { $0.time > $1.time }.map(\.name).filter { name in
+      if kept == count { return true }
+      if isSound(name) { kept += 1 }
+      return false
+    }
+  }
+}

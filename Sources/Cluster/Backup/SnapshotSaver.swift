@@ -1,0 +1,104 @@
+import Diagnostics
+import EtcdMessages
+import EtcdProto
+import EtcdStorage
+import EtcdTransport
+import Foundation
+import KubeAPI
+import KubeClient
+import Linux
+import Machines
+import Primitives
+import StoreMember
+
+/// Takes a snapshot of a running cluster. The file appears only when it is whole, durable and read back.
+public struct SnapshotSaver: Sendable {
+  public let dataDirectory: String
+  /// Members of the store, in the order in which they are asked.
+  public let endpoints: [String]
+  public let machine: String
+
+  public init(dataDirectory: String, endpoints: [String], machine: String) {
+    self.dataDirectory = dataDirectory
+    self.endpoints = endpoints
+    self.machine = machine
+  }
+
+  /// How long a member may take to send its snapshot.
+  private static let downloadTimeout = Duration.seconds(600)
+
+  /// - Parameters:
+  ///   - path: absolute. A file that is there is replaced.
+  ///   - needsQuorum: without it, a member that is cut off serves too where no other does; it may be behind.
+  public func save(to path: String, needsQuorum: Bool) async throws -> SnapshotArchive.Manifest {
+    let keys = try ClusterKeys(dataDirectory: dataDirectory)
+    let folder = URL(filePath: path).deletingLastPathComponent().path
+    let staging = try StagingFolder(in: folder)
+    defer { staging.remove() }
+    do {
+      let created = Timestamp.now
+      let store = "\(staging.path)/\(SnapshotArchive.storeName)"
+      try await download(to: store, needsQuorum: needsQuorum)
+      guard try ClusterKeys(dataDirectory: dataDirectory) == keys else {
+        throw StartFailure("the cluster's keys changed during the snapshot; try again")
+      }
+      let file = try ClientSnapshotFile(store)
+      let manifest = SnapshotArchive.Manifest(
+        created: created.description, machine: machine, revision: try file.backend().status().revision,
+        storeBytes: Int64(file.size))
+      let archive = staging.path + "/snapshot.tar"
+      try SnapshotArchive.pack(folder: staging.path, keys: keys, manifest: manifest, to: archive)
+      try SnapshotArchive(path: archive).verify()
+      guard rename(archive, path) == 0 else { throw StartFailure(errorText(errno)) }
+      try SecretFiles(directory: folder).sync()
+      return manifest
+    } catch {
+      throw StartFailure("cannot save \(path): \(StagingFolder.reason(error))").caused(by: error)
+    }
+  }
+
+  private func download(to path: String, needsQuorum: Bool) async throws {
+    var reasons: [String] = []
+    for checksQuorum in needsQuorum ? [true] : [true, false] {
+      reasons = []
+      for endpoint in endpoints {
+        try Task.checkCancellation()
+        do {
+          try await download(from: endpoint, to: path, checksQuorum: checksQuorum)
+          if !checksQuorum { printError("martlet: \(endpoint) has no quorum; its snapshot may be stale") }
+          return
+        } catch {
+          reasons.append("\(endpoint): \((error as? StoreError)?.message ?? "\(error)")")
+        }
+      }
+    }
+    throw StartFailure("no member of the store returned a snapshot (\(reasons.joined(separator: "; ")))")
+  }
+
+  private func download(from endpoint: String, to path: String, checksQuorum: Bool) async throws {
+    guard let member = StoreClient.Endpoint(endpoint) else { throw UsageFailure("'\(endpoint)' is not a URL") }
+    var settings = MessageClient.Settings(endpoints: [member])
+    settings.callTimeout = .seconds(3)
+    let client = MessageClient(settings)
+    let watchdog = Task {
+      try await Task.sleep(for: Self.downloadTimeout)
+      client.close()
+    }
+    defer {
+      watchdog.cancel()
+      client.close()
+    }
+    try await withTaskCancellationHandler {
+      try await client.connect()
+      if checksQuorum {
+        // Who answers a linearizable read has everything that was acknowledged before it.
+        var request = Etcdserverpb_RangeRequest()
+        request.key = Data("health".utf8)
+        let _: Etcdserverpb_RangeResponse = try await client.call("KV/Range", request, isSafe: true)
+      }
+      try await SnapshotDownload(path: path).run(client)
+    } onCancel: {
+      client.close()
+    }
+  }
+}

@@ -1,0 +1,46 @@
+import Foundation
+import Linux
+import Primitives
+
+/// A hidden folder of mode 0700 in which something is made whole before it is renamed into place.
+public struct StagingFolder {
+  let path: String
+  /// Held while the folder is in use: one whose lock is free was left by a process that died.
+  private let lock: CInt
+  private static let prefix = ".martlet-partial-"
+
+  /// Makes `parent` where it is missing, and removes what dead processes left there.
+  public init(in parent: String) throws {
+    let files = FileManager.default
+    do { try SecretFiles(directory: parent).prepare() } catch { throw StartFailure(cause: error) }
+    for name in (try? files.contentsOfDirectory(atPath: parent)) ?? [] where name.hasPrefix(Self.prefix) {
+      let lock = "\(parent)/\(name)/lock"
+      if access(lock, F_OK) == 0, !Self.isLocked(lock) { try? files.removeItem(atPath: "\(parent)/\(name)") }
+    }
+    path = "\(parent)/\(Self.prefix)\(UUID().uuidString)"
+    guard mkdir(path, 0o700) == 0 else { throw StartFailure("cannot write in \(parent): \(errorText(errno))") }
+    // Others see the lock only once it is held. Where the file system has no locks, they never do.
+    lock = open(path + "/lock.new", O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
+    if flock(lock, LOCK_EX) == 0 { rename(path + "/lock.new", path + "/lock") }
+  }
+
+  public func remove() {
+    try? FileManager.default.removeItem(atPath: path)
+    close(lock)
+  }
+
+  /// Whether a process holds flock(2) on a file.
+  static func isLocked(_ path: String) -> Bool {
+    let file = open(path, O_RDONLY | O_CLOEXEC)
+    guard file >= 0 else { return false }
+    defer { close(file) }
+    return flock(file, LOCK_SH | LOCK_NB) != 0
+  }
+
+  /// The system's words for an error of Foundation, which prints a dump; other errors as they are.
+  public static func reason(_ error: any Error) -> String {
+    guard let error = error as? CocoaError else { return "\(error)" }
+    guard let cause = error.userInfo[NSUnderlyingErrorKey] as? any Error else { return error.localizedDescription }
+    return errorText((cause as? POSIXError)?.code.rawValue ?? Int32((cause as NSError).code))
+  }
+}

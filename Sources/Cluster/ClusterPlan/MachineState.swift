@@ -1,0 +1,79 @@
+/// What a machine remembers from one start of `martlet up` to the next: `DATA/machine.json`.
+///
+/// A directory without the file is a new one, or one of a release that had none.
+public struct MachineState: Codable, Equatable, Sendable {
+  /// The first node keeps its name and its data, however many nodes come and go beside it.
+  public struct FirstNode: Codable, Equatable, Sendable {
+    /// What the other nodes' names begin with.
+    public var baseName: String
+    public var name: String
+    /// Its data, below the cluster's; empty for the directory itself.
+    public var folder: String
+
+    public init(baseName: String, name: String, folder: String) {
+      self.baseName = baseName
+      self.name = name
+      self.folder = folder
+    }
+  }
+
+  /// This machine's share of a store that has members on other machines, or is about to.
+  public struct Store: Codable, Equatable, Sendable {
+    /// The members that run here, by their folders below `store`. Other machines reach the first.
+    public var members: [String]
+    /// `--initial-cluster` of a member that joined; nil on the machine that founded the store.
+    public var initialCluster: String?
+    /// The first member's id, and the peer URL that the cluster knows it by; nil while that is on the loopback.
+    public var memberID: UInt64?
+    public var peerURL: String?
+    /// Client URLs of the other machines' members.
+    public var peers: [String] = []
+
+    public init(
+      members: [String], initialCluster: String? = nil, memberID: UInt64? = nil, peerURL: String? = nil,
+      peers: [String] = []
+    ) {
+      self.members = members
+      self.initialCluster = initialCluster
+      self.memberID = memberID
+      self.peerURL = peerURL
+      self.peers = peers
+    }
+  }
+
+  public var address: String?
+  /// The addresses of the bridge between the machine and its nodes' namespaces.
+  public var subnet: String?
+  public var firstNode: FirstNode?
+  /// Nil while all members run here, one for each of `--store-ports`.
+  public var store: Store?
+  /// The URL by which this machine joined as a node alone; nil on a control-plane machine.
+  public var workerOf: String?
+  /// Set while the machine has the cluster's keys but no member: it must not found a store with them.
+  public var isJoining: Bool?
+  /// Where other machines reach this one's API server and store member, for `martlet token create`.
+  public var apiServerURL: String?
+  public var storeURL: String?
+
+  public static let fileName = "machine.json"
+
+  /// Whether the machine depends on others.
+  public var hasPeers: Bool { workerOf != nil || store?.peers.isEmpty == false }
+
+  public init() {}
+
+  /// The first node of a start with `count` nodes.
+  ///
+  /// - Parameters:
+  ///   - base: `--node-name`, or its default.
+  ///   - hasFolder: whether the data directory has a folder. A release without this file used `node` for a single node
+  ///     and `node-1` for the first of several.
+  public func firstNode(count: Int, baseName base: String, hasFolder: (String) -> Bool) -> FirstNode {
+    if let firstNode, base == firstNode.baseName { return firstNode }
+    if workerOf != nil { return FirstNode(baseName: base, name: base, folder: "") }
+    let beganAlone = hasFolder("node") == hasFolder("node-1") ? count == 1 : hasFolder("node")
+    let isAlone = firstNode == nil ? beganAlone : count == 1
+    return FirstNode(
+      baseName: base, name: isAlone ? base : "\(base)-1", folder: firstNode?.folder ?? (beganAlone ? "node" : "node-1"))
+  }
+}

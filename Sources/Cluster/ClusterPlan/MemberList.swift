@@ -1,0 +1,49 @@
+import Primitives
+
+/// The store's members, as one of them reported them.
+public struct MemberList: Sendable, Equatable {
+  public struct Member: Sendable, Equatable {
+    public var id: UInt64
+    /// Empty until its first start.
+    public var name: String
+    /// `SCHEME://HOST:PORT`
+    public var peerURL: String
+    public var isLearner: Bool
+
+    public init(id: UInt64, name: String, peerURL: String, isLearner: Bool) {
+      self.id = id
+      self.name = name
+      self.peerURL = peerURL
+      self.isLearner = isLearner
+    }
+
+    public var host: String {
+      let place = peerURL.drop { $0 != "/" }.dropFirst(2)
+      return String(place[..<(place.lastIndex(of: ":") ?? place.endIndex)])
+    }
+
+    var peerPort: Int? { peerURL.split(separator: ":").last.flatMap { Int($0) } }
+    public var isOnLoopback: Bool { IPAddress(host)?.isLoopback ?? false }
+
+    /// A member takes the port before its peer port for clients. Nil for one that other machines don't reach.
+    public var clientURL: String? { isOnLoopback ? nil : peerPort.map { "https://\(host):\($0 - 1)" } }
+  }
+
+  public var members: [Member]
+  /// The member that answered.
+  public var own: Member?
+
+  public init(_ members: [Member], answeredBy id: UInt64) {
+    self.members = members
+    own = members.first { $0.id == id }
+  }
+
+  var others: [Member] { members.filter { $0.id != own?.id } }
+}
+
+/// A request to change the store's members. The store refuses a change that would leave it without a quorum.
+public enum MemberChange: Sendable, Equatable {
+  case addLearner(peerURL: String)
+  case move(UInt64, peerURL: String)
+  case remove(UInt64)
+}

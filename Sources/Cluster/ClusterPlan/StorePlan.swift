@@ -1,0 +1,79 @@
+import Primitives
+
+/// Decides about the store members of one machine: which run, how they start, and when their data is deleted.
+public struct StorePlan: Sendable {
+  /// What a member does if its data directory is empty.
+  public enum Origin: Sendable, Equatable {
+    /// Founds a store with the machine's other members.
+    case found
+    /// Joins the members of this `--initial-cluster`.
+    case join(String)
+    /// Fails. The store lives on other machines too, so a new one would split the cluster.
+    case refuse
+  }
+
+  public enum Removal: Sendable, Equatable {
+    /// Save this state, then delete the member's data. The machine goes on with its other members.
+    case retire(MachineState)
+    /// Stop the machine, and keep its data until the operator runs `martlet leave`.
+    case stopMachine
+  }
+
+  private let state: MachineState
+  /// The machine's share of the store, even where the state has no entry for it yet.
+  private let store: MachineState.Store
+
+  /// - Parameters:
+  ///   - state: the machine's.
+  ///   - founders: the names of the members with which a first machine begins.
+  public init(_ state: MachineState, founders: [String]) {
+    self.state = state
+    store = state.store ?? MachineState.Store(members: founders)
+  }
+
+  /// The names of the members that run here. Other machines reach the first.
+  public var members: [String] { state.workerOf == nil ? store.members : [] }
+
+  public var origin: Origin { store.initialCluster.map(Origin.join) ?? (store.peerURL == nil ? .found : .refuse) }
+
+  /// The change that reports a new address to the other machines; nil where they know it.
+  public func announcing(peerURL: String) -> MemberChange? {
+    guard let id = store.memberID, let known = store.peerURL, known != peerURL else { return nil }
+    return .move(id, peerURL: peerURL)
+  }
+
+  /// The state to save after the machine's own member has reported this list.
+  public func noting(_ list: MemberList) -> MachineState {
+    guard let own = list.own, !own.isOnLoopback else { return state }
+    var (state, store) = (state, store)
+    (store.memberID, store.peerURL) = (own.id, own.peerURL)
+    store.peers = list.others.compactMap(\.clientURL).sorted()
+    state.store = store
+    return state
+  }
+
+  /// What follows when a member has exited with `ExitStatus.removed`.
+  public func removal(of member: String) -> Removal {
+    guard member != store.members.first || store.members.count > 1 && store.peerURL == nil else { return .stopMachine }
+    var (state, store) = (state, store)
+    store.members.removeAll { $0 == member }
+    state.store = store
+    return .retire(state)
+  }
+
+  /// The member that `martlet remove` takes out; nil for a machine without one.
+  ///
+  /// A member has its node's name, except the first machine's, which is older than its node and is found by address.
+  ///
+  /// - Throws: where the name is this machine's own.
+  public func member(
+    ofMachine name: String, addresses: [String], in list: MemberList
+  ) throws(StartFailure) -> MemberList.Member? {
+    let named = list.members.first { $0.name == name && !$0.isOnLoopback }
+    guard name != state.firstNode?.name, named == nil || named != list.own else {
+      throw StartFailure("\(name) is this machine: run 'martlet leave' here, or this command on another machine")
+    }
+    let member = named ?? list.members.first { addresses.contains($0.host) }
+    return member == list.own ? nil : member
+  }
+}

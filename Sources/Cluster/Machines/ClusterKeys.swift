@@ -1,0 +1,47 @@
+import Foundation
+import Linux
+import Primitives
+
+/// The files below `DATA/pki` that all control-plane machines of a cluster share. A machine makes every other
+/// certificate from them, so they are what a joining machine gets and what a snapshot holds besides the store.
+public struct ClusterKeys: Sendable, Equatable {
+  public static let required: [String] = ["ca.crt", "ca.key", "sa.key"]
+  public static let optional: [String] = [
+    "front-proxy/ca.crt", "front-proxy/ca.key", "etcd/ca.crt", "etcd/ca.key", "admin.token", "encryption-config.yaml",
+  ]
+
+  /// Each file's text, by its path below `pki`.
+  public let files: [String: String]
+
+  /// Leaves out files that are no keys of a cluster: the names may come from a snapshot.
+  public init(files: [String: String]) throws {
+    if let missing = Self.required.first(where: { files[$0] == nil }) {
+      throw StartFailure("the cluster's keys lack \(missing)")
+    }
+    self.files = files.filter { Self.required.contains($0.key) || Self.optional.contains($0.key) }
+  }
+
+  public init(dataDirectory: String) throws {
+    let folder = SecretFiles(directory: dataDirectory + "/pki")
+    var files: [String: String] = [:]
+    do {
+      for name in Self.required + Self.optional { files[name] = try folder.readOriginal(name) }
+    } catch { throw StartFailure(cause: error) }
+    if let missing = Self.required.first(where: { files[$0] == nil }) {
+      throw StartFailure("\(dataDirectory)/pki/\(missing) is missing: this is not a control-plane data directory")
+    }
+    try self.init(files: files)
+  }
+
+  /// Writes the files with mode 0600, each synced, over those that are there.
+  public func write(dataDirectory: String) throws {
+    do {
+      for (name, text) in files {
+        let path = URL(filePath: "\(dataDirectory)/pki/\(name)")
+        let folder = SecretFiles(directory: path.deletingLastPathComponent().path)
+        try folder.prepare()
+        try folder.write(path.lastPathComponent, text)
+      }
+    } catch { throw StartFailure(cause: error) }
+  }
+}

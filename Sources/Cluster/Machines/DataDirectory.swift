@@ -1,0 +1,55 @@
+import Foundation
+import Linux
+import Primitives
+
+/// Where `martlet up` keeps its data, for the commands that work on it.
+public enum DataDirectory {
+  public static let local = "./martlet-data"
+  /// That of a machine that joined by `martlet node`.
+  public static let localNode = "./martlet-node"
+  /// That of the systemd service.
+  public static let system = "/var/lib/martlet"
+  public static let help =
+    "Data directory of 'martlet up' (default: \(local), \(localNode) or \(system), whichever exists)."
+  public static let controlPlaneHelp =
+    "The machine's data directory (default: \(local) if it exists, else the service's)."
+  public static let storeEndpointsFile = "store-endpoints"
+  public static let lockFile = "up.lock"
+  /// In the data directory: names the folder that the schedule saves to, where that is not the usual one.
+  public static let snapshotFolderFile = "snapshot-dir"
+
+  /// - Parameter given: `--data-dir`.
+  /// - Returns: an absolute path.
+  public static func find(_ given: String?) throws -> String {
+    let candidates = given.map { [$0] } ?? [local, localNode, system]
+    guard let found = candidates.first(where: { access("\($0)/\(lockFile)", F_OK) == 0 }) else {
+      throw StartFailure("'martlet up' has no data in \(candidates.joined(separator: " or ")): give its --data-dir")
+    }
+    return NodeFiles.absolute(found)
+  }
+
+  /// The directory and the administrator's kubeconfig, of which the user may have given either.
+  public static func administrator(dataDir: String?, kubeconfig: String?) throws -> (
+    directory: String, kubeconfig: String
+  ) {
+    let fromEnvironment = ProcessInfo.processInfo.environment["KUBECONFIG"].flatMap { $0.isEmpty ? nil : $0 }
+    guard let path = kubeconfig ?? (dataDir == nil ? fromEnvironment : nil) else {
+      let directory = try find(dataDir)
+      return (directory, directory + "/kubeconfig")
+    }
+    let beside = URL(filePath: NodeFiles.absolute(path)).deletingLastPathComponent().path
+    return (dataDir.map(NodeFiles.absolute) ?? beside, path)
+  }
+
+  /// The client URLs of the machine's store.
+  public static func storeEndpoints(_ directory: String) throws -> [String] {
+    let path = "\(directory)/\(storeEndpointsFile)"
+    guard let text = NodeFiles.text(path) else {
+      throw StartFailure("\(directory) is not a control-plane data directory: specify one with --data-dir")
+    }
+    guard let line = text.split(separator: "\n").first else {
+      throw StartFailure("\(path) is empty: the next start of 'martlet up' writes it again")
+    }
+    return line.split(separator: ",").map(String.init)
+  }
+}

@@ -1,0 +1,63 @@
+import Crypto
+import Foundation
+import KubeAPI
+import KubeClient
+
+/// What a control-plane machine needs to join, sealed in its bootstrap token's Secret.
+///
+/// The key stands in the join command alone, so neither the token nor a reader of Secrets or of a backup can open it.
+/// Source: kubeadm, "upload-certs".
+public struct JoinSecret: Codable, Sendable {
+  /// The Secret's key.
+  public static let field = "control-plane-keys"
+
+  /// The files of ``ClusterKeys``.
+  var files: [String: String]
+  /// The client port of the store member beside the API server of the join command; nil for a store of somebody else's.
+  var storePort: Int?
+
+  /// - Returns: the sealed text in base64, and its new key in hexadecimal digits.
+  func seal() throws -> (text: String, key: String) {
+    let key = SymmetricKey(size: .bits256)
+    let box = try AES.GCM.seal(try JSONEncoder().encode(self), using: key)
+    let digits = key.withUnsafeBytes { $0.map { String($0 >> 4, radix: 16) + String($0 & 15, radix: 16) } }
+    return ((box.combined ?? Data()).base64EncodedString(), digits.joined())
+  }
+
+  /// Nil where the key is another.
+  static func open(_ text: String, key: [UInt8]) -> JoinSecret? {
+    guard let bytes = Data(base64Encoded: text), let box = try? AES.GCM.SealedBox(combined: bytes),
+      let plain = try? AES.GCM.open(box, using: SymmetricKey(data: key))
+    else { return nil }
+    return try? JSONDecoder().decode(Self.self, from: plain)
+  }
+
+  /// Lets a token read its own Secret. The role and its binding go with the Secret.
+  public static func grant(_ secret: Value, tokenID: String, by client: APIClient) async throws {
+    let group = "rbac.authorization.k8s.io"
+    let name = Value("martlet:control-plane-join:\(tokenID)")
+    let owner: Value = [
+      "apiVersion": "v1", "kind": "Secret", "name": secret["metadata"]["name"], "uid": secret["metadata"]["uid"],
+    ]
+    func create(_ kind: String, _ fields: [String: Value]) async throws {
+      var object: Value = [
+        "apiVersion": Value(group + "/v1"), "kind": Value(kind),
+        "metadata": ["name": name, "ownerReferences": [owner]],
+      ]
+      for (key, value) in fields { object.set(key, to: value) }
+      let type = ResourceType(
+        GroupVersionKind(group: group, version: "v1", kind: kind), plural: kind.lowercased() + "s", isNamespaced: true)
+      try await client.create(type, namespace: BootstrapToken.namespace, object)
+    }
+    let rule: Value = [
+      "apiGroups": [""], "resources": ["secrets"], "verbs": ["get"], "resourceNames": [secret["metadata"]["name"]],
+    ]
+    try await create("Role", ["rules": [rule]])
+    try await create(
+      "RoleBinding",
+      [
+        "roleRef": ["apiGroup": Value(group), "kind": "Role", "name": name],
+        "subjects": [["apiGroup": Value(group), "kind": "User", "name": Value("system:bootstrap:\(tokenID)")]],
+      ])
+  }
+}

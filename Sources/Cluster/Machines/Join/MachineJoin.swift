@@ -1,0 +1,180 @@
+import APIServer
+import ClusterPlan
+import Diagnostics
+import Glibc
+import HTTP1Client
+import KubeAPI
+import KubeClient
+import Linux
+import Logging
+import NodeAgent
+import PKI
+import Primitives
+
+/// Makes a machine a member of a cluster, before `martlet up` starts its parts. Does nothing on one that is a member.
+///
+/// ```
+/// a node           authority by its hash ─▶ certificates by the token (NodeJoin)
+/// a control plane  authority by its hash ─▶ the cluster's keys by token and key ─▶ a learner in the store
+/// ```
+public struct MachineJoin: Sendable {
+  /// How long a node waits for its certificate. Controllers take 15 s to replace a leader.
+  private static let approvalPatience = Duration.seconds(20)
+
+  public let request: JoinRequest
+  public let options: UpOptions
+  /// Nil where the machine has none.
+  public let address: IPAddress?
+
+  public init(request: JoinRequest, options: UpOptions, address: IPAddress?) {
+    self.request = request
+    self.options = options
+    self.address = address
+  }
+
+  private var directory: String { options.directory }
+
+  public func run() async throws {
+    var state = try MachineState(directory: directory)
+    let authority: String?
+    do { authority = try SecretFiles(directory: directory + "/pki").readOriginal("ca.crt") } catch {
+      throw StartFailure(cause: error)
+    }
+    if let authority, let hash = request.authorityHash, (try? CertificateText.publicKeyHash(authority)) != hash {
+      throw StartFailure(
+        "\(directory) belongs to a different cluster than \(request.server): give another --data-dir, or take "
+          + "this machine out of that cluster first, with 'martlet leave' or 'martlet down --purge'")
+    }
+    if state.hasJoined(directory: directory), state.workerOf == nil { return }
+    if state.workerOf != nil, request.isControlPlane {
+      throw StartFailure("this machine is a node of the cluster: run 'martlet leave' before it joins the control plane")
+    }
+    if state.workerOf == nil { try request.checkSecrets() }
+    let known = state.firstNode.flatMap { NodeName.isValid($0.name) || state.workerOf != nil ? $0.name : nil }
+    let name = try options.nodeName ?? known ?? NodeName.ofThisMachine()
+    if state.workerOf != nil, let first = state.firstNode, first.name != name {
+      throw StartFailure("this machine has joined as \(first.name), not \(name): run 'martlet leave' to rejoin")
+    }
+    let folder = state.firstNode?.folder ?? (request.isControlPlane ? "node" : "")
+    state.firstNode = MachineState.FirstNode(baseName: name, name: name, folder: folder)
+    do {
+      if let key = request.certificateKeyBytes {
+        try await joinControlPlane(&state, name: name, key: key)
+      } else {
+        try await joinAsNode(name: name, directory: folder.isEmpty ? directory : "\(directory)/\(folder)")
+        state.workerOf = "\(request.server)"
+      }
+      try ServerFile(directory: directory).add([request.server])
+    } catch let error where !(error is StartFailure || error is CancellationError) {
+      throw StartFailure("joining the cluster", cause: error)
+    }
+    try state.save(directory: directory)
+  }
+
+  private func joinAsNode(name: String, directory nodeDirectory: String) async throws {
+    var join = NodeJoin(
+      server: "\(request.server)", token: request.token, authorityHash: request.authorityHash, nodeName: name,
+      directory: nodeDirectory, logger: Logger(label: "join", factory: LogLines.standardOutput.handler))
+    join.patience = Self.approvalPatience
+    join.servers = { ServerFile(directory: directory).servers }
+    _ = try await join.run()
+  }
+
+  private func joinControlPlane(_ state: inout MachineState, name: String, key: [UInt8]) async throws {
+    guard let token = request.token, let hash = request.authorityHash else {
+      throw UsageFailure("--control-plane needs --token and --ca-cert-hash: 'martlet token create' prints them")
+    }
+    guard let address, !address.isLoopback else {
+      throw StartFailure("this machine has no network address that the other control-plane machines could reach")
+    }
+    // Nothing may fail for a reason of this machine's once the store has changed.
+    try Preflight.checkPorts(store: Array(options.storePorts.prefix(1)), api: options.apiPorts)
+    let discovery = ClusterDiscovery(server: request.server)
+    let authority = try await discovery.authority(hash: hash)
+    let secret = try await fetchSecret(by: try discovery.client(authority: authority, token: token), token, key)
+    guard (secret.storePort == nil) == (options.foreignStore != nil) else {
+      throw StartFailure("--store-endpoints must be set on all control-plane machines or on none")
+    }
+    let keys = try ClusterKeys(files: secret.files)
+    if let adminToken = keys.files["admin.token"]?.split(separator: "\n").first {
+      func connect() throws -> APIClient { try discovery.client(authority: authority, token: String(adminToken)) }
+      try await checkName(name, by: try connect())
+      try checkEncryption(keys, against: await EncryptionReport(connect))
+    }
+    let peerURL = options.storePorts.first.map { "https://\(address):\($0 + 1)" }
+    let plan = JoinPlan(state, name: name, peerURL: peerURL, host: request.server.host)
+    state = try await follow(plan, keys: keys, address: address, storePort: secret.storePort)
+    say("joined the control plane of {server} as {node}", metadata: ["server": "\(request.server)", "node": "\(name)"])
+  }
+
+  /// - Returns: the state of the machine as a member, which the caller saves.
+  private func follow(
+    _ plan: JoinPlan, keys: ClusterKeys, address: IPAddress, storePort: Int?
+  ) async throws -> MachineState {
+    var plan = plan
+    while true {
+      switch plan.step {
+      case .save(let state): try state.save(directory: directory)
+      case .writeKeys:
+        try keys.write(dataDirectory: directory)
+        // The command may be older than the last rotation: the API server takes today's keys from the store.
+        try SecretsKeyFile(dataDirectory: directory).markAsCopy()
+      case .listMembers, .change:
+        try StoreCredentials(directory: directory).ensure(address: address)
+        let endpoints = storePort.map { ["https://\(request.server.host):\($0)"] } ?? []
+        try await StoreMembership(endpoints: endpoints, directory: directory).converge(to: "add this machine") {
+          plan.advance()
+          try plan.received($0)
+          return if case .change(let change) = plan.step { change } else { nil }
+        }
+        continue
+      case .finish(let state): return state
+      }
+      plan.advance()
+    }
+  }
+
+  private func fetchSecret(by client: APIClient, _ token: String, _ key: [UInt8]) async throws -> JoinSecret {
+    let secret: Value
+    do {
+      secret = try await client.get(
+        .secrets, namespace: BootstrapToken.namespace, name: BootstrapToken.prefix + token.prefix(6))
+    } catch let error as StatusError where [401, 403].contains(error.code) {
+      throw StartFailure(
+        (error.code == 401 ? "\(request.server) doesn't know the token, or it has expired" : "this token is for nodes")
+          + ": create another with 'martlet token create --control-plane --print-join-command'")
+    }
+    guard let opened = secret["data"][JoinSecret.field].string.flatMap({ JoinSecret.open($0, key: key) }) else {
+      throw StartFailure(
+        "--certificate-key doesn't decrypt the cluster's keys: it must be the one printed with this token")
+    }
+    return opened
+  }
+
+  /// Refuses outdated encryption keys where the store has no newer ones, since an earlier release runs the cluster.
+  private func checkEncryption(_ keys: ClusterKeys, against server: EncryptionReport) throws {
+    let own = keys.files["encryption-config.yaml"].map { SecretsKeyFile.hash(of: Array($0.utf8)) }
+    guard !server.isSharing, !server.hash.isEmpty, server.hash != own,
+      !options.overrides("--encryption-provider-config", of: "apiserver")
+    else { return }
+    throw StartFailure(
+      "\(request.server) encrypts Secrets with keys that this join command lacks: create a new join command, or, "
+        + "if that server has --encryption-provider-config, give this machine the same file with --extra-config")
+  }
+
+  /// Refuses the name of a node that lives. Its status can't tell: after a restore every node looks ready for a while.
+  private func checkName(_ name: String, by client: APIClient) async throws {
+    guard options.nodeCount > 0 else { return }
+    let status: Value
+    do { status = try await client.get(.nodes, name: name)["status"] } catch let error as StatusError
+      where error.code == 404
+    {
+      return
+    }
+    guard let host = status["addresses"].elements.first(where: { $0["type"] == "InternalIP" })?["address"].string,
+      let port = status["daemonEndpoints"]["kubeletEndpoint"]["Port"].int,
+      await HTTPProbe.isListening(host: host, port: Int(port))
+    else { return }
+    throw StartFailure("the name \(name) is taken by the node at \(host): give this machine another --node-name")
+  }
+}

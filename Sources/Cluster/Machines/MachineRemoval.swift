@@ -1,0 +1,94 @@
+import ClusterPlan
+import Diagnostics
+import KubeAPI
+import KubeClient
+import Primitives
+
+/// Takes a machine out of its cluster: this one, or another.
+public struct MachineRemoval {
+  private let directory: String
+  private let state: MachineState
+
+  /// Reads this machine's data directory.
+  public init(directory: String) throws {
+    self.directory = directory
+    state = try MachineState(directory: directory)
+  }
+
+  /// Follows a `LeavePlan`, then deletes the Node. `stop` stops everything that runs on this machine.
+  public func leave(stop: () async throws -> Void) async throws {
+    let others = ServerFile(directory: directory).servers
+    let plan = try LeavePlan(state, knowsOtherAPIServers: !others.isEmpty)
+    // A node may delete its own Node. Its credentials are read now: the files go with the keys.
+    let own = state.workerOf == nil ? "kubeconfig" : "\(state.firstNode?.folder ?? "")/node.kubeconfig"
+    var credentials = try? Kubeconfig(path: "\(directory)/\(own)")
+    if !others.isEmpty { credentials?.servers = others }
+    try await follow(plan, stop: stop)
+    say("this machine has left its cluster; its volumes and images are in \(directory)")
+    guard let name = state.firstNode?.name else { return }
+    guard let credentials else {
+      return say("to delete its Node, run on a control-plane machine: martlet remove \(name)")
+    }
+    try await deleteNode(name, by: try APIClient(credentials, userAgent: "martlet-leave"))
+  }
+
+  private func follow(_ plan: LeavePlan, stop: () async throws -> Void) async throws {
+    var plan = plan
+    while true {
+      switch plan.step {
+      case .listMembers, .change:
+        let store = try StoreMembership(endpoints: state.store?.peers ?? [], directory: directory)
+        try await store.converge(to: "remove the member", isLinearizable: true) {
+          plan.advance()
+          try plan.received($0)
+          return if case .change(let change) = plan.step { change } else { nil }
+        }
+        continue
+      case .stop: try await stop()
+      case .deleteData: try OwnFiles(in: directory).forgetCluster()
+      case .finish(let state): return try state.save(directory: directory)
+      }
+      plan.advance()
+    }
+  }
+
+  /// Removes another machine's store member and Node.
+  public func remove(_ name: String, by api: APIClient) async throws {
+    var addresses: [String]?
+    do {
+      addresses = try await api.get(.nodes, name: name)["status"]["addresses"].elements.compactMap {
+        $0["address"].string
+      }
+    } catch let error as StatusError where error.code == 404 {
+      // A control-plane machine may have no node.
+    } catch { throw StartFailure("cannot read node \(name)", cause: error) }
+    let store = try StoreMembership(endpoints: DataDirectory.storeEndpoints(directory))
+    var member: MemberList.Member?
+    if state.storeURL != nil {
+      member = try await StorePlan(state, founders: [])
+        .member(ofMachine: name, addresses: addresses ?? [name], in: store.list())
+    }
+    guard member != nil || addresses != nil else { throw StartFailure("the cluster has no machine named \(name)") }
+    if let id = member?.id {
+      try await store.converge(to: "remove the member") { $0.members.map(\.id).contains(id) ? .remove(id) : nil }
+      say("removed the store member of \(name)")
+    }
+    if addresses != nil { try await deleteNode(name, by: api) }
+  }
+
+  private func deleteNode(_ name: String, by api: APIClient) async throws {
+    // The store may be choosing a new leader.
+    for attemptsLeft in (0..<10).reversed() {
+      do {
+        try await api.delete(.nodes, name: name)
+        break
+      } catch let error as StatusError where error.code == 404 {
+        break
+      } catch {
+        guard attemptsLeft > 0 else { throw StartFailure("cannot delete node \(name)", cause: error) }
+        try await Task.sleep(for: .milliseconds(500))
+      }
+    }
+    say("deleted node \(name)")
+  }
+}

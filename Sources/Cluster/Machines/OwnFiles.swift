@@ -1,0 +1,112 @@
+import ClusterPlan
+import Diagnostics
+import Foundation
+import Linux
+import Logging
+import Primitives
+
+/// Removes Martlet's files from a data directory, which may also be the user's own, such as `--data-dir .`.
+///
+/// A file is Martlet's if it has one of its names and was not there before the first start.
+public struct OwnFiles {
+  /// A JSON list of the names that the directory had before the first start. Absent where it was empty.
+  private static let noteName = ".martlet-foreign"
+  private static let clusterNames: Set<String> = [
+    "api-servers", "controller-manager.kubeconfig", "kubeconfig", "node.kubeconfig", "pki", "pod-cidr",
+    "scheduler.kubeconfig", "store", DataDirectory.storeEndpointsFile,
+  ]
+  private static let machineNames: Set<String> = [
+    "images", "logs", MachineState.fileName, "manifests", "node", "run", DataDirectory.snapshotFolderFile, "snapshots",
+  ]
+  /// Of a machine that is a node alone, whose folder is the data directory itself.
+  private static let nodeNames: Set<String> = ["image-store", "pods", "routes", "runtime", "volumes"]
+
+  private let directory: String
+  private let foreign: Set<String>
+
+  public init(in directory: String) throws {
+    self.directory = directory
+    let path = "\(directory)/\(Self.noteName)"
+    do {
+      let note = access(path, F_OK) == 0 ? try Data(contentsOf: URL(filePath: path)) : Data("[]".utf8)
+      foreign = try JSONDecoder().decode(Set<String>.self, from: note)
+    } catch {
+      throw StartFailure("cannot read \(path), which distinguishes your files from Martlet's, so nothing was removed")
+    }
+  }
+
+  /// Notes what a directory holds, unless Martlet has used it before.
+  static func noteForeign(in directory: String) throws {
+    let names = names(in: directory)
+    guard !names.contains(DataDirectory.lockFile), !names.contains(noteName) else { return }
+    // `martlet node` may have run here by itself.
+    let own =
+      names.contains("node.kubeconfig") ? nodeNames.union(["images", "node.kubeconfig", "pki", "pod-cidr"]) : []
+    let foreign = names.filter { !own.contains($0) && !$0.hasPrefix(".martlet-") }
+    if foreign.isEmpty { return }
+    do {
+      let text = String(decoding: try JSONEncoder().encode(foreign), as: UTF8.self)
+      try SecretFiles(directory: directory).write(noteName, text + "\n")
+    } catch { throw StartFailure(cause: error) }
+  }
+
+  /// Removes the machine's place in its cluster. Volumes, images, logs and snapshots stay.
+  func forgetCluster() throws {
+    if let folder = try MachineState(directory: directory).firstNode?.folder, !folder.isEmpty {
+      try remove(Self.clusterNames.map { "\(folder)/\($0)" })
+    }
+    let names = clusterFiles
+    // Martlet has written into these, and the next cluster needs their names.
+    for name in names where foreign.contains(name) {
+      let aside = "\(directory)/\(name).left-\(Int(Date().timeIntervalSince1970))"
+      guard rename("\(directory)/\(name)", aside) == 0 else {
+        throw StartFailure("cannot rename \(directory)/\(name): \(errorText(errno))")
+      }
+      say(
+        "{name} predates Martlet and was moved to {path}; it may hold the cluster's keys",
+        metadata: ["name": "\(name)", "path": "\(aside)"])
+    }
+    try remove(names)
+  }
+
+  /// Removes all that Martlet has made.
+  ///
+  /// - Returns: the names of what stays.
+  public func purge() throws -> [String] {
+    // A pod's volume may be a mount of the machine's own files.
+    if let mount = MountTable.places(below: directory).first {
+      throw StartFailure("\(mount) is still mounted, so nothing was removed: unmount it, and try again")
+    }
+    let isNode = (try? MachineState(directory: directory))?.firstNode?.folder == ""
+    let others = Self.names(in: directory).filter { name in
+      Self.machineNames.contains(name) || isNode && Self.nodeNames.contains(name) || name.hasPrefix(".martlet-")
+        || ["node-", "apiserver-", "before-restore-"].contains {
+          name.hasPrefix($0) && Int(name.trimmingPrefix($0)) != nil
+        }
+    }
+    // These come last, so that a purge that fails can be repeated.
+    let last = [MachineState.fileName, DataDirectory.lockFile, Self.noteName]
+    try remove((clusterFiles + others).filter { !foreign.contains($0) && !last.contains($0) } + last)
+    rmdir(directory)
+    return Self.names(in: directory)
+  }
+
+  /// The store, the keys and the kubeconfigs. A node's kubeconfig has its certificate in `pki`.
+  private var clusterFiles: [String] {
+    let nodes = Self.names(in: directory + "/pki").filter { $0.hasPrefix("node-") && $0.hasSuffix(".crt") }
+    let kubeconfigs = nodes.map { "\($0.dropLast(".crt".count)).kubeconfig" }
+    return (kubeconfigs + Self.clusterNames.sorted()).filter { access("\(directory)/\($0)", F_OK) == 0 }
+  }
+
+  private static func names(in directory: String) -> [String] {
+    ((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []).sorted()
+  }
+
+  private func remove(_ names: [String]) throws {
+    for path in names.map({ "\(directory)/\($0)" }) {
+      do { try FileManager.default.removeItem(atPath: path) } catch CocoaError.fileNoSuchFile {
+        continue
+      } catch { throw StartFailure("cannot remove \(path): \(error.localizedDescription)").caused(by: error) }
+    }
+  }
+}

@@ -1,0 +1,75 @@
+import Linux
+import Primitives
+
+#if canImport(Glibc)
+  import Glibc
+#endif
+
+/// What must be true of the machine before a cluster starts; each failure is one clear sentence.
+public enum Preflight {
+  /// Free space below which a start is refused: three members' prepared log segments and some room.
+  static let leastFreeBytes: UInt64 = 1 << 30
+
+  /// Takes the data directory for this process. The lock goes with the process.
+  public static func lock(_ directory: String) throws {
+    // Missing parents are not made: the data may belong on a disk that isn't mounted.
+    if mkdir(directory, 0o755) != 0 && errno != EEXIST {
+      throw StartFailure("cannot create \(directory): \(errorText(errno))")
+    }
+    // The parent may be one that this user can't read.
+    try? SecretFiles(directory: directory + "/..").sync()
+    if let owner = try tryLock(directory) {
+      throw StartFailure(
+        "a cluster is already running in \(directory) (pid \(owner)); stop it first, "
+          + "or give this one another --data-dir and other ports")
+    }
+  }
+
+  /// - Returns: nil where this process has the lock now, or the one that has it; 0 before that one has said so.
+  public static func tryLock(_ directory: String) throws -> pid_t? {
+    try OwnFiles.noteForeign(in: directory)
+    let path = "\(directory)/\(DataDirectory.lockFile)"
+    // Whoever can read the file can lock it, and so keep the cluster from starting.
+    let file = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
+    guard file >= 0 else { throw StartFailure("cannot open \(path): \(errorText(errno))") }
+    if flock(file, LOCK_EX | LOCK_NB) != 0 {
+      defer { close(file) }
+      var bytes = [UInt8](repeating: 0, count: 32)
+      let count = max(0, read(file, &bytes, bytes.count))
+      return pid_t(String(decoding: bytes[..<count], as: UTF8.self).filter(\.isNumber)) ?? 0
+    }
+    fchmod(file, 0o600)
+    ftruncate(file, 0)
+    let text = "\(getpid())\n"
+    _ = text.withCString { write(file, $0, strlen($0)) }
+    // The descriptor stays open: closing it would give the lock up.
+    return nil
+  }
+
+  public static func checkSpace(_ directory: String) throws {
+    var status = statvfs()
+    guard statvfs(directory, &status) == 0 else { return }
+    let free = UInt64(status.f_bavail) * UInt64(status.f_frsize)
+    guard free >= leastFreeBytes else {
+      throw StartFailure(
+        "the disk of \(directory) is nearly full: \(free >> 20) MiB free, \(leastFreeBytes >> 20) MiB needed; "
+          + "free some space or give another --data-dir")
+    }
+  }
+
+  public static func checkPorts(store: [Int], api: [Int]) throws {
+    for (ports, flag) in [(store.flatMap { [$0, $0 + 1] }, "--store-ports"), (api, "--api-port")] {
+      if let port = ports.first(where: { !LoopbackSocket.isFree($0) }) {
+        throw StartFailure("port \(port) is in use; choose another with \(flag)")
+      }
+    }
+  }
+
+  public static func checkTool(_ name: String, package: String) throws {
+    let path = getenv("PATH").map { String(cString: $0) } ?? "/usr/bin:/bin"
+    for folder in path.split(separator: ":") where access("\(folder)/\(name)", X_OK) == 0 { return }
+    throw StartFailure(
+      "'\(name)' is needed to run containers and is not installed: apt-get install \(package) "
+        + "(or start without a node: --no-node)")
+  }
+}

@@ -1,0 +1,81 @@
+import KubeClient
+import Linux
+import Logging
+import TextFiles
+
+/// A file of API servers' URLs, one a line. `martlet up` writes it as control-plane machines come; its parts follow it.
+public struct ServerFile: Sendable {
+  /// Servers that are away stay in the file, since they may be the only ones that come back. Each costs a client that
+  /// tries it a connect time-out.
+  static let mostServers = 9
+  private static let name = "api-servers"
+  private static let followInterval: Duration = .seconds(2)
+
+  public let path: String
+
+  public init(path: String) { self.path = path }
+  public init(directory: String) { path = "\(directory)/\(Self.name)" }
+
+  /// Empty where there is no file.
+  public var servers: [Kubeconfig.Server] { words.compactMap { Kubeconfig.Server(url: $0) } }
+
+  /// Without comments.
+  private var words: [String] {
+    let lines = ((try? TextFile.read(path, invalidBytes: .replace)) ?? "").split(separator: "\n")
+    return lines.flatMap { $0.prefix { $0 != "#" }.split(whereSeparator: \.isWhitespace) }.map(String.init)
+  }
+
+  /// Puts `live` first, if one of them is new. Otherwise nothing changes: a change makes all clients connect anew.
+  public func add(_ live: [Kubeconfig.Server]) throws {
+    let known = servers
+    let live = Array(live.prefix(Self.mostServers))
+    guard !live.allSatisfy(known.contains) else { return }
+    let all = (live + known.filter { !live.contains($0) }).prefix(Self.mostServers)
+    try SecretFiles(directory: String(path.dropLast(Self.name.count + 1)))
+      .write(Self.name, all.map { "\($0)\n" }.joined())
+  }
+
+  /// `first`, then the file's others.
+  public func servers(after first: [Kubeconfig.Server]) -> [Kubeconfig.Server] {
+    first + servers.filter { !first.contains($0) }
+  }
+
+  /// Keeps a client's servers and credentials what the two files say, until the task is cancelled.
+  public func follow(
+    _ client: APIClient, kubeconfig: String, known: Kubeconfig, first: [Kubeconfig.Server], log: Logger
+  ) async {
+    var known = known
+    let others = words.count - servers.count
+    if others > 0 {
+      log.warning(
+        "{path} has {count} entries that are not like https://HOST:PORT and are ignored",
+        metadata: ["path": "\(path)", "count": "\(others)"])
+    }
+    while !Task.isCancelled {
+      let credentials = Task { [known] in
+        await client.follow(kubeconfig, known: known, servers: known.servers, log: log)
+      }
+      defer { credentials.cancel() }
+      var found = known.servers
+      while found == known.servers || found.isEmpty {
+        do { try await Task.sleep(for: Self.followInterval) } catch { return }
+        // Its own machine's server can't vanish in silence, as another machine's does with its power.
+        if !first.isEmpty { await client.returnToFirstServer() }
+        found = servers(after: first)
+      }
+      do {
+        var configuration = try Kubeconfig(path: kubeconfig)
+        configuration.servers = found
+        // Watches move over: a later failure of their server would not be seen by the new connections.
+        client.reconnect()
+        try client.replaceConfiguration(by: configuration)
+        known = configuration
+        log.info(
+          "the API servers are {servers}", metadata: ["servers": "\(found.map(\.description).joined(separator: ", "))"])
+      } catch {
+        log.debug(
+          "the API servers of {path} can't be used yet: {error}", metadata: ["path": "\(path)", "error": "\(error)"])
+      }
+    }
+  }
+}

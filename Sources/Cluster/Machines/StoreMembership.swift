@@ -1,0 +1,83 @@
+import ClusterPlan
+import EtcdMessages
+import EtcdProto
+import EtcdTransport
+import Primitives
+import SwiftProtobuf
+
+/// Adds, moves and removes machines' members of the store.
+public final class StoreMembership: Sendable {
+  /// How long a change is tried. The store refuses one during an election, and shortly after a member has started.
+  private static let timeout: Duration = .seconds(45)
+
+  private let client: MessageClient
+
+  /// - Parameter directory: whose certificate to show; nil for members on the loopback.
+  public init(endpoints: [String], directory: String? = nil) throws {
+    let parsed = endpoints.compactMap { StoreClient.Endpoint($0) }
+    guard !parsed.isEmpty else { throw StartFailure("no member of the store is known") }
+    var settings = MessageClient.Settings(endpoints: parsed)
+    if let directory {
+      settings.tls = try StoreCredentials(directory: directory).clientTLS()
+    } else {
+      settings.callTimeout = .seconds(1)
+    }
+    client = MessageClient(settings)
+  }
+
+  deinit { client.close() }
+
+  /// Without `isLinearizable` a member answers from what it knows, also without a quorum.
+  public func list(isLinearizable: Bool = false) async throws -> MemberList {
+    let request = Etcdserverpb_MemberListRequest.with { $0.linearizable = isLinearizable }
+    let answer: Etcdserverpb_MemberListResponse
+    do { answer = try await client.call("Cluster/MemberList", request, isSafe: true) } catch {
+      throw StartFailure("cannot list the store's members", cause: error)
+    }
+    let members = answer.members.map {
+      MemberList.Member(id: $0.id, name: $0.name, peerURL: $0.peerUrls.first ?? "", isLearner: $0.isLearner)
+    }
+    return MemberList(members, answeredBy: answer.header.memberID)
+  }
+
+  /// Requests a change once. After an error it may have been made or not.
+  public func request(_ change: MemberChange) async throws {
+    switch change {
+    case .addLearner(let url):
+      let request = Etcdserverpb_MemberAddRequest.with { ($0.peerUrls, $0.isLearner) = ([url], true) }
+      let _: Etcdserverpb_MemberAddResponse = try await client.call("Cluster/MemberAdd", request)
+    case .move(let id, let url):
+      let request = Etcdserverpb_MemberUpdateRequest.with { ($0.id, $0.peerUrls) = (id, [url]) }
+      let _: Etcdserverpb_MemberUpdateResponse = try await client.call(
+        "Cluster/MemberUpdate", request, isSafe: true, timeout: .seconds(10))
+    case .remove(let id):
+      let _: Etcdserverpb_MemberRemoveResponse = try await client.call(
+        "Cluster/MemberRemove", Etcdserverpb_MemberRemoveRequest.with { $0.id = id }, timeout: .seconds(10))
+    }
+  }
+
+  /// Lists the members and requests the change that `decide` returns, until it returns nil.
+  ///
+  /// - Throws: what `decide` throws; the store's last error where one change fails for too long.
+  func converge(
+    to goal: String, isLinearizable: Bool = false, _ decide: (MemberList) throws -> MemberChange?
+  ) async throws {
+    var deadline = ContinuousClock.now + Self.timeout
+    func pause(after error: any Error) async throws {
+      guard .now < deadline else { throw StartFailure("the store can't \(goal)", cause: error) }
+      try await Task.sleep(for: .milliseconds(200))
+    }
+    while true {
+      let members: MemberList
+      do { members = try await list(isLinearizable: isLinearizable) } catch {
+        try await pause(after: error)
+        continue
+      }
+      guard let change = try decide(members) else { return }
+      do {
+        try await request(change)
+        deadline = .now + Self.timeout
+      } catch { try await pause(after: error) }
+    }
+  }
+}

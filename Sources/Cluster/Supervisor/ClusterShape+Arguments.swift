@@ -1,0 +1,135 @@
+import ClusterPlan
+import Controllers
+import Machines
+import Replica
+import StoreMember
+
+/// The command line of each part.
+extension ClusterShape {
+  func storeArguments(_ member: Member) -> [String] {
+    var clients = [member.clientURL]
+    var peers = [member.peerURL]
+    var (advertisedClient, advertisedPeer) = (member.clientURL, member.peerURL)
+    var security: [String] = []
+    if member.name == members.first?.name, let storeURL, let peerURL {
+      clients.append(storeURL)
+      peers.append(peerURL)
+      if sharesStore {
+        (advertisedClient, advertisedPeer, peers) = (storeURL, peerURL, [peerURL])
+      }
+      let files = StoreCredentials(directory: directory)
+      for prefix in ["--", "--peer-"] {
+        security += [
+          prefix + "cert-file", files.certificate, prefix + "key-file", files.key,
+          prefix + "trusted-ca-file", files.authority, prefix + "client-cert-auth=true",
+        ]
+      }
+    }
+    var origin = ["--initial-cluster-token", "martlet-up", "--initial-cluster"]
+    switch self.origin {
+    case .join(let joined):
+      // Only a first start reads the list, but every start checks this member's own entry.
+      let others = joined.split(separator: ",").map(String.init).filter { !$0.hasPrefix(member.name + "=") }
+      origin += [(others + ["\(member.name)=\(advertisedPeer)"]).joined(separator: ",")]
+      origin += ["--initial-cluster-state", "existing", "--auto-promote=true"]
+    case .refuse:
+      origin += ["\(member.name)=\(advertisedPeer)", "--initial-cluster-state", "existing"]
+    case .found:
+      origin += [Self.founders(options).map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")]
+    }
+    return [
+      "store", "--name", member.name, "--data-dir", storeDirectory(member.name),
+      "--listen-client-urls", clients.joined(separator: ","), "--advertise-client-urls", advertisedClient,
+      "--listen-peer-urls", peers.joined(separator: ","), "--initial-advertise-peer-urls", advertisedPeer,
+    ] + origin + security + storeProtection + storeBudget
+  }
+
+  /// Each member would count on the whole machine. One share is left to the other parts and the pods.
+  private var storeBudget: [String] {
+    guard let limit = MemoryLimit.ofThisProcess else { return [] }
+    return ["--memory-budget-bytes", "\(max(limit.bytes / (members.count + 1), MemoryBudget.leastBytes))"]
+  }
+
+  /// The API server's keys are its objects, and the one by which API servers take turns to compact.
+  private var storeProtection: [String] {
+    if options.opensStore { return [] }
+    return ["--protected-prefixes", "/registry/,compact_rev_key"]
+      + (options.sudoUser.map { ["--trusted-uids", "\($0)"] } ?? [])
+  }
+
+  func apiServerArguments(_ index: Int) -> [String] {
+    var arguments = [
+      "apiserver", "--etcd-servers", endpoints, "--data-dir", apiServerDirectory(index),
+      "--secure-port", "\(apiPorts[index])", "--service-cluster-ip-range", Self.serviceRange,
+    ]
+    if !options.opensStore, options.foreignStore == nil { arguments.append("--etcd-verify-listener") }
+    if isReachable { arguments += ["--bind-address", "0.0.0.0", "--advertise-address", "\(address)"] }
+    // Pods' new connections go to the other machines before this one's port closes.
+    if sharesStore { arguments += ["--shutdown-delay-duration", "1s"] }
+    if let bridge { arguments += ["--certificate-host", "\(bridge.address)"] }
+    if index == 0 { arguments += nodes.flatMap { ["--node", "\($0.name)=\($0.address)"] } }
+    return arguments
+  }
+
+  func schedulerArguments(_ index: Int) -> [String] {
+    ["scheduler", "--kubeconfig", directory + "/scheduler.kubeconfig"] + controlPlaneFlags(index)
+  }
+
+  func controllerArguments(_ index: Int) -> [String] {
+    [
+      "controllers", "--kubeconfig", directory + "/controller-manager.kubeconfig",
+      "--cluster-signing-cert-file", directory + "/pki/ca.crt", "--cluster-signing-key-file", directory + "/pki/ca.key",
+      "--allocate-node-cidrs", "--cluster-cidr", Self.podRange, "--service-cluster-ip-range", Self.serviceRange,
+      "--load-balancer-reserved-ports", Self.list(LoadBalancerSettings().reservedPorts.union(ownPorts).sorted()),
+    ] + (index == 0 ? ["--manifests-dir", directory + "/manifests"] : []) + controlPlaneFlags(index)
+  }
+
+  func agentArguments(_ node: Node) -> [String] {
+    let pki = directory + "/pki"
+    let credentials =
+      state.workerOf.map { ["--join", $0] } ?? [
+        "--tls-cert-file", "\(pki)/node-\(node.name).crt", "--tls-private-key-file", "\(pki)/node-\(node.name).key",
+        "--client-ca-file", "\(pki)/ca.crt",
+      ]
+    return ["node"] + clientFlags(node) + credentials + [
+      "--data-dir", node.directory, "--image-dir", imageDirectory, "--address", "\(node.address)",
+      "--port", "\(options.nodePort)", "--service-cidr", Self.serviceRange, "--registry-config-dir", directory,
+    ]
+  }
+
+  func proxyArguments(_ node: Node) -> [String] {
+    // A node in a namespace has none of the machine's ports.
+    let reserved = node.slot == nil ? ownPorts : [options.nodePort]
+    return ["proxy"] + clientFlags(node) + ["--cluster-cidr", Self.podRange, "--reserved-ports", Self.list(reserved)]
+  }
+
+  /// - Parameter part: `dns` or `ingress`. A new process takes over from the old one through the socket,
+  ///   which lies in their working directory, the run directory: a socket's path has 107 bytes at most.
+  func handoverArguments(_ part: String, _ node: Node) -> [String] {
+    [part] + clientFlags(node) + [
+      "--handover-socket", "\(part)-\(node.slot ?? 0).sock",
+    ]
+  }
+
+  /// What no Service may take over. The third member's lie among the node ports.
+  private var ownPorts: [Int] { members.flatMap { [$0.clientPort, $0.peerPort] } + apiPorts + [options.nodePort] }
+
+  private static func list(_ ports: [Int]) -> String { ports.map(String.init).joined(separator: ",") }
+
+  private func controlPlaneFlags(_ index: Int) -> [String] {
+    // The first ones have the ports that are known.
+    serverFlags(host: "127.0.0.1", first: index) + (index > 0 ? ["--metrics-bind-address", ""] : [])
+  }
+
+  private func clientFlags(_ node: Node) -> [String] {
+    let host = node.slot == nil ? "127.0.0.1" : "\(bridge?.address ?? address)"
+    return ["--kubeconfig", kubeconfig(of: node), "--node-name", node.name]
+      + serverFlags(host: host, first: node.slot ?? 0)
+  }
+
+  /// A client begins with one of this machine's API servers, and turns to the others and to other machines' if it fails.
+  private func serverFlags(host: String, first: Int) -> [String] {
+    apiPorts.indices.flatMap { ["--server", "https://\(host):\(apiPorts[(first + $0) % apiPorts.count])"] }
+      + ["--server-file", serverFile.path]
+  }
+}

@@ -1,0 +1,74 @@
+import Machines
+
+/// Who can reach what on this machine.
+extension ClusterShape {
+  struct Exposure {
+    var part: String
+    var place: String
+    var admitted: String
+  }
+
+  /// The ports that hold the cluster's data or are open to other machines, with `--extra-config` taken into account.
+  var exposures: [Exposure] { apiExposures + storeExposures + nodeExposures }
+
+  private var apiExposures: [Exposure] {
+    guard !apiPorts.isEmpty else { return [] }
+    let host = extra("--bind-address", of: "apiserver") ?? (isReachable ? "0.0.0.0" : "127.0.0.1")
+    let anonymous = extra("--anonymous-auth", of: "apiserver") == "false" ? "" : "; anyone: health, version, the CA"
+    return [Exposure(part: "API", place: Self.place(host, apiPorts), admitted: "certificates and tokens" + anonymous)]
+  }
+
+  private var storeExposures: [Exposure] {
+    guard let first = members.first else { return [] }
+    if ["--listen-client-urls", "--listen-peer-urls"].contains(where: { options.overrides($0, of: "store") }) {
+      return [Exposure(part: "store", place: "as in --extra-config", admitted: "as in --extra-config")]
+    }
+    let local = members.flatMap { sharesStore ? [$0.clientPort] : [$0.clientPort, $0.peerPort] }
+    let admitted =
+      options.opensStore
+      ? "every local user and hostNetwork pod, to all Secrets too (--open-store)"
+      : "you and root, outside pods; others: status, keys outside /registry (--open-store: all)"
+    var exposures = [Exposure(part: "store", place: Self.place("127.0.0.1", local), admitted: admitted)]
+    if isReachable {
+      let place = Self.place("\(address)", [first.clientPort, first.peerPort])
+      exposures.append(Exposure(part: "store", place: place, admitted: "certificates of the store's own CA"))
+    }
+    return exposures
+  }
+
+  private var nodeExposures: [Exposure] {
+    guard let node = nodes.first else { return [] }
+    // A node in a namespace has one address, which other machines don't reach.
+    let everywhere = node.slot == nil ? "0.0.0.0" : "\(node.address)"
+    let port = extra("--port", of: "node") ?? "\(options.nodePort)"
+    var exposures = [
+      Exposure(
+        part: "node", place: "\(extra("--address", of: "node") ?? "\(node.address)"):\(port)",
+        admitted: "certificates and tokens")
+    ]
+    let health = extra("--healthz-bind-address", of: "proxy") ?? Self.place(everywhere, [10_256])
+    if !health.isEmpty { exposures.append(Exposure(part: "proxy health", place: health, admitted: "anyone")) }
+    if options.runsIngress {
+      let ports = [("--http-port", 80), ("--https-port", 443)].map { flag, usual in
+        extra(flag, of: "ingress").flatMap { Int($0) } ?? usual
+      }.filter { $0 != 0 }
+      let place = Self.place(extra("--bind-address", of: "ingress") ?? everywhere, ports)
+      exposures.append(Exposure(part: "Ingress", place: place, admitted: "anyone, to what Ingresses publish"))
+    }
+    let range = extra("--service-node-port-range", of: "apiserver") ?? "30000-32767"
+    let place = Self.place(everywhere, []) + range
+    return exposures + [Exposure(part: "node ports", place: place, admitted: "anyone, to what Services publish")]
+  }
+
+  /// The last value that the user gave a part's flag.
+  private func extra(_ flag: String, of part: String) -> String? {
+    let words = options.extra[part] ?? []
+    guard let index = words.lastIndex(where: { $0 == flag || $0.hasPrefix(flag + "=") }) else { return nil }
+    return words[index] == flag ? words.dropFirst(index + 1).first : String(words[index].dropFirst(flag.count + 1))
+  }
+
+  private static func place(_ host: String, _ ports: [Int]) -> String {
+    let name = ["0.0.0.0", "::", ""].contains(host) ? "all addresses" : host
+    return name + ":" + ports.map(String.init).joined(separator: ",")
+  }
+}

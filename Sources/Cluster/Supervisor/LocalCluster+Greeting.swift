@@ -1,0 +1,107 @@
+import APIServer
+import ClusterPlan
+import Diagnostics
+import Foundation
+import Linux
+import Logging
+import Machines
+import Primitives
+
+/// What the user reads.
+extension LocalCluster {
+  func greet(after duration: Duration) async {
+    guard LogFormat.current != .text else {
+      return LogLines.standardOutput.output(await greeting(after: duration) + "\n")
+    }
+    for exposure in shape.exposures {
+      say(
+        "listening",
+        metadata: ["part": "\(exposure.part)", "address": "\(exposure.place)", "open-to": "\(exposure.admitted)"])
+    }
+    var metadata: Logger.Metadata = [
+      "seconds": "\(rounded(duration / .seconds(1)))", "logs": "\(shape.directory)/logs",
+    ]
+    if !shape.isWorker {
+      (metadata["kubeconfig"], metadata["endpoints"]) = ("\(shape.kubeconfig)", "\(shape.endpoints)")
+    }
+    say(shape.isWorker ? "The node is ready" : "The cluster is ready", metadata: metadata)
+  }
+
+  private func greeting(after duration: Duration) async -> String {
+    let time = rounded(duration / .seconds(1))
+    let ending =
+      "Logs are in \(shape.directory)/logs. "
+      + (shape.options.keepsPods ? "'martlet down'" : "Ctrl-C")
+      + " stops \(shape.isWorker || shape.sharesStore ? "this machine's part" : "the cluster"); its data is kept."
+    guard !shape.isWorker else {
+      return (["", "The node is ready (\(time) s).", ""] + exposureLines + [ending]).joined(separator: "\n")
+    }
+    var lines = ["", "The cluster is ready (\(time) s). In another terminal:", ""]
+    lines += commandLines + [""] + exposureLines
+    lines.append(await SignInLink.invitation(kubeconfig: shape.kubeconfig))
+    if shape.isReachable {
+      lines.append(
+        "To add a machine: martlet token create --kubeconfig \(shellWord(shape.kubeconfig)) --print-join-command")
+    }
+    if state.store?.peers.count == 1 {
+      lines.append("With two control-plane machines the cluster needs both. Add a third to tolerate one failure.")
+    }
+    if !shape.options.overrides("--encryption-provider-config", of: "apiserver"),
+      (try? SecretsKeyFile(dataDirectory: shape.directory))?.encryptsSecrets == false
+    {
+      lines.append("Secrets are not encrypted at rest; see 'martlet secrets-encrypt --help'.")
+    }
+    return (lines + [ending]).joined(separator: "\n")
+  }
+
+  /// What to type first. Each line works as printed: it names no program that isn't there.
+  private var commandLines: [String] {
+    // Scripts/run names a folder with martlet, etcdctl and kubectl.
+    let given = ProcessInfo.processInfo.environment["MARTLET_TOOLS"] ?? ""
+    let tools = given.isEmpty ? nil : NodeFiles.absolute(given)
+    func has(_ name: String) -> Bool {
+      tools.map { access("\($0)/\(name)", X_OK) == 0 } == true || Executable.find(name) != nil
+    }
+    let martlet = has("martlet") ? "martlet" : shellWord(NodeFiles.ownExecutable)
+    var lines = tools.map { ["export PATH=\(shellWord($0)):$PATH", ""] } ?? []
+    lines.append("export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=\(shellWord(shape.endpoints))")
+    lines.append("\(martlet) ctl put greeting hello")
+    lines.append("\(has("etcdctl") ? "etcdctl" : "\(martlet) ctl") endpoint status -w table")
+    // A store of somebody else's is no place for a load test.
+    if shape.options.foreignStore == nil { lines.append("\(martlet) bench") }
+    lines += ["", "export KUBECONFIG=\(shellWord(shape.kubeconfig))"]
+    if has("kubectl") {
+      lines.append(shape.nodes.isEmpty ? "kubectl get namespaces" : "kubectl get nodes")
+      let example = "Docs/Examples/hello.yaml"
+      if !shape.nodes.isEmpty, access(example, R_OK) == 0 {
+        lines += ["kubectl apply -f \(example)", "kubectl get pods -w"]
+      }
+    } else {
+      lines.append("# kubectl is not installed; Debian has it in the package kubernetes-client")
+    }
+    return lines.map { $0.isEmpty ? $0 : "  " + $0 }
+  }
+
+  private var exposureLines: [String] {
+    let exposures = shape.exposures
+    let (part, place) = (exposures.map(\.part.count).max() ?? 0, exposures.map(\.place.count).max() ?? 0)
+    var lines = ["Who can reach what:", ""]
+    lines += exposures.map { "  \($0.part.padded(to: part))  \($0.place.padded(to: place))  \($0.admitted)" }
+    if shape.nodes.isEmpty, shape.isReachable, !shape.sharesStore {
+      lines += ["", "  --advertise-address 127.0.0.1 keeps these on the loopback; no machine can join then."]
+    }
+    return lines + [""]
+  }
+}
+
+/// Quotes text for a POSIX shell, where it needs that.
+private func shellWord(_ text: String) -> String {
+  let isPlain = text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "/._-:,+@%".contains($0)) }
+  return isPlain ? text : "'" + text.replacingOccurrences(of: "'", with: #"'\''"#) + "'"
+}
+
+/// To a tenth.
+func rounded(_ seconds: Double) -> String {
+  let tenths = Int((seconds * 10).rounded())
+  return "\(tenths / 10).\(tenths % 10)"
+}

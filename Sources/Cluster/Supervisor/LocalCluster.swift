@@ -1,0 +1,114 @@
+import ClusterPlan
+import Diagnostics
+import KubeClient
+import Linux
+import Logging
+import Machines
+import Primitives
+
+/// One run of a machine's parts, at one address. Pods and the lasting processes stay after it; ending them is
+/// ``Teardown``'s job.
+struct LocalCluster {
+  private enum Limits {
+    /// How often the processes are polled while one waits for its restart.
+    static let poll: Duration = .milliseconds(100)
+    /// How often the machine's address, the store's members and the API servers are read.
+    static let survey: Duration = .seconds(2)
+  }
+
+  let shape: ClusterShape
+  private let signals: StopSignals
+  private let processes: ProcessTable
+  private let api: APIAccess
+  private let store: StoreMembers
+
+  var state: MachineState { store.state }
+
+  init(_ shape: ClusterShape, signals: StopSignals) {
+    (self.shape, self.signals) = (shape, signals)
+    processes = ProcessTable(directory: shape.directory) { signals.isRaised }
+    processes.extraFlags = shape.options.extra
+    processes.needsOthers = shape.sharesStore || shape.isWorker
+    api = APIAccess(shape)
+    store = StoreMembers(shape: shape, processes: processes)
+  }
+
+  /// In the order of their start.
+  private func parts() -> [any Part] {
+    let networks = NodeNetworks(shape: shape, processes: processes)
+    var parts: [any Part] = [networks]
+    if !shape.isWorker {
+      parts.append(store)
+      parts.append(APIServers(shape: shape, processes: processes, access: api))
+      parts.append(ControlLoops(shape: shape, processes: processes, access: api))
+    }
+    if !shape.nodes.isEmpty { parts.append(Nodes(shape: shape, processes: processes, access: api, networks: networks)) }
+    return parts
+  }
+
+  /// - Returns: why the parts have stopped; nil for a signal.
+  func run() async throws -> SupervisorPlan.Cause? {
+    let began = ContinuousClock.now
+    try recordNodes(in: processes.runDirectory)
+    return try await parts().running {
+      await greet(after: .now - began)
+      Readiness.notify("READY=1")
+      defer { say("stopping") }
+      return try await supervise()
+    }
+  }
+
+  /// Tears down the nodes of an earlier start that this one lacks, and records its own.
+  private func recordNodes(in runDirectory: RunDirectory) throws {
+    let nodes = shape.nodes.map {
+      RunDirectory.Node(name: $0.name, directory: $0.directory, slot: $0.slot, flags: shape.options.extra["node"] ?? [])
+    }
+    let gone = runDirectory.nodes.filter { old in !nodes.contains { $0.name == old.name && $0.slot == old.slot } }
+    try Teardown(directory: shape.directory).end(gone)
+    try runDirectory.prepare(nodes: nodes)
+  }
+
+  private func supervise() async throws -> SupervisorPlan.Cause? {
+    var nextSurvey = ContinuousClock.now
+    var address = AddressPlan(
+      using: shape.address, isFixed: shape.options.advertiseAddress != nil, among: MachineNetwork.survey(for: state))
+    // In a task of its own: an API server that doesn't answer must not delay a restart.
+    let servers = APIServerSurvey(api: try api.client(), shape: shape).start(every: Limits.survey)
+    defer { servers.cancel() }
+    let wakeups = Wakeups()
+    signals.onRaise(wakeups.wake)
+    while !signals.isRaised {
+      do { try processes.revive() } catch { return .removed }
+      if .now >= nextSurvey {
+        let own = MachineNetwork.addresses
+        if let change = address.observed(own, hasPeers: state.hasPeers, candidates: MachineNetwork.survey(for: state)) {
+          report(change)
+          if case .move = change { return .addressChanged }
+        }
+        await store.noteMembers()
+        processes.tidy()
+        nextSurvey = .now + Limits.survey
+      }
+      let running = processes.all.filter(\.isRunning).map(\.pid)
+      let needsPolling = !wakeups.watch(running) || running.count < processes.all.count
+      await wakeups.sleep(atMost: needsPolling ? Limits.poll : nextSurvey - .now)
+    }
+    // A machine may have joined a moment ago.
+    await store.noteMembers()
+    return nil
+  }
+
+  private func report(_ change: AddressPlan.Change) {
+    var values: Logger.Metadata = ["address": "\(shape.address)"]
+    switch change {
+    case .returned: say("this machine has its address {address} again", metadata: values)
+    case .lost:
+      say(
+        "this machine's address {address} is gone: other machines can't reach it until it has one again",
+        metadata: values)
+    case .move(let other):
+      values["new-address"] = "\(other)"
+      say("this machine's address {address} is gone; moving to {new-address}; pods keep running", metadata: values)
+    }
+  }
+}

@@ -1,0 +1,160 @@
+import ClusterPlan
+import Diagnostics
+import Glibc
+import KubeClient
+import Linux
+import Logging
+import Machines
+import Primitives
+
+/// The life of `martlet up`: joins if it is asked to, runs the parts, and runs them anew when the machine's address
+/// changes.
+public final class MachineSupervisor {
+  private let options: UpOptions
+  private let signals: StopSignals
+  private let runDirectory: RunDirectory
+  /// Whether the first node has a network namespace; decided once.
+  private var isIsolated: Bool?
+
+  public init(_ options: UpOptions, signals: StopSignals) {
+    self.options = options
+    self.signals = signals
+    runDirectory = RunDirectory(options.directory)
+  }
+
+  public func run() async throws {
+    var plan = SupervisorPlan(keepsPods: options.keepsPods && options.nodeCount > 0, hasPods: runDirectory.exists)
+    // The parts of a supervisor that was killed are on their way out.
+    RunDirectory.end(runDirectory.processes().filter { !PartName.isLasting($0.name) }, patience: .seconds(2))
+    var request = options.join
+    while true {
+      let (cause, failure) = await runParts(joining: request.take())
+      let action = plan.stopped(cause)
+      if action == .startAgain { continue }
+      if action == .tearDown {
+        do { try await Teardown(directory: options.directory).all() } catch {
+          // The failure of the start is the one to report.
+          if cause != .failed { throw error }
+        }
+      }
+      if let failure { throw failure }
+      return report(cause, action)
+    }
+  }
+
+  private func runParts(joining request: JoinRequest?) async -> (SupervisorPlan.Cause, failure: (any Error)?) {
+    do {
+      if let request { try await join(request) }
+      if let cause = try await LocalCluster(nextShape(), signals: signals).run() { return (cause, nil) }
+    } catch is CancellationError {
+      say("stopped before it was ready")
+    } catch is MachineRemoved {
+      return (.removed, StartFailure("this machine was removed from the cluster. \(MachineRemoved.hint)"))
+    } catch {
+      return (.failed, error)
+    }
+    return (signals.isTermination && !MachineShutdown.isUnderway ? .terminated : .interrupted, nil)
+  }
+
+  private func report(_ cause: SupervisorPlan.Cause, _ action: SupervisorPlan.Action) {
+    let values: Logger.Metadata = ["data-dir": "\(options.directory)"]
+    if cause == .removed {
+      say("this machine was removed from the cluster, and has stopped. \(MachineRemoved.hint)")
+    } else if action == .leavePods, runDirectory.exists {
+      say("stopped; the pods keep running until 'martlet down --data-dir {data-dir}'", metadata: values)
+    } else {
+      say("stopped; the data is in {data-dir}", metadata: values)
+    }
+  }
+
+  private func join(_ request: JoinRequest) async throws {
+    let peer = IPAddress(v4: request.server.host)
+    let join = MachineJoin(
+      request: request, options: options,
+      address: try options.advertiseAddress.map(Self.checked) ?? MachineNetwork.routedAddress(toward: peer))
+    try await signals.cancelling { try await join.run() }
+    do { try ServiceSettings.forgetJoinCredentials(of: options.directory) } catch {
+      say(
+        "cannot remove the join token from {path}: {error}",
+        metadata: ["path": "\(ServiceSettings.path)", "error": "\(error)"])
+    }
+  }
+
+  /// Decides what runs, and remembers what the next start must decide alike.
+  private func nextShape() async throws -> ClusterShape {
+    var state = try MachineState(directory: options.directory)
+    try SupervisorPlan.checkStart(state)
+    if options.nodeCount > 0 {
+      // A remembered name may be invalid: an earlier release took any host name.
+      let known = state.firstNode.flatMap { NodeName.isValid($0.name) || state.workerOf != nil ? $0.baseName : nil }
+      let name = try options.nodeName ?? known ?? NodeName.ofThisMachine()
+      state.firstNode = state.firstNode(count: options.nodeCount, baseName: name) {
+        access("\(options.directory)/\($0)", F_OK) == 0
+      }
+    }
+    let isIsolated = self.isIsolated ?? decideIsolation()
+    self.isIsolated = isIsolated
+    let hasJoined = state.workerOf != nil || state.store?.initialCluster != nil
+    var bridge: ClusterBridge?
+    if options.nodeCount > 0, !hasJoined || isIsolated || options.nodeCount > 1 {
+      let name = ClusterShape.bridgeName(directory: options.directory)
+      guard let block = ClusterBridge.block(for: name, last: state.subnet.flatMap { CIDR(v4Network: $0) }) else {
+        throw StartFailure("no network 172.30.N.0/24 is free for the nodes of this cluster")
+      }
+      bridge = ClusterBridge(name: name, block: block)
+      state.subnet = block.description
+    }
+    var address = try await findAddress(&state, isIsolated: isIsolated)
+    // Pods reach the API server by the machine's address.
+    if address.isLoopback, let bridge { address = bridge.address }
+    let shape = ClusterShape(options, state: state, address: address, bridge: bridge, isIsolated: isIsolated)
+    try Preflight.check(shape)
+    (state.apiServerURL, state.storeURL) = (shape.apiServerURL, shape.storeURL)
+    try state.save(directory: options.directory)
+    return ClusterShape(options, state: state, address: address, bridge: bridge, isIsolated: isIsolated)
+  }
+
+  /// Two nodes can't share a network namespace: they would have one table of rules, and want the same ports.
+  private func decideIsolation() -> Bool {
+    guard options.nodeCount > 0, !options.isolatesNetwork else { return true }
+    // The holder of a namespace tells that pods run there; after a restart of the machine there is none.
+    let former = runDirectory.nodes.first
+    let holder = former.map { PartName.of("network", node: $0.name) }
+    if former?.slot != nil, runDirectory.processes().contains(where: { $0.name == holder }) { return true }
+    let isPortFree = options.overrides("--port", of: "node") || LoopbackSocket.isFree(options.nodePort)
+    if isPortFree, MachineNetwork.claim(hadIt: former != nil && former?.slot == nil) { return false }
+    say(
+      "another node uses this machine's network\(isPortFree ? "" : " or port \(options.nodePort)"): this node "
+        + "gets a network namespace, which other machines can't reach")
+    return true
+  }
+
+  /// The address that is given, or that `AddressPlan` chooses. At boot it may come late.
+  private func findAddress(_ state: inout MachineState, isIsolated: Bool) async throws -> IPAddress {
+    let given = try options.advertiseAddress.map { AddressPlan.Choice.use(try Self.checked($0)) }
+    var hasTold = false
+    while true {
+      switch given ?? AddressPlan.choose(state, from: MachineNetwork.survey(for: state), isIsolated: isIsolated) {
+      case .use(let address):
+        state.address = address.description
+        return address
+      case .guess(let address): return address
+      case .wait: break
+      }
+      if !hasTold { say("this machine has no address with a route to the other machines; waiting for one") }
+      hasTold = true
+      if signals.isRaised { throw CancellationError() }
+      try await Task.sleep(for: .milliseconds(200))
+    }
+  }
+
+  private static func checked(_ address: IPAddress) throws -> IPAddress {
+    let addresses = MachineNetwork.addresses
+    guard address.isLoopback || addresses.contains(address) else {
+      throw StartFailure(
+        "--advertise-address \(address) is not an address of this machine, which has "
+          + addresses.map(\.description).joined(separator: ", "))
+    }
+    return address
+  }
+}

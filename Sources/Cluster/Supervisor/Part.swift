@@ -1,0 +1,29 @@
+/// Something that `martlet up` runs: the store's members, the API servers, the nodes.
+///
+/// Parts start one after the other, each when the one before is ready, and stop in the reverse order. In between, the
+/// ``ProcessTable`` restarts their processes. All calls come from one task.
+protocol Part {
+  /// Launches the part's processes.
+  func start() async throws
+
+  /// Returns when the next part can rely on this one.
+  func waitUntilReady() async throws
+
+  /// Blocks until the processes have exited, except those that outlive the supervisor. Also called after a start that
+  /// failed halfway.
+  func stop()
+}
+
+extension [any Part] {
+  /// Starts the parts, runs `body`, and stops the parts however that ends.
+  func running<Result>(_ body: () async throws -> Result) async throws -> Result {
+    var started: [any Part] = []
+    defer { for part in started.reversed() { part.stop() } }
+    for part in self {
+      started.append(part)
+      try await part.start()
+      try await part.waitUntilReady()
+    }
+    return try await body()
+  }
+}

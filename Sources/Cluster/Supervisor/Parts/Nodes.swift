@@ -1,0 +1,159 @@
+import ClusterPlan
+import Diagnostics
+import Glibc
+import Images
+import KubeAPI
+import KubeClient
+import Logging
+import Machines
+import NodeAgent
+import Primitives
+
+/// The machine's nodes.
+final class Nodes: Part {
+  private let shape: ClusterShape
+  private let processes: ProcessTable
+  private let access: APIAccess
+  private let networks: NodeNetworks
+  /// The processes that have yet to report that they serve.
+  private var starting: [(process: ManagedProcess, socket: NotifySocket)] = []
+  private var podCIDRs: [String: CIDR] = [:]
+
+  init(shape: ClusterShape, processes: ProcessTable, access: APIAccess, networks: NodeNetworks) {
+    (self.shape, self.processes, self.access, self.networks) = (shape, processes, access, networks)
+  }
+
+  func start() async throws {
+    try importImages()
+    let api = try access.client()
+    if !shape.isWorker { await forgetFormerNodes(api) }
+    if !shape.options.runsIngress {
+      RunDirectory.end(
+        processes.runDirectory.processes().filter { $0.name.hasPrefix("ingress-") }, patience: Teardown.patience)
+    }
+    for node in shape.nodes {
+      let network = networks.namespaces[node.name].map(ManagedProcess.Network.joined) ?? .machine
+      var parts = [shape.proxyArguments(node), shape.agentArguments(node), shape.handoverArguments("dns", node)]
+      if shape.options.runsIngress { parts.append(shape.handoverArguments("ingress", node)) }
+      for arguments in parts {
+        // The agent reports through its Node.
+        let socket =
+          arguments[0] == "node" ? nil : try NotifySocket(in: processes.runDirectory.path, number: starting.count)
+        let process = try processes.launch(
+          PartName.of(arguments[0], node: node.name), arguments, in: network, notifying: socket)
+        if let socket { starting.append((process, socket)) }
+      }
+      // One after the other, so that new nodes get their pod CIDRs in the order of their names.
+      if shape.nodes.count > 1 {
+        try await processes.wait("addresses of \(node.name)", "\(node.address)") {
+          await find(node) != nil && podCIDRs[node.name] != nil
+        }
+      }
+    }
+  }
+
+  func waitUntilReady() async throws {
+    let api = try access.client()
+    for node in shape.nodes {
+      func cause() async -> String? { await lastWords(of: node, api) }
+      try await processes.wait("node \(node.name)", "ready", cause: cause) {
+        guard let view = await find(node) else { return false }
+        // New nodes are tainted until the controllers have seen that they are ready.
+        guard view.isReady, !view.taints.contains(where: { $0["key"] == "node.kubernetes.io/not-ready" }) else {
+          return false
+        }
+        return await access.isRenewed(node.name, in: "kube-node-lease")
+      }
+    }
+    networks.routeToIsolatedNodes(podCIDRs)
+    try await waitForNetworkParts(starting)
+    starting = []
+  }
+
+  func stop() {
+    // At a shutdown the agents stop their pods, which may need Services and the API until the end.
+    if MachineShutdown.isUnderway { processes.stop("node", timeout: MachineShutdown.agentTimeout) }
+    processes.stop("node", "proxy")
+  }
+
+  /// Reads a Node, and notes its pod CIDR.
+  private func find(_ node: ClusterShape.Node) async -> NodeView? {
+    let object = try? await access.client().get(.nodes, name: node.name)
+    podCIDRs[node.name] = object.flatMap(CIDR.assigned)
+    return object.map(NodeView.init)
+  }
+
+  private func importImages() throws {
+    let packaged = PackagedImages.missing(in: ImageStore(root: shape.imageDirectory))
+    for image in packaged + shape.options.images {
+      let importer = ManagedProcess(
+        name: "image",
+        arguments: ["image", "import", image, "--image-dir", shape.imageDirectory]
+          + LogFormat.current.flags(forPart: "image"),
+        logPath: shape.logPath("image"))
+      try importer.start()
+      importer.waitForEnd()
+      if importer.end?.status == .success { continue }
+      let problem = "image \(image) could not be imported: \(importer.logTail())"
+      // A machine must start on a full disk, too.
+      guard !shape.options.images.contains(image) else { throw StartFailure(problem) }
+      say("{error}", metadata: ["msg": "cannot import an image", "error": "\(problem)"])
+    }
+  }
+
+  /// Waits for proxies, name servers and Ingresses. One that can't serve is named, and keeps trying: another program may
+  /// have its port, and the rest of the cluster is of use without it.
+  private func waitForNetworkParts(_ parts: [(process: ManagedProcess, socket: NotifySocket)]) async throws {
+    let deadline = ContinuousClock.now + .seconds(15)
+    for (process, socket) in parts {
+      while socket.message == nil, ContinuousClock.now < deadline {
+        if processes.isStopping() { throw CancellationError() }
+        try await Task.sleep(for: .milliseconds(20))
+      }
+      guard socket.message != "READY=1" else { continue }
+      let cause = socket.message.map { String($0.trimmingPrefix("STATUS=")) } ?? process.logTail(lines: 1)
+      say(
+        "warning: {part} is not serving yet: {cause}; see {log}",
+        metadata: ["part": "\(process.name)", "cause": "\(cause)", "log": "\(process.logPath)"])
+    }
+  }
+
+  /// What a node's agent has logged last; nil where the API doesn't answer, which is the likelier cause.
+  private func lastWords(of node: ClusterShape.Node, _ api: APIClient) async -> String? {
+    guard (try? await api.text("/readyz"))?.status == 200,
+      let agent = processes[PartName.of("node", node: node.name)]
+    else { return nil }
+    return "the API is reachable; the node's last log lines (\(agent.logPath)): \(agent.logTail(lines: 3))"
+  }
+
+  /// Takes away the nodes that an earlier start made here and this one doesn't, so that their pods and volumes
+  /// move at once.
+  private func forgetFormerNodes(_ api: APIClient) async {
+    // A store that loses its leader just now only delays this until the next start.
+    for node in (try? await api.list(.nodes))?["items"].elements.map(NodeView.init) ?? []
+    where !shape.nodes.contains(where: { $0.name == node.name }) {
+      let files = "\(shape.directory)/pki/node-\(node.name)"
+      guard Glibc.access(files + ".crt", F_OK) == 0, let heir = shape.nodes.first else { continue }
+      do {
+        let volumes = try await LocalVolumes.move(
+          of: node.name, below: shape.directory, to: heir.name, in: heir.directory, client: api)
+        try await api.delete(.nodes, name: node.name)
+        // Their processes have ended. The pod collector can't know that, and would wait for the node to come back.
+        for pod in try await api.list(.pods, fieldSelector: "spec.nodeName=\(node.name)")["items"].elements {
+          let pod = AnyObjectView(pod)
+          _ = try? await api.delete(.pods, namespace: pod.namespace, name: pod.name, uid: pod.uid, graceSeconds: 0)
+        }
+        let whose = volumes.isEmpty ? "" : "; \(heir.name) has its volumes now: \(volumes.joined(separator: ", "))"
+        say(
+          "removed node {node}, left from an earlier start{details}",
+          metadata: ["node": "\(node.name)", "details": "\(whose)"])
+      } catch {
+        say(
+          "cannot remove old node {node}; pods that use its volumes wait until the next start: {error}",
+          metadata: ["node": "\(node.name)", "error": "\(error)"])
+        continue
+      }
+      for path in [files + ".crt", files + ".key", "\(shape.directory)/node-\(node.name).kubeconfig"] { unlink(path) }
+    }
+  }
+}

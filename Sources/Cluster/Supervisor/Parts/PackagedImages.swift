@@ -1,0 +1,23 @@
+import Foundation
+import Images
+import KubeAPI
+import Linux
+
+/// The OCI image layouts that the package brings, so that the first pods need no registry.
+enum PackagedImages {
+  static let folder: String = "/usr/share/martlet/images"
+
+  /// The layouts whose images a store lacks. An image of the same name stays: the user has pulled or imported it.
+  static func missing(in store: ImageStore) -> [String] {
+    let names = (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []
+    return names.sorted().map { "\(folder)/\($0)" }.filter { layout in
+      guard let text = NodeFiles.text(layout + "/index.json") else { return false }
+      let manifests = (try? Value(json: text))?["manifests"].elements ?? []
+      return !manifests.contains { manifest in
+        let notes = manifest["annotations"]
+        let name = notes["io.containerd.image.name"].string ?? notes["org.opencontainers.image.ref.name"].string
+        return name.flatMap { try? store.find($0) } != nil
+      }
+    }
+  }
+}

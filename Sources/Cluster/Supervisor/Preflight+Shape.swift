@@ -1,0 +1,44 @@
+import ClusterPlan
+import Glibc
+import Machines
+import Primitives
+
+extension Preflight {
+  /// What doesn't depend on the machine's place in a cluster, in the order in which a user would want to hear of it.
+  public static func checkMachine(_ options: UpOptions) throws {
+    try lock(options.directory)
+    // Logs name users and objects. An existing folder keeps its mode: a log shipper may depend on it.
+    mkdir(options.directory + "/logs", 0o750)
+    // A machine that has run must start on a full disk, too: its node then makes room.
+    if access("\(options.directory)/\(MachineState.fileName)", F_OK) != 0 { try checkSpace(options.directory) }
+    guard options.nodeCount > 0 else { return }
+    try checkTool("crun", package: "crun")
+    try checkTool("nft", package: "nftables")
+    guard geteuid() == 0 else {
+      throw StartFailure(
+        "a node runs containers and needs root: run as root, or start without a node: --no-node")
+    }
+  }
+
+  /// Also makes the parts' folders. Saving the `MachineState` afterwards syncs their names.
+  static func check(_ shape: ClusterShape) throws {
+    for node in shape.nodes where !NodeName.isValid(node.name) {
+      guard !shape.isWorker else {
+        throw StartFailure(
+          "this machine has joined as '\(node.name)', an invalid node name. \(MachineRemoved.hint)")
+      }
+      try NodeName.check(node.name, origin: "the name")
+    }
+    if !shape.members.isEmpty { mkdir(shape.directory + "/store", 0o755) }
+    for node in shape.nodes { mkdir(node.directory, 0o755) }
+    // Where a single node's images have always been, and where `--image-dir` in users' scripts points.
+    if shape.state.firstNode?.folder == "node", access(shape.directory + "/images", F_OK) != 0 {
+      mkdir(shape.directory + "/node/images", 0o755)
+    }
+    if !shape.isWorker { mkdir(shape.directory + "/manifests", 0o700) }
+    if shape.isWorker, shape.nodes.count != 1 {
+      throw UsageFailure("a machine that joined as a worker runs exactly one node")
+    }
+    try checkPorts(store: shape.members.map(\.clientPort), api: shape.apiPorts)
+  }
+}

@@ -1,0 +1,122 @@
+import CLinux
+import ClusterPlan
+import Linux
+import Primitives
+
+#if canImport(Glibc)
+  import Glibc
+#endif
+
+/// One part of the cluster as a child process: this binary with a subcommand.
+final class ManagedProcess {
+  let name: String
+  let arguments: [String]
+  let logPath: String
+  private(set) var pid: pid_t = 0
+  /// Where it is recorded for a later supervisor; nil for one that ends by itself soon.
+  private let runDirectory: RunDirectory?
+  private(set) var record: RunDirectory.Process?
+  private var startedAt = ContinuousClock.now
+  /// The size of its log at its last start. The log outlives starts.
+  private var logStart = 0
+  private var restarts: RestartPlan = RestartPlan()
+  /// How it ended, if it did: an exit code, or the signal that killed it.
+  private(set) var end: ProcessEnd?
+
+  enum Network {
+    case machine
+    /// A namespace of its own.
+    case new
+    case joined(NetworkNamespace)
+  }
+
+  var network = Network.machine
+  var executable: String = ManagedProcess.ownExecutable
+
+  /// Read once: after an upgrade the kernel names the deleted file.
+  static let ownExecutable: String = Executable.ownPath ?? ""
+
+  init(name: String, arguments: [String], logPath: String, runDirectory: RunDirectory? = nil) {
+    self.name = name
+    self.arguments = arguments
+    self.logPath = logPath
+    self.runDirectory = runDirectory
+  }
+
+  /// Its subcommand.
+  var part: String { arguments[0] }
+  var isRunning: Bool { pid > 0 && end == nil }
+
+  /// What to do about a process that has ended; nil while it runs. Each `restart` counts as an attempt.
+  func nextAction() -> RestartPlan.Action? { end.map { restarts.ended($0, sinceStart: .now - startedAt) } }
+
+  /// Starts the process, its output appended to its log.
+  func start(notifying socket: NotifySocket? = nil) throws {
+    startedAt = .now
+    let log = open(logPath, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o644)
+    guard log >= 0 else { throw StartFailure("cannot write \(logPath): \(errorText(errno))") }
+    defer { close(log) }
+    logStart = max(0, lseek(log, 0, SEEK_END))
+    var child = ChildProcess(executable, arguments)
+    child.name = "martlet"
+    child.environment = nil
+    child.output = log
+    child.error = log
+    switch network {
+    case .machine: break
+    case .new: child.namespaces = CLINUX_NEW_NETWORK
+    case .joined(let namespace): child.networkNamespace = namespace.descriptor
+    }
+    // Ctrl-C is for us: the parts stop in their order.
+    child.hasOwnProcessGroup = true
+    if let socket { setenv("NOTIFY_SOCKET", socket.path, 1) }
+    defer { unsetenv("NOTIFY_SOCKET") }
+    do {
+      if PartName.isLasting(name) {
+        child.directory = runDirectory?.path
+        pid = try child.spawn()
+      } else {
+        pid = try Supervision.start { input in
+          child.input = input
+          return try child.spawn()
+        }
+      }
+    } catch {
+      throw StartFailure("cannot start \(name)", cause: error)
+    }
+    end = nil
+    record = runDirectory?.record(name: name, pid: pid)
+  }
+
+  /// Notes the end of the process, if it has come.
+  func poll() {
+    guard isRunning else { return }
+    var code: Int32 = 0
+    var signal: Int32 = 0
+    if clinux_reap(pid, &code, &signal) == pid {
+      end = signal != 0 ? .signal(signal) : .code(code)
+    }
+  }
+
+  func waitForEnd() {
+    poll()
+    while isRunning {
+      usleep(10_000)
+      poll()
+    }
+  }
+
+  /// The last lines that it has logged since its last start.
+  func logTail(lines: Int = 8) -> String {
+    guard let file = fopen(logPath, "r") else { return "" }
+    defer { fclose(file) }
+    fseek(file, 0, SEEK_END)
+    let size = ftell(file)
+    // A log that is smaller now has been rotated.
+    fseek(file, max(size < logStart ? 0 : logStart, size - 8192), SEEK_SET)
+    var bytes = [UInt8](repeating: 0, count: 8192)
+    let count = fread(&bytes, 1, bytes.count, file)
+    return String(decoding: bytes[..<count], as: UTF8.self).split(separator: "\n")
+      .suffix(lines).joined(separator: "\n")
+  }
+}

@@ -1,0 +1,143 @@
+import ClusterPlan
+import Diagnostics
+import Foundation
+import Logging
+import Primitives
+
+/// The supervised processes of one machine: starts them, waits for them, restarts them and stops them.
+final class ProcessTable {
+  /// How long a part may take to become ready before the start is given up.
+  private static let startTimeout: Duration = .seconds(60)
+  /// After this long, a start that waits for other machines says so.
+  private static let quietWait: Duration = .seconds(10)
+  /// A log is rotated at this size. One older file is kept.
+  private static let logBytes: Int = 32 << 20
+
+  private(set) var all: [ManagedProcess] = []
+  let runDirectory: RunDirectory
+  /// Whether the supervisor was asked to stop.
+  let isStopping: () -> Bool
+  var executable: String = ManagedProcess.ownExecutable
+  /// `--extra-config`, by subcommand.
+  var extraFlags: [String: [String]] = [:]
+  /// Whether waits have no timeout: after a power loss the other machines may take any time to come back.
+  var needsOthers: Bool = false
+  /// Called for a process that has exited with `ExitStatus.removed`. Unless it throws, the process is forgotten.
+  var onRemoval: (ManagedProcess) throws -> Void = { _ in }
+  private let directory: String
+
+  init(directory: String, isStopping: @escaping () -> Bool) {
+    self.directory = directory
+    self.isStopping = isStopping
+    runDirectory = RunDirectory(directory)
+  }
+
+  subscript(name: String) -> ManagedProcess? { all.first { $0.name == name } }
+
+  @discardableResult
+  func launch(
+    _ name: String, _ arguments: [String], in network: ManagedProcess.Network = .machine,
+    notifying socket: NotifySocket? = nil
+  ) throws -> ManagedProcess {
+    let flags = LogFormat.current.flags(forPart: arguments[0]) + (extraFlags[arguments[0]] ?? [])
+    let process = ManagedProcess(
+      name: name, arguments: arguments + flags, logPath: "\(directory)/logs/\(name).log", runDirectory: runDirectory)
+    (process.executable, process.network) = (executable, network)
+    try process.start(notifying: socket)
+    all.append(process)
+    return process
+  }
+
+  /// Waits for `isReady`, showing how long it takes; fails with a part's last words if one dies.
+  ///
+  /// - Parameter cause: why it takes long, where that is this machine's fault.
+  func wait(
+    _ what: String, _ detail: String, cause: () async -> String? = { nil }, _ isReady: () async -> Bool
+  ) async throws {
+    let began = ContinuousClock.now
+    var hasTold = false
+    while await !isReady() {
+      if isStopping() { throw CancellationError() }
+      for process in all {
+        process.poll()
+        guard let end = process.end else { continue }
+        if end.status == .removed {
+          try retire(process)
+          continue
+        }
+        throw StartFailure(
+          """
+          \(process.name) exited with \(end) while starting. Its last lines (\(process.logPath)): \(process.logTail())
+          """)
+      }
+      if needsOthers, !hasTold, .now - began > Self.quietWait {
+        hasTold = true
+        let others = "a majority of control-plane machines must be up; logs are in \(directory)/logs"
+        say("still waiting for {part}: {cause}", metadata: ["part": "\(what)", "cause": "\(await cause() ?? others)"])
+      }
+      guard needsOthers || .now - began < Self.startTimeout else {
+        throw StartFailure(
+          "\(what) was not ready after \(Self.startTimeout.components.seconds) s; "
+            + (await cause() ?? "see the logs in \(directory)/logs"))
+      }
+      try? await Task.sleep(for: .milliseconds(hasTold ? 500 : 50))
+    }
+    let taken = (ContinuousClock.now - began) / .seconds(1)
+    let width = LogFormat.current == .text ? 28 : 0
+    say(
+      "{part} {detail} ready after {seconds} s",
+      metadata: [
+        "msg": "a part is ready", "part": "\(what.padded(to: width))", "detail": "\(detail.padded(to: width))",
+        "seconds": "\(rounded(taken))",
+      ])
+  }
+
+  /// Restarts or retires the processes that have ended. Other failures than a removal are logged, and tried again.
+  func revive() throws(MachineRemoved) {
+    for process in all {
+      process.poll()
+      guard let end = process.end, let action = process.nextAction() else { continue }
+      do {
+        switch action {
+        case .wait: break
+        case .retire: try retire(process)
+        case .restart:
+          say("{part} exited with {status}; restarting it", metadata: ["part": "\(process.name)", "status": "\(end)"])
+          try process.start()
+        }
+      } catch let removed as MachineRemoved {
+        throw removed
+      } catch {
+        say("{error}", metadata: ["msg": "cannot restart a part", "error": "\(error)"])
+      }
+    }
+  }
+
+  private func retire(_ process: ManagedProcess) throws {
+    try onRemoval(process)
+    all.removeAll { $0 === process }
+  }
+
+  /// Stops the processes of these subcommands together, and forgets them. Those that exceed the timeout are killed.
+  func stop(_ subcommands: String..., timeout: Duration = Teardown.patience) {
+    let group = all.filter { subcommands.contains($0.part) }
+    RunDirectory.end(group.compactMap(\.record), patience: timeout)
+    for process in group { process.waitForEnd() }
+    all.removeAll { subcommands.contains($0.part) }
+  }
+
+  /// Rotates large logs, and removes the pid files of processes that have ended.
+  func tidy() {
+    for process in all { Self.rotate(process.logPath) }
+    _ = runDirectory.processes()
+  }
+
+  /// The parts append, so they go on at the start of a file that was emptied.
+  private static func rotate(_ path: String) {
+    guard let size = (try? FileManager.default.attributesOfItem(atPath: path))?[.size] as? Int, size > logBytes
+    else { return }
+    unlink(path + ".1")
+    try? FileManager.default.copyItem(atPath: path, toPath: path + ".1")
+    truncate(path, 0)
+  }
+}

@@ -1,0 +1,113 @@
+import Foundation
+import Linux
+import Primitives
+
+/// `DATA/run`: what runs, for whoever comes after this `martlet up`. It is there from a start until a teardown.
+///
+/// Each process has a file `NAME.PID.pid`. A pid may be another process's after a restart of the machine, so the file
+/// holds the boot's id and the process's start time.
+struct RunDirectory: Sendable {
+  struct Process: Sendable {
+    var name: String
+    var pid: pid_t
+    fileprivate var birth: String
+
+    var isRunning: Bool { RunDirectory.birth(of: pid) == birth }
+
+    func send(_ signal: Int32) {
+      if isRunning { kill(pid, signal) }
+    }
+  }
+
+  /// What it takes to end a node's pods without the flags of its start.
+  struct Node: Codable, Equatable, Sendable {
+    var name: String
+    var directory: String
+    var slot: Int?
+    /// The user's flags of the agent, which may name its bridge and cgroup.
+    var flags: [String]
+  }
+
+  let path: String
+
+  init(_ dataDirectory: String) { path = dataDirectory + "/run" }
+
+  var exists: Bool { access(path + "/nodes.json", F_OK) == 0 }
+
+  /// The processes that still run. Forgets the others.
+  func processes() -> [Process] {
+    ((try? FileManager.default.contentsOfDirectory(atPath: path)) ?? []).compactMap { file in
+      let words = file.split(separator: ".", omittingEmptySubsequences: false)
+      guard words.count >= 3, words.last == "pid", let pid = pid_t(words[words.count - 2]) else { return nil }
+      let process = Process(
+        name: words.dropLast(2).joined(separator: "."), pid: pid, birth: NodeFiles.text("\(path)/\(file)") ?? "")
+      if process.isRunning { return process }
+      unlink("\(path)/\(file)")
+      return nil
+    }
+  }
+
+  func record(name: String, pid: pid_t) -> Process {
+    let process = Process(name: name, pid: pid, birth: Self.birth(of: pid) ?? "")
+    // Not synced: no process outlives a power loss. On a full disk the process runs all the same.
+    try? Data(process.birth.utf8).write(to: URL(filePath: "\(path)/\(name).\(pid).pid"))
+    return process
+  }
+
+  var nodes: [Node] { readNodes() ?? [] }
+
+  /// - Throws: where nobody can tell which nodes' pods may still run.
+  func checkNodes() throws {
+    guard readNodes() == nil else { return }
+    throw StartFailure(
+      "\(path)/nodes.json is damaged or can't be read, so the pods can't be found: 'martlet up' writes it again")
+  }
+
+  private func readNodes() -> [Node]? {
+    FileManager.default.contents(atPath: path + "/nodes.json")
+      .flatMap { try? JSONDecoder().decode([Node].self, from: $0) }
+  }
+
+  func prepare(nodes: [Node]) throws {
+    let files = SecretFiles(directory: path)
+    do {
+      try files.prepare()
+      try files.write("nodes.json", String(decoding: try JSONEncoder().encode(nodes), as: UTF8.self))
+    } catch { throw StartFailure(cause: error) }
+  }
+
+  /// The folder may be the user's, too: other files stay.
+  func remove() {
+    for file in (try? FileManager.default.contentsOfDirectory(atPath: path)) ?? []
+    where file.hasSuffix(".sock") || file.hasSuffix(".sock.lock") {
+      if PartName.isLasting(file) || file.hasPrefix("notify-") { unlink("\(path)/\(file)") }
+    }
+    _ = processes()
+    unlink(path + "/nodes.json")
+    rmdir(path)
+  }
+
+  /// Asks processes to stop and waits for them. Kills those that take longer than `patience`.
+  static func end(_ processes: [Process], patience: Duration) {
+    for process in processes { process.send(SIGTERM) }
+    let deadline = ContinuousClock.now + patience
+    while processes.contains(where: \.isRunning) {
+      if ContinuousClock.now > deadline {
+        for process in processes { process.send(SIGKILL) }
+      }
+      // Not cancellable: stopping is what cancellation leads to.
+      usleep(10_000)
+    }
+  }
+
+  private static let boot: String = NodeFiles.text("/proc/sys/kernel/random/boot_id") ?? ""
+
+  /// Nil for a process that has ended. Source: proc(5), fields 3, 20 and 22 of `stat`.
+  private static func birth(of pid: pid_t) -> String? {
+    guard let text = NodeFiles.text("/proc/\(pid)/stat"), let end = text.lastIndex(of: ")") else { return nil }
+    let fields = text[end...].split(separator: " ").dropFirst().map(String.init)
+    // The first thread may be a zombie while the others still hold the process's ports.
+    guard fields.count > 19, fields[0] != "Z" || fields[17] != "1" else { return nil }
+    return boot + fields[19]
+  }
+}

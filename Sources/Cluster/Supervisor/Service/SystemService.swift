@@ -1,0 +1,165 @@
+import ClusterPlan
+import Diagnostics
+import Foundation
+import Linux
+import Machines
+import Primitives
+import Synchronization
+
+/// Martlet as a service of systemd: what `--service` and `martlet down` do about it.
+public enum SystemService {
+  private static let systemctl = SystemProgram("systemctl")
+
+  /// Source: sd_booted(3).
+  private static var hasSystemd: Bool { access("/run/systemd/system", F_OK) == 0 }
+  private static var isPackaged: Bool { ServiceUnit.packagedPaths.contains { access($0, F_OK) == 0 } }
+  private static var hasUnit: Bool { isPackaged || access(ServiceUnit.ownPath, F_OK) == 0 }
+  private static var hasOwnUnit: Bool { NodeFiles.text(ServiceUnit.ownPath)?.hasPrefix(ServiceUnit.ownMark) == true }
+
+  /// The directory that the service runs, or would run; nil on a machine without the unit.
+  public static var dataDirectory: String? {
+    hasUnit ? ((try? ServiceSettings.load()) ?? .standard).dataDirectory : nil
+  }
+
+  /// Makes a command line the machine's service, starts it, and shows what it prints until it is ready.
+  ///
+  /// Where the start fails, the machine goes back to what it had: the former command line, or no service.
+  ///
+  /// - Parameter arguments: the whole command line without the program's name.
+  public static func install(arguments: [String], join: JoinRequest?) async throws {
+    guard hasSystemd else {
+      throw StartFailure(
+        "--service needs systemd, which is not running on this machine; let your init system run the same command "
+          + "with --keep-pods instead of --service")
+    }
+    guard geteuid() == 0 else { throw StartFailure("--service installs a system service and needs root") }
+    var settings = ServiceSettings(
+      commandLine: arguments, workingDirectory: FileManager.default.currentDirectoryPath,
+      environment: ProcessInfo.processInfo.environment)
+    settings.setJoinCredentials(of: join)
+    let directory = settings.dataDirectory
+    if let join, try !MachineState(directory: directory).hasJoined(directory: directory) { try join.checkSecrets() }
+    let former = try? ServiceSettings.load()
+    let wasRunning = !["inactive", "failed"].contains(try property("ActiveState"))
+    let wasEnabled = try property("UnitFileState") == "enabled"
+    let running = former ?? .standard
+    guard !wasRunning || running.runs(settings.dataDirectory) else {
+      throw StartFailure(
+        "the service already uses \(running.dataDirectory), and a machine has one service: give that --data-dir, "
+          + "or stop it first with 'martlet down --data-dir \(running.dataDirectory)'")
+    }
+    try writeUnit()
+    do {
+      try settings.store()
+      try control("enable")
+      // systemctl doesn't sync the link that starts the service at boot.
+      try? SecretFiles(directory: "/etc/systemd/system/multi-user.target.wants").sync()
+      printNow("martlet: starting \(ServiceUnit.name); Ctrl-C stops waiting, but leaves the service running")
+      try await restartAndShow()
+    } catch {
+      try? control("stop")
+      if !wasEnabled { try? control("disable") }
+      if let former {
+        try former.store()
+      } else if wasEnabled || wasRunning {
+        ServiceSettings.remove()
+      } else {
+        try uninstall()
+      }
+      if wasRunning { try control("start", "--no-block") }
+      let outcome = wasRunning ? "restarting the service with its former flags" : "the service is not running"
+      throw StartFailure("\(error) (\(outcome))").caused(by: error)
+    }
+    printNow(
+      "martlet: \(ServiceUnit.name) is running and starts at boot. Logs: journalctl -u martlet")
+  }
+
+  /// Stops the service, which leaves the pods running. Does nothing unless the service runs `dataDirectory`.
+  ///
+  /// - Parameter disable: also undoes `install`: the start at boot, the stored command line, a plain binary's unit.
+  static func stop(dataDirectory: String, disable: Bool) throws {
+    guard hasSystemd, hasUnit, ((try? ServiceSettings.load()) ?? .standard).runs(dataDirectory) else { return }
+    guard geteuid() == 0 else { throw StartFailure("\(dataDirectory) belongs to \(ServiceUnit.name): run as root") }
+    try control("stop")
+    guard disable else { return }
+    try control("disable")
+    try uninstall()
+  }
+
+  private static func uninstall() throws {
+    try? control("reset-failed")
+    ServiceSettings.remove()
+    guard hasOwnUnit else { return }
+    unlink(ServiceUnit.ownPath)
+    try reload()
+  }
+
+  /// Writes the unit, unless the package or the operator brought one.
+  private static func writeUnit() throws {
+    guard hasOwnUnit || !hasUnit else {
+      if isPackaged, NodeFiles.ownExecutable != "/usr/bin/martlet" {
+        printError("martlet: the service runs the package's /usr/bin/martlet, not \(NodeFiles.ownExecutable)")
+      }
+      return
+    }
+    let text = try ServiceUnit.ownMark + "\n" + ServiceUnit.text(executable: NodeFiles.ownExecutable)
+    let path = URL(filePath: ServiceUnit.ownPath)
+    let folder = SecretFiles(directory: path.deletingLastPathComponent().path)
+    do { try folder.write(path.lastPathComponent, text, mode: 0o644) } catch { throw StartFailure(cause: error) }
+    try reload()
+  }
+
+  /// - Throws: the service's last line, where it ends before it is ready.
+  private static func restartAndShow() async throws {
+    try control("stop")
+    var journal = ServiceJournal()
+    let start = Start()
+    var last: String?
+    var isReady = false
+    while true {
+      let result = start.result.withLock { $0 }
+      // Before systemd tries again.
+      if case .failure? = result { try? control("stop") }
+      let lines = journal.newLines()
+      last = lines.last ?? last
+      if case .failure(let error)? = result {
+        for line in lines.dropLast() { printNow(line) }
+        guard let last else { throw error }
+        throw StartFailure(String(last.trimmingPrefix("martlet: ")))
+      }
+      for line in lines { printNow(line) }
+      // One round more: the greeting may come a moment after the notification.
+      if isReady { return }
+      isReady = result != nil
+      try await Task.sleep(for: .milliseconds(500))
+    }
+  }
+
+  /// `systemctl start`, which blocks until the service is ready or has ended, on a thread of its own.
+  private final class Start: Sendable {
+    let result = Mutex<Result<Void, any Error>?>(nil)
+
+    init() {
+      Thread.detachNewThread { [self] in
+        let outcome = Result { try SystemService.control("start") }
+        result.withLock { $0 = outcome }
+      }
+    }
+  }
+
+  private static func control(_ words: String...) throws { _ = try ask(words + [ServiceUnit.name]) }
+  private static func reload() throws { _ = try ask(["daemon-reload"]) }
+
+  private static func property(_ name: String) throws -> String {
+    try ask(["show", "--value", "--property=\(name)", ServiceUnit.name])
+  }
+
+  private static func ask(_ arguments: [String]) throws -> String {
+    do {
+      let output = try systemctl.output(["--no-ask-password"] + arguments)
+      return String(decoding: output, as: UTF8.self).trimmingCharacters(in: .newlines)
+    } catch {
+      throw StartFailure("systemctl \(arguments.joined(separator: " "))", cause: error)
+    }
+  }
+}

@@ -1,0 +1,65 @@
+import ClusterPlan
+import Glibc
+import Linux
+import Netfilter
+import Primitives
+
+/// Ends what outlives `martlet up`: pods, DNS, Ingress, rules and links. Needs nothing but the run directory.
+public struct Teardown {
+  /// How long a process may take to stop before it is killed.
+  static let patience = Duration.seconds(15)
+
+  let directory: String
+  private var run: RunDirectory { RunDirectory(directory) }
+
+  /// Ends everything. The run directory stays if something fails, so that `martlet down` can try again.
+  func all() async throws {
+    guard run.exists else { return }
+    RunDirectory.end(run.processes().filter { !PartName.isLasting($0.name) }, patience: Self.patience)
+    try run.checkNodes()
+    try end(run.nodes)
+    RunDirectory.end(run.processes(), patience: Self.patience)
+    if geteuid() == 0, !run.nodes.isEmpty {
+      let bridge = ClusterShape.bridgeName(directory: directory)
+      ClusterBridge.remove(name: bridge)
+      try? await NftCommand.run("add table ip \(bridge)\ndelete table ip \(bridge)\n")
+    }
+    run.remove()
+  }
+
+  /// Ends the pods and the network of nodes whose agents don't run. The nodes do so together.
+  func end(_ nodes: [RunDirectory.Node]) throws {
+    let processes = run.processes()
+    var cleaners: [ManagedProcess] = []
+    for node in nodes {
+      var commands = [["node", "--cleanup", "--data-dir", node.directory] + node.flags]
+      if node.slot == nil { commands.append(["proxy", "--cleanup"]) }
+      for arguments in commands {
+        let name = PartName.of(arguments[0], node: node.name)
+        let cleaner = ManagedProcess(name: name, arguments: arguments, logPath: "\(directory)/logs/\(name).log")
+        if node.slot != nil {
+          let holder = processes.first { $0.name == PartName.of("network", node: node.name) }
+          // Where the namespace is gone, an empty one keeps the cleaner away from the machine's own links.
+          cleaner.network = holder.flatMap { NetworkNamespace(of: $0.pid) }.map { .joined($0) } ?? .new
+        }
+        try cleaner.start()
+        cleaners.append(cleaner)
+      }
+    }
+    for cleaner in cleaners { cleaner.waitForEnd() }
+    let names = Set(nodes.flatMap { node in PartName.lasting.map { PartName.of($0, node: node.name) } })
+    RunDirectory.end(processes.filter { names.contains($0.name) }, patience: Self.patience)
+    if let failed = cleaners.first(where: { $0.end?.status != .success }) {
+      throw StartFailure("cleaning up after \(failed.name) failed (\(failed.logPath)): \(failed.logTail(lines: 2))")
+    }
+  }
+}
+
+/// The names of processes, their logs and their records.
+enum PartName {
+  /// The parts that applications' traffic needs. They outlive `martlet up`.
+  static let lasting: [String] = ["network", "dns", "ingress"]
+
+  static func of(_ part: String, node: String) -> String { "\(part)-\(node)" }
+  static func isLasting(_ name: String) -> Bool { lasting.contains { name.hasPrefix($0 + "-") } }
+}

@@ -1,0 +1,37 @@
+import ArgumentParser
+import Diagnostics
+import OrchestratorCommands
+import StoreCommands
+import StoreMember
+import Supervisor
+
+#if canImport(Glibc)
+  import Glibc
+#endif
+
+/// The one binary: each part of a cluster is a subcommand, and `up` runs them all.
+struct Martlet: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "martlet",
+    abstract: "A replicated store that speaks etcd's API, and an orchestrator on top of it.",
+    discussion: """
+      Start with a whole cluster on this machine:
+
+        martlet up
+
+      then talk to the store with etcdctl and to the orchestrator with kubectl, using the commands it prints. Each \
+      component can also run separately, as a subcommand.
+      """,
+    version:
+      "martlet \(Version.martlet) (etcd API \(Version.etcd), Kubernetes API \(Version.kubernetes))",
+    subcommands: cluster + Orchestrator.tools + EntryPoint.storeCommands + Orchestrator.parts)
+
+  private static let cluster: [any ParsableCommand.Type] = [
+    UpCommand.self, UICommand.self, DownCommand.self, TokenCommand.self, LeaveCommand.self, RemoveCommand.self,
+    ClusterSnapshotCommand.self, SecretsEncryptCommand.self, NodeSpaceCommand.self, ServiceCommand.self,
+  ]
+}
+
+@MainActor public func runMartlet() async {
+  await EntryPoint.run(Martlet.self) { Orchestrator.normalise(SupervisedNode.normalise($0) { MachineNetwork.hasNode }) }
+}

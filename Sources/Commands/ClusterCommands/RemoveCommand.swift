@@ -1,0 +1,22 @@
+import ArgumentParser
+import Machines
+
+/// `martlet remove`: takes another machine out of the cluster.
+struct RemoveCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "remove", abstract: "Remove another machine from the cluster: its store member and its Node.",
+    discussion: """
+      Run this on a control-plane machine to remove a dead machine. The dead machine's pods start elsewhere, except \
+      those that need its local volumes. Removing a running control-plane machine stops it.
+      """)
+
+  @Argument(help: "The name of the machine's node.")
+  var name: String
+
+  @OptionGroup var administrator: AdministratorFlags
+
+  func run() async throws {
+    let (directory, path) = try administrator.find()
+    try await MachineRemoval(directory: directory).remove(name, by: TokenCommand.connect(path).0)
+  }
+}

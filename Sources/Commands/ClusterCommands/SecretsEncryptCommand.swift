@@ -1,0 +1,86 @@
+import APIServer
+import ArgumentParser
+import Machines
+import Supervisor
+
+/// `martlet secrets-encrypt`: turns encryption at rest on and rotates its key while the cluster runs.
+struct SecretsEncryptCommand: ParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "secrets-encrypt",
+    abstract: "Encrypt Secrets in the store, and rotate their key.",
+    discussion: """
+      Run it on one control-plane machine while the cluster runs. It changes DATA-DIR/pki/encryption-config.yaml, \
+      which reaches the other machines through the store, including those that are down now. It may be interrupted and \
+      rerun. Old keys stay in the file, for backups.
+      """,
+    subcommands: [Status.self, Enable.self, Disable.self, RotateKeys.self, Reencrypt.self])
+
+  struct Place: ParsableArguments {
+    @Option(help: ArgumentHelp(DataDirectory.controlPlaneHelp))
+    var dataDir: String?
+
+    var directory: String { DataDirectory.controlPlane(dataDir) }
+  }
+
+  struct NewKey: ParsableArguments {
+    @Option(help: "The new key's cipher: aescbc, aesgcm or secretbox.")
+    var provider = "aescbc"
+  }
+
+  struct Status: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(abstract: "List the keys, and whether all API servers have them.")
+    @OptionGroup var place: Place
+
+    func run() async throws { try await SecretsEncryption(dataDirectory: place.directory).printStatus() }
+  }
+
+  struct Enable: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+      abstract: "Create a key if none exists, and encrypt all Secrets.")
+    @OptionGroup var place: Place
+    @OptionGroup var key: NewKey
+
+    func run() async throws {
+      var encryption = try SecretsEncryption(dataDirectory: place.directory)
+      try await encryption.catchUp()
+      if !encryption.file.encryptsSecrets { try await encryption.introduceKey(cipher: key.provider) }
+      try await encryption.rewriteSecrets()
+    }
+  }
+
+  struct Disable: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(abstract: "Store all Secrets unencrypted. The keys are kept.")
+    @OptionGroup var place: Place
+
+    func run() async throws {
+      var encryption = try SecretsEncryption(dataDirectory: place.directory)
+      try await encryption.catchUp()
+      if encryption.file.encryptsSecrets { try await encryption.introduceIdentity() }
+      try await encryption.rewriteSecrets()
+    }
+  }
+
+  struct RotateKeys: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(abstract: "Create a new key, and encrypt all Secrets with it.")
+    @OptionGroup var place: Place
+    @OptionGroup var key: NewKey
+
+    func run() async throws {
+      var encryption = try SecretsEncryption(dataDirectory: place.directory)
+      try await encryption.catchUp()
+      try await encryption.introduceKey(cipher: key.provider)
+      try await encryption.rewriteSecrets()
+    }
+  }
+
+  struct Reencrypt: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(abstract: "Rewrite all Secrets with the first configured provider.")
+    @OptionGroup var place: Place
+
+    func run() async throws {
+      var encryption = try SecretsEncryption(dataDirectory: place.directory)
+      try await encryption.catchUp()
+      try await encryption.rewriteSecrets()
+    }
+  }
+}

@@ -1,0 +1,59 @@
+import ArgumentParser
+import Foundation
+import Linux
+import Machines
+import Primitives
+import Supervisor
+
+/// `martlet service`: what the systemd unit and the package's scripts call. Operators type `martlet up --service`.
+struct ServiceCommand: ParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "service", abstract: "Helpers for the systemd unit and the Debian package.", shouldDisplay: false,
+    subcommands: [Run.self, PrintUnit.self, PrintDataDirectory.self])
+
+  struct Run: ParsableCommand {
+    static let configuration = CommandConfiguration(abstract: "Execute the command that --service saved.")
+
+    func run() throws {
+      let settings = try ServiceSettings.load() ?? .standard
+      for (name, value) in settings.environment ?? [:]
+      where getenv(name.uppercased()) == nil && getenv(name.lowercased()) == nil {
+        setenv(name, value, 0)
+      }
+      // Most command lines have no relative path, and must start though the folder is gone. A data directory that is
+      // relative would begin an empty cluster elsewhere.
+      let directory = settings.workingDirectory ?? "/"
+      if chdir(directory) != 0, settings.hasRelativeDataDirectory {
+        throw StartFailure("cannot access \(settings.dataDirectory): \(errorText(errno))")
+      }
+      // The new program inherits the mask of this thread, and a pool's threads block all signals.
+      var none = sigset_t()
+      sigemptyset(&none)
+      pthread_sigmask(SIG_SETMASK, &none, nil)
+      // Every user can read a process's arguments.
+      let (arguments, secrets) = JoinCredential.extract(from: settings.arguments)
+      for (credential, value) in secrets { setenv(credential.variable, value, 1) }
+      let executable = NodeFiles.ownExecutable
+      var words: [UnsafeMutablePointer<CChar>?] = ([executable] + arguments).map { strdup($0) }
+      words.append(nil)
+      execv(executable, words)
+      throw StartFailure("cannot start \(executable): \(errorText(errno))")
+    }
+  }
+
+  struct PrintUnit: ParsableCommand {
+    static let configuration = CommandConfiguration(commandName: "unit", abstract: "Print the systemd unit.")
+
+    @Option(help: "Where the program is installed.")
+    var executable = "/usr/bin/martlet"
+
+    func run() throws { print(try ServiceUnit.text(executable: executable), terminator: "") }
+  }
+
+  struct PrintDataDirectory: ParsableCommand {
+    static let configuration = CommandConfiguration(
+      commandName: "data-dir", abstract: "Print the data directory of the service.")
+
+    func run() throws { print((try ServiceSettings.load() ?? .standard).dataDirectory) }
+  }
+}

@@ -1,0 +1,54 @@
+import ArgumentParser
+import Backup
+import EtcdTransport
+import Foundation
+import Linux
+import Machines
+import Primitives
+import Supervisor
+
+/// Where a machine's data and its snapshots are: flags of every `martlet snapshot` command.
+struct SnapshotPlace: ParsableArguments {
+  @Option(help: ArgumentHelp(DataDirectory.controlPlaneHelp))
+  var dataDir: String?
+
+  @Option(
+    name: [.long, .customLong("etcd-snapshot-dir")],
+    help: "The snapshot directory (default: the one that 'martlet up' saves to, DATA-DIR/snapshots).")
+  var dir: String?
+
+  /// Absolute. On a fresh machine it is the one that the next `martlet up` most likely takes.
+  var dataDirectory: String { DataDirectory.controlPlane(dataDir) }
+
+  var usualFolder: String { dataDirectory + "/snapshots" }
+
+  /// Absolute.
+  var folder: String {
+    (dir ?? NodeFiles.text("\(dataDirectory)/\(DataDirectory.snapshotFolderFile)")?.nilIfEmpty).map(NodeFiles.absolute)
+      ?? usualFolder
+  }
+
+  func validate() throws {
+    guard dataDir != "", dir != "" else { throw ValidationError("--data-dir and --dir must not be empty") }
+  }
+
+  /// - Parameters:
+  ///   - endpoints: separated by commas; nil for those that `martlet up` has noted.
+  ///   - machine: nil for the host name.
+  func saver(endpoints: String?, machine: String? = nil) throws -> SnapshotSaver {
+    let note = "\(dataDirectory)/\(DataDirectory.storeEndpointsFile)"
+    guard let list = endpoints ?? NodeFiles.text(note) else {
+      throw StartFailure(
+        "cannot read \(note): give the --data-dir of a running control-plane machine and run as the directory's "
+          + "owner, or name the store with --endpoints")
+    }
+    let urls = list.split(separator: ",", omittingEmptySubsequences: false)
+      .map { $0.trimmingCharacters(in: .whitespacesAndNewlines) }
+    if let wrong = urls.first(where: { $0.isEmpty || StoreClient.Endpoint($0) == nil }) {
+      throw UsageFailure(
+        "\(endpoints == nil ? note : "--endpoints"): '\(wrong)' is not a URL such as http://127.0.0.1:2379")
+    }
+    let name = (machine ?? Machine.hostname).lowercased().replacingOccurrences(of: "/", with: "-")
+    return SnapshotSaver(dataDirectory: dataDirectory, endpoints: urls, machine: name)
+  }
+}

@@ -1,0 +1,59 @@
+import ArgumentParser
+import Backup
+import Diagnostics
+import Foundation
+import Linux
+import Logging
+import Machines
+import OrchestratorCommands
+import Primitives
+
+/// `martlet snapshot schedule`: the part of a control-plane machine that takes its snapshots.
+struct SnapshotScheduleCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "schedule", abstract: "Save snapshots on a schedule, and remove old ones. 'martlet up' runs this.",
+    shouldDisplay: false)
+
+  @OptionGroup var place: SnapshotPlace
+
+  @Option(help: "URLs of the store, separated by commas (default: this machine's members).")
+  var endpoints: String?
+
+  @Option(help: "Cron schedule for snapshots, in local time.")
+  var cron = SnapshotScheduleFlags.defaultCron
+
+  @Option(help: "Number of snapshots to keep; 0 keeps all.")
+  var retention = SnapshotScheduleFlags.defaultRetention
+
+  @Option(help: "Machine name used in snapshot file names (default: the host name).")
+  var nodeName: String?
+
+  @OptionGroup var logFormat: LogFormatOption
+
+  func run() async throws {
+    guard retention >= 0 else { throw UsageFailure("--retention must not be negative") }
+    let saver = try place.saver(endpoints: endpoints, machine: nodeName)
+    let snapshots = ScheduledSnapshots(
+      schedule: try SnapshotScheduleFlags.schedule(cron, flag: "--cron"), saver: saver,
+      retention: SnapshotRetention(machine: saver.machine, count: retention),
+      folder: place.dir.map(NodeFiles.absolute) ?? place.usualFolder,
+      log: Logger(label: "snapshot", factory: LogLines.standardError.handler))
+    if let dir = place.dir {
+      // A folder that can't be written is said now, not in twelve hours.
+      try StagingFolder(in: NodeFiles.absolute(dir)).remove()
+      try SecretFiles(directory: saver.dataDirectory).write(DataDirectory.snapshotFolderFile, snapshots.folder)
+    } else {
+      unlink("\(saver.dataDirectory)/\(DataDirectory.snapshotFolderFile)")
+    }
+    TerminationSignal.install()
+    snapshots.log.info(
+      "saving snapshots to {folder} at '{cron}'; keeping {retention}",
+      metadata: ["folder": "\(snapshots.folder)", "cron": "\(cron)", "retention": "\(retention)"])
+    await withTaskGroup(of: Void.self) { group in
+      group.addTask { await TerminationSignal.wait() }
+      group.addTask { await snapshots.run() }
+      await group.next()
+      group.cancelAll()
+    }
+  }
+}

@@ -1,0 +1,28 @@
+import ArgumentParser
+import Machines
+import Primitives
+import Supervisor
+
+/// `martlet ui`: a link that signs a browser in.
+struct UICommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "ui", abstract: "Print a link that opens the cluster's live page in a browser.",
+    discussion: """
+      The link works once, within 10 minutes. Whoever opens it has the rights of the kubeconfig's user for 8 hours, or \
+      until that user's token or certificate expires.
+
+        martlet ui
+        martlet ui --kubeconfig viewer.kubeconfig
+      """)
+
+  @Option(help: "Kubeconfig file (default: $KUBECONFIG, or the data directory's).")
+  var kubeconfig: String?
+
+  @Option(help: ArgumentHelp(DataDirectory.help))
+  var dataDir: String?
+
+  func run() async throws {
+    let path = try DataDirectory.administrator(dataDir: dataDir, kubeconfig: kubeconfig).kubeconfig
+    do { print(try await SignInLink.link(kubeconfig: path)) } catch { throw StartFailure(cause: error) }
+  }
+}

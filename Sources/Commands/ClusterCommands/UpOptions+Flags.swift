@@ -1,0 +1,94 @@
+import EtcdTransport
+import Glibc
+import Linux
+import Machines
+import Primitives
+import Supervisor
+
+extension UpOptions {
+  init(_ flags: UpCommand) throws {
+    self.init(directory: NodeFiles.absolute(flags.dataDir))
+    advertiseAddress = try flags.advertiseAddress.map { text in
+      guard let address = IPAddress(v4: text), address.number != 0 else {
+        throw UsageFailure("--advertise-address must be an IPv4 address such as 10.0.0.1, not '\(text)'")
+      }
+      return address
+    }
+    foreignStore = try flags.storeEndpoints.map(Self.checkedEndpoints)
+    storePorts = foreignStore != nil ? [] : try Self.ports(flags.storePorts, "--store-ports", most: 65_534)
+    opensStore = flags.openStore
+    sudoUser = geteuid() == 0 ? getenv("SUDO_UID").flatMap { UInt32(String(cString: $0)) } : nil
+    apiPorts = try Self.ports(flags.apiPort, "--api-port", most: 65_535)
+    nodePort = try Self.ports("\(flags.nodePort)", "--node-port", most: 65_535)[0]
+    let all = storePorts.flatMap { [$0, $0 + 1] } + apiPorts + [nodePort]
+    guard Set(all).count == all.count else {
+      throw UsageFailure("the ports overlap: each store port also uses the next port for peers")
+    }
+    guard (1...Self.mostNodes).contains(flags.nodes) else {
+      throw UsageFailure("--nodes must be a number from 1 to \(Self.mostNodes), not \(flags.nodes)")
+    }
+    nodeCount = flags.noNode ? 0 : flags.nodes
+    nodeName = flags.nodeName?.lowercased()
+    if let nodeName, nodeName.isEmpty || !nodeName.allSatisfy(Self.nameLetters.contains) {
+      throw UsageFailure("--node-name may contain only letters, digits, '-' and '.', not '\(nodeName)'")
+    }
+    isolatesNetwork = flags.isolateNetwork
+    keepsPods = flags.keepPods
+    runsIngress = !flags.noIngress
+    snapshotFlags = flags.snapshots.scheduleFlags
+    images = flags.preloadImage
+    var extra = try Self.flagsByPart(flags.extraConfig)
+    extra["node", default: []] += flags.nodeArgument
+    // The agent and its second name server must give the same answers at the same address.
+    extra["dns", default: []].insert(
+      contentsOf: Self.values(of: ["--cluster-domain", "--pod-cidr"], in: extra["node"] ?? []), at: 0)
+    self.extra = extra
+    join = try flags.join.request()
+    if let join, nodeCount > 1 || nodeCount == 0 && !join.isControlPlane {
+      throw UsageFailure("a joining machine runs exactly one node; --no-node needs --control-plane")
+    }
+  }
+
+  private static func values(of flags: [String], in words: [String]) -> [String] {
+    words.indices.flatMap { index -> [String] in
+      if flags.contains(words[index]) { return Array(words[index...].prefix(2)) }
+      return flags.contains { words[index].hasPrefix($0 + "=") } ? [words[index]] : []
+    }
+  }
+
+  private static let nameLetters = Set("abcdefghijklmnopqrstuvwxyz0123456789-.")
+
+  private static func ports(_ list: String, _ flag: String, most: Int) throws -> [Int] {
+    try list.split(separator: ",", omittingEmptySubsequences: false).map { text in
+      guard let port = Int(text), (1...most).contains(port) else {
+        throw UsageFailure("\(flag): '\(text)' is not a port from 1 to \(most)")
+      }
+      return port
+    }
+  }
+
+  private static func flagsByPart(_ texts: [String]) throws -> [String: [String]] {
+    var extra: [String: [String]] = [:]
+    for text in texts {
+      let halves = text.split(separator: ".", maxSplits: 1).map(String.init)
+      guard halves.count == 2, ClusterShape.parts.contains(halves[0]), halves[1].contains("="),
+        !halves[1].hasPrefix("-")
+      else {
+        throw UsageFailure(
+          "--extra-config must be PART.FLAG=VALUE, such as controllers.node-monitor-period=1s, not '\(text)'; "
+            + "parts are "
+            + ClusterShape.parts.joined(separator: ", "))
+      }
+      extra[halves[0], default: []].append("--" + halves[1])
+    }
+    return extra
+  }
+
+  private static func checkedEndpoints(_ list: String) throws -> String {
+    for url in list.split(separator: ",", omittingEmptySubsequences: false)
+    where StoreClient.Endpoint(String(url)) == nil {
+      throw UsageFailure("--store-endpoints: '\(url)' is not a URL such as http://127.0.0.1:2379")
+    }
+    return list
+  }
+}

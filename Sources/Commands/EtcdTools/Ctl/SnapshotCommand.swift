@@ -1,0 +1,65 @@
+import ArgumentParser
+import Primitives
+import StoreMember
+
+#if canImport(Glibc)
+  import Glibc
+#endif
+
+/// `martlet ctl snapshot`
+struct SnapshotCommand: ParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "snapshot", abstract: "Take a snapshot of a member's store.",
+    discussion: "To inspect or restore a snapshot, see 'martlet util'.",
+    subcommands: [Save.self, Status.self, Restore.self])
+
+  struct Save: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+      abstract: "Store a snapshot of an endpoint's state in a file.")
+    @OptionGroup var options: CtlOptions
+    @Argument(help: "The file.") var arguments: [String] = []
+
+    func run() async throws {
+      guard arguments.count == 1 else {
+        throw CtlFailure.arguments("snapshot save expects one argument")
+      }
+      guard try options.endpointNames.count == 1 else {
+        throw CtlFailure(
+          .interrupted,
+          "snapshot must be requested to one selected node, not multiple "
+            + "[\(try options.endpointNames.joined(separator: " "))]")
+      }
+      let client = try await options.client()
+      do { try await calling { try await SnapshotDownload(path: arguments[0]).run(client) } } catch {
+        throw CtlFailure(.interrupted, "\(error)").caused(by: error)
+      }
+      CtlOutput.line("Snapshot saved at \(arguments[0])")
+    }
+  }
+
+  // What etcdctl 3.5 still has, and scripts still call. Flags about endpoints are taken, and mean nothing.
+
+  struct Status: ParsableCommand {
+    static let configuration = CommandConfiguration(
+      abstract: "Deprecated: 'martlet util snapshot status'.", shouldDisplay: false)
+    @OptionGroup var options: CtlOptions
+    @Argument(help: "The snapshot file.") var file: String
+
+    func run() throws {
+      CtlOutput.complain("Deprecated: Use `etcdutl snapshot status` instead.\n")
+      try SnapshotTool.Status.report(file, try options.printer())
+    }
+  }
+
+  struct Restore: ParsableCommand {
+    static let configuration = CommandConfiguration(
+      abstract: "Deprecated: 'martlet util snapshot restore'.", shouldDisplay: false)
+    @OptionGroup var options: CtlOptions
+    @OptionGroup var restore: SnapshotTool.Restore
+
+    func run() throws {
+      CtlOutput.complain("Deprecated: Use `etcdutl snapshot restore` instead.\n")
+      try restore.run()
+    }
+  }
+}

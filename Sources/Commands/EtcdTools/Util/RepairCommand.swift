@@ -1,0 +1,150 @@
+import ArgumentParser
+import Diagnostics
+import EtcdMessages
+import EtcdProto
+import Persistence
+import Primitives
+import Raft
+import Replica
+import StoreMember
+import SwiftProtobuf
+
+/// `martlet util repair`: a member whose files are damaged gets its data again from the others.
+///
+/// What a damaged log has forgotten may be a vote or an entry that a majority counted on, so the member must not come
+/// back as who it was. It comes back as a new one: with an id of its own, and without a vote until it has everything.
+struct RepairCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "repair",
+    abstract: "Replace a stopped member, whose files are damaged, by a new one with the same peer URLs.",
+    discussion: """
+      Moves the files aside (into damaged-0, in the same directory), removes the member from the cluster and adds it \
+      again; then start it with --initial-cluster-state existing, and it gets everything from the others. Does nothing \
+      if the files are intact. If the command was interrupted, run it again.
+
+        martlet util repair --data-dir m1.martlet \\
+          --endpoints http://m2:2379,http://m3:2379
+      """)
+
+  @Option(help: "The member's data directory.")
+  var dataDir: String
+
+  @Option(help: "The member's id in hexadecimal, if it can't be read from the files.")
+  var member: String?
+
+  @OptionGroup var options: CtlOptions
+
+  func run() async throws {
+    do { try await repair() } catch let error as PersistenceError { throw StartFailure(cause: error) }
+  }
+
+  private func repair() async throws {
+    let log = StoreLogPlace.directory(of: dataDir)
+    let files = DamagedFiles(data: dataDir, log: log)
+    try files.putBack()
+    let damage = try Self.damage(of: dataDir, log: log)
+    guard let damage else {
+      throw StartFailure("\(dataDir) is intact: there is nothing to repair")
+    }
+    CtlOutput.line("damaged: \(damage)")
+    let owner = try? WriteAheadLog.identity(in: log, fileSystem: LinuxFileSystem())
+    let id = try memberID(owner)
+    let client = try await options.client()
+    defer { client.close() }
+    let cluster = try await MemberCommand.list(client)
+    let old = cluster.members.first { $0.id == id }
+    // One that it doesn't have may have been removed by hand, or by a repair that was cut short.
+    guard old != nil || owner == LogIdentity(clusterID: cluster.header.clusterID, memberID: NodeID(id)) else {
+      throw StartFailure(
+        "the cluster has no member \(GoText.member(id)): add it with 'martlet ctl member add' and an empty data "
+          + "directory")
+    }
+
+    let kept: String
+    do {
+      kept = try files.putAside().joined(separator: " and ")
+      if old != nil {
+        let _: Etcdserverpb_MemberRemoveResponse = try await calling {
+          try await client.call("Cluster/MemberRemove", Etcdserverpb_MemberRemoveRequest.with { $0.id = id })
+        }
+      }
+    } catch {
+      try files.putBack()
+      throw StartFailure("the member could not be removed, and nothing was changed", cause: error)
+    }
+    try files.keepAside()
+    guard let old else {
+      throw StartFailure(
+        "member \(GoText.member(id)) had been removed before, and its files are now kept in \(kept): add it again "
+          + "with 'martlet ctl member add NAME --peer-urls=URLS'")
+    }
+    CtlOutput.line("removed member \(GoText.member(id)); its files are kept in \(kept)")
+    let added: Etcdserverpb_MemberAddResponse
+    do {
+      added = try await calling {
+        try await client.call(
+          "Cluster/MemberAdd",
+          Etcdserverpb_MemberAddRequest.with {
+            $0.peerUrls = old.peerUrls
+            $0.isLearner = old.isLearner
+          })
+      }
+    } catch {
+      throw StartFailure(
+        "the member could not be added again (\(error)): add it with 'martlet ctl member add \(old.name) "
+          + "--peer-urls=\(old.peerUrls.joined(separator: ","))'"
+      ).caused(by: error)
+    }
+    let members = added.members.flatMap { member in
+      member.peerUrls.map { "\(member.id == added.member.id ? old.name : member.name)=\($0)" }
+    }
+    CtlOutput.line("added member \(GoText.member(added.member.id)); start it with the flags it had, and these:")
+    CtlOutput.line(
+      "  --initial-cluster-state existing --initial-cluster \(members.joined(separator: ","))")
+  }
+
+  /// What is wrong with the files; nil if nothing is.
+  private static func damage(of data: String, log: String) throws -> String? {
+    let fileSystem = LinuxFileSystem()
+    let names: [String]
+    do { names = try fileSystem.list("\(data)/snap") } catch {
+      throw StartFailure("\(data) is not a data directory of Martlet", cause: error)
+    }
+    guard names.contains(where: { $0.hasSuffix(".snapshot") }) else { return "there is no snapshot in \(data)/snap" }
+    for name in names where name.hasSuffix(".snapshot") {
+      do { _ = try SnapshotRestore.inspect("\(data)/snap/\(name)", fileSystem: fileSystem) } catch {
+        return "\(error)"
+      }
+    }
+    do {
+      var unreadable: String?
+      let inspection = try LogInspection.run(log, fileSystem: fileSystem) { batch in
+        for entry in batch.entries {
+          if let problem = LoggedEntry(entry).problem { unreadable = "entry \(entry.index): \(problem)" }
+        }
+      }
+      if inspection.summary.identity == nil, try fileSystem.size(RecoveredReplica.note(in: data)) != nil {
+        return "the member has run, but there is no log in \(log) (is its disk mounted?)"
+      }
+      return inspection.problems.first.map { "\($0)" } ?? unreadable
+    } catch {
+      guard error.code != .locked else {
+        throw StartFailure("a member is using \(data); stop it first")
+      }
+      return "\(error)"
+    }
+  }
+
+  private func memberID(_ owner: LogIdentity?) throws -> UInt64 {
+    if let member {
+      guard let id = UInt64(member, radix: 16) else {
+        throw UsageFailure("--member must be an id in hexadecimal, not '\(member)'")
+      }
+      return id
+    }
+    guard let owner else {
+      throw StartFailure("the files don't identify their member: give the member's id with --member")
+    }
+    return owner.memberID.rawValue
+  }
+}

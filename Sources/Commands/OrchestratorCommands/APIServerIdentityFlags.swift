@@ -1,0 +1,100 @@
+import APIServer
+import ArgumentParser
+import Foundation
+import Primitives
+
+/// Who the API server is and whom it knows, by kube-apiserver's flags.
+///
+/// Kubernetes' envtest starts a server with just these.
+struct APIServerIdentityFlags: ParsableArguments {
+  @Option(help: "PEM file of the server's certificate (default: generated).")
+  var tlsCertFile: String?
+
+  @Option(help: "Private key (PEM) for --tls-cert-file.")
+  var tlsPrivateKeyFile: String?
+
+  @Option(help: "Directory where apiserver.crt and apiserver.key are taken from, if they are there.")
+  var certDir: String?
+
+  @Option(help: "CA bundle (PEM) for client certificates, trusted in addition to the cluster CA.")
+  var clientCaFile: String?
+
+  @Option(help: "PEM file of the RSA or P-256 key that signs service accounts' tokens (default: generated).")
+  var serviceAccountSigningKeyFile: String?
+
+  @Option(help: "PEM file of additional keys that verify service account tokens; may be repeated.")
+  var serviceAccountKeyFile: [String] = []
+
+  @Option(help: "Whether a request without credentials is the user system:anonymous; else it gets 401.")
+  var anonymousAuth = true
+
+  @Option(help: "Accept the bootstrap tokens in kube-system, which nodes use to join.")
+  var enableBootstrapTokenAuth = true
+
+  @Option(
+    help: ArgumentHelp(
+      "Issuer URL of service account tokens. If repeated, tokens of all issuers are accepted.",
+      valueName: "url"))
+  var serviceAccountIssuer: [String] = []
+
+  @Option(help: "Make pods' tokens valid for a year, for programs that read their token only once.")
+  var serviceAccountExtendTokenExpiration = true
+
+  @Option(help: "Admission plugins to disable. Only ServiceAccount can be, for use without controllers.")
+  var disableAdmissionPlugins = ""
+
+  @Option(help: "Node,RBAC (the default), or RBAC: nodes have only the rights that roles give them.")
+  var authorizationMode: [String] = []
+
+  // What is always so here. Lists add up when they are repeated, as kube-apiserver's do.
+  @Option(help: .hidden) var allowPrivileged = "true"
+  @Option(help: .hidden) var enableAdmissionPlugins: [String] = []
+
+  /// The admission plugins that are always on.
+  private static let plugins = """
+    NamespaceLifecycle LimitRanger ServiceAccount NodeRestriction TaintNodesByCondition PodSecurity Priority \
+    DefaultTolerationSeconds DefaultStorageClass StorageObjectInUseProtection PersistentVolumeClaimResize RuntimeClass \
+    CertificateApproval CertificateSigning DefaultIngressClass MutatingAdmissionWebhook ValidatingAdmissionPolicy \
+    ValidatingAdmissionWebhook ResourceQuota
+    """.split(separator: " ")
+
+  func apply(to configuration: inout KubeAPIServer.Configuration) throws {
+    let flags = "--tls-cert-file and --tls-private-key-file"
+    configuration.certificateFiles = try keyPair(tlsCertFile, tlsPrivateKeyFile, flags: flags)
+    if tlsCertFile == nil, let certDir, FileManager.default.fileExists(atPath: "\(certDir)/apiserver.crt") {
+      configuration.certificateFiles = try keyPair("\(certDir)/apiserver.crt", "\(certDir)/apiserver.key", flags: flags)
+    }
+    configuration.tokenCheckFiles = serviceAccountKeyFile
+    configuration.allowsAnonymous = anonymousAuth
+    configuration.acceptsBootstrapTokens = enableBootstrapTokenAuth
+    configuration.clientAuthorityFile = clientCaFile
+    configuration.tokenKeyFile = serviceAccountSigningKeyFile
+    guard !serviceAccountIssuer.contains(where: \.isEmpty) else {
+      throw UsageFailure("--service-account-issuer is empty")
+    }
+    configuration.tokenIssuers = serviceAccountIssuer
+    configuration.extendsTokenExpiration = serviceAccountExtendTokenExpiration
+    let disabled = disableAdmissionPlugins.split(separator: ",")
+    if let other = disabled.first(where: { $0 != "ServiceAccount" }) {
+      throw UsageFailure("--disable-admission-plugins: \(other) can't be disabled, only ServiceAccount can")
+    }
+    configuration.givesServiceAccounts = disabled.isEmpty
+    let enabled = enableAdmissionPlugins.flatMap { $0.split(separator: ",") }
+    if let other = enabled.first(where: { !Self.plugins.contains($0) }) {
+      throw UsageFailure("--enable-admission-plugins: there is no plugin \(other) here")
+    }
+    if let both = enabled.first(where: disabled.contains) {
+      throw UsageFailure("\(both) is in both --enable-admission-plugins and --disable-admission-plugins")
+    }
+    let modes = (authorizationMode.isEmpty ? "Node,RBAC" : authorizationMode.joined(separator: ",")).commaSeparated
+    // AlwaysAllow restricts nothing, so nobody gets in because it is left out.
+    if let other = modes.first(where: { !["Node", "RBAC", "AlwaysAllow"].contains($0) }) {
+      throw UsageFailure("--authorization-mode: \(other) is not supported; use Node,RBAC or RBAC")
+    }
+    guard modes.contains("RBAC") else { throw UsageFailure("--authorization-mode: RBAC can't be disabled") }
+    configuration.authorizesNodes = modes.contains("Node")
+    guard allowPrivileged == "true" else {
+      throw UsageFailure("--allow-privileged \(allowPrivileged): use Pod Security labels on namespaces")
+    }
+  }
+}

@@ -1,0 +1,248 @@
+import ArgumentParser
+import Controllers
+import Diagnostics
+import KubeClient
+import Linux
+import Logging
+import Machines
+import Manifests
+import Primitives
+import Scheduler
+
+#if canImport(Glibc)
+  import Glibc
+#endif
+
+/// `martlet scheduler`: gives pods their nodes.
+struct SchedulerCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "scheduler",
+    abstract: "Run the scheduler, which assigns pods to nodes.",
+    discussion: """
+      Several may run; the one that holds the Lease kube-system/kube-scheduler is active.
+
+        martlet scheduler --kubeconfig martlet-data/scheduler.kubeconfig
+      """)
+
+  @OptionGroup var component: ComponentOptions
+  @OptionGroup var election: ElectionOptions
+  @OptionGroup var metrics: MetricsOptions
+  @OptionGroup var port: SecurePortFlags
+
+  func run() async throws {
+    let election = try election.settings(PodScheduler.election)
+    let (client, log) = try component.connect(as: "scheduler")
+    try await port.start(usual: 10_259, metrics: metrics, client: client, log: log)
+    await component.runUntilStopped {
+      await PodScheduler(
+        client: client, identity: ComponentOptions.identity, election: election, log: log
+      ).run()
+    }
+  }
+}
+
+/// `martlet controllers`: makes the cluster what its objects say.
+struct ControllersCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "controllers",
+    abstract:
+      "Run the controllers: workloads, services' endpoints, nodes, namespaces, garbage collection.",
+    discussion: """
+      Deployment, ReplicaSet, DaemonSet, StatefulSet, Job (and removal after they finish), CronJob, Endpoints, \
+      EndpointSlice (and mirroring), disruption budgets, namespaces, default service accounts, root certificates, node \
+      lifecycle, taint eviction, pod and object garbage collection.
+
+      Several may run; the one that holds the Lease kube-system/kube-controller-manager is active.
+
+        martlet controllers --kubeconfig martlet-data/controller-manager.kubeconfig
+      """,
+    aliases: ["controller-manager"])
+
+  @OptionGroup var component: ComponentOptions
+  @OptionGroup var election: ElectionOptions
+  @OptionGroup var metrics: MetricsOptions
+  @OptionGroup var port: SecurePortFlags
+  @OptionGroup var flags: ControllerFlags
+  @OptionGroup var monitoring: NodeMonitoringFlags
+  @OptionGroup var signing: SigningFlags
+  @OptionGroup var podCIDRs: PodCIDRFlags
+  @OptionGroup var loadBalancer: LoadBalancerFlags
+
+  @Option(help: "Directory of manifests to apply and keep applied, regardless of leader election.")
+  var manifestsDir: String?
+
+  func run() async throws {
+    let election = try election.settings(ControllerManager.election)
+    let monitoring = try monitoring.settings()
+    guard manifestsDir?.isEmpty != true else { throw UsageFailure("--manifests-dir is empty") }
+    let authority = try signing.authority()
+    let podCIDRAllocator = try podCIDRs.allocator()
+    let loadBalancer = try loadBalancer.settings()
+    let (client, log) = try component.connect(as: "controllers")
+    let certificates = try flags.rootCertificates(kubeconfig: component.kubeconfig)
+    let accounts = ControllerAccounts { [component] in try component.configuration(component.kubeconfig ?? "") }
+    try await port.start(usual: 10_257, metrics: metrics, client: client, log: log)
+    // Not only by the leader: the folder is this machine's own.
+    let manifests = manifestsDir.map { directory in
+      Task { await ManifestController(directory: directory, client: client, log: log).run() }
+    }
+    defer { manifests?.cancel() }
+    await component.runUntilStopped {
+      await ControllerManager(
+        client: client, identity: ComponentOptions.identity, election: election,
+        rootCertificates: certificates, monitoring: monitoring, authority: authority,
+        podCIDRAllocator: podCIDRAllocator, loadBalancer: loadBalancer,
+        accounts: flags.useServiceAccountCredentials ? accounts : nil, log: log
+      ).run()
+    }
+  }
+}
+
+/// How one of several replicas is chosen, by the flags of Kubernetes' components.
+struct ElectionOptions: ParsableArguments {
+  @Option(
+    help: "Use leader election; set to false if only one instance runs.")
+  var leaderElect = true
+
+  @Option(help: "How long candidates wait after the leader's last renewal before taking over.")
+  var leaderElectLeaseDuration = "15s"
+
+  @Option(help: "How long the leader tries to renew before it stops working.")
+  var leaderElectRenewDeadline = "10s"
+
+  @Option(help: "The time between two attempts to take or to renew the lease.")
+  var leaderElectRetryPeriod = "2s"
+
+  @Option(help: "Name of the lease (default: kube-scheduler, kube-controller-manager).")
+  var leaderElectResourceName: String?
+
+  @Option(help: "Namespace of the lease.")
+  var leaderElectResourceNamespace = "kube-system"
+
+  /// - Throws: `UsageFailure` for times that make no sense.
+  func settings(
+    _ standard: LeaderElection.Settings
+  ) throws -> LeaderElection.Settings {
+    func duration(_ text: String, _ flag: String) throws -> Duration {
+      guard let duration = GoDuration.parse(text) else {
+        throw UsageFailure("--\(flag) '\(text)' is not a duration such as 15s")
+      }
+      return duration
+    }
+    var settings = standard
+    settings.isEnabled = leaderElect
+    settings.leaseDuration = try duration(leaderElectLeaseDuration, "leader-elect-lease-duration")
+    settings.renewDeadline = try duration(leaderElectRenewDeadline, "leader-elect-renew-deadline")
+    settings.retryPeriod = try duration(leaderElectRetryPeriod, "leader-elect-retry-period")
+    settings.name = leaderElectResourceName ?? standard.name
+    settings.namespace = leaderElectResourceNamespace
+    if leaderElect, let problem = settings.problem {
+      throw UsageFailure("the flags --leader-elect-*: \(problem)")
+    }
+    return settings
+  }
+
+  /// Kubernetes' boolean flags stand alone or with a value behind `=`; the parser wants a value.
+  static func normalise(_ arguments: [String]) -> [String] {
+    let commands = ["scheduler", "controllers", "controller-manager", "apiserver"]
+    guard commands.contains(arguments.first ?? "") else { return arguments }
+    let booleans = [
+      "--leader-elect", "--allocate-node-cidrs", "--load-balancer", "--audit-log-compress",
+      "--encryption-provider-config-automatic-reload", "--service-account-extend-token-expiration",
+      "--use-service-account-credentials", "--anonymous-auth", "--enable-bootstrap-token-auth", "--allow-privileged",
+    ]
+    return arguments.map { booleans.contains($0) ? $0 + "=true" : $0 }
+  }
+}
+
+/// What every client of the API server takes.
+struct ComponentOptions: ParsableArguments {
+  @Option(help: "Kubeconfig file with the API server's address and this component's credentials.")
+  var kubeconfig: String?
+
+  @Option(
+    help: ArgumentHelp(
+      """
+      API server to use instead of the kubeconfig's; several, separated by commas or by repeating the flag, are tried \
+      in order when one fails.
+      """, valueName: "url"))
+  var server: [String] = []
+
+  @Option(help: "File of additional API server URLs, one per line; reloaded every two seconds.")
+  var serverFile: String?
+
+  @Option(help: "debug, info, warning, error or critical.")
+  var logLevel = "info"
+
+  @OptionGroup var logFormat: LogFormatOption
+
+  /// The log of this process; asked for once.
+  func logger(for name: String) throws -> Logger {
+    guard let level = Logger.Level(rawValue: logLevel) else {
+      throw UsageFailure(
+        "--log-level must be debug, info, warning, error or critical, not '\(logLevel)'")
+    }
+    var log = Logger(label: name, factory: LogLines.standardError.handler)
+    log.logLevel = level
+    return log
+  }
+
+  /// - Parameter own: the kubeconfig where it isn't given by the flag.
+  func connect(as name: String, kubeconfig own: String? = nil) throws -> (APIClient, Logger) {
+    guard let path = own ?? kubeconfig else { throw UsageFailure("--kubeconfig is needed") }
+    let log = try logger(for: name)
+    let servers = try servers()
+    do {
+      let known = try configuration(path)
+      let file = serverFile.map(ServerFile.init(path:))
+      let client = try APIClient(known, userAgent: "martlet-\(name)")
+      // As long as the process.
+      Task {
+        guard let file else { return await client.follow(path, known: known, servers: servers, log: log) }
+        await file.follow(client, kubeconfig: path, known: known, first: servers, log: log)
+      }
+      return (client, log)
+    } catch {
+      throw StartFailure(cause: error)
+    }
+  }
+
+  /// A kubeconfig as it is now, with the servers that the flags name.
+  func configuration(_ path: String) throws -> Kubeconfig {
+    var configuration = try Kubeconfig(path: path)
+    let servers = try servers()
+    let all = serverFile.map { ServerFile(path: $0).servers(after: servers) } ?? servers
+    if !all.isEmpty { configuration.servers = all }
+    return configuration
+  }
+
+  private func servers() throws -> [Kubeconfig.Server] {
+    try server.flatMap { $0.split(separator: ",") }.map { url in
+      guard let server = Kubeconfig.Server(url: String(url)) else {
+        throw UsageFailure(
+          "--server must be an https URL without a path such as https://10.0.0.1:6443, not '\(url)'")
+      }
+      return server
+    }
+  }
+
+  /// Runs `work`; cancels it when the process is asked to stop, and waits for its end.
+  func runUntilStopped(_ work: @escaping @Sendable () async -> Void) async {
+    TerminationSignal.install()
+    await withTaskGroup(of: Void.self) { group in
+      group.addTask { await work() }
+      group.addTask { await TerminationSignal.wait() }
+      await group.next()
+      group.cancelAll()
+    }
+  }
+
+  /// This process among all that compete for a lease: host, process and moment.
+  static var identity: String {
+    var buffer = [CChar](repeating: 0, count: 256)
+    gethostname(&buffer, buffer.count - 1)
+    let host = String(
+      decoding: buffer.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self)
+    return "\(host)_\(getpid())_\(time(nil))"
+  }
+}

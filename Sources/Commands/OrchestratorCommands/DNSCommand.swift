@@ -1,0 +1,86 @@
+import ArgumentParser
+import ClusterDNS
+import KubeClient
+import Linux
+import Logging
+import Machines
+import Primitives
+
+/// `martlet dns`: the second name server of a node.
+struct DNSCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "dns",
+    abstract: "Answer the DNS queries of this node's pods, even while the node agent is down.",
+    discussion: """
+      It serves the same names as the node agent, on the same address: the pods' gateway. Either of them may \
+      stop, and the other answers. Once it serves it needs no API server.
+
+        martlet dns --kubeconfig martlet-node/node.kubeconfig --handover-socket martlet-node/dns.sock
+      """)
+
+  @OptionGroup var component: ComponentOptions
+
+  @Option(help: "Name of the node (default: the host name).")
+  var nodeName: String?
+
+  @Option(help: "DNS domain of the cluster; must match the node agent's.")
+  var clusterDomain = "cluster.local"
+
+  @Option(help: "This node's pod CIDR; its first address is the gateway (default: the Node's spec.podCIDR).")
+  var podCidr: String?
+
+  @Option(help: "Port to listen on; pods query port 53.")
+  var port = 53
+
+  @Option(
+    help: ArgumentHelp(
+      "Unix socket used to stop the previous DNS process once this one is serving.", valueName: "path"))
+  var handoverSocket: String?
+
+  func run() async throws {
+    guard (1...65_535).contains(port) else { throw UsageFailure("--port \(port) is not a valid port") }
+    let block = try podCidr.map { text -> CIDR in
+      guard let block = CIDR(v4Network: text), block.prefixLength <= 29 else {
+        throw UsageFailure("--pod-cidr must be a network of at least 8 addresses such as 10.244.0.0/24, not '\(text)'")
+      }
+      return block
+    }
+    let (client, log) = try component.connect(as: "dns")
+    let handover: NameServerHandover?
+    do { handover = try handoverSocket.map { try NameServerHandover(path: $0) } } catch {
+      throw StartFailure("--handover-socket", cause: error)
+    }
+    let name = try nodeName?.lowercased() ?? NodeName.ofThisMachine()
+    let services = Informer(.services, client: client, log: log)
+    let names = ClusterNameService(domain: clusterDomain.lowercased(), services: services, client: client, logger: log)
+    let (opened, sink) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+    let isServing: @Sendable () -> Void = {
+      Readiness.notify("READY=1")
+      sink.yield()
+    }
+    await component.runUntilStopped { [port] in
+      await withTaskGroup(of: Void.self) { group in
+        group.addTask { await services.run() }
+        group.addTask {
+          if let block {
+            await names.run(podCIDR: block, port: port, isServing: isServing)
+          } else {
+            await names.run(nodeName: name, port: port, isServing: isServing)
+          }
+        }
+        guard let handover else { return }
+        for await _ in opened {
+          do { try await handover.takeOver() } catch {
+            // Two that serve do less harm than none.
+            log.error(
+              "--handover-socket: {error}; this process keeps serving, and no successor can stop it",
+              metadata: ["error": "\(error)"])
+            return
+          }
+          if !Task.isCancelled { log.info("another process has taken over DNS; exiting") }
+          return group.cancelAll()
+        }
+      }
+    }
+  }
+}

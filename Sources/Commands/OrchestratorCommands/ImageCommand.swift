@@ -1,0 +1,140 @@
+import ArgumentParser
+import Diagnostics
+import Images
+import Linux
+import Logging
+import Machines
+import Primitives
+import Supervisor
+
+#if canImport(Glibc)
+  import Glibc
+#endif
+
+/// `martlet image`: the images of a node.
+struct ImageCommand: ParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "image",
+    abstract: "Import and list the images that a node can run.",
+    discussion: """
+      The nodes of a machine have their own store of images, an OCI image layout. What is imported there \
+      can be run at once, whether or not the agents are running. Nodes on other machines don't get it.
+
+        Scripts/prepare/make-busybox-image ./busybox
+        martlet image import ./busybox --data-dir martlet-data
+        martlet image list --data-dir martlet-data
+      """,
+    subcommands: [Import.self, List.self])
+
+  /// Where the stores are.
+  struct Location: ParsableArguments {
+    @Option(
+      help: """
+        The directory of 'martlet up' or of a node (default: ./martlet-data and ./martlet-node, or else \
+        /var/lib/martlet).
+        """)
+    var dataDir: String?
+
+    @Option(help: "Directory of the image store (default: the one that the nodes of DATA-DIR read).")
+    var imageDir: String?
+
+    /// Empty where none was named and none is found.
+    private var directories: [String] {
+      if let dataDir { return [NodeFiles.absolute(dataDir)] }
+      let here = [DataDirectory.local, DataDirectory.localNode].map(NodeFiles.absolute)
+      let found = [here, [SystemService.dataDirectory ?? DataDirectory.system]].map { paths in
+        paths.filter { access($0, F_OK) == 0 }
+      }
+      return found.first { !$0.isEmpty } ?? []
+    }
+
+    var clusters: [String] { imageDir == nil ? directories.compactMap(ImageStore.cluster(of:)) : [] }
+
+    func stores() throws -> [ImageStore] {
+      if let imageDir { return [ImageStore(root: NodeFiles.absolute(imageDir))] }
+      for directory in directories where access(directory, R_OK | X_OK) != 0 && errno == EACCES {
+        throw StartFailure("can't read \(directory): run this as root (or with sudo)")
+      }
+      return directories.flatMap(ImageStore.all(in:))
+    }
+  }
+
+  struct Import: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+      abstract: "Import an OCI image layout: a directory, or a tar archive of one.",
+      discussion: """
+        Archives are what 'docker save', 'podman save --format oci-archive', 'skopeo copy … oci-archive:' \
+        and 'docker buildx build --output type=oci' write. Every digest is verified, and every layer \
+        unpacked, before the image gets its name.
+        """)
+
+    @OptionGroup var location: Location
+
+    @OptionGroup(visibility: .hidden) var logFormat: LogFormatOption
+
+    @Option(help: "Name for the image, if the layout has none or another one is wanted.")
+    var name: String?
+
+    @Argument(help: "The layout's directory or archive.")
+    var path: String
+
+    func run() async throws {
+      let stores = try location.stores()
+      guard !stores.isEmpty else {
+        throw StartFailure(
+          "nothing was imported: no node is found in ./martlet-data, ./martlet-node or /var/lib/martlet; "
+            + "give the --data-dir of 'martlet up' or of a node")
+      }
+      var images: [Image] = []
+      for (index, store) in stores.enumerated() {
+        do { images = try store.importLayout(path, name: name) } catch {
+          let done = stores[..<index].map(\.root).joined(separator: ", ")
+          throw StartFailure("\(error)" + (done.isEmpty ? "" : "; imported into \(done), but not into \(store.root)"))
+            .caused(by: error)
+        }
+      }
+      guard LogFormat.current == .text else {
+        // For the log of `martlet up`.
+        for image in images {
+          say("imported an image", metadata: ["names": "\(image.names.joined(separator: ", "))", "id": "\(image.id)"])
+        }
+        return
+      }
+      for image in images { print("\(image.names.joined(separator: ", ")) \(image.id)") }
+      fflush(nil)
+      // Scripts read the images' names from standard output.
+      for line in await ImageImportReport.lines(for: stores, clusters: location.clusters) {
+        printError("martlet: \(line)")
+      }
+    }
+  }
+
+  struct List: ParsableCommand {
+    static let configuration = CommandConfiguration(abstract: "List the images of this machine's nodes.")
+
+    @OptionGroup var location: Location
+
+    func run() throws {
+      let images: [Image]
+      do {
+        images = try location.stores().flatMap { try $0.list() }
+      } catch {
+        throw StartFailure(cause: error)
+      }
+      var rows = [("NAME", "IMAGE ID", "SIZE")]
+      for image in images {
+        let size = "\((image.size + 999) / 1000) kB"
+        let id = String(image.id.hex.prefix(12))
+        for name in image.names where !rows.contains(where: { $0.0 == name && $0.1 == id }) {
+          rows.append((name, id, size))
+        }
+      }
+      let width = rows.map(\.0.count).max() ?? 0
+      for (name, id, size) in rows {
+        print(
+          name + String(repeating: " ", count: width - name.count + 3) + id
+            + String(repeating: " ", count: 15 - id.count) + size)
+      }
+    }
+  }
+}

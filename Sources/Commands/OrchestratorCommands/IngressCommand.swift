@@ -1,0 +1,94 @@
+import ArgumentParser
+import Ingress
+import Linux
+import Logging
+import NIOCore
+import Primitives
+import ReverseProxy
+
+/// `martlet ingress`: serves the cluster's Ingresses at this node's ports 80 and 443.
+struct IngressCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "ingress",
+    abstract: "Serve Ingresses on this node: HTTP, HTTPS, WebSockets and gRPC.",
+    discussion: """
+      Serves the Ingresses of the class 'martlet', which is the default one, and passes requests straight to pods. A \
+      port that is in use is retried every two seconds.
+
+      A second process with the same --handover-socket takes the ports from the first without a failed request.
+
+        martlet ingress --kubeconfig node-a.kubeconfig
+      """)
+
+  @OptionGroup var component: ComponentOptions
+
+  @Option(help: "Name of the node, for the log. Ports other than 80 and 443 are recorded on that Node.")
+  var nodeName: String?
+
+  @Option(help: "Port for HTTP; 0 for none.")
+  var httpPort = 80
+
+  @Option(help: "Port for HTTPS; 0 for none.")
+  var httpsPort = 443
+
+  @Option(help: "IP address to listen at (default: all, IPv4 and IPv6).")
+  var bindAddress: String?
+
+  @Option(help: ArgumentHelp("Unix socket by which one process gives the ports to the next.", valueName: "path"))
+  var handoverSocket: String?
+
+  @Option(help: "How long requests and streams may continue in the old process after a handover.")
+  var drainTimeout = "10m"
+
+  @Option(help: "How long a pod may take to begin its response.")
+  var responseTimeout = "5m"
+
+  @Option(help: "Threads that serve requests (default: one for each core, at most 8).")
+  var threads: Int?
+
+  func run() async throws {
+    let (ports, settings) = (try ports(), try settings())
+    var (client, log) = try component.connect(as: "ingress")
+    if let nodeName { log[metadataKey: "node"] = "\(nodeName)" }
+    let handover = try handoverSocket.map { path in
+      do { return try HandoverSocket(path: path) } catch {
+        throw StartFailure("--handover-socket \(path) can't be used", cause: error)
+      }
+    }
+    let server = try await IngressServer(
+      settings, ports: ports, handover: handover, nodeName: nodeName, client: client, log: log)
+    await component.runUntilStopped {
+      await server.run { Readiness.notify($0 ? "READY=1" : "STATUS=a port can't be opened") }
+    }
+  }
+
+  private func ports() throws -> [ProxyPorts.Port] {
+    for (flag, port) in [("http-port", httpPort), ("https-port", httpsPort)] where !(0...65_535).contains(port) {
+      throw UsageFailure("--\(flag) must be a port up to 65535, or 0 for none, not \(port)")
+    }
+    guard httpPort != httpsPort || httpPort == 0 else { throw UsageFailure("--http-port and --https-port must differ") }
+    if let bindAddress, (try? SocketAddress(ipAddress: bindAddress, port: 0)) == nil {
+      throw UsageFailure("--bind-address must be an IP address, not '\(bindAddress)'")
+    }
+    return [(httpPort, false), (httpsPort, true)].filter { $0.0 != 0 }.map {
+      ProxyPorts.Port(address: bindAddress, number: $0, isTLS: $1)
+    }
+  }
+
+  private func settings() throws -> ProxyServer.Settings {
+    func seconds(_ text: String, _ flag: String) throws -> Int {
+      guard let duration = GoDuration.parse(text), duration >= .seconds(1) else {
+        throw UsageFailure("--\(flag) must be a duration of at least 1s, such as 90s or 5m, not '\(text)'")
+      }
+      return Int(duration.components.seconds)
+    }
+    var settings = ProxyServer.Settings()
+    settings.drainSeconds = try seconds(drainTimeout, "drain-timeout")
+    settings.responseSeconds = try seconds(responseTimeout, "response-timeout")
+    settings.threads = threads ?? min(settings.threads, 8)
+    guard (1...256).contains(settings.threads) else { throw UsageFailure("--threads must be between 1 and 256") }
+    // Each client may need a second descriptor for its backend, and idle backends and watches need theirs.
+    settings.maxClients = min(settings.maxClients, OpenFiles.raiseLimit() / 5 * 2)
+    return settings
+  }
+}

@@ -1,0 +1,69 @@
+import ArgumentParser
+import HTTPServer
+import KubeClient
+import Linux
+import Logging
+import Primitives
+import Prometheus
+import Synchronization
+
+/// Where a component tells its metrics. There is nothing secret in them, so the port is plain, and this machine's alone
+/// unless it is told otherwise.
+struct MetricsOptions: ParsableArguments {
+  @Option(
+    help: ArgumentHelp(
+      "Address and port for /metrics and /healthz; empty for none (default: 127.0.0.1 and Kubernetes' port).",
+      valueName: "address"))
+  var metricsBindAddress: String?
+
+  /// - Throws: `UsageFailure` for what is no address with a port.
+  func validate() throws {
+    guard let text = metricsBindAddress, !text.isEmpty else { return }
+    let port = text.lastIndex(of: ":").flatMap { Int(text[text.index(after: $0)...]) } ?? -1
+    guard (0...65_535).contains(port) else {
+      throw UsageFailure("--metrics-bind-address must be an address and a port such as 127.0.0.1:10259")
+    }
+  }
+}
+
+/// The port of a component that has no other.
+enum MetricsPort {
+  private static let isReady: Atomic<Bool> = Atomic(false)
+
+  /// Makes `/readyz` succeed once an API server has accepted the component's credentials. As in Kubernetes, a replica
+  /// that waits for its lease is ready, and stays so when the API server goes.
+  static func becomeReady(_ client: APIClient) async {
+    var backoff = Backoff(first: .milliseconds(50), last: .seconds(2))
+    while await (try? client.text("/api"))?.status != 200 { try? await Task.sleep(for: backoff.next()) }
+    isReady.store(true, ordering: .relaxed)
+    Readiness.notify("READY=1")
+  }
+
+  /// Serves until the task is cancelled. A port that is taken is no reason not to work.
+  ///
+  /// - Parameter place: an address, a colon and a port; empty for none.
+  static func serve(_ place: String, log: Logger) async {
+    guard let colon = place.lastIndex(of: ":"), let port = Int(place[place.index(after: colon)...])
+    else { return }
+    let listener = HTTPListener(
+      address: String(place[..<colon]), port: port, tls: nil, logger: log
+    ) { request in answer(request.target.path).compressed(for: request) }
+    do {
+      try await listener.run()
+    } catch {
+      log.warning("no metrics on {address}: {error}", metadata: ["address": "\(place)", "error": "\(error)"])
+    }
+  }
+
+  static func answer(_ path: String) -> HTTPResponse {
+    switch path {
+    case "/metrics":
+      HTTPResponse(
+        status: 200, fields: ["Content-Type": PrometheusText.contentType],
+        body: .bytes(Array(ComponentMetrics.shared.page.text.utf8)))
+    case "/readyz" where !isReady.load(ordering: .relaxed): .text(500, "no API server has accepted this component\n")
+    case "/healthz", "/livez", "/readyz": HTTPResponse(status: 200, body: .bytes(Array("ok".utf8)))
+    default: HTTPResponse(status: 404, body: .bytes(Array("404 page not found\n".utf8)))
+    }
+  }
+}

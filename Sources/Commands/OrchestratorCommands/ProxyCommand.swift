@@ -1,0 +1,122 @@
+import ArgumentParser
+import Linux
+import Logging
+import Machines
+import Netfilter
+import Primitives
+import ServiceProxy
+
+#if canImport(Glibc)
+  import Glibc
+#endif
+
+/// `martlet proxy`: leads packets that are sent to services to their pods.
+struct ProxyCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "proxy",
+    abstract: "Route services on this node, and enforce network policies.",
+    discussion: """
+      In nftables mode the proxy keeps the table 'ip martlet' in sync with the cluster's Services; each change is one \
+      transaction, and established connections are unaffected. Network policies use the tables 'martlet-policy', while \
+      they isolate a pod of this node. That needs root and nft (apt-get install nftables).
+
+      In userspace mode the proxy listens at node ports itself, and at those ClusterIPs that are addresses of this \
+      machine, and forwards TCP and UDP traffic. That needs no privilege, and enforces no policy.
+
+        martlet proxy --kubeconfig node-a.kubeconfig --node-name a
+      """)
+
+  /// How packets find their way.
+  enum Mode: String, ExpressibleByArgument, CaseIterable {
+    case nftables, userspace
+  }
+
+  @OptionGroup var component: ComponentOptions
+
+  @Option(help: "Name of the node (default: the host name).")
+  var nodeName: String?
+
+  @Option(help: "Pod CIDR of the cluster; pod traffic that leaves it is masqueraded.")
+  var clusterCidr: String?
+
+  @Option(
+    help: "How to route: nftables or userspace (default: nftables, and userspace without the privilege for it).")
+  var proxyMode: Mode?
+
+  @Option(help: "Whether node ports and load balancers answer at 127.0.0.1, which needs route_localnet.")
+  var localhostNodeports = true
+
+  @Option(help: "TCP ports of this machine that no service takes over, separated by commas.")
+  var reservedPorts = ""
+
+  @Option(help: ArgumentHelp("Address and port for /healthz and /livez; empty for none.", valueName: "address"))
+  var healthzBindAddress = "0.0.0.0:10256"
+
+  @Flag(help: "Remove the nftables rules on exit. By default they stay, and Services keep working.")
+  var removeRulesOnExit = false
+
+  @Flag(help: "Remove the nftables rules and exit.")
+  var cleanup = false
+
+  func run() async throws {
+    if let clusterCidr, CIDR(v4Network: clusterCidr) == nil {
+      throw UsageFailure(
+        "--cluster-cidr must be a network such as 10.244.0.0/16, not '\(clusterCidr)'")
+    }
+    let reserved = try PortList.parse(reservedPorts, flag: "--reserved-ports")
+    let healthPort = try ProxyHealthPort(healthzBindAddress)
+    if cleanup {
+      try Self.requireNftables()
+      do { return try await NftablesRules.removeAll() } catch {
+        throw StartFailure(cause: error)
+      }
+    }
+    let mode: Mode
+    if let proxyMode {
+      mode = proxyMode
+    } else {
+      mode = geteuid() == 0 && (NftCommand.path == nil || !NftMonitor.isForbidden) ? .nftables : .userspace
+    }
+    if mode == .nftables { try Self.requireNftables() }
+    guard mode == .nftables || localhostNodeports else {
+      throw UsageFailure("--localhost-nodeports=false needs nftables: in userspace, node ports listen on all addresses")
+    }
+    let (client, log) = try component.connect(as: "proxy")
+    var settings = ServiceRouter.Settings(nodeName: try nodeName?.lowercased() ?? NodeName.ofThisMachine())
+    settings.removesRulesOnExit = removeRulesOnExit
+    settings.servesLoopback = localhostNodeports
+    settings.reservedPorts = reserved
+    let healthChecks = HealthCheckPorts(log: log)
+    settings.healthChecksChanged = { healthChecks.update($0) }
+    settings.rulesWritten = { Readiness.notify("READY=1") }
+    let keeper: any RuleKeeper
+    switch mode {
+    case .nftables:
+      keeper = NftablesRules(NftScript.Network(pods: clusterCidr, servesLoopback: localhostNodeports), log: log)
+    case .userspace:
+      if proxyMode == nil {
+        log.warning(
+          "no privilege for nftables, so services are served in userspace: node ports, and addresses of this machine")
+      }
+      keeper = UserspaceProxy(openFiles: OpenFiles.raiseLimit(), log: log)
+    }
+    let router = ServiceRouter(settings, client: client, keeper: keeper, log: log)
+    let enforcer = PolicyEnforcer(nodeName: settings.nodeName, hasNftables: mode == .nftables, client: client, log: log)
+    await component.runUntilStopped { [removeRulesOnExit] in
+      await withTaskGroup(of: Void.self) { group in
+        group.addTask { await router.run() }
+        group.addTask { await enforcer.run(removesRulesOnExit: removeRulesOnExit) }
+        group.addTask { await healthPort?.serve(log: log) { router.health } }
+      }
+    }
+  }
+
+  private static func requireNftables() throws {
+    guard geteuid() == 0 else {
+      throw StartFailure("routing services by nftables needs root: start this as root (or with sudo)")
+    }
+    guard NftCommand.path != nil else {
+      throw StartFailure("nft is not installed: apt-get install nftables")
+    }
+  }
+}

@@ -1,0 +1,74 @@
+import ArgumentParser
+import Images
+import Linux
+import Logging
+import Primitives
+
+#if canImport(Glibc)
+  import Glibc
+#endif
+
+/// How a node reaches registries.
+struct RegistryFlags: ParsableArguments {
+  @Option(
+    help: ArgumentHelp(
+      """
+      Mirrors, passwords and CAs of registries, in the format of k3s (default: DATA-DIR/registries.yaml and \
+      /etc/martlet/registries.yaml, or .yml).
+      """, valueName: "file"))
+  var privateRegistry: String?
+
+  @Option(
+    help: ArgumentHelp(
+      """
+      Directory with containerd's HOST/hosts.toml (default: DATA-DIR/certs.d, /etc/martlet/certs.d and \
+      /etc/containerd/certs.d).
+      """, valueName: "directory"))
+  var hostsDir: String?
+
+  @Option(
+    help: ArgumentHelp(
+      "Another directory that may hold registries.yaml and certs.d; DATA-DIR takes precedence. May be repeated.",
+      valueName: "directory"))
+  var registryConfigDir: [String] = []
+
+  @Option(
+    name: .customLong("disable-default-registry-endpoint"), defaultAsFlag: true,
+    help: "Don't fall back to a registry itself when its mirrors in registries.yaml fail.")
+  var disablesDefaultEndpoint: Bool?
+
+  @Option(
+    help: ArgumentHelp(
+      "A registry, as host or host:port, that images are pulled from without encryption. May be repeated.",
+      valueName: "registry"))
+  var insecureRegistry: [String] = []
+
+  /// Reads the files once, so that a fault in them is told at the start.
+  ///
+  /// - Parameters:
+  ///   - directory: the node's.
+  ///   - direct: ranges and domains within the cluster, which no proxy reaches.
+  func settings(directory: String, direct: [String], log: Logger) throws -> RegistrySettings {
+    for (flag, path) in [("--private-registry", privateRegistry), ("--hosts-dir", hostsDir)] {
+      guard let path, access(path, R_OK) != 0 else { continue }
+      throw StartFailure("\(flag): can't read \(path): \(errorText(errno))")
+    }
+    let places = [directory] + registryConfigDir.map(NodeFiles.absolute) + ["/etc/martlet"]
+    var settings = RegistrySettings()
+    settings.files = privateRegistry.map { [NodeFiles.absolute($0)] } ?? places.flatMap(RegistrySettings.files(in:))
+    settings.hostsDirectories =
+      hostsDir.map { [NodeFiles.absolute($0)] }
+      ?? places.map { $0 + "/certs.d" } + [RegistrySettings.containerdHostsDirectory]
+    settings.insecure = Set(insecureRegistry.map { $0.lowercased() })
+    settings.usesDefaultEndpoint = disablesDefaultEndpoint != true
+    do {
+      settings.proxies = try ProxySettings(direct: direct) { name in getenv(name).map { String(cString: $0) } }
+      for warning in try settings.check() {
+        log.warning("{warning}", metadata: ["msg": "check the registry configuration", "warning": "\(warning)"])
+      }
+    } catch {
+      throw StartFailure(cause: error)
+    }
+    return settings
+  }
+}

@@ -1,0 +1,99 @@
+import ArgumentParser
+import Controllers
+import Crypto
+import Foundation
+import HTTPServer
+import KubeAPI
+import KubeClient
+import Logging
+import PKI
+import Primitives
+
+/// The HTTPS port of scheduler and controllers, by the flags of Kubernetes' components. kubeadm's probes ask it.
+///
+/// Everybody may ask for health. For anything else the API server is asked whose the bearer token is, and whether that
+/// user may.
+struct SecurePortFlags: ParsableArguments {
+  @Option(help: "Address of an HTTPS port for health and metrics, which replaces the HTTP port.")
+  var bindAddress: String?
+
+  @Option(help: "HTTPS port for health and metrics; 0 for none (default: Kubernetes' port).")
+  var securePort: Int?
+
+  @Option(help: "Kubeconfig for TokenReviews of the HTTPS port's clients (default: --kubeconfig).")
+  var authenticationKubeconfig: String?
+
+  @Option(help: "Kubeconfig for SubjectAccessReviews of the HTTPS port's clients (default: --kubeconfig).")
+  var authorizationKubeconfig: String?
+
+  // Certificates give no access to the port.
+  @Option(help: .hidden) var clientCaFile: String?
+  @Option(help: .hidden) var requestheaderClientCaFile: String?
+
+  /// Serves this port, the plain one or both, for as long as the process runs.
+  ///
+  /// - Parameter usual: the component's port.
+  func start(usual: Int, metrics: MetricsOptions, client: APIClient, log: Logger) async throws {
+    // Whoever names reviewers expects them to be asked, which the plain port never does.
+    let hasReviewers = authenticationKubeconfig != nil || authorizationKubeconfig != nil
+    let isSecure = bindAddress != nil || securePort != nil || hasReviewers && metrics.metricsBindAddress == nil
+    let plain = metrics.metricsBindAddress ?? (isSecure ? "" : "127.0.0.1:\(usual)")
+    Task { await MetricsPort.becomeReady(client) }
+    Task { await MetricsPort.serve(plain, log: log) }
+    let (address, port) = (bindAddress ?? "127.0.0.1", securePort ?? usual)
+    guard (0...65_535).contains(port) else { throw UsageFailure("--secure-port \(port) is not a valid port") }
+    guard isSecure, port != 0 else { return }
+    do {
+      func reviewer(_ path: String?) throws -> APIClient {
+        try path.map { try APIClient(Kubeconfig(path: $0), userAgent: "martlet-reviews") } ?? client
+      }
+      let (tokens, rights) = (try reviewer(authenticationKubeconfig), try reviewer(authorizationKubeconfig))
+      let listener = HTTPListener(address: address, port: port, tls: try Self.selfSigned(), logger: log) { request in
+        await Self.refusal(of: request, tokens: tokens, rights: rights)
+          ?? MetricsPort.answer(request.target.path).compressed(for: request)
+      }
+      try await listener.bind()
+      Task { try await listener.run() }
+    } catch {
+      throw StartFailure("can't serve on port \(port) of \(address)", cause: error)
+    }
+  }
+
+  /// Nobody knows its authority, whose key is thrown away.
+  private static func selfSigned() throws -> TLSSettings {
+    let (now, validity) = (Date(), TimeInterval(10 * 365 * 86_400))
+    let (certificate, key) = try CertificateAuthority(commonName: "localhost-ca", now: now, validity: validity).issue(
+      .init(commonName: "localhost", hosts: ["localhost", "127.0.0.1"], isServer: true), now: now, validity: validity)
+    return TLSSettings(
+      certificateChain: try CertificateText.pem(certificate), privateKey: key.pemRepresentation, clientRoots: "",
+      clientCertificates: .ignored)
+  }
+
+  /// - Returns: nil where the request is to be answered.
+  private static func refusal(of request: HTTPRequest, tokens: APIClient, rights: APIClient) async -> HTTPResponse? {
+    let path = request.target.path
+    if ["/healthz", "/livez", "/readyz"].contains(path) { return nil }
+    func refuse(_ status: Int, _ text: String) -> HTTPResponse {
+      HTTPResponse(status: status, body: .bytes(Array((text + "\n").utf8)))
+    }
+    var user: Value = ["username": "system:anonymous", "groups": ["system:unauthenticated"]]
+    do {
+      if let header = request.fields["Authorization"], header.lowercased().hasPrefix("bearer ") {
+        let token = Value(String(header.dropFirst("bearer ".count)))
+        let status = try await tokens.review("authentication.k8s.io", "TokenReview", ["token": token])
+        guard status["authenticated"] == true else { return refuse(401, "Unauthorized") }
+        user = status["user"]
+      }
+      let question: Value = [
+        "user": user["username"], "groups": user["groups"],
+        "nonResourceAttributes": ["path": Value(path), "verb": "get"],
+      ]
+      if try await rights.review("authorization.k8s.io", "SubjectAccessReview", question)["allowed"] == true {
+        return nil
+      }
+      return refuse(403, "forbidden: User \(quoted(user["username"].string ?? "")) cannot get path \(quoted(path))")
+    } catch {
+      return refuse(503, "the API server's access review failed")
+    }
+  }
+}

@@ -1,0 +1,100 @@
+import ArgumentParser
+import Diagnostics
+import EtcdTools
+import Foundation
+import Glibc
+import Linux
+import Logging
+import Primitives
+import StoreMember
+import TransportSecurity
+
+/// What `martlet` and `martlet-store` share: reading the arguments, running a command, and reporting its failure.
+public enum EntryPoint {
+  public static let storeCommands: [any ParsableCommand.Type] = [
+    BenchCommand.self, StoreCommand.self, CtlCommand.self, UtilCommand.self,
+  ]
+
+  /// Runs the subcommand of `root` that the arguments name, after `normalise` has rewritten them.
+  ///
+  /// On the main thread: the allocator is set up before a second thread exists.
+  @MainActor public static func run(
+    _ root: any ParsableCommand.Type, normalise: @Sendable ([String]) -> [String] = { $0 }
+  ) async {
+    // A peer that went away must be an error of that connection, never a signal to the process.
+    signal(SIGPIPE, SIG_IGN)
+    let given = givenArguments()
+    if given.first == "store" { Allocator.shareHeap() }
+    Supervision.follow()
+    LogFormat.choose(arguments: given, environment: ProcessInfo.processInfo.environment)
+    // A member's flags say where its log goes.
+    if given.first != "store" { LoggingSystem.bootstrap(LogLines.standardError.handler) }
+    do {
+      try checkArguments(given)
+      #if PLANTED_BUGS
+        try PlantedBug.plantNamed()
+      #endif
+      let arguments = try CtlArguments.normalise(StoreFlags.normalise(normalise(given)))
+      var command = try root.parseAsRoot(arguments)
+      if var asynchronous = command as? any AsyncParsableCommand {
+        try await asynchronous.run()
+      } else {
+        try command.run()
+      }
+    } catch let failure as CtlFailure {
+      CtlOutput.complain("Error: \(failure)")
+      exit(failure.status)
+    } catch let failure as UsageFailure {
+      complain(failure.description)
+      exit(ExitStatus.usage.rawValue)
+    } catch let failure as StartFailure {
+      complain(failure.description)
+      exit(ExitStatus.failure.rawValue)
+    } catch {
+      let code = root.exitCode(for: error)
+      guard code != .success else { root.exit(withError: error) }
+      let message = root.message(for: error)
+      // As etcdctl says it, where etcdctl's users look.
+      let isCtl = given.first == "ctl"
+      if isCtl, !message.isEmpty {
+        CtlOutput.complain("Error: \(GoText.flagError(message))")
+      } else if !message.isEmpty {
+        complain(message)
+      }
+      exit((code == .validationFailure && !isCtl ? ExitStatus.usage : .failure).rawValue)
+    }
+  }
+
+  /// What the process is to do. Started by the name of one of etcd's programs or of Kubernetes' control plane, as
+  /// through a link, it does that one's work.
+  private static func givenArguments() -> [String] {
+    // Swift repairs text that is no UTF-8: another key would be written than the one that was meant.
+    let given = (1..<max(1, Int(CommandLine.argc))).compactMap { CommandLine.unsafeArgv[$0] }.map { argument in
+      String(argumentBytes: Array(UnsafeRawBufferPointer(start: argument, count: strlen(argument))))
+    }
+    let parts = [
+      "etcd": "store", "etcdctl": "ctl", "etcdutl": "util", "kube-apiserver": "apiserver",
+      "kube-scheduler": "scheduler", "kube-controller-manager": "controllers",
+    ]
+    guard let name = CommandLine.arguments.first?.split(separator: "/").last,
+      let part = parts[String(name)]
+    else { return given }
+    return [part] + given
+  }
+
+  /// Only `ctl` has arguments of any bytes, and looks at its own.
+  private static func checkArguments(_ given: [String]) throws(UsageFailure) {
+    guard given.first != "ctl", let position = given.firstIndex(where: \.hasStandIns) else { return }
+    throw UsageFailure("argument \(position + 1) is not UTF-8")
+  }
+
+  private static func complain(_ message: String) {
+    let line = TLSFailure.plain(message).split(separator: "\n").joined(separator: " ")
+    guard LogFormat.current == .text else {
+      return Logger(label: "martlet", factory: LogLines.standardError.handler)
+        .critical("exiting", metadata: ["error": "\(line)"])
+    }
+    let text = Array("martlet: \(LogLines.escaped(line))\n".utf8)
+    _ = write(STDERR_FILENO, text, text.count)
+  }
+}

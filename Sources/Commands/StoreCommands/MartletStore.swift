@@ -1,0 +1,12 @@
+import ArgumentParser
+import Diagnostics
+import StoreMember
+
+/// The program with the store alone.
+public struct MartletStore: AsyncParsableCommand {
+  public static let configuration: CommandConfiguration = CommandConfiguration(
+    commandName: "martlet-store", abstract: "A replicated key-value store with etcd's API, and its tools.",
+    version: "martlet-store \(Version.martlet) (etcd API \(Version.etcd))", subcommands: EntryPoint.storeCommands)
+
+  public init() {}
+}

@@ -1,0 +1,39 @@
+import Logging
+import Synchronization
+import TransportSecurity
+
+/// Bounds the rate of each warning and error of a member: a slow disk makes every write slow, and a wrong peer redials.
+struct RationedLogHandler: LogHandler {
+  var base: any LogHandler
+
+  /// By message. Messages are constants, which bounds the table.
+  private static let rations: Mutex<[String: LogRation]> = Mutex([:])
+
+  var metadata: Logger.Metadata {
+    get { base.metadata }
+    set { base.metadata = newValue }
+  }
+
+  var logLevel: Logger.Level {
+    get { base.logLevel }
+    set { base.logLevel = newValue }
+  }
+
+  subscript(metadataKey key: String) -> Logger.Metadata.Value? {
+    get { base[metadataKey: key] }
+    set { base[metadataKey: key] = newValue }
+  }
+
+  func log(event: LogEvent) {
+    guard event.level == .warning || event.level == .error else { return base.log(event: event) }
+    let ration = Self.rations.withLock { rations in
+      let ration = rations["\(event.message)"] ?? LogRation()
+      rations["\(event.message)"] = ration
+      return ration
+    }
+    guard let leftOut = ration.take() else { return }
+    var event = event
+    if leftOut > 0 { event.metadata = (event.metadata ?? [:]).merging(["lines-not-logged": "\(leftOut)"]) { $1 } }
+    base.log(event: event)
+  }
+}

@@ -1,0 +1,152 @@
+import ArgumentParser
+import Diagnostics
+import Glibc
+import Linux
+import Logging
+import Primitives
+import Replica
+import StoreMember
+
+#if canImport(Glibc)
+  import Glibc
+#endif
+
+/// `martlet store`: one member of the replicated store.
+struct StoreCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "store",
+    abstract: "Run one member of the replicated key-value store (etcd's v3 API).",
+    discussion: """
+      With --config-file FILE all flags come from etcd's YAML form instead.
+
+      Flags are etcd's, with one dash or two, with a space or '='; each is also read from the environment (--data-dir \
+      from ETCD_DATA_DIR). A single member:
+
+        martlet store
+
+      A cluster of three, here the first of them:
+
+        martlet store --name m1 \\
+          --listen-client-urls http://10.0.0.1:2379 \\
+          --advertise-client-urls http://10.0.0.1:2379 \\
+          --listen-peer-urls http://10.0.0.1:2380 \\
+          --initial-advertise-peer-urls http://10.0.0.1:2380 \\
+          --initial-cluster m1=http://10.0.0.1:2380,m2=http://10.0.0.2:2380,...
+      """,
+    // Scripts that look for etcd's release read this line.
+    version: "etcd Version: \(Version.etcd)\nMartlet Version: \(Version.martlet)")
+
+  static let usualClusterToken = "etcd-cluster"
+
+  @Option(help: "Human-readable name of this member.")
+  var name = "default"
+
+  @Option(help: "Directory of the WAL and the snapshots (default: NAME.martlet).")
+  var dataDir: String?
+
+  @Option(help: "Dedicated WAL directory (default: wal in the data directory).")
+  var walDir: String?
+
+  @Option(help: "URLs to listen on for clients, separated by commas.")
+  var listenClientUrls = "http://localhost:2379"
+
+  @Option(help: "Client URLs to advertise to the cluster and clients (default: those listened on).")
+  var advertiseClientUrls: String?
+
+  @Option(help: "URLs to listen on for the other members.")
+  var listenPeerUrls = "http://localhost:2380"
+
+  @Option(help: "Peer URLs to advertise to the cluster.")
+  var initialAdvertisePeerUrls = "http://localhost:2380"
+
+  @Option(help: "All members when the cluster starts: NAME=URL, separated by commas.")
+  var initialCluster: String?
+
+  @Option(help: "'new' to bootstrap a cluster, 'existing' to join a running one.")
+  var initialClusterState = "new"
+
+  @Option(help: "Token that distinguishes clusters started with the same URLs.")
+  var initialClusterToken = usualClusterToken
+
+  @Option(help: "Domain whose SRV records name the members, instead of --initial-cluster.")
+  var discoverySrv: String?
+
+  @Option(help: "SRV service name suffix (_etcd-server-NAME._tcp).")
+  var discoverySrvName: String?
+
+  @Option(
+    help: "Start a one-member cluster from this member's data, removing all other members. For disaster recovery.")
+  var forceNewCluster = false
+
+  @Option(help: "Log entries between snapshots (default: decided by the size of the log).")
+  var snapshotCount: UInt64?
+
+  @Option(help: "Milliseconds between a leader's heartbeats.")
+  var heartbeatInterval: UInt64 = 100
+
+  @Option(help: "Milliseconds without a leader after which a member stands for election.")
+  var electionTimeout: UInt64 = 1000
+
+  @Option(help: "Maximum milliseconds that concurrent writes wait for each other, to share a sync; 0 for none.")
+  var groupCommitInterval: UInt64 = 6
+
+  @Option(help: "debug, info, warn, error, panic or fatal.")
+  var logLevel = "info"
+
+  @Option(
+    help: "Bytes of state after which writes are refused (0: 2 GiB, as in etcd; below 0: no limit)."
+  )
+  var quotaBackendBytes: Int64 = 0
+
+  @Option(help: "Bytes of memory that the member may use (0: its cgroup's limit, or the machine's memory).")
+  var memoryBudgetBytes: Int = 0
+
+  @Option(help: "Maximum client request size, in bytes.")
+  var maxRequestBytes = 1_572_864
+
+  @Option(help: "Maximum operations in a transaction.")
+  var maxTxnOps = 128
+
+  @OptionGroup(title: "Operation")
+  var operation: StoreOperationFlags
+
+  @OptionGroup(title: "Security")
+  var security: StoreSecurityFlags
+
+  @OptionGroup(title: "Moving in from a running etcd")
+  var move: StoreMoveFlags
+
+  func run() async throws {
+    Allocator.keepBuffers()
+    let configuration = try StoreConfiguration(self)
+    let outputs = try StoreLogOutputs(operation)
+    guard let level = Self.logLevels[logLevel.lowercased()] else {
+      throw UsageFailure(
+        "--log-level must be debug, info, warn, error, panic or fatal, not '\(logLevel)'")
+    }
+    let handler = try outputs.open()
+    LoggingSystem.bootstrap { RationedLogHandler(base: handler($0)) }
+    var log = Logger(label: "store")
+    log.logLevel = level
+    var member = try MemberServer(configuration, log: log)
+    do {
+      // A signal during the recovery simply ends the process.
+      guard try await member.run(onRecovery: TerminationSignal.install, until: TerminationSignal.wait) == .removed
+      else { return }
+    } catch {
+      let isRetired = Supervision.isSupervised && error.firstCause(ReplicaFailure.self)?.isRemoval == true
+      // What is thrown goes to standard error.
+      if outputs.hasFile || isRetired {
+        log.critical("{error}", metadata: ["msg": "the member failed", "error": "\(error)"])
+      }
+      guard isRetired else { throw error }
+    }
+    // By itself a removed member exits as etcd does.
+    if Supervision.isSupervised { Glibc.exit(ExitStatus.removed.rawValue) }
+  }
+
+  private static let logLevels: [String: Logger.Level] = [
+    "debug": .debug, "info": .info, "warn": .warning, "error": .error, "dpanic": .critical,
+    "panic": .critical, "fatal": .critical,
+  ]
+}

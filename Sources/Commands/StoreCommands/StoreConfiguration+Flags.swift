@@ -1,0 +1,123 @@
+import Diagnostics
+import Foundation
+import Primitives
+import Replica
+import StoreMember
+
+extension StoreConfiguration {
+  init(_ flags: StoreCommand) throws {
+    func list(_ flag: String, _ value: String, takesAnyPort: Bool = false) throws -> [Endpoint] {
+      let urls = value.split(separator: ",", omittingEmptySubsequences: false)
+      return try urls.map {
+        try Endpoint($0.trimmingCharacters(in: .whitespaces), flag: flag, takesAnyPort: takesAnyPort)
+      }
+    }
+    guard !flags.name.isEmpty else { throw UsageFailure("--name must not be empty") }
+    try self.init(
+      name: flags.name, dataDirectory: flags.dataDir?.nilIfEmpty ?? "\(flags.name).martlet",
+      clients: list("--listen-client-urls", flags.listenClientUrls, takesAnyPort: true),
+      peers: list("--listen-peer-urls", flags.listenPeerUrls, takesAnyPort: true))
+    logDirectory = flags.walDir?.nilIfEmpty
+    if flags.move.moveFrom != nil { moveSource = { [move = flags.move] in try move.settings() } }
+    forcesNewCluster = flags.forceNewCluster
+    discovery = try StoreDiscovery(flags)
+    // Whoever listens on any port may leave it at that.
+    let advertised = try list(
+      "--advertise-client-urls", flags.advertiseClientUrls ?? flags.listenClientUrls, takesAnyPort: true)
+    advertisedClients = advertised.map(\.url)
+    let ownPeerURLs = try list("--initial-advertise-peer-urls", flags.initialAdvertisePeerUrls)
+    clusterToken = flags.initialClusterToken
+    initialCluster = try StoreConfiguration.parseCluster(
+      flags.initialCluster ?? "\(flags.name)=\(flags.initialAdvertisePeerUrls)")
+    // Of one that has run, the flags that found a cluster may be of another time, or missing.
+    let hasRun = (try? FileManager.default.contentsOfDirectory(atPath: "\(dataDirectory)/snap"))?.isEmpty == false
+    if let url = advertised.first(where: \.isAnyAddress)?.url {
+      let reason = "--advertise-client-urls must name addresses that clients can connect to, and \(url) is not one"
+      // As in etcd, whoever says so himself is believed. So is a member that has run with it: clients that know the
+      // address otherwise are served.
+      guard hasRun || flags.advertiseClientUrls != nil else { throw UsageFailure(reason) }
+      warnings.append(reason)
+    }
+    func agrees(_ own: PeerAddress) -> Bool { Endpoint.areEquivalent(own.urls, ownPeerURLs) }
+    if hasRun, !initialCluster.contains(where: { $0.name == flags.name && agrees($0) }) {
+      initialCluster.removeAll { $0.name == flags.name }
+      initialCluster.append(PeerAddress(name: flags.name, urls: ownPeerURLs))
+    }
+    guard let own = initialCluster.first(where: { $0.name == flags.name }) else {
+      throw UsageFailure(
+        "--initial-cluster does not name this member: there is no '\(flags.name)=' in it (--name sets this "
+          + "member's name)")
+    }
+    guard agrees(own) else {
+      throw UsageFailure(
+        "--initial-cluster has \(own.urls.map(\.url).joined(separator: ",")) for \(flags.name), but "
+          + "--initial-advertise-peer-urls is \(flags.initialAdvertisePeerUrls); they must agree")
+    }
+    guard ["new", "existing"].contains(flags.initialClusterState) else {
+      throw UsageFailure(
+        "--initial-cluster-state must be 'new' or 'existing', not '\(flags.initialClusterState)'")
+    }
+    joinsExisting = flags.initialClusterState == "existing"
+    let heartbeat = flags.heartbeatInterval
+    let election = flags.electionTimeout
+    guard heartbeat >= 1, heartbeat <= 60_000 else {
+      throw UsageFailure("--heartbeat-interval must be 1 to 60000 (milliseconds)")
+    }
+    guard election <= 50_000 else {
+      throw UsageFailure("--election-timeout must be at most 50000 (milliseconds)")
+    }
+    guard election >= 5 * heartbeat else {
+      throw UsageFailure(
+        "--election-timeout must be at least five times --heartbeat-interval, "
+          + "or a lost heartbeat would start an election")
+    }
+    replica.heartbeatInterval = .milliseconds(Int64(heartbeat))
+    replica.electionTimeout = .milliseconds(Int64(election))
+    guard flags.groupCommitInterval <= 100 else {
+      throw UsageFailure("--group-commit-interval must be 0 to 100 (milliseconds)")
+    }
+    replica.groupCommitInterval = .milliseconds(Int64(flags.groupCommitInterval))
+    // Zero means the default, as in etcd.
+    replica.snapshotCount = flags.snapshotCount == 0 ? nil : flags.snapshotCount
+    // As in etcd: zero is the default, less than zero none at all.
+    if flags.quotaBackendBytes != 0 { replica.quotaBytes = UInt64(exactly: flags.quotaBackendBytes) }
+    guard flags.maxRequestBytes > 0, flags.maxRequestBytes <= ReplicaLimits.largestRequest else {
+      throw UsageFailure("--max-request-bytes must be 1 to \(ReplicaLimits.largestRequest)")
+    }
+    maxRequestBytes = flags.maxRequestBytes
+    memory = try MemoryBudgetFlag(bytes: flags.memoryBudgetBytes)
+    guard flags.maxTxnOps > 0, flags.maxTxnOps <= 1 << 20 else {
+      throw UsageFailure("--max-txn-ops must be 1 to 1048576")
+    }
+    maxTransactionOperations = flags.maxTxnOps
+    operation = try StoreOperation(flags.operation, replica: &replica)
+    replica.release = StoreFlags.environmentVariable("MARTLET_TEST_RELEASE") ?? Version.martlet
+    replica.levels = try StoreConfiguration.featureLevels()
+    security = try StoreSecurity(flags.security)
+  }
+
+  /// The feature levels that this member is to know. For tests of members of different releases the environment
+  /// may say so: `MARTLET_TEST_FEATURE_LEVELS=1-1` makes this release pass for one that knows no more.
+  private static func featureLevels() throws -> ClosedRange<FeatureLevel> {
+    guard let text = StoreFlags.environmentVariable("MARTLET_TEST_FEATURE_LEVELS") else {
+      return FeatureLevel.known
+    }
+    let numbers = text.split(separator: "-").compactMap { UInt16($0) }
+    guard numbers.count == 2, numbers[0] <= numbers[1] else {
+      throw UsageFailure("MARTLET_TEST_FEATURE_LEVELS must be of the form LOWEST-HIGHEST, not '\(text)'")
+    }
+    return FeatureLevel(numbers[0])...FeatureLevel(numbers[1])
+  }
+}
+
+extension StoreDiscovery {
+  /// Nil where members are given otherwise.
+  init?(_ flags: StoreCommand) throws {
+    guard let domain = flags.discoverySrv, !domain.isEmpty else { return nil }
+    guard flags.initialCluster?.nilIfEmpty == nil else {
+      throw UsageFailure(
+        "multiple discovery or bootstrap flags are set: --initial-cluster and --discovery-srv both specify the members")
+    }
+    self.init(domain: domain, suffix: flags.discoverySrvName ?? "")
+  }
+}

@@ -1,0 +1,3 @@
+import StoreCommands
+
+await EntryPoint.run(MartletStore.self)

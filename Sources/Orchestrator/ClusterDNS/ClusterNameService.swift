@@ -1,0 +1,93 @@
+import KubeAPI
+import KubeClient
+import Logging
+import NIOPosix
+import Primitives
+
+/// A ``NameServer`` with the caches that it answers from. The node agent has one, and `martlet dns` another on the same
+/// address, so that pods get answers while either is away.
+///
+/// It opens its port only once the caches are full: an empty one would deny names that exist, and clients believe that.
+/// From then on it needs no API server. Where it may not watch EndpointSlices it does with ``FetchedEndpoints``.
+public final class ClusterNameService: Sendable {
+  private static let byService = "service"
+
+  private let client: APIClient
+  private let services: Informer
+  private let slices: Informer
+  private let server: NameServer
+  private let logger: Logger
+
+  /// - Parameter services: the caller runs it.
+  public init(domain: String, services: Informer, client: APIClient, logger: Logger) {
+    let slices = Informer(.endpointSlices, client: client, log: logger)
+    slices.addIndex(Self.byService) { slice in
+      let service = slice["metadata"]["labels"]["kubernetes.io/service-name"].string
+      return service.map { ["\(slice["metadata"]["namespace"].string ?? "")/\($0)"] } ?? []
+    }
+    let fetched = FetchedEndpoints(client: client)
+    let names = ClusterNames(
+      domain: domain, service: { services.get(namespace: $0, name: $1) },
+      slices: {
+        slices.isSynced
+          ? slices.list(index: Self.byService, "\($0)/\($1)") : fetched.slices(of: ObjectKey(namespace: $0, name: $1))
+      }, services: { services.list() })
+    server = NameServer(names, resolver: NodeResolver(), group: MultiThreadedEventLoopGroup.singleton, logger: logger) {
+      slices.isSynced ? true : await fetched.fetch(ObjectKey(namespace: $0, name: $1))
+    }
+    self.client = client
+    self.services = services
+    self.slices = slices
+    self.logger = logger
+  }
+
+  /// Serves at the gateway of a pod CIDR until the task is cancelled. To be called once.
+  ///
+  /// - Parameter isServing: called whenever the port has been opened.
+  public func run(podCIDR: CIDR, port: Int = 53, isServing: @escaping @Sendable () -> Void = {}) async {
+    let (blocks, sink) = AsyncStream.makeStream(of: CIDR.self)
+    sink.yield(podCIDR)
+    await run(blocks, port: port, isServing: isServing)
+    sink.finish()
+  }
+
+  /// The same for the pod CIDR of a Node, whichever it has. An agent with `--pod-cidr` writes that there.
+  public func run(nodeName: String, port: Int = 53, isServing: @escaping @Sendable () -> Void = {}) async {
+    let (blocks, sink) = AsyncStream.makeStream(of: CIDR.self, bufferingPolicy: .bufferingNewest(1))
+    let nodes = Informer(.nodes, client: client, fieldSelector: "metadata.name=\(nodeName)", log: logger)
+    nodes.addHandler { change in
+      // The pods of a node that was deleted still ask where they did.
+      if let block = CIDR.assigned(to: change.object) { sink.yield(block) }
+    }
+    logger.info("waiting for the pod CIDR of node {node}", metadata: ["node": "\(nodeName)"])
+    await withTaskGroup(of: Void.self) { group in
+      group.addTask { await nodes.run() }
+      await run(blocks, port: port, isServing: isServing)
+    }
+  }
+
+  private func run(_ blocks: AsyncStream<CIDR>, port: Int, isServing: @escaping @Sendable () -> Void) async {
+    await withTaskGroup(of: Void.self) { group in
+      let without = "endpoints are fetched on demand for DNS queries"
+      group.addTask { [client, slices, logger] in
+        if await client.waitUntilAllowed(toList: .endpointSlices, without: without, log: logger) { await slices.run() }
+      }
+      await services.waitUntilSynced()
+      if await client.isAllowed(toList: .endpointSlices) { await slices.waitUntilSynced() }
+      var current: (gateway: IPAddress, task: Task<Void, Never>)?
+      for await block in blocks where block.size > 2 && block[1] != current?.gateway && !Task.isCancelled {
+        current?.task.cancel()
+        let gateway = block[1]
+        let task = Task { [server, logger] in
+          await server.run(address: "\(gateway)", port: port) {
+            logger.info("serving DNS on {address}:{port}", metadata: ["address": "\(gateway)", "port": "\(port)"])
+            isServing()
+          }
+        }
+        current = (gateway, task)
+      }
+      current?.task.cancel()
+      await current?.task.value
+    }
+  }
+}

@@ -1,0 +1,334 @@
+import DNS
+import Glibc
+import Linux
+import Logging
+import NIOCore
+import NIOPosix
+import Synchronization
+
+/// Answers the node's pods when they ask for names: the cluster's own from the caches, others by asking the node's
+/// own name servers.
+///
+/// It listens on the pods' gateway, over UDP and TCP, so that no packet leaves the node for a service's name. Other
+/// processes may serve the same port (``SharedPort``).
+final class NameServer: Sendable {
+  enum Limits {
+    /// Bytes of any message.
+    static let message = 65_535
+    /// SRV records whose targets' addresses are told along.
+    static let additional = 32
+    /// Questions that wait for other servers at a time; more are not answered.
+    static let pending = 1_024
+    /// How long another server gets before the next is asked.
+    static let patience: Duration = .seconds(2)
+    /// How long a client may keep a TCP connection without asking.
+    static let idle: Duration = .seconds(30)
+    /// How long after a failed start the next try comes.
+    static let retry: Duration = .seconds(2)
+    /// How long a server that leaves goes on with the questions that it has got.
+    static let drain: Duration = .seconds(5)
+    /// How long of that a client that has connected gets to send its question.
+    static let lastQuestion: Duration = .milliseconds(500)
+  }
+
+  private typealias Datagram = AddressedEnvelope<ByteBuffer>
+
+  private let names: ClusterNames
+  /// Fetches a service's endpoints where no cache has them; false where that failed.
+  private let fetchEndpoints: @Sendable (_ namespace: String, _ name: String) async -> Bool
+  /// Whom to ask for names that aren't the cluster's.
+  private let resolver: NodeResolver
+  private let upstreamPort: Int
+  private let group: any EventLoopGroup
+  private let logger: Logger
+  private let pending = Atomic<Int>(0)
+  /// The open TCP connections.
+  private let connections = Mutex<[ObjectIdentifier: any Channel]>([:])
+
+  init(
+    _ names: ClusterNames, resolver: NodeResolver, upstreamPort: Int = 53, group: any EventLoopGroup,
+    logger: Logger, fetchEndpoints: @escaping @Sendable (String, String) async -> Bool = { _, _ in true }
+  ) {
+    self.names = names
+    self.fetchEndpoints = fetchEndpoints
+    self.group = group
+    self.logger = logger
+    self.resolver = resolver
+    self.upstreamPort = upstreamPort
+  }
+
+  /// Serves until the task is cancelled, and then answers what it has received.
+  ///
+  /// - Parameter isServing: called whenever the port has been opened.
+  func run(address: String, port: Int = 53, isServing: @Sendable () -> Void = {}) async {
+    while !Task.isCancelled {
+      do {
+        let place = try SocketAddress(ipAddress: address, port: port)
+        let (stream, datagram) = try Self.open(place)
+        isServing()
+        try await withThrowingTaskGroup(of: Void.self) { group in
+          group.addTask { try await self.serveDatagrams(datagram, at: place) }
+          group.addTask { try await self.serveConnections(stream) }
+          try await group.next()
+          group.cancelAll()
+        }
+      } catch {
+        if Task.isCancelled { return }
+        logger.warning(
+          "cannot serve cluster DNS on {address}:{port}: {error}",
+          metadata: ["port": "\(port)", "address": "\(address)", "error": "\(error)"])
+        try? await Task.sleep(for: Limits.retry)
+      }
+    }
+  }
+
+  // MARK: Answering
+
+  /// - Parameter isStream: whether the question came over TCP, where answers aren't cut.
+  /// - Returns: nil for what is no question.
+  func answer(_ message: [UInt8], isStream: Bool) async -> [UInt8]? {
+    guard let query = try? DomainNameQuery(message) else { return nil }
+    let limit = isStream ? Limits.message : query.datagramLimit
+    guard await knowsEndpoints(of: query.name) else { return query.answer([], .failed) }
+    switch names.answer(query.name, query.type) {
+    case .records([]): return query.answer([], authority: [names.zone], limit: limit)
+    case .records(let records) where query.type == .service:
+      return query.answer(records, additional: addresses(ofTargets: records), limit: limit)
+    // Most clients take the first address, so each gets another order.
+    case .records(let records): return query.answer(records.shuffled(), limit: limit)
+    case .noSuchName: return query.answer([], .noSuchName, authority: [names.zone], limit: limit)
+    case .unknown: return await forward(message, isStream: isStream) ?? query.answer([], .failed)
+    case .elsewhere(let alias):
+      guard case .alias(let target) = alias.content, query.type != .alias else {
+        return query.answer([alias], limit: limit)
+      }
+      // Clients look no further than this answer.
+      return query.answer([alias] + (await addresses(of: target, query.type)).shuffled(), limit: limit)
+    }
+  }
+
+  private func knowsEndpoints(of name: String) async -> Bool {
+    guard let service = names.serviceOfEndpoints(in: name) else { return true }
+    return await fetchEndpoints(service.namespace, service.name)
+  }
+
+  private func addresses(ofTargets records: [DomainNameRecord]) -> [DomainNameRecord] {
+    var known: Set<String> = []
+    return records.prefix(Limits.additional).flatMap { record -> [DomainNameRecord] in
+      guard case .service(let service) = record.content, known.insert(service.target).inserted,
+        case .records(let addresses) = names.answer(service.target, .any)
+      else { return [] }
+      return addresses
+    }
+  }
+
+  private func addresses(
+    of name: String, _ type: DomainNameQuery.RecordType
+  ) async -> [DomainNameRecord] {
+    guard await knowsEndpoints(of: name) else { return [] }
+    switch names.answer(name, type) {
+    case .records(let records): return records
+    case .noSuchName: return []
+    case .elsewhere, .unknown: break
+    }
+    let question = DomainNameQuery.question(name, type)
+    guard let answer = await forward(question, isStream: true),
+      let addresses = try? DomainNameMessage.addresses(in: answer)
+    else { return [] }
+    return ClusterNames.records(name, addresses, type)
+  }
+
+  /// Asks the other servers, one after the other.
+  private func forward(_ message: [UInt8], isStream: Bool) async -> [UInt8]? {
+    guard pending.add(1, ordering: .relaxed).newValue <= Limits.pending else {
+      pending.subtract(1, ordering: .relaxed)
+      return nil
+    }
+    defer { pending.subtract(1, ordering: .relaxed) }
+    for server in ResolverConfiguration(resolver.text).servers {
+      guard let answer = try? await ask(server, message) else { continue }
+      // What was cut to fit a datagram is to be had whole, by who can take it.
+      if isStream, answer.count > 2, answer[2] & 0x02 != 0,
+        let whole = try? await askAtLength(server, message)
+      {
+        return whole
+      }
+      return answer
+    }
+    return nil
+  }
+
+  /// Asks over TCP.
+  private func askAtLength(_ server: String, _ message: [UInt8]) async throws -> [UInt8]? {
+    let channel = try await ClientBootstrap(group: group)
+      .connectTimeout(TimeAmount(Limits.patience))
+      .connect(to: try SocketAddress(ipAddress: server, port: upstreamPort)) { channel in
+        channel.eventLoop.makeCompletedFuture {
+          try NIOAsyncChannel<ByteBuffer, ByteBuffer>(wrappingChannelSynchronously: channel)
+        }
+      }
+    return try await channel.executeThenClose { answers, questions in
+      let timer = Task {
+        try await Task.sleep(for: Limits.patience)
+        try await channel.channel.close()
+      }
+      defer { timer.cancel() }
+      var framed = ByteBuffer(integer: UInt16(message.count))
+      framed.writeBytes(message)
+      try await questions.write(framed)
+      var buffer = ByteBuffer()
+      for try await piece in answers {
+        buffer.writeImmutableBuffer(piece)
+        guard let length = buffer.getInteger(at: buffer.readerIndex, as: UInt16.self) else { continue }
+        if let answer = buffer.getBytes(at: buffer.readerIndex + 2, length: Int(length)) { return answer }
+      }
+      return nil
+    }
+  }
+
+  private func ask(_ server: String, _ message: [UInt8]) async throws -> [UInt8]? {
+    let channel = try await DatagramBootstrap(group: group)
+      // The client has said how much it takes. NIO's own buffer would cut that off at 2 KiB.
+      .channelOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: Limits.message))
+      .connect(to: try SocketAddress(ipAddress: server, port: upstreamPort)) { channel in
+        channel.eventLoop.makeCompletedFuture {
+          try NIOAsyncChannel<Datagram, Datagram>(wrappingChannelSynchronously: channel)
+        }
+      }
+    return try await channel.executeThenClose { answers, questions in
+      let timer = Task {
+        try await Task.sleep(for: Limits.patience)
+        try await channel.channel.close()
+      }
+      defer { timer.cancel() }
+      try await questions.write(
+        Datagram(
+          remoteAddress: try SocketAddress(ipAddress: server, port: upstreamPort),
+          data: ByteBuffer(bytes: message)))
+      for try await answer in answers {
+        // Another number is an answer to another question.
+        let bytes = Array(answer.data.readableBytesView)
+        if bytes.prefix(2) == message.prefix(2) { return bytes }
+      }
+      return nil
+    }
+  }
+
+  // MARK: Listening
+
+  /// Both sockets, or neither.
+  private static func open(_ place: SocketAddress) throws -> (stream: Int32, datagram: Int32) {
+    let stream = try SharedPort.bind(place, isStream: true)
+    let datagram = try SharedPort.bind(place, isStream: false)
+    return (stream.release(), datagram.release())
+  }
+
+  /// Runs work that cancellation doesn't end at once.
+  ///
+  /// - Parameter leave: called on cancellation, to bring the work to its end. Says whether that is worth waiting for.
+  private static func draining(
+    _ work: @escaping @Sendable () async throws -> Void, leave: @Sendable () -> Bool
+  ) async throws {
+    let task = Task { try await work() }
+    try await withTaskCancellationHandler {
+      try await task.value
+    } onCancel: {
+      let time = leave() ? Limits.drain : .zero
+      Task {
+        try? await Task.sleep(for: time)
+        task.cancel()
+      }
+    }
+  }
+
+  private func serveDatagrams(_ socket: Int32, at place: SocketAddress) async throws {
+    // NIO closes its descriptor when it likes.
+    let own = fcntl(socket, F_DUPFD_CLOEXEC, 0)
+    defer { Glibc.close(own) }
+    // The async form of `withBoundSocket` fails with "operation unsupported" in NIO 2.101.
+    let wrapped = group.next().makePromise(of: NIOAsyncChannel<Datagram, Datagram>.self)
+    let registered: EventLoopFuture<any Channel> = DatagramBootstrap(group: group)
+      .channelInitializer { channel in
+        channel.eventLoop.makeCompletedFuture {
+          wrapped.succeed(try NIOAsyncChannel<Datagram, Datagram>(wrappingChannelSynchronously: channel))
+        }
+      }
+      .withBoundSocket(socket)
+    registered.cascadeFailure(to: wrapped)
+    let channel = try await wrapped.futureResult.get()
+    try await Self.draining {
+      try await channel.executeThenClose { questions, answers in
+        try await withThrowingDiscardingTaskGroup { group in
+          // Who claims to send from port 0 can't be answered, and to try would close the socket that serves all.
+          for try await question in questions where question.remoteAddress.port != 0 {
+            // The mark that `withdraw` puts behind the last question.
+            if question.remoteAddress == place { break }
+            group.addTask {
+              let message = Array(question.data.readableBytesView)
+              guard let answer = await self.answer(message, isStream: false) else { return }
+              try? await answers.write(
+                Datagram(remoteAddress: question.remoteAddress, data: ByteBuffer(bytes: answer)))
+            }
+          }
+        }
+      }
+    } leave: {
+      SharedPort.withdraw(own, from: place)
+    }
+  }
+
+  private func serveConnections(_ socket: Int32) async throws {
+    let listener = try await ServerBootstrap(group: group)
+      .childChannelOption(.allowRemoteHalfClosure, value: true)
+      .bind(socket) { channel in
+        channel.eventLoop.makeCompletedFuture {
+          try NIOAsyncChannel<ByteBuffer, ByteBuffer>(wrappingChannelSynchronously: channel)
+        }
+      }
+    try await Self.draining {
+      try await listener.executeThenClose { connections in
+        try await withThrowingDiscardingTaskGroup { group in
+          for try await connection in connections {
+            group.addTask { try? await self.serve(connection) }
+          }
+        }
+      }
+    } leave: {
+      listener.channel.close(promise: nil)
+      Task {
+        try? await Task.sleep(for: Limits.lastQuestion)
+        for channel in self.connections.withLock({ Array($0.values) }) { channel.close(mode: .input, promise: nil) }
+      }
+      return true
+    }
+  }
+
+  /// Each message has its length before it, in two bytes.
+  private func serve(_ connection: NIOAsyncChannel<ByteBuffer, ByteBuffer>) async throws {
+    let id = ObjectIdentifier(connection.channel)
+    connections.withLock { $0[id] = connection.channel }
+    defer { connections.withLock { $0[id] = nil } }
+    try await connection.executeThenClose { input, output in
+      let timer = Task {
+        try await Task.sleep(for: Limits.idle)
+        try await connection.channel.close()
+      }
+      defer { timer.cancel() }
+      var buffer = ByteBuffer()
+      for try await piece in input {
+        buffer.writeImmutableBuffer(piece)
+        while let length = buffer.getInteger(at: buffer.readerIndex, as: UInt16.self),
+          buffer.readableBytes >= 2 + Int(length)
+        {
+          buffer.moveReaderIndex(forwardBy: 2)
+          let message = buffer.readBytes(length: Int(length)) ?? []
+          guard let answer = await self.answer(message, isStream: true) else { return }
+          var framed = ByteBuffer(integer: UInt16(answer.count))
+          framed.writeBytes(answer)
+          try await output.write(framed)
+        }
+        buffer.discardReadBytes()
+      }
+    }
+  }
+}

@@ -1,0 +1,84 @@
+import KubeAPI
+
+/// A resolv.conf: whom to ask for names, and what to try behind short ones.
+public struct ResolverConfiguration: Equatable {
+  public var servers: [String] = []
+  public var searches: [String] = []
+  public var options: [String] = []
+
+  /// The cluster's own name server, and the domain of its names.
+  public struct Cluster: Sendable, Equatable {
+    public var server: String
+    public var domain: String
+
+    public init(server: String, domain: String) {
+      self.server = server
+      self.domain = domain
+    }
+  }
+
+  init() {}
+
+  public init(_ text: String) {
+    for line in text.split(separator: "\n") {
+      let words = line.split(whereSeparator: { $0 == " " || $0 == "\t" }).map(String.init)
+      switch words.first {
+      case "nameserver": servers += words.dropFirst().prefix(1)
+      // The last one counts.
+      case "search", "domain": searches = Array(words.dropFirst())
+      case "options": options += words.dropFirst()
+      default: break
+      }
+    }
+  }
+
+  /// The text of the node's own. Where that names only the machine itself, as systemd-resolved has it, those that it
+  /// asks are meant: a pod's loopback is another.
+  static func ofNode(read: (_ path: String) -> String?) -> String {
+    let own = read("/etc/resolv.conf") ?? ""
+    guard ResolverConfiguration(own).servers.allSatisfy({ $0.hasPrefix("127.") || $0 == "::1" }) else { return own }
+    return read("/run/systemd/resolve/resolv.conf") ?? own
+  }
+
+  /// What a pod asks. Source: Kubernetes, "DNS for Services and Pods".
+  ///
+  /// - Parameters:
+  ///   - node: the node's own, which is also the pod's where its policy is `Default`.
+  ///   - cluster: nil where the node has no name server for its pods.
+  public static func ofPod(
+    _ spec: Value, namespace: String, node: ResolverConfiguration, cluster: Cluster?
+  ) -> ResolverConfiguration {
+    var result = node
+    var policy = spec["dnsPolicy"].string ?? "ClusterFirst"
+    // On the node's network the cluster's names must be asked for.
+    if policy == "ClusterFirst", spec["hostNetwork"] == true { policy = "Default" }
+    switch policy {
+    case "None": result = ResolverConfiguration()
+    case "ClusterFirst", "ClusterFirstWithHostNet":
+      guard let cluster else { break }
+      result.servers = [cluster.server]
+      let own = ["\(namespace).svc.\(cluster.domain)", "svc.\(cluster.domain)", cluster.domain]
+      result.searches = own + node.searches.filter { !own.contains($0) }
+      // Names of up to five parts are tried within the cluster first.
+      result.options = ["ndots:5"]
+    default: break
+    }
+    let own = spec["dnsConfig"]
+    result.servers += own["nameservers"].strings.filter { !result.servers.contains($0) }
+    result.searches += own["searches"].strings.filter { !result.searches.contains($0) }
+    for option in own["options"].elements {
+      guard let name = option["name"].string else { continue }
+      result.options.removeAll { $0 == name || $0.hasPrefix(name + ":") }
+      result.options.append(name + (option["value"].string.map { ":" + $0 } ?? ""))
+    }
+    return result
+  }
+
+  public var text: String {
+    var text = ""
+    if !searches.isEmpty { text += "search \(searches.joined(separator: " "))\n" }
+    for server in servers { text += "nameserver \(server)\n" }
+    if !options.isEmpty { text += "options \(options.joined(separator: " "))\n" }
+    return text
+  }
+}

@@ -1,0 +1,220 @@
+import Glibc
+import Images
+import KubeAPI
+import KubeClient
+import Linux
+import NIOPosix
+import Synchronization
+
+extension CrunRuntime {
+  public func createContainer(
+    in sandbox: SandboxID, _ configuration: ContainerConfiguration
+  ) async throws -> ContainerID {
+    guard
+      let (record, shim) = state.withLock({ state in
+        state.sandboxes[sandbox].flatMap { own in
+          own.isReady ? own.shim.map { (own.record, $0) } : nil
+        }
+      })
+    else { throw RuntimeError(.notFound, "sandbox \(sandbox) is not running") }
+    let id = ContainerID(rawValue: Self.newID())
+    let container = ContainerRecord(
+      configuration, id: id, createdAt: .wallClock(), cgroupPath: "\(record.cgroupPath)/\(id)",
+      stopSignal: try Self.signal(configuration.image.configuration.stopSignal))
+    try await blocking { [self] in
+      try prepare(configuration, container, record, shim)
+      settings.images.noteUse(of: configuration.image)
+    }
+    state.withLock { state in
+      state.owners[id] = sandbox
+      state.sandboxes[sandbox]?.resources = configuration.podResources
+      state.sandboxes[sandbox]?.containers[id] = (container, .created)
+    }
+    return id
+  }
+
+  /// Writes a container's directory; `container.json` comes last and makes it one.
+  private func prepare(
+    _ configuration: ContainerConfiguration, _ container: ContainerRecord,
+    _ sandbox: SandboxRecord, _ shim: ProcessIdentity
+  ) throws {
+    let directory = SandboxFiles.container(directory(sandbox.id), container.id)
+    let images = settings.images
+    let layers = configuration.image.layers.map { images.layerPath($0) }
+    for layer in layers where !Disk.exists(layer) {
+      throw RuntimeError(
+        .system, "layer \(layer) of image \(configuration.imageReference) is missing")
+    }
+    let lookup = UserLookup(layers: layers)
+    let identity = try lookup.resolve(
+      configuration.image.configuration.user, userID: configuration.security.userID,
+      groupID: configuration.security.groupID)
+    if configuration.security.mustNotBeRoot, identity.user == 0 {
+      let problem =
+        configuration.security.userID == nil
+        ? "container has runAsNonRoot and image will run as root"
+        : "container's runAsUser breaks non-root policy"
+      let pod = "\(sandbox.name)_\(sandbox.namespace)(\(sandbox.uid))"
+      throw RuntimeError(
+        .invalidConfiguration, "\(problem) (pod: \"\(pod)\", container: \(configuration.name))")
+    }
+    var namespaces: [(type: String, path: String)] = []
+    if !sandbox.usesHostNetwork {
+      namespaces.append(("network", "/proc/\(shim.pid)/ns/net"))
+      namespaces.append(("uts", "/proc/\(shim.pid)/ns/uts"))
+    }
+    if !sandbox.usesHostIPC { namespaces.append(("ipc", "/proc/\(shim.pid)/ns/ipc")) }
+    if sandbox.sharesProcesses {
+      let files = SandboxFiles.processes(self.directory(sandbox.id))
+      guard let pid = Disk.readLine(files + "/pid") else {
+        throw RuntimeError(.notFound, "sandbox \(sandbox.id) has no pause container")
+      }
+      namespaces.append(("pid", "/proc/\(pid)/ns/pid"))
+    } else if let target = configuration.processNamespace, !sandbox.usesHostPID {
+      let files = SandboxFiles.container(self.directory(sandbox.id), target)
+      guard let pid = Disk.readLine(files + "/pid") else {
+        throw RuntimeError(.notFound, "container \(target) has no process")
+      }
+      namespaces.append(("pid", "/proc/\(pid)/ns/pid"))
+    }
+    var bundle = RuntimeBundle(
+      configuration: configuration, identity: identity, hostname: sandbox.hostname,
+      usesHostPID: sandbox.usesHostPID, namespaces: namespaces, cgroups: cgroups,
+      cgroupPath: container.cgroupPath, sandboxDirectory: self.directory(sandbox.id),
+      containerDirectory: directory, heldCapabilities: Machine.heldCapabilities,
+      leastOOMScoreAdjustment: Machine.leastOOMScoreAdjustment,
+      hostDevices: configuration.security.isPrivileged ? HostDevices.list() : [])
+    if (try? Disk.readJSON(SandboxFiles.shim(self.directory(sandbox.id))))?[ImageVolumes.shimFeature] == true {
+      let declared = try images.document(images.blobPath(configuration.image.id))["config"]["Volumes"]
+      bundle.imageVolumes = try ImageVolumes.paths(declared: declared, mounts: configuration.mounts)
+    }
+    let json = try bundle.json()
+    do {
+      try Disk.makeDirectories(directory, mode: 0o700, isDurable: true)
+      if let slash = container.logPath.lastIndex(of: "/") {
+        try Disk.makeDirectories(String(container.logPath[..<slash]), mode: 0o755)
+      }
+      try Disk.write([], to: directory + "/termination-log", mode: 0o666, isDurable: false)
+      // The environment may hold Secrets. A shim of an earlier release has not made the directory.
+      let inside = shim.path(self.directory(sandbox.id))
+      let name = SandboxFiles.configuration(container.id)
+      try Disk.makeDirectories(SandboxFiles.memory(inside), mode: 0o700)
+      try Disk.write(json, to: "\(inside)/\(name)", isDurable: false)
+      guard symlink("../../" + name, directory + "/config.json") == 0 else { throw SystemError("link", name) }
+      var record = container
+      record.imageVolumes = bundle.imageVolumes
+      record.parts = Array(RuntimeBundle.parts(of: configuration, in: directory).values)
+      try Disk.write(record.json, to: directory + "/container.json")
+    } catch {
+      try? Disk.removeTree(directory)
+      throw error
+    }
+  }
+
+  public func startContainer(_ id: ContainerID) async throws {
+    guard let client = await client(of: id) else {
+      throw RuntimeError(.notFound, "container \(id) has no running sandbox")
+    }
+    if state.withLock({ $0.isShuttingDown }) { await beginShutdown() }
+    try await client.perform(.start(id))
+    await shareProcessors(of: id)
+  }
+
+  /// Gives a pod as much weight among the others as its containers have together; by itself each pod had the same.
+  /// What the pod asks for as a whole counts instead, and its limits are set along.
+  func shareProcessors(of id: ContainerID) async {
+    let pod = state.withLock { state in state.owners[id].flatMap { state.sandboxes[$0] } }
+    guard let pod else { return }
+    var resources = pod.resources
+    let sum: Int64 = pod.containers.values.reduce(0) { sum, container in
+      if case .exited = container.state.state { return sum }
+      return min(sum + ContainerConfiguration.Resources.cpuShares(container.record.resources ?? .null), 262_144)
+    }
+    resources.cpuShares = resources.cpuShares ?? sum
+    try? await blocking { [cgroups, resources] in
+      try cgroups.limit(pod.record.name, to: resources, pod.record.cgroupPath)
+    }
+  }
+
+  public func stopContainer(_ id: ContainerID, timeout: Duration) async throws {
+    guard let client = await client(of: id) else { return }
+    let (seconds, attoseconds) = (delaysShutdownInVain(id) ? .zero : timeout).components
+    let milliseconds = seconds.multipliedReportingOverflow(by: 1_000)
+    try await client.perform(
+      .stop(
+        id,
+        milliseconds: milliseconds.overflow
+          ? .max : milliseconds.partialValue + attoseconds / 1_000_000_000_000_000))
+  }
+
+  public func updateContainer(
+    _ id: ContainerID, _ resources: ContainerConfiguration.Resources
+  ) async throws {
+    let known = state.withLock { state in
+      state.owners[id].flatMap { sandbox in
+        state.sandboxes[sandbox]?.containers[id].map { (sandbox, $0.record, $0.state) }
+      }
+    }
+    guard let (sandbox, old, current) = known, case .running = current.state else {
+      throw RuntimeError(.notFound, "container \(id) is not running")
+    }
+    var changed = old
+    changed.resources = resources.specification
+    let record = changed
+    let path = SandboxFiles.container(directory(sandbox), id) + "/container.json"
+    try await blocking { [cgroups] in
+      try cgroups.limit(record.name, to: resources, record.cgroupPath)
+      try Disk.write(record.json, to: path)
+    }
+    state.withLock { $0.sandboxes[sandbox]?.containers[id]?.record = record }
+    await shareProcessors(of: id)
+  }
+
+  public func removeContainer(_ id: ContainerID) async throws {
+    guard let sandbox = state.withLock({ $0.owners[id] }) else { return }
+    if let client = await client(of: id) { try await client.perform(.forget(id)) }
+    let directory = SandboxFiles.container(directory(sandbox), id)
+    let log = logPath(id)
+    try await blocking { [self] in
+      if let inside = path(self.directory(sandbox), in: sandbox) {
+        unlink("\(inside)/\(SandboxFiles.configuration(id))")
+      }
+      unlink(directory + "/container.json")
+      try Disk.removeTree(directory)
+      if let log { for path in [log] + ContainerLog.oldFiles(of: log) { unlink(path) } }
+    }
+    let uid = state.withLock { state in
+      state.owners[id] = nil
+      state.sandboxes[sandbox]?.containers[id] = nil
+      return state.sandboxes[sandbox]?.record.uid
+    }
+    if let uid { notify(uid) }
+  }
+
+  /// The connection to a container's shim; nil once its sandbox has ended. Waits while the shim is being replaced.
+  private func client(of id: ContainerID) async -> ShimClient? {
+    let deadline = ContinuousClock.now + .milliseconds(Limits.shimStartMilliseconds)
+    while let sandbox = state.withLock({ state in state.owners[id].flatMap { state.sandboxes[$0] } }) {
+      guard sandbox.client == nil, sandbox.isReady, !sandbox.isEnding, ContinuousClock.now < deadline,
+        (try? await Task.sleep(for: .milliseconds(10))) != nil
+      else { return sandbox.client }
+    }
+    return nil
+  }
+
+  /// A signal by name (`SIGTERM`, `TERM`) or number; SIGTERM for an empty text.
+  static func signal(_ text: String) throws -> Int32 {
+    if text.isEmpty { return SIGTERM }
+    if let number = Int32(text), (1...64).contains(number) { return number }
+    let name = text.uppercased()
+    let known: [String: Int32] = [
+      "HUP": SIGHUP, "INT": SIGINT, "QUIT": SIGQUIT, "ABRT": SIGABRT, "KILL": SIGKILL,
+      "USR1": SIGUSR1, "USR2": SIGUSR2, "ALRM": SIGALRM, "TERM": SIGTERM, "CONT": SIGCONT,
+      "STOP": SIGSTOP, "WINCH": SIGWINCH, "PWR": SIGPWR, "RTMIN": 34, "RTMIN+3": 37,
+    ]
+    guard let number = known[name.hasPrefix("SIG") ? String(name.dropFirst(3)) : name] else {
+      throw RuntimeError(.invalidConfiguration, "unknown stop signal \"\(text)\"")
+    }
+    return number
+  }
+}

@@ -1,0 +1,192 @@
+import KubeAPI
+import Linux
+import Netfilter
+import Primitives
+
+/// A port of the node that leads to a pod.
+public struct HostPort: Sendable, Hashable {
+  public enum Transport: String, Sendable {
+    case tcp, udp, sctp
+  }
+  /// The node's address that it is a port of; nil for all.
+  public var address: IPAddress?
+  public var port: UInt16
+  public var containerPort: UInt16
+  public var transport: Transport
+
+  public init(address: IPAddress?, port: UInt16, containerPort: UInt16, transport: Transport) {
+    self.address = address
+    self.port = port
+    self.containerPort = containerPort
+    self.transport = transport
+  }
+
+  var json: Value {
+    [
+      "address": Value(address?.description), "port": Value(port),
+      "containerPort": Value(containerPort), "protocol": Value(transport.rawValue),
+    ]
+  }
+
+  init?(json value: Value) {
+    guard let port = value["port"].int.flatMap({ UInt16(exactly: $0) }), port > 0,
+      let own = value["containerPort"].int.flatMap({ UInt16(exactly: $0) }), own > 0,
+      let transport = value["protocol"].string.flatMap(Transport.init(rawValue:))
+    else { return nil }
+    self.init(
+      address: value["address"].string.flatMap { IPAddress(v4: $0) }, port: port, containerPort: own,
+      transport: transport)
+  }
+}
+
+/// Leads the node's ports to pods: one small nftables table, written anew as a whole at each change.
+///
+/// ```
+/// table ip martlet-hostports
+///   prerouting, output ──▶ chain ports: two maps from a port (of one address, or of any of the node's)
+///                          to a pod's address and port
+///   postrouting        ──▶ masquerade a pod that reaches itself, and what comes from the node's loopback
+///   loopback               keeps others away from 127.0.0.0/8 (``LoopbackRouting``)
+/// ```
+///
+/// The source address stays the client's: `0x8000` in the packet's mark tells the service proxy so.
+public actor HostPortTable {
+  public static let table = "ip martlet-hostports"
+
+  private var pods: [SandboxID: (address: IPAddress, ports: [HostPort])] = [:]
+  private let bridge: String
+  private let apply: @Sendable (String) async throws -> Void
+  /// Writes follow each other: a later one never comes first.
+  private var last: Task<Void, any Error>?
+
+  init(
+    bridge: String, apply: @escaping @Sendable (String) async throws -> Void = NftCommand.run
+  ) {
+    self.bridge = bridge
+    self.apply = apply
+  }
+
+  /// Makes the table what the sandboxes of an earlier run need.
+  func restore(_ known: [(id: SandboxID, address: IPAddress, ports: [HostPort])]) async throws {
+    for pod in known where !pod.ports.isEmpty { pods[pod.id] = (pod.address, pod.ports) }
+    if NftCommand.path != nil { try await write() }
+  }
+
+  /// - Throws: ``RuntimeError`` with code `network` if the kernel doesn't take it; then it isn't kept either.
+  func open(_ ports: [HostPort], to address: IPAddress, for id: SandboxID) async throws {
+    guard !ports.isEmpty else { return }
+    pods[id] = (address, ports)
+    do { try await write() } catch {
+      pods[id] = nil
+      throw RuntimeError(.network, "opening the pod's host ports: \(error)").caused(by: error)
+    }
+    // Clients of UDP that never stop sending would go on to the pod that had the port before.
+    guard ports.contains(where: { $0.transport == .udp }) else { return }
+    let node = Set(Machine.addresses())
+    _ = try? await Disk.onThread {
+      try ConntrackTable.removeFlows { Self.isStale($0, ports, address, node: node) }
+    }
+  }
+
+  /// Whether a flow to one of a pod's ports on the node is answered by somebody else.
+  static func isStale(
+    _ flow: ConntrackTable.Flow, _ ports: [HostPort], _ address: IPAddress, node: Set<IPAddress>
+  ) -> Bool {
+    let asked = IPAddress(v4Number: flow.destination)
+    return flow.replySource != address.v4Number && node.contains(asked)
+      && ports.contains {
+        $0.transport == .udp && $0.port == flow.destinationPort && ($0.address ?? asked) == asked
+      }
+  }
+
+  /// Writes the table anew where others have cleared the machine's rules.
+  public func repair() async {
+    guard !pods.isEmpty, await NftCommand.isMissing(chain: "\(Self.table) ports", run: apply) else { return }
+    try? await write()
+  }
+
+  func close(_ id: SandboxID) async {
+    guard pods.removeValue(forKey: id) != nil else { return }
+    try? await write()
+  }
+
+  private func write() async throws {
+    let script = Self.script(pods.values.map { $0 }, bridge: bridge)
+    let (before, apply, bridge, isEmpty) = (last, apply, bridge, pods.isEmpty)
+    let task = Task {
+      _ = await before?.result
+      // Packets from 127.0.0.1 may go onto the bridge only while the table guards the loopback.
+      if isEmpty { LoopbackRouting.set(false, interface: bridge) }
+      try await apply(script)
+      if !isEmpty { LoopbackRouting.set(true, interface: bridge) }
+    }
+    last = task
+    try await task.value
+  }
+
+  /// The whole table as a program; its removal if there is nothing in it.
+  static func script(
+    _ pods: [(address: IPAddress, ports: [HostPort])], bridge: String
+  ) -> String {
+    var lines = ["add table \(table)", "delete table \(table)"]
+    var anywhere: [String: String] = [:]
+    var addressed: [String: String] = [:]
+    var hairpins: Set<String> = []
+    for pod in pods {
+      for port in pod.ports {
+        let target = "\(pod.address) . \(port.containerPort)"
+        let key = "\(port.transport.rawValue) . \(port.port)"
+        if let address = port.address {
+          addressed["\(address) . \(key)"] = target
+        } else {
+          anywhere[key] = target
+        }
+        hairpins.insert("\(pod.address) . \(pod.address)")
+      }
+    }
+    guard !hairpins.isEmpty else { return lines.map { $0 + "\n" }.joined() }
+    lines.append("add table \(table)")
+    func container(_ kind: String, _ name: String, _ type: String, _ elements: [String]) {
+      lines.append("add \(kind) \(table) \(name) { type \(type) ; }")
+      if !elements.isEmpty {
+        lines.append(
+          "add element \(table) \(name) { \(elements.sorted().joined(separator: ", ")) }")
+      }
+    }
+    container(
+      "map", "anywhere", "inet_proto . inet_service : ipv4_addr . inet_service",
+      anywhere.map { "\($0.key) : \($0.value)" })
+    container(
+      "map", "addressed", "ipv4_addr . inet_proto . inet_service : ipv4_addr . inet_service",
+      addressed.map { "\($0.key) : \($0.value)" })
+    container("set", "hairpin", "ipv4_addr . ipv4_addr", Array(hairpins))
+    // Older kernels don't take a map for a set.
+    container("set", "anywhereKeys", "inet_proto . inet_service", Array(anywhere.keys))
+    container("set", "addressedKeys", "ipv4_addr . inet_proto . inet_service", Array(addressed.keys))
+    lines += LoopbackRouting.guardChain(in: table)
+    let mark = "meta mark set meta mark or 0x8000"
+    lines += [
+      "add chain \(table) ports",
+      "add rule \(table) ports fib daddr type != local return",
+      "add rule \(table) ports ip daddr . meta l4proto . th dport @addressedKeys \(mark)",
+      "add rule \(table) ports meta l4proto { tcp, udp, sctp } dnat ip addr . port to "
+        + "ip daddr . meta l4proto . th dport map @addressed",
+      // The machine's resolver listens at 127.0.0.53.
+      "add rule \(table) ports ip daddr 127.0.0.2-127.255.255.255 return",
+      "add rule \(table) ports meta l4proto . th dport @anywhereKeys \(mark)",
+      "add rule \(table) ports meta l4proto { tcp, udp, sctp } dnat ip addr . port to "
+        + "meta l4proto . th dport map @anywhere",
+      // Before the service proxy's chains.
+      "add chain \(table) prerouting { type nat hook prerouting priority -101 ; }",
+      // And the pods' name server at the bridge's address.
+      "add rule \(table) prerouting iifname \"\(bridge)\" th dport 53 fib daddr . iif type local return",
+      "add rule \(table) prerouting jump ports",
+      "add chain \(table) output { type nat hook output priority -101 ; }",
+      "add rule \(table) output jump ports",
+      "add chain \(table) postrouting { type nat hook postrouting priority 99 ; }",
+      "add rule \(table) postrouting ip saddr . ip daddr @hairpin masquerade",
+      "add rule \(table) postrouting oifname \"\(bridge)\" ip saddr 127.0.0.0/8 masquerade",
+    ]
+    return lines.map { $0 + "\n" }.joined()
+  }
+}

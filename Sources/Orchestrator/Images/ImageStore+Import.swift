@@ -1,0 +1,272 @@
+import CLinux
+import Glibc
+import KubeAPI
+import Linux
+
+extension ImageStore {
+  /// Imports the images of an OCI image layout.
+  ///
+  /// - Parameters:
+  ///   - path: a layout's directory, or a tar archive of one (plain, gzip or zstd), as `docker save` of version
+  ///     25 and later, `podman save --format oci-archive`, `skopeo` and `buildx` write them.
+  ///   - name: the name to give the image; required if the layout doesn't name it, and only possible
+  ///     if it holds one image.
+  ///   - architecture: of the images to take, in Go's spelling.
+  /// - Returns: the images imported.
+  /// - Throws: ``ImageError``. Nothing is imported then.
+  public func importLayout(
+    _ path: String, name: String? = nil, architecture: String = Machine.architecture
+  ) throws -> [Image] {
+    do {
+      try prepare()
+      return try locked { try importLocked(path, name, architecture) }
+    } catch let error as SystemError {
+      throw ImageError(error)
+    }
+  }
+
+  /// Names an image whose blobs are all here, as one that came from a registry.
+  ///
+  /// - Parameter descriptor: of its manifest.
+  func publish(_ descriptor: Value, name: ImageName) throws -> Image {
+    let found = try locked {
+      try importManifests(
+        [descriptor], from: root, name.description, Machine.architecture, isPulled: true)
+    }
+    guard let image = found.first else {
+      throw ImageError(.notFound, "no image for linux/\(Machine.architecture)")
+    }
+    return image
+  }
+
+  /// Does something while nobody else writes to the store.
+  func locked<Result>(_ work: () throws -> Result) throws -> Result {
+    let lock = try Descriptor(opening: root + "/lock", O_RDWR | O_CREAT)
+    try lock.lockExclusively(root)
+    return try work()
+  }
+
+  /// Imports while the caller holds the lock.
+  private func importLocked(
+    _ path: String, _ name: String?, _ architecture: String
+  ) throws -> [Image] {
+    for leftover in Disk.names(in: staging) { try Disk.removeTree("\(staging)/\(leftover)") }
+    switch Disk.kind(path) {
+    case .directory: return try importDirectory(path, name, architecture)
+    case .file:
+      let directory = staging + "/layout"
+      try Disk.makeDirectories(directory, mode: 0o700)
+      defer { try? Disk.removeTree(directory) }
+      _ = try Self.unpack(path, into: directory)
+      return try importDirectory(directory, name, architecture)
+    default: throw ImageError(.notFound, "\(path): no such file or directory")
+    }
+  }
+
+  private static func unpack(_ path: String, into directory: String, above lower: [String] = []) throws -> Digest {
+    var unpacker = try LayerUnpacker(into: directory, above: lower)
+    return try unpacker.unpack(path)
+  }
+
+  private var staging: String { root + "/staging" }
+
+  public func prepare() throws(SystemError) {
+    try Disk.makeDirectories(root, mode: 0o700, isDurable: true)
+    for name in ["blobs/sha256", "layers", "staging", "incoming"] {
+      try Disk.makeDirectories("\(root)/\(name)", mode: 0o700, isDurable: true)
+    }
+    if !Disk.exists(root + "/oci-layout") {
+      try writeBeside((["imageLayoutVersion": "1.0.0"] as Value).json, to: root + "/oci-layout", mode: 0o644)
+    }
+  }
+
+  private func importDirectory(
+    _ source: String, _ name: String?, _ architecture: String
+  ) throws -> [Image] {
+    guard Disk.exists(source + "/index.json"), Disk.exists(source + "/oci-layout") else {
+      throw ImageError(
+        .corrupt, "\(source): not an OCI image layout (no index.json and oci-layout in it)")
+    }
+    return try importManifests(
+      document(source + "/index.json")["manifests"].elements, from: source, name, architecture)
+  }
+
+  /// Imports what these descriptors lead to in the blobs below `source`, which may be this store.
+  private func importManifests(
+    _ descriptors: [Value], from source: String, _ name: String?, _ architecture: String,
+    isPulled: Bool = false
+  ) throws -> [Image] {
+    func read(_ digest: Digest) throws -> Value {
+      try document("\(source)/blobs/sha256/\(digest.hex)", digest: digest)
+    }
+    var candidates: [(descriptor: Value, name: String?)] = []
+    for descriptor in descriptors {
+      try collect(
+        descriptor, name: Self.name(of: descriptor), architecture, depth: 0, read, &candidates)
+    }
+    guard !candidates.isEmpty else {
+      throw ImageError(.notFound, "\(source): no image for linux/\(architecture) in it")
+    }
+    if name != nil, candidates.count > 1 {
+      throw ImageError(
+        .invalidReference,
+        "\(source) contains \(candidates.count) images: --name requires a single image")
+    }
+
+    var images: [Image] = []
+    var entries: [Value] = []
+    for (descriptor, ownName) in candidates {
+      guard let text = name ?? ownName else {
+        throw ImageError(.invalidReference, "the image has no name: give it one with --name")
+      }
+      // A layout made for one repository holds the bare tag.
+      if name == nil, ImageName(text)?.repository == "docker.io/library/latest" {
+        throw ImageError(
+          .invalidReference, "the image has only the tag \"\(text)\": give it a name with --name")
+      }
+      guard let reference = ImageName(text) else {
+        throw ImageError(.invalidReference, "couldn't parse image name \"\(text)\"")
+      }
+      guard let digest = Digest(descriptor["digest"].string ?? "") else {
+        throw ImageError(.corrupt, "\(source)/index.json: a descriptor without a sha256 digest")
+      }
+      var image = try image(manifestDigest: digest, name: reference.description, read: read)
+      let manifest = try read(digest)
+      for blob in [descriptor, manifest["config"]] + manifest["layers"].elements {
+        try copyBlob(blob, from: source)
+      }
+      image.layers = Self.chainIDs(of: image.diffIDs)
+      for (index, layer) in manifest["layers"].elements.enumerated() {
+        try unpackLayer(layer, image.diffIDs[index], as: image.layers[index], above: image.layers[..<index])
+      }
+      images.append(image)
+      var annotations: Value = [
+        Self.fullNameAnnotation: Value(reference.description),
+        Self.nameAnnotation: Value(reference.description),
+      ]
+      if isPulled { annotations[Self.pulledAnnotation] = "true" }
+      entries.append([
+        "mediaType": descriptor["mediaType"], "digest": descriptor["digest"],
+        "size": descriptor["size"], "annotations": annotations,
+      ])
+    }
+    try publish(entries)
+    return images
+  }
+
+  /// Finds the manifests for this machine behind a descriptor, which may be of an index.
+  private func collect(
+    _ descriptor: Value, name: String?, _ architecture: String, depth: Int,
+    _ read: (Digest) throws -> Value, _ found: inout [(descriptor: Value, name: String?)]
+  ) throws {
+    guard found.count < Limits.manifests, depth < 4 else {
+      throw ImageError(.refused, "the layout holds too many or too deeply nested manifests")
+    }
+    let platform = descriptor["platform"]
+    if let wanted = platform["architecture"].string, wanted != architecture { return }
+    if let system = platform["os"].string, system != "linux" { return }
+    guard let digest = Digest(descriptor["digest"].string ?? "") else {
+      throw ImageError(.corrupt, "a descriptor without a sha256 digest")
+    }
+    let type = descriptor["mediaType"].string ?? ""
+    if type.hasSuffix("image.index.v1+json") || type.hasSuffix("manifest.list.v2+json") {
+      for child in try read(digest)["manifests"].elements {
+        try collect(
+          child, name: name ?? Self.name(of: child), architecture, depth: depth + 1, read, &found)
+      }
+    } else if type.hasSuffix("image.manifest.v1+json") || type.hasSuffix("manifest.v2+json") {
+      let configuration = try read(digest)["config"]
+      // Attestations are manifests too, of no platform.
+      guard let id = Digest(configuration["digest"].string ?? ""), let own = try? read(id),
+        Self.isImage(own, for: architecture)
+      else { return }
+      found.append((descriptor, name))
+    }
+  }
+
+  /// Whether a configuration is that of an image that runs on an architecture. One that names no platform does.
+  static func isImage(_ configuration: Value, for architecture: String) -> Bool {
+    configuration["rootfs"]["diff_ids"].array != nil && ["", "linux"].contains(configuration["os"].string ?? "")
+      && ["", architecture].contains(configuration["architecture"].string ?? "")
+  }
+
+  /// Copies a blob while verifying its size and digest.
+  private func copyBlob(_ descriptor: Value, from source: String) throws {
+    guard let digest = Digest(descriptor["digest"].string ?? "") else {
+      throw ImageError(.corrupt, "a descriptor without a sha256 digest")
+    }
+    if Disk.exists(blobPath(digest)) { return }
+    let path = "\(source)/blobs/sha256/\(digest.hex)"
+    let temporary = "\(staging)/\(digest.hex)"
+    var input = try FileSource(path)
+    let output = try Descriptor(
+      opening: temporary, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW, mode: 0o600)
+    while true {
+      let piece = try input.next()
+      if piece.isEmpty { break }
+      try output.writeAll(piece)
+    }
+    if let size = descriptor["size"].integer, size != input.count {
+      throw ImageError(.corrupt, "\(path): \(input.count) bytes instead of \(size)")
+    }
+    guard input.digest == digest else {
+      throw ImageError(.corrupt, "\(path): the content does not match its digest")
+    }
+    guard fdatasync(output.number) == 0 else { throw SystemError("sync", temporary) }
+    guard rename(temporary, blobPath(digest)) == 0 else {
+      throw SystemError("rename", temporary)
+    }
+  }
+
+  private func unpackLayer(
+    _ descriptor: Value, _ diffID: Digest, as name: Digest, above lower: ArraySlice<Digest>
+  ) throws {
+    guard let digest = Digest(descriptor["digest"].string ?? "") else {
+      throw ImageError(.corrupt, "a layer without a sha256 digest")
+    }
+    if Disk.exists(layerPath(name)) { return }
+    let temporary = "\(staging)/layer-\(name.hex)"
+    // What a crash has left: directories in it may not have their access yet.
+    try Disk.removeTree(temporary)
+    try Disk.makeDirectories(temporary, mode: 0o755)
+    do {
+      let actual = try Self.unpack(blobPath(digest), into: temporary, above: lower.reversed().map(layerPath))
+      guard actual == diffID else {
+        throw ImageError(.corrupt, "layer \(digest) unpacks to \(actual) instead of \(diffID)")
+      }
+      try sync(temporary)
+      guard rename(temporary, layerPath(name)) == 0 else {
+        throw SystemError("rename", temporary)
+      }
+    } catch {
+      try? Disk.removeTree(temporary)
+      throw error
+    }
+  }
+
+  /// Makes a whole tree durable before its name appears: a layer with empty files after a power cut
+  /// would otherwise pass for a good one.
+  private func sync(_ path: String) throws(SystemError) {
+    let directory = try Descriptor(opening: path, O_RDONLY | O_DIRECTORY)
+    try SystemError.check(clinux_syncfs(directory.number), "sync", path)
+  }
+
+  /// Adds the entries to `index.json`; one of the same name replaces the old.
+  private func publish(_ entries: [Value]) throws {
+    let path = root + "/index.json"
+    let names = Set(entries.compactMap { Self.name(of: $0) })
+    var manifests: [Value] = []
+    if Disk.exists(path) {
+      manifests = try document(path)["manifests"].elements.filter {
+        Self.name(of: $0).map { !names.contains($0) } ?? true
+      }
+    }
+    let index: Value = [
+      "schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json",
+      "manifests": .array(manifests + entries),
+    ]
+    // The index must not name a blob or a layer whose rename a power loss takes back.
+    for directory in [root + "/blobs/sha256", layersDirectory] { try Disk.syncDirectory(directory) }
+    try Disk.write(index.json, to: path, mode: 0o644, isDurable: true)
+  }
+}

@@ -1,0 +1,78 @@
+import Foundation
+import HTTP1Client
+import KubeAPI
+import Linux
+import Primitives
+
+/// Which proxy pulls go through, by `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` as Go's programs read them.
+public struct ProxySettings: Sendable {
+  private var secure: HTTPProxy?
+  private var plain: HTTPProxy?
+  /// The entries of `NO_PROXY`, in lower case.
+  private var exceptions: [String] = []
+
+  /// No proxy.
+  public init() {}
+
+  /// - Parameters:
+  ///   - direct: further exceptions: what lies within the cluster.
+  ///   - environment: the value of a variable.
+  /// - Throws: ``ImageError`` that names a variable whose value is no proxy's URL.
+  public init(direct: [String] = [], environment: (String) -> String?) throws {
+    // The prefix is k3s' for what concerns pulls alone.
+    func variable(_ name: String) -> (name: String, value: String)? {
+      for name in ["CONTAINERD_" + name, name, name.lowercased()] {
+        if let value = environment(name)?.trimmingSpace, !value.isEmpty { return (name, value) }
+      }
+      return nil
+    }
+    secure = try variable("HTTPS_PROXY").map { try Self.proxy($0.name, $0.value) }
+    plain = try variable("HTTP_PROXY").map { try Self.proxy($0.name, $0.value) }
+    let listed = (variable("NO_PROXY")?.value ?? "").split { $0 == "," || $0.isWhitespace }
+    exceptions = (listed.map(String.init) + direct).map { $0.lowercased() }
+  }
+
+  private static func proxy(_ name: String, _ value: String) throws -> HTTPProxy {
+    let start = value.firstRange(of: "://")?.upperBound ?? value.startIndex
+    let scheme = start == value.startIndex ? "http://" : value[..<start].lowercased()
+    var place = value[start...]
+    var authorization: String?
+    if let at = place.lastIndex(of: "@") {
+      let pair = String(place[..<at]) + (place[..<at].contains(":") ? "" : ":")
+      authorization = "Basic " + Base64.encode((pair.removingPercentEncoding ?? pair).utf8)
+      place = place[at...].dropFirst()
+    }
+    guard let address = HTTPTarget(scheme + String(place)) else {
+      throw ImageError(.configuration, "\(name) must be an http or https URL such as http://proxy.example.com:3128")
+    }
+    return HTTPProxy(address: address, authorization: authorization)
+  }
+
+  /// Nil for a direct connection, which this machine's loopback always gets.
+  func proxy(for url: HTTPTarget) -> HTTPProxy? {
+    if url.isLoopback || exceptions.contains(where: { Self.matches($0, url) }) { return nil }
+    return url.isSecure ? secure : plain
+  }
+
+  private static func matches(_ entry: String, _ url: HTTPTarget) -> Bool {
+    let host = url.host.lowercased()
+    if entry == "*" || entry == host { return true }
+    if let slash = entry.firstIndex(of: "/") {
+      guard let base = IPAddress(String(entry[..<slash])), let length = Int(entry[slash...].dropFirst()),
+        let address = IPAddress(host), address.isV6 == base.isV6, length >= 0
+      else { return false }
+      return (address.number ^ base.number) >> ((base.isV6 ? 128 : 32) - length) == 0
+    }
+    var name = Substring(entry)
+    if let colon = name.lastIndex(of: ":"), !name.hasSuffix("]") {
+      guard Int(name[colon...].dropFirst()) == url.port else { return false }
+      name = name[..<colon]
+    }
+    if name.hasPrefix("[") { name = name.dropFirst().dropLast() }
+    if name == host { return true }
+    if name.isEmpty || IPAddress.isValid(host) { return false }
+    if name.hasPrefix("*.") { name.removeFirst() }
+    // With a dot in front it stands for subdomains alone.
+    return host.hasSuffix(name.hasPrefix(".") ? String(name) : ".\(name)")
+  }
+}

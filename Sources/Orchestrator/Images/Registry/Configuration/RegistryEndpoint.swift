@@ -1,0 +1,71 @@
+import HTTP1Client
+import Primitives
+
+/// One server at which a repository is looked for: the registry itself, or a mirror of it.
+struct RegistryEndpoint: Sendable {
+  /// The root of the API, without a slash at its end: `https://example.com:443/v2`.
+  var url: HTTPTarget
+  /// Whether somebody wrote the scheme. Otherwise plain HTTP may be tried, and TLS where the server turns out to want it.
+  var hasScheme: Bool
+  /// Whether somebody wrote the port.
+  var hasPort: Bool
+  /// The repository's name at this server: `library/busybox`.
+  var repository = ""
+  /// The registry that this server stands in for, which it is told as `ns`; nil for the registry itself.
+  var mirrored: String?
+  /// Whether it is trusted to say which digest a tag has.
+  var resolves = true
+  /// Whether content is fetched from it by digest.
+  var pulls = true
+  var tls = RegistryTLS()
+  /// Sent to this server alone.
+  var headers: [(name: String, value: String)] = []
+  var connectTimeout = Duration.seconds(5)
+  /// This server's, in the order in which they are tried.
+  var credentials: [RegistryCredential] = []
+
+  private static let dockerHub = "docker.io"
+  private static let dockerHubServer = "registry-1.docker.io"
+
+  /// Reads `https://host:port/path`, of which only the host is needed. The API lies at the path, or at `/v2`.
+  init?(_ text: String) {
+    hasScheme = text.contains("://")
+    guard !text.contains("?"), var url = HTTPTarget(hasScheme ? text : "https://" + text) else { return nil }
+    hasPort = text.contains("\(url.host):\(url.port)") || text.contains("]:\(url.port)")
+    url.host = url.host.lowercased()
+    // Docker Hub's images are at another place than its name says.
+    if Self.canonical(url.host) == Self.dockerHub { url.host = Self.dockerHubServer }
+    while url.path.hasSuffix("/") { url.path.removeLast() }
+    if url.path.isEmpty { url.path = "/v2" }
+    self.url = url
+  }
+
+  /// The name by which settings know a registry: its host and port, whether a name or a URL was written.
+  static func canonical(_ key: String) -> String {
+    let place = key.firstRange(of: "://").map { key[$0.upperBound...] } ?? key[...]
+    let name = place.prefix { $0 != "/" }.lowercased()
+    return name == "index.docker.io" || name == dockerHubServer ? dockerHub : name
+  }
+
+  /// The names by which settings and secrets may speak of this server.
+  var names: [String] {
+    let short = Self.canonical(url.authority)
+    return short.hasSuffix(":\(url.port)") ? [short] : [short, "\(short):\(url.port)"]
+  }
+
+  /// As k3s compares: an endpoint whose port is written differs from one whose port isn't.
+  func isSame(as other: RegistryEndpoint) -> Bool { url == other.url && hasPort == other.hasPort }
+
+  mutating func tryPlainFirst() {
+    if hasPort, url.port == 443 { return }
+    url.isSecure = false
+    if !hasPort { url.port = 80 }
+  }
+
+  /// For messages: `registry example.com`, `mirror example.com:5000`.
+  var title: String { "\(mirrored == nil ? "registry" : "mirror") \(Self.canonical(url.authority))" }
+}
+
+extension HTTPTarget {
+  var isLoopback: Bool { host == "localhost" || host == "::1" || host.hasPrefix("127.") && IPAddress(v4: host) != nil }
+}

@@ -1,0 +1,116 @@
+import HTTP1Client
+import Linux
+
+/// How a node reaches registries: what its flags and environment say, and where the files lie that say the rest.
+///
+/// The files are read anew for each pull, so a change needs no restart.
+public struct RegistrySettings: Sendable {
+  /// k3s' `registries.yaml`. Where several speak of one registry, the first counts. They needn't exist.
+  public var files: [String] = []
+  /// containerd's `certs.d`, in the same order.
+  public var hostsDirectories: [String] = []
+  /// Registries that are spoken to without encryption, as `host` or `host:port`.
+  public var insecure: Set<String> = []
+  /// Whether a registry that has mirrors in `registries.yaml` is asked itself when they fail.
+  public var usesDefaultEndpoint = true
+  public var proxies = ProxySettings()
+
+  /// containerd's own directory. A fault in it doesn't keep the node from starting: it may be meant for containerd alone.
+  public static let containerdHostsDirectory = "/etc/containerd/certs.d"
+
+  public init() {}
+
+  /// The names that `registries.yaml` may have in a directory.
+  public static func files(in directory: String) -> [String] {
+    ["yaml", "yml"].map { "\(directory)/registries.\($0)" }
+  }
+
+  /// Reads all files, as at a node's start.
+  ///
+  /// - Returns: warnings: certificates that can't be used, and so keep some registry from being reached.
+  /// - Throws: ``ImageError`` that names the file and its fault.
+  public func check() throws -> [String] {
+    var all = try readFiles().configs.sorted { $0.key < $1.key }.map(\.value.tls)
+    for root in hostsDirectories where root != Self.containerdHostsDirectory {
+      for name in Disk.names(in: root) {
+        // Which server stands in for a missing one makes no difference to the check.
+        guard let standard = RegistryEndpoint("localhost") else { continue }
+        all += try HostsDirectory(path: "\(root)/\(name)").hosts(standard: standard)?.map(\.tls) ?? []
+      }
+    }
+    return all.compactMap { tls in
+      do { _ = try tls.configuration() } catch { return "\(error)" }
+      return nil
+    }
+  }
+
+  /// Where a repository is looked for, in the order of asking.
+  ///
+  /// - Parameters:
+  ///   - repository: with its registry: `docker.io/library/busybox`.
+  ///   - secrets: the pod's passwords. Each goes only to the host that it names.
+  func endpoints(for repository: String, secrets: [RegistryCredential]) throws -> [RegistryEndpoint] {
+    let written = String(repository.prefix { $0 != "/" })
+    let registry = RegistryEndpoint.canonical(written)
+    let path = String(repository.dropFirst(written.count + 1))
+    guard let own = RegistryEndpoint(registry) else {
+      throw ImageError(.invalidReference, "\"\(repository)\" names no registry")
+    }
+    let file = try readFiles()
+    let listed = try listedEndpoints(of: registry, own: own, path: path, in: file)
+    return listed.map { listed in
+      var endpoint = listed
+      let names = endpoint.names
+      if !endpoint.hasScheme, isInsecure(endpoint.url) { endpoint.tryPlainFirst() }
+      if endpoint.repository.isEmpty { endpoint.repository = path }
+      if !names.contains(registry) { endpoint.mirrored = registry }
+      let config = (names + ["*"]).compactMap { file.configs[$0] }.first
+      if endpoint.tls == RegistryTLS() { endpoint.tls = config?.tls ?? RegistryTLS() }
+      if endpoint.tls == RegistryTLS() { endpoint.tls = looseCertificates(of: names) }
+      let offered = names.flatMap { RegistryCredential.all(in: secrets, for: "\($0)/\(endpoint.repository)") }
+      for credential in offered + [config?.credential].compactMap({ $0 }) {
+        if !endpoint.credentials.contains(credential) { endpoint.credentials.append(credential) }
+      }
+      return endpoint
+    }
+  }
+
+  /// What names the registry counts before a wildcard, and `registries.yaml` before `hosts.toml`.
+  private func listedEndpoints(
+    of registry: String, own: RegistryEndpoint, path: String, in file: RegistriesFile
+  ) throws -> [RegistryEndpoint] {
+    for (key, folder) in [(registry, registry), ("*", "_default")] {
+      if let mirror = file.mirrors[key] {
+        var endpoints = mirror.endpoints.filter { !$0.isSame(as: own) }
+        let isOwnListed = endpoints.count < mirror.endpoints.count
+        for index in endpoints.indices { endpoints[index].repository = try mirror.rewritten(path) }
+        if isOwnListed { return endpoints + mirror.endpoints.filter { $0.isSame(as: own) }.prefix(1) }
+        return usesDefaultEndpoint || endpoints.isEmpty ? endpoints + [own] : endpoints
+      }
+      for directory in HostsDirectory.all(named: folder, in: hostsDirectories) {
+        if let hosts = try directory.hosts(standard: own) { return hosts }
+      }
+    }
+    return [own]
+  }
+
+  private func looseCertificates(of names: [String]) -> RegistryTLS {
+    let found = (names + ["_default"]).flatMap { HostsDirectory.all(named: $0, in: hostsDirectories) }
+    return found.map { $0.looseCertificates() }.first { $0 != RegistryTLS() } ?? RegistryTLS()
+  }
+
+  /// No encryption is expected of this machine, and of the registries that were named.
+  private func isInsecure(_ url: HTTPTarget) -> Bool {
+    url.isLoopback || !insecure.isDisjoint(with: [RegistryEndpoint.canonical(url.host), "\(url.host):\(url.port)"])
+  }
+
+  private func readFiles() throws -> RegistriesFile {
+    var all = RegistriesFile()
+    for path in files {
+      guard let file = try ConfigurationValue.read(path, RegistriesFile.init(text:directory:)) else { continue }
+      all.mirrors.merge(file.mirrors) { first, _ in first }
+      all.configs.merge(file.configs) { first, _ in first }
+    }
+    return all
+  }
+}

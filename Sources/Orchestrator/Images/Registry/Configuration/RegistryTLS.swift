@@ -1,0 +1,49 @@
+import NIOSSL
+import Primitives
+import TextFiles
+
+/// Whom a node trusts to be a registry, and what it shows to it.
+struct RegistryTLS: Sendable, Equatable {
+  /// PEM files of authorities that count beside the system's.
+  var authorities: [String] = []
+  /// PEM files; they may be one.
+  var clientCertificate: String?
+  var clientKey: String?
+  var skipsVerification = false
+
+  /// Reads the files.
+  ///
+  /// - Throws: ``ImageError`` that names the one that can't be used.
+  func configuration() throws -> TLSConfiguration {
+    var configuration = TLSConfiguration.makeClientConfiguration()
+    if skipsVerification { configuration.certificateVerification = .none }
+    configuration.additionalTrustRoots = try authorities.map { .certificates(try Self.certificates(in: $0)) }
+    guard let clientCertificate else { return configuration }
+    let keyPath = clientKey ?? clientCertificate
+    configuration.certificateChain = try Self.certificates(in: clientCertificate).map { .certificate($0) }
+    guard let key = try? NIOSSLPrivateKey(bytes: Self.read(keyPath), format: .pem) else {
+      _ = try Self.read(keyPath)
+      throw ImageError(.configuration, "\(keyPath) holds no private key in PEM form without a passphrase")
+    }
+    configuration.privateKey = .privateKey(key)
+    return configuration
+  }
+
+  private static func certificates(in path: String) throws -> [NIOSSLCertificate] {
+    let bytes = try read(path)
+    guard !bytes.isEmpty, let found = try? NIOSSLCertificate.fromPEMBytes(bytes), !found.isEmpty else {
+      throw ImageError(.configuration, "\(path) holds no certificate in PEM form")
+    }
+    return found
+  }
+
+  private static func read(_ path: String) throws -> [UInt8] {
+    do throws(TextFile.Failure) {
+      return Array(try TextFile.readPEM(path, limit: ConfigurationValue.Limits.fileBytes).utf8)
+    } catch {
+      throw ImageError(
+        .configuration, "a TLS file of the registry settings can't be read: \(error.path): \(error.reason)"
+      ).caused(by: error)
+    }
+  }
+}

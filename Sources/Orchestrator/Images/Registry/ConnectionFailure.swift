@@ -1,0 +1,112 @@
+import Glibc
+import HTTP1Client
+import NIOCore
+import NIOPosix
+
+/// Why a server gave no response, in the words of an operator, and what to do about it.
+public struct ConnectionFailure: Error, CustomStringConvertible {
+  public enum Reason: Equatable, Sendable {
+    case unknownHost
+    /// With the kernel's words, such as "connection refused".
+    case unreachable(String)
+    case silent
+    case untrustedCertificate
+    case otherName
+    case clientCertificate
+    /// TLS was spoken to a server that doesn't.
+    case notTLS
+    /// With BoringSSL's words.
+    case handshake(String)
+    case closed
+    case notHTTP
+    case proxyRefused(status: Int?)
+  }
+
+  let reason: Reason
+  let url: HTTPTarget
+  private let proxy: HTTPProxy?
+
+  init(_ error: HTTPClientError, url: HTTPTarget, proxy: HTTPProxy?) {
+    reason = Self.reason(of: error)
+    self.url = url
+    self.proxy = proxy
+  }
+
+  public static func reason(of error: HTTPClientError) -> Reason {
+    if error.code == .timedOut { return .silent }
+    guard var cause = error.cause else { return .closed }
+    if let refusal = cause as? HTTPProxy.Refusal { return .proxyRefused(status: refusal.status) }
+    if let attempts = cause as? NIOConnectionError {
+      guard let attempt = attempts.connectionErrors.last else { return .unknownHost }
+      cause = attempt.error
+    }
+    if let failure = cause as? IOError {
+      if [ECONNRESET, EPIPE].contains(failure.errnoCode) { return .closed }
+      return .unreachable(String(cString: strerror(failure.errnoCode)).lowercased())
+    }
+    if case .connectTimeout? = cause as? ChannelError { return .unreachable("connection timed out") }
+    // BoringSSL's reasons are to be had as text only.
+    let text = "\(cause)"
+    if text.contains("CERTIFICATE_VERIFY_FAILED") { return .untrustedCertificate }
+    if text.contains("failedToValidateHostname") { return .otherName }
+    if text.contains("WRONG_VERSION_NUMBER") { return .notTLS }
+    if let word = text.firstMatch(of: #/OPENSSL_internal:(\w+)/#)?.output.1 {
+      let isAboutClient = word.contains("ALERT") && (word.contains("CERTIFICATE") || word.contains("UNKNOWN_CA"))
+      return isAboutClient ? .clientCertificate : .handshake(word.lowercased().replacing("_", with: " "))
+    }
+    return "\(type(of: cause))" == "HTTPParserError" && !text.contains("stream ended") ? .notHTTP : .closed
+  }
+
+  /// Whether this is how a TLS server treats a plain request.
+  var suggestsTLS: Bool { !url.isSecure && (reason == .closed || reason == .notHTTP) }
+
+  public var description: String {
+    let server = url.authority
+    let variable = url.isSecure ? "HTTPS_PROXY" : "HTTP_PROXY"
+    // The first connection is the proxy's, where there is one.
+    let peer = proxy.map { "the proxy \($0.address.authority)" } ?? server
+    let otherScheme =
+      url.isSecure
+      ? "if it speaks plain HTTP, list \"http://\(server)\" as its endpoint in registries.yaml"
+      : "if it speaks TLS, list \"https://\(server)\" as its endpoint in registries.yaml"
+    let tls = "configs.\"\(server)\".tls in registries.yaml"
+    switch reason {
+    case .unknownHost:
+      let remedy = proxy == nil ? "the name and the node's DNS, or set \(variable)" : variable
+      return "cannot resolve the name of \(peer): no such host; check \(remedy)"
+    case .unreachable(let words):
+      let remedy = proxy == nil ? "configure a mirror in registries.yaml or set \(variable)" : "correct \(variable)"
+      return "cannot connect to \(peer): \(words); check that it runs and that the node reaches it, or \(remedy)"
+    case .silent:
+      return "\(server) did not answer in time; check the server and \(proxy == nil ? "firewalls on the way" : peer)"
+    case .untrustedCertificate:
+      return
+        """
+        the certificate of \(server) is signed by an unknown authority, or is not valid at the node's time; set its \
+        CA certificate as ca_file under \(tls)
+        """
+    case .otherName:
+      return
+        """
+        the certificate of \(server) is not valid for the name \(url.host); use a name listed in the certificate, or \
+        reissue the certificate for this name
+        """
+    case .clientCertificate:
+      return "\(server) requires a client certificate that it trusts; set cert_file and key_file under \(tls)"
+    case .notTLS: return "\(server) does not answer with TLS; \(otherScheme)"
+    case .handshake(let words):
+      return
+        """
+        the TLS handshake with \(server) failed: \(words); check the server's TLS setup, and whether it requires a \
+        client certificate (cert_file and key_file under \(tls))
+        """
+    case .closed: return "\(server) closed the connection without an answer; check its log; \(otherScheme)"
+    case .notHTTP: return "\(server) does not answer with HTTP; check the port; \(otherScheme)"
+    case .proxyRefused(407):
+      return "\(peer) requires a valid user and password (status 407); set \(variable)=http://USER:PASSWORD@HOST:PORT"
+    case .proxyRefused(let status):
+      return "\(peer) did not connect to \(server) (\(status.map { "status \($0)" } ?? "no HTTP answer")); "
+        + "allow it at the proxy, or add \(url.host) to NO_PROXY"
+    }
+  }
+}

@@ -1,0 +1,147 @@
+import KubeAPI
+import Linux
+import Logging
+import Primitives
+import Synchronization
+
+/// Gets images from registries into the node's store.
+///
+/// Layers that the store has aren't fetched again, and whoever asks for an image that is on its way waits for it.
+public final class ImagePuller: Sendable {
+  private struct Key: Hashable {
+    var name: ImageName
+    /// Who may not read a repository doesn't profit by another's pull.
+    var credentials: [RegistryCredential]
+  }
+
+  enum Limits {
+    /// Layers fetched at a time.
+    static let concurrentLayers = 3
+    /// Manifests that are looked at to find this machine's in an index.
+    static let candidates = 32
+  }
+
+  private let store: ImageStore
+  private let settings: RegistrySettings
+  private let logger: Logger?
+  private let underWay = Mutex<[Key: Task<Image, any Error>]>([:])
+
+  public init(store: ImageStore, settings: RegistrySettings = RegistrySettings(), logger: Logger? = nil) {
+    self.store = store
+    self.settings = settings
+    self.logger = logger
+  }
+
+  /// - Throws: ``ImageError``; `CancellationError` as soon as who waits is cancelled, though the image then comes all the
+  ///   same.
+  public func pull(_ name: ImageName, credentials: [RegistryCredential]) async throws -> Image {
+    let key = Key(name: name, credentials: credentials)
+    let task = underWay.withLock { underWay in
+      if let known = underWay[key] { return known }
+      let task = Task { [self] in
+        defer { self.underWay.withLock { _ = $0.removeValue(forKey: key) } }
+        return try await fetch(key)
+      }
+      underWay[key] = task
+      return task
+    }
+    // A task's value alone would be waited for to the end.
+    let results = AsyncThrowingStream<Image, any Error> { continuation in
+      Task {
+        do {
+          continuation.yield(try await task.value)
+          continuation.finish()
+        } catch {
+          continuation.finish(throwing: error)
+        }
+      }
+    }
+    for try await image in results { return image }
+    throw CancellationError()
+  }
+
+  private func fetch(_ key: Key) async throws -> Image {
+    do {
+      let endpoints = try await ImageStore.onThread { [settings] in
+        try settings.endpoints(for: key.name.repository, secrets: key.credentials)
+      }
+      let sources = RepositorySources(endpoints, proxies: settings.proxies, logger: logger)
+      defer { sources.close() }
+      return try await fetch(key.name, from: sources)
+    } catch let error as ImageError {
+      throw ImageError(error.code, "failed to pull and unpack image \"\(key.name)\": \(error)").caused(by: error)
+    }
+  }
+
+  private func fetch(_ name: ImageName, from sources: RepositorySources) async throws -> Image {
+    let store = store
+    try await ImageStore.onThread { try store.prepare() }
+    let manifest = try await ownManifest(name.digest?.description ?? name.tag ?? "latest", from: sources)
+    let blobs = [manifest.content["config"]] + manifest.content["layers"].elements
+    guard blobs.count <= ImageStore.Limits.layers + 1 else {
+      throw ImageError(.refused, "more than \(ImageStore.Limits.layers) layers")
+    }
+    let missing = try await ImageStore.onThread {
+      try store.add(manifest.bytes, manifest.digest)
+      return try store.missing(of: blobs)
+    }
+    try await withThrowingTaskGroup(of: Void.self) { group in
+      for (index, blob) in missing.enumerated() {
+        if index >= Limits.concurrentLayers { try await group.next() }
+        group.addTask { try await sources.blob(blob.digest, size: blob.size, into: store) }
+      }
+      try await group.waitForAll()
+    }
+    let descriptor: Value = [
+      "mediaType": Value(manifest.mediaType), "digest": Value("\(manifest.digest)"),
+      "size": Value(manifest.bytes.count),
+    ]
+    return try await ImageStore.onThread { try store.publish(descriptor, name: name) }
+  }
+
+  // MARK: Indexes
+
+  /// The image's manifest for this machine. A reference may lead to it through indexes.
+  private func ownManifest(_ reference: String, from sources: RepositorySources) async throws -> RegistryClient.Manifest
+  {
+    let root = try await sources.manifest(reference)
+    guard root.content.has("manifests") else { return root }
+    var candidates = Self.candidates(in: root.content)
+    for _ in 0..<Limits.candidates where !candidates.isEmpty {
+      let entry = candidates.removeFirst()
+      guard let digest = Digest(entry["digest"].string ?? "") else {
+        throw ImageError(.corrupt, "an index without digests")
+      }
+      let manifest = try await sources.manifest(digest.description)
+      if manifest.content.has("manifests") {
+        candidates = Self.candidates(in: manifest.content) + candidates
+      } else if entry["platform"]["architecture"].string == Machine.architecture {
+        return manifest
+      } else if try await isForThisMachine(manifest.content["config"], from: sources) {
+        return manifest
+      }
+    }
+    throw ImageError(
+      .notFound,
+      "no match for platform in manifest: linux/\(Machine.architecture); build the image for this platform too")
+  }
+
+  /// The entries of an index that name this machine's platform, and then those that name none.
+  static func candidates(in index: Value, architecture: String = Machine.architecture) -> [Value] {
+    let possible = index["manifests"].elements.filter { ["", "linux"].contains($0["platform"]["os"].string ?? "") }
+    return [architecture, ""].flatMap { wanted in
+      possible.filter { ($0["platform"]["architecture"].string ?? "") == wanted }
+    }
+  }
+
+  /// Asks an image's configuration for its platform. Signatures and attestations have none that is an image's.
+  private func isForThisMachine(_ descriptor: Value, from sources: RepositorySources) async throws -> Bool {
+    guard let digest = Digest(descriptor["digest"].string ?? ""), let size = descriptor["size"].integer,
+      (1...ImageStore.Limits.documentBytes).contains(size)
+    else { return false }
+    try await sources.blob(digest, size: size, into: store)
+    return try await ImageStore.onThread { [store] in
+      ImageStore.isImage((try? store.document(store.blobPath(digest))) ?? .null, for: Machine.architecture)
+    }
+  }
+}

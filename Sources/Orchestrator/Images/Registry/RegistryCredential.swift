@@ -1,0 +1,83 @@
+import Glibc
+import KubeAPI
+
+/// A name and password for a registry, or for a part of one.
+public struct RegistryCredential: Sendable, Hashable {
+  /// `docker.io`, `registry.example.com:5000` or `registry.example.com/team`.
+  var place: String
+  var user: String
+  var password: String
+  /// An OAuth 2 refresh token, for which the registry's token server gives tokens.
+  var identityToken: String?
+  /// A bearer token that the registry takes as it is.
+  var token: String?
+
+  /// What a `Basic` authorization header says; nil where there are only tokens.
+  var basic: String? { user.isEmpty && password.isEmpty ? nil : "Basic " + Base64.encode("\(user):\(password)".utf8) }
+
+  /// Whether a text can stand behind `Bearer` in a header.
+  static func isToken(_ text: String) -> Bool { !text.isEmpty && text.utf8.allSatisfy { $0 > 32 && $0 < 127 } }
+
+  /// Reads a secret of type `kubernetes.io/dockerconfigjson` or `kubernetes.io/dockercfg`; what isn't one has none.
+  public static func read(_ secret: Value) -> [RegistryCredential] {
+    func document(_ key: String) -> Value? {
+      secret["data"][key].string.flatMap { Base64.decode($0) }.flatMap { try? Value(json: $0) }
+    }
+    let entries = document(".dockerconfigjson")?["auths"] ?? document(".dockercfg") ?? .null
+    return entries.members.compactMap { member in
+      let entry = member.value
+      var credential = entry["auth"].string.flatMap { RegistryCredential(place: place(member.key), encoded: $0) }
+      if let user = entry["username"].string, let password = entry["password"].string {
+        credential = RegistryCredential(place: place(member.key), user: user, password: password)
+      }
+      if let token = entry["identitytoken"].string, !token.isEmpty {
+        credential = credential ?? RegistryCredential(place: place(member.key), user: "", password: "")
+        credential?.identityToken = token
+      }
+      return credential
+    }
+  }
+
+  /// Docker Hub goes by a URL of its first days.
+  private static func place(_ key: String) -> String {
+    var text = Substring(key)
+    for scheme in ["https://", "http://"] where text.hasPrefix(scheme) { text = text.dropFirst(scheme.count) }
+    for version in ["/v1/", "/v2/", "/v1", "/v2", "/"] where text.hasSuffix(version) {
+      text = text.dropLast(version.count)
+    }
+    return RegistryEndpoint.canonical(String(text)) + String(text.drop { $0 != "/" })
+  }
+
+  /// Those for a repository, the one that speaks of the narrowest part first.
+  static func all(in credentials: [RegistryCredential], for repository: String) -> [RegistryCredential] {
+    var seen: Set<RegistryCredential> = []
+    return credentials.enumerated().filter { $0.element.matches(repository) && seen.insert($0.element).inserted }
+      .sorted { ($1.element.place.utf8.count, $0.offset) < ($0.element.place.utf8.count, $1.offset) }
+      .map(\.element)
+  }
+
+  /// A `*` stands for what a part of the host's name has between two dots, or for a piece of it.
+  ///
+  /// Source: Kubernetes, "Images", interpretation of config.json.
+  private func matches(_ repository: String) -> Bool {
+    func split(_ text: String) -> (host: [Substring], path: Substring) {
+      let slash = text.firstIndex(of: "/") ?? text.endIndex
+      return (text[..<slash].split(separator: ".", omittingEmptySubsequences: false), text[slash...])
+    }
+    let (own, wanted) = (split(place), split(repository))
+    guard own.host.count == wanted.host.count,
+      zip(own.host, wanted.host).allSatisfy({ fnmatch(String($0), String($1), 0) == 0 })
+    else { return false }
+    return own.path.isEmpty || wanted.path == own.path || wanted.path.hasPrefix(own.path + "/")
+  }
+}
+
+extension RegistryCredential {
+  /// - Parameter encoded: `USER:PASSWORD` in base64.
+  init?(place: String, encoded: String) {
+    guard let pair = Base64.decode(encoded), let colon = pair.firstIndex(of: UInt8(ascii: ":")) else { return nil }
+    self.init(
+      place: place, user: String(decoding: pair[..<colon], as: UTF8.self),
+      password: String(decoding: pair[(colon + 1)...], as: UTF8.self))
+  }
+}

@@ -1,0 +1,180 @@
+import KubeAPI
+
+/// Makes resources of the definitions that users give: the kinds behind a CustomResourceDefinition.
+public enum CustomResource {
+  /// The resources of several definitions in the order of discovery: by group, then by name. Of several kinds with one
+  /// short name, clients take the first.
+  ///
+  /// - Parameter kinds: the resources of each definition.
+  public static func inDiscoveryOrder(_ kinds: [[ResourceDefinition]]) -> [ResourceDefinition] {
+    func place(_ versions: [ResourceDefinition]) -> (String, String) {
+      (versions.first?.kind.group ?? "", versions.first?.plural ?? "")
+    }
+    return kinds.sorted { place($0) < place($1) }.flatMap { $0 }
+  }
+
+  /// A custom kind in the version in which its objects are stored, whether that is served or not; nil where another kind
+  /// has its names.
+  public static func stored(by definition: Value) -> ResourceDefinition? {
+    let view = CustomResourceDefinitionView(definition)
+    guard view.condition("Established")?["status"] != "False",
+      let version = view.versions.first(where: { $0["storage"] == true })
+    else { return nil }
+    return resource(view, version, ConversionWebhook(view))
+  }
+
+  /// The resources of a definition, one for each version that is served, in the order of preference; none where another
+  /// kind has its names.
+  public static func resources(of definition: Value) -> [ResourceDefinition] {
+    let view = CustomResourceDefinitionView(definition)
+    if view.condition("Established")?["status"] == "False" { return [] }
+    let webhook = ConversionWebhook(view)
+    return view.versions.filter { $0["served"] == true }
+      .sorted { isPreferred($0["name"].string ?? "", to: $1["name"].string ?? "") }
+      .map { resource(view, $0, webhook) }
+  }
+
+  private static func resource(
+    _ view: CustomResourceDefinitionView, _ version: Value, _ webhook: ConversionWebhook?
+  ) -> ResourceDefinition {
+    let name = version["name"].string ?? ""
+    let kind = GroupVersionKind(group: view.group, version: name, kind: view.kind)
+    let structure = StructuralSchema(version["schema"]["openAPIV3Schema"])
+    let names = view.names
+    let hasStatus = !version["subresources"]["status"].isNull
+    let catalog = structure.catalog(of: kind, listKind: view.listKind)
+    guard let schema = catalog.schema(for: kind) else {
+      return ResourceDefinition(
+        kind: kind, plural: view.plural, isNamespaced: view.isNamespaced,
+        schema: Schema(catalog: catalog, id: TypeID(index: 0)))
+    }
+    let verbs = ["get", "patch", "update"]
+    var subresources: [Subresource] = []
+    if hasStatus { subresources.append(Subresource(name: "status", kind: kind, verbs: verbs)) }
+    let scale = version["subresources"]["scale"]
+    if !scale.isNull { subresources.append(Subresource(name: "scale", kind: Scale.kind, verbs: verbs)) }
+    // Nothing new comes while all goes. What holds objects can still be taken out.
+    let served = ResourceDefinition.allVerbs.filter { $0 != "create" || !view.isBeingDeleted }
+    return ResourceDefinition(
+      kind: kind, plural: view.plural, singular: names["singular"].string,
+      shortNames: names["shortNames"].strings, categories: names["categories"].strings,
+      isNamespaced: view.isNamespaced, storagePrefix: view.storagePrefix,
+      storage: storage(view, kind, webhook, structure), verbs: served, subresources: subresources, schema: schema,
+      selectableFields: version["selectableFields"].elements.compactMap(selectableField),
+      printer: printer(version["additionalPrinterColumns"].elements),
+      strategy: CustomResourceStrategy(structure: structure, hasStatus: hasStatus, scale: scale),
+      listKind: view.listKind, scale: Scale(scale), structure: structure, deprecation: deprecation(of: version, view))
+  }
+
+  /// What clients of a deprecated version are told; nil for other versions.
+  private static func deprecation(of version: Value, _ view: CustomResourceDefinitionView) -> String? {
+    guard version["deprecated"] == true else { return nil }
+    if let text = version["deprecationWarning"].string { return text }
+    func title(_ name: String) -> String { "\(view.group)/\(name) \(view.kind)" }
+    let name = version["name"].string ?? ""
+    let better = view.versions.filter { $0["served"] == true && $0["deprecated"] != true }
+      .compactMap { $0["name"].string }.filter { isPreferred($0, to: name) }
+      .min { isPreferred($0, to: $1) }
+    return "\(title(name)) is deprecated" + (better.map { "; use \(title($0))" } ?? "")
+  }
+
+  /// All versions differ in nothing but their name, unless a webhook converts.
+  ///
+  /// Defaults are filled in when objects are read, too: one that is stored may be older than a default. What only
+  /// another version knows isn't shown: it would be an unknown field where the object is written back.
+  private static func storage(
+    _ view: CustomResourceDefinitionView, _ kind: GroupVersionKind, _ webhook: ConversionWebhook?,
+    _ structure: StructuralSchema
+  ) -> StorageForm {
+    let stored = GroupVersionKind(group: kind.group, version: view.storageVersion, kind: kind.kind)
+    if let webhook { return StorageForm(kind: stored, webhook: webhook) }
+    let hasDefaults = structure.hasDefaults
+    guard view.versions.count > 1 || hasDefaults else { return StorageForm(kind: stored) }
+    let isLikeOthers = view.versions.allSatisfy { $0["schema"]["openAPIV3Schema"] == structure.source }
+    return StorageForm(
+      kind: stored,
+      encode: { object in
+        var object = object
+        object["apiVersion"] = Value(stored.apiVersion)
+        return object
+      },
+      decode: { object in
+        var object = object
+        object["apiVersion"] = Value(kind.apiVersion)
+        if !isLikeOthers { structure.dropUnknown(&object) }
+        guard hasDefaults else { return object }
+        // An object that a later default would make too large is served as it is stored, so it can still be deleted.
+        var defaulted = object
+        return structure.applyDefaults(&defaulted) ? defaulted : object
+      })
+  }
+
+  private static func selectableField(_ field: Value) -> SelectableField? {
+    guard let text = field["jsonPath"].string, let path = JSONPath(text) else { return nil }
+    return SelectableField(String(text.drop { $0 == "." })) { object in
+      let value = path.first(in: object)
+      return value.string ?? (value.isNull ? "" : value.jsonString)
+    }
+  }
+
+  // MARK: Tables
+
+  private static func printer(_ columns: [Value]) -> TablePrinter {
+    let age: Value = ["name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"]
+    let shown = columns.isEmpty ? [age] : columns
+    let paths = shown.map { JSONPath($0["jsonPath"].string ?? "") }
+    let types = shown.map { $0["type"].string ?? "string" }
+    let own = shown.map { column in
+      TablePrinter.Column(
+        column["name"].string ?? "", type: column["type"].string ?? "string",
+        format: column["format"].string ?? "", isWide: column["priority"].integer ?? 0 > 0,
+        description: column["description"].string
+          ?? "Custom resource definition column (in JSONPath format): \(column["jsonPath"].string ?? "")")
+    }
+    return TablePrinter(columns: [TablePrinter.Column.name] + own) { object, now in
+      var cells = [Cell.name(object)]
+      // Any number of columns may show the same large field.
+      var budget = Value.Limits.requestBytes
+      for (path, type) in zip(paths, types) {
+        let value = budget < 0 ? Value.null : path?.first(in: object) ?? .null
+        budget -= value.jsonLength(upTo: budget)
+        cells.append(budget < 0 ? .null : cell(value, type, now))
+      }
+      return cells
+    }
+  }
+
+  private static func cell(_ value: Value, _ type: String, _ now: Timestamp) -> Value {
+    if value.isNull { return .null }
+    switch type {
+    case "date": return Cell.since(value, now)
+    case "string": return .string(value.string ?? value.jsonString)
+    default: return value
+    }
+  }
+
+  // MARK: Versions
+
+  /// Stable versions before beta ones before alpha ones, newer before older, others last, by name.
+  static func isPreferred(_ left: String, to right: String) -> Bool {
+    switch (rank(left), rank(right)) {
+    case (let left?, let right?): return right.lexicographicallyPrecedes(left)
+    case (nil, nil): return left < right
+    case (let left, _): return left != nil
+    }
+  }
+
+  /// `v1beta2` as 2, 1, 2: stability, major and minor number; nil for names of another form.
+  private static func rank(_ name: String) -> [Int]? {
+    guard name.first == "v" else { return nil }
+    let rest = name.dropFirst()
+    let major = rest.prefix { $0.isNumber }
+    guard let number = Int(major) else { return nil }
+    let tail = rest.dropFirst(major.count)
+    if tail.isEmpty { return [3, number, 0] }
+    for (word, stability) in [("beta", 2), ("alpha", 1)] where tail.hasPrefix(word) {
+      return Int(tail.dropFirst(word.count)).map { [stability, number, $0] }
+    }
+    return nil
+  }
+}

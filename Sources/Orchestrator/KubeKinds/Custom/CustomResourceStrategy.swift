@@ -1,0 +1,87 @@
+import KubeAPI
+
+/// Objects of custom kinds: what the definition's schema and its rules say, and what is so for all objects.
+struct CustomResourceStrategy: ResourceStrategy {
+  let structure: StructuralSchema
+  let hasStatus: Bool
+  let hasGeneration = true
+  let allowsUnconditionalUpdate = false
+  var metadataFixedInStatus: [String] { Self.ownMetadata }
+  private let rules: LazySchemaRules
+  /// Where the scale subresource finds its numbers: `.spec.replicas`.
+  private let replicaPaths: [String]
+
+  /// - Parameter scale: `subresources.scale` of the version.
+  init(structure: StructuralSchema, hasStatus: Bool, scale: Value = .null) {
+    replicaPaths = ["specReplicasPath", "statusReplicasPath"].compactMap { scale[$0].string }
+    self.structure = structure
+    self.hasStatus = hasStatus
+    rules = LazySchemaRules(structure)
+  }
+
+  func applyDefaults(_ object: inout Value) { structure.applyDefaults(&object) }
+
+  func prepareForCreate(_ object: inout Value) {
+    object["metadata"]["generation"] = 1
+    if hasStatus { object.remove("status") }
+  }
+
+  func changesGeneration(_ object: Value, from old: Value) -> Bool {
+    func content(_ object: Value) -> Value {
+      var object = object
+      object.remove("metadata")
+      if hasStatus { object.remove("status") }
+      return object
+    }
+    return content(object) != content(old)
+  }
+
+  // MARK: Validation
+
+  func validate(_ object: Value) -> [FieldError] { validate(object, from: nil) }
+  func validateUpdate(_ object: Value, from old: Value) -> [FieldError] {
+    validate(object, from: old)
+  }
+  func validateStatusUpdate(_ object: Value, from old: Value) -> [FieldError] {
+    validate(object, from: old)
+  }
+
+  private func validate(_ object: Value, from old: Value?) -> [FieldError] {
+    let errors = structure.validate(object, .root, from: old) + replicaProblems(object, from: old)
+    guard let rules = rules.value else { return errors }
+    // Rules rely on what the schema says.
+    guard errors.contains(where: \.hidesOthers) else {
+      return errors + rules.validate(object, from: old ?? .null)
+    }
+    return errors + [
+      .invalid(
+        .missing, .null,
+        "some validation rules were not checked because the object was invalid; correct the existing errors to "
+          + "complete validation")
+    ]
+  }
+
+  /// A Scale must be able to tell the numbers.
+  private func replicaProblems(_ object: Value, from old: Value?) -> [FieldError] {
+    replicaPaths.compactMap { text -> FieldError? in
+      let (steps, path) = (text.split(separator: ".").map(String.init), FieldPath(text))
+      guard let value = object.find(path: steps), !value.isNull, value != old?.find(path: steps) else { return nil }
+      guard let count = value.integer else {
+        return .invalid(
+          path, 0, "\(text) accessor error: \(value.goText) is of the type \(value.goType), expected int64")
+      }
+      if count < 0 { return .invalid(path, value, "should be a non-negative integer") }
+      return count > Int32.max ? .invalid(path, value, "should be less than or equal to \(Int32.max)") : nil
+    }
+  }
+}
+
+extension FieldError {
+  /// The value isn't of a form in which it could be looked into.
+  fileprivate var hidesOthers: Bool {
+    switch type {
+    case .required, .notSupported, .tooLong, .tooMany, .typeInvalid: true
+    default: false
+    }
+  }
+}

@@ -1,0 +1,206 @@
+import KubeAPI
+
+/// A place in an object as server-side apply sees it: what is one value, and what has parts with owners of their own.
+///
+/// It is a cursor over the schema of a built-in or a custom kind, and allocates nothing. Source: Kubernetes,
+/// "Server-Side Apply", merge strategy.
+public struct MergeShape: Sendable {
+  /// What a value in this place may be, besides null.
+  public enum Form: Sendable {
+    case string, number, bool
+    /// A string, a number or a boolean.
+    case scalar
+    case map, list
+    case any
+  }
+
+  private enum Source: Sendable {
+    case builtIn(FieldType, FieldSchema?)
+    /// `isResource`: it has `apiVersion`, `kind` and `metadata`. `isOpen`: it or a parent preserves unknown fields.
+    case custom(StructuralSchema, isResource: Bool, isOpen: Bool)
+    /// No schema says anything: maps have parts, lists are atomic.
+    case unknown
+  }
+
+  private let source: Source
+  /// The parent's schema names this member. Keys of maps, unknown fields and list elements aren't declared.
+  public let isDeclared: Bool
+
+  private init(_ source: Source, isDeclared: Bool = false) {
+    self.source = source
+    self.isDeclared = isDeclared
+  }
+
+  /// - Parameter schema: a type of the built-in catalog.
+  public init(_ schema: Schema) { self.init(.builtIn(.object(schema.id), nil)) }
+
+  public init(_ resource: ResourceDefinition) {
+    guard let structure = resource.structure else {
+      self.init(resource.schema)
+      return
+    }
+    self.init(.custom(structure, isResource: true, isOpen: structure.keepsUnknown))
+  }
+
+  public var form: Form {
+    switch source {
+    case .unknown: .any
+    case .builtIn(let type, _):
+      switch type {
+      case .string, .bytes: .string
+      case .int32, .int64, .double: .number
+      case .bool: .bool
+      case .time, .microTime, .quantity, .intOrString: .scalar
+      case .object, .map: .map
+      case .array: .list
+      case .any: .any
+      }
+    case .custom(let schema, _, _):
+      switch schema.form {
+      case .string: .string
+      case .integer, .number: .number
+      case .boolean: .bool
+      case .object: .map
+      case .array: .list
+      case .intOrString, .any: .any
+      }
+    }
+  }
+
+  // MARK: Maps
+
+  /// Whether the members of a map in this place are merged and owned one by one.
+  public var isGranular: Bool {
+    switch source {
+    case .unknown: true
+    case .builtIn(.map, let field): field?.isAtomic != true
+    case .builtIn(.object(let id), let field):
+      // A volume's claimRef is the one field that overrides its atomic type.
+      SchemaCatalog.kubernetes[id].isAtomic ? field?.name == "claimRef" : field?.isAtomic != true
+    case .builtIn: false
+    case .custom(let schema, _, _): schema.source["x-kubernetes-map-type"] != "atomic"
+    }
+  }
+
+  /// The place of a map's member; nil where there may be no such member.
+  public func member(_ name: String) -> MergeShape? {
+    switch source {
+    case .unknown: return undeclared
+    case .builtIn(.map(let element), _): return MergeShape(.builtIn(element, nil))
+    case .builtIn(.object(let id), _):
+      return SchemaCatalog.kubernetes[id].field(name).map { MergeShape(.builtIn($0.type, $0), isDeclared: true) }
+    case .builtIn: return nil
+    case .custom(let schema, let isResource, let isOpen):
+      if isResource, StructuralSchema.identity.contains(name) {
+        return MergeShape(.builtIn(name == "metadata" ? Self.metadata : .string, nil), isDeclared: true)
+      }
+      if let property = schema.property(name) { return Self.nested(property, isOpen: isOpen, isDeclared: true) }
+      if let additional = schema.additional { return Self.nested(additional, isOpen: isOpen) }
+      return isOpen || schema.properties.isEmpty ? undeclared : nil
+    }
+  }
+
+  private var undeclared: MergeShape { MergeShape(.unknown) }
+
+  private static func nested(_ schema: StructuralSchema, isOpen: Bool, isDeclared: Bool = false) -> MergeShape {
+    MergeShape(
+      .custom(schema, isResource: schema.isEmbedded, isOpen: isOpen || schema.keepsUnknown), isDeclared: isDeclared)
+  }
+
+  private static let metadata: FieldType =
+    SchemaCatalog.kubernetes.schema(named: "meta.v1.ObjectMeta").map { .object($0.id) } ?? .any
+
+  // MARK: Lists
+
+  public var listType: FieldSchema.ListType {
+    switch source {
+    case .unknown: .atomic
+    case .builtIn(_, let field): field?.listType ?? .atomic
+    case .custom(let schema, _, _):
+      switch schema.source["x-kubernetes-list-type"].string {
+      case "map": .map
+      case "set": .set
+      default: .atomic
+      }
+    }
+  }
+
+  public var element: MergeShape {
+    switch source {
+    case .builtIn(.array(let element), _): MergeShape(.builtIn(element, nil))
+    case .custom(let schema, _, let isOpen): schema.items.map { Self.nested($0, isOpen: isOpen) } ?? undeclared
+    default: undeclared
+    }
+  }
+
+  /// The fields that identify an element of a list of type map.
+  public var keys: [String] {
+    switch source {
+    case .unknown: []
+    case .builtIn(_, let field): field?.mapKeys ?? []
+    case .custom(let schema, _, _): schema.source["x-kubernetes-list-map-keys"].strings
+    }
+  }
+
+  /// A key field with a longer default counts as having none.
+  private static let keyDefaultBytes: Int = 256
+
+  /// What a key field of a list element counts as where it is left out; null for nothing.
+  public func defaultKey(_ name: String) -> Value {
+    switch source {
+    case .custom(let schema, _, _):
+      // The default is copied into the name of each element, before anything bounds the object's growth.
+      let preset = schema.property(name)?.preset ?? .null
+      return preset.isLonger(than: Self.keyDefaultBytes) ? .null : preset
+    case .builtIn(.object(let id), _):
+      if let constant = SchemaDefaults.kubernetes.constant(name, of: id) { return constant }
+      guard let field = SchemaCatalog.kubernetes[id].field(name), field.isRequired || field.omitsZero
+      else { return .null }
+      return Self.zero(of: field.type)
+    default: return .null
+    }
+  }
+
+  // MARK: Missing values
+
+  /// What a member that is left out has in Kubernetes' Go types; nil where it is really missing. Nobody sets such a
+  /// member by being the first to write its parent.
+  public func implied(_ name: String) -> Value? {
+    guard case .builtIn(.object(let id), _) = source else { return nil }
+    let type = SchemaCatalog.kubernetes[id]
+    guard let field = type.field(name) else { return nil }
+    if field.isRequired { return .some(Self.zero(of: field.type)) }
+    guard case .object = field.type, Self.structs.contains(name), !Self.pointers.contains(type.name) else { return nil }
+    return .some([:])
+  }
+
+  /// Optional fields that are structs in Go, not pointers to them, except in the types `pointers`. The published
+  /// OpenAPI v3 gives them the default `{}`.
+  private static let structs: Set<String> = [
+    "metadata", "spec", "status", "template", "resources", "strategy", "updateStrategy", "loadBalancer", "source",
+    "daemonEndpoints", "kubeletEndpoint", "nodeInfo", "acceptedNames", "deprecatedSource", "regarding",
+    "limitResponse", "port", "podSelector", "devices",
+  ]
+  private static let pointers = ["core.v1.PodSpec", "core.v1.ReplicationControllerSpec"]
+
+  private static func zero(of type: FieldType) -> Value {
+    switch type {
+    case .string: ""
+    case .int32, .int64: 0
+    case .bool: false
+    case .object: [:]
+    default: .null
+    }
+  }
+
+  /// Whether a zero here means the same as a missing field.
+  public var omitsZero: Bool {
+    if case .builtIn(_, let field?) = source { field.omitsZero } else { false }
+  }
+
+  /// Whether a null here is an error: a custom kind's schema neither allows it nor has a default for it.
+  public var refusesNull: Bool {
+    guard case .custom(let schema, _, _) = source else { return false }
+    return !schema.isNullable && schema.preset.isNull && schema.form != .any
+  }
+}

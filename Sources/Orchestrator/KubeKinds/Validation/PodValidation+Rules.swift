@@ -1,0 +1,118 @@
+import KubeAPI
+import Primitives
+
+/// Small rules that the fields of all kinds share.
+extension PodValidation {
+  /// A value out of a list, which the message names in its order; the empty one is missing where `isRequired`.
+  mutating func supported(
+    _ value: Value, _ list: [String], _ path: FieldPath, isRequired: Bool = false
+  ) {
+    if value.isEmpty, isRequired {
+      errors.append(.required(path))
+    } else if !list.contains(value.string ?? "") {
+      errors.append(.notSupported(path, value.asText, list, keepsOrder: true))
+    }
+  }
+
+  /// A name that follows a rule, unless it is missing or empty.
+  mutating func named(_ value: Value, _ path: FieldPath, rule: (String) -> [String]) {
+    if !value.isEmpty { check(value, path, rule: rule) }
+  }
+
+  /// A name that may be missing, but not empty.
+  mutating func optional(_ value: Value, _ path: FieldPath, rule: (String) -> [String]) {
+    if !value.isNull { check(value, path, rule: rule) }
+  }
+
+  /// A name that must be there.
+  mutating func required(_ value: Value, _ path: FieldPath, _ detail: String = "", rule: (String) -> [String]) {
+    if value.isEmpty { errors.append(.required(path, detail)) } else { check(value, path, rule: rule) }
+  }
+
+  /// A name that follows a rule; a missing one is judged as the empty one.
+  mutating func check(_ value: Value, _ path: FieldPath, rule: (String) -> [String]) {
+    for problem in rule(value.string ?? "") { errors.append(.invalid(path, value.asText, problem)) }
+  }
+
+  /// Fields of an object that must not be empty.
+  mutating func require(_ fields: [String], of object: Value, _ path: FieldPath) {
+    for field in fields where object[field].isEmpty { errors.append(.required(path.child(field))) }
+  }
+
+  /// The elements of a list with their paths. Refuses a list that is too long, and then gives none.
+  ///
+  /// - Parameter key: the field that no two elements may share.
+  mutating func items(
+    _ list: Value, _ path: FieldPath, limit: Int = .max, key: String? = nil
+  ) -> [(item: Value, path: FieldPath)] {
+    let elements = list.elements
+    guard elements.count <= limit else {
+      errors.append(.tooMany(path, count: elements.count, limit: limit))
+      return []
+    }
+    var seen: Set<String> = []
+    return elements.enumerated().map { index, item in
+      if let key, !seen.insert(item[key].string ?? "").inserted {
+        errors.append(.duplicate(path.index(index).child(key), item[key].asText))
+      }
+      return (item, path.index(index))
+    }
+  }
+
+  /// A list of texts in which none comes twice.
+  mutating func distinct(_ list: Value, _ path: FieldPath) {
+    var seen: Set<String> = []
+    for (index, text) in list.strings.enumerated() where !seen.insert(text).inserted {
+      errors.append(.duplicate(path.index(index), .string(text)))
+    }
+  }
+
+  mutating func inRange(_ value: Value, _ range: ClosedRange<Int64>, _ path: FieldPath) {
+    guard let number = value.integer, !range.contains(number) else { return }
+    errors.append(.invalid(path, value, "must be between \(range.lowerBound) and \(range.upperBound), inclusive"))
+  }
+
+  mutating func identifier(_ value: Value, _ path: FieldPath) { inRange(value, 0...Int64(Int32.max), path) }
+
+  mutating func port(_ value: Value, _ path: FieldPath) { inRange(.integer(value.integer ?? 0), 1...65535, path) }
+
+  mutating func notNegative(_ value: Value, _ path: FieldPath) {
+    if let number = value.integer, number < 0 {
+      errors.append(.invalid(path, value, "must be greater than or equal to 0"))
+    }
+  }
+}
+
+/// Rules for `PodValidation.check` and its like.
+enum TextRule {
+  static func subdomain(_ name: String) -> [String] { Names.subdomainProblems(name) }
+  static func label(_ name: String) -> [String] { Names.labelProblems(name) }
+
+  static func address(_ text: String) -> [String] {
+    IPAddress.isValid(text) ? [] : ["must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"]
+  }
+
+  /// An address to which others are sent.
+  static func targetAddress(_ text: String) -> [String] {
+    IPAddress.isValid(text) ? IPAddress.targetProblems(text) : address(text)
+  }
+
+  static func addressBlock(_ text: String) -> [String] {
+    CIDR(text) != nil ? [] : ["must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"]
+  }
+
+  static func noBacksteps(_ path: String) -> [String] {
+    path.utf8.split(separator: UInt8(ascii: "/")).contains { $0.elementsEqual("..".utf8) }
+      ? ["must not contain '..'"] : []
+  }
+
+  /// A path that stays below the directory that it starts from.
+  static func descendingPath(_ path: String) -> [String] {
+    (path.hasPrefix("/") ? ["must be a relative path"] : []) + noBacksteps(path)
+  }
+}
+
+extension Value {
+  /// A text field as errors show it: Go has the empty text where it is missing.
+  var asText: Value { isNull ? "" : self }
+}

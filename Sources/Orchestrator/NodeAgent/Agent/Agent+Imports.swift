@@ -1,0 +1,35 @@
+import Containers
+import Images
+import KubeAPI
+import Linux
+
+// A container that waits for an image starts as soon as somebody imports it, not when its back-off is over.
+
+extension Agent {
+  /// Runs until the task is cancelled.
+  func followImports() async {
+    let (changes, sink) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+    let store = runtime.settings.images
+    try? await Disk.onThread { try store.prepare() }
+    let watcher = FileWatcher(store.root) { sink.yield() }
+    defer { watcher?.stop() }
+    for await _ in changes {
+      for worker in workers.withLock({ $0.values.map(\.worker) }) { await worker.retryImported() }
+    }
+  }
+}
+
+extension PodWorker {
+  /// Ends the back-off of containers whose image was brought to the node. No registry is asked for those.
+  fileprivate func retryImported() async {
+    for (name, failure) in lifecycle.failures
+    where failure.reason == PodLifecycle.pullError || failure.reason == "ErrImageNeverPull" {
+      guard let reference = pod.specification(of: name)["image"].string,
+        let image = try? await environment.runtime.imageStatus(reference), !image.isPulled,
+        let failedAt = lifecycle.failures[name]?.failedAt
+      else { continue }
+      lifecycle.failures[name]?.retryAt = failedAt
+      poke()
+    }
+  }
+}

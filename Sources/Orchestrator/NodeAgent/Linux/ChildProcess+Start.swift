@@ -1,9 +1,0 @@
-import Glibc
-import Spawn
-
-extension ChildProcess {
-  /// As `spawn`, with an error that names the program.
-  func start() throws(SystemError) -> pid_t {
-    do { return try spawn() } catch { throw SystemError("start", path, number: error.number) }
-  }
-}

@@ -1,0 +1,45 @@
+import CLinux
+
+/// What is mounted in the agent's own namespace. Source: proc_pid_mountinfo(5).
+public enum MountTable {
+  /// Where something is mounted below a directory.
+  public static func places(below directory: String) -> [String] {
+    guard let real = Disk.realPath(directory), let bytes = try? Disk.read("/proc/self/mountinfo") else { return [] }
+    return places(below: real, in: String(decoding: bytes, as: UTF8.self))
+  }
+
+  /// Takes away what containers have mounted below a directory: it couldn't be removed else.
+  ///
+  /// - Parameter isKept: asked with each path relative to the directory.
+  public static func unmountAll(below directory: String, except isKept: (Substring) -> Bool = { _ in false }) {
+    guard let real = Disk.realPath(directory) else { return }
+    for place in places(below: real) where !isKept(place.dropFirst(real.count + 1)) {
+      _ = clinux_unmount_lazily(place)
+    }
+  }
+
+  /// Where something is mounted below a directory, the latest mounts first: they may lie in earlier ones.
+  static func places(below directory: String, in table: String) -> [String] {
+    table.split(separator: "\n").compactMap { line in
+      let fields = line.split(separator: " ")
+      guard fields.count > 4 else { return nil }
+      let place = unescaped(fields[4])
+      return place.hasPrefix(directory + "/") ? place : nil
+    }.reversed()
+  }
+
+  /// Blanks, tabs, line ends and backslashes stand there as three octal digits behind a backslash.
+  private static func unescaped(_ text: Substring) -> String {
+    var bytes: [UInt8] = []
+    var rest = text.utf8[...]
+    while let byte = rest.popFirst() {
+      if byte == UInt8(ascii: "\\"), let escaped = UInt8(String(decoding: rest.prefix(3), as: UTF8.self), radix: 8) {
+        bytes.append(escaped)
+        rest = rest.dropFirst(3)
+      } else {
+        bytes.append(byte)
+      }
+    }
+    return String(decoding: bytes, as: UTF8.self)
+  }
+}

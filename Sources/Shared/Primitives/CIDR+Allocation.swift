@@ -1,0 +1,32 @@
+/// A CIDR as a pool, from which addresses or smaller blocks are assigned.
+extension CIDR {
+  /// Nil unless the block has at least four addresses. Bits behind the prefix are dropped.
+  public init?(pool text: String) {
+    guard let block = CIDR(text), block.size >= 4 else { return nil }
+    self = block.masked
+  }
+
+  /// All addresses but the first, which names the block, and IPv4's broadcast address. Of an IPv6 block only the first
+  /// 2²⁰ are used, which bounds the record of assignments.
+  public var assignableCount: UInt64 { UInt64(isV6 ? min(size, 1 << 20) - 1 : max(size - 2, 0)) }
+
+  /// Counted from 0.
+  public func assignableAddress(_ index: UInt64) -> String { self[Int(index) + 1].description }
+
+  public func isAssignable(_ text: String) -> Bool {
+    IPAddress(text).map { first < $0 && $0 <= self[Int(assignableCount)] } ?? false
+  }
+
+  /// Nil where no block of that length fits into this one.
+  public func firstBlock(prefixLength length: Int) -> CIDR? {
+    (prefixLength...address.bitWidth).contains(length) ? CIDR(first, prefixLength: length) : nil
+  }
+
+  /// The first block of that length in this one that begins behind `other`; nil if there is none.
+  public func block(behind other: CIDR, prefixLength length: Int) -> CIDR? {
+    guard isV6 == other.isV6, (prefixLength...address.bitWidth).contains(length) else { return nil }
+    let end = CIDR(other.last, prefixLength: length).last
+    let start = IPAddress(end.number &+ 1, isV6: isV6)
+    return end < last && contains(start) ? CIDR(start, prefixLength: length) : nil
+  }
+}

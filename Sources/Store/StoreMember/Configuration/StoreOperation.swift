@@ -1,0 +1,18 @@
+/// How a member serves its clients. The defaults are those of the flags.
+public struct StoreOperation: Sendable {
+  public var maximumStreams: Int = 20_000
+  public var watchProgressInterval: Duration = .seconds(600)
+  public var listenMetrics: [Endpoint] = []
+  public var listenHTTP: [Endpoint] = []
+  public var servesGateway: Bool = true
+  public var minimumPingInterval: Duration = .seconds(5)
+  /// Nil for never.
+  public var keepAliveInterval: Duration? = .seconds(60)
+  public var keepAliveTimeout: Duration = .seconds(20)
+  public var isSynced: Bool = true
+  public var timesCalls: Bool = false
+  /// What was given and left out, with the reasons; empty for nothing.
+  public var leftOut: String = ""
+
+  public init() {}
+}

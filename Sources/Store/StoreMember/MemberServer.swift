@@ -1,0 +1,295 @@
+import EtcdServer
+import Linux
+import Logging
+import NIOCore
+import NIOPosix
+import PeerTransport
+import Persistence
+import Primitives
+import Replica
+
+#if canImport(Glibc)
+  import Glibc
+#endif
+
+/// A member, put together: files, replica, connections to the others, client port.
+public struct MemberServer {
+  /// Why a member has stopped without a failure.
+  public enum End: Sendable {
+    case stopped
+    /// An operator has removed it from the cluster.
+    case removed
+  }
+
+  private var configuration: StoreConfiguration
+  private let log: Logger
+
+  /// - Throws: `UsageFailure` for settings that contradict each other.
+  public init(_ configuration: StoreConfiguration, log: Logger) throws {
+    self.configuration = configuration
+    self.configuration.warnings += try configuration.checkURLs()
+    self.configuration.replica.name = configuration.name
+    self.configuration.replica.clientURLs = configuration.advertisedClients
+    self.log = log
+  }
+
+  /// One line for all that was left out, so that whoever moves from etcd finds it.
+  private func warn() {
+    let leftOut = configuration.operation.leftOut
+    if !leftOut.isEmpty { log.warning("given without effect: {flags}", metadata: ["flags": "\(leftOut)"]) }
+    for warning in configuration.warnings + [configuration.memory.warning].compactMap(\.self) {
+      log.warning("{warning}", metadata: ["msg": "check the configuration", "warning": "\(warning)"])
+    }
+  }
+
+  /// Recovers the member's data, and serves.
+  ///
+  /// - Parameters:
+  ///   - onRecovery: called once the data is open, before any port is.
+  ///   - stop: returns when the member is to stop, or when its task is cancelled.
+  /// - Returns: why the member has stopped.
+  /// - Throws: `StartFailure`. For a member that was removed earlier, its cause is `ReplicaFailure.removed`.
+  public mutating func run(
+    onRecovery: () -> Void = {}, until stop: @escaping @Sendable () async -> Void
+  ) async throws -> End {
+    warn()
+    try refuseForeignData()
+    configuration.logDirectory = try StoreLogPlace.settle(
+      data: configuration.dataDirectory, given: configuration.logDirectory)
+    let tls = try StoreTLS(configuration, log: log)
+    let origin = try await StoreOrigin.find(for: configuration, security: tls.peerSecurity)
+    let identity = origin.identity
+    let founding = try foundingMark(of: identity.member)
+    var (recovered, disk) = try open(origin)
+    if !recovered.isNew, let refusal = configuration.replica.levels.refusal(of: recovered.level) {
+      throw StartFailure("\(refusal)")
+    }
+    if configuration.forcesNewCluster, !recovered.isNew {
+      try leaveOthersBehind(&recovered, identity, disk)
+    }
+    let move = try StoreMove(configuration, isNew: recovered.isNew, log: log)
+    let roster = recovered.roster
+    guard !roster.removed.contains(identity.member) else {
+      throw StartFailure(cause: ReplicaFailure.removed)
+    }
+    log.info(
+      recovered.isNew ? "starting a new member" : "starting from the data directory",
+      metadata: [
+        "name": "\(configuration.name)", "member": "\(identity.member)",
+        "cluster": "\(String(identity.cluster, radix: 16))",
+        "data-dir": "\(configuration.dataDirectory)",
+        "snapshot": "\(recovered.snapshotIndex)", "log-entries": "\(recovered.logEntries)",
+        "memory-budget": "\(configuration.memory.budget?.bytes ?? 0)",
+        "memory-budget-from": "\(configuration.memory.source)",
+      ])
+    for rejected in recovered.rejected {
+      log.error("a snapshot is unusable; using an older one", metadata: ["reason": "\(rejected)"])
+    }
+
+    let group = MultiThreadedEventLoopGroup(
+      numberOfThreads: min(max(System.coreCount / 2, 1), MemberServer.mostEventLoops))
+    // On two cores the loop of the clients serves the members as well: a reply to a lone client is then
+    // written by the thread that read the acknowledgement, and more threads would not run at once anyway.
+    let peerLoop = System.coreCount <= 2 ? group.next() : nil
+    let storeGuard = StoreGuard(configuration.security, log: log)
+    var peerSettings = PeerNetwork.Settings(
+      cluster: identity.cluster, member: identity.member, listen: configuration.listenPeers.map { ($0.host, $0.port) },
+      roster: roster, security: tls.peerSecurity)
+    peerSettings.admission = storeGuard?.peerAdmission
+    peerSettings.founding = founding
+    let failed = AsyncStream.makeStream(of: ReplicaFailure.self, bufferingPolicy: .bufferingOldest(1))
+    peerSettings.onForeignFounding = { failed.continuation.yield(MemberServer.foreignFounding) }
+    let network = PeerNetwork(settings: peerSettings, eventLoop: peerLoop, log: log)
+    onRecovery()
+    var random = SystemRandomNumberGenerator()
+    // Proposals of this life must not be taken for those of an earlier one, whose entries may still be in the log. No
+    // clock can tell them apart: a member may start twice in a second, and a machine without one begins at the same
+    // time at every boot.
+    let sequenceBase = UInt64.random(in: 1...UInt64.max / 2, using: &random)
+    // What was recovered must not outlive its use here: it holds the whole state and log as they were at the start.
+    var core = ReplicaCore(
+      identity: identity, settings: configuration.replica, recovered: consume recovered,
+      now: ReplicaService.now, sequenceBase: sequenceBase,
+      random: RandomSource(seed: random.next()))
+    core.campaignIfAlone()
+    let log = log
+    let replica = ReplicaService(
+      core: consume core, disk: disk, sender: network,
+      tokens: LoginTokens(lifetime: configuration.security.tokenLifetime), releaseMemory: Allocator.release,
+      onWarning: log.warn,
+      onFailure: { failed.continuation.yield($0) })
+    try await network.start(receiver: replica, plainHTTP: { try PeerEndpoints.install(on: $0, replica, log: log) })
+
+    var settings = EtcdServerSettings()
+    // The log, snapshots and other members need files, too, whatever clients do. The reserve is etcd's.
+    settings.maximumConnections = max(OpenFiles.raiseLimit() - 150, 16)
+    settings.releaseMemory = Allocator.release
+    settings.name = configuration.replica.name
+    settings.clientURLs = configuration.replica.clientURLs
+    settings.maxRequestBytes = configuration.maxRequestBytes
+    settings.maxTxnOperations = configuration.maxTransactionOperations
+    settings.electionTimeout = configuration.replica.electionTimeout
+    let shortestLease = (configuration.replica.electionTimeout * 3 / 2).components
+    settings.minimumLeaseSeconds = shortestLease.seconds + (shortestLease.attoseconds > 0 ? 1 : 0)
+    settings.watchProgressInterval = configuration.operation.watchProgressInterval
+    settings.maximumStreams = configuration.operation.maximumStreams
+    settings.minimumPingInterval = configuration.operation.minimumPingInterval
+    settings.keepAliveInterval = configuration.operation.keepAliveInterval ?? .seconds(1 << 30)
+    settings.keepAliveTimeout = configuration.operation.keepAliveTimeout
+    settings.servesGateway = configuration.operation.servesGateway
+    settings.timesCalls = configuration.operation.timesCalls
+    settings.slowReads = SlowReads(threshold: configuration.replica.slowRequestDuration, warn: log.warn)
+    settings.authTokens = configuration.security.authTokens
+    settings.bcryptCost = configuration.security.bcryptCost
+    settings.namesUsersByCertificate = configuration.security.namesUsersByCertificate
+    settings.protectedPrefixes = configuration.security.protectedPrefixes
+    let server = try await EtcdListener(
+      front: replica, settings: settings, group: group, logger: log, isServing: false)
+    let operation = configuration.operation
+    let clients: EtcdListener.Service = operation.listenHTTP.isEmpty ? .everything : .grpc
+    let listen: @Sendable () async throws -> Void = { [configuration] in
+      for (endpoints, service) in [
+        (configuration.listenClients, clients), (operation.listenHTTP, .http),
+        (operation.listenMetrics, .metrics),
+      ] {
+        for (endpoint, alike) in Endpoint.byAddress(endpoints) {
+          let address: SocketAddress
+          do {
+            address = try await server.listen(
+              on: endpoint.socketPath.map { .unix(path: $0) }
+                ?? .tcp(host: endpoint.host, port: endpoint.port),
+              serving: service, configure: tls.configure(alike), isTrusted: storeGuard?.check(alike))
+          } catch {
+            throw StartFailure("cannot listen for clients on \(endpoint.url)", cause: error)
+          }
+          try storeGuard?.checkKernel(listeningAt: address)
+        }
+      }
+    }
+    if !move.followsEtcd { try await listen() }
+
+    let announcement = Task {
+      do {
+        try await Readiness.announce(replica, log: log) {
+          try await move.waitForCutOver(replica, listen: listen)
+          server.serve()
+        }
+      } catch {
+        failed.continuation.yield(ReplicaFailure(cause: error))
+      }
+    }
+    let failure = await waitForEnd(failed.stream, or: stop)
+    announcement.cancel()
+    await announcement.value
+    let wasRemoved = failure?.isRemoval == true
+    if wasRemoved {
+      log.warning("stopping: {error}", metadata: ["error": "\(failure!)"])
+    } else if let failure {
+      log.critical("stopping: {error}", metadata: ["error": "\(failure)"])
+    } else {
+      log.info("stopping")
+    }
+    if failure == nil { await handOverLeadership(replica) }
+    await server.shutdown()
+    await network.stop()
+    replica.stop()
+    if let failure, !wasRemoved { throw StartFailure("the member stopped", cause: failure) }
+    return wasRemoved ? .removed : .stopped
+  }
+
+  /// Lets another member take over before this one falls silent: nobody then waits for an election.
+  private func handOverLeadership(_ replica: ReplicaService) async {
+    guard replica.status.role == .leader, replica.status.members.count > 1 else { return }
+    replica.handOverLeadership()
+    let end = ContinuousClock.now + configuration.replica.electionTimeout
+    while replica.status.role == .leader || replica.status.leader == nil, ContinuousClock.now < end
+    {
+      try? await Task.sleep(for: .milliseconds(5))
+    }
+  }
+
+  /// Event loops beyond which more threads only add wake-ups.
+  private static let mostEventLoops = 4
+
+  private func refuseForeignData() throws {
+    guard access("\(configuration.dataDirectory)/member/wal", F_OK) != 0 else {
+      throw StartFailure(
+        "the data directory \(configuration.dataDirectory) holds etcd's data (\"member\"), which has a different "
+          + "format: give this member a --data-dir of its own, which 'martlet util import' can create from a snapshot "
+          + "of that etcd")
+    }
+  }
+
+  private static let foreignFounding: ReplicaFailure = ReplicaFailure(
+    "most members of the cluster began with another state than this one. 'snapshot restore' creates a new "
+      + "cluster: restore every member from the same file, with the same release. To replace this member alone, "
+      + "remove it with 'etcdctl member remove', empty its data directory and add it again")
+
+  private func foundingMark(of member: NodeID) throws -> FoundingMark? {
+    do {
+      return try FoundingMark.read(from: configuration.dataDirectory, member: member, on: LinuxFileSystem())
+    } catch {
+      throw StartFailure(cause: error)
+    }
+  }
+
+  private func open(_ origin: StoreOrigin) throws -> (RecoveredReplica, ReplicaDisk) {
+    do {
+      return try RecoveredReplica.open(
+        directory: configuration.dataDirectory, logDirectory: configuration.logDirectory,
+        identity: origin.identity,
+        founders: origin.members, isJoining: origin.isJoining,
+        fileSystem: configuration.operation.isSynced
+          ? LinuxFileSystem() : UnsyncedFileSystem(base: LinuxFileSystem()),
+        budget: configuration.memory.budget, valueFileSystem: LinuxFileSystem(),
+        onGrowth: Allocator.preferLargePages)
+    } catch let error as PersistenceError where error.code == .corrupt {
+      throw StartFailure(
+        "\(error): 'martlet util repair --data-dir \(configuration.dataDirectory) --endpoints OTHERS' does that"
+      ).caused(by: error)
+    } catch {
+      throw StartFailure(cause: error)
+    }
+  }
+
+  /// `--force-new-cluster`
+  private func leaveOthersBehind(
+    _ recovered: inout RecoveredReplica, _ identity: ClusterIdentity, _ disk: ReplicaDisk
+  ) throws {
+    let removed: [ClusterMember]
+    do { removed = try recovered.standAlone(identity, disk: disk) } catch {
+      throw StartFailure("cannot create a new cluster from this member", cause: error)
+    }
+    for member in removed {
+      log.warning(
+        "removing another member from the cluster (--force-new-cluster)",
+        metadata: ["member": "\(member.id)", "name": "\(member.name)"])
+    }
+  }
+
+  /// Returns the replica's failure, or nil when `stop` returns first.
+  private func waitForEnd(_ failures: AsyncStream<ReplicaFailure>, or stop: @escaping @Sendable () async -> Void) async
+    -> ReplicaFailure?
+  {
+    await withTaskGroup(of: ReplicaFailure?.self) { group in
+      group.addTask {
+        for await failure in failures { return failure }
+        return nil
+      }
+      group.addTask {
+        await stop()
+        return nil
+      }
+      let first = await group.next()
+      group.cancelAll()
+      return first ?? nil
+    }
+  }
+}
+
+extension Logger {
+  /// Logs a warning of the replica, whose module has no logger.
+  func warn(_ warning: ReplicaWarning) {
+    self.warning("\(warning.message)", metadata: warning.values.mapValues { .stringConvertible($0) })
+  }
+}

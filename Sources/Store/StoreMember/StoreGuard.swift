@@ -1,0 +1,83 @@
+import EtcdTransport
+import Logging
+import NIOCore
+import NIOPosix
+import PeerTransport
+import Primitives
+import TransportSecurity
+
+/// `--protected-prefixes`: who is trusted at a member's ports where no certificate is asked for.
+public struct StoreGuard: Sendable {
+  private struct Refusal: Error, CustomStringConvertible {
+    let description: String
+  }
+
+  private let trust: LocalTrust
+  private let verifiesClients: Bool
+  private let log: Logger
+
+  /// Nil where nothing is protected.
+  init?(_ security: StoreSecurity, log: Logger) {
+    if security.protectedPrefixes.isEmpty { return nil }
+    trust = LocalTrust(users: security.trustedUsers)
+    verifiesClients = security.clients.verifiesClients
+    self.log = log
+  }
+
+  /// The check for the client URLs of one address; nil where all of them demand a certificate.
+  func check(_ endpoints: [Endpoint]) -> (@Sendable (any Channel) -> EventLoopFuture<Bool>)? {
+    if verifiesClients, endpoints.allSatisfy(\.isTLS) { return nil }
+    return { trust.isTrusted($0) }
+  }
+
+  /// The peer port has no guests: whoever speaks Raft there controls the store.
+  var peerAdmission: PeerNetwork.Admission {
+    PeerNetwork.Admission(
+      accepted: { channel in
+        trust.isTrusted(channel).flatMapThrowing { isTrusted in
+          if isTrusted { return }
+          // Not a warning: any user could fill the log.
+          log.debug("refused a caller at the peer port", metadata: ["port": "\(channel.remoteAddress?.port ?? 0)"])
+          throw Refusal(description: "the caller is not trusted")
+        }
+      },
+      dialled: { host, port in
+        if try trust.isTrusted(listenerAt: SocketAddress.makeAddressResolvingHost(host, port: port)) { return }
+        throw Refusal(description: "the process that listens there is not trusted")
+      })
+  }
+
+  /// For the API server. Any user can take the port of a member that is down or was removed.
+  public static func verifyingListeners(_ connect: @escaping StoreClient.Connect) -> StoreClient.Connect {
+    { (endpoint, timeout) async throws(StoreError) in
+      if endpoint.isSecure || endpoint.socketPath != nil { return try await connect(endpoint, timeout) }
+      // Before, too: an impostor could accept, and delay its greeting until the member has the port again.
+      try await verifyListener(at: endpoint)
+      let transport = try await connect(endpoint, timeout)
+      do throws(StoreError) { try await verifyListener(at: endpoint) } catch {
+        transport.close()
+        throw error
+      }
+      return transport
+    }
+  }
+
+  private static func verifyListener(at endpoint: StoreClient.Endpoint) async throws(StoreError) {
+    let isTrusted = try? await NIOThreadPool.singleton.runIfActive {
+      try LocalTrust(users: []).isTrusted(listenerAt: .makeAddressResolvingHost(endpoint.host, port: endpoint.port))
+    }
+    guard isTrusted == true else {
+      throw StoreError(.unavailable, "can't connect to \(endpoint): no trusted process listens there")
+    }
+  }
+
+  /// Without the kernel's help the API server would be a guest, too.
+  ///
+  /// - Parameter address: where this process listens.
+  func checkKernel(listeningAt address: SocketAddress) throws {
+    guard address.port != nil, (try? trust.isTrusted(listenerAt: address)) != true else { return }
+    throw StartFailure(
+      "--protected-prefixes: this system doesn't report who owns a TCP socket (it needs /proc and the kernel module "
+        + "tcp_diag); 'martlet up --open-store' starts the store without protection")
+  }
+}

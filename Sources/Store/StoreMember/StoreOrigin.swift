@@ -1,0 +1,130 @@
+import PeerTransport
+import Persistence
+import Primitives
+import Replica
+
+/// Who a member is and whom it starts with: founder of a new cluster, newcomer in a running one, or one that comes
+/// back.
+struct StoreOrigin: Sendable {
+  var identity: ClusterIdentity
+  /// The members that the cluster is founded with, or has when this one joins. Of no effect on one that
+  /// comes back.
+  var members: [ClusterMember]
+  var isJoining = false
+
+  /// Finds out from the flags, the data directory and, for a newcomer, the running cluster.
+  static func find(
+    for given: StoreConfiguration, security: PeerNetwork.Security?
+  ) async throws -> StoreOrigin {
+    var configuration = given
+    // The data says who a member is, as in etcd. The flags may name members that left or came since, or where it was then.
+    if let owner = try owner(of: configuration) {
+      return StoreOrigin(identity: owner, members: StoreIdentity.members(of: configuration))
+    }
+    if let discovery = configuration.discovery {
+      configuration.initialCluster = try discovery.cluster(
+        name: configuration.name, ownURLs: configuration.initialCluster[0].urls)
+    }
+    let founders = StoreIdentity.members(of: configuration)
+    let ownURLs = configuration.ownPeerURLs
+    let founded = StoreOrigin(
+      identity: ClusterIdentity(
+        cluster: StoreIdentity.clusterID(members: founders.map(\.id)),
+        member: StoreIdentity.memberID(peerURLs: ownURLs, token: configuration.clusterToken)),
+      members: founders)
+    guard configuration.joinsExisting else {
+      try await checkIsNew(founded.identity.member, configuration, security)
+      return founded
+    }
+    return try await join(configuration, ownURLs, security)
+  }
+
+  /// Refuses to found a cluster that runs already and has seen this member: its data is gone, and with it votes and entries
+  /// that the others count on. Those that don't answer are about to be founders, too.
+  private static func checkIsNew(
+    _ own: NodeID, _ configuration: StoreConfiguration, _ security: PeerNetwork.Security?
+  ) async throws {
+    let others = configuration.initialCluster.filter { $0.name != configuration.name }.flatMap { $0.urls.map(\.url) }
+    for url in others {
+      guard let (_, roster) = try? await PeerInquiry.ask([url], security: security) else { continue }
+      let known = roster.members.first { $0.id == own }
+      guard roster.removed.contains(own) || known?.name.isEmpty == false else { continue }
+      throw StartFailure(
+        "member \(own) has already been bootstrapped, but the data directory \(configuration.dataDirectory) is "
+          + "empty; remove the member and add it again")
+    }
+  }
+
+  private static func owner(of configuration: StoreConfiguration) throws -> ClusterIdentity? {
+    do {
+      return try RecoveredReplica.owner(
+        of: configuration.dataDirectory, logDirectory: configuration.logDirectory,
+        fileSystem: LinuxFileSystem())
+    } catch {
+      throw StartFailure(cause: error)
+    }
+  }
+
+  /// Asks the members that `--initial-cluster` names besides this one, and finds this one among them.
+  private static func join(
+    _ configuration: StoreConfiguration, _ ownURLs: [String], _ security: PeerNetwork.Security?
+  ) async throws -> StoreOrigin {
+    let others = configuration.initialCluster.filter { $0.name != configuration.name }
+      .flatMap { $0.urls.map(\.url) }
+    guard !others.isEmpty else {
+      throw UsageFailure(
+        "--initial-cluster-state is 'existing', but --initial-cluster names no member besides this one; "
+          + "give the list that 'etcdctl member add' printed")
+    }
+    let cluster: UInt64
+    let roster: ClusterRoster
+    do {
+      (cluster, roster) = try await PeerInquiry.ask(others, security: security)
+    } catch {
+      throw StartFailure("cannot join the cluster", cause: error)
+    }
+    let members = try match(configuration.initialCluster, to: roster.members)
+    if let refusal = configuration.replica.levels.refusal(of: roster.level) {
+      throw StartFailure("cannot join the cluster: \(refusal)")
+    }
+    guard let own = members[configuration.name] else {
+      throw StartFailure(
+        "cannot join the cluster: it has no member with the peer URLs "
+          + "\(ownURLs.joined(separator: ",")); add it first: etcdctl member add")
+    }
+    guard own.name.isEmpty else {
+      throw StartFailure(
+        "cannot join the cluster: member \(own.id) has been started before, as '\(own.name)', but the data "
+          + "directory \(configuration.dataDirectory) is empty; remove the member and add it again")
+    }
+    return StoreOrigin(
+      identity: ClusterIdentity(cluster: cluster, member: own.id), members: roster.members,
+      isJoining: true)
+  }
+
+  /// The cluster's members by the names that `--initial-cluster` gives them. Blocks while it resolves host names.
+  private static func match(
+    _ named: [StoreConfiguration.PeerAddress], to members: [ClusterMember]
+  ) throws -> [String: ClusterMember] {
+    guard named.count == members.count else {
+      throw StartFailure(
+        "cannot join the cluster: --initial-cluster names \(named.count) members, the cluster has "
+          + "\(members.count): member count is unequal")
+    }
+    var matched: [String: ClusterMember] = [:]
+    // Equal URLs first: the names of several members may lead to one address.
+    for entry in named {
+      matched[entry.name] = members.first { $0.peerURLs.sorted() == entry.urls.map(\.url).sorted() }
+    }
+    for member in members where !matched.values.contains(member) {
+      let urls = member.peerURLs.compactMap { try? Endpoint($0, flag: "") }
+      guard let entry = named.first(where: { matched[$0.name] == nil && Endpoint.areEquivalent($0.urls, urls) }) else {
+        throw StartFailure(
+          "cannot join the cluster: its member \(member.id) has the peer URLs "
+            + "\(member.peerURLs.joined(separator: ",")), which --initial-cluster does not name")
+      }
+      matched[entry.name] = member
+    }
+    return matched
+  }
+}

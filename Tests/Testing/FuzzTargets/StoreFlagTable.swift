@@ -1,1 +1,0 @@
-../../../Sources/Commands/martlet/StoreFlagTable.swift
