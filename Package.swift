@@ -131,7 +131,7 @@ let package = Package(
       swiftSettings: strict + small),
     .target(name: "Compression", dependencies: ["CZlib"], path: "Sources/Shared/Compression", swiftSettings: strict),
     .target(name: "Prometheus", path: "Sources/Shared/Prometheus", swiftSettings: strict),
-    .target(name: "DNS", dependencies: ["CResolve"], path: "Sources/Shared/DNS", swiftSettings: strict),
+    .target(name: "DNS", dependencies: ["CResolve", "Primitives"], path: "Sources/Shared/DNS", swiftSettings: strict),
     .target(name: "Primitives", dependencies: ["CProcessor"], path: "Sources/Shared/Primitives", swiftSettings: core),
     .target(name: "EtcdWire", dependencies: ["Primitives"], path: "Sources/Shared/EtcdWire", swiftSettings: core),
     .target(
@@ -314,7 +314,8 @@ let package = Package(
       name: "Supervisor",
       dependencies: [
         "APIServer", "CLinux", "ClusterPlan", "Controllers", "Diagnostics", "HTTP1Client", "Images", "KubeAPI",
-        "KubeClient", "Linux", "Machines", "Netfilter", "NodeAgent", "Primitives", "Replica", "StoreMember", logging,
+        "KubeClient", "Linux", "Machines", "Netfilter", "NodeAgent", "Primitives", "Replica", "StoreMember", "PKI",
+        logging,
       ],
       path: "Sources/Cluster/Supervisor", swiftSettings: strict + seldom),
     .target(
@@ -559,7 +560,9 @@ let package = Package(
       name: "BackupTests", dependencies: ["Backup"], path: "Tests/Cluster/BackupTests", swiftSettings: strict),
     .testTarget(
       name: "CommandLineTests",
-      dependencies: ["Diagnostics", "StoreCommands", "StoreMember", "TestKit", arguments],
+      dependencies: [
+        "Diagnostics", "StoreCommands", "StoreMember", "TestKit", "ClusterCommands", "Machines", arguments,
+      ],
       path: "Tests/Commands/CommandLineTests", swiftSettings: strict),
     // Real members under faults; `Scripts/find-bugs/fault-run`, and for a minute `ConformanceTests`.
     .executableTarget(

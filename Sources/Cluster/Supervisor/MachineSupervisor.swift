@@ -1,10 +1,12 @@
 import ClusterPlan
 import Diagnostics
+import Foundation
 import Glibc
 import KubeClient
 import Linux
 import Logging
 import Machines
+import PKI
 import Primitives
 
 /// The life of `martlet up`: joins if it is asked to, runs the parts, and runs them anew when the machine's address
@@ -44,6 +46,7 @@ public final class MachineSupervisor {
 
   private func runParts(joining request: JoinRequest?) async -> (SupervisorPlan.Cause, failure: (any Error)?) {
     do {
+      try await waitForClock()
       if let request { try await join(request) }
       if let cause = try await LocalCluster(nextShape(), signals: signals).run() { return (cause, nil) }
     } catch is CancellationError {
@@ -65,6 +68,16 @@ public final class MachineSupervisor {
     } else {
       say("stopped; the data is in {data-dir}", metadata: values)
     }
+  }
+
+  /// A machine without a battery boots in the past, where every TLS handshake fails until NTP has set the clock.
+  private func waitForClock() async throws {
+    guard let start = NodeFiles.text(options.directory + "/pki/ca.crt").flatMap(CertificateText.start), Date() < start
+    else { return }
+    say(
+      "waiting for this machine's clock to be set: it says {now}, but the cluster's CA is valid from {start}",
+      metadata: ["now": "\(Date())", "start": "\(start)"])
+    try await signals.cancelling { while Date() < start { try await Task.sleep(for: .seconds(1)) } }
   }
 
   private func join(_ request: JoinRequest) async throws {

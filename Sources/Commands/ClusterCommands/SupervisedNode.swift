@@ -7,7 +7,7 @@ enum SupervisedNode {
     "--join": "--join", "--token": "--token", "--ca-cert-hash": "--ca-cert-hash", "--data-dir": "--data-dir",
     "--node-name": "--node-name", "--address": "--advertise-address", "--advertise-address": "--advertise-address",
     "--preload-image": "--preload-image", "--extra-config": "--extra-config", "--token-file": "--token-file",
-    "--logging-format": "--logging-format", "--log-format": "--logging-format",
+    "--logging-format": "--logging-format", "--log-format": "--logging-format", "--node-ip": "--advertise-address",
   ]
 
   /// Returns other command lines as they are.

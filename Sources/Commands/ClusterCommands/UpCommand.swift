@@ -34,8 +34,16 @@ struct UpCommand: AsyncParsableCommand {
   @Option(help: "Directory of the cluster's data, logs, certificates and kubeconfig.")
   var dataDir = DataDirectory.local
 
-  @Option(help: "IPv4 address advertised to other machines (default: the last one used, or the default route's).")
+  @Option(
+    name: [.long, .customLong("node-ip")],
+    help: "IPv4 address advertised to other machines (default: the last one used, or the default route's).")
   var advertiseAddress: String?
+
+  @Option(
+    help: ArgumentHelp(
+      "More names or addresses for the API server's certificate, separated by commas. May be repeated.",
+      valueName: "host"))
+  var tlsSan: [String] = []
 
   @Option(help: "Client ports of the store's members; each also uses the next port for peer traffic.")
   var storePorts = "2379,22379,32379"
@@ -93,6 +101,8 @@ struct UpCommand: AsyncParsableCommand {
   var nodeArgument: [String] = []
 
   @OptionGroup var logFormat: LogFormatOption
+  @OptionGroup(title: "Node") var node: RegistrationFlags
+  @OptionGroup(title: "DNS") var upstream: ResolverFlags
   @OptionGroup(title: "Joining a cluster") var join: JoinFlags
   @OptionGroup(title: "Snapshots") var snapshots: SnapshotScheduleFlags
 

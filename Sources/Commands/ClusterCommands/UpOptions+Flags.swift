@@ -1,7 +1,9 @@
 import EtcdTransport
 import Glibc
+import KubeAPI
 import Linux
 import Machines
+import OrchestratorCommands
 import Primitives
 import Supervisor
 
@@ -38,10 +40,16 @@ extension UpOptions {
     snapshotFlags = flags.snapshots.scheduleFlags
     images = flags.preloadImage
     var extra = try Self.flagsByPart(flags.extraConfig)
-    extra["node", default: []] += flags.nodeArgument
+    extra["node", default: []] += try flags.nodeArgument + flags.node.arguments() + flags.upstream.arguments()
+    for host in flags.tlsSan.flatMap(\.commaSeparated).map({ $0.lowercased() }) {
+      guard IPAddress(host) != nil || Names.subdomainProblems(String(host.trimmingPrefix("*."))).isEmpty else {
+        throw UsageFailure("--tls-san: '\(host)' is neither a DNS name nor an IP address")
+      }
+      extra["apiserver", default: []].append("--certificate-host=\(host)")
+    }
     // The agent and its second name server must give the same answers at the same address.
-    extra["dns", default: []].insert(
-      contentsOf: Self.values(of: ["--cluster-domain", "--pod-cidr"], in: extra["node"] ?? []), at: 0)
+    let shared = ["--cluster-domain", "--pod-cidr", "--resolv-conf", "--stub-domain"]
+    extra["dns", default: []].insert(contentsOf: Self.values(of: shared, in: extra["node"] ?? []), at: 0)
     self.extra = extra
     join = try flags.join.request()
     if let join, nodeCount > 1 || nodeCount == 0 && !join.isControlPlane {

@@ -37,6 +37,8 @@ struct DNSCommand: AsyncParsableCommand {
       "Unix socket used to stop the previous DNS process once this one is serving.", valueName: "path"))
   var handoverSocket: String?
 
+  @OptionGroup var upstream: ResolverFlags
+
   func run() async throws {
     guard (1...65_535).contains(port) else { throw UsageFailure("--port \(port) is not a valid port") }
     let block = try podCidr.map { text -> CIDR in
@@ -52,7 +54,9 @@ struct DNSCommand: AsyncParsableCommand {
     }
     let name = try nodeName?.lowercased() ?? NodeName.ofThisMachine()
     let services = Informer(.services, client: client, log: log)
-    let names = ClusterNameService(domain: clusterDomain.lowercased(), services: services, client: client, logger: log)
+    let names = ClusterNameService(
+      domain: clusterDomain.lowercased(), resolver: try upstream.resolver(), services: services, client: client,
+      logger: log)
     let (opened, sink) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
     let isServing: @Sendable () -> Void = {
       Readiness.notify("READY=1")

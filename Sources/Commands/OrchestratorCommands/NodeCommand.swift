@@ -48,7 +48,9 @@ struct NodeCommand: AsyncParsableCommand {
   @Option(help: "Port for the API server's requests; 0 takes any free one.")
   var port = 10250
 
-  @Option(help: "Address of the node (default: that of the default route, or 127.0.0.1).")
+  @Option(
+    name: [.long, .customLong("node-ip")],
+    help: "Address of the node (default: that of the default route, or 127.0.0.1).")
   var address: String?
 
   @Option(help: "Serving certificate (PEM), followed by any intermediate CAs.")
@@ -128,6 +130,8 @@ struct NodeCommand: AsyncParsableCommand {
       valueName: "names"))
   var allowedUnsafeSysctls = ""
 
+  @OptionGroup var node: RegistrationFlags
+  @OptionGroup var upstream: ResolverFlags
   @OptionGroup var eviction: EvictionOptions
 
   @OptionGroup var shutdown: NodeShutdownOptions
@@ -172,6 +176,7 @@ struct NodeCommand: AsyncParsableCommand {
     let evictionPolicy = try eviction.policy()
     let directory = NodeFiles.absolute(dataDir)
     if shutdown.cleanup { return try await cleanUp(directory) }
+    let (registration, resolver) = (try node.registration(), try upstream.resolver())
     let name = try nodeName?.lowercased() ?? NodeName.ofThisMachine()
     try NodeName.check(name, origin: "--node-name")
     let credentials = try await credentials(name: name, directory: directory)
@@ -191,10 +196,13 @@ struct NodeCommand: AsyncParsableCommand {
     let presence = reader.register(with: images, logger: log)
     defer { withExtendedLifetime(presence) {} }
     let assignedPodCIDR =
-      podCidr == nil ? AssignedPodCIDR(nodeName: name, directory: directory, client: client, logger: log) : nil
+      podCidr == nil
+      ? AssignedPodCIDR(nodeName: name, registration: registration, directory: directory, client: client, logger: log)
+      : nil
     runtimeSettings.podCIDR = try await obtainPodCIDR(assignedPodCIDR)
     runtimeSettings.serviceBlock = services
     runtimeSettings.bridge = bridge
+    runtimeSettings.nodeAddress = IPAddress(nodeAddress)
     runtimeSettings.cgroupParent = cgroupRoot
     var settings = Agent.Settings(
       nodeName: name, directory: directory,
@@ -211,6 +219,7 @@ struct NodeCommand: AsyncParsableCommand {
       minimumImageTtlDuration, "--minimum-image-ttl-duration")
     settings.eviction = evictionPolicy
     settings.sysctls = sysctls
+    (settings.registration, settings.resolver) = (registration, resolver)
     settings.clusterDNS = clusterDns
     settings.clusterDomain = clusterDomain.lowercased()
     settings.statusInterval = statusInterval

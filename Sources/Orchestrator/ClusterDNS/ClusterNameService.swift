@@ -18,8 +18,8 @@ public final class ClusterNameService: Sendable {
   private let server: NameServer
   private let logger: Logger
 
-  /// - Parameter services: the caller runs it.
-  public init(domain: String, services: Informer, client: APIClient, logger: Logger) {
+  /// The caller runs `services`.
+  public init(domain: String, resolver: NodeResolver, services: Informer, client: APIClient, logger: Logger) {
     let slices = Informer(.endpointSlices, client: client, log: logger)
     slices.addIndex(Self.byService) { slice in
       let service = slice["metadata"]["labels"]["kubernetes.io/service-name"].string
@@ -32,7 +32,7 @@ public final class ClusterNameService: Sendable {
         slices.isSynced
           ? slices.list(index: Self.byService, "\($0)/\($1)") : fetched.slices(of: ObjectKey(namespace: $0, name: $1))
       }, services: { services.list() })
-    server = NameServer(names, resolver: NodeResolver(), group: MultiThreadedEventLoopGroup.singleton, logger: logger) {
+    server = NameServer(names, resolver: resolver, group: MultiThreadedEventLoopGroup.singleton, logger: logger) {
       slices.isSynced ? true : await fetched.fetch(ObjectKey(namespace: $0, name: $1))
     }
     self.client = client

@@ -17,10 +17,6 @@ final class NameServer: Sendable {
     static let message = 65_535
     /// SRV records whose targets' addresses are told along.
     static let additional = 32
-    /// Questions that wait for other servers at a time; more are not answered.
-    static let pending = 1_024
-    /// How long another server gets before the next is asked.
-    static let patience: Duration = .seconds(2)
     /// How long a client may keep a TCP connection without asking.
     static let idle: Duration = .seconds(30)
     /// How long after a failed start the next try comes.
@@ -37,11 +33,9 @@ final class NameServer: Sendable {
   /// Fetches a service's endpoints where no cache has them; false where that failed.
   private let fetchEndpoints: @Sendable (_ namespace: String, _ name: String) async -> Bool
   /// Whom to ask for names that aren't the cluster's.
-  private let resolver: NodeResolver
-  private let upstreamPort: Int
+  private let forwarder: Forwarder
   private let group: any EventLoopGroup
   private let logger: Logger
-  private let pending = Atomic<Int>(0)
   /// The open TCP connections.
   private let connections = Mutex<[ObjectIdentifier: any Channel]>([:])
 
@@ -53,8 +47,7 @@ final class NameServer: Sendable {
     self.fetchEndpoints = fetchEndpoints
     self.group = group
     self.logger = logger
-    self.resolver = resolver
-    self.upstreamPort = upstreamPort
+    forwarder = Forwarder(resolver: resolver, port: upstreamPort, group: group, logger: logger)
   }
 
   /// Serves until the task is cancelled, and then answers what it has received.
@@ -97,7 +90,8 @@ final class NameServer: Sendable {
     // Most clients take the first address, so each gets another order.
     case .records(let records): return query.answer(records.shuffled(), limit: limit)
     case .noSuchName: return query.answer([], .noSuchName, authority: [names.zone], limit: limit)
-    case .unknown: return await forward(message, isStream: isStream) ?? query.answer([], .failed)
+    case .unknown:
+      return await forwarder.forward(message, name: query.name, isStream: isStream) ?? query.answer([], .failed)
     case .elsewhere(let alias):
       guard case .alias(let target) = alias.content, query.type != .alias else {
         return query.answer([alias], limit: limit)
@@ -132,86 +126,10 @@ final class NameServer: Sendable {
     case .elsewhere, .unknown: break
     }
     let question = DomainNameQuery.question(name, type)
-    guard let answer = await forward(question, isStream: true),
+    guard let answer = await forwarder.forward(question, name: name, isStream: true),
       let addresses = try? DomainNameMessage.addresses(in: answer)
     else { return [] }
     return ClusterNames.records(name, addresses, type)
-  }
-
-  /// Asks the other servers, one after the other.
-  private func forward(_ message: [UInt8], isStream: Bool) async -> [UInt8]? {
-    guard pending.add(1, ordering: .relaxed).newValue <= Limits.pending else {
-      pending.subtract(1, ordering: .relaxed)
-      return nil
-    }
-    defer { pending.subtract(1, ordering: .relaxed) }
-    for server in ResolverConfiguration(resolver.text).servers {
-      guard let answer = try? await ask(server, message) else { continue }
-      // What was cut to fit a datagram is to be had whole, by who can take it.
-      if isStream, answer.count > 2, answer[2] & 0x02 != 0,
-        let whole = try? await askAtLength(server, message)
-      {
-        return whole
-      }
-      return answer
-    }
-    return nil
-  }
-
-  /// Asks over TCP.
-  private func askAtLength(_ server: String, _ message: [UInt8]) async throws -> [UInt8]? {
-    let channel = try await ClientBootstrap(group: group)
-      .connectTimeout(TimeAmount(Limits.patience))
-      .connect(to: try SocketAddress(ipAddress: server, port: upstreamPort)) { channel in
-        channel.eventLoop.makeCompletedFuture {
-          try NIOAsyncChannel<ByteBuffer, ByteBuffer>(wrappingChannelSynchronously: channel)
-        }
-      }
-    return try await channel.executeThenClose { answers, questions in
-      let timer = Task {
-        try await Task.sleep(for: Limits.patience)
-        try await channel.channel.close()
-      }
-      defer { timer.cancel() }
-      var framed = ByteBuffer(integer: UInt16(message.count))
-      framed.writeBytes(message)
-      try await questions.write(framed)
-      var buffer = ByteBuffer()
-      for try await piece in answers {
-        buffer.writeImmutableBuffer(piece)
-        guard let length = buffer.getInteger(at: buffer.readerIndex, as: UInt16.self) else { continue }
-        if let answer = buffer.getBytes(at: buffer.readerIndex + 2, length: Int(length)) { return answer }
-      }
-      return nil
-    }
-  }
-
-  private func ask(_ server: String, _ message: [UInt8]) async throws -> [UInt8]? {
-    let channel = try await DatagramBootstrap(group: group)
-      // The client has said how much it takes. NIO's own buffer would cut that off at 2 KiB.
-      .channelOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: Limits.message))
-      .connect(to: try SocketAddress(ipAddress: server, port: upstreamPort)) { channel in
-        channel.eventLoop.makeCompletedFuture {
-          try NIOAsyncChannel<Datagram, Datagram>(wrappingChannelSynchronously: channel)
-        }
-      }
-    return try await channel.executeThenClose { answers, questions in
-      let timer = Task {
-        try await Task.sleep(for: Limits.patience)
-        try await channel.channel.close()
-      }
-      defer { timer.cancel() }
-      try await questions.write(
-        Datagram(
-          remoteAddress: try SocketAddress(ipAddress: server, port: upstreamPort),
-          data: ByteBuffer(bytes: message)))
-      for try await answer in answers {
-        // Another number is an answer to another question.
-        let bytes = Array(answer.data.readableBytesView)
-        if bytes.prefix(2) == message.prefix(2) { return bytes }
-      }
-      return nil
-    }
   }
 
   // MARK: Listening

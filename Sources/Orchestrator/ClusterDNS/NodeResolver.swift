@@ -4,16 +4,23 @@ import TextFiles
 /// The node's own name servers as its files tell them now: they change with its networks, and may not be known yet when
 /// the agent starts.
 public final class NodeResolver: Sendable {
+  public static let fileBytes: Int = 64 << 10
   private static let lifetime = Duration.seconds(10)
 
+  let stubDomains: [StubDomain]
+  /// `--resolv-conf`; nil for the machine's own.
+  private let path: String?
   private let read: @Sendable (_ path: String) -> String?
   private let known = Mutex<(text: String, until: ContinuousClock.Instant)?>(nil)
 
   public init(
+    path: String? = nil, stubDomains: [StubDomain] = [],
     read: @escaping @Sendable (_ path: String) -> String? = { path in
-      try? TextFile.read(path, limit: 64 << 10, invalidBytes: .replace)
+      try? TextFile.read(path, limit: NodeResolver.fileBytes, invalidBytes: .replace)
     }
   ) {
+    self.path = path
+    self.stubDomains = stubDomains
     self.read = read
   }
 
@@ -21,7 +28,7 @@ public final class NodeResolver: Sendable {
   public var text: String {
     known.withLock { known in
       if let known, known.until > .now { return known.text }
-      let text = ResolverConfiguration.ofNode(read: read)
+      let text = path.map { read($0) ?? known?.text ?? "" } ?? ResolverConfiguration.ofNode(read: read)
       known = (text, .now + Self.lifetime)
       return text
     }

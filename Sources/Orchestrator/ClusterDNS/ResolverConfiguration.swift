@@ -24,8 +24,8 @@ public struct ResolverConfiguration: Equatable {
       let words = line.split(whereSeparator: { $0 == " " || $0 == "\t" }).map(String.init)
       switch words.first {
       case "nameserver": servers += words.dropFirst().prefix(1)
-      // The last one counts.
-      case "search", "domain": searches = Array(words.dropFirst())
+      // The last one counts. systemd-resolved writes `search .` for none.
+      case "search", "domain": searches = words.dropFirst().filter { $0 != "." }
       case "options": options += words.dropFirst()
       default: break
       }

@@ -78,6 +78,9 @@ public enum CertificateText {
     let left = certificate.notValidAfter.timeIntervalSince(now)
     return whole > 0 ? max(0, left / whole) : 0
   }
+
+  /// When a certificate becomes valid; nil for text that is none.
+  public static func start(of pem: String) -> Date? { (try? Certificate(pemEncoded: pem))?.notValidBefore }
 }
 
 extension GeneralName {

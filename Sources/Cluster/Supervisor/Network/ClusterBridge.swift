@@ -58,7 +58,7 @@ public struct ClusterBridge: Sendable {
     let address = address(ofNode: index)
     try socket.createPair(
       cable, peer: NodeSpace.link, peerHardwareAddress: [0x0A, 0x5A] + address.bytes,
-      inNamespaceOf: pid)
+      mtu: Machine.outboundMTU(), inNamespaceOf: pid)
     guard let link = RouteSocket.index(of: cable), let bridge = RouteSocket.index(of: name) else {
       throw SystemError("find link", cable, number: ENODEV)
     }

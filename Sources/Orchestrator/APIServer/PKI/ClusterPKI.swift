@@ -96,7 +96,8 @@ public struct ClusterPKI: Sendable {
       }
       guard authority.certificate.notValidAfter > now else {
         throw PKIError(
-          "\(folder)/ca.crt expired on \(authority.certificate.notValidAfter): move \(folder) away to create a new CA")
+          "\(folder)/ca.crt expired on \(authority.certificate.notValidAfter). Check this machine's clock, which "
+            + "says \(now). Do not delete \(folder): it holds the keys of encrypted Secrets")
       }
       authorityPEM = certificateText
     } else if certificateText != nil || keyText != nil {

@@ -36,6 +36,8 @@ public final class CrunRuntime: ContainerRuntime {
     public var bridge = "martlet0"
     /// The addresses of services, to be routed to the bridge.
     public var serviceBlock: CIDR?
+    /// The link with this address carries the traffic to other nodes, and so limits the pods' MTU.
+    public var nodeAddress: IPAddress?
     /// The cgroup below which all pods' cgroups lie.
     public var cgroupParent = "/martlet"
 
@@ -122,7 +124,7 @@ public final class CrunRuntime: ContainerRuntime {
     version = "crun://" + (Self.crunVersion(crun) ?? "unknown")
     network = settings.podCIDR.map {
       PodNetwork(
-        .init(block: $0, bridge: settings.bridge, services: settings.serviceBlock))
+        .init(block: $0, bridge: settings.bridge, services: settings.serviceBlock, nodeAddress: settings.nodeAddress))
     }
     hostPorts = HostPortTable(bridge: settings.bridge)
     puller = ImagePuller(store: settings.images, settings: settings.registries, logger: logger)

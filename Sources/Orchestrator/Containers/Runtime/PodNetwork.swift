@@ -24,6 +24,7 @@ public final class PodNetwork: Sendable {
     /// The addresses of services: whoever on the node sends there is routed to the bridge, where the
     /// service proxy's rules see it. Nil without services.
     var services: CIDR?
+    var nodeAddress: IPAddress?
   }
 
   public let settings: Settings
@@ -111,7 +112,8 @@ public final class PodNetwork: Sendable {
       // Locally administered, and derived from the address: a neighbour's stale entry stays right when
       // the address passes on.
       try socket.createPair(
-        name, peer: "eth0", peerHardwareAddress: [0x0A, 0x58] + address.bytes, inNamespaceOf: pid)
+        name, peer: "eth0", peerHardwareAddress: [0x0A, 0x58] + address.bytes,
+        mtu: Machine.outboundMTU(alsoBy: settings.nodeAddress), inNamespaceOf: pid)
       guard let index = RouteSocket.index(of: name),
         let bridge = RouteSocket.index(of: settings.bridge)
       else { throw SystemError("find link", name, number: ENODEV) }

@@ -7,7 +7,7 @@ extension Agent.Settings {
   /// Source: Kubernetes, "Kubelet Configuration (v1beta1)".
   var document: Value {
     var configuration: Value = [
-      "enableServer": true, "address": Value(address), "port": Value(port), "maxPods": Value(NodeObject.Limits.pods),
+      "enableServer": true, "address": Value(address), "port": Value(port), "maxPods": Value(registration.maxPods),
       "clusterDomain": Value(clusterDomain),
       "nodeStatusUpdateFrequency": Value(PodLifecycle.text(statusInterval)),
       "nodeLeaseDurationSeconds": Value(leaseSeconds),

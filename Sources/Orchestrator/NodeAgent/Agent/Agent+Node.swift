@@ -31,7 +31,7 @@ extension Agent {
         name: settings.nodeName, port: port, runtimeVersion: runtime.version,
         version: settings.version, images: images,
         podCIDR: settings.assignedPodCIDR == nil ? runtime.network?.settings.block : nil,
-        pressures: pressure.conditions)
+        pressures: pressure.conditions, registration: settings.registration)
       var delay = settings.statusInterval
       do {
         if !isRegistered {
@@ -49,6 +49,7 @@ extension Agent {
         try await announceServingKey(on: known)
         if lastReport == nil {
           events.record(known, .normal, reason: "Starting", message: "Starting kubelet.")
+          reportMissingTaints(of: known)
         }
         // What `kubectl cordon` and `uncordon` change.
         if NodeView(known).isUnschedulable != wasUnschedulable {
@@ -90,6 +91,15 @@ extension Agent {
       }
       await pressure.sleep(for: delay, while: node.pressures)
     }
+  }
+
+  /// A warning, not a failure: controllers remove start-up taints on purpose.
+  private func reportMissingTaints(of node: Value) {
+    let keys = settings.registration.missingTaints(of: node).joined(separator: ", ")
+    guard !keys.isEmpty else { return }
+    let message = "--register-with-taints applies only to a new Node, and this one lacks \(keys): use 'kubectl taint'"
+    logger.warning("{warning}", metadata: ["msg": "check the configuration", "warning": "\(message)"])
+    events.record(node, .warning, reason: "TaintsNotApplied", message: message)
   }
 
   /// Tells the API server by which key it knows this node's port, while no authority vouches for that.

@@ -61,6 +61,8 @@ public final class Agent: Sendable {
     public var eviction = EvictionPolicy()
     /// The kernel parameters that pods may set.
     public var sysctls = SysctlAllowlist()
+    public var resolver: NodeResolver = NodeResolver()
+    public var registration: NodeRegistration = NodeRegistration()
 
     public init(
       nodeName: String, directory: String, address: String, port: Int, tls: TLSSettings,
@@ -143,7 +145,7 @@ public final class Agent: Sendable {
     environment = PodWorker.Environment(
       runtime: runtime, api: api, paths: paths, addresses: [settings.address],
       nodeName: settings.nodeName,
-      resolver: NodeResolver(),
+      resolver: settings.resolver,
       names: nameServer.map { .init(server: $0, domain: settings.clusterDomain) },
       admission: PodAdmission(
         sysctls: settings.sysctls,
@@ -226,7 +228,8 @@ public final class Agent: Sendable {
         group.addTask { await self.keepRoutes() }
         if settings.clusterDNS == nil {
           let names = ClusterNameService(
-            domain: settings.clusterDomain, services: services, client: client, logger: logger)
+            domain: settings.clusterDomain, resolver: settings.resolver, services: services, client: client,
+            logger: logger)
           group.addTask { await names.run(podCIDR: network.settings.block) }
         }
       }

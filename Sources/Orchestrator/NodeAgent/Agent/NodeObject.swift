@@ -72,26 +72,27 @@ struct NodeObject: Sendable {
   var podCIDR: CIDR?
   /// What the node is short of; nil before it has looked, when the API's word stays.
   var pressures: Set<Pressure>?
+  var registration: NodeRegistration = NodeRegistration()
 
   enum Limits {
-    /// As in Kubernetes.
-    static let pods = 110
     /// Most images that the status lists.
     static let images = 50
   }
 
-  /// Labels that every node has.
+  /// Labels that every node has, and the operator's.
   func labels(_ facts: MachineFacts) -> Value {
-    [
+    var labels: Value = [
       "beta.kubernetes.io/arch": Value(facts.architecture), "beta.kubernetes.io/os": "linux",
       "kubernetes.io/arch": Value(facts.architecture),
       "kubernetes.io/hostname": Value(name), "kubernetes.io/os": "linux",
     ]
+    for label in registration.labels.members { labels.set(label.key, to: label.value) }
+    return labels
   }
 
   /// The whole object, to register with.
   func object(_ facts: MachineFacts, now: Timestamp) -> Value {
-    var spec: Value = [:]
+    var spec = registration.spec
     if let podCIDR {
       spec["podCIDR"] = Value(podCIDR.description)
       spec["podCIDRs"] = [Value(podCIDR.description)]
@@ -144,7 +145,7 @@ struct NodeObject: Sendable {
   private func resources(_ facts: MachineFacts, memory: Int64) -> Value {
     [
       "cpu": Value("\(facts.processors)"), "memory": Value("\(memory / 1024)Ki"),
-      "ephemeral-storage": Value("\(facts.storageBytes / 1024)Ki"), "pods": Value("\(Limits.pods)"),
+      "ephemeral-storage": Value("\(facts.storageBytes / 1024)Ki"), "pods": Value("\(registration.maxPods)"),
       "hugepages-2Mi": "0",
     ]
   }

@@ -93,7 +93,7 @@ public struct AssignedPodCIDR: Sendable {
 }
 
 extension AssignedPodCIDR {
-  public init(nodeName: String, directory: String, client: APIClient, logger: Logger) {
+  public init(nodeName: String, registration: NodeRegistration, directory: String, client: APIClient, logger: Logger) {
     self.directory = directory
     self.logger = logger
     find = { try await client.get(.nodes, name: nodeName) }
@@ -102,7 +102,7 @@ extension AssignedPodCIDR {
         try await client.create(
           .nodes,
           [
-            "apiVersion": "v1", "kind": "Node",
+            "apiVersion": "v1", "kind": "Node", "spec": registration.spec,
             "metadata": [
               "name": Value(nodeName), "labels": ["kubernetes.io/hostname": Value(nodeName)],
             ],

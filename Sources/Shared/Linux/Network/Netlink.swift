@@ -43,17 +43,19 @@ public struct RouteSocket: ~Copyable {
 
   /// Creates a cable: one end here, the other in the network namespace of process `pid`.
   public mutating func createPair(
-    _ name: String, peer: String, peerHardwareAddress: [UInt8], inNamespaceOf pid: pid_t
+    _ name: String, peer: String, peerHardwareAddress: [UInt8], mtu: UInt32, inNamespaceOf pid: pid_t
   ) throws(SystemError) {
     var message = Message(.newLink, flags: Flag.create | Flag.exclusive)
     message.appendLink()
     message.append(Attribute.linkName, name)
+    message.append(Attribute.linkMTU, mtu)
     message.append(Attribute.linkInfo) { info in
       info.append(Attribute.infoKind, "veth")
       info.append(Attribute.infoData) { data in
         data.append(Attribute.vethPeer) { peerLink in
           peerLink.appendLink()
           peerLink.append(Attribute.linkName, peer)
+          peerLink.append(Attribute.linkMTU, mtu)
           peerLink.append(Attribute.linkHardwareAddress, bytes: peerHardwareAddress)
           peerLink.append(Attribute.linkNamespaceOfProcess, UInt32(pid))
         }
@@ -158,6 +160,7 @@ public struct RouteSocket: ~Copyable {
   private enum Attribute {
     static let linkHardwareAddress: UInt16 = 1
     static let linkName: UInt16 = 3
+    static let linkMTU: UInt16 = 4
     static let linkMaster: UInt16 = 10
     static let protocolInfo: UInt16 = 12
     static let isNested: UInt16 = 0x8000

@@ -4,14 +4,15 @@ import unittest
 
 from cluster import Build
 
-from . import encryption, joining, membership, one_machine
+from . import encryption, joining, membership, one_machine, settings
 from .case import Case
 
 
 def run(build: Build, words: list[str], only_quick: bool) -> bool:
     Case.build = build
     chosen = unittest.TestSuite()
-    kinds = (one_machine.Running, one_machine.Stopping, joining.Joining, membership.Membership, encryption.Encryption)
+    kinds = (one_machine.Running, one_machine.Stopping, joining.Joining, membership.Membership, encryption.Encryption,
+             settings.Settings)
     for kind in kinds:
         # In the order of the file: what takes a cluster apart comes last.
         for name, method in vars(kind).items():

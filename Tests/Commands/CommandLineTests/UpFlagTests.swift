@@ -1,0 +1,25 @@
+import ArgumentParser
+import Machines
+import Testing
+
+@testable import ClusterCommands
+
+@Suite struct UpFlagTests {
+  @Test(arguments: [
+    ("--node-label=node-role.kubernetes.io/master=", "kubectl label"), ("--node-labels=a=b c", "a valid label"),
+    ("--node-taint=a=b", "must end in"), ("--node-taint=a=b:NoExecute,a:NoExecute", "twice"),
+    ("--max-pods=0", "1 to"), ("--tls-san=https://a", "neither"), ("--resolv-conf=here", "absolute"),
+    ("--resolv-conf=/no/such/file", "No such file"), ("--stub-domain=corp", "must be like"),
+  ])
+  func aWrongValueIsRefusedBeforeAnythingStarts(flag: String, reason: String) {
+    let error = #expect(throws: (any Error).self) { try UpOptions(UpCommand.parse([flag])) }
+    #expect(String(describing: error).contains(reason))
+  }
+
+  @Test func aSupervisedNodePassesItsDNSFlagsToBothServers() throws {
+    let stub = ["--stub-domain", "corp=10.0.0.1"]
+    let words = SupervisedNode.normalise(["node", "--supervise", "--max-pods=3"] + stub) { false }
+    let options = try UpOptions(UpCommand.parse(Array(words.dropFirst())))
+    #expect(options.extra["node"] == ["--max-pods=3"] + stub && options.extra["dns"] == stub)
+  }
+}
