@@ -1,14 +1,18 @@
 /// An IPv4 or IPv6 address. IPv4 addresses sort first.
 public struct IPAddress: Hashable, Comparable, Sendable, CustomStringConvertible {
   /// Below 2³² for IPv4.
-  public let number: UInt128
+  public var number: UInt128 { UInt128(high) << 64 | UInt128(low) }
+  /// Two words: an optimized async call that passes a 128-bit integer can corrupt the stack. See decision 1.
+  private let high: UInt64
+  private let low: UInt64
   public let isV6: Bool
 
   /// 127.0.0.1
   public static let loopback: IPAddress = IPAddress(v4Number: 0x7F00_0001)
 
   public init(_ number: UInt128, isV6: Bool) {
-    self.number = isV6 ? number : number & 0xFFFF_FFFF
+    high = isV6 ? UInt64(number >> 64) : 0
+    low = UInt64(truncatingIfNeeded: isV6 ? number : number & 0xFFFF_FFFF)
     self.isV6 = isV6
   }
 

@@ -13,6 +13,9 @@ import Testing
     #expect(block.size == size)
   }
 
+  /// A debug build doesn't show the crash that a stored `UInt128` causes; its alignment of 16 does.
+  @Test func anAddressStoresNo128BitInteger() { #expect(MemoryLayout<CIDR>.alignment == 8) }
+
   @Test func theFamiliesDoNotMix() throws {
     let (v4, v6) = (try #require(CIDR("0.0.0.0/0")), try #require(CIDR("::/0")))
     #expect(!v4.overlaps(v6) && !v6.contains(v4) && !v6.contains(IPAddress.loopback) && !v4.contains(v6[1]))

@@ -20,7 +20,10 @@ public struct Quantity: Sendable {
   }
 
   /// The value times 10^9.
-  public private(set) var nanoUnits: Int128
+  public var nanoUnits: Int128 { Int128(high) << 64 | Int128(low) }
+  /// Two words, for the reason that `IPAddress` gives.
+  private let high: Int64
+  private let low: UInt64
   public var format: Format
 
   static let nano: Int128 = 1_000_000_000
@@ -28,7 +31,8 @@ public struct Quantity: Sendable {
 
   /// - Parameter nanoUnits: clamped to what a quantity can hold.
   public init(nanoUnits: Int128, format: Format = .decimal) {
-    self.nanoUnits = min(max(nanoUnits, -Quantity.bound), Quantity.bound)
+    let clamped = min(max(nanoUnits, -Quantity.bound), Quantity.bound)
+    (high, low) = (Int64(truncatingIfNeeded: clamped >> 64), UInt64(truncatingIfNeeded: clamped))
     self.format = format
   }
 
