@@ -72,7 +72,7 @@ build_release() {
     if [ -e ".build/release/$product" ]; then
       say "building $product: what changed"
     else
-      if [ "$product" = martlet-store ]; then minutes=20; else minutes=38; fi
+      if [ "$product" = martlet-store ]; then minutes=20; else minutes=36; fi
       say "building $product: the first time some $((minutes / $(nproc) + 1)) minutes on $(nproc) cores, less if others were built"
     fi
     swift build -c release --product "$product"
