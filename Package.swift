@@ -216,6 +216,9 @@ let package = Package(
     .target(
       name: "Netfilter", dependencies: ["CLinux", "Linux", "Primitives"], path: "Sources/Orchestrator/Netfilter",
       swiftSettings: strict + small),
+    .target(
+      name: "NodeNetwork", dependencies: ["Linux"], path: "Sources/Orchestrator/NodeNetwork",
+      swiftSettings: strictBesideFoundation + small),
     .target(name: "CEL", dependencies: ["Primitives"], path: "Sources/Orchestrator/CEL", swiftSettings: fast),
     .target(
       name: "KubeAPI", dependencies: ["Primitives"], path: "Sources/Orchestrator/KubeAPI", swiftSettings: fast),

@@ -86,57 +86,33 @@ extension Machine {
     return String(decoding: buffer.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self)
   }
 
-  /// The IPv4 address by which the machine reaches others: the source address of its default route, or
-  /// the first of an interface that is up; nil if it has none but loopback.
+  /// The address by which the machine reaches others: the source address of its default route, or the first of an
+  /// interface that is up. IPv4 is preferred. Nil if it has none but loopback.
   public static func address() -> String? {
-    address(toward: beyondDefaultRoute)?.description ?? interfaceAddress()
+    let routed = address(toward: beyondDefaultRoute) ?? address(toward: beyondDefaultRouteV6)
+    return (routed ?? LocalAddresses.all().first { $0.isUp && $0.interface != "lo" }?.address)?.description
   }
 
   /// 203.0.113.1 is reserved for documentation, so only the default route leads there.
   public static let beyondDefaultRoute = IPAddress(v4Number: 0xCB00_7101)
+  /// 2001:db8:ffff::1, likewise.
+  public static let beyondDefaultRouteV6: IPAddress = IPAddress(0x2001_0DB8_FFFF << 80 | 1, isV6: true)
 
   /// The machine's address on the way to another. A datagram socket that is connected sends nothing, but makes the
   /// kernel choose a route.
   public static func address(toward peer: IPAddress) -> IPAddress? {
-    guard !peer.isV6 else { return nil }
-    let socket = socket(AF_INET, Int32(SOCK_DGRAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
+    let socket = socket(peer.socketFamily, Int32(SOCK_DGRAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
     guard socket >= 0 else { return nil }
     defer { close(socket) }
-    var target = sockaddr_in()
-    target.sin_family = sa_family_t(AF_INET)
-    target.sin_port = UInt16(9).bigEndian
-    target.sin_addr.s_addr = peer.v4Number.bigEndian
-    var length = socklen_t(MemoryLayout<sockaddr_in>.size)
-    let connected = withUnsafePointer(to: &target) {
-      $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { connect(socket, $0, length) }
+    return peer.withSocketAddress(port: 9) { target, size in
+      var length = size
+      guard connect(socket, target, length) == 0, getsockname(socket, target, &length) == 0 else { return nil }
+      return IPAddress(socketAddress: target).flatMap { $0.isV6 && $0.isLinkLocal ? nil : $0 }
     }
-    guard connected == 0 else { return nil }
-    let named = withUnsafeMutablePointer(to: &target) {
-      $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { getsockname(socket, $0, &length) }
-    }
-    guard named == 0 else { return nil }
-    return IPAddress(v4Number: UInt32(bigEndian: target.sin_addr.s_addr))
   }
 
-  /// The IPv4 addresses of the machine, or of one of its links.
+  /// The addresses of the machine, or of one of its links. See ``LocalAddresses/all()``.
   public static func addresses(of link: String? = nil) -> [IPAddress] {
-    LocalAddresses.current(of: link).map { IPAddress(v4Number: $0) }
-  }
-
-  private static func interfaceAddress() -> String? {
-    var first: UnsafeMutablePointer<ifaddrs>?
-    guard getifaddrs(&first) == 0 else { return nil }
-    defer { freeifaddrs(first) }
-    var next = first
-    while let entry = next?.pointee {
-      next = entry.ifa_next
-      guard let address = entry.ifa_addr, Int32(address.pointee.sa_family) == AF_INET,
-        entry.ifa_flags & UInt32(IFF_UP) != 0, entry.ifa_flags & UInt32(IFF_LOOPBACK) == 0
-      else { continue }
-      return address.withMemoryRebound(to: sockaddr_in.self, capacity: 1) {
-        IPAddress(v4Number: UInt32(bigEndian: $0.pointee.sin_addr.s_addr)).description
-      }
-    }
-    return nil
+    LocalAddresses.all().filter { link == nil || $0.interface == link }.map(\.address)
   }
 }

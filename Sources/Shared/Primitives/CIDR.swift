@@ -4,7 +4,10 @@ public struct CIDR: Hashable, Sendable, CustomStringConvertible {
   public let address: IPAddress
   public let prefixLength: Int
 
-  init(_ address: IPAddress, prefixLength: Int) {
+  /// The block of one address.
+  public init(host: IPAddress) { self.init(host, prefixLength: host.bitWidth) }
+
+  public init(_ address: IPAddress, prefixLength: Int) {
     self.address = address
     self.prefixLength = prefixLength
   }
@@ -22,6 +25,19 @@ public struct CIDR: Hashable, Sendable, CustomStringConvertible {
   public init?(v4Network text: String) {
     self.init(text)
     if isV6 || address != first { return nil }
+  }
+
+  /// Reads a flag such as `--cluster-cidr`: one network, or one of each family with a comma between them. Bits behind
+  /// the prefix must be zero.
+  public static func networks(_ text: String) -> [CIDR]? {
+    var blocks: [CIDR] = []
+    for part in text.split(separator: ",", omittingEmptySubsequences: false) {
+      guard let block = CIDR(String(part.drop { $0 == " " })), block.address == block.first,
+        !blocks.contains(where: { $0.isV6 == block.isV6 })
+      else { return nil }
+      blocks.append(block)
+    }
+    return blocks
   }
 
   public var isV6: Bool { address.isV6 }

@@ -31,6 +31,12 @@ public struct IPAddress: Hashable, Comparable, Sendable, CustomStringConvertible
     if isV6 { return nil }
   }
 
+  /// Nil unless there are 4 or 16 bytes, in network order.
+  public init?(bytes: some Collection<UInt8>) {
+    guard bytes.count == 4 || bytes.count == 16 else { return nil }
+    self.init(bytes.reduce(0) { $0 << 8 | UInt128($1) }, isV6: bytes.count == 16)
+  }
+
   /// An IPv4 address in the machine's byte order.
   public var v4Number: UInt32 {
     invariant(!isV6, "an IPv6 address has no 32-bit form")
@@ -45,6 +51,12 @@ public struct IPAddress: Hashable, Comparable, Sendable, CustomStringConvertible
   }
 
   public var isLoopback: Bool { isV6 ? number == 1 : number >> 24 == 127 }
+  /// 169.254.0.0/16 or fe80::/10.
+  public var isLinkLocal: Bool { isV6 ? number >> 118 == 0x3FA : number >> 16 == 0xA9FE }
+
+  /// As it stands before a port: IPv6 in brackets.
+  public var urlHost: String { isV6 ? "[\(description)]" : description }
+
   public var description: String { Self.text(number, isV6: isV6) }
 
   public static func < (a: Self, b: Self) -> Bool { a.isV6 == b.isV6 ? a.number < b.number : b.isV6 }

@@ -1,23 +1,38 @@
 import Glibc
+import Primitives
 
 /// The machine's own addresses: what is sent to one of them stays here.
 public enum LocalAddresses {
-  /// The IPv4 addresses of all interfaces, or of one, in the machine's byte order.
-  public static func current(of interface: String? = nil) -> [UInt32] {
-    all().filter { interface == nil || $0.interface == interface }.map(\.address)
+  public struct Entry: Sendable, Hashable {
+    public let interface: String
+    /// The address, with the prefix length of its subnet.
+    public let subnet: CIDR
+    public let isUp: Bool
+
+    public var address: IPAddress { subnet.address }
   }
 
-  static func all() -> [(interface: String, address: UInt32)] {
+  /// The IPv4 addresses of all interfaces, or of one, in the machine's byte order.
+  public static func current(of interface: String? = nil) -> [UInt32] {
+    Machine.addresses(of: interface).filter { !$0.isV6 }.map(\.v4Number)
+  }
+
+  /// Both families, IPv4 first. IPv6's link-local addresses are left out: they mean nothing without a zone.
+  public static func all() -> [Entry] {
     var first: UnsafeMutablePointer<ifaddrs>?
     guard getifaddrs(&first) == 0 else { return [] }
     defer { freeifaddrs(first) }
-    var found: [(interface: String, address: UInt32)] = []
+    var found: [Entry] = []
     var next = first
     while let entry = next?.pointee {
       next = entry.ifa_next
-      guard let address = entry.ifa_addr, Int32(address.pointee.sa_family) == AF_INET else { continue }
-      let number = address.withMemoryRebound(to: sockaddr_in.self, capacity: 1) { $0.pointee.sin_addr.s_addr }
-      found.append((String(cString: entry.ifa_name), UInt32(bigEndian: number)))
+      guard let address = entry.ifa_addr.flatMap({ IPAddress(socketAddress: $0) }),
+        !(address.isV6 && address.isLinkLocal)
+      else { continue }
+      let mask = entry.ifa_netmask.flatMap { IPAddress(socketAddress: $0) }
+      let subnet = CIDR(address, prefixLength: mask?.number.nonzeroBitCount ?? address.bitWidth)
+      let isUp = entry.ifa_flags & UInt32(IFF_UP) != 0
+      found.append(Entry(interface: String(cString: entry.ifa_name), subnet: subnet, isUp: isUp))
     }
     return found
   }

@@ -6,13 +6,13 @@ extension Machine {
   ///
   /// At most Ethernet's 1,500: other machines may have no jumbo frames.
   public static func outboundMTU(alsoBy address: IPAddress? = nil) -> UInt32 {
-    let sources = [address, self.address(toward: beyondDefaultRoute)]
-    let links = LocalAddresses.all().filter { sources.contains(IPAddress(v4Number: $0.address)) }
+    let sources = [address, self.address(toward: beyondDefaultRoute), self.address(toward: beyondDefaultRouteV6)]
+    let links = LocalAddresses.all().filter { sources.contains($0.address) }
     return links.compactMap { mtu(of: $0.interface) }.reduce(1_500, min)
   }
 
   /// Not from `/sys`, which may show another network namespace. Source: netdevice(7).
-  private static func mtu(of link: String) -> UInt32? {
+  public static func mtu(of link: String) -> UInt32? {
     let handle = socket(AF_INET, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
     defer { close(handle) }
     var request = ifreq()

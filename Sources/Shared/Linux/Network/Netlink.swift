@@ -71,6 +71,14 @@ public struct RouteSocket: ~Copyable {
     try send(message, "set link \(index) up")
   }
 
+  public mutating func setMTU(_ mtu: UInt32, of name: String) throws(SystemError) {
+    var message = Message(.newLink)
+    message.appendLink()
+    message.append(Attribute.linkName, name)
+    message.append(Attribute.linkMTU, mtu)
+    try send(message, "set the MTU of \(name) to \(mtu)")
+  }
+
   /// Lets a bridge send frames back out of the port they came in by.
   ///
   /// Where the kernel's bridge netfilter is on, a packet that a pod sends to a service and that is led to
@@ -99,14 +107,20 @@ public struct RouteSocket: ~Copyable {
 
   // MARK: Addresses and routes
 
+  /// - Parameter isDeprecated: whether IPv6 avoids it as a source address.
   public mutating func addAddress(
-    _ address: IPAddress, prefixLength: Int, to index: UInt32
+    _ address: IPAddress, prefixLength: Int, to index: UInt32, isDeprecated: Bool = false
   ) throws(SystemError) {
     var message = Message(.newAddress, flags: Flag.create | Flag.replace)
-    message.body += [address.family, UInt8(prefixLength), 0, 0]
+    // IFA_F_NODAD: duplicate address detection would keep an IPv6 address unusable for a second.
+    message.body += [address.family, UInt8(prefixLength), address.isV6 ? 2 : 0, 0]
     message.append(raw: index)
     message.append(Attribute.localAddress, bytes: address.bytes)
     message.append(Attribute.address, bytes: address.bytes)
+    if isDeprecated, address.isV6 {
+      // IFA_CACHEINFO: preferred for no time, valid for ever.
+      message.append(6) { for seconds in [0, UInt32.max, 0, 0] { $0.append(raw: seconds) } }
+    }
     try send(message, "add address \(address)/\(prefixLength)")
   }
 
@@ -118,7 +132,8 @@ public struct RouteSocket: ~Copyable {
     try send(message, "add the default route via \(gateway)")
   }
 
-  /// Adds or replaces the route to a block of addresses: through a neighbour, or straight out of a link.
+  /// Adds or replaces the route to a block of addresses: through a neighbour, or straight out of a link. With both,
+  /// the neighbour need not be in a subnet of the link.
   ///
   /// - Parameter isExclusive: fail with EEXIST where there is a route already.
   public mutating func addRoute(
@@ -128,7 +143,9 @@ public struct RouteSocket: ~Copyable {
     var message = Message(
       .newRoute, flags: Flag.create | (isExclusive ? Flag.exclusive : Flag.replace))
     let scope: UInt8 = gateway == nil ? 253 : 0
-    message.body += [block.address.family, UInt8(block.prefixLength), 0, 0, 254, 3, scope, 1, 0, 0, 0, 0]
+    message.body += [block.address.family, UInt8(block.prefixLength), 0, 0, 254, 3, scope, 1]
+    // RTNH_F_ONLINK
+    message.append(raw: UInt32(gateway != nil && link != nil ? 4 : 0))
     message.append(Attribute.destination, bytes: block.first.bytes)
     if let gateway { message.append(Attribute.gateway, bytes: gateway.bytes) }
     if let link { message.append(Attribute.outLink, link) }
@@ -149,15 +166,16 @@ public struct RouteSocket: ~Copyable {
 
   // MARK: Messages
 
-  private enum Flag {
+  enum Flag {
     static let request: UInt16 = 0x1
     static let acknowledge: UInt16 = 0x4
     static let replace: UInt16 = 0x100
     static let exclusive: UInt16 = 0x200
+    static let dump: UInt16 = 0x300
     static let create: UInt16 = 0x400
   }
 
-  private enum Attribute {
+  enum Attribute {
     static let linkHardwareAddress: UInt16 = 1
     static let linkName: UInt16 = 3
     static let linkMTU: UInt16 = 4
@@ -178,7 +196,7 @@ public struct RouteSocket: ~Copyable {
   }
 
   /// A request behind its 16-byte header.
-  private struct Message {
+  struct Message {
     enum Kind: UInt16 {
       case newLink = 16
       case deleteLink = 17
@@ -186,6 +204,9 @@ public struct RouteSocket: ~Copyable {
       case newAddress = 20
       case newRoute = 24
       case deleteRoute = 25
+      case getRoute = 26
+      case newNeighbour = 28
+      case deleteNeighbour = 29
     }
     var kind: Kind
     var flags: UInt16
@@ -230,7 +251,10 @@ public struct RouteSocket: ~Copyable {
     }
   }
 
-  private mutating func send(_ message: Message, _ operation: String) throws(SystemError) {
+  /// - Parameter receive: called with the body of each answer before the acknowledgement.
+  mutating func send(
+    _ message: Message, _ operation: String, receive: (UnsafeRawBufferPointer) -> Void = { _ in }
+  ) throws(SystemError) {
     sequence &+= 1
     var bytes: [UInt8] = []
     withUnsafeBytes(of: UInt32(16 + message.body.count)) { bytes += $0 }
@@ -242,8 +266,8 @@ public struct RouteSocket: ~Copyable {
     let sent = Glibc.send(socket.number, bytes, bytes.count, 0)
     guard sent == bytes.count else { throw SystemError(operation) }
 
-    // The acknowledgement: a header of type NLMSG_ERROR (2), then the negated errno, zero for none.
-    var answer = [UInt8](repeating: 0, count: 4096)
+    // The acknowledgement: a header of type NLMSG_ERROR (2) or NLMSG_DONE (3), then the negated errno, zero for none.
+    var answer = [UInt8](repeating: 0, count: 8192)
     while true {
       let count = recv(socket.number, &answer, answer.count, 0)
       if count < 0 {
@@ -251,14 +275,18 @@ public struct RouteSocket: ~Copyable {
         throw SystemError(operation)
       }
       guard count >= 20 else { throw SystemError(operation, number: EIO) }
-      let (kind, answered, code) = answer.withUnsafeBytes {
-        (
-          $0.loadUnaligned(fromByteOffset: 4, as: UInt16.self),
-          $0.loadUnaligned(fromByteOffset: 8, as: UInt32.self),
-          $0.loadUnaligned(fromByteOffset: 16, as: Int32.self)
-        )
+      let code: Int32? = answer[..<count].withUnsafeBytes { all in
+        var rest = all[...]
+        while rest.count >= 20, case let length = Int(rest.loadUnaligned(as: UInt32.self)), length >= 20 {
+          defer { rest = rest.dropFirst((length + 3) & ~3) }
+          guard rest.loadUnaligned(fromByteOffset: 8, as: UInt32.self) == sequence else { continue }
+          let body = UnsafeRawBufferPointer(rebasing: rest.prefix(length).dropFirst(16))
+          if rest.loadUnaligned(fromByteOffset: 4, as: UInt16.self) <= 3 { return body.loadUnaligned(as: Int32.self) }
+          receive(body)
+        }
+        return nil
       }
-      guard answered == sequence, kind == 2 else { continue }
+      guard let code else { continue }
       if code != 0 { throw SystemError(operation, number: -code) }
       return
     }
@@ -266,5 +294,5 @@ public struct RouteSocket: ~Copyable {
 }
 
 extension IPAddress {
-  fileprivate var family: UInt8 { UInt8(isV6 ? AF_INET6 : AF_INET) }
+  var family: UInt8 { UInt8(socketFamily) }
 }

@@ -1,0 +1,70 @@
+import Foundation
+import Linux
+
+/// The files by which the node agent passes its findings to the proxy, the Ingress and `martlet doctor`, without the API.
+///
+/// The agent rewrites them at each change, and the list of unreachable nodes every ``heartbeat``. Readers ignore both once
+/// that list is stale, so that no node stays out of use because the agent has stopped.
+public struct PathFiles: Sendable {
+  static let heartbeat: Duration = .seconds(2)
+  private static let staleAfterSeconds: Double = 10
+  private static let poll: Duration = .milliseconds(150)
+  private static let maximumBytes: Int = 16 << 20
+
+  private let directory: String
+  /// Node names, one a line.
+  private var listPath: String { directory + "/unreachable" }
+  private var reportPath: String { directory + "/paths.json" }
+
+  public init(directory: String) { self.directory = directory }
+
+  /// The files of the node in the caller's network namespace: `/run/martlet/net-INODE`.
+  public init() {
+    var namespace = stat()
+    stat("/proc/self/ns/net", &namespace)
+    directory = "/run/martlet/net-\(namespace.st_ino)"
+  }
+
+  /// Nil where no agent runs.
+  public func report() -> PathReport? {
+    guard version != nil, let bytes = try? Disk.read(reportPath, limit: Self.maximumBytes) else { return nil }
+    return try? JSONDecoder().decode(PathReport.self, from: Data(bytes))
+  }
+
+  /// Calls `changed` whenever the set of unreachable nodes changes, which begins empty. Runs until it is cancelled.
+  public func followUnreachableNodes(_ changed: @Sendable (Set<String>) -> Void) async {
+    var (seen, names): (Date?, Set<String>) = (nil, [])
+    repeat {
+      guard case let current = version, current != seen else { continue }
+      seen = current
+      let bytes = current.flatMap { _ in try? Disk.read(listPath, limit: Self.maximumBytes) } ?? []
+      let next = Set(bytes.split(separator: UInt8(ascii: "\n")).map { String(decoding: $0, as: UTF8.self) })
+      if next != names { changed(next) }
+      names = next
+    } while (try? await Task.sleep(for: Self.poll)) != nil
+  }
+
+  public func write(unreachable names: Set<String>) throws {
+    try write(Array(names.sorted().joined(separator: "\n").utf8), to: listPath)
+  }
+
+  func write(_ report: PathReport) throws { try write(Array(JSONEncoder().encode(report)), to: reportPath) }
+
+  func remove() {
+    for path in [listPath, reportPath] { unlink(path) }
+    rmdir(directory)
+  }
+
+  private func write(_ bytes: [UInt8], to path: String) throws {
+    try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
+    try Disk.write(bytes, to: path, mode: 0o644, isDurable: false)
+  }
+
+  /// When the list was written; nil where it is missing or stale.
+  private var version: Date? {
+    var file = stat()
+    guard stat(listPath, &file) == 0 else { return nil }
+    let written = Date(timeIntervalSince1970: Double(file.st_mtim.tv_sec) + Double(file.st_mtim.tv_nsec) / 1e9)
+    return abs(written.timeIntervalSinceNow) < Self.staleAfterSeconds ? written : nil
+  }
+}
