@@ -195,9 +195,9 @@ class Cluster:
 
 
 def ready_nodes(api: API) -> dict[str, str]:
-    """Their addresses by their names."""
+    """Their primary addresses by their names."""
     return {
         node["metadata"]["name"]: address["address"]
         for node in api.items("Node") if is_ready(node)
-        for address in node["status"]["addresses"] if address["type"] == "InternalIP"
+        for address in reversed(node["status"]["addresses"]) if address["type"] == "InternalIP"
     }

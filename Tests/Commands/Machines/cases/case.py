@@ -25,10 +25,12 @@ class Case(unittest.TestCase):
     build: ClassVar[Build]
     site: ClassVar[Site]
     cluster: ClassVar[Cluster]
+    # Of the site's network.
+    families: ClassVar[tuple[int, ...]] = (4,)
 
     @classmethod
     def setUpClass(cls) -> None:
-        cls.site = cls.enterClassContext(Site())
+        cls.site = cls.enterClassContext(Site(cls.families))
         cls.cluster = Cluster(cls.site, cls.build, SHORT_TIMEOUTS)
 
     def assert_no_traces(self, machine: Machine, before: dict[str, set[str]]) -> None:

@@ -11,11 +11,12 @@
         a.power_on(site.new_address())
 """
 
-from .machine import CommandFailed, Machine, Outcome, Process
+from .machine import CommandFailed, Machine, Outcome, Process, url_host
 from .outside import go_outside, scratch
 from .site import Site
 from .waiting import Failure, wait_until
 
 __all__ = [
-    "CommandFailed", "Failure", "Machine", "Outcome", "Process", "Site", "go_outside", "scratch", "wait_until",
+    "CommandFailed", "Failure", "Machine", "Outcome", "Process", "Site", "go_outside", "scratch", "url_host",
+    "wait_until",
 ]

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import re
 import select
 import shlex
 import signal
@@ -36,16 +37,32 @@ class Outcome:
 
 @dataclass(frozen=True)
 class Network:
-    """A bridge of the outside, and the /24 on it."""
+    """A bridge of the outside, and the /24 and the /64 on it."""
 
     bridge: str
     # The first three numbers of every address.
     prefix: str
+    # The versions of IP that it carries. `Machine.address` is of the first.
+    families: tuple[int, ...] = (4,)
+
+    def addresses(self, host: int) -> list[str]:
+        """One for each family: 192.168.1.11 and 2001:db8:1::11."""
+        site = self.prefix.rpartition(".")[2]
+        return [f"{self.prefix}.{host}" if family == 4 else f"2001:db8:{site}::{host}" for family in self.families]
 
     @property
     def gateway(self) -> str:
         """The outside's address. It forwards nothing."""
-        return f"{self.prefix}.1"
+        return self.addresses(1)[0]
+
+
+def add_address(address: str, link: str) -> str:
+    """The command of `ip`. An IPv6 address is usable at once."""
+    return f"address add {address}/64 dev {link} nodad" if ":" in address else f"address add {address}/24 dev {link}"
+
+
+def url_host(address: str) -> str:
+    return f"[{address}]" if ":" in address else address
 
 
 def ip(*commands: str) -> None:
@@ -152,6 +169,11 @@ class Machine:
 
     def __repr__(self) -> str:
         return self.name
+
+    @property
+    def addresses(self) -> list[str]:
+        """`address`, and on a dual-stack network that of the other family."""
+        return [self.address, *self.network.addresses(int(re.split("[.:]", self.address)[-1]))[1:]]
 
     @property
     def is_on(self) -> bool:
@@ -277,7 +299,8 @@ class Machine:
             f"neighbour flush to {self.address}",
         )
         self._has_interface = True
-        self.run(["ip", "address", "add", f"{self.address}/24", "dev", self.INTERFACE])
         self.run(["ip", "link", "set", self.INTERFACE, "up"])
-        if self.has_default_route:
-            self.run(["ip", "route", "add", "default", "via", self.network.gateway])
+        for address, gateway in zip(self.addresses, self.network.addresses(1), strict=True):
+            self.run(["ip", *add_address(address, self.INTERFACE).split()])
+            if self.has_default_route:
+                self.run(["ip", "route", "add", "default", "via", gateway])

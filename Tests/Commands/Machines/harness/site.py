@@ -2,7 +2,7 @@
 
 import itertools
 
-from .machine import Machine, Network, ip
+from .machine import Machine, Network, add_address, ip
 from .outside import scratch
 
 _site_numbers = itertools.count(1)
@@ -12,22 +12,23 @@ _machine_numbers = itertools.count(1)
 class Site:
     """Machines behind one bridge. The script reaches them all; those of two sites don't reach each other."""
 
-    def __init__(self) -> None:
+    def __init__(self, families: tuple[int, ...] = (4,), prefix: str | None = None) -> None:
+        """`families` is (4,), (6,) or (4, 6). `prefix` has the first three numbers of the IPv4 addresses."""
         scratch()
         number = next(_site_numbers)
-        self.network = Network(bridge=f"site{number}", prefix=f"192.168.{number}")
+        self.network = Network(f"site{number}", prefix or f"192.168.{number}", families)
         self.machines: list[Machine] = []
         self._hosts = itertools.count(11)
         bridge = self.network.bridge
         ip(
             # Without an address of its own, a bridge takes that of a port, and changes it when the port goes.
             f"link add {bridge} address 02:00:00:01:00:{number:02x} type bridge",
-            f"address add {self.network.gateway}/24 dev {bridge}",
+            *(add_address(address, bridge) for address in self.network.addresses(1)),
             f"link set {bridge} up",
         )
 
     def new_address(self) -> str:
-        return f"{self.network.prefix}.{next(self._hosts)}"
+        return self.network.addresses(next(self._hosts))[0]
 
     def add(self, name: str, default_route: bool = True) -> Machine:
         """A fresh machine that is on. `name` is its host name; several may have the same."""
