@@ -28,7 +28,9 @@ struct LocalCluster {
     (self.shape, self.signals) = (shape, signals)
     processes = ProcessTable(directory: shape.directory) { signals.isRaised }
     processes.extraFlags = shape.options.extra
-    processes.needsOthers = shape.sharesStore || shape.isWorker
+    // After a power loss the other machines may take any time to come back.
+    if shape.sharesStore || shape.isWorker { processes.idleTimeout = nil }
+    processes.absentMachines = { await shape.absentMachines() }
     api = APIAccess(shape)
     store = StoreMembers(shape: shape, processes: processes)
   }

@@ -25,6 +25,9 @@ public final class MachineSupervisor {
   }
 
   public func run() async throws {
+    // The parts and the shims inherit it, so the kernel kills pods first, even Guaranteed ones (-997). It needs
+    // CAP_SYS_RESOURCE, without which no pod gets a score below this process's either.
+    try? Descriptor(opening: "/proc/self/oom_score_adj", O_WRONLY).writeAll(Array("-999".utf8))
     var plan = SupervisorPlan(keepsPods: options.keepsPods && options.nodeCount > 0, hasPods: runDirectory.exists)
     // The parts of a supervisor that was killed are on their way out.
     RunDirectory.end(runDirectory.processes().filter { !PartName.isLasting($0.name) }, patience: .seconds(2))

@@ -68,6 +68,21 @@ import Testing
     #expect(failure?.description.contains(/exit code 3.*no disk/) == true)
   }
 
+  @Test func aWaitLastsWhileAProcessWorksAndEndsWhenAllAreIdle() async throws {
+    let table = try table()
+    table.idleTimeout = .milliseconds(100)
+    let process = try table.launch("part", ["-c", "while :; do :; done"])
+    defer { table.stop("-c", timeout: .zero) }
+    let began = ContinuousClock.now
+    let failure = await #expect(throws: StartFailure.self) {
+      try await table.wait("part", "") {
+        if .now - began > .seconds(3) { kill(process.pid, SIGSTOP) }
+        return false
+      }
+    }
+    #expect(.now - began > .seconds(3) && failure?.description.hasPrefix("part was not ready") == true)
+  }
+
   @Test func aSignalEndsAWait() async throws {
     let table = try table { true }
     await #expect(throws: CancellationError.self) { try await table.wait("part", "") { false } }

@@ -92,14 +92,14 @@ public enum NodeSpace {
   /// Waits for the cable of a `ClusterBridge` and sets the namespace up.
   ///
   /// - Parameter neighbour: another address of the machine. Its own node has it, and routes to pods need it on the link.
-  /// - Throws: `SystemError` if the cable doesn't come within 30 s.
+  /// - Throws: `SystemError` if the cable doesn't come within 5 minutes.
   public static func configure(
     address: IPAddress, prefixLength: Int, gateway: IPAddress, neighbour: IPAddress? = nil
   ) throws {
     var socket = try RouteSocket()
     if let loopback = RouteSocket.index(of: "lo") { try socket.setUp(loopback) }
     var index: UInt32?
-    for _ in 0..<3_000 {
+    for _ in 0..<30_000 {
       index = RouteSocket.index(of: link)
       if index != nil { break }
       usleep(10_000)

@@ -104,11 +104,16 @@ final class Nodes: Part {
   /// Waits for proxies, name servers and Ingresses. One that can't serve is named, and keeps trying: another program may
   /// have its port, and the rest of the cluster is of use without it.
   private func waitForNetworkParts(_ parts: [(process: ManagedProcess, socket: NotifySocket)]) async throws {
-    let deadline = ContinuousClock.now + .seconds(15)
+    let began = ContinuousClock.now
+    var plan = WaitPlan(idleTimeout: .seconds(15))
     for (process, socket) in parts {
-      while socket.message == nil, ContinuousClock.now < deadline {
+      while socket.message == nil {
         if processes.isStopping() { throw CancellationError() }
-        try await Task.sleep(for: .milliseconds(20))
+        try await Task.sleep(for: .milliseconds(.now - began < .seconds(1) ? 20 : 250))
+        let action = plan.notReady(at: .now - began, isBusy: processes.all.contains(where: \.isBusy))
+        process.poll()
+        if action == .giveUp || !process.isRunning { break }
+        if action == .report { say("still waiting for {part}", metadata: ["part": "\(process.name)"]) }
       }
       guard socket.message != "READY=1" else { continue }
       let cause = socket.message.map { String($0.trimmingPrefix("STATUS=")) } ?? process.logTail(lines: 1)
@@ -120,9 +125,10 @@ final class Nodes: Part {
 
   /// What a node's agent has logged last; nil where the API doesn't answer, which is the likelier cause.
   private func lastWords(of node: ClusterShape.Node, _ api: APIClient) async -> String? {
-    guard (try? await api.text("/readyz"))?.status == 200,
+    guard let status = (try? await api.text("/readyz"))?.status,
       let agent = processes[PartName.of("node", node: node.name)]
     else { return nil }
+    guard status == 200 else { return "the API server answers /readyz with \(status); its store may have no quorum" }
     return "the API is reachable; the node's last log lines (\(agent.logPath)): \(agent.logTail(lines: 3))"
   }
 

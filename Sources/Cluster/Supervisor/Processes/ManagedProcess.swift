@@ -47,6 +47,15 @@ final class ManagedProcess {
   var part: String { arguments[0] }
   var isRunning: Bool { pid > 0 && end == nil }
 
+  /// Whether a thread runs, waits for a CPU or waits for the disk. Source: proc(5), field 3 of `stat`.
+  var isBusy: Bool {
+    isRunning
+      && Disk.names(in: "/proc/\(pid)/task").contains { thread in
+        let fields = NodeFiles.text("/proc/\(pid)/task/\(thread)/stat")?.split(separator: ")").last ?? ""
+        return fields.hasPrefix(" R") || fields.hasPrefix(" D")
+      }
+  }
+
   /// What to do about a process that has ended; nil while it runs. Each `restart` counts as an attempt.
   func nextAction() -> RestartPlan.Action? { end.map { restarts.ended($0, sinceStart: .now - startedAt) } }
 

@@ -6,10 +6,8 @@ import Primitives
 
 /// The supervised processes of one machine: starts them, waits for them, restarts them and stops them.
 final class ProcessTable {
-  /// How long a part may take to become ready before the start is given up.
-  private static let startTimeout: Duration = .seconds(60)
-  /// After this long, a start that waits for other machines says so.
-  private static let quietWait: Duration = .seconds(10)
+  /// After this long, a wait polls less often, which leaves the CPU to the parts, and samples whether they work.
+  private static let eagerWait: Duration = .seconds(2)
   /// A log is rotated at this size. One older file is kept.
   private static let logBytes: Int = 32 << 20
 
@@ -20,8 +18,10 @@ final class ProcessTable {
   var executable: String = ManagedProcess.ownExecutable
   /// `--extra-config`, by subcommand.
   var extraFlags: [String: [String]] = [:]
-  /// Whether waits have no timeout: after a power loss the other machines may take any time to come back.
-  var needsOthers: Bool = false
+  /// How long the processes may be idle before a start is given up; nil for no limit.
+  var idleTimeout: Duration? = .seconds(60)
+  /// Names the other machines that a start needs and that don't answer; nil where none is missing.
+  var absentMachines: () async -> String? = { nil }
   /// Called for a process that has exited with `ExitStatus.removed`. Unless it throws, the process is forgotten.
   var onRemoval: (ManagedProcess) throws -> Void = { _ in }
   private let directory: String
@@ -55,7 +55,7 @@ final class ProcessTable {
     _ what: String, _ detail: String, cause: () async -> String? = { nil }, _ isReady: () async -> Bool
   ) async throws {
     let began = ContinuousClock.now
-    var hasTold = false
+    var plan = WaitPlan(idleTimeout: idleTimeout)
     while await !isReady() {
       if isStopping() { throw CancellationError() }
       for process in all {
@@ -70,17 +70,17 @@ final class ProcessTable {
           \(process.name) exited with \(end) while starting. Its last lines (\(process.logPath)): \(process.logTail())
           """)
       }
-      if needsOthers, !hasTold, .now - began > Self.quietWait {
-        hasTold = true
-        let others = "a majority of control-plane machines must be up; logs are in \(directory)/logs"
-        say("still waiting for {part}: {cause}", metadata: ["part": "\(what)", "cause": "\(await cause() ?? others)"])
-      }
-      guard needsOthers || .now - began < Self.startTimeout else {
-        throw StartFailure(
-          "\(what) was not ready after \(Self.startTimeout.components.seconds) s; "
-            + (await cause() ?? "see the logs in \(directory)/logs"))
-      }
-      try? await Task.sleep(for: .milliseconds(hasTold ? 500 : 50))
+      let isEager = .now - began < Self.eagerWait
+      try? await Task.sleep(for: .milliseconds(isEager ? 50 : 250))
+      if isEager { continue }
+      let (busy, waited) = (all.filter(\.isBusy).map(\.name), ContinuousClock.now - began)
+      let action = plan.notReady(at: waited, isBusy: !busy.isEmpty)
+      if action == .wait { continue }
+      let work = "this machine is slow or busy" + (busy.isEmpty ? "" : " (working: \(busy.joined(separator: ", ")))")
+      let known: [String?] = [await absentMachines(), plan.isSlow ? work : nil, await cause()]
+      let causes = (known.compactMap { $0 } + ["logs are in \(directory)/logs"]).joined(separator: "; ")
+      if action == .giveUp { throw StartFailure("\(what) was not ready after \(waited.components.seconds) s; \(causes)") }
+      say("still waiting for {part}: {cause}", metadata: ["part": "\(what)", "cause": "\(causes)"])
     }
     let taken = (ContinuousClock.now - began) / .seconds(1)
     let width = LogFormat.current == .text ? 28 : 0
