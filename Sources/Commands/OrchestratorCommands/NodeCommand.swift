@@ -176,7 +176,9 @@ struct NodeCommand: AsyncParsableCommand {
     let evictionPolicy = try eviction.policy()
     let directory = NodeFiles.absolute(dataDir)
     if shutdown.cleanup { return try await cleanUp(directory) }
-    let (registration, resolver) = (try node.registration(), try upstream.resolver())
+    let (registration, resolver) = (try node.registration(eviction: evictionPolicy), try upstream.resolver())
+    let limits = try registration.reservation.limits(directory: directory)
+    OOMScore.agent.apply()
     let name = try nodeName?.lowercased() ?? NodeName.ofThisMachine()
     try NodeName.check(name, origin: "--node-name")
     let credentials = try await credentials(name: name, directory: directory)
@@ -204,6 +206,7 @@ struct NodeCommand: AsyncParsableCommand {
     runtimeSettings.bridge = bridge
     runtimeSettings.nodeAddress = IPAddress(nodeAddress)
     runtimeSettings.cgroupParent = cgroupRoot
+    runtimeSettings.limits = limits
     var settings = Agent.Settings(
       nodeName: name, directory: directory,
       address: nodeAddress, port: port, tls: tls,

@@ -17,19 +17,38 @@ public struct RegistrationFlags: ParsableArguments, Sendable {
   @Option(help: "Maximum number of pods on the node (default: 110).")
   var maxPods: Int?
 
+  @Option(
+    help: ArgumentHelp(
+      "What pods must leave for the operating system, such as cpu=200m,memory=500Mi,ephemeral-storage=1Gi,pid=1000.",
+      valueName: "resources"))
+  var systemReserved: [String] = []
+
+  @Option(help: ArgumentHelp("What pods must leave for Martlet; adds to --system-reserved.", valueName: "resources"))
+  var kubeReserved: [String] = []
+
+  @Option(parsing: .unconditional, help: "Maximum processes and threads in each pod (default: -1, no limit).")
+  var podMaxPids: Int64?
+
   public init() {}
 
   private var labels: [String] { nodeLabels.flatMap(\.commaSeparated) }
   private var taints: [String] { registerWithTaints.flatMap(\.commaSeparated) }
+  private var system: [String] { systemReserved.flatMap(\.commaSeparated) }
+  private var kube: [String] { kubeReserved.flatMap(\.commaSeparated) }
 
   /// The same flags for a child process, checked.
   public func arguments() throws -> [String] {
-    _ = try registration()
+    _ = try registration().reservation.limits(directory: nil)
     let lists: [String] = labels.map { "--node-labels=\($0)" } + taints.map { "--register-with-taints=\($0)" }
-    return lists + (maxPods.map { ["--max-pods=\($0)"] } ?? [])
+    let reserved: [String] = system.map { "--system-reserved=\($0)" } + kube.map { "--kube-reserved=\($0)" }
+    let numbers: [String?] = [maxPods.map { "--max-pods=\($0)" }, podMaxPids.map { "--pod-max-pids=\($0)" }]
+    return lists + reserved + numbers.compactMap { $0 }
   }
 
-  func registration() throws -> NodeRegistration {
-    try NodeRegistration(labels: labels, taints: taints, maxPods: maxPods)
+  func registration(eviction: EvictionPolicy = EvictionPolicy()) throws -> NodeRegistration {
+    var registration = try NodeRegistration(labels: labels, taints: taints, maxPods: maxPods)
+    registration.reservation = try ResourceReservation(system: system, kube: kube, pidsPerPod: podMaxPids)
+    registration.reservation.eviction = eviction
+    return registration
   }
 }

@@ -1,6 +1,8 @@
 import KubeAPI
+import Primitives
 import Testing
 
+@testable import Containers
 @testable import NodeAgent
 
 @Suite("What a node says of itself") struct NodeObjectTests {
@@ -9,6 +11,48 @@ import Testing
     processors: 2, memoryBytes: 8 << 30, availableMemoryBytes: 4 << 30, storageBytes: 100 << 30,
     availableStorageBytes: 50 << 30, hostname: "a", addresses: ["10.0.0.1"], kernelVersion: "6", osImage: "Linux",
     machineID: "m", bootID: "b", architecture: "amd64")
+
+  @Test func `reservations and hard thresholds are not allocatable`() throws {
+    var node = node
+    func allocatable() -> [String?] {
+      let status = node.status(facts, previous: .null, now: Timestamp(secondsSinceEpoch: 1_000))
+      #expect(status["capacity"]["cpu"] == "2" && status["capacity"]["memory"] == "8388608Ki")
+      return ["cpu", "memory", "ephemeral-storage"].map { status["allocatable"][$0].string }
+    }
+    #expect(allocatable() == ["2", "7969177Ki", "104857600Ki"])
+    node.registration.reservation = try ResourceReservation(
+      system: ["cpu=200m", "memory=512Mi"], kube: ["cpu=0.3", "memory=512Mi", "ephemeral-storage=5Gi"], pidsPerPod: nil)
+    node.registration.reservation.eviction = try EvictionPolicy(hard: EvictionPolicy.defaultHard)
+    #expect(allocatable() == ["1500m", "7237632Ki", "94371840Ki"])
+  }
+
+  @Test func `the pods' cgroup is limited to what is not reserved`() throws {
+    var reservation = try ResourceReservation(system: ["cpu=1", "memory=1k"], kube: ["pid=100"], pidsPerPod: .max)
+    reservation.eviction = try EvictionPolicy(hard: "memory.available<100")
+    let limits = try reservation.limits { _ in 4_000 }
+    func files(_ cgroups: Cgroups) -> [String] {
+      (limits.settings(ofParent: "/m", cgroups) + limits.settings(ofPod: "/m/p", cgroups)).map { "\($0) \($1)" }
+    }
+    #expect(
+      files(.version2) == ["/m/pids.max 3900", "/m/cpu.weight 118", "/m/memory.max 3000", "/m/p/pids.max 4194304"])
+    #expect(
+      files(.hybrid) == [
+        "/pids/m/pids.max 3900", "/cpu/m/cpu.shares 3072", "/memory/m/memory.limit_in_bytes 3000",
+        "/pids/m/p/pids.max 4194304",
+      ])
+    #expect(try ResourceReservation(system: [], kube: [], pidsPerPod: -1).limits { _ in 4_000 } == NodeLimits())
+  }
+
+  @Test(arguments: [
+    ("memory", "not 'memory'"), ("memory=-1", "not 'memory=-1'"), ("memory=1GB", "not 'memory=1GB'"),
+    ("gpu=1", "not 'gpu'"), ("cpu=4", "no cpu: they reserve 4 of this machine's 4"), ("memory=9Ei", "no memory"),
+  ])
+  func `a reservation that can't hold is refused`(entry: String, cause: String) {
+    let error = #expect(throws: UsageFailure.self) {
+      try ResourceReservation(system: [entry], kube: [], pidsPerPod: nil).limits { _ in 4_000 }
+    }
+    #expect(error.map { "\($0)" }?.contains(cause) == true)
+  }
 
   @Test func `what others say that it has can be had`() {
     let known: Value = ["capacity": ["cpu": "64", "example.com/dongle": "4"]]

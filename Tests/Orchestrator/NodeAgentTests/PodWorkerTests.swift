@@ -695,13 +695,14 @@ struct PodWorkerTests {
     ])
     func told(_ resource: String, _ divisor: Value = "0") throws -> String {
       try ContainerPreparation.resourceField(
-        ["containerName": "a", "resource": Value(resource), "divisor": divisor], pod, .null, directory: "/")
+        ["containerName": "a", "resource": Value(resource), "divisor": divisor], pod, .null, ResourceReservation(),
+        directory: "/")
     }
     #expect(try told("limits.cpu") == "2")
     #expect(try told("limits.cpu", "1m") == "1250")
     #expect(try told("requests.memory", "1Mi") == "32")
     #expect(try told("requests.cpu") == "0")
-    #expect(try told("limits.memory") == "\(NodeObject.allocatableMemory(of: Machine.memoryBytes))")
+    #expect(try told("limits.memory") == "\(ResourceReservation().allocatable(.memory, of: Machine.memoryBytes))")
   }
 
   @Test func `a volume in memory holds no more than the pod may use`() {

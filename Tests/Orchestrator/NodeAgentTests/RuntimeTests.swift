@@ -64,22 +64,23 @@ final class RuntimeFixture {
   }
 
   private static func makeRuntime(
-    _ root: String, _ images: ImageStore, _ cgroupParent: String, _ podCIDR: String?
+    _ root: String, _ images: ImageStore, _ cgroupParent: String, _ podCIDR: String?, limits: NodeLimits = .init()
   ) throws -> CrunRuntime {
     var settings = CrunRuntime.Settings(
       root: root + "/runtime", images: images, shimCommand: [shimPath])
     settings.podCIDR = podCIDR.flatMap(CIDR.init(v4Network:))
     settings.bridge = "mttest\(getpid() % 10_000)"
     settings.cgroupParent = cgroupParent
+    settings.limits = limits
     return try CrunRuntime(
       settings, group: MultiThreadedEventLoopGroup.singleton,
       logger: Logger(label: "test"))
   }
 
   /// As if the agent had been restarted.
-  func restart() async throws {
+  func restart(limits: NodeLimits = .init()) async throws {
     await runtime.shutDown()
-    runtime = try Self.makeRuntime(root, images, cgroupParent, nil)
+    runtime = try Self.makeRuntime(root, images, cgroupParent, nil, limits: limits)
     try await runtime.recover()
   }
 
@@ -265,6 +266,48 @@ struct RuntimeTests {
     let id = try await fixture.runtime.createContainer(in: pod, configuration)
     try await fixture.runtime.startContainer(id)
     #expect(try await fixture.waitForExit(id).reason == "OOMKilled")
+    try await fixture.end()
+  }
+
+  @Test func `the node's limits hold for pods that have none, and go with their flags`() async throws {
+    let cgroups = Cgroups.detect()
+    guard cgroups != .none else { return }
+    let fixture = try RuntimeFixture()
+    var limits = NodeLimits()
+    (limits.milliCPU, limits.memoryBytes, limits.pids, limits.pidsPerPod) = (500, 128 << 20, 200, 10)
+    try await fixture.restart(limits: limits)
+    try await fixture.runtime.updateNodeLimits()
+    let pod = try await fixture.runtime.runPodSandbox(sandbox("greedy"))
+    func run(_ name: String, _ script: String) async throws -> ContainerStatus.Exit {
+      var configuration = try await fixture.container(name, script)
+      configuration.resources.oomScoreAdjustment = 1_000
+      let id = try await fixture.runtime.createContainer(in: pod, configuration)
+      try await fixture.runtime.startContainer(id)
+      return try await fixture.waitForExit(id)
+    }
+    let forks = try await run("forks", "for n in $(seq 20); do sleep 100 & echo $n >/dev/termination-log; done")
+    #expect(forks.message == "9\n")
+    #expect(try await run("eats", "exec dd if=/dev/zero of=/dev/null bs=200M count=1").reason == "OOMKilled")
+    #expect(((64 << 20)...(128 << 20)).contains(try #require(fixture.runtime.memoryLeftForPods)))
+    let settings = limits.settings(ofParent: fixture.cgroupParent, cgroups)
+    for (file, value) in settings { #expect(Disk.readLine(Cgroups.root + file) == value) }
+
+    try await fixture.restart()
+    try await fixture.runtime.updateNodeLimits()
+    for (file, value) in settings { #expect(Disk.readLine(Cgroups.root + file) != value) }
+    #expect(try await run("fed", "exec dd if=/dev/zero of=/dev/null bs=200M count=1").code == 0)
+    try await fixture.end()
+  }
+
+  @Test func `a command in a container has the container's OOM score`() async throws {
+    let fixture = try RuntimeFixture()
+    let pod = try await fixture.runtime.runPodSandbox(sandbox("score"))
+    var configuration = try await fixture.container("c", "exec sleep 1000")
+    configuration.resources.oomScoreAdjustment = 1_000
+    let id = try await fixture.runtime.createContainer(in: pod, configuration)
+    try await fixture.runtime.startContainer(id)
+    let session = try await fixture.runtime.execute(id, ExecRequest(["cat", "/proc/self/oom_score_adj"]))
+    #expect(try await output(of: session) == (.exited(0), "1000\n"))
     try await fixture.end()
   }
 

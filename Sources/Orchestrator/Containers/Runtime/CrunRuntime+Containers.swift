@@ -22,6 +22,7 @@ extension CrunRuntime {
       configuration, id: id, createdAt: .wallClock(), cgroupPath: "\(record.cgroupPath)/\(id)",
       stopSignal: try Self.signal(configuration.image.configuration.stopSignal))
     try await blocking { [self] in
+      try enforceNodeLimits(onPod: record.cgroupPath)
       try prepare(configuration, container, record, shim)
       settings.images.noteUse(of: configuration.image)
     }
@@ -131,7 +132,9 @@ extension CrunRuntime {
       return min(sum + ContainerConfiguration.Resources.cpuShares(container.record.resources ?? .null), 262_144)
     }
     resources.cpuShares = resources.cpuShares ?? sum
-    try? await blocking { [cgroups, resources] in
+    try? await blocking { [self, resources] in
+      // Again: until the container ran, the end of another sandbox could remove the empty cgroups.
+      try? enforceNodeLimits(onPod: pod.record.cgroupPath)
       try cgroups.limit(pod.record.name, to: resources, pod.record.cgroupPath)
     }
   }

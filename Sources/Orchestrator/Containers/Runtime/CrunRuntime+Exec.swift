@@ -99,7 +99,9 @@ extension CrunRuntime {
         clinux_listen(files.container, files.socketName, 1), "listen in", files.container)
       arguments += ["--console-socket", "\(files.container)/\(files.socketName)"]
     }
-    var program = ChildProcess(sandbox.crunPath, arguments + [id.rawValue])
+    // `crun exec` ignores the score: a probe would be as safe from the OOM killer as the agent.
+    let score = process["oomScoreAdj"].int ?? 0
+    var program = OOMScore.program(sandbox.crunPath, arguments + [id.rawValue], score: score)
     program.environment = ["PATH=/usr/sbin:/usr/bin:/sbin:/bin"]
     program.mountNamespace = namespace.number
     var started = StartedExec(pid: 0)

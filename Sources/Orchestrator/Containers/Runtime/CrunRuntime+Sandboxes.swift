@@ -73,6 +73,10 @@ extension CrunRuntime {
         }
         let isTakenOver = sandbox.shim?.isAlive == true ? (try? await takeOver(record)) != nil : false
         if !isTakenOver { try await replaceShim(of: record) }
+        // An earlier release left these to the OOM killer.
+        for file in [SandboxFiles.shim(directory), SandboxFiles.holder(directory)] {
+          if let process = ProcessIdentity(file: file), process.isAlive { OOMScore.sandbox.apply(to: process.pid) }
+        }
         // An earlier release gave all pods the same.
         if let container = sandbox.containers.keys.first { await shareProcessors(of: container) }
       } catch {

@@ -40,6 +40,7 @@ public final class CrunRuntime: ContainerRuntime {
     public var nodeAddress: IPAddress?
     /// The cgroup below which all pods' cgroups lie.
     public var cgroupParent = "/martlet"
+    public var limits: NodeLimits = NodeLimits()
 
     public init(root: String, images: ImageStore, shimCommand: [String]) {
       self.root = root
@@ -117,6 +118,10 @@ public final class CrunRuntime: ContainerRuntime {
     crunPath = crun
     cgroups = Cgroups.detectOrMount()
     if cgroups == .none {
+      guard settings.limits == NodeLimits() else {
+        throw RuntimeError(
+          .unavailable, "--system-reserved, --kube-reserved and --pod-max-pids need cgroups in \(Cgroups.root)")
+      }
       logger.warning(
         "{path} has no cgroups that can be written: containers run without limits and metrics",
         metadata: ["path": "\(Cgroups.root)"])

@@ -36,8 +36,7 @@ extension Shim {
     try Disk.write(ProcessIdentity(pid).json, to: SandboxFiles.process(own), isDurable: false)
     // When memory runs out, all others go before it, for with it they go too. Not everywhere may the shim ask
     // for that, so it isn't in the bundle, where a refusal would fail the pod.
-    _ = try? Descriptor(opening: "/proc/\(pid)/oom_score_adj", O_WRONLY).writeAll(
-      Array("-998".utf8))
+    OOMScore.sandbox.apply(to: pid)
     return PauseProcess(
       pid: pid, process: try SystemError.check(clinux_pidfd_open(pid), "watch process", "\(pid)"))
   }

@@ -128,6 +128,7 @@ public struct Shim: ~Copyable {
     // Only a request or the machine's shutdown ends a sandbox; a terminal's signals are not meant for it.
     for number in [SIGHUP, SIGINT, SIGPIPE] { signal(number, SIG_IGN) }
     try ShutdownSignal.install()
+    OOMScore.sandbox.apply()
     try SystemError.check(clinux_become_subreaper(), "become a subreaper")
     let holder = ProcessIdentity(file: SandboxFiles.holder(directory))
     if let holder {

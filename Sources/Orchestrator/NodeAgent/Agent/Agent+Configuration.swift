@@ -27,6 +27,11 @@ extension Agent.Settings {
     }
     configuration["evictionMaxPodGracePeriod"] = Value(eviction.maxPodGraceSeconds)
     configuration["evictionPressureTransitionPeriod"] = Value(PodLifecycle.text(eviction.transitionPeriod))
+    let reservation = registration.reservation
+    for (key, amounts) in [("systemReserved", reservation.system), ("kubeReserved", reservation.kube)] {
+      for (kind, amount) in amounts { configuration[key][kind.rawValue] = Value("\(kind.quantity(amount))") }
+    }
+    configuration["podPidsLimit"] = Value(reservation.pidsPerPod ?? -1)
     if let clusterDNS { configuration["clusterDNS"] = [Value(clusterDNS)] }
     if let manifestPath {
       configuration["staticPodPath"] = Value(manifestPath)

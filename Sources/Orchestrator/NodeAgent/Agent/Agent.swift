@@ -151,7 +151,7 @@ public final class Agent: Sendable {
         sysctls: settings.sysctls,
         node: { try await client.get(.nodes, name: settings.nodeName, resourceVersion: $0) },
         pods: { pods.list() }, pressure: pressure),
-      logger: logger)
+      reservation: settings.registration.reservation, logger: logger)
   }
 
   /// Takes up a certificate that was renewed.

@@ -107,8 +107,8 @@ struct NodeObject: Sendable {
 
   /// - Parameter previous: the status in the API, for times of transitions and for what others count of this node.
   func status(_ facts: MachineFacts, previous: Value, now: Timestamp) -> Value {
-    var capacity = resources(facts, memory: facts.memoryBytes)
-    var allocatable = resources(facts, memory: Self.allocatableMemory(of: facts.memoryBytes))
+    var capacity = resources(facts) { $1 }
+    var allocatable = resources(facts, share: registration.reservation.allocatable(_:of:))
     // Extended resources are advertised by whoever writes them into the capacity; all of them can be had.
     // Source: Kubernetes, "Advertise Extended Resources for a Node".
     for resource in previous["capacity"].members where resource.key.contains("/") {
@@ -139,13 +139,12 @@ struct NodeObject: Sendable {
     ]
   }
 
-  /// What pods get of a machine's memory, in bytes; a twentieth is for the system itself, at most 512 MiB.
-  static func allocatableMemory(of bytes: Int64) -> Int64 { (bytes - min(bytes / 20, 512 << 20)) / 1024 * 1024 }
-
-  private func resources(_ facts: MachineFacts, memory: Int64) -> Value {
+  private func resources(_ facts: MachineFacts, share: (ResourceReservation.Resource, Int64) -> Int64) -> Value {
     [
-      "cpu": Value("\(facts.processors)"), "memory": Value("\(memory / 1024)Ki"),
-      "ephemeral-storage": Value("\(facts.storageBytes / 1024)Ki"), "pods": Value("\(registration.maxPods)"),
+      "cpu": Value(Quantity(milli: share(.cpu, Int64(facts.processors) * 1_000)).description),
+      "memory": Value("\(share(.memory, facts.memoryBytes) / 1024)Ki"),
+      "ephemeral-storage": Value("\(share(.storage, facts.storageBytes) / 1024)Ki"),
+      "pods": Value("\(registration.maxPods)"),
       "hugepages-2Mi": "0",
     ]
   }

@@ -8,6 +8,7 @@ public struct NodeRegistration: Sendable {
   /// Set when the Node is created. A node may not change its taints later.
   private(set) var taints: [Value] = []
   private(set) var maxPods: Int = 110
+  public var reservation: ResourceReservation = ResourceReservation()
 
   init() {}
 

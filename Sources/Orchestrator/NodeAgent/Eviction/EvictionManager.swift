@@ -33,7 +33,11 @@ struct EvictionManager: Sendable {
     let start = ContinuousClock.now
     var lastCollection: ContinuousClock.Instant?
     var told: Set<EvictionSignal> = []
+    var nextEnforcement: ContinuousClock.Instant? = start
     while !Task.isCancelled {
+      if let due = nextEnforcement, due <= .now {
+        nextEnforcement = await enforceNodeLimits() ? nil : .now + Limits.helplessInterval
+      }
       await collectImages(last: &lastCollection)
       let measurements = await reclaim(tracker)
       let decision = tracker.decide(measurements, now: .now - start)
@@ -47,11 +51,24 @@ struct EvictionManager: Sendable {
     }
   }
 
+  /// Fails where running pods use more than a new reservation leaves them, until evictions have made room.
+  private func enforceNodeLimits() async -> Bool {
+    do {
+      try await runtime.updateNodeLimits()
+      return true
+    } catch {
+      logger.warning("the node's reservations are not enforced yet: {error}", metadata: ["error": "\(error)"])
+      record("FailedNodeAllocatableEnforcement", "\(error)")
+      return false
+    }
+  }
+
   private func measure() async -> [EvictionSignal: PressureTracker.Measurement] {
     let (directory, images) = (agent.settings.directory, runtime.settings.images.root)
     let measured = try? await Disk.onThread {
       var measured: [EvictionSignal: PressureTracker.Measurement] = [:]
-      measured[.memory] = .init(available: Machine.availableMemoryBytes, capacity: Machine.memoryBytes)
+      let memory = min(Machine.availableMemoryBytes, runtime.memoryLeftForPods ?? .max)
+      measured[.memory] = .init(available: memory, capacity: Machine.memoryBytes)
       if let disk = Disk.capacity(of: directory) {
         measured[.nodeBytes] = .init(available: disk.available, capacity: disk.total)
         measured[.nodeInodes] = .init(available: disk.freeFiles, capacity: disk.files)

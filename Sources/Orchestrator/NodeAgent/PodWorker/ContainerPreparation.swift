@@ -9,6 +9,7 @@ import Primitives
 struct ContainerPreparation: Sendable {
   let paths: PodPaths
   let api: any PodAPI
+  var reservation: ResourceReservation = ResourceReservation()
 
   /// - Throws: ``PreparationError`` for what the pod's author must mend (`CreateContainerConfigError`).
   func configuration(
@@ -123,7 +124,7 @@ struct ContainerPreparation: Sendable {
       return value
     }
     if source.has("resourceFieldRef") {
-      return try Self.resourceField(source["resourceFieldRef"], pod, spec, directory: paths.root)
+      return try Self.resourceField(source["resourceFieldRef"], pod, spec, reservation, directory: paths.root)
     }
     for (kind, key) in [("configmap", "configMapKeyRef"), ("secret", "secretKeyRef")]
     where source.has(key) {
@@ -155,7 +156,7 @@ struct ContainerPreparation: Sendable {
   ///   - spec: the container that is meant where the reference names none.
   ///   - directory: a path on the file system that holds what pods write.
   static func resourceField(
-    _ reference: Value, _ pod: PodManifest, _ spec: Value, directory: String
+    _ reference: Value, _ pod: PodManifest, _ spec: Value, _ reservation: ResourceReservation, directory: String
   ) throws -> String {
     let own =
       reference["containerName"].string.map { pod.specification(of: $0) } ?? spec
@@ -167,21 +168,13 @@ struct ContainerPreparation: Sendable {
     let name = String(parts[1])
     var quantity = own["resources"][String(parts[0])][name].quantity ?? Quantity.zero
     if parts[0] == "limits", quantity.isZero {
-      quantity = pod.object["spec"]["resources"]["limits"][name].quantity ?? allocatable(name, directory)
+      quantity =
+        pod.object["spec"]["resources"]["limits"][name].quantity ?? reservation.allocatable(name, directory: directory)
     }
     let divisor = reference["divisor"].quantity ?? Quantity.zero
     let unit = divisor.isZero ? Quantity(1) : divisor
     let (quotient, remainder) = quantity.nanoUnits.quotientAndRemainder(dividingBy: unit.nanoUnits)
     return "\(quotient + (remainder > 0 ? 1 : 0))"
-  }
-
-  private static func allocatable(_ resource: String, _ directory: String) -> Quantity {
-    switch resource {
-    case "cpu": Quantity(Int64(Machine.processors))
-    case "memory": Quantity(NodeObject.allocatableMemory(of: Machine.memoryBytes))
-    case "ephemeral-storage": Quantity(Disk.capacity(of: directory)?.total ?? 0)
-    default: Quantity.zero
-    }
   }
 
   /// Replaces `$(NAME)` by the variable's value; an unknown one stays, and `$$` is a dollar sign.

@@ -26,6 +26,7 @@ actor PodWorker {
     var names: ResolverConfiguration.Cluster?
     /// Whom to ask whether the node takes a pod; nil for a node that takes all.
     var admission: PodAdmission?
+    var reservation: ResourceReservation = ResourceReservation()
     let logger: Logger
   }
 
@@ -86,10 +87,12 @@ actor PodWorker {
     self.isGone = isGone
     pod = PodManifest(object)
     lifecycle = PodLifecycle(node: .init(addresses: environment.addresses))
-    volumes = PodVolumes(paths: environment.paths, api: environment.api) { [runtime = environment.runtime] uid, path in
+    volumes = PodVolumes(paths: environment.paths, api: environment.api, reservation: environment.reservation) {
+      [runtime = environment.runtime] uid, path in
       runtime.pods(uid: uid).last(where: \.isReady).flatMap { runtime.path(path, in: $0.id) }
     }
-    preparation = ContainerPreparation(paths: environment.paths, api: environment.api)
+    preparation = ContainerPreparation(
+      paths: environment.paths, api: environment.api, reservation: environment.reservation)
     handlers = HandlerRunner(runtime: environment.runtime)
     // Signals say only "look again": one that waits is as good as many.
     (signals, signal) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))

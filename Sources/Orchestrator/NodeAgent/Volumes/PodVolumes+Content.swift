@@ -69,7 +69,7 @@ extension PodVolumes {
         let mode = item["mode"].int.map { mode_t(truncatingIfNeeded: $0) & 0o777 } ?? defaultMode
         if item.has("resourceFieldRef") {
           let text = try ContainerPreparation.resourceField(
-            item["resourceFieldRef"], pod, .null, directory: paths.root)
+            item["resourceFieldRef"], pod, .null, reservation, directory: paths.root)
           try files.add(item["path"].string ?? "", Array(text.utf8), mode)
           continue
         }

@@ -18,17 +18,19 @@ import Primitives
 struct PodVolumes: Sendable {
   let paths: PodPaths
   let api: any PodAPI
+  let reservation: ResourceReservation
   let tokens = TokenCache()
   let secrets: SecretContent = SecretContent()
   /// How the agent reaches a directory in the running sandbox of a pod; nil while there is none.
   let pathInSandbox: @Sendable (_ uid: String, _ directory: String) -> String?
 
   init(
-    paths: PodPaths, api: any PodAPI,
+    paths: PodPaths, api: any PodAPI, reservation: ResourceReservation = ResourceReservation(),
     pathInSandbox: @escaping @Sendable (_ uid: String, _ directory: String) -> String? = { _, _ in nil }
   ) {
     self.paths = paths
     self.api = api
+    self.reservation = reservation
     self.pathInSandbox = pathInSandbox
   }
 
