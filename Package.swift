@@ -217,7 +217,8 @@ let package = Package(
       name: "Netfilter", dependencies: ["CLinux", "Linux", "Primitives"], path: "Sources/Orchestrator/Netfilter",
       swiftSettings: strict + small),
     .target(
-      name: "NodeNetwork", dependencies: ["Linux"], path: "Sources/Orchestrator/NodeNetwork",
+      name: "NodeNetwork", dependencies: ["Linux", "KubeAPI", "KubeClient", "Netfilter", "Primitives", logging],
+      path: "Sources/Orchestrator/NodeNetwork",
       swiftSettings: strictBesideFoundation + small),
     .target(name: "CEL", dependencies: ["Primitives"], path: "Sources/Orchestrator/CEL", swiftSettings: fast),
     .target(
@@ -356,7 +357,7 @@ let package = Package(
         "APIServer", "ClusterDNS", "Containers", "Controllers", "Diagnostics", "EtcdTransport", "HTTP1Client",
         "HTTPServer", "Images", "Ingress", "KubeAPI", "KubeClient", "Linux", "Machines", "Manifests", "Netfilter",
         "NodeAgent", "PKI", "Primitives", "Prometheus", "ReverseProxy", "Scheduler", "ServiceProxy", "StoreMember",
-        "Supervisor", "TextFiles", "TransportSecurity", arguments, crypto, logging, nioCore, nioPosix,
+        "Supervisor", "TextFiles", "TransportSecurity", "NodeNetwork", arguments, crypto, logging, nioCore, nioPosix,
       ],
       path: "Sources/Commands/OrchestratorCommands", swiftSettings: strict + seldom),
     .target(

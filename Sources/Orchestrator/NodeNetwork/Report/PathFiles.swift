@@ -15,6 +15,7 @@ public struct PathFiles: Sendable {
   /// Node names, one a line.
   private var listPath: String { directory + "/unreachable" }
   private var reportPath: String { directory + "/paths.json" }
+  private var tunnelPath: String { directory + "/vxlan" }
 
   public init(directory: String) { self.directory = directory }
 
@@ -50,9 +51,15 @@ public struct PathFiles: Sendable {
 
   func write(_ report: PathReport) throws { try write(Array(JSONEncoder().encode(report)), to: reportPath) }
 
+  /// What the VXLAN link was created with, for the next agent.
+  var tunnelConfiguration: String? { Disk.readLine(tunnelPath) }
+
+  func write(tunnelConfiguration text: String) throws { try write(Array(text.utf8), to: tunnelPath) }
+
   func remove() {
-    for path in [listPath, reportPath] { unlink(path) }
+    for path in [listPath, reportPath, tunnelPath] { unlink(path) }
     rmdir(directory)
+    rmdir("/run/martlet")
   }
 
   private func write(_ bytes: [UInt8], to path: String) throws {

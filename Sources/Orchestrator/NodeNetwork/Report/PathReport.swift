@@ -11,10 +11,13 @@ public struct PathReport: Codable, Equatable, Sendable {
   }
 
   public struct Problem: Codable, Hashable, Sendable {
-    /// The reason of its event: `PathDown`, `FirewallNotOpened`, `VXLANFailed`, `ForeignVXLANPackets`, `RouteFailed`.
+    /// The reason of its event: `PathDown`, `FirewallNotOpened`, `VXLANFailed`, `ForeignVXLANPackets`, `RouteFailed`,
+    /// `ProbesFailed`, `PodMTUTooLarge`.
     public var reason: String
     public var cause: String
     public var remedy: String
+
+    var message: String { "\(cause); \(remedy)" }
   }
 
   /// A dual-stack node has two.

@@ -11,7 +11,7 @@ struct RouteRecord: Sendable {
   private var path: String { directory + "/routes" }
 
   func read() -> Set<CIDR> {
-    Set((NodeFiles.text(path) ?? "").split(separator: "\n").compactMap { CIDR(v4Network: String($0)) })
+    Set((NodeFiles.text(path) ?? "").split(separator: "\n").compactMap { CIDR(String($0)) })
   }
 
   func write(_ blocks: Set<CIDR>) throws(SystemError) {

@@ -1,0 +1,67 @@
+import ArgumentParser
+import NodeNetwork
+import Primitives
+
+/// How a node reaches the other nodes' pods: flags of `node` and `up`.
+public struct NodeNetworkFlags: ParsableArguments, Sendable {
+  @Option(
+    help: ArgumentHelp(
+      "How pods reach other nodes: routes, vxlan, or auto (default), which uses VXLAN where routes don't work.",
+      valueName: "mode"))
+  public var podNetwork: String?
+
+  @Option(help: ArgumentHelp("UDP port of VXLAN, the same on all nodes (default: 8472).", valueName: "port"))
+  public var vxlanPort: Int?
+
+  @Option(help: ArgumentHelp("MTU of the pods (default: the lowest of the paths to other nodes).", valueName: "bytes"))
+  public var podMtu: Int?
+
+  @Option(
+    help: ArgumentHelp(
+      "Address by which machines in other networks reach this one; it need not be on an interface.",
+      valueName: "address"))
+  public var nodeExternalIp: String?
+
+  @Option(help: ArgumentHelp("Whether paths to other nodes are checked by ping (default: true).", valueName: "bool"))
+  public var pathProbes: Bool?
+
+  public init() {}
+
+  /// The same flags for a child process, checked.
+  public func arguments() throws -> [String] {
+    _ = (try options(), try externalAddresses())
+    let flags: [String?] = [
+      podNetwork.map { "--pod-network=\($0)" }, vxlanPort.map { "--vxlan-port=\($0)" },
+      podMtu.map { "--pod-mtu=\($0)" }, nodeExternalIp.map { "--node-external-ip=\($0)" },
+      pathProbes.map { "--path-probes=\($0)" },
+    ]
+    return flags.compactMap { $0 }
+  }
+
+  public func externalAddresses() throws -> [IPAddress] {
+    try nodeExternalIp.map { try Self.addresses($0, flag: "--node-external-ip") } ?? []
+  }
+
+  public func options() throws -> PathOptions {
+    var options = PathOptions()
+    guard let mode = PathOptions.Mode(rawValue: podNetwork ?? "auto") else {
+      throw UsageFailure("--pod-network must be auto, routes or vxlan, not '\(podNetwork ?? "")'")
+    }
+    guard let port = UInt16(exactly: vxlanPort ?? Int(options.vxlanPort)), port > 0 else {
+      throw UsageFailure("--vxlan-port must be a port from 1 to 65535")
+    }
+    guard (576...65_000).contains(podMtu ?? 576) else { throw UsageFailure("--pod-mtu must be from 576 to 65000") }
+    (options.mode, options.vxlanPort, options.probes) = (mode, port, pathProbes ?? true)
+    return options
+  }
+
+  /// Reads one address, or one of each family.
+  static func addresses(_ text: String, flag: String) throws -> [IPAddress] {
+    let words = text.split(separator: ",", omittingEmptySubsequences: false)
+    let addresses = words.compactMap { IPAddress($0) }.filter { $0.number != 0 }
+    guard Set(addresses.map(\.isV6)).count == words.count else {
+      throw UsageFailure("\(flag) must be an IP address, or one of each family separated by a comma, not '\(text)'")
+    }
+    return addresses
+  }
+}

@@ -1,0 +1,140 @@
+import Primitives
+
+/// Decides from probes whether one path works, which transport it takes, and how large its packets may be.
+///
+/// A probe is a ping between two nodes' bridge addresses. It takes the way of the pods' packets, and the other kernel
+/// answers it, so neither a busy machine nor a restart of its agent looks like a loss. Silence is counted in probes, not in
+/// time, so a stall of this process doesn't either.
+///
+/// ```
+/// tick     1  2  3 … 10   11 … 40 … 50
+/// answer   ✓  ✓  –    –    –    ✓    ✓
+/// state    up             down       up     after the next loss: 40 ticks instead of 10
+/// ```
+///
+/// A second pair of addresses, the first of each pod CIDR, is always routed directly. A path uses routes while pings between
+/// those are answered, and VXLAN otherwise. An answer needs both directions, so both nodes choose alike without a protocol.
+struct PathHealth: Sendable {
+  enum Limits {
+    static let tick: Duration = .milliseconds(200)
+    /// Unanswered probes in a row that mean a loss. With 5% loss each way that happens by chance to one probe in 10⁸.
+    static let misses: Int = 8
+    /// The same for a path that never worked: the other node must learn of this one, and both transports be tried.
+    static let firstMisses: Int = 30
+    /// The ticks for which a lost path must answer again, by the number of its recent losses.
+    static let holds: [Int] = [0, 10, 40, 150, 300]
+    /// Losses are forgotten after five minutes without one.
+    static let memoryTicks: Int = 1_500
+    /// Every so many visits a path over VXLAN tries routes again.
+    static let directRetry: Int = 25
+    /// A search for the MTU begins every so many visits, and lasts `searchVisits`.
+    static let searchInterval: Int = 150
+    static let searchVisits: Int = 12
+    /// MTUs of common links: PPPoE, tunnels, clouds, VPNs.
+    static let mtus: [Int] = [1_500, 1_492, 1_480, 1_460, 1_450, 1_420, 1_400, 1_380, 1_350, 1_300, 1_280, 1_200, 1_000]
+  }
+
+  enum Probe: Hashable, Sendable {
+    /// Between the bridges, by the current transport.
+    case pods
+    /// The same, with a packet of this size that may not be fragmented.
+    case size(Int)
+    case direct
+    /// To the node's own address. Its answer only serves the diagnosis.
+    case machine
+  }
+
+  private(set) var peer: Peer
+  private(set) var transport: PathReport.Transport
+  private(set) var state: PathReport.State = .unknown
+  /// Nil until the path has worked. It keeps its value through a loss, so that a lost machine changes no pod's MTU.
+  private(set) var mtu: Int?
+  /// Probes of each kind since its last answer.
+  private(set) var misses: Int = 0
+  private var directMisses: Int = 0
+  private var machineMisses: Int = Limits.misses
+  private var visits: Int = 0
+  private var losses: Int = 0
+  private(set) var lostAt: Int = 0
+  private var answeringSince: Int?
+  /// Visits since the last search for the MTU began, and the largest packet that it has got through.
+  private var searchAge: Int = 0
+  private var largest: Int?
+
+  /// - Parameter transport: what the kernel's route uses now.
+  init(_ peer: Peer, transport: PathReport.Transport) {
+    (self.peer, self.transport) = (peer, peer.fixedTransport ?? transport)
+    if !peer.isProbed { mtu = expectedMTU }
+  }
+
+  var expectedMTU: Int { max(peer.linkMTU - peer.overhead(transport), Peer.leastMTU(for: [peer.podCIDR])) }
+  var machineAnswers: Bool { machineMisses < Limits.misses }
+  /// Whether the next probe shouldn't wait for its turn.
+  var isSuspect: Bool { state != .down && (1...Limits.firstMisses).contains(misses) }
+
+  mutating func update(_ next: Peer) {
+    guard next != peer else { return }
+    guard next.node == peer.node, next.isProbed else { return self = PathHealth(next, transport: transport) }
+    peer = next
+    use(next.fixedTransport ?? transport)
+  }
+
+  /// Judges the earlier probes, and returns the next ones.
+  mutating func visit(at now: Int) -> [Probe] {
+    guard peer.isProbed else { return [] }
+    if state == .up, misses >= Limits.misses {
+      losses = now - lostAt < Limits.memoryTicks ? min(losses + 1, Limits.holds.count - 1) : 1
+      (state, lostAt) = (.down, now)
+    } else if state == .unknown, misses >= Limits.firstMisses, peer.promisesAnswers {
+      (state, lostAt) = (.down, now)
+    }
+    if misses >= Limits.misses / 2 { (answeringSince, searchAge, largest) = (nil, 0, nil) }
+    var probes: [Probe] = [.pods]
+    if peer.fixedTransport == nil {
+      if transport == .routes, directMisses >= Limits.misses { use(.vxlan) }
+      if misses > 0 || transport == .vxlan && visits % Limits.directRetry == 0 {
+        probes.append(.direct)
+        directMisses += 1
+      }
+    }
+    if misses >= Limits.misses {
+      probes.append(.machine)
+      machineMisses += 1
+    } else {
+      machineMisses = Limits.misses
+    }
+    if answeringSince != nil { probes += searchMTU() }
+    misses += 1
+    visits += 1
+    return probes
+  }
+
+  mutating func answered(_ probe: Probe, at now: Int) {
+    switch probe {
+    case .pods:
+      (misses, directMisses, mtu) = (0, 0, min(mtu ?? .max, expectedMTU))
+      let since = answeringSince ?? now
+      answeringSince = since
+      if now - since >= Limits.holds[losses] { state = .up }
+    case .size(let bytes):
+      largest = min(max(largest ?? 0, bytes), expectedMTU)
+      if largest == expectedMTU { mtu = largest }
+    case .direct:
+      directMisses = 0
+      if transport == .vxlan, peer.fixedTransport == nil { use(.routes) }
+    case .machine: machineMisses = 0
+    }
+  }
+
+  private mutating func use(_ next: PathReport.Transport) { (transport, searchAge, largest) = (next, 0, nil) }
+
+  /// Tries the expected size, and soon all smaller ones with it. Switches drop large frames without an ICMP error.
+  private mutating func searchMTU() -> [Probe] {
+    defer { searchAge = (searchAge + 1) % Limits.searchInterval }
+    if searchAge == 0 { largest = nil }
+    if searchAge == Limits.searchVisits { mtu = largest ?? mtu }
+    guard searchAge < Limits.searchVisits else { return [] }
+    let smaller = searchAge < 2 ? [] : Limits.mtus.map { $0 - peer.overhead(transport) }.filter { $0 < expectedMTU }
+    return ([expectedMTU] + smaller).filter { $0 > largest ?? 0 }.map(Probe.size)
+  }
+}

@@ -1,0 +1,59 @@
+import KubeAPI
+import Linux
+import Netfilter
+import Primitives
+
+/// Writes the ``PathTable`` and the ``FirewallRules``, and restores them after a reload of the firewall.
+struct FirewallKeeper: Sendable {
+  let settings: NetworkSettings
+  /// The table as this process wrote it; nil before that, and after a failure.
+  private(set) var written: String?
+
+  /// - Parameter nodes: nil until the API has listed them. The last agent's table then stays, since it knows more.
+  mutating func repair(nodes: [ClusterNode]?) async -> [PathReport.Problem] {
+    let table = PathTable.name(bridge: settings.bridge)
+    let script = PathTable.script(settings, nodes: nodes ?? [])
+    var problems: [PathReport.Problem] = []
+    let rules = try? await Disk.onThread { try NftListing.objects("rule", in: "chain", "inet", table, "tunnel-guard") }
+    if rules?.isEmpty != false || nodes != nil && script != written {
+      do {
+        try await NftCommand.run(script)
+        written = script
+      } catch {
+        written = nil
+        let cause = "cannot write the nftables table \(table), without which VXLAN stays off: \(error)"
+        problems.append(.init(reason: "FirewallNotOpened", cause: cause, remedy: "check nftables with 'martlet doctor'"))
+        if var socket = try? RouteSocket(), rules?.isEmpty != false, !Task.isCancelled {
+          try? socket.delete(settings.tunnel)
+        }
+      }
+    }
+    let more = try? await Disk.onThread { [self] in FirewallRules.set(isOpen: true) + strangers(in: table) }
+    return problems + (more ?? [])
+  }
+
+  /// The rules in the firewall stay while another node of this machine needs them.
+  static func remove(bridge: String) async throws {
+    guard NftCommand.path != nil else { return }
+    try await NftCommand.run(NftCommand.removal(of: "inet " + PathTable.name(bridge: bridge)))
+    try await Disk.onThread {
+      let tables = try NftListing.objects("table", in: "tables").compactMap { $0["name"].string }
+      if !tables.contains(where: { $0.hasPrefix("martlet") && $0.hasSuffix("-paths") }) {
+        FirewallRules.set(isOpen: false)
+      }
+    }
+  }
+
+  private func strangers(in table: String) -> [PathReport.Problem] {
+    guard RouteSocket.index(of: settings.tunnel) != nil else { return [] }
+    let name = settings.node.addresses.first?.isV6 == true ? "strangers-ip6" : "strangers-ip"
+    let elements = (try? NftListing.objects("set", in: "set", "inet", table, name))?.first?["elem"].elements ?? []
+    let senders = elements.compactMap { $0["elem"]["val"].string }.sorted().joined(separator: ", ")
+    if senders.isEmpty { return [] }
+    return [
+      .init(
+        reason: "ForeignVXLANPackets", cause: "dropped VXLAN packets from \(senders): no node has that address",
+        remedy: "if the sender is a node behind NAT, give it --node-external-ip")
+    ]
+  }
+}
