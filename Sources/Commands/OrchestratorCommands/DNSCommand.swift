@@ -26,10 +26,10 @@ struct DNSCommand: AsyncParsableCommand {
   @Option(help: "DNS domain of the cluster; must match the node agent's.")
   var clusterDomain = "cluster.local"
 
-  @Option(help: "This node's pod CIDR; its first address is the gateway (default: the Node's spec.podCIDR).")
+  @Option(help: "This node's pod CIDRs; the first one's first address is the gateway (default: the Node's).")
   var podCidr: String?
 
-  @Option(help: "Port to listen on; pods query port 53.")
+  @Option(help: "Port to serve. Pods query port 53, which nftables leads to a socket on 10253.")
   var port = 53
 
   @Option(
@@ -42,7 +42,7 @@ struct DNSCommand: AsyncParsableCommand {
   func run() async throws {
     guard (1...65_535).contains(port) else { throw UsageFailure("--port \(port) is not a valid port") }
     let block = try podCidr.map { text -> CIDR in
-      guard let block = CIDR(v4Network: text), block.prefixLength <= 29 else {
+      guard let block = CIDR.networks(text)?.first, block.size >= 8 else {
         throw UsageFailure("--pod-cidr must be a network of at least 8 addresses such as 10.244.0.0/24, not '\(text)'")
       }
       return block

@@ -10,8 +10,8 @@ import Primitives
 /// | `SERVICE.NAMESPACE.svc` | the service's address; its endpoints' where it has none (headless) |
 /// | `HOST.SERVICE.NAMESPACE.svc` | an endpoint: a pod with this host name and the service as its subdomain |
 /// | `_PORT._tcp.SERVICE.NAMESPACE.svc` | SRV: a port by its name; all of them without the first two labels |
-/// | `10-244-0-7.NAMESPACE.pod` | that address |
-/// | `7.0.244.10.in-addr.arpa` | PTR: the service or the endpoint of an address |
+/// | `10-244-0-7.NAMESPACE.pod`, `fd00--7.NAMESPACE.pod` | that address |
+/// | `7.0.244.10.in-addr.arpa`, `….ip6.arpa` | PTR: the service or the endpoint of an address |
 /// | `dns-version` | TXT: the version of the specification |
 ///
 /// A name that exists without a record of the type has an empty answer (NODATA); others are denied (NXDOMAIN).
@@ -54,7 +54,7 @@ struct ClusterNames: Sendable {
   }
 
   func answer(_ name: String, _ type: DomainNameQuery.RecordType) -> Answer {
-    if name.hasSuffix(".in-addr.arpa") { return pointer(name, type) }
+    if let address = Self.address(ofReverseName: name) { return pointer(name, to: address, type) }
     guard name == domain || name.hasSuffix("." + domain) else { return .unknown }
     let labels = name.dropLast(domain.count + (name == domain ? 0 : 1)).split(separator: ".")
       .map(String.init)
@@ -161,18 +161,28 @@ struct ClusterNames: Sendable {
     return found
   }
 
-  private func pointer(_ name: String, _ type: DomainNameQuery.RecordType) -> Answer {
-    let parts = name.dropLast(".in-addr.arpa".count).split(separator: ".")
-    let address = parts.reversed().joined(separator: ".")
-    guard parts.count == 4 else { return .unknown }
+  /// Source: RFC 1035, section 3.5; RFC 3596, section 2.5.
+  private static func address(ofReverseName name: String) -> IPAddress? {
+    guard name.hasSuffix(".arpa") else { return nil }
+    let parts = name.split(separator: ".").dropLast(2).reversed()
+    if name.hasSuffix(".in-addr.arpa") { return IPAddress(v4: parts.joined(separator: ".")) }
+    let digits = parts.compactMap { $0.count == 1 ? UInt8($0, radix: 16) : nil }
+    guard name.hasSuffix(".ip6.arpa"), parts.count == 32, digits.count == 32 else { return nil }
+    return IPAddress(bytes: stride(from: 0, to: 32, by: 2).map { digits[$0] << 4 | digits[$0 + 1] })
+  }
+
+  private func pointer(_ name: String, to address: IPAddress, _ type: DomainNameQuery.RecordType) -> Answer {
+    let canonical = address.description
+    // Only IPv6 addresses have several spellings.
+    func isWanted(_ text: String) -> Bool { address.isV6 ? IPAddress(text) == address : text == canonical }
     for object in services() {
       let view = ServiceView(object)
       let home = "\(view.name).\(view.namespace).svc.\(domain)"
       var target: String?
-      if view.addresses.contains(address) {
+      if view.addresses.contains(where: isWanted) {
         target = home
       } else if view.isHeadless {
-        target = endpoints(view.namespace, view.name).first { $0.address == address }
+        target = endpoints(view.namespace, view.name).first { isWanted($0.address) }
           .map { "\($0.host).\(home)" }
       }
       guard let target else { continue }

@@ -51,7 +51,7 @@ final class Forwarder: Sendable {
 
   private func servers(for name: String) -> [SocketAddress] {
     StubDomain.servers(for: name, among: resolver.stubDomains)
-      ?? ResolverConfiguration(resolver.text).servers.compactMap { try? SocketAddress(ipAddress: $0, port: port) }
+      ?? resolver.upstreams.compactMap { try? SocketAddress(ipAddress: $0, port: port) }
   }
 
   /// Asks over UDP, and records whether the server is alive. Any response counts, a refusal too.

@@ -4,19 +4,23 @@ import Linux
 import Logging
 import NIOCore
 import NIOPosix
+import Primitives
 import Synchronization
 
 /// Answers the node's pods when they ask for names: the cluster's own from the caches, others by asking the node's
 /// own name servers.
 ///
 /// It listens on the pods' gateway, over UDP and TCP, so that no packet leaves the node for a service's name. Other
-/// processes may serve the same port (``SharedPort``).
+/// processes may serve the same port (``SharedPort``), and the machine's own name server may have port 53
+/// (``PortRedirect``).
 final class NameServer: Sendable {
   enum Limits {
     /// Bytes of any message.
     static let message = 65_535
     /// SRV records whose targets' addresses are told along.
     static let additional = 32
+    /// ExternalName Services that one answer follows; a longer chain is taken for a loop.
+    static let aliases: Int = 8
     /// How long a client may keep a TCP connection without asking.
     static let idle: Duration = .seconds(30)
     /// How long after a failed start the next try comes.
@@ -28,23 +32,27 @@ final class NameServer: Sendable {
   }
 
   private typealias Datagram = AddressedEnvelope<ByteBuffer>
+  private typealias Sockets = (stream: Int32, datagram: Int32)
 
   private let names: ClusterNames
   /// Fetches a service's endpoints where no cache has them; false where that failed.
   private let fetchEndpoints: @Sendable (_ namespace: String, _ name: String) async -> Bool
   /// Whom to ask for names that aren't the cluster's.
   private let forwarder: Forwarder
+  private let idleTimeout: Duration
   private let group: any EventLoopGroup
   private let logger: Logger
   /// The open TCP connections.
   private let connections = Mutex<[ObjectIdentifier: any Channel]>([:])
 
   init(
-    _ names: ClusterNames, resolver: NodeResolver, upstreamPort: Int = 53, group: any EventLoopGroup,
-    logger: Logger, fetchEndpoints: @escaping @Sendable (String, String) async -> Bool = { _, _ in true }
+    _ names: ClusterNames, resolver: NodeResolver, upstreamPort: Int = 53, idleTimeout: Duration = Limits.idle,
+    group: any EventLoopGroup, logger: Logger,
+    fetchEndpoints: @escaping @Sendable (String, String) async -> Bool = { _, _ in true }
   ) {
     self.names = names
     self.fetchEndpoints = fetchEndpoints
+    self.idleTimeout = idleTimeout
     self.group = group
     self.logger = logger
     forwarder = Forwarder(resolver: resolver, port: upstreamPort, group: group, logger: logger)
@@ -56,15 +64,13 @@ final class NameServer: Sendable {
   func run(address: String, port: Int = 53, isServing: @Sendable () -> Void = {}) async {
     while !Task.isCancelled {
       do {
-        let place = try SocketAddress(ipAddress: address, port: port)
-        let (stream, datagram) = try Self.open(place)
-        isServing()
-        try await withThrowingTaskGroup(of: Void.self) { group in
-          group.addTask { try await self.serveDatagrams(datagram, at: place) }
-          group.addTask { try await self.serveConnections(stream) }
-          try await group.next()
-          group.cancelAll()
+        if port == 53, let gateway = IPAddress(address), try await serve(behind: PortRedirect(gateway), isServing) {
+          continue
         }
+        let place = try SocketAddress(ipAddress: address, port: port)
+        let sockets = try Self.open(place)
+        isServing()
+        try await serve(sockets, at: place)
       } catch {
         if Task.isCancelled { return }
         logger.warning(
@@ -75,12 +81,43 @@ final class NameServer: Sendable {
     }
   }
 
+  /// - Returns: false at once where the redirect can't be set up, such as without nftables.
+  private func serve(behind redirect: PortRedirect, _ isServing: @Sendable () -> Void) async throws -> Bool {
+    let place = try SocketAddress(ipAddress: "\(redirect.address)", port: PortRedirect.port)
+    var opened: Sockets?
+    do {
+      opened = try Self.open(place)
+      try await redirect.install()
+    } catch {
+      if let opened { for socket in [opened.stream, opened.datagram] { Glibc.close(socket) } }
+      logger.warning(
+        "cannot redirect cluster DNS to port {port}, so it needs port 53 itself: {error}",
+        metadata: ["port": "\(PortRedirect.port)", "error": "\(error)"])
+      return false
+    }
+    isServing()
+    if let opened { try await serve(opened, at: place, behind: redirect) }
+    // The last server takes the rules along: a successor of an earlier release listens on port 53.
+    if SharedPort.isUnused(place) { try? await PortRedirect.removeAll() }
+    return true
+  }
+
+  private func serve(_ sockets: Sockets, at place: SocketAddress, behind redirect: PortRedirect? = nil) async throws {
+    try await withThrowingTaskGroup(of: Void.self) { group in
+      group.addTask { try await self.serveDatagrams(sockets.datagram, at: place) }
+      group.addTask { try await self.serveConnections(sockets.stream) }
+      if let redirect { group.addTask { await redirect.keep(logger: self.logger) } }
+      do { try await group.next() } catch  where Task.isCancelled {}
+      group.cancelAll()
+    }
+  }
+
   // MARK: Answering
 
   /// - Parameter isStream: whether the question came over TCP, where answers aren't cut.
   /// - Returns: nil for what is no question.
   func answer(_ message: [UInt8], isStream: Bool) async -> [UInt8]? {
-    guard let query = try? DomainNameQuery(message) else { return nil }
+    guard let query = try? DomainNameQuery(message) else { return DomainNameQuery.rejection(of: message) }
     let limit = isStream ? Limits.message : query.datagramLimit
     guard await knowsEndpoints(of: query.name) else { return query.answer([], .failed) }
     switch names.answer(query.name, query.type) {
@@ -93,11 +130,10 @@ final class NameServer: Sendable {
     case .unknown:
       return await forwarder.forward(message, name: query.name, isStream: isStream) ?? query.answer([], .failed)
     case .elsewhere(let alias):
-      guard case .alias(let target) = alias.content, query.type != .alias else {
-        return query.answer([alias], limit: limit)
-      }
+      if query.type == .alias { return query.answer([alias], limit: limit) }
       // Clients look no further than this answer.
-      return query.answer([alias] + (await addresses(of: target, query.type)).shuffled(), limit: limit)
+      guard let records = await follow(alias, query.type) else { return query.answer([], .failed) }
+      return query.answer(records, limit: limit)
     }
   }
 
@@ -116,15 +152,22 @@ final class NameServer: Sendable {
     }
   }
 
-  private func addresses(
-    of name: String, _ type: DomainNameQuery.RecordType
-  ) async -> [DomainNameRecord] {
-    guard await knowsEndpoints(of: name) else { return [] }
-    switch names.answer(name, type) {
-    case .records(let records): return records
-    case .noSuchName: return []
-    case .elsewhere, .unknown: break
+  /// A chain of aliases, and the records at its end; nil for a loop.
+  private func follow(_ alias: DomainNameRecord, _ type: DomainNameQuery.RecordType) async -> [DomainNameRecord]? {
+    var chain = [alias]
+    while chain.count <= Limits.aliases, case .alias(let target)? = chain.last?.content {
+      guard await knowsEndpoints(of: target) else { return chain }
+      switch names.answer(target, type) {
+      case .records(let records): return chain + records.shuffled()
+      case .noSuchName: return chain
+      case .elsewhere(let next): chain.append(next)
+      case .unknown: return chain + (await outsideAddresses(of: target, type)).shuffled()
+      }
     }
+    return nil
+  }
+
+  private func outsideAddresses(of name: String, _ type: DomainNameQuery.RecordType) async -> [DomainNameRecord] {
     let question = DomainNameQuery.question(name, type)
     guard let answer = await forwarder.forward(question, name: name, isStream: true),
       let addresses = try? DomainNameMessage.addresses(in: answer)
@@ -135,7 +178,7 @@ final class NameServer: Sendable {
   // MARK: Listening
 
   /// Both sockets, or neither.
-  private static func open(_ place: SocketAddress) throws -> (stream: Int32, datagram: Int32) {
+  private static func open(_ place: SocketAddress) throws -> Sockets {
     let stream = try SharedPort.bind(place, isStream: true)
     let datagram = try SharedPort.bind(place, isStream: false)
     return (stream.release(), datagram.release())
@@ -227,10 +270,11 @@ final class NameServer: Sendable {
     connections.withLock { $0[id] = connection.channel }
     defer { connections.withLock { $0[id] = nil } }
     try await connection.executeThenClose { input, output in
-      let timer = Task {
-        try await Task.sleep(for: Limits.idle)
-        try await connection.channel.close()
+      func startTimer() -> Scheduled<Void> {
+        let channel = connection.channel
+        return channel.eventLoop.scheduleTask(in: TimeAmount(idleTimeout)) { channel.close(promise: nil) }
       }
+      var timer = startTimer()
       defer { timer.cancel() }
       var buffer = ByteBuffer()
       for try await piece in input {
@@ -240,7 +284,10 @@ final class NameServer: Sendable {
         {
           buffer.moveReaderIndex(forwardBy: 2)
           let message = buffer.readBytes(length: Int(length)) ?? []
+          // Only a whole query counts as activity. The time also runs while the client doesn't read.
+          timer.cancel()
           guard let answer = await self.answer(message, isStream: true) else { return }
+          timer = startTimer()
           var framed = ByteBuffer(integer: UInt16(answer.count))
           framed.writeBytes(answer)
           try await output.write(framed)

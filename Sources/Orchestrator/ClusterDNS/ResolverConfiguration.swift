@@ -36,9 +36,19 @@ public struct ResolverConfiguration: Equatable {
   /// asks are meant: a pod's loopback is another.
   static func ofNode(read: (_ path: String) -> String?) -> String {
     let own = read("/etc/resolv.conf") ?? ""
-    guard ResolverConfiguration(own).servers.allSatisfy({ $0.hasPrefix("127.") || $0 == "::1" }) else { return own }
+    guard ResolverConfiguration(own).servers.allSatisfy(isLoopback) else { return own }
     return read("/run/systemd/resolve/resolv.conf") ?? own
   }
+
+  /// Where cluster DNS forwards to. It runs on the node, so it can use a resolver on the loopback, such as dnsmasq.
+  /// Only systemd-resolved's stub is passed over.
+  static func upstreamsOfNode(read: (_ path: String) -> String?) -> [String] {
+    let own = ResolverConfiguration(read("/etc/resolv.conf") ?? "").servers
+    guard own.allSatisfy(["127.0.0.53", "127.0.0.54"].contains) else { return own }
+    return ResolverConfiguration(ofNode(read: read)).servers
+  }
+
+  private static func isLoopback(_ server: String) -> Bool { server.hasPrefix("127.") || server == "::1" }
 
   /// What a pod asks. Source: Kubernetes, "DNS for Services and Pods".
   ///
@@ -61,7 +71,11 @@ public struct ResolverConfiguration: Equatable {
       result.searches = own + node.searches.filter { !own.contains($0) }
       // Names of up to five parts are tried within the cluster first.
       result.options = ["ndots:5"]
-    default: break
+    default:
+      // The pod can't reach the node's loopback, but cluster DNS forwards there.
+      if let cluster, spec["hostNetwork"] != true, !node.servers.isEmpty, node.servers.allSatisfy(isLoopback) {
+        result.servers = [cluster.server]
+      }
     }
     let own = spec["dnsConfig"]
     result.servers += own["nameservers"].strings.filter { !result.servers.contains($0) }

@@ -22,6 +22,14 @@ enum SharedPort {
     return descriptor
   }
 
+  /// Whether no process serves the port: only then can it be bound exclusively.
+  static func isUnused(_ place: SocketAddress) -> Bool {
+    let probe = socket(place.protocol.rawValue, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+    guard probe >= 0 else { return false }
+    defer { close(probe) }
+    return place.withSockAddr { Glibc.bind(probe, $0, socklen_t($1)) == 0 || errno != EADDRINUSE }
+  }
+
   /// Lets the other processes have all further datagrams. To close the socket would do that too, but drop those that
   /// wait in it.
   ///

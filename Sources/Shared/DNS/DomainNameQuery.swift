@@ -70,6 +70,21 @@ public struct DomainNameQuery: Sendable {
     return nil
   }
 
+  /// The response to a message that `init` rejects: NOTIMP for another opcode, REFUSED for another class, else FORMERR.
+  /// It is never longer than the message.
+  ///
+  /// - Returns: nil for a response, which could start a loop between servers, and for less than a header.
+  public static func rejection(of message: [UInt8]) -> [UInt8]? {
+    guard message.count >= DomainNameMessage.headerBytes, message[2] & 0x80 == 0 else { return nil }
+    var reader = DomainNameReader(bytes: message)
+    reader.position = DomainNameMessage.headerBytes
+    let hasQuestion = message[4...5] == [0, 1] && (try? reader.name()) != nil && (try? reader.skip(4)) != nil
+    let code: UInt8 = message[2] & 0x78 != 0 ? 4 : hasQuestion ? 5 : 1
+    let flags: UInt8 = 0x80 | message[2] & 0x79
+    let header: [UInt8] = [message[0], message[1], flags, code, 0, hasQuestion ? 1 : 0, 0, 0, 0, 0, 0, 0]
+    return hasQuestion ? header + message[DomainNameMessage.headerBytes..<reader.position] : header
+  }
+
   /// The bytes of a question about a name, for another server.
   public static func question(_ name: String, _ type: RecordType) -> [UInt8] {
     var bytes: [UInt8] = []

@@ -1,3 +1,4 @@
+import ClusterDNS
 import Containers
 import Glibc
 import Linux
@@ -53,6 +54,7 @@ public enum NodeCleanup {
     guard !hasPodLinks, NftCommand.path != nil else { return }
     do {
       try await NftCommand.run("add table \(HostPortTable.table)\ndelete table \(HostPortTable.table)\n")
+      try await NftCommand.run(NftCommand.removal(of: PortRedirect.table))
     } catch {
       throw RuntimeError(.network, "removing the host ports: \(error)").caused(by: error)
     }

@@ -1,0 +1,67 @@
+import Logging
+import Netfilter
+import Primitives
+
+/// Leads port 53 of the pods' gateway to the port on which cluster DNS listens.
+///
+/// dnsmasq, Pi-hole and others bind port 53 of every address. If cluster DNS had a socket there, whichever starts
+/// second would fail. So it listens on another port, and nftables rewrites the port in each packet:
+///
+///     query ─▶ conntrack, firewall, network policies ─▶ 53 becomes 10253 ─▶ socket
+///     reply ◀─ conntrack, firewall, network policies ◀─ 10253 becomes 53 ◀─┘
+///
+/// Unlike with DNAT, all other rules still see port 53, and flows that began before the rules need no repair.
+public struct PortRedirect: Sendable {
+  public static let table: String = "inet martlet-dns"
+  static let port: Int = 10_253
+  /// The kernel reports a removed table at once. An emptied one is found by looking.
+  private static let checkInterval: Duration = .seconds(10)
+
+  let address: IPAddress
+
+  init(_ address: IPAddress) { self.address = address }
+
+  /// Servers that still run put their rules back.
+  static func removeAll() async throws { try await NftCommand.run(NftCommand.removal(of: table)) }
+
+  func install() async throws {
+    let (family, port) = (address.isV6 ? "ip6" : "ip", Self.port)
+    var script = "add table \(Self.table)\n"
+    func chain(_ type: String, _ hook: String, _ priority: Int, rule: (_ transport: String) -> String) {
+      // A machine may have several nodes.
+      let name = "\(Self.table) \(type)-\(hook)-\(address.description.replacing(":", with: "."))"
+      script += "add chain \(name) { type \(type) hook \(hook) priority \(priority) ; }\nflush chain \(name)\n"
+      for transport in ["udp", "tcp"] { script += "add rule \(name) \(family) \(rule(transport))\n" }
+    }
+    chain("filter", "input", 1_000) { "daddr \(address) \($0) dport 53 \($0) dport set \(port)" }
+    // `SharedPort.withdraw` sends from the port to itself.
+    chain("filter", "output", -1_000) {
+      "saddr \(address) \($0) sport \(port) \($0) dport != \(port) \($0) sport set 53"
+    }
+    // The first translation wins. This one changes nothing, and comes before a port 53 that Docker publishes.
+    for hook in ["prerouting", "output"] {
+      chain("nat", hook, -102) { "daddr \(address) \($0) dport 53 dnat \(family) to \(address)" }
+    }
+    try await NftCommand.run(script)
+  }
+
+  /// Restores the rules whenever they are gone, until cancelled.
+  func keep(logger: Logger) async {
+    let removals = NftMonitor.tableRemovals()
+    await withDiscardingTaskGroup { group in
+      group.addTask { for await _ in removals { await repair(logger) } }
+      repeat { await repair(logger) } while (try? await Task.sleep(for: Self.checkInterval)) != nil
+    }
+  }
+
+  private func repair(_ logger: Logger) async {
+    let listing = (try? await NftCommand.list(table: Self.table)) ?? ""
+    guard !listing.contains("saddr \(address) "), !Task.isCancelled else { return }
+    do {
+      try await install()
+      logger.notice("restored the nftables rules of cluster DNS")
+    } catch {
+      logger.error("cannot restore the nftables rules of cluster DNS: {error}", metadata: ["error": "\(error)"])
+    }
+  }
+}
