@@ -22,6 +22,8 @@ public final class HTTPConnectionPool: Sendable {
     public var requiresServerName: Bool = false
     /// Nil to connect to the server itself.
     public var proxy: HTTPProxy?
+    /// Those of the server, or of the proxy, where the caller has looked them up.
+    public var addresses: [SocketAddress] = []
     public var connectTimeout = TimeAmount.seconds(5)
     /// Idle connections kept for the next requests: more than a component has requests under way, as making one
     /// costs a handshake.
@@ -178,9 +180,11 @@ public final class HTTPConnectionPool: Sendable {
 
   private func connect() async throws -> Connection {
     let (host, port) = settings.proxy.map { ($0.address.host, $0.address.port) } ?? (settings.host, settings.port)
+    let loop = group.next()
     do {
       // A watch may be silent for minutes, so TCP itself must notice that the server's machine is gone.
-      let connection = try await ClientBootstrap(group: group.next())
+      let connection = try await ClientBootstrap(group: loop)
+        .trying(settings.addresses, on: loop)
         .connectTimeout(settings.connectTimeout)
         .channelOption(.tcpOption(.tcp_nodelay), value: 1)
         .channelOption(.socketOption(.so_keepalive), value: 1)

@@ -26,8 +26,8 @@ public struct ConnectionFailure: Error, CustomStringConvertible {
   let url: HTTPTarget
   private let proxy: HTTPProxy?
 
-  init(_ error: HTTPClientError, url: HTTPTarget, proxy: HTTPProxy?) {
-    reason = Self.reason(of: error)
+  init(_ reason: Reason, url: HTTPTarget, proxy: HTTPProxy?) {
+    self.reason = reason
     self.url = url
     self.proxy = proxy
   }

@@ -73,17 +73,20 @@ final class RegistryTransport: Sendable {
       }
       return response
     } catch let error as HTTPClientError {
-      throw ConnectionFailure(error, url: url, proxy: proxy)
+      throw ConnectionFailure(ConnectionFailure.reason(of: error), url: url, proxy: proxy)
     }
   }
 
   private func pool(_ url: HTTPTarget, _ proxy: HTTPProxy?) async throws -> HTTPConnectionPool {
     if let known = pools.withLock({ $0[url.origin] }) { return known }
-    // It reads files: the system's authorities, and the endpoint's.
+    // It reads files (the system's authorities, and the endpoint's), and waits for name servers.
     let made = try await ImageStore.onThread { [endpoint] () -> HTTPConnectionPool in
       var settings = HTTPConnectionPool.Settings(
         host: url.host, port: url.port, tls: url.isSecure ? try endpoint.tls.configuration() : nil)
       settings.proxy = proxy
+      let peer = proxy?.address ?? url
+      settings.addresses = HostLookup.addresses(of: peer.host, port: peer.port)
+      if settings.addresses.isEmpty { throw ConnectionFailure(.unknownHost, url: url, proxy: proxy) }
       settings.connectTimeout = TimeAmount(endpoint.connectTimeout)
       do { return try HTTPConnectionPool(settings: settings) } catch {
         throw ImageError(.configuration, "the client certificate and its key can't be used; check that they are a pair")
