@@ -256,7 +256,7 @@ let package = Package(
       name: "Images",
       dependencies: [
         "CLinux", "CZstd", "Compression", "HTTP1Client", "KubeAPI", "KubeYAML", "Linux", "Primitives", "TextFiles",
-        crypto, logging, nioCore, nioPosix, nioSSL,
+        "CResolve", crypto, logging, nioCore, nioPosix, nioSSL,
       ],
       path: "Sources/Orchestrator/Images", swiftSettings: strictBesideFoundation + small),
     .target(
@@ -269,8 +269,8 @@ let package = Package(
     .target(
       name: "ClusterDNS",
       dependencies: [
-        "CLinux", "DNS", "HTTP1Client", "KubeAPI", "KubeClient", "Linux", "Primitives", "TextFiles", logging, nioCore,
-        nioPosix,
+        "CLinux", "DNS", "HTTP1Client", "KubeAPI", "KubeClient", "Linux", "Primitives", "TextFiles", "Netfilter",
+        logging, nioCore, nioPosix,
       ],
       path: "Sources/Orchestrator/ClusterDNS", swiftSettings: strictBesideFoundation + small),
     .target(

@@ -67,7 +67,7 @@ struct APIServerCommand: AsyncParsableCommand {
   @Option(help: "Additional name or address for the certificate; may be repeated.")
   var certificateHost: [String] = []
 
-  @Option(help: "CIDR for Service cluster IPs; the first goes to the kubernetes Service.")
+  @Option(help: "CIDR for Service cluster IPs, or one of each family; the first address is the kubernetes Service's.")
   var serviceClusterIpRange = "10.96.0.0/12"
 
   @Option(help: "Port range for NodePort Services.")
@@ -183,10 +183,7 @@ struct APIServerCommand: AsyncParsableCommand {
     configuration.port = securePort
     configuration.advertiseAddress = advertiseAddress
     configuration.extraHosts = certificateHost
-    guard CIDR(pool: serviceClusterIpRange) != nil else {
-      throw UsageFailure(
-        "--service-cluster-ip-range '\(serviceClusterIpRange)' is not a range such as 10.96.0.0/12")
-    }
+    _ = try CIDR.pools(serviceClusterIpRange, flag: "--service-cluster-ip-range", example: "10.96.0.0/12")
     configuration.serviceRange = serviceClusterIpRange
     let ports = serviceNodePortRange.split(separator: "-").compactMap { Int64($0) }
     guard ports.count == 2, ports[0] >= 1, ports[0] <= ports[1], ports[1] <= 65_535 else {

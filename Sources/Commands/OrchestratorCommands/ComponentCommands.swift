@@ -76,7 +76,7 @@ struct ControllersCommand: AsyncParsableCommand {
     let monitoring = try monitoring.settings()
     guard manifestsDir?.isEmpty != true else { throw UsageFailure("--manifests-dir is empty") }
     let authority = try signing.authority()
-    let podCIDRAllocator = try podCIDRs.allocator()
+    let podCIDRAllocators = try podCIDRs.allocators()
     let loadBalancer = try loadBalancer.settings()
     let (client, log) = try component.connect(as: "controllers")
     let certificates = try flags.rootCertificates(kubeconfig: component.kubeconfig)
@@ -91,7 +91,7 @@ struct ControllersCommand: AsyncParsableCommand {
       await ControllerManager(
         client: client, identity: ComponentOptions.identity, election: election,
         rootCertificates: certificates, monitoring: monitoring, authority: authority,
-        podCIDRAllocator: podCIDRAllocator, loadBalancer: loadBalancer,
+        podCIDRAllocators: podCIDRAllocators, loadBalancer: loadBalancer,
         accounts: flags.useServiceAccountCredentials ? accounts : nil, log: log
       ).run()
     }

@@ -9,7 +9,7 @@ public struct ControllerManager: Sendable {
   private let rootCertificates: String?
   private let monitoring: NodeMonitoring
   private let authority: CertificateAuthority?
-  private let podCIDRAllocator: PodCIDRAllocator?
+  private let podCIDRAllocators: [PodCIDRAllocator]
   private let loadBalancer: LoadBalancerSettings
   private let accounts: ControllerAccounts?
   private let election: LeaderElection
@@ -23,20 +23,20 @@ public struct ControllerManager: Sendable {
 
   /// - Parameters:
   ///   - identity: this process, unlike any other.
-  ///   - podCIDRAllocator: assigns pod CIDRs to nodes; nil where they bring their own.
+  ///   - podCIDRAllocators: one for each family, the primary first; none where nodes bring their own.
   ///   - rootCertificates: what pods are to trust when they call the API server, in PEM.
   ///   - accounts: nil where all controllers act as `client`.
   public init(
     client: APIClient, identity: String, election: LeaderElection.Settings = Self.election,
     rootCertificates: String? = nil, monitoring: NodeMonitoring = NodeMonitoring(),
-    authority: CertificateAuthority? = nil, podCIDRAllocator: PodCIDRAllocator? = nil,
+    authority: CertificateAuthority? = nil, podCIDRAllocators: [PodCIDRAllocator] = [],
     loadBalancer: LoadBalancerSettings = LoadBalancerSettings(), accounts: ControllerAccounts? = nil, log: Logger
   ) {
     self.client = client
     self.rootCertificates = rootCertificates
     self.monitoring = monitoring
     self.authority = authority
-    self.podCIDRAllocator = podCIDRAllocator
+    self.podCIDRAllocators = podCIDRAllocators
     self.loadBalancer = loadBalancer
     self.accounts = accounts
     self.log = log
@@ -47,16 +47,16 @@ public struct ControllerManager: Sendable {
   public func run() async {
     while !Task.isCancelled {
       let (client, certificates, log) = (client, rootCertificates, log)
-      await election.run { [monitoring, authority, podCIDRAllocator, loadBalancer, accounts] in
+      await election.run { [monitoring, authority, podCIDRAllocators, loadBalancer, accounts] in
         let context = ControllerContext(
           client: client, rootCertificates: certificates, monitoring: monitoring, authority: authority, log: log)
-        await onEventLoops { await Self.work(context, podCIDRAllocator, loadBalancer, accounts) }
+        await onEventLoops { await Self.work(context, podCIDRAllocators, loadBalancer, accounts) }
       }
     }
   }
 
   private static func work(
-    _ context: ControllerContext, _ podCIDRAllocator: PodCIDRAllocator?, _ loadBalancer: LoadBalancerSettings,
+    _ context: ControllerContext, _ podCIDRAllocators: [PodCIDRAllocator], _ loadBalancer: LoadBalancerSettings,
     _ accounts: ControllerAccounts?
   ) async {
     var controllers: [(ControllerAccounts.Identity, @Sendable () async -> Void)] = [
@@ -90,8 +90,8 @@ public struct ControllerManager: Sendable {
       (.manager, TokenSecretController(context).run), (.manager, NetworkPolicyController(context).run),
       (.managerIfAllowed(group: "networking.k8s.io", resource: "ingressclasses"), IngressController(context).run),
     ]
-    if let podCIDRAllocator {
-      controllers.append(("node-controller", PodCIDRController(context, podCIDRAllocator).run))
+    if !podCIDRAllocators.isEmpty {
+      controllers.append(("node-controller", PodCIDRController(context, podCIDRAllocators).run))
     }
     // Last, so that it shares the informers that the others have asked for.
     let garbage = GarbageCollector(context)

@@ -6,6 +6,13 @@ extension CIDR {
     self = block.masked
   }
 
+  /// One pool, or one of each family with a comma between them, the primary first.
+  public static func pools(_ text: String) -> [CIDR]? {
+    let parts = text.split(separator: ",", omittingEmptySubsequences: false)
+    let pools = parts.compactMap { CIDR(pool: String($0.drop { $0 == " " })) }
+    return Set(pools.map(\.isV6)).count == parts.count ? pools : nil
+  }
+
   /// All addresses but the first, which names the block, and IPv4's broadcast address. Of an IPv6 block only the first
   /// 2²⁰ are used, which bounds the record of assignments.
   public var assignableCount: UInt64 { UInt64(isV6 ? min(size, 1 << 20) - 1 : max(size - 2, 0)) }
@@ -13,8 +20,9 @@ extension CIDR {
   /// Counted from 0.
   public func assignableAddress(_ index: UInt64) -> String { self[Int(index) + 1].description }
 
+  /// Whether a client may ask for this address, which for IPv6 may lie behind the first 2²⁰.
   public func isAssignable(_ text: String) -> Bool {
-    IPAddress(text).map { first < $0 && $0 <= self[Int(assignableCount)] } ?? false
+    IPAddress(text).map { first < $0 && (isV6 ? $0 <= last : $0 < last) } ?? false
   }
 
   /// Nil where no block of that length fits into this one.

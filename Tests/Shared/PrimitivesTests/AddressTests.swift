@@ -23,7 +23,7 @@ import Testing
     #expect(v6[1].isLoopback && v6[1].bytes == [UInt8](repeating: 0, count: 15) + [1])
   }
 
-  @Test(arguments: [("10.0.0.1/30", "10.0.0.2", "10.0.0.3"), ("fd00::/64", "fd00::f:ffff", "fd00::10:0")])
+  @Test(arguments: [("10.0.0.1/30", "10.0.0.2", "10.0.0.3"), ("fd00::/64", "fd00::f:ffff", "fd00:0:0:1::")])
   func theLastAssignableAddress(text: String, last: String, next: String) throws {
     let pool = try #require(CIDR(pool: text))
     #expect(pool.assignableAddress(pool.assignableCount - 1) == last)

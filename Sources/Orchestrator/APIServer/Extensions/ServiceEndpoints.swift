@@ -51,9 +51,7 @@ struct ServiceEndpoints: Sendable {
     else {
       throw .noPort(number, service: name)
     }
-    let slices = cache.list(prefix: Self.slices, namespace: namespace).objects
-      .filter { $0.labels["kubernetes.io/service-name"].string == name }
-    let addresses = slices.flatMap { Self.addresses(in: $0.value, port: port["name"].string ?? "") }
+    let addresses = endpointSlices(of: service).flatMap { Self.addresses(in: $0, port: port["name"].string ?? "") }
     if addresses.isEmpty { throw .noEndpoints(name) }
     return addresses
   }
@@ -68,13 +66,20 @@ struct ServiceEndpoints: Sendable {
       service["metadata"]["name"].string ?? "", service["metadata"]["namespace"].string ?? ""
     )
     let port = try Self.portName(of: service, text)
-    let slices = cache.list(prefix: Self.slices, namespace: namespace).objects
-      .filter { $0.labels["kubernetes.io/service-name"].string == name }
-    let addresses = slices.flatMap { slice in
-      Self.addresses(in: slice.value, port: port) { isPod($0, in: namespace) }
+    let addresses = endpointSlices(of: service).flatMap { slice in
+      Self.addresses(in: slice, port: port) { isPod($0, in: namespace) }
     }
     if addresses.isEmpty { throw .noEndpoints(name) }
     return addresses
+  }
+
+  /// Those of the Service's primary family, where it has any: this machine may have no route for the other.
+  private func endpointSlices(of service: Value) -> [Value] {
+    let view = ServiceView(service)
+    let all = cache.list(prefix: Self.slices, namespace: view.namespace).objects
+      .filter { $0.labels["kubernetes.io/service-name"].string == view.name }.map(\.value)
+    let primary = all.filter { $0["addressType"] == service["spec"]["ipFamilies"][0] && !$0["endpoints"].isEmpty }
+    return primary.isEmpty ? all : primary
   }
 
   /// The name of a Service's port; empty for the one that has none.

@@ -15,6 +15,8 @@ import Synchronization
 final class NodeConnector: Sendable {
   enum Limits {
     static let connect: TimeAmount = .seconds(5)
+    /// Addresses of one node that are tried.
+    static let addresses: Int = 8
     /// From the request to the head of the answer.
     static let answer: TimeAmount = .seconds(30)
   }
@@ -69,15 +71,20 @@ final class NodeConnector: Sendable {
     var name: String
     var host: String
     var port: Int
+    /// Its IP addresses in the preferred order, `host` first; empty where `host` is a name.
+    var candidates: [SocketAddress]
     /// Whether the node says that it runs another runtime than Martlet's. One that says nothing counts as ours.
     var isKubelet: Bool
     /// The hash of the key of a certificate that the node has signed itself.
     var servingKey: String?
 
+    var urlHost: String { host.contains(":") ? "[\(host)]" : host }
+
     /// - Returns: nil where the node hasn't told.
     init?(node: Value, preferring types: [String] = KubeletOptions().preferredAddressTypes) {
       let addresses = node["status"]["addresses"].elements
-      let hosts = types.compactMap { type in addresses.first { $0["type"].string == type }?["address"].string }
+      let hosts = types.flatMap { type in addresses.filter { $0["type"].string == type } }
+        .compactMap { $0["address"].string }
       guard let name = node["metadata"]["name"].string, let host = hosts.first,
         let port = node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].int,
         (1...65_535).contains(port)
@@ -85,6 +92,8 @@ final class NodeConnector: Sendable {
       self.name = name
       self.host = host
       self.port = port
+      let parsed = hosts.prefix(Limits.addresses).map { try? SocketAddress(ipAddress: $0, port: port) }
+      candidates = parsed[0] == nil ? [] : parsed.compactMap { $0 }
       let runtime = node["status"]["nodeInfo"]["containerRuntimeVersion"].string ?? ""
       isKubelet = !runtime.isEmpty && !runtime.hasPrefix("crun://")
       servingKey = node["metadata"]["annotations"][CertificateText.servingKeyAnnotation].string
@@ -107,7 +116,7 @@ final class NodeConnector: Sendable {
   /// Sends a GET and waits for the head of the answer.
   func get(_ uri: String, from address: Address) async throws -> NodeAnswer {
     var head = HTTPRequestHead(version: .http1_1, method: .GET, uri: uri)
-    head.headers.add(name: "Host", value: address.host)
+    head.headers.add(name: "Host", value: address.urlHost)
     head.headers.add(name: "User-Agent", value: "martlet-apiserver")
     return try await send(head, to: address)
   }
@@ -120,7 +129,9 @@ final class NodeConnector: Sendable {
   ) async throws -> NodeAnswer {
     let answer = NodeAnswer()
     let (context, identity) = trust(in: address)
-    let channel = try await ClientBootstrap(group: group)
+    let loop = group.next()
+    let channel = try await ClientBootstrap(group: loop)
+      .trying(address.candidates, on: loop)
       .connectTimeout(Limits.connect)
       .channelOption(.tcpOption(.tcp_nodelay), value: 1)
       .channelInitializer { channel in

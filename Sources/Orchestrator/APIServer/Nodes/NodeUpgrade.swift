@@ -1,3 +1,4 @@
+import HTTP1Client
 import HTTPServer
 import NIOCore
 import NIOHTTP1
@@ -34,7 +35,7 @@ extension NodeConnector {
   ) async throws -> NodeUpgradeAnswer {
     var head = HTTPRequestHead(
       version: .http1_1, method: HTTPMethod(rawValue: request.method), uri: uri)
-    head.headers.add(name: "Host", value: address.host)
+    head.headers.add(name: "Host", value: address.urlHost)
     head.headers.add(name: "User-Agent", value: "martlet-apiserver")
     head.headers.add(name: "Connection", value: "Upgrade")
     // Only what the upgrade itself needs: the client's credentials are not the node's to see.
@@ -53,7 +54,8 @@ extension NodeConnector {
   func upgrade(_ head: HTTPRequestHead, to address: Address) async throws -> NodeUpgradeAnswer {
     let (context, identity) = trust(in: address)
     return try await Self.upgrade(
-      head, host: address.host, port: address.port, tls: context, node: identity, group: group)
+      head, host: address.host, port: address.port, tls: context, node: identity, candidates: address.candidates,
+      group: group)
   }
 
   /// Asks a server to leave HTTP.
@@ -62,9 +64,10 @@ extension NodeConnector {
   ///   - tls: nil for a connection in the clear.
   ///   - serverName: the name that the server's certificate must have; nil where `tls` asks for none.
   ///   - node: whose certificate the server must show; nil for any that `tls` takes.
+  ///   - candidates: addresses to try instead of `host`.
   static func upgrade(
     _ head: HTTPRequestHead, host: String, port: Int, tls: NIOSSLContext?, serverName: String? = nil,
-    node: NodeIdentity?, group: MultiThreadedEventLoopGroup
+    node: NodeIdentity?, candidates: [SocketAddress] = [], group: MultiThreadedEventLoopGroup
   ) async throws -> NodeUpgradeAnswer {
     // An address isn't allowed as the name that SNI asks for; it is verified all the same.
     let name = serverName.flatMap { (try? SocketAddress(ipAddress: $0, port: 0)) == nil ? $0 : nil }
@@ -74,6 +77,7 @@ extension NodeConnector {
     let channel: any Channel
     do {
       channel = try await ClientBootstrap(group: loop)
+        .trying(candidates, on: loop)
         .connectTimeout(Limits.connect)
         .channelOption(.tcpOption(.tcp_nodelay), value: 1)
         .channelOption(.socketOption(.so_keepalive), value: 1)

@@ -28,7 +28,7 @@ struct PodLogHandler: Sendable {
       answer = try await nodes.get(uri, from: address)
     } catch {
       throw .internalError(
-        "Get \"https://\(address.host):\(address.port)\(uri)\": \(error)")
+        "Get \"https://\(address.urlHost):\(address.port)\(uri)\": \(error)")
     }
     guard answer.head.status == 200 else { throw await Self.failure(answer) }
     if let socket {

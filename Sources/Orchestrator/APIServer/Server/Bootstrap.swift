@@ -26,8 +26,8 @@ struct Bootstrap: Sendable {
   let reader: ObjectReader
   let pipeline: WritePipeline
   let deleter: ObjectDeleter
-  /// The cluster IPs of Services. The first one is the API server's.
-  let serviceRange: CIDR
+  /// The cluster IPs of Services, the primary family's first. The first address is the API server's.
+  let serviceRanges: [CIDR]
   let health: HealthChecks
   /// Where this server is reached.
   let address: String
@@ -44,6 +44,11 @@ struct Bootstrap: Sendable {
 
   /// Tries until everything is there, then keeps the endpoints current until cancelled.
   func run() async {
+    if publishesAddress, !isOfPrimaryFamily(address) {
+      logger.error(
+        "pods can't reach this server: --advertise-address {address} and the Service range {range} differ in family",
+        metadata: ["address": "\(address)", "range": "\(serviceRanges[0])"])
+    }
     while !Task.isCancelled {
       do throws(StatusError) {
         try await makeObjects()
@@ -168,7 +173,7 @@ struct Bootstrap: Sendable {
           "labels": ["component": "apiserver", "provider": "kubernetes"],
         ],
         "spec": [
-          "type": "ClusterIP", "clusterIP": Value(serviceRange.assignableAddress(0)),
+          "type": "ClusterIP", "clusterIP": Value(serviceRanges[0].assignableAddress(0)),
           "ports": [
             ["name": "https", "port": 443, "protocol": "TCP", "targetPort": Value(port)]
           ],
@@ -176,14 +181,23 @@ struct Bootstrap: Sendable {
       ])
   }
 
+  /// The default ServiceCIDR gains the second range when a cluster turns dual stack. It never changes otherwise.
+  private func makeServiceCIDR() async throws(StatusError) {
+    let (version, plural) = ("networking.k8s.io/v1", "servicecidrs")
+    let ranges = serviceRanges.map { Value($0.description) }
+    let wanted: Value = [
+      "kind": "ServiceCIDR", "apiVersion": Value(version), "metadata": ["name": Value(Self.serviceName)],
+      "spec": ["cidrs": .array(ranges)],
+    ]
+    guard let record = try await ensure(version, plural, wanted), ranges.count == 2,
+      try reader.object(record, of: resource(version, plural)).value["spec"]["cidrs"] == [ranges[0]]
+    else { return }
+    try await put(version, plural, namespace: "", wanted)
+  }
+
   /// What clients and servers of other groups look for.
   private func makeInfrastructure() async throws(StatusError) {
-    try await ensure(
-      "networking.k8s.io/v1", "servicecidrs",
-      [
-        "kind": "ServiceCIDR", "apiVersion": "networking.k8s.io/v1", "metadata": ["name": Value(Self.serviceName)],
-        "spec": ["cidrs": [Value(serviceRange.description)]],
-      ])
+    try await makeServiceCIDR()
     try await StandardFlowControl.keep(reader: reader, pipeline: pipeline)
     // The metrics are served without an APIService: its name belongs to metrics-server, and Helm takes over no object.
     let without = [APIServiceView.group, ResourceDefinition.metricsGroup]
@@ -340,6 +354,8 @@ struct Bootstrap: Sendable {
 
   private var addressKey: String { Self.addressPrefix + "\(address):\(port)" }
 
+  private func isOfPrimaryFamily(_ address: String) -> Bool { IPAddress.isV6(address) == serviceRanges[0].isV6 }
+
   /// Notes this server's address for some seconds.
   private func publish() async throws(StatusError) {
     let (key, store) = (addressKey, reader.store)
@@ -380,6 +396,8 @@ struct Bootstrap: Sendable {
       else { continue }
       ports[port, default: []].append(address)
     }
+    // A slice holds one family.
+    ports = ports.mapValues { $0.contains(where: isOfPrimaryFamily) ? $0.filter(isOfPrimaryFamily) : $0 }
     let subsets: [Value] = ports.sorted { $0.key < $1.key }.map { port, addresses in
       [
         "addresses": .array(addresses.sorted().map { ["ip": Value($0)] }),

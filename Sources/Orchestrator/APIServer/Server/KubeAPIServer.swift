@@ -39,7 +39,7 @@ public final class KubeAPIServer: Sendable {
     public var advertiseAddress: String?
     /// Names and addresses to be added to the certificate.
     public var extraHosts: [String] = []
-    /// The cluster addresses of services; its first one names the API itself.
+    /// The cluster addresses of services: a CIDR, or one of each family. The first address names the API itself.
     public var serviceRange = "10.96.0.0/12"
     /// The ports of nodes that services may take.
     public var servicePorts: ClosedRange<Int64> = 30_000...32_767
@@ -134,7 +134,7 @@ public final class KubeAPIServer: Sendable {
   private let auditLog: AuditLog?
   let cache: WatchCache
   private let registry: Registry
-  private let serviceRange: CIDR
+  private let serviceRanges: [CIDR]
   private let environment: ServerEnvironment
   private let health: HealthChecks
   /// As they were at the start.
@@ -159,10 +159,10 @@ public final class KubeAPIServer: Sendable {
     self.logger = logger
     let credentials = try ServerCredentials(configuration, hosts: Self.hosts(configuration))
     self.credentials = credentials
-    guard let serviceRange = CIDR(pool: configuration.serviceRange) else {
+    guard let serviceRanges = CIDR.pools(configuration.serviceRange) else {
       throw PKIError("the service range \(configuration.serviceRange) is not a valid CIDR")
     }
-    self.serviceRange = serviceRange
+    self.serviceRanges = serviceRanges
     tls = Mutex(credentials.tls)
     let tokens = try credentials.staticTokens(configuration)
 
@@ -190,7 +190,7 @@ public final class KubeAPIServer: Sendable {
     let accountTokens = try credentials.accountTokens(configuration)
     registry = Registry(
       scheme: scheme, store: store, cache: cache, roles: roles,
-      allocation: ServiceAllocation(addresses: serviceRange, ports: configuration.servicePorts),
+      allocation: ServiceAllocation(ranges: serviceRanges, ports: configuration.servicePorts),
       tolerations: Admission.Tolerations(
         notReadySeconds: configuration.notReadyTolerationSeconds,
         unreachableSeconds: configuration.unreachableTolerationSeconds),
@@ -310,7 +310,7 @@ public final class KubeAPIServer: Sendable {
       "localhost", "127.0.0.1", "::1", "kubernetes", "kubernetes.default",
       "kubernetes.default.svc", "kubernetes.default.svc.cluster.local",
     ]
-    if let range = CIDR(pool: configuration.serviceRange) { hosts.append(range.assignableAddress(0)) }
+    if let range = CIDR.pools(configuration.serviceRange)?.first { hosts.append(range.assignableAddress(0)) }
     // A certificate can't hold a name outside ASCII.
     hosts += [ProcessInfo.processInfo.hostName].filter { $0.allSatisfy(\.isASCII) }
     hosts.append(advertised(configuration))
@@ -436,7 +436,7 @@ public final class KubeAPIServer: Sendable {
     // A pod that was sent to the loopback would find itself.
     let isReachable = IPAddress.isGlobalUnicast(address)
     return Bootstrap(
-      reader: registry.reader, pipeline: registry.pipeline, deleter: registry.deleter, serviceRange: serviceRange,
+      reader: registry.reader, pipeline: registry.pipeline, deleter: registry.deleter, serviceRanges: serviceRanges,
       health: health, address: address, port: listener.boundPort ?? configuration.port,
       publishesAddress: configuration.publishesAddress && isReachable,
       makesStandardObjects: configuration.makesStandardObjects, authorityPEM: credentials.pki?.authorityPEM,

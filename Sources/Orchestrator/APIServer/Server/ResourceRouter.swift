@@ -6,7 +6,7 @@ import KubeKinds
 ///
 /// A new subresource touches three files:
 ///
-/// 1. The kind's `ResourceDefinition` in `KubeAPI/Kinds` lists it. Discovery follows from that.
+/// 1. The kind's `ResourceDefinition` in `KubeKinds` lists it. Discovery follows from that.
 /// 2. A new handler in `Handlers` serves it; `EvictionHandler` is an example. A subresource that only updates a part of
 ///    the object needs no handler: `WriteHandler` serves it, and the kind's strategy says what it may change.
 /// 3. This file builds the handler and has a case for it in `dispatchSubresource`.

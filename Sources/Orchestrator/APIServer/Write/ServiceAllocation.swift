@@ -26,8 +26,8 @@ struct ServiceAllocation: Sendable {
     static let guesses = 64
   }
 
-  /// What API servers are started with. ServiceCIDRs add more.
-  let addresses: CIDR
+  /// What API servers are started with: one for each family, the primary first. ServiceCIDRs add more.
+  let ranges: [CIDR]
   let ports: ClosedRange<Int64>
 
   static let addressPrefix = "/registry/ipaddresses/"
@@ -40,8 +40,11 @@ struct ServiceAllocation: Sendable {
   /// The keys that a Service holds.
   static func keys(of service: Value) -> [String] {
     let view = ServiceView(service)
-    return view.addresses.map { addressPrefix + $0 } + view.nodePorts.map { portPrefix + "\($0)" }
+    return view.addresses.map(key) + view.nodePorts.map { portPrefix + "\($0)" }
   }
+
+  /// All spellings of an IPv6 address have one key.
+  private static func key(ofAddress text: String) -> String { addressPrefix + (IPAddress(text)?.description ?? text) }
 
   /// What goes with the deletion of a Service.
   static func releases(of service: Value) -> [StoreSwap.Companion] {
@@ -69,7 +72,9 @@ struct ServiceAllocation: Sendable {
     let address = String(key.dropFirst(addressPrefix.count))
     let metadata = service.object["metadata"]
     // The address makes the Service's own identity another one, which no other object has either.
-    let number = String(UInt32(truncatingIfNeeded: IPAddress(address)?.number ?? 0), radix: 16)
+    // A Service's two addresses may end alike.
+    let low = UInt32(truncatingIfNeeded: IPAddress(address)?.number ?? 0)
+    let number = String(address.contains(":") ? ~low : low, radix: 16)
     let zeros = String(repeating: "0", count: 8 - number.count)
     let uid = "\(zeros)\(number)\((metadata["uid"].string ?? "").dropFirst(8))"
     let family: Value = address.contains(":") ? "IPv6" : "IPv4"
@@ -107,11 +112,8 @@ struct ServiceAllocation: Sendable {
     var requested: RequestedKeys = [:]
     var errors: [FieldError] = []
     if ServiceView(service).needsAddress {
-      errors += setFamilies(&service)
-      if errors.isEmpty {
-        let blocks = blocks.filter { $0.isV6 == addresses.isV6 && $0 != addresses }
-        try setAddress(&service, blocks, before, taken, &requested, &errors, &random)
-      }
+      errors += ServiceFamilies.complete(&service["spec"], from: old["spec"], ranges: ranges)
+      if errors.isEmpty { try setAddresses(&service, blocks, before, taken, &requested, &errors, &random) }
     }
     if ServiceView(service).needsNodePorts || !ServiceView(service).nodePorts.isEmpty {
       try setPorts(&service, before, taken, &requested, &errors, &random)
@@ -124,68 +126,42 @@ struct ServiceAllocation: Sendable {
     return requested
   }
 
-  private var family: String { addresses.isV6 ? "IPv6" : "IPv4" }
-
-  /// One family of addresses is served; what asks for more is refused or given one.
-  private func setFamilies(_ service: inout Value) -> [FieldError] {
-    let path = FieldPath("spec")
-    let view = ServiceView(service)
-    let wanted = service["spec"]["ipFamilies"].strings
-    // Whoever makes endpoints by hand may have any.
-    let isFree = view.isHeadless && view.selector.isEmpty
-    if isFree {
-      if wanted.isEmpty {
-        service["spec"].setDefault("ipFamilyPolicy", to: "RequireDualStack")
-        let isDual = service["spec"]["ipFamilyPolicy"] != "SingleStack"
-        let other = addresses.isV6 ? "IPv4" : "IPv6"
-        service["spec"]["ipFamilies"] = isDual ? [Value(family), Value(other)] : [Value(family)]
-      }
-      service["spec"].setDefault("ipFamilyPolicy", to: "SingleStack")
-      return []
-    }
-    if service["spec"]["ipFamilyPolicy"] == "RequireDualStack" {
-      return [
-        .invalid(
-          path.child("ipFamilyPolicy"), "RequireDualStack",
-          "this cluster is not configured for dual-stack services")
-      ]
-    }
-    var errors: [FieldError] = []
-    // Validation refuses more than two.
-    for (index, name) in wanted.prefix(2).enumerated() where name != family {
-      errors.append(
-        .invalid(
-          path.child("ipFamilies").index(index), .string(name), "not configured on this cluster"))
-    }
-    service["spec"].setDefault("ipFamilyPolicy", to: "SingleStack")
-    if wanted.isEmpty { service["spec"]["ipFamilies"] = [Value(family)] }
-    return errors
-  }
-
-  private func setAddress(
+  /// One address for each of the Service's families.
+  private func setAddresses(
     _ service: inout Value, _ blocks: [CIDR], _ before: Set<String>, _ taken: Set<String>,
     _ requested: inout RequestedKeys, _ errors: inout [FieldError], _ random: inout RandomSource
   ) throws(StatusError) {
     guard service["spec"]["clusterIP"] != "None" else { return }
     let path = FieldPath("spec").child("clusterIPs")
-    if let wish = service["spec"]["clusterIP"].string, !wish.isEmpty {
-      let key = Self.addressPrefix + wish
-      // What isn't an address at all is the validation's to tell.
-      guard IPAddress.isValid(wish), !before.contains(key) else { return }
+    var addresses = service["spec"]["clusterIPs"].elements
+    for (index, family) in service["spec"]["ipFamilies"].elements.enumerated() {
+      let pools = (ranges + blocks.filter { !ranges.contains($0) }).filter { $0.isV6 == (family == "IPv6") }
+      guard let wish = service["spec"]["clusterIPs"][index].string else {
+        addresses.append(Value(try freeAddress(in: pools, taken, &random)))
+        continue
+      }
+      let key = Self.key(ofAddress: wish)
+      guard !before.contains(key) else { continue }
       let value = service["spec"]["clusterIPs"]
-      if !addresses.isAssignable(wish), !blocks.contains(where: { $0.isAssignable(wish) }) {
+      if let range = pools.first, !pools.contains(where: { $0.isAssignable(wish) }) {
         errors.append(
           .invalid(
             path, value,
             "failed to allocate IP \(wish): provided IP is not in the valid range. "
-              + "The range of valid IPs is \(addresses)"))
+              + "The range of valid IPs is \(range)"))
       }
       requested[key] = .invalid(
         path, value, "failed to allocate IP \(wish): provided IP is already allocated")
-      return
     }
+    service["spec"]["clusterIP"] = addresses.first ?? .null
+    service["spec"]["clusterIPs"] = .array(addresses)
+  }
+
+  private func freeAddress(
+    in pools: [CIDR], _ taken: Set<String>, _ random: inout RandomSource
+  ) throws(StatusError) -> String {
     var address: String?
-    for block in [addresses] + blocks where address == nil {
+    for block in pools where address == nil {
       let count = block.assignableCount
       // Kubernetes' rule for the part that is given away on request only.
       let reserved = min(max(16, count / 16), 256, count / 2)
@@ -196,9 +172,7 @@ struct ServiceAllocation: Sendable {
     guard let address else {
       throw .internalError("failed to allocate a serviceIP: range is full")
     }
-    let text = String(address.dropFirst(Self.addressPrefix.count))
-    service["spec"]["clusterIP"] = Value(text)
-    service["spec"]["clusterIPs"] = [Value(text)]
+    return String(address.dropFirst(Self.addressPrefix.count))
   }
 
   private func setPorts(

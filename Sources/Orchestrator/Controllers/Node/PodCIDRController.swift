@@ -28,7 +28,7 @@ public struct PodCIDRAllocator: Sendable {
 
   /// The first CIDR that overlaps none of `taken`; nil if there is none. O(n) for n CIDRs.
   func first(besides taken: [CIDR]) -> CIDR? {
-    let taken = taken + (services.map { [$0] } ?? [])
+    let taken = taken.filter(cluster.overlaps) + (services.map { [$0] } ?? [])
     var next = cluster.firstBlock(prefixLength: prefixLength)
     while let block = next {
       guard let other = taken.first(where: block.overlaps) else { return block }
@@ -40,12 +40,12 @@ public struct PodCIDRAllocator: Sendable {
   }
 }
 
-/// Assigns a pod CIDR to each node that has none.
+/// Assigns a pod CIDR of each family to each node that has none.
 struct PodCIDRController: Sendable {
   private let context: ControllerContext
   private let reconciler: Reconciler<ObjectKey>
 
-  init(_ context: ControllerContext, _ allocator: PodCIDRAllocator) {
+  init(_ context: ControllerContext, _ allocators: [PodCIDRAllocator]) {
     self.context = context
     let queue = WorkQueue<ObjectKey>()
     let given = AssignedCIDRs()
@@ -57,7 +57,7 @@ struct PodCIDRController: Sendable {
         for node in context.informer(.nodes).list() where node["spec"]["podCIDR"].isEmpty { queue.add(ObjectKey(node)) }
         return
       }
-      try await Self.reconcile(node, key, allocator, context, given)
+      try await Self.reconcile(node, key, allocators, context, given)
     }
     context.informer(.nodes).addHandler { queue.add(ObjectKey($0.object)) }
   }
@@ -65,45 +65,43 @@ struct PodCIDRController: Sendable {
   func run() async { await reconciler.run() }
 
   private static func reconcile(
-    _ node: Value, _ key: ObjectKey, _ allocator: PodCIDRAllocator, _ context: ControllerContext, _ given: AssignedCIDRs
+    _ node: Value, _ key: ObjectKey, _ allocators: [PodCIDRAllocator], _ context: ControllerContext,
+    _ given: AssignedCIDRs
   ) async throws {
     guard node["spec"]["podCIDR"].isEmpty else { return }
-    let taken = context.informer(.nodes).list().compactMap { $0["spec"]["podCIDR"].string }
-      .compactMap { CIDR(pool: $0) }
-    guard let block = allocator.first(besides: taken + given.all(besides: key.name)) else {
+    let taken = context.informer(.nodes).list().flatMap(CIDR.allAssigned) + given.all(besides: key.name)
+    let blocks = allocators.compactMap { $0.first(besides: taken) }
+    // All families or none: a node's pod CIDRs can't be changed later.
+    guard blocks.count == allocators.count else {
       context.events.record(
         node, .warning, reason: "CIDRNotAvailable",
         message: "Node \(key.name) status is now: CIDRNotAvailable")
       return
     }
-    given.note(block, key.name)
+    given.note(blocks, key.name)
     do {
       try await context.client.patch(
         .nodes, name: key.name, .merge,
         [
           "metadata": ["uid": node["metadata"]["uid"]],
-          "spec": ["podCIDR": Value(block.description), "podCIDRs": [Value(block.description)]],
+          "spec": ["podCIDR": Value(blocks[0].description), "podCIDRs": .array(blocks.map { Value($0.description) })],
         ])
     } catch let error as StatusError where [404, 409, 422].contains(error.code) {
       // It has gone, or has one: brought in the meantime, or given by an earlier try of which no answer came. That is
       // taken, though the cache doesn't show it yet.
       let now = try await context.client.list(.nodes, fieldSelector: "metadata.name=\(key.name)")["items"][0]
-      if let block = now["spec"]["podCIDR"].string.flatMap({ CIDR(pool: $0) }) {
-        given.note(block, key.name)
-      } else {
-        given.forget(key.name)
-      }
+      given.note(CIDR.allAssigned(to: now), key.name)
     }
   }
 }
 
 /// Assignments that the cache doesn't show yet.
 private final class AssignedCIDRs: Sendable {
-  private let blocks = Mutex<[String: CIDR]>([:])
+  private let blocks = Mutex<[String: [CIDR]]>([:])
 
-  func note(_ block: CIDR, _ node: String) { blocks.withLock { $0[node] = block } }
+  func note(_ given: [CIDR], _ node: String) { blocks.withLock { $0[node] = given.isEmpty ? nil : given } }
   func forget(_ node: String) { _ = blocks.withLock { $0.removeValue(forKey: node) } }
   func all(besides node: String) -> [CIDR] {
-    blocks.withLock { blocks in blocks.filter { $0.key != node }.map(\.value) }
+    blocks.withLock { blocks in blocks.filter { $0.key != node }.flatMap(\.value) }
   }
 }

@@ -49,28 +49,28 @@ struct EndpointSliceController: Sendable {
   static func decide(
     _ service: ServiceView, pods: [PodView], slices: [Value], zone: (String) -> String?
   ) -> EndpointSlices {
-    let isV6 = ServiceEndpoints.isV6(service)
-    let type = isV6 ? "IPv6" : "IPv4"
+    let families = ServiceEndpoints.families(service)
     var labels = service.labels.isNull ? [:] : service.labels
     if service.isHeadless { labels["service.kubernetes.io/headless"] = "" }
     var groups: [EndpointSlices.Group] = []
     for pod in ServiceEndpoints.candidates(service, pods) {
-      let addresses = ServiceEndpoints.addresses(of: pod).filter { IPAddress.isV6($0) == isV6 }
-      guard let address = addresses.first else { continue }
+      let addresses = ServiceEndpoints.addresses(of: pod)
       let ports = ServiceEndpoints.ports(service, pod)
       if ports.isEmpty, !service.ports.isEmpty { continue }
-      let endpoint = endpoint(service, pod, address, zone)
-      if let index = groups.firstIndex(where: { $0.ports == ports }) {
-        groups[index].endpoints.append(endpoint)
-      } else {
-        groups.append(
-          EndpointSlices.Group(addressType: type, ports: ports, endpoints: [endpoint]))
+      for type in families {
+        guard let address = addresses.first(where: { IPAddress.isV6($0) == (type == "IPv6") }) else { continue }
+        let endpoint = endpoint(service, pod, address, zone)
+        if let index = groups.firstIndex(where: { $0.addressType == type && $0.ports == ports }) {
+          groups[index].endpoints.append(endpoint)
+        } else {
+          groups.append(EndpointSlices.Group(addressType: type, ports: ports, endpoints: [endpoint]))
+        }
       }
     }
     return EndpointSlices.plan(
       groups, slices: slices,
       blank: EndpointSlices.blank(service, owner: service.object, kind: "Service", labels, manager),
-      emptyType: type)
+      emptyTypes: families)
   }
 
   private static func endpoint(

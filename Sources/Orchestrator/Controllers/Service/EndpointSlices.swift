@@ -54,14 +54,14 @@ struct EndpointSlices: Equatable {
   ///   - groups: what there should be, each set of ports once.
   ///   - slices: those that there are.
   ///   - blank: a new slice without endpoints and ports.
-  ///   - emptyType: the address type of the empty slice that stays where there is no endpoint at all; nil for none.
+  ///   - emptyTypes: the address types that keep an empty slice where they have no endpoint.
   static func plan(
-    _ groups: [Group], slices: [Value], blank: Value, emptyType: String? = nil
+    _ groups: [Group], slices: [Value], blank: Value, emptyTypes: [String] = []
   ) -> EndpointSlices {
     var plan = EndpointSlices()
     var groups = groups.filter { !$0.endpoints.isEmpty }
-    if groups.isEmpty, let emptyType {
-      groups = [Group(addressType: emptyType, ports: [], endpoints: [])]
+    for type in emptyTypes where !groups.contains(where: { $0.addressType == type }) {
+      groups.append(Group(addressType: type, ports: [], endpoints: []))
     }
     var left = slices.filter { !AnyObjectView($0).isBeingDeleted }
     for group in groups {
@@ -127,7 +127,8 @@ struct EndpointSlices: Equatable {
         update.append(changed)
       }
     }
-    while !rest.isEmpty || keepsEmpty && slices.isEmpty && create.isEmpty {
+    let earlier = create.count
+    while !rest.isEmpty || keepsEmpty && slices.isEmpty && create.count == earlier {
       var slice = blank
       if annotations.isEmpty { slice["metadata"].remove("annotations") }
       slice["addressType"] = Value(group.addressType)

@@ -65,7 +65,8 @@ struct EndpointsController: Sendable {
   ///
   /// - Parameter pods: those of the Service's namespace.
   static func decide(_ service: ServiceView, pods: [PodView], current: Value?) -> Value? {
-    let isV6 = ServiceEndpoints.isV6(service)
+    // Only EndpointSlices have the second family.
+    let isV6 = ServiceEndpoints.families(service)[0] == "IPv6"
     let publishesAll = service.object["spec"]["publishNotReadyAddresses"] == true
     var subsets: [(ports: [Value], ready: [Value], unready: [Value])] = []
     var count = 0

@@ -13,7 +13,8 @@ extension PodView {
 
   /// Whether the pod gets the packets for a port at an address of its node.
   func takes(_ port: String, at address: String) -> Bool {
-    translatedPorts.contains { $0.port == port && ["", "0.0.0.0", address].contains($0.address) }
+    let wildcard = address.contains(":") ? "::" : "0.0.0.0"
+    return translatedPorts.contains { $0.port == port && ["", wildcard, address].contains($0.address) }
   }
 }
 

@@ -18,7 +18,7 @@ struct LoadBalancerController: Sendable {
     services.addHandler { _ in queue.add(0) }
     context.informer(.nodes).addHandler { change in
       if case .updated(let old, let new) = change,
-        LoadBalancerPlan.address(of: NodeView(old)) == LoadBalancerPlan.address(of: NodeView(new))
+        LoadBalancerPlan.addresses(of: NodeView(old)) == LoadBalancerPlan.addresses(of: NodeView(new))
       {
         return
       }

@@ -99,7 +99,7 @@ struct LoadBalancerPlan {
         takers[port] = first.object
         refusals.append("host ports take \(port) on \(lost.count) of \(serving.count) nodes (Pod \(first.key))")
       }
-      let addresses = Set(serving.filter { portsLost[$0.key] != granted.count }.values).sorted()
+      let addresses = Set(serving.filter { portsLost[$0.key] != granted.count }.values.joined()).sorted()
       write(service, granted: granted, addresses: addresses, refusals: refusals, takers: takers, now: now)
     }
   }
@@ -144,18 +144,13 @@ struct LoadBalancerPlan {
       && !service.labels.has("service.kubernetes.io/headless")
   }
 
-  /// A node's address for clients: an external one where it has one. Nil for a node that they aren't to use.
-  static func address(of node: NodeView) -> String? {
-    guard node.isReady, !node.labels.has(excludedLabel) else { return nil }
-    let known = node.object["status"]["addresses"].elements.filter { IPAddress.isV4($0["address"].string ?? "") }
-    let best = known.first { $0["type"] == "ExternalIP" } ?? known.first { $0["type"] == "InternalIP" }
-    return best?["address"].string
-  }
+  /// None for a node that clients aren't to use.
+  static func addresses(of node: NodeView) -> [String] { node.labels.has(excludedLabel) ? [] : node.clientAddresses }
 
-  /// By node name.
+  /// Those of the Service's families, by node name.
   private static func addresses(
     for service: AnyObjectView, _ nodes: [NodeView], _ slices: (String) -> [Value]
-  ) -> [String: String] {
+  ) -> [String: [String]] {
     var nodes = nodes
     if service.object["spec"]["externalTrafficPolicy"] == "Local" {
       // The others drop what comes from outside.
@@ -163,17 +158,23 @@ struct LoadBalancerPlan {
       let hosts = Set(ready.compactMap { $0["nodeName"].string })
       nodes = nodes.filter { hosts.contains($0.name) }
     }
-    return Dictionary(nodes.compactMap { node in address(of: node).map { (node.name, $0) } }) { first, _ in first }
+    let families = ServiceEndpoints.families(ServiceView(service.object))
+    var serving: [String: [String]] = [:]
+    for node in nodes {
+      let usable = addresses(of: node).filter { families.contains(IPAddress.isV6($0) ? "IPv6" : "IPv4") }
+      if !usable.isEmpty { serving[node.name] = usable }
+    }
+    return serving
   }
 
   /// The Service's own pods don't count: ingress controllers often have a host port besides their Service.
   private static func pods(
-    _ pods: [Value], taking port: String, from service: AnyObjectView, at addresses: [String: String]
+    _ pods: [Value], taking port: String, from service: AnyObjectView, at addresses: [String: [String]]
   ) -> [PodView] {
     let labels = service.object["spec"]["selector"]
     let selector = labels.isEmpty ? LabelSelector.nothing : LabelSelector(labels: labels)
     return pods.map(PodView.init).filter { pod in
-      addresses[pod.nodeName].map { pod.takes(port, at: $0) } == true
+      addresses[pod.nodeName]?.contains { pod.takes(port, at: $0) } == true
         && !(pod.namespace == service.namespace && selector.matches(pod.labels))
     }
   }

@@ -25,10 +25,10 @@ enum ServiceEndpoints {
     return (all.isEmpty ? [first] : all).filter { IPAddress.isValid($0) }
   }
 
-  /// The family of addresses that a Service's endpoints have.
-  static func isV6(_ service: ServiceView) -> Bool {
-    if let family = service.object["spec"]["ipFamilies"][0].string { return family == "IPv6" }
-    return service.addresses.first.map(IPAddress.isV6) ?? false
+  /// A Service's families as `IPv4` and `IPv6`, the primary first; one at least.
+  static func families(_ service: ServiceView) -> [String] {
+    let listed = service.object["spec"]["ipFamilies"].strings
+    return listed.isEmpty ? [service.addresses.first.map(IPAddress.isV6) == true ? "IPv6" : "IPv4"] : listed
   }
 
   /// The ports of a Service as this pod serves them. A port's name that the pod doesn't know is left out.

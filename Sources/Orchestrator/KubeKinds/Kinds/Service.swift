@@ -21,6 +21,7 @@ struct ServiceStrategy: ResourceStrategy {
     ServiceStrategy.keepAllocations(&service, from: old)
     ServiceStrategy.alignAddresses(&service, from: old)
     ServiceStrategy.dropForeignFields(&service, from: old)
+    ServiceFamilies.dropSecondary(&service["spec"], from: old["spec"])
   }
 
   func nameProblems(_ name: String, isPrefix: Bool) -> [String] {
@@ -197,7 +198,7 @@ struct ServiceStrategy: ResourceStrategy {
     }
   }
 
-  private func validateAddresses(
+  func validateAddresses(
     _ spec: Value, _ path: FieldPath, _ validation: inout PodValidation
   ) {
     let addresses = spec["clusterIPs"].strings
@@ -215,9 +216,13 @@ struct ServiceStrategy: ResourceStrategy {
         .invalid(path, spec["clusterIPs"], "may only hold up to 2 values"))
     }
     for (index, address) in addresses.enumerated() where !IPAddress.isValid(address) {
-      if address == "None", index == 0, addresses.count == 1 { continue }
-      validation.check(.string(address), path.index(index), rule: TextRule.address)
+      if address != "None" || index > 0 {
+        validation.check(.string(address), path.index(index), rule: TextRule.address)
+      } else if addresses.count > 1 {
+        validation.errors.append(.invalid(path, spec["clusterIPs"], "'None' must be the first and only value"))
+      }
     }
+    if addresses.allSatisfy(IPAddress.isValid) { validation.errors += ServiceFamilies.mismatches(in: spec) }
     if !spec["ipFamilyPolicy"].isNull {
       validation.supported(
         spec["ipFamilyPolicy"], ["PreferDualStack", "RequireDualStack", "SingleStack"],
@@ -315,15 +320,8 @@ struct ServiceStrategy: ResourceStrategy {
 
   func validateUpdate(_ service: Value, from old: Value) -> [FieldError] {
     var errors = validate(service)
-    let before = old["spec"]["clusterIPs"][0].string ?? old["spec"]["clusterIP"].string ?? ""
-    if ServiceStrategy.needsAddress(old["spec"]), ServiceStrategy.needsAddress(service["spec"]),
-      !before.isEmpty, service["spec"]["clusterIPs"][0].string != before
-    {
-      errors.append(
-        .invalid(
-          FieldPath("spec").child("clusterIPs").index(0),
-          service["spec"]["clusterIPs"],
-          "may not change once set"))
+    if ServiceStrategy.needsAddress(old["spec"]), ServiceStrategy.needsAddress(service["spec"]) {
+      errors += ServiceFamilies.validateUpdate(service["spec"], from: old["spec"])
     }
     let balancer = service["spec"]["loadBalancerClass"]
     if old["spec"]["type"] == "LoadBalancer", service["spec"]["type"] == "LoadBalancer",

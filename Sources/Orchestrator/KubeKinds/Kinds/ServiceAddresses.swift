@@ -79,7 +79,10 @@ struct ServiceCIDRStrategy: ResourceStrategy {
 
   func validateUpdate(_ object: Value, from old: Value) -> [FieldError] {
     let blocks = object["spec"]["cidrs"]
-    return blocks == old["spec"]["cidrs"] ? [] : [.invalid(Self.path, blocks, "field is immutable")]
+    let before = old["spec"]["cidrs"].elements
+    // A block of the other family may be added.
+    if before == [blocks[0]], blocks.elements.count == 2 { return validate(object) }
+    return blocks.elements == before ? [] : [.invalid(Self.path, blocks, "field is immutable")]
   }
 
   private static func problem(of block: String) -> String? {

@@ -20,8 +20,10 @@ struct PodCIDRAllocationTests {
     // Four of them.
     let cluster = try #require(CIDR(pool: "10.244.0.0/22"))
     let allocator = try #require(PodCIDRAllocator(cluster: cluster, prefixLength: 24))
+    let second = try #require(CIDR(pool: "fd00:244::/56").flatMap { PodCIDRAllocator(cluster: $0, prefixLength: 64) })
     let manager = ControllerManager(
-      client: try client("controller-manager.kubeconfig"), identity: "test", podCIDRAllocator: allocator, log: log)
+      client: try client("controller-manager.kubeconfig"), identity: "test", podCIDRAllocators: [allocator, second],
+      log: log)
     let work = Task { await manager.run() }
 
     func join(_ names: String...) async throws {
@@ -39,12 +41,12 @@ struct PodCIDRAllocationTests {
         let nodes = try await api.list(.nodes)["items"].elements.filter {
           names.contains($0["metadata"]["name"].string ?? "")
         }
-        let blocks = nodes.compactMap { $0["spec"]["podCIDR"].string }
+        let blocks = nodes.map { $0["spec"]["podCIDRs"].strings.joined(separator: ",") }.filter { !$0.isEmpty }
         if blocks.count == names.count { return blocks }
         try await Task.sleep(for: .milliseconds(20))
       }
     }
-    let all = (0..<4).map { "10.244.\($0).0/24" }
+    let all = (0..<4).map { "10.244.\($0).0/24,fd00:244\($0 == 0 ? "" : ":0:\($0)")::/64" }
     try await join("a", "b", "c", "d")
     #expect(try await given("a", "b", "c", "d").sorted() == all)
     let former = try await given("b")

@@ -1,4 +1,5 @@
 import CEL
+import Primitives
 
 /// An expression of a webhook or a policy.
 struct AdmissionExpression: Sendable {
@@ -46,12 +47,13 @@ struct AdmissionExpression: Sendable {
     budget -= meter.spent
     if budget < 0 { throw .overBudget }
     do throws(EvaluationError) { return try result.get() } catch {
-      throw Failure("expression '\(source)' resulted in error: \(error)")
+      throw Failure("expression '\(source)' resulted in error", cause: error)
     }
   }
 
-  struct Failure: Error {
+  struct Failure: MessageError {
     let message: String
+    var cause: (any Error)?
     /// Nothing more can be evaluated for this request.
     var isFinal = false
 
