@@ -312,6 +312,7 @@ let package = Package(
       dependencies: [
         "APIServer", "ClusterPlan", "Diagnostics", "EtcdMessages", "EtcdProto", "EtcdTransport", "HTTP1Client",
         "KubeAPI", "KubeClient", "Linux", "NodeAgent", "PKI", "Primitives", "TextFiles", crypto, logging, protobuf,
+        certificates,
       ],
       path: "Sources/Cluster/Machines", swiftSettings: strict + seldom),
     .target(

@@ -48,6 +48,11 @@ public enum PEM {
     blocks(in: text).first { $0.label.hasSuffix(label) }?.text ?? text
   }
 
+  /// Every block whose label ends with `label`.
+  public static func all(_ label: String, in text: String) -> [String] {
+    blocks(in: text).filter { $0.label.hasSuffix(label) }.map(\.text)
+  }
+
   private static func blocks(in text: String) -> [Block] {
     var blocks: [Block] = []
     var isInside = false

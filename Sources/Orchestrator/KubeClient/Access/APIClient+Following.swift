@@ -1,8 +1,8 @@
 import Logging
 
 extension APIClient {
-  /// How often a kubeconfig is looked at for new credentials.
-  public static let followInterval: Duration = .seconds(60)
+  /// How often a kubeconfig is looked at for new credentials. Each step of a CA rotation waits this long.
+  public static let followInterval: Duration = .seconds(5)
 
   /// Goes on with what a kubeconfig says whenever that changes: certificates that were renewed, a token that was
   /// rotated, also in files that it names. Returns when the task is cancelled.
