@@ -82,7 +82,7 @@ let histogram: Target.Dependency = .product(name: "Histogram", package: "hdrhist
 
 let orchestratorFuzzing: [Target.Dependency] = [
   "Primitives", "Mutation", "Compression", "DNS", "HTTP2", "HTTPServer", "SPDY", "CEL", "KubeAPI", "KubeYAML",
-  "KubeKinds", "APIServer", "Images", "Containers", "ReverseProxy", nioCore, nioEmbedded,
+  "KubeKinds", "APIServer", "Images", "Containers", "ReverseProxy", "Patterns", nioCore, nioEmbedded,
   nioHTTP1,
 ]
 
@@ -220,11 +220,14 @@ let package = Package(
       name: "NodeNetwork", dependencies: ["Linux", "KubeAPI", "KubeClient", "Netfilter", "Primitives", logging],
       path: "Sources/Orchestrator/NodeNetwork",
       swiftSettings: strictBesideFoundation + small),
-    .target(name: "CEL", dependencies: ["Primitives"], path: "Sources/Orchestrator/CEL", swiftSettings: fast),
+    .target(name: "Patterns", dependencies: [], path: "Sources/Orchestrator/Patterns", swiftSettings: fastInside),
+    .target(
+      name: "CEL", dependencies: ["Primitives", "Patterns"], path: "Sources/Orchestrator/CEL", swiftSettings: fast),
     .target(
       name: "KubeAPI", dependencies: ["Primitives"], path: "Sources/Orchestrator/KubeAPI", swiftSettings: fast),
     .target(
-      name: "KubeKinds", dependencies: ["CEL", "KubeAPI", "Primitives"], path: "Sources/Orchestrator/KubeKinds",
+      name: "KubeKinds", dependencies: ["CEL", "KubeAPI", "Primitives", "Patterns"],
+      path: "Sources/Orchestrator/KubeKinds",
       swiftSettings: fast),
     .target(
       name: "KubeClient",
@@ -504,7 +507,7 @@ let package = Package(
       dependencies: ["Primitives", "EtcdProto", "MVCC", "EtcdStorage", "Replica", "EtcdMove", protobuf],
       path: "Tests/Store/EtcdMoveTests", swiftSettings: strictBesideFoundation),
     .testTarget(
-      name: "CELTests", dependencies: ["CEL"], path: "Tests/Orchestrator/CELTests", exclude: ["Tables"],
+      name: "CELTests", dependencies: ["CEL", "Patterns"], path: "Tests/Orchestrator/CELTests", exclude: ["Tables"],
       swiftSettings: strict),
     .testTarget(
       name: "KubeAPITests", dependencies: ["Primitives", "CEL", "KubeAPI", "KubeYAML", "TestKit", "KubeKinds"],

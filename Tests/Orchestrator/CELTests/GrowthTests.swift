@@ -1,6 +1,7 @@
 import Testing
 
 @testable import CEL
+@testable import Patterns
 
 /// Short expressions whose values or work would grow quadratically or faster.
 @Suite(.timeLimit(.minutes(60))) struct GrowthTests {

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import CEL
+@testable import Patterns
 
 @Suite("Patterns") struct PatternTests {
   /// A pattern, a text, and the parts that match.

@@ -1,3 +1,5 @@
+import Patterns
+
 extension Checker {
   // MARK: Operators
 

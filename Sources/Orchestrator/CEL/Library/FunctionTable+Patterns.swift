@@ -1,3 +1,5 @@
+import Patterns
+
 extension FunctionTable {
   /// Source: the CEL specification, "Regular Expressions"; Kubernetes, "CEL", "Kubernetes regex library".
   static let patterns: [Function] = [

@@ -1,5 +1,6 @@
 import CEL
 import KubeAPI
+import Patterns
 
 /// Looks through the schema of a custom kind for what objects couldn't be measured by: types that there aren't, fields
 /// of which nothing is said, elements of lists that have no names.

@@ -1,5 +1,6 @@
 import CEL
 import KubeAPI
+import Patterns
 import Primitives
 
 /// The forms that a custom kind's schema may ask of a text by `format`; what others ask, nobody checks.

@@ -1,5 +1,6 @@
 import CEL
 import KubeAPI
+import Patterns
 
 extension StructuralSchema {
   /// What is wrong with a value, in the words that Kubernetes has for it.

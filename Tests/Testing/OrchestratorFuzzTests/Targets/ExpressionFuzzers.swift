@@ -3,6 +3,7 @@ import Primitives
 @testable import CEL
 @testable import KubeAPI
 @testable import KubeKinds
+@testable import Patterns
 
 /// A CEL expression is refused with the place of its error, or means the same in parentheses. Its cost is exact: it
 /// succeeds on that budget, and no operator hides that a smaller one has run out.
@@ -88,6 +89,7 @@ enum PatternFuzzer: Fuzzer {
     switch part {
     case .character(let own): return Set(starts.filter { $0 < text.count && own.contains(text[$0]) }.map { $0 + 1 })
     case .place(let place): return starts.filter { holds(place, text[..<$0].last, text[$0...].first) }
+    case .mark: return starts
     case .sequence(let parts): return parts.reduce(starts) { ends(of: $1, from: $0, in: text) }
     case .alternatives(let parts): return Set(parts.flatMap { ends(of: $0, from: starts, in: text) })
     case .repeated(let part, let least, let most, _):

@@ -6,6 +6,8 @@ indirect enum PatternPart: Sendable {
 
   case character(CharacterClass)
   case place(Place)
+  /// Records the position: slot 2n where group n begins, counted from 0, and the next slot where it ends.
+  case mark(Int)
   case sequence([PatternPart])
   /// The first is preferred.
   case alternatives([PatternPart])
@@ -36,10 +38,18 @@ struct PatternParser {
   /// Repetitions of what is repeated already, as in `a*(?i)*`: they nest without brackets.
   private var stacked = 0
   private var partCount: Int = 0
+  /// The capture groups so far; nil if groups capture nothing.
+  private(set) var groupCount: Int?
 
   init(_ source: String) {
     self.source = source.unicodeScalars[...]
     rest = self.source
+  }
+
+  /// With the captures and flags of a `BytePattern`.
+  init(forBytes source: String) {
+    self.init(source)
+    (groupCount, flags.ignoresCase, flags.dotTakesLineEnds) = (0, true, true)
   }
 
   mutating func parse() throws(PatternError) -> PatternPart {
@@ -148,19 +158,22 @@ struct PatternParser {
   /// - Parameter start: at the bracket.
   private mutating func group(_ start: Substring.UnicodeScalarView) throws(PatternError) -> PatternPart? {
     let outer = flags
+    var number = groupCount
     if take("?P<") || take("?<") {
       let name = rest.prefix { $0 != ">" }
       rest = rest[name.endIndex...]
       guard take(">"), !name.isEmpty, name.allSatisfy(CharacterClass.words.contains) else {
         throw PatternError("invalid named capture", text(since: start))
       }
-    } else if take("?"), try !readFlags(start) {
-      return nil
+    } else if take("?") {
+      guard try readFlags(start) else { return nil }
+      number = nil
     }
+    if let number { groupCount = number + 1 }
     defer { flags = outer }
     let part = try alternatives()
     guard take(")") else { throw PatternError("missing closing )", String(source)) }
-    return part
+    return number.map { .sequence([.mark(2 * $0), part, .mark(2 * $0 + 1)]) } ?? part
   }
 
   /// - Returns: whether they are for a group, and not for what follows.

@@ -30,7 +30,7 @@ public struct Pattern: Sendable {
   }
 
   /// The parts that match, from left to right; they don't overlap.
-  func matches(in text: String, limit: Int = .max) -> [String] {
+  public func matches(in text: String, limit: Int = .max) -> [String] {
     let scalars = Array(text.unicodeScalars)
     var matcher = PatternMatcher(steps, scalars)
     var found: [String] = []
@@ -38,7 +38,7 @@ public struct Pattern: Sendable {
     var last = -1
     while found.count < limit, start <= scalars.count, let match = matcher.match(from: start) {
       // Nothing, right behind a match, is a part of that one.
-      if !match.isEmpty || match.lowerBound != last { found.append(Texts.string(scalars[match])) }
+      if !match.isEmpty || match.lowerBound != last { found.append(String(String.UnicodeScalarView(scalars[match]))) }
       last = match.upperBound
       start = match.isEmpty ? match.upperBound + 1 : match.upperBound
     }

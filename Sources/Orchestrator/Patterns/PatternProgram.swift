@@ -3,6 +3,7 @@ struct PatternProgram {
   enum Step: Sendable {
     case character(CharacterClass)
     case place(PatternPart.Place)
+    case mark(Int)
     case jump(Int)
     /// Goes on in two ways, the first of which is preferred.
     case split(Int, Int)
@@ -37,6 +38,7 @@ struct PatternProgram {
     switch part {
     case .character(let own): steps.append(.character(own))
     case .place(let place): steps.append(.place(place))
+    case .mark(let slot): steps.append(.mark(slot))
     case .sequence(let parts): for part in parts { try add(part, times: times) }
     case .alternatives(let parts): try add(alternatives: parts, times: times)
     case .repeated(let part, let least, let most, let isLazy):
@@ -144,6 +146,7 @@ struct PatternMatcher {
       if seen[step] == generation { continue }
       seen[step] = generation
       switch steps[step] {
+      case .mark: open.append(step + 1)
       case .jump(let target): open.append(target)
       case .split(let preferred, let other): open += [other, preferred]
       case .place(let wanted): if isAt(wanted, place) { open.append(step + 1) }
