@@ -56,6 +56,8 @@ public struct NodeJoin: Sendable {
 
   /// How long a certificate is waited for; where no controllers run somebody must approve and sign it.
   public var patience: Duration = .seconds(300)
+  /// How long the first certificate of the port is waited for, before the node signs one itself.
+  public var servingTimeout: Duration = Limits.servingPatience
   /// Further API servers: the one of the join may be gone when a certificate is renewed.
   public var servers: @Sendable () -> [Kubeconfig.Server] = { [] }
   /// The node's address, for certificates that name hosts.
@@ -105,7 +107,7 @@ public struct NodeJoin: Sendable {
     let own = try ownClient(authority)
     if clientLife > 0, clientLife < Limits.renewal { await renew(.client, by: own, authority) }
     if !rotatesServerCertificates, servingLife < Limits.renewal {
-      let patience = servingLife > 0 && !isSelfSigned ? Limits.renewalPatience : Limits.servingPatience
+      let patience = servingLife > 0 && !isSelfSigned ? Limits.renewalPatience : servingTimeout
       do { try await obtain(.serving, by: own, authority, for: patience) } catch {
         try Task.checkCancellation()
         logger.notice(
