@@ -68,6 +68,22 @@ export function keep(key, make) {
   return kept.get(text).value;
 }
 
+/** `[source, again]` for a costly request about an object: it is repeated only by `again()`. */
+export function once(uid, path, query) {
+  const requests = keep([path, uid], () => ({ count: 0 }));
+  const answer = keep([path, uid, requests.count], (signal) => {
+    const state = {};
+    call(path, { query, signal })
+      .then((value) => { state.value = value; }, (error) => { state.error = error; }).then(redraw);
+    return state;
+  });
+  const again = () => {
+    requests.count++;
+    drawNow();
+  };
+  return [answer, again];
+}
+
 /** A source is `{ value, error }`. `step` fills it, and resolves to the pause before the next step. */
 function source(key, step) {
   return keep(key, (ended) => {

@@ -78,6 +78,9 @@ const uint8_t *web_page_file(const char *name, long *size) {
   FILE_NAMED("views.css")
 #embed "../../Orchestrator/WebPage/views.css"
   END
+  FILE_NAMED("views/doctor.js")
+#embed "../../Orchestrator/WebPage/views/doctor.js"
+  END
   FILE_NAMED("views/editor.js")
 #embed "../../Orchestrator/WebPage/views/editor.js"
   END

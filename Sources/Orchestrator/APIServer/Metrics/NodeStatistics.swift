@@ -43,7 +43,7 @@ struct NodeStatistics: Sendable {
 
 extension NodeConnector {
   /// The whole body of a GET that the node answers with 200.
-  fileprivate func document(_ uri: String, from address: Address) async throws -> [UInt8]? {
+  func document(_ uri: String, from address: Address) async throws -> [UInt8]? {
     let answer = try await get(uri, from: address)
     defer { answer.close() }
     guard answer.head.status == 200 else { return nil }

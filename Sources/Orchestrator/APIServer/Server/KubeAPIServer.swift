@@ -233,7 +233,7 @@ public final class KubeAPIServer: Sendable {
       health: health,
       page: PageEndpoints(
         sessions: sessions, reader: registry.reader, authorizer: roles,
-        store: StoreSurvey(configuration, group: group)),
+        store: StoreSurvey(configuration, group: group), nodes: nodes),
       cache: cache,
       requestTimeout: configuration.requestTimeout,
       flows: configuration.usesPriorityAndFairness ? flows : nil, maxInFlight: MaxInFlightLimiter(inFlight),

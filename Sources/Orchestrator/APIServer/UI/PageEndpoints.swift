@@ -1,4 +1,5 @@
 import Foundation
+import HTTP1Client
 import HTTPServer
 import KubeAPI
 import KubeKinds
@@ -18,10 +19,12 @@ import X509
 /// | `data/events?namespace=` | the newest events, as a list to watch from | `list` on events |
 /// | `data/search?text=&namespace=` | objects whose names contain the text | `list`, for each kind |
 /// | `data/explain?namespace=&name=` | the scheduler's decision for a pod | what `martlet explain` takes |
+/// | `data/doctor?name=` | the findings of `martlet doctor` on a node | `get` on `nodes/proxy` |
 struct PageEndpoints: Sendable {
   enum Limits {
     static let events = 100
     static let matchesPerKind = 6
+    static let doctor: Duration = .seconds(35)
   }
 
   private static let searched = [
@@ -33,10 +36,14 @@ struct PageEndpoints: Sendable {
   private let reader: ObjectReader
   private let authorizer: any Authorizer
   private let store: StoreSurvey
+  private let nodes: NodeConnector
   private let census: ClusterCensus
   private let explainer = PlacementExplainer()
 
-  init(sessions: WebSessions, reader: ObjectReader, authorizer: any Authorizer, store: StoreSurvey) {
+  init(
+    sessions: WebSessions, reader: ObjectReader, authorizer: any Authorizer, store: StoreSurvey, nodes: NodeConnector
+  ) {
+    self.nodes = nodes
     self.sessions = sessions
     self.authorizer = authorizer
     self.store = store
@@ -76,6 +83,7 @@ struct PageEndpoints: Sendable {
     case "data/events": return .json(try events(in: namespace, by: user))
     case "data/search": return .json(search(text("text").lowercased(), in: namespace, by: user))
     case "data/explain": return .json(try await explain(text("name"), in: namespace, by: user))
+    case "data/doctor": return .json(try await doctor(on: text("name"), by: user))
     default: throw .unknownPath
     }
   }
@@ -99,6 +107,29 @@ struct PageEndpoints: Sendable {
     guard let grant else { throw .unauthorized }
     let (secret, end) = try await sessions.makeLink(grant)
     return ["secret": Value(secret), "end": Value(end)]
+  }
+
+  /// Sessions can't use `nodes/proxy`: a node could answer with a page. Here its answer is parsed and written again.
+  private func doctor(on name: String, by user: UserInfo) async throws(StatusError) -> Value {
+    let resource = GroupResource(group: "", resource: "nodes")
+    let attributes: Value = ["verb": "get", "resource": "nodes", "subresource": "proxy", "name": Value(name)]
+    if let why = authorizer.refusal(of: RequestInfo(attributes: attributes), by: user) {
+      throw .forbidden(resource, name: name, why: why)
+    }
+    guard let node = reader.node(named: name) else { throw .notFound(resource, name: name) }
+    guard let address = nodes.address(of: node) else {
+      throw .serviceUnavailable("node \(name) has not reported its address and port")
+    }
+    let bytes: [UInt8]?
+    do {
+      bytes = try await within(Limits.doctor) { try await nodes.document("/doctor", from: address) } ?? nil
+    } catch {
+      throw .serviceUnavailable("cannot reach node \(name): \(error). Run 'martlet doctor' on its machine")
+    }
+    guard let findings = bytes.flatMap({ try? Value(json: $0) })?["findings"].elements, !findings.isEmpty else {
+      throw .serviceUnavailable("node \(name) sent no findings: it may run an older release, or a kubelet")
+    }
+    return ["findings": .array(findings)]
   }
 
   // MARK: From the cache

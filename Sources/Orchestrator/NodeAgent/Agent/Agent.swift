@@ -219,6 +219,7 @@ public final class Agent: Sendable {
       group.addTask { await EvictionManager(agent: self).run() }
       group.addTask { await pods.run() }
       group.addTask { await self.followImports() }
+      group.addTask { await DoctorSocket(agent: self).run() }
       group.addTask { await self.services.run() }
       group.addTask { await self.localVolumes.run() }
       group.addTask { await self.passEvents() }

@@ -20,6 +20,7 @@ import Logging
 /// | `/runningpods` | the pods that run here, whether the API knows them or not |
 /// | `/logs/PATH` | what the machine's own programs log |
 /// | `/configz` | how the agent is set up |
+/// | `/doctor` | the findings of `martlet doctor` |
 /// | `/containerLogs/NAMESPACE/POD/CONTAINER?follow&tailLines&…` | the container's output |
 /// | `/exec/NAMESPACE/POD/CONTAINER?command&input&output&error&tty` | an upgrade: a program's streams |
 /// | `/attach/NAMESPACE/POD/CONTAINER?input&output&error&tty` | an upgrade: the container's own streams |
@@ -40,6 +41,7 @@ struct AgentServer: Sendable {
   /// What `/configz` answers.
   let configuration: Value
   let access: PortAccess
+  let doctor: DoctorEndpoint = DoctorEndpoint()
 
   func respond(to request: HTTPRequest) async -> HTTPResponse {
     if let refusal = await access.refusal(of: request) { return refusal }
@@ -65,6 +67,8 @@ struct AgentServer: Sendable {
     case "runningpods" where segments.count == 1: return json(Self.running(runtime.pods()))
     case "logs": return SystemLogs().respond(to: Array(segments.dropFirst()))
     case "configz" where segments.count == 1: return json(configuration)
+    case "doctor" where segments.count == 1:
+      return await doctor.respond(node: metrics.nodeName, directory: metrics.directory)
     case "containerLogs" where segments.count == 4:
       return logs(
         namespace: segments[1], pod: segments[2], container: segments[3], request.target)

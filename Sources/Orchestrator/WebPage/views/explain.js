@@ -1,9 +1,8 @@
 // Why a pod goes where it goes, or nowhere: what `martlet explain` prints.
 
-import { call } from '../api.js';
 import { h } from '../dom.js';
 import { count, number, short } from '../format.js';
-import { drawNow, keep, redraw } from '../live.js';
+import { once } from '../live.js';
 import { nodeReference } from '../routes.js';
 import { badge, button, card, link, loaded, note, table } from '../widgets.js';
 
@@ -44,18 +43,8 @@ function decision(pod, { total, feasible, nodes, chosen, objections, preemption,
 
 export function explainTab({ object: pod }) {
   const { namespace, name, uid } = pod.metadata;
-  const asked = keep(['asked', uid], () => ({ times: 0 }));
   // It costs the server a look at every pod, so it is not repeated unasked.
-  const source = keep(['explain', uid, asked.times], (signal) => {
-    const state = {};
-    call('/data/explain', { query: { namespace, name }, signal })
-      .then((value) => { state.value = value; }, (error) => { state.error = error; }).then(redraw);
-    return state;
-  });
-  const again = () => {
-    asked.times++;
-    drawNow();
-  };
+  const [source, again] = once(uid, '/data/explain', { namespace, name });
   return [
     h('div.toolbar', null, h('p', null, 'Evaluated again by the scheduler’s own rules, as if the pod had no node.'),
       button('Evaluate again', again)),

@@ -9,6 +9,7 @@ import { may } from '../rights.js';
 import { address, objectAddress } from '../routes.js';
 import { stateOf } from '../states.js';
 import { badge, heading, loaded, note } from '../widgets.js';
+import { doctorTab } from './doctor.js';
 import { yamlTab } from './editor.js';
 import { objectEvents } from './events.js';
 import { explainTab } from './explain.js';
@@ -39,6 +40,7 @@ function tabsOf(kind, object) {
     ['yaml', 'YAML', yamlTab],
     may('list', kind, target) && ['history', 'History', historyTab],
     isPod && may('list', Pod) && may('list', Node) && ['scheduling', 'Scheduling', explainTab],
+    knownKind(object) === Node && may('get', Node, target, 'proxy') && ['doctor', 'Doctor', doctorTab],
   ].filter(Boolean);
 }
 

@@ -1,0 +1,88 @@
+import CLinux
+import Glibc
+import HTTPServer
+import Linux
+import Synchronization
+
+/// `/doctor` of the node's port: the output of `martlet doctor --json`.
+///
+/// The checks run in a child process, so one that hangs takes nothing from the agent. There is one such process at a
+/// time, and all requests until shortly after its end share its report.
+final class DoctorEndpoint: Sendable {
+  private enum Limits {
+    static let reuse: Duration = .seconds(2)
+    /// Between the doctor's own timeout and that of the API server.
+    static let milliseconds: Int32 = 28_000
+    static let reportBytes: Int = 1 << 20
+  }
+
+  private let current: Mutex<Task<[UInt8], any Error>?> = Mutex(nil)
+
+  func respond(node: String, directory: String) async -> HTTPResponse {
+    let run = current.withLock { current in
+      let run = current ?? Task { try await self.run(node: node, directory: directory) }
+      current = run
+      return run
+    }
+    do {
+      return HTTPResponse(status: 200, fields: ["Content-Type": "application/json"], body: .bytes(try await run.value))
+    } catch { return .text(500, "\(error)") }
+  }
+
+  private func run(node: String, directory: String) async throws -> [UInt8] {
+    var started: pid_t?
+    defer {
+      Task { [started] in
+        // A process that waits for a dead disk can't end. Its report stays until it does.
+        if let started {
+          kill(-started, SIGKILL)
+          _ = await ChildReaper().wait(for: started)
+        }
+        try? await Task.sleep(for: Limits.reuse)
+        current.withLock { $0 = nil }
+      }
+    }
+    let (pid, pipe) = try await Disk.onThread { try Self.start(node: node, directory: directory) }
+    started = pid
+    return try await Disk.onThread {
+      try Descriptor(owning: pipe).readLine(upTo: Limits.reportBytes, milliseconds: Limits.milliseconds)
+    }
+  }
+
+  private static func start(node: String, directory: String) throws -> (pid: pid_t, output: Int32) {
+    // Not by its path, where an upgrade may have put another version.
+    var child = ChildProcess("/proc/self/exe", ["doctor", "--json", "--data-dir", directory, "--node-name", node])
+    var ends: [Int32] = [-1, -1]
+    try SystemError.check(clinux_pipe(&ends), "create a pipe")
+    defer { close(ends[1]) }
+    let output = Descriptor(owning: ends[0])
+    (child.name, child.environment, child.output, child.hasOwnProcessGroup) = ("martlet", nil, ends[1], true)
+    // The node may have a network namespace of its own; its supervisor has the machine's.
+    let machine = Supervision.isSupervised ? NetworkNamespace(of: getppid()) : nil
+    defer { withExtendedLifetime(machine) {} }
+    child.networkNamespace = machine?.descriptor ?? -1
+    let pid = try child.start()
+    return (pid, output.release())
+  }
+}
+
+extension Descriptor {
+  /// Blocks for a line that the other side follows with nothing until it is asked.
+  ///
+  /// - Parameter milliseconds: the longest silence.
+  public func readLine(upTo limit: Int, milliseconds: Int32) throws(SystemError) -> [UInt8] {
+    var line: [UInt8] = []
+    while line.last != UInt8(ascii: "\n") {
+      var wait = pollfd(fd: number, events: Int16(POLLIN), revents: 0)
+      let ready = poll(&wait, 1, milliseconds)
+      if ready < 0, errno == EINTR { continue }
+      guard ready > 0 else { throw SystemError("read the answer", number: ETIMEDOUT) }
+      let piece = try read(upTo: 1 << 16)
+      line += piece
+      guard !piece.isEmpty, line.count <= limit else {
+        throw SystemError("read the answer", number: piece.isEmpty ? ECONNRESET : EMSGSIZE)
+      }
+    }
+    return line
+  }
+}

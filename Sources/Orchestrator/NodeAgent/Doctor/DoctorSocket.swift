@@ -1,0 +1,117 @@
+import CLinux
+import ClusterDNS
+import Containers
+import Foundation
+import HTTP1Client
+import KubeAPI
+import KubeClient
+import Linux
+import Logging
+import NIOCore
+import NIOPosix
+import Primitives
+
+/// The Unix socket by which the agent helps `martlet doctor`. Only root can connect.
+///
+/// The agent sends its ``Settings`` as a line of JSON. If the client then sends a byte, the agent starts a pod sandbox
+/// and sends a ``Pod``. The sandbox has a pod's network but no container, so it needs no image, and the API doesn't know
+/// it. It is removed when the client ends its side; then the agent ends its own.
+public struct DoctorSocket: Sendable {
+  public struct Settings: Codable, Sendable {
+    public var name: String
+    public var pid: Int32
+    /// The namespace in which the pids are valid.
+    public var pidNamespace: String?
+    public var bridge: String
+    public var port: Int
+    /// Where the cluster DNS forwards to.
+    public var upstreamServers: [String]
+    /// The pods' name server, and the cluster's domain.
+    public var nameServer: String?
+    public var domain: String
+    /// The cluster IP of the Service `kubernetes`; nil until the agent has reached the API.
+    public var serviceAddress: String?
+  }
+
+  public enum Pod: Codable, Sendable {
+    case running(pid: Int32)
+    case failed(String)
+  }
+
+  /// Below the node's directory.
+  public static let folder: String = "runtime/doctor"
+  public static let name: String = "agent.sock"
+  /// Further clients wait.
+  private static let maximumClients: Int = 4
+  /// A stopped client keeps its sandbox no longer.
+  private static let lifetime: Duration = .seconds(60)
+  private typealias Connection = NIOAsyncChannel<ByteBuffer, ByteBuffer>
+
+  let agent: Agent
+
+  /// Runs until it is cancelled. The runtime must have recovered its sandboxes, and with them the addresses in use.
+  func run() async {
+    let folder = "\(agent.settings.directory)/\(Self.folder)"
+    defer { try? Disk.removeTree(folder) }
+    do {
+      try Disk.makeDirectories(folder, mode: 0o700)
+      unlink("\(folder)/\(Self.name)")
+      let handle = try SystemError.check(clinux_listen(folder, Self.name, 16), "listen in", folder)
+      let listener = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+        .childChannelOption(.allowRemoteHalfClosure, value: true)
+        .bind(handle) { channel in channel.eventLoop.makeSucceededFuture(channel) }
+      try await withThrowingTaskGroup(of: Void.self) { group in
+        try await listener.executeThenClose { clients in
+          var started = 0
+          for try await client in clients {
+            started += 1
+            if started > Self.maximumClients { try await group.next() }
+            group.addTask { _ = try? await within(Self.lifetime) { try await serve(client) } }
+          }
+        }
+      }
+    } catch {
+      if Task.isCancelled { return }
+      agent.logger.warning("cannot serve 'martlet doctor': {error}", metadata: ["error": "\(error)"])
+    }
+  }
+
+  private func serve(_ channel: any Channel) async throws {
+    // Wrapped only now: a wrapper that is dropped unused traps. The client sends nothing before the first line.
+    let connection = try await channel.eventLoop.submit { try Connection(wrappingChannelSynchronously: channel) }.get()
+    try await connection.executeThenClose { input, output in
+      func send(_ message: some Encodable) async throws {
+        try await output.write(ByteBuffer(bytes: JSONEncoder().encode(message) + [UInt8(ascii: "\n")]))
+      }
+      var requests = input.makeAsyncIterator()
+      try await send(settings)
+      guard try await requests.next() != nil else { return }
+      let runtime = agent.runtime
+      // In tasks of their own, which cancellation doesn't stop halfway.
+      switch await Task(operation: { try await runtime.runPodSandbox(Self.sandbox) }).result {
+      case .failure(let error): try await send(Pod.failed("\(error)"))
+      case .success(let id):
+        try? await send(runtime.process(in: id).map(Pod.running) ?? .failed("its shim has ended"))
+        _ = try? await requests.next()
+        try await Task { try await runtime.removePodSandbox(id) }.value
+      }
+    }
+  }
+
+  private static var sandbox: SandboxConfiguration {
+    var sandbox = SandboxConfiguration(
+      name: "martlet-doctor", namespace: "kube-system", uid: UUID().uuidString.lowercased())
+    sandbox.hostname = sandbox.name
+    return sandbox
+  }
+
+  private var settings: Settings {
+    Settings(
+      name: agent.settings.nodeName, pid: getpid(), pidNamespace: Disk.target(ofLink: "/proc/self/ns/pid"),
+      bridge: agent.runtime.settings.bridge, port: agent.settings.port,
+      upstreamServers: ResolverConfiguration(agent.settings.resolver.text).servers,
+      nameServer: agent.settings.clusterDNS ?? agent.runtime.network?.gateway.description,
+      domain: agent.settings.clusterDomain,
+      serviceAddress: agent.services.get(namespace: "default", name: "kubernetes")?["spec"]["clusterIP"].string)
+  }
+}
