@@ -289,7 +289,9 @@ let package = Package(
       path: "Sources/Orchestrator/Scheduler", swiftSettings: fastInside),
     .target(
       name: "ServiceProxy",
-      dependencies: ["KubeAPI", "KubeClient", "Netfilter", "Linux", "Primitives", nioCore, nioPosix, logging],
+      dependencies: [
+        "KubeAPI", "KubeClient", "Netfilter", "Linux", "Primitives", "NodeNetwork", nioCore, nioPosix, logging,
+      ],
       path: "Sources/Orchestrator/ServiceProxy", swiftSettings: strict),
     .target(
       name: "ReverseProxy",

@@ -1,6 +1,7 @@
 import HTTPServer
 import KubeAPI
 import Logging
+import Netfilter
 import ServiceProxy
 import Synchronization
 
@@ -20,7 +21,8 @@ final class HealthCheckPorts: Sendable {
   func update(_ checks: [HealthCheck]) {
     let wanted = Dictionary(checks.map { ($0.port, $0) }) { first, _ in first }
     ports.withLock { ports in
-      for (number, port) in ports where wanted[number] == nil {
+      let before = ports
+      for (number, port) in ports where wanted[number]?.hasV6 != port.check.hasV6 {
         port.task.cancel()
         ports[number] = nil
       }
@@ -29,14 +31,18 @@ final class HealthCheckPorts: Sendable {
           ports[number]?.check = check
           continue
         }
-        let task = Task { await self.serve(number) }
+        let task = Task { [former = before[number]?.task] in
+          await former?.value
+          await self.serve(number, check.hasV6 && IPFamily.kernelHasV6 ? .v6 : .v4)
+        }
         ports[number] = Port(check: check, task: task)
       }
     }
   }
 
-  private func serve(_ port: Int) async {
-    let listener = HTTPListener(address: "0.0.0.0", port: port, tls: nil, logger: log) { _ in
+  /// An IPv6 socket takes both families.
+  private func serve(_ port: Int, _ family: IPFamily) async {
+    let listener = HTTPListener(address: family.anyAddress, port: port, tls: nil, logger: log) { _ in
       self.answer(port) ?? HTTPResponse(status: 503)
     }
     while !Task.isCancelled {

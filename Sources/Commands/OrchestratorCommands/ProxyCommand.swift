@@ -16,7 +16,7 @@ struct ProxyCommand: AsyncParsableCommand {
     commandName: "proxy",
     abstract: "Route services on this node, and enforce network policies.",
     discussion: """
-      In nftables mode the proxy keeps the table 'ip martlet' in sync with the cluster's Services; each change is one \
+      In nftables mode the proxy keeps the tables 'martlet' in sync with the cluster's Services; each change is one \
       transaction, and established connections are unaffected. Network policies use the tables 'martlet-policy', while \
       they isolate a pod of this node. That needs root and nft (apt-get install nftables).
 
@@ -36,7 +36,7 @@ struct ProxyCommand: AsyncParsableCommand {
   @Option(help: "Name of the node (default: the host name).")
   var nodeName: String?
 
-  @Option(help: "Pod CIDR of the cluster; pod traffic that leaves it is masqueraded.")
+  @Option(help: "Pod CIDR of the cluster, or one of each family as A,B; pod traffic that leaves it is masqueraded.")
   var clusterCidr: String?
 
   @Option(
@@ -49,8 +49,11 @@ struct ProxyCommand: AsyncParsableCommand {
   @Option(help: "TCP ports of this machine that no service takes over, separated by commas.")
   var reservedPorts = ""
 
-  @Option(help: ArgumentHelp("Address and port for /healthz and /livez; empty for none.", valueName: "address"))
-  var healthzBindAddress = "0.0.0.0:10256"
+  @Option(
+    help: ArgumentHelp(
+      "Address and port for /healthz and /livez; empty for none (default: 0.0.0.0:10256, or [::]:10256 with IPv6).",
+      valueName: "address"))
+  var healthzBindAddress: String?
 
   @Flag(help: "Remove the nftables rules on exit. By default they stay, and Services keep working.")
   var removeRulesOnExit = false
@@ -59,17 +62,22 @@ struct ProxyCommand: AsyncParsableCommand {
   var cleanup = false
 
   func run() async throws {
-    if let clusterCidr, CIDR(v4Network: clusterCidr) == nil {
+    guard let pods = clusterCidr.map(CIDR.networks) ?? [] else {
       throw UsageFailure(
-        "--cluster-cidr must be a network such as 10.244.0.0/16, not '\(clusterCidr)'")
+        "--cluster-cidr must be a network such as 10.244.0.0/16, or one of each family with a comma between them, "
+          + "not '\(clusterCidr ?? "")'")
     }
+    let hasV6 = pods.contains(where: \.isV6)
     let reserved = try PortList.parse(reservedPorts, flag: "--reserved-ports")
-    let healthPort = try ProxyHealthPort(healthzBindAddress)
+    let healthPort = try ProxyHealthPort(healthzBindAddress ?? (hasV6 ? "::" : "0.0.0.0"))
     if cleanup {
       try Self.requireNftables()
       do { return try await NftablesRules.removeAll() } catch {
         throw StartFailure(cause: error)
       }
+    }
+    guard !hasV6 || IPFamily.kernelHasV6 else {
+      throw StartFailure("--cluster-cidr has an IPv6 network, but this kernel was built or booted without IPv6")
     }
     let mode: Mode
     if let proxyMode {
@@ -92,7 +100,7 @@ struct ProxyCommand: AsyncParsableCommand {
     let keeper: any RuleKeeper
     switch mode {
     case .nftables:
-      keeper = NftablesRules(NftScript.Network(pods: clusterCidr, servesLoopback: localhostNodeports), log: log)
+      keeper = NftablesRules(NftScript.Network(pods: pods, servesLoopback: localhostNodeports), log: log)
     case .userspace:
       if proxyMode == nil {
         log.warning(

@@ -1,29 +1,41 @@
 import CLinux
 import Glibc
+import Linux
+import Primitives
 
 /// The kernel's table of the connections that it tracks: read, and rid of single entries.
 ///
 /// A UDP flow has no end that the kernel could see: as long as a client goes on sending, its packets go where
 /// the first one went, though that pod is long gone. Whoever removes a target of UDP packets must remove the
-/// flows to it. TCP needs no such thing: its connections end by themselves.
+/// flows to it. TCP's connections end by themselves, unless the target's machine is lost.
 ///
 /// Spoken is nfnetlink (libnetfilter_conntrack's protocol): headers in the machine's byte order, what is in the
 /// attributes in the network's.
 public enum ConntrackTable {
-  /// One UDP flow over IPv4, addresses in the machine's byte order.
+  /// By IP protocol number.
+  public enum Transport: UInt8, Sendable {
+    case tcp = 6
+    case udp = 17
+    case sctp = 132
+  }
+
+  /// One flow or connection, of either family.
   public struct Flow: Hashable, Sendable {
-    public var source: UInt32
+    public var transport: Transport = .udp
+    /// Whether it is a TCP connection whose SYN was answered.
+    public var isConnected: Bool = false
+    public var source: IPAddress
     public var sourcePort: UInt16
     /// What the client sent to.
-    public var destination: UInt32
+    public var destination: IPAddress
     public var destinationPort: UInt16
     /// Who answers.
-    public var replySource: UInt32
+    public var replySource: IPAddress
     public var replySourcePort: UInt16
 
     public init(
-      source: UInt32, sourcePort: UInt16, destination: UInt32, destinationPort: UInt16,
-      replySource: UInt32, replySourcePort: UInt16
+      source: IPAddress, sourcePort: UInt16, destination: IPAddress, destinationPort: UInt16,
+      replySource: IPAddress, replySourcePort: UInt16
     ) {
       self.source = source
       self.sourcePort = sourcePort
@@ -45,24 +57,26 @@ public enum ConntrackTable {
     static let messages = 4_000_000
   }
 
-  /// Removes the UDP flows for which `isStale` holds. Blocks; takes as long as the table is large.
+  /// Removes the flows for which `isStale` holds. Blocks; takes as long as the table is large.
   ///
-  /// - Returns: how many there were.
+  /// - Returns: the removed flows. TCP connections that have ended are never among them.
   /// - Throws: ``Failure`` where the kernel tracks nothing or doesn't let us.
   @discardableResult
-  public static func removeFlows(where isStale: (Flow) -> Bool) throws(Failure) -> Int {
+  public static func removeFlows(where isStale: (Flow) -> Bool) throws(Failure) -> [Flow] {
     let socket = clinux_netfilter_socket()
     guard socket >= 0 else { throw failure("open", -socket) }
     defer { close(socket) }
     var stale: [Flow] = []
     try dump(socket) { flow in if isStale(flow) { stale.append(flow) } }
     for (index, flow) in stale.enumerated() { try remove(flow, socket, sequence: UInt32(index + 2)) }
-    return stale.count
+    return stale
   }
 
   // MARK: Messages
 
-  private static let udp: UInt8 = 17
+  /// The kernel's `tcp_conntrack` states SYN_RECV to LAST_ACK, and TIME_WAIT to CLOSE.
+  private static let connectedStates: ClosedRange<UInt8> = 2...6
+  private static let endedStates: ClosedRange<UInt8> = 7...8
   private static let get: UInt16 = 1 << 8 | 1
   private static let delete: UInt16 = 1 << 8 | 2
   private static let request: UInt16 = 0x1
@@ -74,7 +88,7 @@ public enum ConntrackTable {
     Failure(description: "connection tracking: can't \(what): \(String(cString: strerror(number)))")
   }
 
-  static func message(_ kind: UInt16, _ flags: UInt16, sequence: UInt32, _ body: [UInt8]) -> [UInt8] {
+  static func message(_ kind: UInt16, _ flags: UInt16, sequence: UInt32, family: Int32, _ body: [UInt8]) -> [UInt8] {
     var bytes: [UInt8] = []
     func append<Number: FixedWidthInteger>(_ number: Number) {
       withUnsafeBytes(of: number) { bytes += $0 }
@@ -85,7 +99,7 @@ public enum ConntrackTable {
     append(sequence)
     append(UInt32(0))
     // struct nfgenmsg: family, version, resource.
-    bytes += [UInt8(AF_INET), 0, 0, 0]
+    bytes += [UInt8(family), 0, 0, 0]
     return bytes + body
   }
 
@@ -98,19 +112,20 @@ public enum ConntrackTable {
     return bytes
   }
 
-  private static func network<Number: FixedWidthInteger>(_ number: Number) -> [UInt8] {
+  static func network<Number: FixedWidthInteger>(_ number: Number) -> [UInt8] {
     withUnsafeBytes(of: number.bigEndian) { Array($0) }
   }
 
   /// The original direction of a flow, which names it: CTA_TUPLE_ORIG.
   static func tuple(of flow: Flow) -> [UInt8] {
-    attribute(
+    let (source, destination): (UInt16, UInt16) = flow.source.isV6 ? (3, 4) : (1, 2)
+    return attribute(
       1 | nested,
       attribute(
-        1 | nested, attribute(1, network(flow.source)) + attribute(2, network(flow.destination)))
+        1 | nested, attribute(source, flow.source.bytes) + attribute(destination, flow.destination.bytes))
         + attribute(
           2 | nested,
-          attribute(1, [udp]) + attribute(2, network(flow.sourcePort))
+          attribute(1, [flow.transport.rawValue]) + attribute(2, network(flow.sourcePort))
             + attribute(3, network(flow.destinationPort))))
   }
 
@@ -130,7 +145,7 @@ public enum ConntrackTable {
   }
 
   private static func dump(_ socket: Int32, _ found: (Flow) -> Void) throws(Failure) {
-    try send(message(get, dumpAll, sequence: 1, []), socket, "list flows")
+    try send(message(get, dumpAll, sequence: 1, family: AF_UNSPEC, []), socket, "list flows")
     var buffer = [UInt8](repeating: 0, count: Limits.readBytes)
     for _ in 0..<Limits.messages {
       let count = try receive(socket, &buffer, "list flows")
@@ -168,18 +183,17 @@ public enum ConntrackTable {
     bytes.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: offset, as: Number.self) }
   }
 
-  /// The attributes of one level, by their numbers.
-  private static func attributes(_ bytes: ArraySlice<UInt8>) -> [UInt16: ArraySlice<UInt8>] {
-    var found: [UInt16: ArraySlice<UInt8>] = [:]
-    var rest = bytes
+  /// The content of one attribute of a level.
+  private static func find(_ wanted: UInt16, in bytes: ArraySlice<UInt8>?) -> ArraySlice<UInt8>? {
+    guard var rest = bytes else { return nil }
     while rest.count >= 4 {
       let length = Int(load(rest, 0, as: UInt16.self))
       let kind = load(rest, 2, as: UInt16.self) & 0x3FFF
       guard length >= 4, length <= rest.count else { break }
-      found[kind] = rest[(rest.startIndex + 4)..<(rest.startIndex + length)]
+      if kind == wanted { return rest[(rest.startIndex + 4)..<(rest.startIndex + length)] }
       rest = rest.dropFirst(min(rest.count, (length + 3) & ~3))
     }
-    return found
+    return nil
   }
 
   private static func number<Number: FixedWidthInteger>(
@@ -189,28 +203,34 @@ public enum ConntrackTable {
     return Number(bigEndian: load(bytes, 0, as: Number.self))
   }
 
-  /// A UDP flow; nil for what else is tracked.
+  /// Nil for other protocols, and for TCP connections that have ended, which fill most of a busy table.
   private static func flow(_ bytes: ArraySlice<UInt8>) -> Flow? {
-    let all = attributes(bytes)
-    func direction(_ kind: UInt16) -> (UInt32, UInt32, UInt16, UInt16)? {
-      guard let tuple = all[kind].map(attributes), let addresses = tuple[1].map(attributes),
-        let transport = tuple[2].map(attributes), number(transport[1], as: UInt8.self) == udp,
-        let source = number(addresses[1], as: UInt32.self),
-        let destination = number(addresses[2], as: UInt32.self),
-        let sourcePort = number(transport[2], as: UInt16.self),
-        let destinationPort = number(transport[3], as: UInt16.self)
+    // CTA_PROTOINFO, its TCP part, the state.
+    let state = find(1, in: find(1, in: find(4, in: bytes)))?.first ?? 0
+    if endedStates.contains(state) { return nil }
+    /// - Parameter side: 0 for the source, 1 for the destination.
+    func end(_ side: UInt16, of tuple: ArraySlice<UInt8>?) -> (address: IPAddress, port: UInt16)? {
+      let addresses = find(1, in: tuple)
+      guard let raw = find(1 + side, in: addresses) ?? find(3 + side, in: addresses),
+        let address = IPAddress(bytes: raw), let port = number(find(2 + side, in: find(2, in: tuple)), as: UInt16.self)
       else { return nil }
-      return (source, destination, sourcePort, destinationPort)
+      return (address, port)
     }
-    guard let original = direction(1), let reply = direction(2) else { return nil }
-    return Flow(
-      source: original.0, sourcePort: original.2, destination: original.1,
-      destinationPort: original.3, replySource: reply.0, replySourcePort: reply.2)
+    let original = find(1, in: bytes)
+    guard let transport = find(1, in: find(2, in: original))?.first.flatMap(Transport.init(rawValue:)),
+      let client = end(0, of: original), let asked = end(1, of: original), let server = end(0, of: find(2, in: bytes))
+    else { return nil }
+    var flow = Flow(
+      source: client.address, sourcePort: client.port, destination: asked.address, destinationPort: asked.port,
+      replySource: server.address, replySourcePort: server.port)
+    (flow.transport, flow.isConnected) = (transport, connectedStates.contains(state))
+    return flow
   }
 
   private static func remove(_ flow: Flow, _ socket: Int32, sequence: UInt32) throws(Failure) {
     try send(
-      message(delete, acknowledge, sequence: sequence, tuple(of: flow)), socket, "remove a flow")
+      message(delete, acknowledge, sequence: sequence, family: flow.source.socketFamily, tuple(of: flow)), socket,
+      "remove a flow")
     var buffer = [UInt8](repeating: 0, count: 4_096)
     let count = try receive(socket, &buffer, "remove a flow")
     guard count >= 20, load(buffer[...], 4, as: UInt16.self) == 2 else {

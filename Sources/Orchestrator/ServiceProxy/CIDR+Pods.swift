@@ -1,18 +1,18 @@
 import KubeAPI
+import Netfilter
 import Primitives
 
 /// A node's block of pod addresses, as its agent divides it: the first is the gateway, the last is nobody's.
 extension CIDR {
-  /// Nil for a node that has no IPv4 block, or one without room for a pod.
-  init?(podsOf node: Value) {
-    guard let block = node["spec"]["podCIDR"].string.flatMap({ CIDR(pool: $0) }), !block.isV6 else { return nil }
+  /// Nil for a node that has no block of that family, or one without room for a pod.
+  init?(podsOf node: Value, _ family: IPFamily) {
+    guard let block = Self.allAssigned(to: node).first(where: { IPFamily($0.address) == family }), block.size >= 4
+    else { return nil }
     self = block
   }
 
   /// Where the node is its pods' router and name server.
-  var gateway: UInt32 { self[1].v4Number }
-  var pods: ClosedRange<UInt32> { self[2].v4Number...(last.v4Number - 1) }
-
-  /// Nil for a block of IPv6.
-  var ipv4Range: ClosedRange<UInt32>? { isV6 ? nil : first.v4Number...last.v4Number }
+  var gateway: IPAddress { self[1] }
+  var pods: ClosedRange<IPAddress> { self[2]...last.previous }
+  var range: ClosedRange<IPAddress> { first...last }
 }

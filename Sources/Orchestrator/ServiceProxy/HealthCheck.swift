@@ -1,4 +1,5 @@
 import KubeAPI
+import Netfilter
 
 /// What a node tells a load balancer that sends it only the clients of its own pods: how many it has.
 ///
@@ -10,6 +11,8 @@ public struct HealthCheck: Sendable, Equatable {
   public let name: String
   /// The service's pods on this node that are ready.
   public let endpoints: Int
+  /// Whether the service has an IPv6 address, so that load balancers may ask by IPv6.
+  public let hasV6: Bool
 
   /// Nil for a service that wants none.
   init?(_ service: Value, _ slices: [Value], node: String) {
@@ -22,7 +25,10 @@ public struct HealthCheck: Sendable, Equatable {
     let own = slices.flatMap { $0["endpoints"].elements }.filter {
       $0["nodeName"].string == node && $0["conditions"]["ready"] != false
     }
-    endpoints = Set(own.compactMap { $0["addresses"].strings.first }).count
+    // A dual-stack pod is an endpoint in each family.
+    let addresses = Set(own.compactMap { $0["addresses"].strings.first })
+    endpoints = Dictionary(grouping: addresses, by: IPFamily.init(of:)).values.map(\.count).max() ?? 0
+    hasV6 = service["spec"]["clusterIPs"].strings.contains { IPFamily(of: $0) == .v6 }
   }
 
   /// The answer, as kube-proxy gives it.

@@ -1,9 +1,10 @@
 import Netfilter
+import Primitives
 
 /// Prints rule sets as programs for `nft -f`, each of which the kernel takes as a whole or not at all.
 ///
 /// ```
-/// table ip martlet
+/// table ip martlet, and ip6 martlet in a cluster with IPv6
 ///   chain prerouting, output   ──▶ chain services: ClusterIPs and node ports, by two maps
 ///   map   addresses, nodePorts ──▶ chain s-ID (a service port) ──▶ a target, at random
 ///   map   guarded              ──▶ chain g-ID: drops clients that a load balancer's address isn't for
@@ -23,7 +24,7 @@ import Netfilter
 /// connection as one to the world outside, and send there what follows, whatever the rules say by then. One that is
 /// dropped is forgotten, and a second later the client sends it again.
 public struct NftScript {
-  public static let table = "ip martlet"
+  static func table(_ family: IPFamily) -> String { "\(family) martlet" }
   /// The bit of the packet mark that asks for masquerading; kube-proxy's own.
   static let mark = "0x4000"
   /// The bit that forbids it: who asks is to be seen.
@@ -31,27 +32,29 @@ public struct NftScript {
 
   /// What the rules must know of the cluster's network.
   public struct Network: Sendable, Equatable {
-    /// All pods' addresses; what comes from elsewhere to a service is masqueraded. Nil: nothing is known.
-    public var pods: String?
+    /// All pods' addresses, at most one CIDR of each family; what comes from elsewhere to a service is masqueraded.
+    public var pods: [CIDR]
     /// Whether node ports answer at 127.0.0.1.
     public var servesLoopback: Bool
 
-    public init(pods: String? = nil, servesLoopback: Bool = true) {
+    public init(pods: [CIDR] = [], servesLoopback: Bool = true) {
       self.pods = pods
       self.servesLoopback = servesLoopback
     }
   }
 
+  let ip: IPFamily
   private(set) var lines: [String] = []
+  private var table: String { Self.table(ip) }
 
   /// Everything anew.
   ///
   /// - Parameter listing: the table that is replaced, as nft prints it. Its clients with affinity keep their targets.
-  public static func full(_ rules: RuleSet, _ network: Network, replacing listing: String = "") -> String {
-    var script = NftScript()
-    script.lines = [
-      "add table \(table)", "delete table \(table)", "add table \(table)",
-    ]
+  public static func full(
+    _ rules: RuleSet, _ network: Network, _ family: IPFamily = .v4, replacing listing: String = ""
+  ) -> String {
+    let rules = rules.only(family)
+    var script = NftScript(ip: family, lines: ["add", "delete", "add"].map { "\($0) table \(table(family))" })
     script.addFrame(network)
     script.apply(from: RuleSet(), to: rules)
     script.keepAffinity(of: listing, in: rules)
@@ -59,9 +62,9 @@ public struct NftScript {
   }
 
   /// What leads from one rule set to another; empty if nothing does.
-  public static func change(from old: RuleSet, to new: RuleSet) -> String {
-    var script = NftScript()
-    script.apply(from: old, to: new)
+  public static func change(from old: RuleSet, to new: RuleSet, _ family: IPFamily = .v4) -> String {
+    var script = NftScript(ip: family)
+    script.apply(from: old.only(family), to: new.only(family))
     return script.text
   }
 
@@ -70,42 +73,45 @@ public struct NftScript {
   private mutating func add(_ line: String) { lines.append(line) }
 
   private mutating func addFrame(_ network: Network) {
-    let table = Self.table
-    add("add map \(table) addresses { type ipv4_addr . inet_proto . inet_service : verdict ; }")
+    let pods = network.pods.first { IPFamily($0.address) == ip }
+    add("add map \(table) addresses { type \(ip.addressType) . inet_proto . inet_service : verdict ; }")
     add("add map \(table) nodePorts { type inet_proto . inet_service : verdict ; }")
-    add("add set \(table) closed { type ipv4_addr . inet_proto . inet_service ; }")
+    add("add set \(table) closed { type \(ip.addressType) . inet_proto . inet_service ; }")
     add("add set \(table) closedPorts { type inet_proto . inet_service ; }")
-    add("add set \(table) served { type ipv4_addr ; }")
-    add("add set \(table) networks { type ipv4_addr ; flags interval ; }")
-    add("add set \(table) hairpin { type ipv4_addr . ipv4_addr ; }")
-    add("add set \(table) pods { type ipv4_addr ; flags interval ; }")
-    if let pods = network.pods { add("add element \(table) pods { \(pods) }") }
+    add("add set \(table) served { type \(ip.addressType) ; }")
+    add("add set \(table) networks { type \(ip.addressType) ; flags interval ; }")
+    add("add set \(table) hairpin { type \(ip.addressType) . \(ip.addressType) ; }")
+    add("add set \(table) pods { type \(ip.addressType) ; flags interval ; }")
+    if let pods { add("add element \(table) pods { \(pods) }") }
     add("add chain \(table) services")
-    add("add rule \(table) services ip daddr . meta l4proto . th dport vmap @addresses")
+    add("add rule \(table) services \(ip) daddr . meta l4proto . th dport vmap @addresses")
     // Other loopback addresses are the machine's own business: its resolver listens at 127.0.0.53.
-    let others = network.servesLoopback ? "127.0.0.2-127.255.255.255" : "127.0.0.0/8"
-    let nodePort = "fib daddr type local ip daddr != \(others) meta l4proto . th dport"
+    let loopback = network.servesLoopback ? "127.0.0.2-127.255.255.255" : "127.0.0.0/8"
+    let others = ip == .v6 ? IPFamily.unroutableV6 : loopback
+    let nodePort = "fib daddr type local \(ip) daddr != \(others) meta l4proto . th dport"
     add("add rule \(table) services \(nodePort) vmap @nodePorts")
-    lines += LoopbackRouting.guardChain(in: table)
+    if ip == .v4 { lines += LoopbackRouting.guardChain(in: table) }
     add("add chain \(table) refuse")
     add("add rule \(table) refuse meta l4proto tcp reject with tcp reset")
     add("add rule \(table) refuse reject")
     for hook in ["input", "forward", "output"] {
       let chain = "refuse-\(hook)"
       add("add chain \(table) \(chain) { type filter hook \(hook) priority 0 ; }")
-      add("add rule \(table) \(chain) ct state new ip daddr . meta l4proto . th dport @closed goto refuse")
+      add("add rule \(table) \(chain) ct state new \(ip) daddr . meta l4proto . th dport @closed goto refuse")
       if hook == "input" {
         add("add rule \(table) \(chain) ct state new \(nodePort) @closedPorts goto refuse")
       } else {
-        add("add rule \(table) \(chain) ct state new ip daddr @served goto refuse")
-        add("add rule \(table) \(chain) ct state new ip daddr @networks drop")
+        add("add rule \(table) \(chain) ct state new \(ip) daddr @served goto refuse")
+        add("add rule \(table) \(chain) ct state new \(ip) daddr @networks drop")
       }
     }
-    add("add map \(table) guarded { type ipv4_addr . inet_proto . inet_service : verdict ; }")
+    // IPv6 has no `send_redirects`. A redirected pod would answer its neighbour directly, past the address translation.
+    if ip == .v6 { add("add rule \(table) refuse-output icmpv6 type nd-redirect ip6 daddr @pods drop") }
+    add("add map \(table) guarded { type \(ip.addressType) . inet_proto . inet_service : verdict ; }")
     for hook in ["prerouting", "output"] {
       // Before the address is replaced by a target's.
       add("add chain \(table) guard-\(hook) { type filter hook \(hook) priority -110 ; }")
-      add("add rule \(table) guard-\(hook) ct state new ip daddr . meta l4proto . th dport vmap @guarded")
+      add("add rule \(table) guard-\(hook) ct state new \(ip) daddr . meta l4proto . th dport vmap @guarded")
     }
     // nft 1.0.6 knows the names of priorities for some hooks only.
     add("add chain \(table) prerouting { type nat hook prerouting priority -100 ; }")
@@ -113,16 +119,19 @@ public struct NftScript {
     add("add chain \(table) output { type nat hook output priority -100 ; }")
     add("add rule \(table) output jump services")
     add("add chain \(table) postrouting { type nat hook postrouting priority 100 ; }")
+    // The bit is cleared: VXLAN's outer packet inherits the mark, and would be masqueraded too, with a wrong checksum.
     add("add rule \(table) postrouting meta mark and \(Self.mark) != 0 meta mark set meta mark xor \(Self.mark) masquerade")
-    add("add rule \(table) postrouting ip saddr . ip daddr @hairpin masquerade")
-    add("add rule \(table) postrouting ct status dnat ip saddr 127.0.0.0/8 oifname != \"lo\" masquerade")
-    if let pods = network.pods {
+    add("add rule \(table) postrouting \(ip) saddr . \(ip) daddr @hairpin masquerade")
+    if ip == .v4 {
+      add("add rule \(table) postrouting ct status dnat ip saddr 127.0.0.0/8 oifname != \"lo\" masquerade")
+    }
+    if let pods {
       // What comes from outside was led on here, so its answer must come back here.
       add(
         "add rule \(table) postrouting ct status dnat meta mark and \(Self.keepMark) == 0 "
-          + "ip saddr != \(pods) ip daddr \(pods) masquerade")
+          + "\(ip) saddr != \(pods) \(ip) daddr \(pods) masquerade")
       // To the world outside, pods' addresses mean nothing.
-      add("add rule \(table) postrouting ip saddr \(pods) ip daddr != \(pods) masquerade")
+      add("add rule \(table) postrouting \(ip) saddr \(pods) \(ip) daddr != \(pods) masquerade")
     }
   }
 
@@ -137,11 +146,11 @@ public struct NftScript {
       } else if words == ["}"] {
         set = nil
       } else if let set {
-        clients[set, default: []] += words.filter(RuleSet.isIPv4)
+        clients[set, default: []] += words.compactMap(ip.address)
       }
     }
     for (set, addresses) in clients.sorted(by: { $0.key < $1.key }) where !addresses.isEmpty {
-      add("add element \(Self.table) \(set) { \(addresses.joined(separator: ", ")) }")
+      add("add element \(table) \(set) { \(addresses.joined(separator: ", ")) }")
     }
   }
 
@@ -195,7 +204,6 @@ public struct NftScript {
   }
 
   private mutating func apply(from old: RuleSet, to new: RuleSet) {
-    let table = Self.table
     // Chains first, elements then: an element may only lead to a chain that is there, and a chain may
     // only go when no element leads to it.
     let ids = Set(old.ports.keys).union(new.ports.keys).sorted()
@@ -208,7 +216,7 @@ public struct NftScript {
       for set in setsAfter.subtracting(setsBefore).sorted() {
         let seconds = new.ports[id]?.affinitySeconds ?? 0
         add(
-          "add set \(table) \(set) { type ipv4_addr ; flags dynamic,timeout ; timeout \(seconds)s ; }")
+          "add set \(table) \(set) { type \(ip.addressType) ; flags dynamic,timeout ; timeout \(seconds)s ; }")
       }
       // A chain that others lead to must be there before their rules: targets' chains sort first.
       for chain in after.keys.sorted() where before[chain] == nil { add("add chain \(table) \(chain)") }
@@ -264,7 +272,7 @@ extension ServicePort {
   }
 
   private static func set(_ id: String, _ target: Target, _ seconds: Int64) -> String {
-    "a-\(id)-\(target.address)-\(target.port)-\(seconds)"
+    "a-\(id)-\(IPFamily.identifier(target.address))-\(target.port)-\(seconds)"
   }
 
   /// The rules of all chains of this port, by the chain's name.
@@ -272,14 +280,14 @@ extension ServicePort {
     var chains: [String: [String]] = [:]
     if let affinitySeconds {
       for target in reachable {
-        chains["e-\(id)-\(target.address)-\(target.port)"] = [
-          "update @\(Self.set(id, target, affinitySeconds)) { ip saddr }",
+        chains["e-\(id)-\(IPFamily.identifier(target.address))-\(target.port)"] = [
+          "update @\(Self.set(id, target, affinitySeconds)) { \(family) saddr }",
           "meta l4proto \(transport.rawValue) dnat to \(target)",
         ]
       }
     }
     if !guardedAddresses.isEmpty {
-      chains["g-\(id)"] = clientNetworks.map { "ip saddr \($0) return" } + ["drop"]
+      chains["g-\(id)"] = clientNetworks.map { "\(family) saddr \($0) return" } + ["drop"]
     }
     if !targets.isEmpty { chains["s-\(id)"] = rules(id, targets) }
     if hasExternal, leadsInsiders || !externalTargets.isEmpty {
@@ -288,7 +296,7 @@ extension ServicePort {
         // Its name sorts between those that it leads to and those that lead to it.
         if let insiderTargets { chains["i-\(id)"] = rules(id, insiderTargets) }
         let chain = insiderTargets == nil ? "s" : "i"
-        own = ["ip saddr @pods", "fib saddr type local"].map { "\($0) goto \(chain)-\(id)" }
+        own = ["\(family) saddr @pods", "fib saddr type local"].map { "\($0) goto \(chain)-\(id)" }
       }
       if externalTargets.isEmpty {
         own.append("drop")
@@ -309,13 +317,13 @@ extension ServicePort {
       }
       let choices = targets.enumerated().map { "\($0) : \($1.address) . \($1.port)" }
       return [
-        "meta l4proto \(transport.rawValue) dnat ip addr . port to "
+        "meta l4proto \(transport.rawValue) dnat \(family) addr . port to "
           + "numgen random mod \(targets.count) map { \(choices.joined(separator: ", ")) }"
       ]
     }
-    func chain(_ target: Target) -> String { "e-\(id)-\(target.address)-\(target.port)" }
+    func chain(_ target: Target) -> String { "e-\(id)-\(IPFamily.identifier(target.address))-\(target.port)" }
     let remembered = targets.map {
-      "ip saddr @\(Self.set(id, $0, affinitySeconds)) goto \(chain($0))"
+      "\(family) saddr @\(Self.set(id, $0, affinitySeconds)) goto \(chain($0))"
     }
     let choices = targets.enumerated().map { "\($0) : goto \(chain($1))" }
     return remembered + [

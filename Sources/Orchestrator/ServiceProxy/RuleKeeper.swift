@@ -1,7 +1,7 @@
-import Dispatch
 import Linux
 import Logging
 import Netfilter
+import Primitives
 
 /// Makes a machine lead connections as a rule set says.
 public protocol RuleKeeper: Sendable {
@@ -10,9 +10,9 @@ public protocol RuleKeeper: Sendable {
   func apply(_ rules: RuleSet, after old: RuleSet?) async throws
 
   /// Whether what was applied is still there: on a machine others may clear all rules.
-  func isIntact() async -> Bool
+  func isIntact(_ rules: RuleSet) async -> Bool
 
-  /// Yields when it is worth asking ``isIntact()``.
+  /// Yields when it is worth asking ``isIntact(_:)``.
   func removals() -> AsyncStream<Void>
 
   /// Takes away all that was applied.
@@ -20,12 +20,15 @@ public protocol RuleKeeper: Sendable {
 }
 
 extension RuleKeeper {
-  public func isIntact() async -> Bool { true }
+  public func isIntact(_ rules: RuleSet) async -> Bool { true }
   public func removals() -> AsyncStream<Void> { AsyncStream { $0.finish() } }
 }
 
 /// Rules that the kernel follows: each change is one nftables transaction.
 public struct NftablesRules: RuleKeeper {
+  /// When waiting clients are challenged a second time: a packet may be lost, and kernels limit their answers a second.
+  private static let secondChallenge: Duration = .seconds(1)
+
   private let network: NftScript.Network
   private let log: Logger
   private let run: @Sendable (String) async throws -> Void
@@ -40,28 +43,49 @@ public struct NftablesRules: RuleKeeper {
   }
 
   public func apply(_ rules: RuleSet, after old: RuleSet?) async throws {
-    var listing = ""
-    if old == nil, rules.ports.values.contains(where: { $0.affinitySeconds != nil }) {
-      listing = (try? await NftCommand.list(table: NftScript.table)) ?? ""
+    let (written, wanted) = (old.map(families) ?? [], families(rules))
+    var script = ""
+    for family in wanted {
+      if let old, written.contains(family) {
+        script += NftScript.change(from: old, to: rules, family)
+        continue
+      }
+      var listing = ""
+      if rules.ports.values.contains(where: { $0.affinitySeconds != nil }) {
+        listing = (try? await NftCommand.list(table: NftScript.table(family))) ?? ""
+      }
+      script += NftScript.full(rules, network, family, replacing: listing)
     }
-    let script =
-      old.map { NftScript.change(from: $0, to: rules) } ?? NftScript.full(rules, network, replacing: listing)
     if !script.isEmpty { try await run(script) }
+    if written != wanted, !wanted.contains(.v6) {
+      try? await run(NftCommand.removal(of: NftScript.table(.v6)))
+      if rules.hasV6 { log.warning("IPv6 Services are not routed on this node: its kernel has no IPv6") }
+    }
     // Only now is the guard there. Targets on other nodes may be behind any interface.
     if network.servesLoopback, rules.usesLoopback, old?.usesLoopback != true, !LoopbackRouting.set(true) {
       log.warning("node ports may not answer at 127.0.0.1: net.ipv4.conf.all.route_localnet can't be set")
     }
     // Who served to the end of the flows that it had may be gone now, though no rule named it any more.
-    let stale = StaleFlows(from: old, to: rules, machine: LocalAddresses.current())
+    let stale = StaleFlows(from: old, to: rules, machine: Machine.addresses())
     guard !stale.isEmpty else { return }
     do {
       try await Self.clear(stale)
     } catch {
-      log.warning("cannot clear stale UDP conntrack entries: {error}", metadata: ["error": "\(error)"])
+      log.warning("cannot clear stale connections: {error}", metadata: ["error": "\(error)"])
     }
   }
 
-  public func isIntact() async -> Bool { await !NftCommand.isMissing(chain: "\(NftScript.table) services", run: run) }
+  /// The families that get a table. An IPv4 cluster needs no IPv6 of the kernel.
+  private func families(_ rules: RuleSet) -> [IPFamily] {
+    network.pods.contains(where: \.isV6) || rules.hasV6 && IPFamily.kernelHasV6 ? [.v4, .v6] : [.v4]
+  }
+
+  public func isIntact(_ rules: RuleSet) async -> Bool {
+    for family in families(rules) {
+      if await NftCommand.isMissing(chain: "\(NftScript.table(family)) services", run: run) { return false }
+    }
+    return true
+  }
 
   public func removals() -> AsyncStream<Void> { NftMonitor.tableRemovals() }
 
@@ -71,19 +95,27 @@ public struct NftablesRules: RuleKeeper {
   public static func removeAll(run: (String) async throws -> Void = NftCommand.run) async throws {
     // Before its guard goes.
     LoopbackRouting.set(false)
-    try await run(NftCommand.removal(of: NftScript.table) + NftCommand.removal(of: PolicyScript.table))
-    // A kernel may lack that family.
+    func removal(_ family: IPFamily) -> String {
+      NftCommand.removal(of: NftScript.table(family)) + NftCommand.removal(of: PolicyScript.table(family))
+    }
+    try await run(removal(.v4))
+    // A kernel may lack these families.
+    try? await run(removal(.v6))
     try? await run(NftCommand.removal(of: PolicyScript.bridgeTable))
   }
 
-  /// Reads the kernel's whole table, on a thread that may block.
+  /// Without its conntrack entry, a flow's next packet goes to a live endpoint. That endpoint takes a datagram or a
+  /// repeated SYN, and resets an established connection.
   private static func clear(_ stale: StaleFlows) async throws {
-    try await withCheckedThrowingContinuation {
-      (continuation: CheckedContinuation<Void, any Error>) in
-      DispatchQueue.global().async {
-        continuation.resume(
-          with: Result { _ = try ConntrackTable.removeFlows { stale.contains($0) } })
-      }
+    let connections = try await Disk.onThread {
+      let connections = try ConntrackTable.removeFlows { stale.contains($0) }.filter(\.isConnected)
+      try ChallengeSegment.send(to: connections)
+      return connections
+    }
+    if connections.isEmpty { return }
+    Task {
+      try? await Task.sleep(for: secondChallenge)
+      try? await Disk.onThread { try ChallengeSegment.send(to: connections) }
     }
   }
 }

@@ -1,4 +1,5 @@
 import KubeAPI
+import Netfilter
 import Primitives
 
 /// What a node does with packets to services: every service port, and where its packets go.
@@ -18,7 +19,7 @@ public struct RuleSet: Equatable, Sendable {
   public init(_ ports: some Sequence<ServicePort>, blocks: [Value] = []) {
     for port in ports { self.ports[port.id] = port }
     let networks = blocks.flatMap { $0["spec"]["cidrs"].strings }.compactMap { CIDR($0)?.masked }
-      .filter { !$0.isV6 }.sorted { $0.prefixLength < $1.prefixLength }
+      .sorted { $0.prefixLength < $1.prefixLength }
     var widest: [CIDR] = []
     for network in networks where !widest.contains(where: { $0.contains(network) }) { widest.append(network) }
     serviceNetworks = widest.map(\.description).sorted()
@@ -26,11 +27,26 @@ public struct RuleSet: Equatable, Sendable {
 
   /// Whether a service is reached at 127.0.0.1, given that node ports are.
   var usesLoopback: Bool {
-    ports.values.contains { $0.nodePort != nil || $0.externalAddresses.contains(NodePlace.loopback) }
+    ports.values.contains {
+      $0.family == .v4 && ($0.nodePort != nil || $0.externalAddresses.contains(NodePlace.loopback))
+    }
+  }
+
+  var hasV6: Bool {
+    serviceNetworks.contains { IPFamily(of: $0) == .v6 } || ports.values.contains { $0.family == .v6 }
+  }
+
+  /// The part that goes into one family's table.
+  func only(_ family: IPFamily) -> RuleSet {
+    if family == .v4, !hasV6 { return self }
+    var part = RuleSet()
+    part.ports = ports.filter { $0.value.family == family }
+    part.serviceNetworks = serviceNetworks.filter { IPFamily(of: $0) == family }
+    return part
   }
 }
 
-/// One port of one service.
+/// One port of one service, in one family: a dual-stack service has each port twice.
 public struct ServicePort: Equatable, Sendable {
   public enum Transport: String, Sendable {
     case tcp, udp, sctp
@@ -40,7 +56,7 @@ public struct ServicePort: Equatable, Sendable {
   public struct Target: Hashable, Comparable, Sendable, CustomStringConvertible {
     public var address: String
     public var port: Int
-    public var description: String { "\(address):\(port)" }
+    public var description: String { IPFamily(of: address) == .v6 ? "[\(address)]:\(port)" : "\(address):\(port)" }
     public static func < (a: Self, b: Self) -> Bool { (a.address, a.port) < (b.address, b.port) }
   }
 
@@ -71,6 +87,10 @@ public struct ServicePort: Equatable, Sendable {
   public var guardedAddresses: [String] = []
   /// The networks of those clients.
   public var clientNetworks: [String] = []
+  /// Endpoints on unreachable nodes, whose connections are to be cut. Empty unless another endpoint serves.
+  public var lost: Set<Target> = []
+  /// Of all its addresses and targets.
+  public var family: IPFamily = .v4
 
   /// All that packets may be led to.
   var reachable: Set<Target> { Set(targets + externalTargets + (insiderTargets ?? [])) }
@@ -81,7 +101,7 @@ public struct ServicePort: Equatable, Sendable {
   public var id: String {
     // FNV-1a: the names must be the same in every process.
     var hash: UInt64 = 0xCBF2_9CE4_8422_2325
-    for byte in "\(name)/\(transport.rawValue)/\(port)".utf8 {
+    for byte in "\(name)/\(transport.rawValue)/\(port)\(family == .v6 ? "/6" : "")".utf8 {
       hash = (hash ^ UInt64(byte)) &* 0x100_0000_01B3
     }
     let text = String(hash, radix: 16)
@@ -99,6 +119,7 @@ public struct NodePlace: Equatable, Sendable {
   public var addresses: [String] = []
   /// TCP ports that stay the machine's own, whichever service asks for them.
   public var reservedPorts: Set<Int> = []
+  var unreachable: UnreachableNodes = UnreachableNodes()
 
   static let loopback = "127.0.0.1"
 
@@ -110,12 +131,12 @@ public struct NodePlace: Equatable, Sendable {
   /// - Parameters:
   ///   - node: the Node object; null while there is none.
   ///   - machine: the addresses of all interfaces.
-  init(name: String, node: Value, machine: [UInt32], servesLoopback: Bool, reservedPorts: Set<Int>) {
+  init(name: String, node: Value, machine: [IPAddress], servesLoopback: Bool, reservedPorts: Set<Int>) {
     self.init(name: name, zone: node["metadata"]["labels"]["topology.kubernetes.io/zone"].string)
     self.reservedPorts = reservedPorts
     // A service on port 53 must take neither the pods' name server nor the machine's resolver.
-    let gateway = CIDR(podsOf: node)?.gateway
-    addresses = Set(machine.filter { $0 >> 24 != 127 && $0 != gateway }).sorted().map(RuleSet.text)
+    let gateways = CIDR.allAssigned(to: node).map(\.gateway)
+    addresses = Set(machine.filter { !$0.isLoopback && !gateways.contains($0) }).sorted().map(\.description)
     if servesLoopback { addresses.append(Self.loopback) }
   }
 
@@ -141,6 +162,12 @@ extension RuleSet {
 
   /// The ports of one service.
   static func compile(_ service: Value, _ slices: [Value], for place: NodePlace) -> [ServicePort] {
+    IPFamily.allCases.flatMap { compile(service, slices, for: place, $0) }
+  }
+
+  private static func compile(
+    _ service: Value, _ slices: [Value], for place: NodePlace, _ family: IPFamily
+  ) -> [ServicePort] {
     let spec = service["spec"]
     let type = spec["type"].string ?? "ClusterIP"
     guard type != "ExternalName", !isAnothers(service) else { return [] }
@@ -148,7 +175,7 @@ extension RuleSet {
     let name = "\(metadata["namespace"].string ?? "")/\(metadata["name"].string ?? "")"
     var addresses = spec["clusterIPs"].strings
     if addresses.isEmpty, let address = spec["clusterIP"].string { addresses = [address] }
-    addresses = addresses.filter(isIPv4)
+    addresses = addresses.compactMap(family.address)
     // Headless services are found by name: nobody sends them packets.
     guard !addresses.isEmpty else { return [] }
     var balancer: [String] = []
@@ -156,14 +183,14 @@ extension RuleSet {
       balancer = service["status"]["loadBalancer"]["ingress"].elements.compactMap {
         // With the mode Proxy the load balancer hands connections to the node itself.
         $0["ipMode"].string == "Proxy" ? nil : $0["ip"].string
-      }.filter(isIPv4)
+      }.compactMap(family.address)
     }
     let granted = type == "LoadBalancer" ? builtInBalancerPorts(of: service) : nil
-    if granted != nil { balancer += place.addresses.filter { !balancer.contains($0) } }
-    let externalIPs = spec["externalIPs"].strings.filter(isIPv4)
+    if granted != nil { balancer += place.addresses.filter { IPFamily(of: $0) == family && !balancer.contains($0) } }
+    let externalIPs = spec["externalIPs"].strings.compactMap(family.address)
     let clients = spec["loadBalancerSourceRanges"].strings
-    let networks = clients.compactMap { CIDR($0.filter { $0 != " " })?.masked }.filter { !$0.isV6 }
-      .map(\.description)
+    let networks = clients.compactMap { CIDR($0.filter { $0 != " " })?.masked }
+      .filter { IPFamily($0.address) == family }.map(\.description)
     let internalIsLocal = spec["internalTrafficPolicy"].string == "Local"
     let externalIsLocal = spec["externalTrafficPolicy"].string == "Local"
     let affinity: Int64? =
@@ -175,7 +202,7 @@ extension RuleSet {
           rawValue: (port["protocol"].string ?? "TCP").lowercased())
       else { return nil }
       let portName = port["name"].string ?? ""
-      let endpoints = Endpoints(slices, port: portName, transport: transport)
+      let endpoints = Endpoints(slices, port: portName, transport: transport, family, without: place.unreachable)
       func isOpen(at address: String) -> Bool {
         !place.reserves(number, transport) || !place.addresses.contains(address)
       }
@@ -191,7 +218,8 @@ extension RuleSet {
         targets: internalIsLocal ? endpoints.targets(on: place.name) : endpoints.targets(near: place),
         externalTargets: externalIsLocal ? endpoints.targets(on: place.name) : endpoints.targets(near: place),
         keepsSource: externalIsLocal, affinitySeconds: affinity,
-        guardedAddresses: clients.isEmpty ? [] : balanced, clientNetworks: networks)
+        guardedAddresses: clients.isEmpty ? [] : balanced, clientNetworks: networks, lost: endpoints.lost,
+        family: family)
       if internalIsLocal, externalIsLocal { compiled.insiderTargets = endpoints.targets(near: place) }
       compiled.others = endpoints.serving.subtracting(compiled.reachable).sorted()
       return compiled
@@ -214,20 +242,6 @@ extension RuleSet {
     return labels.has("service.kubernetes.io/service-proxy-name") || labels.has("service.kubernetes.io/headless")
   }
 
-  /// What comes from the API goes into a program for the kernel: only addresses may.
-  static func isIPv4(_ text: String) -> Bool {
-    let parts = text.split(separator: ".", omittingEmptySubsequences: false)
-    return parts.count == 4 && parts.allSatisfy { part in UInt8(part).map { "\($0)" == part } ?? false }
-  }
-
-  /// An address as a number, its first part highest; nil for what is none.
-  static func number(_ address: String) -> UInt32? {
-    guard isIPv4(address) else { return nil }
-    return address.split(separator: ".").reduce(0) { $0 << 8 | (UInt32($1) ?? 0) }
-  }
-
-  static func text(_ address: UInt32) -> String { IPAddress.text(UInt128(address), isV6: false) }
-
   /// The endpoints of one service port, gathered from its slices.
   private struct Endpoints {
     private struct Endpoint: Hashable {
@@ -240,9 +254,17 @@ extension RuleSet {
     private var ready: Set<Endpoint> = []
     /// Those that still serve while they end.
     private var ending: Set<Endpoint> = []
+    /// See ``ServicePort/lost``.
+    private(set) var lost: Set<ServicePort.Target> = []
 
-    init(_ slices: [Value], port name: String, transport: ServicePort.Transport) {
-      for slice in slices where slice["addressType"].string == "IPv4" {
+    /// Endpoints on unreachable nodes count as not ready, as they will once the control plane notices, so traffic
+    /// policies, hints and terminating endpoints apply to the rest. If no other endpoint serves, all of them stay.
+    init(
+      _ slices: [Value], port name: String, transport: ServicePort.Transport, _ family: IPFamily,
+      without unreachable: UnreachableNodes
+    ) {
+      var doubted: Set<Endpoint> = []
+      for slice in slices where slice["addressType"].string == (family == .v6 ? "IPv6" : "IPv4") {
         guard
           let port = slice["ports"].elements.first(where: {
             ($0["name"].string ?? "") == name
@@ -250,7 +272,7 @@ extension RuleSet {
           })?["port"].int, (1...65_535).contains(port)
         else { continue }
         for endpoint in slice["endpoints"].elements {
-          guard let address = endpoint["addresses"].strings.first, RuleSet.isIPv4(address) else {
+          guard let address = endpoint["addresses"].strings.first.flatMap(family.address) else {
             continue
           }
           let conditions = endpoint["conditions"]
@@ -258,6 +280,7 @@ extension RuleSet {
             target: .init(address: address, port: port), node: endpoint["nodeName"].string ?? "",
             zones: endpoint["hints"]["forZones"].elements.compactMap { $0["name"].string },
             nodes: endpoint["hints"]["forNodes"].elements.compactMap { $0["name"].string })
+          if unreachable.hosts(address, node: entry.node) { doubted.insert(entry) }
           if conditions["ready"].bool ?? true {
             ready.insert(entry)
           } else if conditions["serving"].bool ?? false, conditions["terminating"].bool ?? false {
@@ -265,6 +288,10 @@ extension RuleSet {
           }
         }
       }
+      if doubted.isEmpty || ready.union(ending).isSubset(of: doubted) { return }
+      ready.subtract(doubted)
+      ending.subtract(doubted)
+      lost = Set(doubted.map(\.target)).subtracting(serving)
     }
 
     /// Those that answer, wherever they are.

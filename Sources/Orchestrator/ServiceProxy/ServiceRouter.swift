@@ -2,6 +2,7 @@ import KubeAPI
 import KubeClient
 import Linux
 import Logging
+import NodeNetwork
 import Synchronization
 
 /// Keeps a node's rules what the cluster's services say.
@@ -12,6 +13,9 @@ import Synchronization
 ///
 /// Changes that come close together are one. A change that fails (somebody removed the kernel's table, say) is
 /// followed by one that makes everything anew. So is the removal of the table by somebody else.
+///
+/// The node agent's list of unreachable nodes is one more input. It comes by a file, and nothing between that file and
+/// the kernel waits for the API, whose server may be on the lost machine.
 public final class ServiceRouter: Sendable {
   public struct Settings: Sendable {
     /// The node's name, for policies that keep traffic on it.
@@ -36,6 +40,8 @@ public final class ServiceRouter: Sendable {
     static let retry = Duration.seconds(1)
     /// How often is looked whether the rules are still there.
     static let check = Duration.seconds(30)
+    /// How many unreachable nodes a line of the log names.
+    static let loggedNodes: Int = 10
   }
 
   private let settings: Settings
@@ -52,6 +58,7 @@ public final class ServiceRouter: Sendable {
   /// Whether a table was removed since the rules were last looked for.
   private let isInDoubt = Atomic(false)
   private let changed: Mutex<Set<ObjectKey>> = Mutex([])
+  private let unreachable: Mutex<UnreachableNodes> = Mutex(UnreachableNodes())
   private let signals: AsyncStream<Void>
   private let signal: AsyncStream<Void>.Continuation
 
@@ -94,6 +101,7 @@ public final class ServiceRouter: Sendable {
         _ = await (slices, blocks)
       }
       group.addTask { await self.nodes.run() }
+      group.addTask { await self.followUnreachableNodes() }
       group.addTask { await self.keepRules() }
       group.addTask { while (try? await Task.sleep(for: Limits.check)) != nil { self.doubt() } }
       group.addTask { for await _ in self.keeper.removals() { self.doubt() } }
@@ -124,9 +132,23 @@ public final class ServiceRouter: Sendable {
   private var node: Value { nodes.list().first ?? .null }
 
   private var place: NodePlace {
-    NodePlace(
-      name: settings.nodeName, node: node, machine: LocalAddresses.current(), servesLoopback: settings.servesLoopback,
+    var place = NodePlace(
+      name: settings.nodeName, node: node, machine: Machine.addresses(), servesLoopback: settings.servesLoopback,
       reservedPorts: settings.reservedPorts)
+    place.unreachable = unreachable.withLock { $0 }
+    return place
+  }
+
+  private func followUnreachableNodes() async {
+    let files = PathFiles()
+    await files.followUnreachableNodes { names in
+      let nodes = UnreachableNodes(names.subtracting([settings.nodeName]), paths: files.report()?.paths ?? [])
+      unreachable.withLock { $0 = nodes }
+      signal.yield()
+      log.info(
+        "avoiding the endpoints on {count} unreachable nodes {nodes}",
+        metadata: ["count": "\(names.count)", "nodes": "\(names.sorted().prefix(Limits.loggedNodes))"])
+    }
   }
 
   private func warnOfReservedNodePorts(_ service: Value) {
@@ -174,7 +196,7 @@ public final class ServiceRouter: Sendable {
       }
       settings.healthChecksChanged(Array(checks.values))
       let rules = RuleSet(ports.values.joined(), blocks: blocks.list())
-      if isInDoubt.exchange(false, ordering: .sequentiallyConsistent), written != nil, await !keeper.isIntact() {
+      if isInDoubt.exchange(false, ordering: .sequentiallyConsistent), let old = written, await !keeper.isIntact(old) {
         log.warning("the nftables rules were removed externally; rewriting them")
         written = nil
       }

@@ -46,15 +46,24 @@ import Testing
     try machine.checkSELinux(pod(["seLinuxOptions": [:]]), [:])
   }
 
-  @Test(arguments: ["::1", "::", "localhost", "::ffff:127.0.0.1", "127.0.0.1 "])
-  func `a host port whose address isn't IPv4 stays closed`(address: String) {
+  @Test(arguments: ["::1", "fe80::1", "localhost", "::ffff:127.0.0.1", "127.0.0.1 "])
+  func `a host port whose address can't be routed stays closed`(address: String) {
     let ports: Value = [
       ["containerPort": 80, "hostPort": 1, "hostIP": Value(address)],
       ["containerPort": 80, "hostPort": 2, "hostIP": "127.0.0.1"], ["containerPort": 80, "hostPort": 3, "hostIP": ""],
     ]
     let pod = PodManifest(["spec": ["containers": [["name": "c", "ports": ports]]]])
-    #expect(HostPort.wanted(pod).map { "\($0.address?.description ?? "all") \($0.port)" } == ["127.0.0.1 2", "all 3"])
+    let opened = HostPort.wanted(pod).map { "\($0.address?.description ?? "all") \($0.port)" }
+    #expect(opened == ["127.0.0.1 2", "all 3", ":: 3"])
     #expect(HostPort.omissions(pod) == ["hostPort 1 (not opened: hostIP \"\(address)\" is not an IPv4 address)"])
+  }
+
+  @Test(arguments: [("::", "10.244.0.0/24"), ("0.0.0.0", "fd00::/64")])
+  func `a host port of a family that pods lack is reported`(address: String, podCIDR: String) {
+    let port: Value = ["containerPort": 80, "hostPort": 1, "hostIP": Value(address)]
+    let pod = PodManifest(["spec": ["containers": [["name": "c", "ports": [port]]]]])
+    #expect(HostPort.omissions(pod, podCIDRs: CIDR.networks(podCIDR) ?? []).count == 1)
+    #expect(HostPort.omissions(pod, podCIDRs: CIDR.networks("10.244.0.0/24,fd00::/64") ?? []).isEmpty)
   }
 
   @Test func `line feeds add no lines to a pod's resolver and hosts files`() {

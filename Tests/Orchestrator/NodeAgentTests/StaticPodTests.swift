@@ -153,6 +153,7 @@ struct HostPortTests {
     #expect(
       ports == [
         HostPort(address: nil, port: 8080, containerPort: 80, transport: .tcp),
+        HostPort(address: IPAddress("::"), port: 8080, containerPort: 80, transport: .tcp),
         HostPort(address: IPAddress(v4: "10.0.0.1"), port: 5353, containerPort: 53, transport: .udp),
       ])
     #expect(ports.compactMap { HostPort(json: $0.json) } == ports)
@@ -164,12 +165,31 @@ struct HostPortTests {
   func script() throws {
     let address = try #require(IPAddress(v4: "10.244.0.5"))
     let ports = [HostPort(address: nil, port: 8080, containerPort: 80, transport: .tcp)]
-    let script = HostPortTable.script([(address, ports)], bridge: "b0")
+    let script = HostPortTable.script([([address], ports)], bridge: "b0")
     #expect(script.hasPrefix("add table ip martlet-hostports\ndelete table ip martlet-hostports\nadd table"))
     #expect(script.contains("add element ip martlet-hostports anywhere { tcp . 8080 : 10.244.0.5 . 80 }"))
     #expect(
       HostPortTable.script([], bridge: "b0")
         == "add table ip martlet-hostports\ndelete table ip martlet-hostports\n")
+  }
+
+  @Test("each family's table has its own ports, and the IPv6 table goes with its last pod")
+  func dualStack() async throws {
+    let written = Written()
+    let table = HostPortTable(bridge: "b0") { await written.add($0) }
+    let ports = ["", "::", "2001:db8::1"].enumerated().map {
+      HostPort(address: IPAddress($1), port: UInt16($0 + 1), containerPort: 80, transport: .tcp)
+    }
+    let id = SandboxID(rawValue: "a")
+    try await table.open(ports, to: ["10.244.0.4"].compactMap { IPAddress($0) }, for: id)
+    try await table.open(ports, to: ["fd00::5", "10.244.0.5"].compactMap { IPAddress($0) }, for: id)
+    await table.close(id)
+    let scripts = await written.scripts
+    #expect(!scripts[0].contains("ip6") && !scripts[0].contains("tcp . 2"))
+    #expect(scripts[1].contains("ip martlet-hostports anywhere { tcp . 1 : 10.244.0.5 . 80 }"))
+    #expect(scripts[1].contains("ip6 martlet-hostports anywhere { tcp . 2 : fd00::5 . 80 }"))
+    #expect(scripts[1].contains("ip6 martlet-hostports addressed { 2001:db8::1 . tcp . 3 : fd00::5 . 80 }"))
+    #expect(scripts[2].hasSuffix("delete table ip6 martlet-hostports\n"))
   }
 
   @Test("a table that the kernel refuses opens nothing, and the next one does without it")
@@ -184,11 +204,11 @@ struct HostPortTests {
     let address = try #require(IPAddress(v4: "10.244.0.5"))
     await #expect(throws: RuntimeError.self) {
       try await table.open(
-        [HostPort(address: nil, port: 666, containerPort: 80, transport: .tcp)], to: address,
+        [HostPort(address: nil, port: 666, containerPort: 80, transport: .tcp)], to: [address],
         for: SandboxID(rawValue: "a"))
     }
     try await table.open(
-      [HostPort(address: nil, port: 777, containerPort: 80, transport: .tcp)], to: address,
+      [HostPort(address: nil, port: 777, containerPort: 80, transport: .tcp)], to: [address],
       for: SandboxID(rawValue: "b"))
     await table.repair()
     await table.close(SandboxID(rawValue: "b"))
@@ -205,8 +225,8 @@ struct HostPortTests {
     let (node, pod) = (try address("192.0.2.9"), try address("10.244.0.5"))
     func isStale(_ asked: String, _ port: UInt16, _ answering: String) throws -> Bool {
       let flow = ConntrackTable.Flow(
-        source: 1, sourcePort: 4_000, destination: try address(asked).v4Number, destinationPort: port,
-        replySource: try address(answering).v4Number, replySourcePort: 53)
+        source: .loopback, sourcePort: 4_000, destination: try address(asked), destinationPort: port,
+        replySource: try address(answering), replySourcePort: 53)
       let ports = [HostPort(address: nil, port: 5_353, containerPort: 53, transport: .udp)]
       return HostPortTable.isStale(flow, ports, pod, node: [node])
     }

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import Netfilter
 import Primitives
 import TestKit
 import Testing
@@ -34,7 +35,7 @@ struct PolicyWorld {
     }
     return PolicyCompiler(
       pods: pods.values.compactMap { PolicyPod($0) }, namespaces: namespaces, node: "n1",
-      podCIDR: CIDR(podsOf: ["spec": ["podCIDR": "10.244.1.0/24"]]))
+      podCIDR: CIDR(podsOf: ["spec": ["podCIDR": "10.244.1.0/24"]], .v4))
   }
 
   /// Whether pods have changed since the plan heard of them.
@@ -66,7 +67,7 @@ struct PolicyWorld {
     case "change":
       let new = rules
       defer { written = new }
-      return PolicyScript.change(from: written, to: new)
+      return PolicyScript.change(from: .init(v4: written), to: .init(v4: new))
     default: throw GoldenError(message: "unknown command \(command.name)")
     }
     return ""
@@ -91,7 +92,7 @@ struct PolicyWorld {
       _ = try world.perform(GoldenCommand(text: "pod shop/p\(number) node=n2 ip=\(address) app=web"))
     }
     let after = world.rules
-    let lines = PolicyScript.change(from: before, to: after).split(separator: "\n")
+    let lines = PolicyScript.change(from: .init(v4: before), to: .init(v4: after)).split(separator: "\n")
     #expect(lines.count == 1 && lines[0].hasPrefix("add element") && after.podSets["from-all-0"]?.count == 501)
   }
 
@@ -120,10 +121,22 @@ struct PolicyWorld {
   }
 
   @Test func `ranges reach the ends of the address space`() {
-    let all: [ClosedRange<UInt32>] = [0...UInt32.max]
-    #expect(all.subtracting(0...9).subtracting(20...UInt32.max) == [10...19])
-    #expect(all.subtracting(0...UInt32.max).isEmpty)
-    #expect(([5...UInt32.max, 0...4, 7...8] as [ClosedRange<UInt32>]).merged == all)
-    #expect(CIDR("10.1.2.3/0")?.ipv4Range == all[0] && CIDR("0.0.0.7/32")?.ipv4Range == 7...7)
+    let all: ClosedRange<UInt32> = 0...UInt32.max
+    #expect(all.subtracting([20...UInt32.max, 0...9]) == [10...19])
+    #expect(all.subtracting([all]).isEmpty)
+    #expect(ClosedRange<UInt32>.merging([5...UInt32.max, 0...4, 7...8]) == [all])
+    let v6 = ["::/0", "::/1", "8000::/1"].compactMap { CIDR($0)?.range }
+    #expect(v6[0].subtracting([v6[1]]) == [v6[2]] && ClosedRange.merging([v6[2], v6[1]]) == [v6[0]])
+  }
+
+  @Test func `a pod with IPv4 alone doesn't hold a dual-stack node's other addresses to its rules`() throws {
+    var world = PolicyWorld()
+    _ = try world.perform(GoldenCommand(text: "pod shop/db node=n1 ip=10.244.1.2 app=db"))
+    _ = try world.perform(GoldenCommand(text: "policy shop/all\n" + #"{"policyTypes": ["Ingress"]}"#))
+    let v4 = world.rules
+    let pods = world.pods.values.compactMap { PolicyPod($0) }
+    world.plan.update(PolicyCompiler(pods: pods, namespaces: [], node: "n1", podCIDR: CIDR("fd00::/120"), family: .v6))
+    let script = PolicyScript.change(from: nil, to: .init(v4: v4, v6: world.rules))
+    #expect(!script.contains("table ip6") && script.contains("ip6 saddr != fd00::2-fd00::fe drop"))
   }
 }

@@ -1,4 +1,6 @@
 import KubeAPI
+import Netfilter
+import Primitives
 import TestKit
 import Testing
 
@@ -14,6 +16,8 @@ import Testing
 /// | `slice web hints=nodes …` | each endpoint is meant for its own node |
 /// | `service web label=KEY …` | a service with that label |
 /// | `zone east` | where this node is |
+/// | `unreachable n2 192.0.2.12/32` | nodes that don't answer, and their networks; `@-` is an endpoint without a node |
+/// | `lost` | the endpoints whose connections are cut |
 /// | `remove web` | service and slice |
 /// | `blocks 10.96.0.0/12 …` | ServiceCIDRs, each with one block |
 /// | `targets` | where packets from inside go |
@@ -24,12 +28,12 @@ struct RuleWorld {
   var slices: [String: [Value]] = [:]
   var blocks: [Value] = []
   var written = RuleSet()
-  var zone: String?
+  var place: NodePlace = NodePlace(name: "n1")
 
   var rules: RuleSet {
     RuleSet(
       RuleSet.compile(
-        services: services.sorted { $0.key < $1.key }.map(\.value), slices: slices, for: NodePlace(name: "n1", zone: zone)
+        services: services.sorted { $0.key < $1.key }.map(\.value), slices: slices, for: place
       ).ports.values, blocks: blocks)
   }
 
@@ -71,7 +75,7 @@ struct RuleWorld {
       slice["endpoints"] = .array(
         command.bareArguments.dropFirst().enumerated().map { index, text in
           let parts = text.split(separator: "@")
-          let node = parts[1].filter { $0 != "!" && $0 != "?" }
+          let node = parts[1].filter { !"!?-".contains($0) }
           var endpoint: Value = [
             "addresses": [Value(String(parts[0]))], "nodeName": Value(node),
             "conditions": [
@@ -86,7 +90,11 @@ struct RuleWorld {
           return endpoint
         })
       slices["default/\(name)"] = [slice]
-    case "zone": zone = name
+    case "zone": place.zone = name
+    case "unreachable":
+      let words = command.bareArguments.map { String($0) }
+      place.unreachable = UnreachableNodes(names: Set(words), networks: words.compactMap { CIDR($0) })
+    case "lost": return "\(rules.ports.values.flatMap { $0.lost }.sorted())"
     case "remove":
       services[name] = nil
       slices["default/\(name)"] = nil
@@ -94,7 +102,7 @@ struct RuleWorld {
     case "targets": return "\(rules.ports.values.flatMap { $0.targets }.sorted())"
     case "full":
       written = rules
-      return NftScript.full(written, .init(pods: "10.244.0.0/16"))
+      return NftScript.full(written, .init(pods: CIDR.networks("10.244.0.0/16") ?? []))
     case "change":
       let new = rules
       defer { written = new }
@@ -112,6 +120,33 @@ struct RuleWorld {
     try GoldenRunner().run(file) { try world.perform($0) }
   }
 
+  @Test func `unreachable nodes never empty a service, and only their endpoints are cut`() throws {
+    for seed: UInt64 in 0..<200 {
+      var (random, world) = (RandomSource(seed: seed), RuleWorld())
+      let states = (1...4).map { _ in ["", "", "!", "?"][Int(random.below(4))] }
+      let zones = (1...4).map { _ in random.oneIn(2) ? "east" : "west" }.joined(separator: ",")
+      let endpoints = (1...4).map { "10.244.\($0).2@n\($0)\(states[$0 - 1])" }.joined(separator: " ")
+      let policy = #"{"internalTrafficPolicy": "\#(random.oneIn(4) ? "Local" : "Cluster")"}"#
+      for text in [
+        "zone east", "service web ip=10.96.0.9 ports=a:80\n\(policy)",
+        "slice web ports=a:80 near=\(zones) \(endpoints)",
+      ] {
+        _ = try world.perform(GoldenCommand(text: text))
+      }
+      let before = try #require(world.rules.ports.first).value
+      let nodes = (2...4).filter { _ in random.oneIn(2) }
+      world.place.unreachable.names = Set(nodes.map { "n\($0)" })
+      let after = try #require(world.rules.ports.first).value
+      let doubted = Set(nodes.map { ServicePort.Target(address: "10.244.\($0).2", port: 80) })
+      #expect(after.targets.isEmpty == before.targets.isEmpty, "seed \(seed)")
+      if before.serving.isSubset(of: doubted) {
+        #expect(after == before, "seed \(seed)")
+      } else {
+        #expect(after.lost == doubted && after.serving == before.serving.subtracting(doubted), "seed \(seed)")
+      }
+    }
+  }
+
   @Test func `load balancers hear of ready pods on this node`() throws {
     func endpoint(_ address: String, _ node: String, isReady: Bool = true) -> Value {
       ["addresses": [Value(address)], "nodeName": Value(node), "conditions": ["ready": Value(isReady)]]
@@ -119,6 +154,7 @@ struct RuleWorld {
     let slice: Value = [
       "endpoints": [
         endpoint("10.244.0.2", "n1"), endpoint("10.244.0.3", "n1", isReady: false), endpoint("10.244.1.2", "n2"),
+        endpoint("fd00::2", "n1"),
       ]
     ]
     var service: Value = ["metadata": ["namespace": "shop", "name": "web"], "spec": ["healthCheckNodePort": 30_900]]
@@ -149,8 +185,8 @@ struct RuleWorld {
     service["status"]["loadBalancer"]["ingress"] = [["ip": "192.0.2.12"]]
     let place = NodePlace(
       name: "n1", node: ["spec": ["podCIDR": "10.244.1.0/24"]],
-      machine: ["127.0.0.1", "127.0.0.53", "10.244.1.1", "192.0.2.11"].compactMap(RuleSet.number), servesLoopback: true,
-      reservedPorts: [32_379])
+      machine: ["127.0.0.1", "127.0.0.53", "10.244.1.1", "192.0.2.11"].compactMap { IPAddress($0) },
+      servesLoopback: true, reservedPorts: [32_379])
     #expect(RuleSet.compile(service, [], for: place).map(\.externalAddresses) == [["192.0.2.12"], ["192.0.2.12"]])
     let message: Value = "Serves 53/TCP at 192.0.2.12; port 6443/TCP is reserved for the nodes themselves"
     service["status"]["conditions"] = [["type": "NodeLoadBalancer", "status": "True", "message": message]]
@@ -171,8 +207,11 @@ struct RuleWorld {
 
   @Test func `no text from the API reaches the kernel's program but addresses`() {
     for address in ["1.2.3", "1.2.3.4.5", "01.2.3.4", "1.2.3.4; drop", "256.1.1.1", "", "::1"] {
-      #expect(!RuleSet.isIPv4(address), "\(address)")
+      #expect(IPFamily.v4.address(address) == nil, "\(address)")
     }
-    #expect(RuleSet.isIPv4("10.244.0.255"))
+    for address in ["1.2.3.4", "fd00::1; drop", "fe80::1%eth0", "fd00::/64"] {
+      #expect(IPFamily.v6.address(address) == nil, "\(address)")
+    }
+    #expect(IPFamily.v4.address("10.244.0.255") == "10.244.0.255" && IPFamily.v6.address("FD00:0::01") == "fd00::1")
   }
 }

@@ -1,5 +1,6 @@
 import Logging
 import Netfilter
+import Primitives
 import Testing
 
 @testable import ServiceProxy
@@ -22,9 +23,7 @@ struct StaleFlowTests {
     StaleFlows(from: old, to: new, machine: [address("127.0.0.1"), address("172.30.0.11")])
   }
 
-  private func address(_ text: String) -> UInt32 {
-    text.split(separator: ".").reduce(0) { $0 << 8 | UInt32($1)! }
-  }
+  private func address(_ text: String) -> IPAddress { IPAddress(text)! }
 
   private func flow(to destination: String, _ port: UInt16, answeredBy answer: String, _ from: UInt16 = 5_353)
     -> ConntrackTable.Flow
@@ -73,6 +72,33 @@ struct StaleFlowTests {
     #expect(!left.contains(flow(to: "198.51.100.7", 30_053, answeredBy: "10.244.0.2")))
   }
 
+  @Test("TCP connections are stale once, and only those through the service to a lost endpoint")
+  func lost() {
+    var after = port(["10.244.0.3"], transport: .tcp, nodePort: 30_053)
+    after.lost = [.init(address: "10.244.2.2", port: 5_353)]
+    let left = stale(from: RuleSet([port(["10.244.2.2", "10.244.0.4"], transport: .tcp)]), to: RuleSet([after]))
+    func isStale(_ asked: String, _ port: UInt16, _ answering: String) -> Bool {
+      var connection = flow(to: asked, port, answeredBy: answering)
+      connection.transport = .tcp
+      return left.contains(connection)
+    }
+    #expect(isStale("10.96.0.10", 53, "10.244.2.2") && isStale("172.30.0.11", 30_053, "10.244.2.2"))
+    #expect(!isStale("10.96.0.10", 53, "10.244.0.3") && !isStale("10.96.0.10", 53, "10.244.0.4"))
+    #expect(!isStale("10.244.2.2", 5_353, "10.244.2.2") && !isStale("10.96.0.11", 53, "10.244.2.2"))
+    #expect(!left.contains(flow(to: "10.96.0.10", 53, answeredBy: "10.244.2.2")))
+    #expect(stale(from: RuleSet([after]), to: RuleSet([after])).isEmpty)
+  }
+
+  @Test("an IPv4 cluster works on a kernel that refuses IPv6 tables")
+  func withoutV6() async throws {
+    let keeper = NftablesRules(.init(), log: Logger(label: "test")) { script in
+      if script.contains("ip6") { throw Complaint(description: "not supported") }
+    }
+    let rules = RuleSet([port(["10.244.0.3"], transport: .tcp)])
+    try await keeper.apply(rules, after: nil)
+    #expect(await keeper.isIntact(rules))
+  }
+
   private struct Complaint: Error, CustomStringConvertible {
     var description: String
   }
@@ -83,7 +109,7 @@ struct StaleFlowTests {
       let keeper = NftablesRules(.init(), log: Logger(label: "test")) { script in
         if script.hasPrefix(failing) { throw Complaint(description: "failed") }
       }
-      #expect(await keeper.isIntact() == isIntact)
+      #expect(await keeper.isIntact(RuleSet()) == isIntact)
     }
   }
 

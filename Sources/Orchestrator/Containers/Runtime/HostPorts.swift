@@ -8,7 +8,7 @@ public struct HostPort: Sendable, Hashable {
   public enum Transport: String, Sendable {
     case tcp, udp, sctp
   }
-  /// The node's address that it is a port of; nil for all.
+  /// The node's address that it is a port of; nil for all of IPv4, `::` for all of IPv6.
   public var address: IPAddress?
   public var port: UInt16
   public var containerPort: UInt16
@@ -20,6 +20,10 @@ public struct HostPort: Sendable, Hashable {
     self.containerPort = containerPort
     self.transport = transport
   }
+
+  var family: IPFamily { address.map { IPFamily($0) } ?? .v4 }
+  /// Nil for all addresses of its family.
+  var singleAddress: IPAddress? { address?.number == 0 ? nil : address }
 
   var json: Value {
     [
@@ -34,15 +38,15 @@ public struct HostPort: Sendable, Hashable {
       let transport = value["protocol"].string.flatMap(Transport.init(rawValue:))
     else { return nil }
     self.init(
-      address: value["address"].string.flatMap { IPAddress(v4: $0) }, port: port, containerPort: own,
+      address: value["address"].string.flatMap { IPAddress($0) }, port: port, containerPort: own,
       transport: transport)
   }
 }
 
-/// Leads the node's ports to pods: one small nftables table, written anew as a whole at each change.
+/// Leads the node's ports to pods: one small nftables table for each family, written anew as a whole at each change.
 ///
 /// ```
-/// table ip martlet-hostports
+/// table ip martlet-hostports, ip6 martlet-hostports
 ///   prerouting, output ──▶ chain ports: two maps from a port (of one address, or of any of the node's)
 ///                          to a pod's address and port
 ///   postrouting        ──▶ masquerade a pod that reaches itself, and what comes from the node's loopback
@@ -52,8 +56,11 @@ public struct HostPort: Sendable, Hashable {
 /// The source address stays the client's: `0x8000` in the packet's mark tells the service proxy so.
 public actor HostPortTable {
   public static let table = "ip martlet-hostports"
+  private static func table(_ family: IPFamily) -> String { "\(family) martlet-hostports" }
 
-  private var pods: [SandboxID: (address: IPAddress, ports: [HostPort])] = [:]
+  private var pods: [SandboxID: (addresses: [IPAddress], ports: [HostPort])] = [:]
+  /// Whether a pod with host ports has had an IPv6 address. Until then the kernel may lack that family.
+  private var hasV6: Bool = false
   private let bridge: String
   private let apply: @Sendable (String) async throws -> Void
   /// Writes follow each other: a later one never comes first.
@@ -66,16 +73,34 @@ public actor HostPortTable {
     self.apply = apply
   }
 
-  /// Makes the table what the sandboxes of an earlier run need.
-  func restore(_ known: [(id: SandboxID, address: IPAddress, ports: [HostPort])]) async throws {
-    for pod in known where !pod.ports.isEmpty { pods[pod.id] = (pod.address, pod.ports) }
-    if NftCommand.path != nil { try await write() }
+  /// Removes the tables, whichever agent made them.
+  public static func removeTables() async throws {
+    try await NftCommand.run(NftCommand.removal(of: table(.v4)))
+    try? await NftCommand.run(NftCommand.removal(of: table(.v6)))
   }
 
-  /// - Throws: ``RuntimeError`` with code `network` if the kernel doesn't take it; then it isn't kept either.
+  func restore(_ known: [(id: SandboxID, address: IPAddress, ports: [HostPort])]) async throws {
+    try await restore(known.map { (id: $0.id, addresses: [$0.address], ports: $0.ports) })
+  }
+
   func open(_ ports: [HostPort], to address: IPAddress, for id: SandboxID) async throws {
+    try await open(ports, to: [address], for: id)
+  }
+
+  /// Makes the tables what the sandboxes of an earlier run need.
+  func restore(_ known: [(id: SandboxID, addresses: [IPAddress], ports: [HostPort])]) async throws {
+    for pod in known where !pod.ports.isEmpty { pods[pod.id] = (pod.addresses, pod.ports) }
+    guard NftCommand.path != nil else { return }
+    try await write()
+    if !hasV6 { try? await apply(NftCommand.removal(of: Self.table(.v6))) }
+  }
+
+  /// Opens the ports of those families of which the pod has an address.
+  ///
+  /// - Throws: ``RuntimeError`` with code `network` if the kernel doesn't take it; then it isn't kept either.
+  func open(_ ports: [HostPort], to addresses: [IPAddress], for id: SandboxID) async throws {
     guard !ports.isEmpty else { return }
-    pods[id] = (address, ports)
+    pods[id] = (addresses, ports)
     do { try await write() } catch {
       pods[id] = nil
       throw RuntimeError(.network, "opening the pod's host ports: \(error)").caused(by: error)
@@ -84,7 +109,7 @@ public actor HostPortTable {
     guard ports.contains(where: { $0.transport == .udp }) else { return }
     let node = Set(Machine.addresses())
     _ = try? await Disk.onThread {
-      try ConntrackTable.removeFlows { Self.isStale($0, ports, address, node: node) }
+      try ConntrackTable.removeFlows { flow in addresses.contains { Self.isStale(flow, ports, $0, node: node) } }
     }
   }
 
@@ -92,17 +117,25 @@ public actor HostPortTable {
   static func isStale(
     _ flow: ConntrackTable.Flow, _ ports: [HostPort], _ address: IPAddress, node: Set<IPAddress>
   ) -> Bool {
-    let asked = IPAddress(v4Number: flow.destination)
-    return flow.replySource != address.v4Number && node.contains(asked)
+    let asked = flow.destination
+    return flow.transport == .udp && asked.isV6 == address.isV6 && flow.replySource != address && node.contains(asked)
       && ports.contains {
-        $0.transport == .udp && $0.port == flow.destinationPort && ($0.address ?? asked) == asked
+        $0.transport == .udp && $0.port == flow.destinationPort && $0.family == IPFamily(asked)
+          && ($0.singleAddress ?? asked) == asked
       }
   }
 
   /// Writes the table anew where others have cleared the machine's rules.
   public func repair() async {
-    guard !pods.isEmpty, await NftCommand.isMissing(chain: "\(Self.table) ports", run: apply) else { return }
-    try? await write()
+    for family in IPFamily.allCases where isUsed(family) {
+      if await NftCommand.isMissing(chain: "\(Self.table(family)) ports", run: apply) { try? await write() }
+    }
+  }
+
+  private func isUsed(_ family: IPFamily) -> Bool {
+    pods.values.contains { pod in
+      pod.addresses.contains { IPFamily($0) == family } && pod.ports.contains { $0.family == family }
+    }
   }
 
   func close(_ id: SandboxID) async {
@@ -111,8 +144,10 @@ public actor HostPortTable {
   }
 
   private func write() async throws {
-    let script = Self.script(pods.values.map { $0 }, bridge: bridge)
-    let (before, apply, bridge, isEmpty) = (last, apply, bridge, pods.isEmpty)
+    hasV6 = hasV6 || isUsed(.v6)
+    let (before, apply, bridge, isEmpty) = (last, apply, bridge, !isUsed(.v4))
+    let families: [IPFamily] = hasV6 ? [.v4, .v6] : [.v4]
+    let script = families.map { Self.script(Array(pods.values), bridge: bridge, $0) }.joined()
     let task = Task {
       _ = await before?.result
       // Packets from 127.0.0.1 may go onto the bridge only while the table guards the loopback.
@@ -126,22 +161,24 @@ public actor HostPortTable {
 
   /// The whole table as a program; its removal if there is nothing in it.
   static func script(
-    _ pods: [(address: IPAddress, ports: [HostPort])], bridge: String
+    _ pods: [(addresses: [IPAddress], ports: [HostPort])], bridge: String, _ ip: IPFamily = .v4
   ) -> String {
+    let (table, address) = (table(ip), ip.addressType)
     var lines = ["add table \(table)", "delete table \(table)"]
     var anywhere: [String: String] = [:]
     var addressed: [String: String] = [:]
     var hairpins: Set<String> = []
     for pod in pods {
-      for port in pod.ports {
-        let target = "\(pod.address) . \(port.containerPort)"
+      guard let own = pod.addresses.first(where: { IPFamily($0) == ip }) else { continue }
+      for port in pod.ports where port.family == ip {
+        let target = "\(own) . \(port.containerPort)"
         let key = "\(port.transport.rawValue) . \(port.port)"
-        if let address = port.address {
+        if let address = port.singleAddress {
           addressed["\(address) . \(key)"] = target
         } else {
           anywhere[key] = target
         }
-        hairpins.insert("\(pod.address) . \(pod.address)")
+        hairpins.insert("\(own) . \(own)")
       }
     }
     guard !hairpins.isEmpty else { return lines.map { $0 + "\n" }.joined() }
@@ -154,27 +191,27 @@ public actor HostPortTable {
       }
     }
     container(
-      "map", "anywhere", "inet_proto . inet_service : ipv4_addr . inet_service",
+      "map", "anywhere", "inet_proto . inet_service : \(address) . inet_service",
       anywhere.map { "\($0.key) : \($0.value)" })
     container(
-      "map", "addressed", "ipv4_addr . inet_proto . inet_service : ipv4_addr . inet_service",
+      "map", "addressed", "\(address) . inet_proto . inet_service : \(address) . inet_service",
       addressed.map { "\($0.key) : \($0.value)" })
-    container("set", "hairpin", "ipv4_addr . ipv4_addr", Array(hairpins))
+    container("set", "hairpin", "\(address) . \(address)", Array(hairpins))
     // Older kernels don't take a map for a set.
     container("set", "anywhereKeys", "inet_proto . inet_service", Array(anywhere.keys))
-    container("set", "addressedKeys", "ipv4_addr . inet_proto . inet_service", Array(addressed.keys))
-    lines += LoopbackRouting.guardChain(in: table)
+    container("set", "addressedKeys", "\(address) . inet_proto . inet_service", Array(addressed.keys))
+    if ip == .v4 { lines += LoopbackRouting.guardChain(in: table) }
     let mark = "meta mark set meta mark or 0x8000"
     lines += [
       "add chain \(table) ports",
       "add rule \(table) ports fib daddr type != local return",
-      "add rule \(table) ports ip daddr . meta l4proto . th dport @addressedKeys \(mark)",
-      "add rule \(table) ports meta l4proto { tcp, udp, sctp } dnat ip addr . port to "
-        + "ip daddr . meta l4proto . th dport map @addressed",
+      "add rule \(table) ports \(ip) daddr . meta l4proto . th dport @addressedKeys \(mark)",
+      "add rule \(table) ports meta l4proto { tcp, udp, sctp } dnat \(ip) addr . port to "
+        + "\(ip) daddr . meta l4proto . th dport map @addressed",
       // The machine's resolver listens at 127.0.0.53.
-      "add rule \(table) ports ip daddr 127.0.0.2-127.255.255.255 return",
+      "add rule \(table) ports \(ip) daddr \(ip == .v6 ? IPFamily.unroutableV6 : "127.0.0.2-127.255.255.255") return",
       "add rule \(table) ports meta l4proto . th dport @anywhereKeys \(mark)",
-      "add rule \(table) ports meta l4proto { tcp, udp, sctp } dnat ip addr . port to "
+      "add rule \(table) ports meta l4proto { tcp, udp, sctp } dnat \(ip) addr . port to "
         + "meta l4proto . th dport map @anywhere",
       // Before the service proxy's chains.
       "add chain \(table) prerouting { type nat hook prerouting priority -101 ; }",
@@ -184,9 +221,9 @@ public actor HostPortTable {
       "add chain \(table) output { type nat hook output priority -101 ; }",
       "add rule \(table) output jump ports",
       "add chain \(table) postrouting { type nat hook postrouting priority 99 ; }",
-      "add rule \(table) postrouting ip saddr . ip daddr @hairpin masquerade",
-      "add rule \(table) postrouting oifname \"\(bridge)\" ip saddr 127.0.0.0/8 masquerade",
+      "add rule \(table) postrouting \(ip) saddr . \(ip) daddr @hairpin masquerade",
     ]
+    if ip == .v4 { lines.append("add rule \(table) postrouting oifname \"\(bridge)\" ip saddr 127.0.0.0/8 masquerade") }
     return lines.map { $0 + "\n" }.joined()
   }
 }

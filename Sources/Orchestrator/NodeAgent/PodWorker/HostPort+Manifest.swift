@@ -4,23 +4,27 @@ import Primitives
 
 extension HostPort {
   /// The host ports that a pod's manifest asks for; none where it uses the node's network anyway.
+  /// A port without a `hostIP` is listed for each family.
   static func wanted(_ pod: PodManifest) -> [HostPort] {
-    asked(by: pod).compactMap { port in
-      guard !hasOtherAddress(port), let number = port["hostPort"].int.flatMap({ UInt16(exactly: $0) }),
+    asked(by: pod).flatMap { port -> [HostPort] in
+      guard let number = port["hostPort"].int.flatMap({ UInt16(exactly: $0) }),
         let own = port["containerPort"].int.flatMap({ UInt16(exactly: $0) }), own > 0,
         let transport = Transport(rawValue: (port["protocol"].string ?? "TCP").lowercased())
-      else { return nil }
-      let address = port["hostIP"].string.flatMap { IPAddress(v4: $0) }
-      return HostPort(
-        address: address?.number == 0 ? nil : address, port: number, containerPort: own,
-        transport: transport)
+      else { return [] }
+      return addresses(of: port).map {
+        HostPort(address: $0.isV6 || $0.number != 0 ? $0 : nil, port: number, containerPort: own, transport: transport)
+      }
     }
   }
 
   /// The host ports that stay closed, in words.
-  static func omissions(_ pod: PodManifest) -> [String] {
-    asked(by: pod).filter(hasOtherAddress).map {
-      "hostPort \($0["hostPort"].int ?? 0) (not opened: hostIP \($0["hostIP"].jsonString) is not an IPv4 address)"
+  ///
+  /// - Parameter podCIDRs: the node's; none stands for IPv4 alone.
+  static func omissions(_ pod: PodManifest, podCIDRs: [CIDR] = []) -> [String] {
+    let families: [Bool] = podCIDRs.isEmpty ? [false] : podCIDRs.map(\.isV6)
+    let expected = families.map { $0 ? "a routable IPv6 address" : "an IPv4 address" }.joined(separator: " or ")
+    return asked(by: pod).filter { port in !addresses(of: port).contains { families.contains($0.isV6) } }.map {
+      "hostPort \($0["hostPort"].int ?? 0) (not opened: hostIP \($0["hostIP"].jsonString) is not \(expected))"
     }
   }
 
@@ -31,8 +35,11 @@ extension HostPort {
     return containers.flatMap { $0["ports"].elements }.filter { ($0["hostPort"].int ?? 0) > 0 }
   }
 
-  /// The API takes any text as `hostIP`, and pods have IPv4 alone.
-  private static func hasOtherAddress(_ port: Value) -> Bool {
-    port["hostIP"].string.map { !$0.isEmpty && IPAddress(v4: $0) == nil } ?? false
+  /// The API takes any text as `hostIP`. IPv6 can't route its loopback, link-local or IPv4-mapped addresses to a pod.
+  private static func addresses(of port: Value) -> [IPAddress] {
+    guard let text = port["hostIP"].string, !text.isEmpty else { return [false, true].map { IPAddress(0, isV6: $0) } }
+    guard let address = IPAddress(text) else { return [] }
+    let isUnroutable = address.isLoopback || address.isLinkLocal || address.number >> 32 == 0xFFFF
+    return address.isV6 && isUnroutable ? [] : [address]
   }
 }

@@ -1,7 +1,8 @@
 import KubeAPI
+import Netfilter
 import Primitives
 
-/// Resolves network policies for one node. Source: Kubernetes, "Network Policies".
+/// Resolves network policies for one node and one family. Source: Kubernetes, "Network Policies".
 ///
 /// A pod is isolated in a direction once a policy of that type selects it. It is then allowed the union of those
 /// policies' rules. A rule allows its peers on its ports; an empty list of either means all.
@@ -19,7 +20,10 @@ import Primitives
 /// **A starting pod** may send before its address is in the API. While an isolated pod of the node has none, every
 /// unknown address of the node's block is held to that pod's rules; with several such pods, to those of each.
 ///
-/// Left out: IPv6, which pods don't have, and pods on their node's network, which are the node to everybody.
+/// **Another node** arrives with its own address or with its gateway's, depending on a path that policies don't know.
+/// So an ingress `ipBlock` that has the node's address admits its gateway too, and one that excepts it excepts both.
+///
+/// Left out: pods on their node's network, which are the node to everybody.
 struct PolicyCompiler {
   private typealias Allowance = PolicyRules.Allowance
   private typealias Direction = PolicyRules.Direction
@@ -36,7 +40,7 @@ struct PolicyCompiler {
     fileprivate var policy: String
     /// By direction and index in `own`, what each selected pod is allowed.
     fileprivate var allowed: [PolicyRules.Direction: [Int: [PolicyRules.Allowance]]] = [:]
-    fileprivate var podSets: [String: Set<UInt32>] = [:]
+    fileprivate var podSets: [String: Set<IPAddress>] = [:]
     fileprivate var portSets: [String: Set<ServicePort.Target>] = [:]
   }
 
@@ -48,21 +52,29 @@ struct PolicyCompiler {
   private let ownByNamespace: [String: [Int]]
   /// Each namespace's labels.
   private let namespaces: [String: Value]
+  private let nodes: [PolicyNode]
+  private let family: IPFamily
   let podCIDR: CIDR?
   /// The port sets made so far. Each takes a look at every pod, and policies share them.
   private var portSets: [String: Set<ServicePort.Target>] = [:]
 
   /// - Parameter namespaces: Namespace objects.
-  init(pods: [PolicyPod], namespaces: [Value], node: String, podCIDR: CIDR?) {
-    let pods = Self.withoutOutdatedAddresses(pods)
+  init(
+    pods: [PolicyPod], namespaces: [Value], nodes: [PolicyNode] = [], node: String, podCIDR: CIDR?,
+    family: IPFamily = .v4
+  ) {
+    // A pod that has only the other family is not starting.
+    let pods = Self.withoutOutdatedAddresses(pods.filter { $0.addresses.isEmpty || $0.address(family) != nil }, family)
     var labels: [String: Value] = [:]
     for namespace in namespaces { labels[namespace["metadata"]["name"].string ?? ""] = namespace["metadata"]["labels"] }
     // Without a block the node has no pod network, or none yet.
-    let own = pods.filter { $0.node == node && ($0.address != nil || podCIDR != nil) }
+    let own = pods.filter { $0.node == node && (!$0.addresses.isEmpty || podCIDR != nil) }
     self.pods = Dictionary(grouping: pods, by: \.namespace)
     self.own = own
     ownByNamespace = Dictionary(grouping: own.indices) { own[$0].namespace }
     self.namespaces = labels
+    self.nodes = nodes
+    self.family = family
     self.podCIDR = podCIDR
   }
 
@@ -70,10 +82,10 @@ struct PolicyCompiler {
   var ownNamespaces: [String] { Array(ownByNamespace.keys) }
 
   /// A pod's object may outlast its sandbox. An address is the youngest pod's that names it. Oldest first.
-  private static func withoutOutdatedAddresses(_ pods: some Sequence<PolicyPod>) -> [PolicyPod] {
-    var taken: Set<UInt32> = []
+  private static func withoutOutdatedAddresses(_ pods: some Sequence<PolicyPod>, _ family: IPFamily) -> [PolicyPod] {
+    var taken: Set<IPAddress> = []
     let youngestFirst = pods.sorted { ($0.createdAt, $0.namespace, $0.name) > ($1.createdAt, $1.namespace, $1.name) }
-    return youngestFirst.filter { pod in pod.address.map { taken.insert($0).inserted } ?? true }.reversed()
+    return youngestFirst.filter { pod in pod.address(family).map { taken.insert($0).inserted } ?? true }.reversed()
   }
 
   /// Nil for a policy that isolates no pod of this node.
@@ -92,7 +104,7 @@ struct PolicyCompiler {
       guard object["spec"]["policyTypes"].strings.contains(type) else { continue }
       var allowed: [Int: [Allowance]] = Dictionary(uniqueKeysWithValues: selected.map { ($0, []) })
       for (number, rule) in object["spec"][direction.rawValue].elements.enumerated() {
-        let peers = peers(rule[list].elements, policy, set: "\(list)-\(policy.id)-\(number)", &fragment)
+        let peers = peers(rule[list].elements, direction, policy, set: "\(list)-\(policy.id)-\(number)", &fragment)
         for index in selected {
           let ports = ports(rule["ports"].elements, of: direction == .ingress ? own[index] : nil)
           for case .named(_, let set) in ports { fragment.portSets[set] = portSets[set] }
@@ -109,8 +121,8 @@ struct PolicyCompiler {
   /// - Parameter fragments: made by this compiler, in a fixed order.
   func join(_ fragments: [Fragment]) -> PolicyRules {
     var rules = PolicyRules()
-    if fragments.isEmpty { return rules }
     rules.podCIDR = podCIDR
+    if fragments.isEmpty { return rules }
     for fragment in fragments {
       rules.policies.insert(fragment.policy)
       rules.podSets.merge(fragment.podSets) { $1 }
@@ -123,13 +135,13 @@ struct PolicyCompiler {
       }
       var side = PolicyRules.Side()
       for (index, allowances) in allowed.sorted(by: { $0.key < $1.key }) {
-        if let address = own[index].address {
+        if let address = own[index].address(family) {
           side.isolated[address] = allowances
         } else if !side.starting.contains(allowances) {
           side.starting.append(allowances)
         }
       }
-      if !side.starting.isEmpty { rules.known = Set(own.compactMap(\.address)) }
+      if !side.starting.isEmpty { rules.known = Set(own.compactMap { $0.address(family) }) }
       rules.sides[direction] = side
     }
     return rules
@@ -156,25 +168,29 @@ struct PolicyCompiler {
 
   // MARK: Peers
 
-  /// No peer at all where the list names only addresses of IPv6.
-  private func peers(_ list: [Value], _ policy: Policy, set: String, _ fragment: inout Fragment) -> [PolicyRules.Peer] {
+  /// No peer at all where the list names only addresses of the other family.
+  private func peers(
+    _ list: [Value], _ direction: Direction, _ policy: Policy, set: String, _ fragment: inout Fragment
+  ) -> [PolicyRules.Peer] {
     if list.isEmpty { return [.anybody] }
-    var peers: [PolicyRules.Peer] = []
+    var addresses: Set<IPAddress> = []
     let selecting = list.filter { $0["ipBlock"].isNull }
-    if !selecting.isEmpty {
-      var addresses: Set<UInt32> = []
-      for peer in selecting {
-        let selector = Self.selector(peer["podSelector"], or: .nothing)
-        for namespace in namespaces(of: peer, policy) {
-          for pod in pods[namespace] ?? [] where selector.matches(pod.labels) {
-            if let address = pod.address { addresses.insert(address) }
-          }
+    for peer in selecting {
+      let selector = Self.selector(peer["podSelector"], or: .nothing)
+      for namespace in namespaces(of: peer, policy) {
+        for pod in pods[namespace] ?? [] where selector.matches(pod.labels) {
+          if let address = pod.address(family) { addresses.insert(address) }
         }
       }
+    }
+    let blocks = list.map { resolve($0["ipBlock"], nodes: direction == .ingress ? nodes : []) }
+    addresses.formUnion(blocks.flatMap(\.gateways))
+    var peers: [PolicyRules.Peer] = []
+    if !selecting.isEmpty || !addresses.isEmpty {
       fragment.podSets[set] = addresses
       peers.append(.pods(set))
     }
-    let ranges = list.flatMap { Self.addresses($0["ipBlock"]) }.merged
+    let ranges = ClosedRange.merging(blocks.flatMap(\.ranges))
     return peers + (ranges.isEmpty ? [] : [.addresses(ranges)])
   }
 
@@ -184,9 +200,26 @@ struct PolicyCompiler {
     return namespaces.compactMap { selector.matches($0.value) ? $0.key : nil }
   }
 
-  private static func addresses(_ block: Value) -> [ClosedRange<UInt32>] {
-    guard let whole = block["cidr"].string.flatMap({ CIDR($0)?.ipv4Range }) else { return [] }
-    return block["except"].strings.compactMap { CIDR($0)?.ipv4Range }.reduce([whole]) { $0.subtracting($1) }
+  /// An `ipBlock`'s addresses, and the further gateways whose nodes are among those addresses.
+  private func resolve(
+    _ block: Value, nodes: [PolicyNode]
+  ) -> (ranges: [ClosedRange<IPAddress>], gateways: [IPAddress]) {
+    guard let whole = CIDR(block["cidr"].string ?? "")?.range, IPFamily(whole.lowerBound) == family else {
+      return ([], [])
+    }
+    let exceptions = block["except"].strings.compactMap { CIDR($0)?.range }
+    var (holes, gateways): ([ClosedRange<IPAddress>], [IPAddress]) = (exceptions, [])
+    for node in nodes {
+      guard let address = node.addresses.first(where: { whole.contains($0) }),
+        let gateway = node.gateways.first(where: { IPFamily($0) == family })
+      else { continue }
+      if exceptions.contains(where: { $0.contains(address) }) {
+        holes.append(gateway...gateway)
+      } else if !whole.contains(gateway) || exceptions.contains(where: { $0.contains(gateway) }) {
+        gateways.append(gateway)
+      }
+    }
+    return (whole.subtracting(holes), gateways)
   }
 
   // MARK: Ports
@@ -212,7 +245,8 @@ struct PolicyCompiler {
         named.append(.named(transport, portSet(name)))
       }
     }
-    return numbers.sorted { $0.key.rawValue < $1.key.rawValue }.map { .numbers($0.key, $0.value.merged) } + named
+    return numbers.sorted { $0.key.rawValue < $1.key.rawValue }
+      .map { .numbers($0.key, ClosedRange.merging($0.value)) } + named
   }
 
   /// Nil for a name.
@@ -229,8 +263,8 @@ struct PolicyCompiler {
     if portSets[set] != nil { return set }
     var targets: Set<ServicePort.Target> = []
     for pod in pods.values.joined() {
-      guard let address = pod.address else { continue }
-      for number in pod.ports[name] ?? [] { targets.insert(.init(address: RuleSet.text(address), port: number)) }
+      guard let address = pod.address(family) else { continue }
+      for number in pod.ports[name] ?? [] { targets.insert(.init(address: address.description, port: number)) }
     }
     portSets[set] = targets
     return set

@@ -11,7 +11,7 @@ import Synchronization
 /// policies, pods, namespaces ──▶ PolicyPlan ──▶ compare ──▶ PolicyScript: one transaction
 /// ```
 ///
-/// Pods and namespaces are watched only while there is a policy. Nothing is written before all caches are filled, so
+/// Pods and all nodes are watched only while there is a policy. Nothing is written before all caches are filled, so
 /// the rules of an earlier proxy hold until then. What can't be enforced is told in the log and on the policies.
 public final class PolicyEnforcer: Sendable {
   enum Limits {
@@ -59,7 +59,7 @@ public final class PolicyEnforcer: Sendable {
   /// Runs until the task is cancelled.
   public func run(removesRulesOnExit: Bool = false) async {
     nodes.addHandler { [signal] change in
-      if case .updated(let old, let new) = change, CIDR(podsOf: old) == CIDR(podsOf: new) { return }
+      if case .updated(let old, let new) = change, CIDR.allAssigned(to: old) == CIDR.allAssigned(to: new) { return }
       signal.yield()
     }
     await withTaskGroup(of: Void.self) { group in
@@ -75,7 +75,7 @@ public final class PolicyEnforcer: Sendable {
       group.addTask { while (try? await Task.sleep(for: Limits.check)) != nil { self.doubt() } }
       group.addTask { for await _ in NftMonitor.tableRemovals() { self.doubt() } }
     }
-    if removesRulesOnExit, hasNftables { try? await write(PolicyRules(), after: nil) }
+    if removesRulesOnExit, hasNftables { try? await write(DualPolicyRules(), after: nil) }
   }
 
   private func doubt() {
@@ -91,18 +91,16 @@ public final class PolicyEnforcer: Sendable {
       self.changedPolicies.withLock { _ = $0.insert(ObjectKey(change.object)) }
       self.signal.yield()
     }
-    var plan = PolicyPlan()
+    var plans: [IPFamily: PolicyPlan] = [:]
     var subjects: PolicySubjects?
-    var written: PolicyRules?
+    var written: DualPolicyRules?
     var backoff = Backoff(first: .milliseconds(100), last: Limits.retry)
     signal.yield()
     for await _ in signals {
-      let rules = await compile(&plan, &subjects)
+      let rules = await compile(&plans, &subjects)
       // A wait that was cancelled leaves half a picture.
       if Task.isCancelled { return }
-      if isInDoubt.exchange(false, ordering: .sequentiallyConsistent), written?.isEmpty == false,
-        await NftCommand.isMissing(chain: "\(PolicyScript.table) forward")
-      {
+      if isInDoubt.exchange(false, ordering: .sequentiallyConsistent), let last = written, await !isIntact(last) {
         log.warning("the network policy rules were removed externally; rewriting them")
         written = nil
       }
@@ -135,27 +133,45 @@ public final class PolicyEnforcer: Sendable {
   }
 
   /// - Parameter subjects: made for the first policy, and given up with the last.
-  private func compile(_ plan: inout PolicyPlan, _ subjects: inout PolicySubjects?) async -> PolicyRules {
+  private func compile(
+    _ plans: inout [IPFamily: PolicyPlan], _ subjects: inout PolicySubjects?
+  ) async -> DualPolicyRules {
     let changed = changedPolicies.withLock { keys in
       defer { keys = [] }
       return keys
     }
-    for key in changed { plan.update(key, to: policies.get(key)) }
-    guard plan.hasPolicies else {
-      (plan, subjects) = (PolicyPlan(), nil)
-      return PolicyRules()
+    for key in changed {
+      let policy = policies.get(key)
+      for family in IPFamily.allCases { plans[family, default: PolicyPlan()].update(key, to: policy) }
+    }
+    guard plans.values.contains(where: \.hasPolicies) else {
+      (plans, subjects) = ([:], nil)
+      return DualPolicyRules()
     }
     let current = subjects ?? PolicySubjects(client: client, log: log) { [signal] in signal.yield() }
     subjects = current
-    let podCIDR = nodes.list().first.flatMap { CIDR(podsOf: $0) }
-    if current.hasChanged || podCIDR != plan.podCIDR {
-      let (pods, namespaces) = await current.snapshot()
-      plan.update(PolicyCompiler(pods: pods, namespaces: namespaces, node: nodeName, podCIDR: podCIDR))
+    let node = nodes.list().first ?? .null
+    if current.hasChanged || plans.contains(where: { $0.value.podCIDR != CIDR(podsOf: node, $0.key) }) {
+      let (pods, namespaces, all) = await current.snapshot()
+      for family in IPFamily.allCases {
+        plans[family]?.update(
+          PolicyCompiler(
+            pods: pods, namespaces: namespaces, nodes: all, node: nodeName, podCIDR: CIDR(podsOf: node, family),
+            family: family))
+      }
     }
-    return plan.rules()
+    return DualPolicyRules(v4: plans[.v4, default: PolicyPlan()].rules(), v6: plans[.v6, default: PolicyPlan()].rules())
   }
 
-  private func write(_ rules: PolicyRules, after old: PolicyRules?) async throws {
+  private func isIntact(_ rules: DualPolicyRules) async -> Bool {
+    for family in IPFamily.allCases where !rules[family].isEmpty {
+      if await NftCommand.isMissing(chain: "\(PolicyScript.table(family)) forward") { return false }
+    }
+    return true
+  }
+
+  private func write(_ rules: DualPolicyRules, after old: DualPolicyRules?) async throws {
+    if old == nil, rules.v6.isEmpty { try? await NftCommand.run(NftCommand.removal(of: PolicyScript.table(.v6))) }
     let script = PolicyScript.change(from: old, to: rules)
     if script.isEmpty { return }
     do {

@@ -1,4 +1,6 @@
 import KubeAPI
+import Netfilter
+import Primitives
 
 /// What network policies see of a pod. Most changes of a pod change none of it.
 struct PolicyPod: Equatable, Sendable {
@@ -11,8 +13,8 @@ struct PolicyPod: Equatable, Sendable {
   var name: String
   var labels: Value
   var node: String
-  /// Nil until the node has told it.
-  var address: UInt32?
+  /// One of each family that the pod has; empty until the node has reported them.
+  var addresses: [IPAddress]
   var createdAt: String
   var ports: [PortName: Set<Int>] = [:]
 
@@ -28,7 +30,8 @@ struct PolicyPod: Equatable, Sendable {
     namespace = pod["metadata"]["namespace"].string ?? ""
     name = pod["metadata"]["name"].string ?? ""
     labels = pod["metadata"]["labels"]
-    address = pod["status"]["podIP"].string.flatMap(RuleSet.number)
+    let listed = pod["status"]["podIPs"].elements.map { $0["ip"] }
+    addresses = (listed.isEmpty ? [pod["status"]["podIP"]] : listed).compactMap { IPAddress($0.string ?? "") }
     createdAt = pod["metadata"]["creationTimestamp"].string ?? ""
     let sidecars = spec["initContainers"].elements.filter { $0["restartPolicy"] == "Always" }
     for port in (spec["containers"].elements + sidecars).flatMap({ $0["ports"].elements }) {
@@ -38,6 +41,8 @@ struct PolicyPod: Equatable, Sendable {
       ports[PortName(name: name, transport: transport), default: []].insert(number)
     }
   }
+
+  func address(_ family: IPFamily) -> IPAddress? { addresses.first { IPFamily($0) == family } }
 }
 
 extension ServicePort.Transport {

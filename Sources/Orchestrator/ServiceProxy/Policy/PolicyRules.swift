@@ -1,6 +1,7 @@
+import Netfilter
 import Primitives
 
-/// What one node lets its pods send and receive: network policies with their selectors resolved.
+/// What one node lets its pods send and receive in one family: network policies with their selectors resolved.
 ///
 /// Pure data, made by ``PolicyCompiler`` and printed by ``PolicyScript``. Each node judges its own pods alone: the
 /// sender's node applies egress rules, the receiver's node ingress rules.
@@ -15,7 +16,7 @@ struct PolicyRules: Equatable, Sendable {
     /// A key of ``PolicyRules/podSets``.
     case pods(String)
     /// In order, apart, and never none.
-    case addresses([ClosedRange<UInt32>])
+    case addresses([ClosedRange<IPAddress>])
   }
 
   /// A connection's protocol and destination port.
@@ -39,7 +40,7 @@ struct PolicyRules: Equatable, Sendable {
   /// One direction of the node's pods.
   struct Side: Equatable, Sendable {
     /// By a pod's address, all that it is allowed. A pod that isn't here is allowed everything.
-    var isolated: [UInt32: [Allowance]] = [:]
+    var isolated: [IPAddress: [Allowance]] = [:]
     /// The same for isolated pods whose address isn't known yet, without repetitions.
     var starting: [[Allowance]] = []
 
@@ -47,12 +48,12 @@ struct PolicyRules: Equatable, Sendable {
   }
 
   var sides: [Direction: Side] = [:]
-  /// The addresses of the pods that a rule's selectors match, on any node.
-  var podSets: [String: Set<UInt32>] = [:]
+  /// The addresses of the pods that a rule's selectors match, on any node, and the gateways that it admits.
+  var podSets: [String: Set<IPAddress>] = [:]
   /// Where pods have a port of one name.
   var portSets: [String: Set<ServicePort.Target>] = [:]
   /// The addresses of this node's pods; empty unless one is starting.
-  var known: Set<UInt32> = []
+  var known: Set<IPAddress> = []
   var podCIDR: CIDR?
   /// The policies that select a pod of this node, as `namespace/name`.
   var policies: Set<String> = []
@@ -61,12 +62,40 @@ struct PolicyRules: Equatable, Sendable {
   var isEmpty: Bool { sides.values.allSatisfy(\.isEmpty) }
 }
 
-extension [ClosedRange<UInt32>] {
+/// A node's rules of both families, which the kernel gets in one transaction.
+struct DualPolicyRules: Equatable, Sendable {
+  var v4: PolicyRules = PolicyRules()
+  var v6: PolicyRules = PolicyRules()
+
+  subscript(family: IPFamily) -> PolicyRules { family == .v6 ? v6 : v4 }
+
+  var isEmpty: Bool { v4.isEmpty && v6.isEmpty }
+  var policies: Set<String> { v4.policies.union(v6.policies) }
+}
+
+/// Ports and addresses, as the bounds of ranges.
+protocol RangeBound: Comparable {
+  /// Both wrap around.
+  var previous: Self { get }
+  var next: Self { get }
+}
+
+extension UInt32: RangeBound {
+  var previous: Self { self &- 1 }
+  var next: Self { self &+ 1 }
+}
+
+extension IPAddress: RangeBound {
+  var previous: Self { IPAddress(number &- 1, isV6: isV6) }
+  var next: Self { IPAddress(number &+ 1, isV6: isV6) }
+}
+
+extension ClosedRange where Bound: RangeBound {
   /// The same numbers in order, with ranges that overlap or touch made one. The kernel takes no others.
-  var merged: Self {
-    var result: Self = []
-    for range in sorted(by: { $0.lowerBound < $1.lowerBound }) {
-      if let last = result.last, UInt64(range.lowerBound) <= UInt64(last.upperBound) + 1 {
+  static func merging(_ ranges: [Self]) -> [Self] {
+    var result: [Self] = []
+    for range in ranges.sorted(by: { $0.lowerBound < $1.lowerBound }) {
+      if let last = result.last, range.lowerBound <= last.upperBound || range.lowerBound == last.upperBound.next {
         result[result.count - 1] = last.lowerBound...Swift.max(last.upperBound, range.upperBound)
       } else {
         result.append(range)
@@ -75,16 +104,14 @@ extension [ClosedRange<UInt32>] {
     return result
   }
 
-  func subtracting(_ hole: ClosedRange<UInt32>) -> Self {
-    var result: Self = []
-    for range in self {
-      if range.lowerBound < hole.lowerBound {
-        result.append(range.lowerBound...Swift.min(range.upperBound, hole.lowerBound - 1))
-      }
-      if range.upperBound > hole.upperBound {
-        result.append(Swift.max(range.lowerBound, hole.upperBound + 1)...range.upperBound)
-      }
+  func subtracting(_ holes: [Self]) -> [Self] {
+    var result: [Self] = []
+    var start = lowerBound
+    for hole in Self.merging(holes.filter { overlaps($0) }) {
+      if start < hole.lowerBound { result.append(start...hole.lowerBound.previous) }
+      if hole.upperBound >= upperBound { return result }
+      start = hole.upperBound.next
     }
-    return result
+    return result + [start...upperBound]
   }
 }

@@ -4,7 +4,7 @@ import Primitives
 /// Prints policy rules as programs for `nft -f`, each of which the kernel takes as a whole or not at all.
 ///
 /// ```
-/// table ip martlet-policy
+/// table ip martlet-policy, and ip6 martlet-policy for pods with IPv6
 ///   chain forward ──▶ map outOf: the sender   ──▶ chain out-ADDRESS: returns what is allowed, drops the rest
 ///                 ──▶ map into:  the receiver ──▶ chain in-ADDRESS:  the same
 ///   chain input   ──▶ map outOf                   pods that call their own node
@@ -18,61 +18,86 @@ import Primitives
 /// the node itself sends passes neither hook. An established connection leaves at the first rule. A new one costs a
 /// look-up for each end, and one or two for each rule that concerns its pods, however many pods there are.
 ///
-/// The bridge's table closes the ways around the gateway: broadcasts, and IPv6's link-local addresses.
+/// The bridge's table closes the ways around the gateway: broadcasts, IPv6's link-local addresses, and a family of
+/// which the node has no pod CIDR.
 enum PolicyScript {
-  static let table = "ip martlet-policy"
+  static func table(_ family: IPFamily) -> String { "\(family) martlet-policy" }
   static let bridgeTable = "bridge martlet-policy"
+  /// IPv6's ARP, without which an isolated pod would lose its gateway.
+  private static let neighbourDiscovery: String = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept"
 
   /// What leads from one state of the kernel to another; empty if nothing does.
   ///
   /// - Parameters:
-  ///   - old: what was applied last; nil where nobody knows.
+  ///   - old: what was applied last; nil where nobody knows. An IPv6 table that is not needed then stays,
+  ///     since the kernel may lack that family.
   ///   - hasBridgeFamily: false for a kernel that can't filter frames.
-  static func change(from old: PolicyRules?, to new: PolicyRules, hasBridgeFamily: Bool = true) -> String {
-    if old == new { return "" }
-    if let old, !old.isEmpty, !new.isEmpty, old.podCIDR == new.podCIDR {
-      return text(difference(Contents(old), Contents(new)))
+  static func change(from old: DualPolicyRules?, to new: DualPolicyRules, hasBridgeFamily: Bool = true) -> String {
+    var (removals, lines): (String, [String]) = ("", [])
+    for family in IPFamily.allCases where old?[family] != new[family] {
+      let (before, after) = (old?[family], new[family])
+      if let before, !before.isEmpty, !after.isEmpty {
+        lines += difference(Contents(before, family), Contents(after, family), in: table(family))
+        continue
+      }
+      if after.isEmpty, before?.isEmpty ?? (family == .v6) { continue }
+      removals += NftCommand.removal(of: table(family))
+      if !after.isEmpty { lines += frame(family) + difference(Contents(), Contents(after, family), in: table(family)) }
     }
-    let removal = NftCommand.removal(of: table) + (hasBridgeFamily ? NftCommand.removal(of: bridgeTable) : "")
-    if new.isEmpty { return removal }
-    return removal + text(frame + difference(Contents(), Contents(new)))
-      + (hasBridgeFamily ? text(new.podCIDR.map(bridge) ?? []) : "")
+    if hasBridgeFamily, old.map(bridge) != bridge(new) {
+      removals += NftCommand.removal(of: bridgeTable)
+      lines += bridge(new)
+    }
+    return removals + text(lines)
   }
 
   private static func text(_ lines: [String]) -> String { lines.map { $0 + "\n" }.joined() }
 
-  private static let frame = [
-    "add table \(table)",
-    "add map \(table) into { type ipv4_addr : verdict ; }",
-    "add map \(table) outOf { type ipv4_addr : verdict ; }",
-    "add chain \(table) in-starting",
-    "add chain \(table) out-starting",
-    // After the services' chains, which refuse what nobody serves.
-    "add chain \(table) forward { type filter hook forward priority 10 ; }",
-    "add rule \(table) forward ct state established,related accept",
-    "add rule \(table) forward ip saddr vmap @outOf",
-    "add rule \(table) forward ip daddr vmap @into",
-    "add rule \(table) forward jump out-starting",
-    "add rule \(table) forward jump in-starting",
-    "add chain \(table) input { type filter hook input priority 10 ; }",
-    "add rule \(table) input ct state established,related accept",
-    "add rule \(table) input ip saddr vmap @outOf",
-    "add rule \(table) input jump out-starting",
-  ]
+  private static func frame(_ ip: IPFamily) -> [String] {
+    let table = table(ip)
+    let lines: [String] = [
+      "add table \(table)",
+      "add map \(table) into { type \(ip.addressType) : verdict ; }",
+      "add map \(table) outOf { type \(ip.addressType) : verdict ; }",
+      "add chain \(table) in-starting",
+      "add chain \(table) out-starting",
+      // After the services' chains, which refuse what nobody serves.
+      "add chain \(table) forward { type filter hook forward priority 10 ; }",
+      "add rule \(table) forward ct state established,related accept",
+      "add rule \(table) forward \(ip) saddr vmap @outOf",
+      "add rule \(table) forward \(ip) daddr vmap @into",
+      "add rule \(table) forward jump out-starting",
+      "add rule \(table) forward jump in-starting",
+      "add chain \(table) input { type filter hook input priority 10 ; }",
+      "add rule \(table) input ct state established,related accept",
+      "add rule \(table) input \(ip) saddr vmap @outOf",
+      "add rule \(table) input jump out-starting",
+    ]
+    return lines + (ip == .v6 ? ["insert rule \(table) input \(neighbourDiscovery)"] : [])
+  }
 
-  private static func bridge(_ block: CIDR) -> [String] {
-    // A pod's hardware address is 0a:58 and its IP address.
-    let pods = [block.pods.lowerBound, block.pods.upperBound].map { address in
-      "0a:58:"
-        + [24, 16, 8, 0].map { String(String(address >> $0 & 0xFF | 0x100, radix: 16).dropFirst()) }
-        .joined(separator: ":")
+  private static func bridge(_ rules: DualPolicyRules) -> [String] {
+    guard !rules.isEmpty, let block = rules.v4.podCIDR ?? rules.v6.podCIDR else { return [] }
+    // A pod's hardware address is 0a:58 and the last four bytes of its IPv4 address, else of its IPv6 address.
+    var pods = [block.pods.lowerBound, block.pods.upperBound].map { address in
+      "0a:58:" + address.bytes.suffix(4).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined(separator: ":")
     }.joined(separator: "-")
-    return [
+    // With IPv6 that range may cover the machine's other bridges too, so the link must be a pod's.
+    if block.isV6 { pods += " iifname \"mt*\"" }
+    var sent: [String] = block.isV6 ? ["ether type ip drop"] : []
+    if let v6 = rules.v6.podCIDR {
+      sent += [neighbourDiscovery, "ip6 saddr != \(list([v6.pods])) drop"]
+    } else {
+      sent.append("ether type ip6 drop")
+    }
+    var lines: [String] = [
       "add table \(bridgeTable)",
       // Before br_netfilter, which passes on as a frame what a service leads to a neighbour.
       "add chain \(bridgeTable) prerouting { type filter hook prerouting priority -200 ; }",
       "add rule \(bridgeTable) prerouting ether daddr \(pods) drop",
-      "add rule \(bridgeTable) prerouting ether saddr \(pods) ether type ip6 drop",
+    ]
+    lines += sent.map { "add rule \(bridgeTable) prerouting ether saddr \(pods) \($0)" }
+    return lines + [
       "add chain \(bridgeTable) forward { type filter hook forward priority -200 ; }",
       "add rule \(bridgeTable) forward ether saddr \(pods) meta pkttype { broadcast, multicast } drop",
     ]
@@ -89,28 +114,28 @@ enum PolicyScript {
 
     init() {}
 
-    init(_ rules: PolicyRules) {
+    init(_ rules: PolicyRules, _ ip: IPFamily) {
       for (name, addresses) in rules.podSets.merging(["known": rules.known], uniquingKeysWith: { $1 }) {
-        sets[word(name)] = "ipv4_addr"
-        elements[word(name)] = Set(addresses.map(RuleSet.text))
+        sets[word(name)] = ip.addressType
+        elements[word(name)] = Set(addresses.map(\.description))
       }
       for (name, targets) in rules.portSets {
-        sets[word(name)] = "ipv4_addr . inet_service"
+        sets[word(name)] = "\(ip.addressType) . inet_service"
         elements[word(name)] = Set(targets.map { "\($0.address) . \($0.port)" })
       }
       for (direction, side) in rules.sides {
         let (prefix, map, own, other) =
           direction == .ingress ? ("in", "into", "daddr", "saddr") : ("out", "outOf", "saddr", "daddr")
-        for (number, allowances) in side.isolated {
-          let address = RuleSet.text(number)
-          maps[map, default: [:]][address] = "\(prefix)-\(address)"
+        for (address, allowances) in side.isolated {
+          let name = "\(prefix)-\(IPFamily.identifier(address.description))"
+          maps[map, default: [:]][address.description] = name
           // A pod always reaches itself, also through a service.
-          chains["\(prefix)-\(address)"] = ["ip \(other) \(address) return"] + chain(allowances, peer: other)
+          chains[name] = ["\(ip) \(other) \(address) return"] + chain(allowances, ip, peer: other)
         }
         guard !side.starting.isEmpty, let block = rules.podCIDR else { continue }
-        var starting = ["ip \(own) != \(list([block.pods], RuleSet.text)) return", "ip \(own) @known return"]
+        var starting = ["\(ip) \(own) != \(list([block.pods])) return", "\(ip) \(own) @known return"]
         for (index, allowances) in side.starting.enumerated() {
-          chains["\(prefix)-new-\(index)"] = chain(allowances, peer: other)
+          chains["\(prefix)-new-\(index)"] = chain(allowances, ip, peer: other)
           starting.append("jump \(prefix)-new-\(index)")
         }
         chains["\(prefix)-starting"] = starting
@@ -118,27 +143,27 @@ enum PolicyScript {
     }
   }
 
-  private static func chain(_ allowances: [PolicyRules.Allowance], peer field: String) -> [String] {
+  private static func chain(_ allowances: [PolicyRules.Allowance], _ ip: IPFamily, peer field: String) -> [String] {
     allowances.map { allowance in
       var words: [String] = []
       switch allowance.peer {
       case .anybody: break
-      case .pods(let set): words.append("ip \(field) @\(word(set))")
-      case .addresses(let ranges): words.append("ip \(field) \(list(ranges, RuleSet.text))")
+      case .pods(let set): words.append("\(ip) \(field) @\(word(set))")
+      case .addresses(let ranges): words.append("\(ip) \(field) \(list(ranges))")
       }
       switch allowance.ports {
       case .all: break
       case .numbers(let transport, let ranges):
-        words.append("meta l4proto \(transport.rawValue) th dport \(list(ranges) { "\($0)" })")
+        words.append("meta l4proto \(transport.rawValue) th dport \(list(ranges))")
       case .named(let transport, let set):
-        words.append("meta l4proto \(transport.rawValue) ip daddr . th dport @\(word(set))")
+        words.append("meta l4proto \(transport.rawValue) \(ip) daddr . th dport @\(word(set))")
       }
       return (words + ["return comment \"\(word(allowance.policy))\""]).joined(separator: " ")
     } + ["counter drop"]
   }
 
-  private static func list(_ ranges: [ClosedRange<UInt32>], _ text: (UInt32) -> String) -> String {
-    let items = ranges.map { $0.count == 1 ? text($0.lowerBound) : "\(text($0.lowerBound))-\(text($0.upperBound))" }
+  private static func list(_ ranges: [ClosedRange<some RangeBound>]) -> String {
+    let items = ranges.map { "\($0.lowerBound)" + ($0.lowerBound == $0.upperBound ? "" : "-\($0.upperBound)") }
     return items.count == 1 ? items[0] : "{ \(items.joined(separator: ", ")) }"
   }
 
@@ -148,7 +173,7 @@ enum PolicyScript {
   }
 
   /// Makes things before others refer to them, and deletes them after the last reference.
-  private static func difference(_ old: Contents, _ new: Contents) -> [String] {
+  private static func difference(_ old: Contents, _ new: Contents, in table: String) -> [String] {
     var lines: [String] = []
     func change(_ verb: String, _ container: String, _ elements: some Collection<String>) {
       if elements.isEmpty { return }

@@ -3,16 +3,17 @@ import KubeClient
 import Logging
 import Synchronization
 
-/// The cluster's pods and namespaces, watched for as long as this object lives. For one task.
+/// The cluster's pods, namespaces and nodes, watched for as long as this object lives. For one task.
 final class PolicySubjects {
   private final class Changes: Sendable {
     let keys = Mutex<Set<ObjectKey>>([])
-    /// Whether a pod or a namespace has changed since the last snapshot, or there was none.
+    /// Whether one of them has changed since the last snapshot, or there was none.
     let isPending: Atomic<Bool> = Atomic(true)
   }
 
   private let podInformer: Informer
   private let namespaceInformer: Informer
+  private let nodeInformer: Informer
   private let changes: Changes
   private let tasks: [Task<Void, Never>]
   /// Nil before the first snapshot.
@@ -24,6 +25,14 @@ final class PolicySubjects {
     self.changes = changes
     podInformer = Informer(.pods, client: client, log: log)
     namespaceInformer = Informer(.namespaces, client: client, log: log)
+    nodeInformer = Informer(.nodes, client: client, log: log) { node in
+      ["metadata": node["metadata"], "spec": node["spec"], "status": ["addresses": node["status"]["addresses"]]]
+    }
+    nodeInformer.addHandler { change in
+      if case .updated(let old, let new) = change, PolicyNode(old) == PolicyNode(new) { return }
+      changes.isPending.store(true, ordering: .sequentiallyConsistent)
+      changed()
+    }
     podInformer.addHandler { change in
       if case .updated(let old, let new) = change, PolicyPod(old) == PolicyPod(new) { return }
       changes.keys.withLock { _ = $0.insert(ObjectKey(change.object)) }
@@ -34,7 +43,7 @@ final class PolicySubjects {
       changes.isPending.store(true, ordering: .sequentiallyConsistent)
       changed()
     }
-    tasks = [podInformer, namespaceInformer].map { informer in Task { await informer.run() } }
+    tasks = [podInformer, namespaceInformer, nodeInformer].map { informer in Task { await informer.run() } }
   }
 
   deinit { for task in tasks { task.cancel() } }
@@ -42,10 +51,11 @@ final class PolicySubjects {
   /// Whether `snapshot` would differ from the last one.
   var hasChanged: Bool { changes.isPending.load(ordering: .sequentiallyConsistent) }
 
-  /// Waits until both caches are filled, or the task is cancelled.
-  func snapshot() async -> (pods: [PolicyPod], namespaces: [Value]) {
+  /// Waits until all caches are filled, or the task is cancelled.
+  func snapshot() async -> (pods: [PolicyPod], namespaces: [Value], nodes: [PolicyNode]) {
     await podInformer.waitUntilSynced()
     await namespaceInformer.waitUntilSynced()
+    await nodeInformer.waitUntilSynced()
     changes.isPending.store(false, ordering: .sequentiallyConsistent)
     var keys = changes.keys.withLock { keys in
       defer { keys = [] }
@@ -57,6 +67,7 @@ final class PolicySubjects {
       keys = Set(podInformer.list().map { ObjectKey($0) })
     }
     for key in keys { pods?[key] = podInformer.get(key).flatMap { PolicyPod($0) } }
-    return (pods.map { Array($0.values) } ?? [], namespaceInformer.unordered())
+    let nodes = nodeInformer.unordered().map { PolicyNode($0) }
+    return (pods.map { Array($0.values) } ?? [], namespaceInformer.unordered(), nodes)
   }
 }

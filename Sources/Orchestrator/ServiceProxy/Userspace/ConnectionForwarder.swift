@@ -18,7 +18,9 @@ struct ConnectionForwarder: Sendable {
   let allowance: Allowance
 
   func listen(at address: SocketAddress, group: any EventLoopGroup) async throws -> any Channel {
-    try await ServerBootstrap(group: group)
+    var bootstrap = ServerBootstrap(group: group)
+    if address.protocol == .inet6 { bootstrap = bootstrap.serverChannelOption(.v6Only, value: 1) }
+    return try await bootstrap
       .serverChannelOption(.backlog, value: Limits.backlog)
       .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
       // What a client sends waits in the kernel until somebody can have it.
@@ -103,8 +105,9 @@ struct ConnectionForwarder: Sendable {
         case .success(let back):
           route.remember(target, for: client)
           Relay.join(front, back)
+          route.track(front, to: target)
           welcome.end()
-        case .failure: connect(front, welcome, client, candidates.dropFirst())
+        case .failure: connect(front, welcome, client, candidates.dropFirst().drop(while: route.hasLost))
         }
       }
   }
@@ -174,7 +177,7 @@ private final class Relay: ChannelDuplexHandler {
 
   func errorCaught(context: ChannelHandlerContext, error: any Error) {
     isBroken = true
-    context.close(promise: nil)
+    context.channel.abort()
   }
 
   func channelInactive(context: ChannelHandlerContext) {
@@ -204,4 +207,9 @@ extension Channel {
     if let socket = self as? any SocketOptionProvider { _ = socket.setSoLinger(linger(l_onoff: 1, l_linger: 0)) }
     close(promise: nil)
   }
+}
+
+extension ChannelOption where Self == ChannelOptions.Types.SocketOption {
+  /// Each family of a node port has its own socket and targets.
+  static var v6Only: Self { Self(level: .ipv6, name: .ipv6_v6only) }
 }

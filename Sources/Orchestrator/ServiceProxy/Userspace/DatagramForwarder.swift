@@ -35,7 +35,9 @@ final class DatagramForwarder: ChannelInboundHandler {
   static func listen(
     at address: SocketAddress, group: any EventLoopGroup, route: Route, allowance: Allowance
   ) async throws -> any Channel {
-    try await DatagramBootstrap(group: group)
+    var bootstrap = DatagramBootstrap(group: group)
+    if address.protocol == .inet6 { bootstrap = bootstrap.channelOption(.v6Only, value: 1) }
+    return try await bootstrap
       .channelOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: Limits.datagram))
       .channelInitializer { channel in
         channel.eventLoop.makeCompletedFuture {

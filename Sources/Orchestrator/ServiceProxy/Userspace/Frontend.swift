@@ -1,17 +1,15 @@
+import Netfilter
 import Primitives
 
 /// What a userspace proxy serves at one place of this machine: one port of one service at one of its addresses.
 struct Frontend: Equatable, Sendable {
   /// Where it listens.
   struct Place: Hashable, Comparable, Sendable, CustomStringConvertible {
-    /// Every address of this machine.
-    static let anyAddress = "0.0.0.0"
-
     var address: String
     var port: Int
     var transport: ServicePort.Transport
 
-    var description: String { "\(address):\(port)/\(transport.rawValue.uppercased())" }
+    var description: String { "\(ServicePort.Target(address: address, port: port))/\(transport.rawValue.uppercased())" }
     static func < (a: Self, b: Self) -> Bool {
       (a.address, a.port, a.transport.rawValue) < (b.address, b.port, b.transport.rawValue)
     }
@@ -31,6 +29,8 @@ struct Frontend: Equatable, Sendable {
   var affinitySeconds: Int64?
   /// The networks of those who may come; nil where everybody may.
   var clientNetworks: [String]?
+  /// ``ServicePort/lost``.
+  var lost: Set<ServicePort.Target> = []
 
   /// All that rules ask for, but SCTP.
   ///
@@ -43,7 +43,7 @@ struct Frontend: Equatable, Sendable {
         if targets.isEmpty { return }
         frontends[Place(address: address, port: number, transport: port.transport)] = Frontend(
           name: port.name, service: id, targets: targets, affinitySeconds: port.affinitySeconds,
-          clientNetworks: networks)
+          clientNetworks: networks, lost: port.lost)
       }
       for address in port.externalAddresses {
         add(
@@ -51,7 +51,7 @@ struct Frontend: Equatable, Sendable {
           port.guardedAddresses.contains(address) ? port.clientNetworks : nil)
       }
       for address in port.clusterAddresses { add(address, port.port, port.targets) }
-      if let number = port.nodePort { add(Place.anyAddress, number, port.externalTargets) }
+      if let number = port.nodePort { add(port.family.anyAddress, number, port.externalTargets) }
     }
     return frontends
   }
@@ -65,7 +65,7 @@ struct Frontend: Equatable, Sendable {
 
   func admits(_ client: String) -> Bool {
     guard let clientNetworks else { return true }
-    guard let client = RuleSet.number(client) else { return false }
-    return clientNetworks.contains { CIDR($0)?.contains(IPAddress(v4Number: client)) == true }
+    guard let client = IPAddress(client) else { return false }
+    return clientNetworks.contains { CIDR($0)?.contains(client) == true }
   }
 }

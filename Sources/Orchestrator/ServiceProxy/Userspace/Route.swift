@@ -1,3 +1,4 @@
+import NIOCore
 import Synchronization
 
 /// A frontend as those who serve its clients see it: it changes under them.
@@ -9,13 +10,32 @@ final class Route: Sendable {
 
   private let frontend: Mutex<Frontend>
   private let affinity: SharedAffinity
+  /// The clients' open TCP connections; bounded by the proxy's ``Allowance``.
+  private let connections: Mutex<[ObjectIdentifier: (target: ServicePort.Target, client: any Channel)]> = Mutex([:])
 
   init(_ frontend: Frontend, affinity: SharedAffinity) {
     self.frontend = Mutex(frontend)
     self.affinity = affinity
   }
 
-  func change(to new: Frontend) { frontend.withLock { $0 = new } }
+  /// Resets the clients of lost targets.
+  func change(to new: Frontend) {
+    frontend.withLock { $0 = new }
+    if new.lost.isEmpty { return }
+    for (target, client) in connections.withLock({ Array($0.values) }) where new.lost.contains(target) {
+      // At an error the relay resets both of its connections.
+      client.pipeline.fireErrorCaught(ChannelError.ioOnClosedChannel)
+    }
+  }
+
+  /// Keeps a client's connection until it closes, in case its target is lost.
+  func track(_ client: any Channel, to target: ServicePort.Target) {
+    let id = ObjectIdentifier(client)
+    connections.withLock { $0[id] = (target, client) }
+    client.closeFuture.whenComplete { _ in self.connections.withLock { $0[id] = nil } }
+  }
+
+  func hasLost(_ target: ServicePort.Target) -> Bool { frontend.withLock { $0.lost.contains(target) } }
 
   /// Whom to try for a client, in order; nobody for one that may not come.
   func candidates(for client: String) -> [ServicePort.Target] {

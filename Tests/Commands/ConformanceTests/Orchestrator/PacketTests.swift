@@ -8,18 +8,21 @@ import Testing
     if: geteuid() == 0 && Peers.martlet != nil && FileManager.default.isExecutableFile(atPath: "/usr/sbin/nft"),
     "needs root, martlet and nft"))
 struct PacketTests {
-  @Test func `policies, node ports and load balancers hold for every pair of ends`() throws {
+  /// - Parameter families: the cluster's; the packets are of the last one.
+  @Test(arguments: ["4", "4,6", "6"])
+  func `policies, node ports and load balancers hold for every pair of ends`(families: String) throws {
     let folder = TestFolder()
     let script = Peers.repository + "/Tests/Commands/ConformanceTests/Orchestrator/Clients/network_lab.py"
     let martlet = try #require(Peers.martlet)
     let outcome = try Program(path: "/usr/bin/unshare").run(
-      ["--net", "/usr/bin/python3", script, martlet.path, folder.path], seconds: 300)
+      ["--net", "--mount", "/usr/bin/python3", script, martlet.path, folder.path, families], seconds: 300)
     #expect(outcome.status == 0 && outcome.output.hasSuffix("cleanup\n"), "\(outcome.output)\(outcome.errors)")
   }
 
   @Test(arguments: [
     ["proxy", "--healthz-bind-address", "localhost"], ["proxy", "--healthz-bind-address", "0.0.0.0:70000"],
     ["proxy", "--reserved-ports", "22,ssh"], ["controllers", "--load-balancer-reserved-ports", "0"],
+    ["proxy", "--cluster-cidr", "fd00::/56,fd01::/56"],
   ])
   func `a bad flag is named`(arguments: [String]) throws {
     let outcome = try #require(Peers.martlet).run(arguments)

@@ -1,0 +1,16 @@
+import KubeAPI
+import Primitives
+
+/// What network policies see of a node: the source addresses that its own and masqueraded traffic may have.
+struct PolicyNode: Equatable, Sendable {
+  /// The source on a direct route.
+  var addresses: [IPAddress]
+  /// The source by VXLAN, and through a ClusterIP.
+  var gateways: [IPAddress]
+
+  init(_ node: Value) {
+    addresses = node["status"]["addresses"].elements.filter { $0["type"] == "InternalIP" }
+      .compactMap { IPAddress($0["address"].string ?? "") }
+    gateways = CIDR.allAssigned(to: node).map(\.gateway)
+  }
+}
