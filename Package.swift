@@ -295,16 +295,20 @@ let package = Package(
       path: "Sources/Orchestrator/ServiceProxy", swiftSettings: strict),
     .target(
       name: "ReverseProxy",
-      dependencies: ["CLinux", "Primitives", "HTTP2", nioCore, nioPosix, nioHTTP1, nioTLS, nioSSL, logging],
+      dependencies: [
+        "CLinux", "Primitives", "HTTP2", "Linux", "Patterns", nioCore, nioPosix, nioHTTP1, nioTLS, nioSSL, logging,
+      ],
       path: "Sources/Orchestrator/ReverseProxy", swiftSettings: fastInside + optimized),
     .target(
-      name: "IngressRules", dependencies: ["KubeAPI", "TextFiles", nioSSL], path: "Sources/Orchestrator/IngressRules",
+      name: "IngressRules",
+      dependencies: ["KubeAPI", "TextFiles", "HTTP1Client", "Patterns", "Primitives", nioSSL],
+      path: "Sources/Orchestrator/IngressRules",
       swiftSettings: strict),
     .target(
       name: "Ingress",
       dependencies: [
-        "KubeAPI", "KubeClient", "IngressRules", "ReverseProxy", "PKI", certificates, asn1, crypto, nioSSL, logging,
-        "Primitives",
+        "KubeAPI", "KubeClient", "IngressRules", "ReverseProxy", "PKI", "Primitives", "CCrypt", "HTTP1Client",
+        "NodeNetwork", "Patterns", certificates, asn1, crypto, nioSSL, logging, nioCore,
       ],
       path: "Sources/Orchestrator/Ingress", swiftSettings: strict + small),
 
@@ -325,7 +329,7 @@ let package = Package(
       dependencies: [
         "APIServer", "CLinux", "ClusterPlan", "Controllers", "Diagnostics", "HTTP1Client", "Images", "KubeAPI",
         "KubeClient", "Linux", "Machines", "Netfilter", "NodeAgent", "Primitives", "Replica", "StoreMember", "PKI",
-        logging,
+        "ReverseProxy", logging,
       ],
       path: "Sources/Cluster/Supervisor", swiftSettings: strict + seldom),
     .target(
@@ -363,7 +367,8 @@ let package = Package(
         "APIServer", "ClusterDNS", "Containers", "Controllers", "Diagnostics", "EtcdTransport", "HTTP1Client",
         "HTTPServer", "Images", "Ingress", "KubeAPI", "KubeClient", "Linux", "Machines", "Manifests", "Netfilter",
         "NodeAgent", "PKI", "Primitives", "Prometheus", "ReverseProxy", "Scheduler", "ServiceProxy", "StoreMember",
-        "Supervisor", "TextFiles", "TransportSecurity", "NodeNetwork", arguments, crypto, logging, nioCore, nioPosix,
+        "Supervisor", "TextFiles", "TransportSecurity", "NodeNetwork", "IngressRules", arguments, crypto, logging,
+        nioCore, nioPosix,
       ],
       path: "Sources/Commands/OrchestratorCommands", swiftSettings: strict + seldom),
     .target(
@@ -550,7 +555,9 @@ let package = Package(
       path: "Tests/Orchestrator/ServiceProxyTests", exclude: ["Golden"], swiftSettings: strict),
     .testTarget(
       name: "IngressTests",
-      dependencies: ["HTTP2", "KubeAPI", "KubeClient", "Ingress", "IngressRules", "ReverseProxy", nioCore],
+      dependencies: [
+        "HTTP2", "KubeAPI", "KubeClient", "Ingress", "IngressRules", "ReverseProxy", "Primitives", nioCore,
+      ],
       path: "Tests/Orchestrator/IngressTests", swiftSettings: strict),
     .testTarget(
       name: "NodeAgentTests",

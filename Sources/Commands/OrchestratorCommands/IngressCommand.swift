@@ -1,5 +1,6 @@
 import ArgumentParser
 import Ingress
+import IngressRules
 import Linux
 import Logging
 import NIOCore
@@ -46,6 +47,20 @@ struct IngressCommand: AsyncParsableCommand {
   @Option(help: "Threads that serve requests (default: one for each core, at most 8).")
   var threads: Int?
 
+  @Option(
+    help: ArgumentHelp("Addresses of HTTP proxies whose X-Forwarded-* headers are believed.", valueName: "cidr,…"))
+  var trustedProxies: [String] = []
+
+  @Option(
+    help: ArgumentHelp("Addresses of load balancers that must send a PROXY protocol header.", valueName: "cidr,…"))
+  var proxyProtocol: [String] = []
+
+  @Option(help: "Redirect HTTP to HTTPS for every host with TLS, unless its Ingress says otherwise: true or false.")
+  var sslRedirect: Bool = false
+
+  @Option(help: "The cluster's DNS domain, for Services in an auth-url annotation.")
+  var clusterDomain: String = "cluster.local"
+
   func run() async throws {
     let (ports, settings) = (try ports(), try settings())
     var (client, log) = try component.connect(as: "ingress")
@@ -55,8 +70,9 @@ struct IngressCommand: AsyncParsableCommand {
         throw StartFailure("--handover-socket \(path) can't be used", cause: error)
       }
     }
+    let options = IngressServer.Options(redirectsToHTTPS: sslRedirect, clusterDomain: clusterDomain.lowercased())
     let server = try await IngressServer(
-      settings, ports: ports, handover: handover, nodeName: nodeName, client: client, log: log)
+      settings, ports: ports, handover: handover, nodeName: nodeName, options: options, client: client, log: log)
     await component.runUntilStopped {
       await server.run { Readiness.notify($0 ? "READY=1" : "STATUS=a port can't be opened") }
     }
@@ -82,7 +98,15 @@ struct IngressCommand: AsyncParsableCommand {
       }
       return Int(duration.components.seconds)
     }
+    func ranges(_ values: [String], _ flag: String) throws -> [CIDR] {
+      try values.flatMap(\.commaSeparated).map { text in
+        if let range = NginxAnnotations.range(text.trimmingSpace) { return range }
+        throw UsageFailure("--\(flag) must list IP addresses or CIDRs, such as 192.0.2.0/24, not '\(text)'")
+      }
+    }
     var settings = ProxyServer.Settings()
+    settings.trustedProxies = try ranges(trustedProxies, "trusted-proxies")
+    settings.proxyProtocolPeers = try ranges(proxyProtocol, "proxy-protocol")
     settings.drainSeconds = try seconds(drainTimeout, "drain-timeout")
     settings.responseSeconds = try seconds(responseTimeout, "response-timeout")
     settings.threads = threads ?? min(settings.threads, 8)

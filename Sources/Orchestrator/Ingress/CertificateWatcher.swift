@@ -66,9 +66,12 @@ final class CertificateWatcher: Sendable {
   }
 
   /// Runs until the task is cancelled.
-  func run() async {
+  ///
+  /// - Parameter changed: called with each Secret that has changed, and with nil when any may have.
+  func run(changed: @escaping @Sendable (ObjectKey?) -> Void) async {
     secrets.addHandler { change in
       let key = ObjectKey(change.object)
+      changed(key)
       var version: String? = AnyObjectView(change.object).resourceVersion
       if case .deleted = change { version = nil }
       if self.state.withLock({ $0.certificates.needs(key, version: version) }) { self.queue.add(key) }
@@ -78,10 +81,12 @@ final class CertificateWatcher: Sendable {
       group.addTask {
         await self.secrets.run {
           self.readUnlisted()
+          changed(nil)
           answer.finish()
         } failed: { error in
           guard let refusal = error as? StatusError, refusal.code != 410, refusal.code != 503 else { return }
           self.poll(after: refusal)
+          changed(nil)
           answer.finish()
         }
       }

@@ -6,6 +6,7 @@ import KubeAPI
 import KubeClient
 import Logging
 import NIOSSL
+import NodeNetwork
 import PKI
 import ReverseProxy
 import SwiftASN1
@@ -16,10 +17,23 @@ import X509
 /// It loads all routes and certificates before it opens a port or takes one over, so no client is told 404 for a site
 /// that exists. It ends when a successor has taken the ports and the clients have followed, or when it is cancelled.
 public struct IngressServer: Sendable {
+  /// How Ingresses are read.
+  public struct Options: Sendable {
+    /// For hosts with TLS whose Ingress doesn't say.
+    let redirectsToHTTPS: Bool
+    /// For Services in an `auth-url`.
+    let clusterDomain: String
+
+    public init(redirectsToHTTPS: Bool, clusterDomain: String) {
+      (self.redirectsToHTTPS, self.clusterDomain) = (redirectsToHTTPS, clusterDomain)
+    }
+  }
+
   private enum Event: Sendable {
     case loaded(needsPorts: Bool)
     /// A process has connected to the handover socket.
     case successor(CInt)
+    /// It is time to try the taken ports again, and to renew the open ones at the `SocketKeeper`.
     case retry
   }
 
@@ -39,11 +53,11 @@ public struct IngressServer: Sendable {
   /// - Parameter nodeName: the Node on which the ports are recorded; nil for none.
   public init(
     _ settings: ProxyServer.Settings, ports: [ProxyPorts.Port], handover: HandoverSocket?, nodeName: String? = nil,
-    client: APIClient, log: Logger
+    options: Options, client: APIClient, log: Logger
   ) async throws {
     let (chain, key) = try Self.defaultCertificate()
     proxy = try await ProxyServer(settings, chain: chain, key: key, log: log)
-    watcher = RouteWatcher(client: client, log: log)
+    watcher = RouteWatcher(options, client: client, log: log)
     self.ports = ports
     self.handover = handover
     self.nodeName = nodeName
@@ -58,6 +72,7 @@ public struct IngressServer: Sendable {
     await withDiscardingTaskGroup { group in
       // Also while draining: the requests that still come must find endpoints that live.
       group.addTask { await watcher.run(proxy) { sink.yield(.loaded(needsPorts: $0)) } }
+      group.addTask { await followLostNodes() }
       let record = Task { await recordPorts() }
       let isHandedOver = await serve(events, sink, report)
       record.cancel()
@@ -68,6 +83,15 @@ public struct IngressServer: Sendable {
       // A task of its own: this one may be cancelled.
       await Task { await proxy.stop() }.value
       group.cancelAll()
+    }
+  }
+
+  private func followLostNodes() async {
+    await PathFiles().followUnreachableNodes { names in
+      proxy.setLostNodes(names)
+      log.notice(
+        "avoiding the endpoints of {count} unreachable nodes: {nodes}",
+        metadata: ["count": "\(names.count)", "nodes": "\(names.sorted().prefix(10).joined(separator: ", "))"])
     }
   }
 
@@ -101,20 +125,21 @@ public struct IngressServer: Sendable {
         }
         if !isStarted { successors = await takeOver(&ports, needsPorts: needs, sink) }
         isStarted = true
-      case .successor(let connection): isHandedOver = await handover?.offer(ports.descriptors, to: connection) == true
+      case .successor(let connection):
+        await ports.setAccepting(false)
+        isHandedOver = await handover?.offer(ports.descriptors, to: connection) == true
+        if !isHandedOver { await ports.setAccepting(true) }
       case .retry: break
       }
       if isHandedOver { break }
       retry.take()?.cancel()
-      if !needsPorts {
-        await ports.close()
-      } else if await !ports.open() {
-        retry = Task {
-          try await Task.sleep(for: Self.retryInterval)
-          sink.yield(.retry)
-        }
+      if !needsPorts { await ports.close() }
+      let isServing = needsPorts ? await ports.open() : true
+      await handover?.keep(ports.descriptors)
+      retry = Task {
+        try await Task.sleep(for: isServing ? SocketKeeper.renewal : Self.retryInterval)
+        sink.yield(.retry)
       }
-      let isServing = retry == nil
       if reported != isServing { report(isServing) }
       reported = isServing
     }

@@ -1,13 +1,14 @@
 import IngressRules
 import KubeAPI
 import KubeClient
+import Patterns
 import ReverseProxy
 
 /// Turns Ingresses, Services and EndpointSlices into changes of the proxy's routes. Pure.
 ///
 /// The plan remembers what each Ingress claims, so a change costs as much as the changed Ingress or Service holds.
 /// Where Ingresses claim the same host and path, the oldest wins. A backend that can't be resolved keeps its route and
-/// has no endpoints, and so does an Ingress that asks for access control (`ForeignAnnotations`): their requests get
+/// has no endpoints, and so does an Ingress that is closed (`IngressSettings`): their requests get
 /// 503 and must not fall to another route.
 struct RoutePlan {
   private typealias Route = RouteChange.Route
@@ -24,20 +25,27 @@ struct RoutePlan {
   /// The name of a backend that never has endpoints. The names of targets contain a slash.
   static let closed: String = "closed"
 
-  /// Nil for a route that is closed.
-  private var claims: Claims<Route, Target?> = Claims()
+  private static let closedPolicy: RoutePolicy = RoutePolicy(protection: closed)
+
+  /// What a claim gives its route. The target is nil for a route that is closed.
+  private typealias Content = (target: Target?, route: RouteChange.Target)
+
+  private let context: RouteFilter.Context
+  private var claims: Claims<Route, Content> = Claims()
   /// By Service and name, the targets of all claims, and how many claims each has.
   private var targets: [ObjectKey: [String: (target: Target, claims: Int)]] = [:]
   private var changedRoutes: Set<Route> = []
   /// By name.
   private var changedTargets: [String: Target] = [:]
 
+  init(_ context: RouteFilter.Context = RouteFilter.Context()) { self.context = context }
+
   /// Whether no Ingress is ours.
   var isEmpty: Bool { claims.isEmpty }
 
   /// - Parameter ingress: nil if it is gone, or not ours.
   mutating func update(_ key: ObjectKey, to ingress: IngressView?) {
-    let new = ingress.map(Self.claims) ?? []
+    let new = ingress.map { Self.claims(of: $0, context) } ?? []
     let old = claims.replace(of: key, by: new, age: ingress.map(Age.init))
     for claim in new { count(claim, by: 1) }
     for claim in old { count(claim, by: -1) }
@@ -53,7 +61,7 @@ struct RoutePlan {
     var change = RouteChange()
     for route in changedRoutes {
       if let winner = claims[route].first {
-        change.routes[route] = winner.value?.name ?? Self.closed
+        change.routes[route] = winner.value.route
       } else {
         change.removedRoutes.append(route)
       }
@@ -66,16 +74,17 @@ struct RoutePlan {
       change.backends[name] = RouteChange.Backend()
       guard let object = service(target.service), let port = try? target.backend.port(of: object) else { continue }
       let scheme = Self.scheme(of: port, in: ServiceView(object), declared: target.declared)
-      change.backends[name] = RouteChange.Backend(
-        endpoints: Self.endpoints(of: port, in: slices(target.service)), isTLS: scheme.isTLS, isHTTP2: scheme.isHTTP2)
+      let endpoints = Self.endpoints(
+        of: port, in: slices(target.service), family: object["spec"]["ipFamilies"].strings.first)
+      change.backends[name] = RouteChange.Backend(endpoints: endpoints, isTLS: scheme.isTLS, isHTTP2: scheme.isHTTP2)
     }
     (changedRoutes, changedTargets) = ([], [:])
     return change
   }
 
-  private mutating func count(_ claim: Claims<Route, Target?>.Claim, by step: Int) {
+  private mutating func count(_ claim: Claims<Route, Content>.Claim, by step: Int) {
     changedRoutes.insert(claim.subject)
-    guard let target = claim.value else { return }
+    guard let target = claim.value.target else { return }
     let name = target.name
     let before = targets[target.service]?[name]?.claims ?? 0
     if before == 0 || before + step == 0 { changedTargets[name] = target }
@@ -83,31 +92,45 @@ struct RoutePlan {
     if targets[target.service]?.isEmpty == true { targets[target.service] = nil }
   }
 
-  private static func claims(of ingress: IngressView) -> [Claims<Route, Target?>.Claim] {
-    let foreign = ForeignAnnotations(ingress.annotations)
-    let isClosed = !foreign.protections.isEmpty
-    let declared = ingress.annotations[IngressView.protocolAnnotation].string?.lowercased()
+  private static func claims(of ingress: IngressView, _ context: RouteFilter.Context) -> [Claims<Route, Content>.Claim]
+  {
+    let settings = IngressSettings(ingress)
+    let isClosed = settings.isClosed
     // An Ingress that has nothing but a default backend is made for all hosts, so it comes first. A canary relies on
     // the access control of its main Ingress, so it must not take that one's routes.
-    let tier = ingress.hosts.isEmpty ? 0 : ingress.annotations["nginx.ingress.kubernetes.io/canary"] == "true" ? 2 : 1
-    var claims: [Claims<Route, Target?>.Claim] = []
-    func claim(_ route: Route?, _ backend: IngressView.Backend?) {
-      guard let route else { return }
+    let tier = ingress.hosts.isEmpty ? 0 : settings.isCanary ? 2 : 1
+    var claims: [Claims<Route, Content>.Claim] = []
+    func claim(_ route: Route?, _ content: Content) {
+      if let route { claims.append(.init(subject: route, value: content, tier: tier)) }
+    }
+    func content(_ backend: IngressView.Backend?, at path: IngressView.Path? = nil) -> Content {
       let target = (isClosed ? nil : backend).map {
-        Target(service: ObjectKey(namespace: ingress.namespace, name: $0.service), backend: $0, declared: declared)
+        let service = ObjectKey(namespace: ingress.namespace, name: $0.service)
+        return Target(service: service, backend: $0, declared: settings.nginx.backendProtocol)
       }
-      claims.append(.init(subject: route, value: target, tier: tier))
+      var route = RouteChange.Target(backend: target?.name ?? closed)
+      route.policy = target == nil ? closedPolicy : RouteFilter.policy(for: path, of: ingress, settings, context)
+      return (target, route)
     }
     for path in ingress.paths {
-      claim(route(path), path.backend)
-      guard isClosed, let start = literalStart(ofPattern: path.path) else { continue }
+      var own = content(path.backend, at: path)
+      let start = isClosed ? literalStart(ofPattern: path.path) : nil
+      if let source = settings.patternSource(of: path) {
+        // An invalid pattern keeps its rank among the others.
+        own.route.pattern = settings.patterns[source] ?? start.flatMap { try? BytePattern(String($0.prefix(64))) }
+        own.route.enablesPatterns = settings.enablesPatterns(path) && own.route.pattern != nil
+        claim(Route(host: path.host, path: source, match: .pattern), own)
+      }
+      claim(route(path), own)
       // The other controller may read the path as a pattern. What that matches must not reach another route.
-      claim(Route(host: path.host, path: start, match: .patternStart), nil)
+      if let start { claim(Route(host: path.host, path: start, match: .patternStart), content(nil)) }
     }
-    if let backend = ingress.defaultBackend {
-      for host in Set(ingress.hosts + [""]) { claim(Route(host: host, match: .fallback), backend) }
+    if let own = ingress.defaultBackend.map({ content($0) }) {
+      for host in Set(ingress.hosts + [""]) { claim(Route(host: host, match: .fallback), own) }
     }
-    if foreign.closesHosts { for host in Set(ingress.hosts) { claim(Route(host: host, match: .wholeHost), nil) } }
+    if settings.foreign.closesHosts {
+      for host in Set(ingress.hosts) { claim(Route(host: host, match: .wholeHost), content(nil)) }
+    }
     return claims
   }
 
@@ -149,19 +172,27 @@ struct RoutePlan {
   }
 
   /// The ready endpoints; if there is none, those that terminate and still serve. Source: Kubernetes, "EndpointSlices".
-  private static func endpoints(of port: Value, in slices: [Value]) -> [RouteChange.Address] {
+  ///
+  /// - Parameter family: the Service's primary one. A pod that has addresses of both is called at this one.
+  private static func endpoints(of port: Value, in slices: [Value], family: String?) -> [RouteChange.Address] {
     var ready: Set<RouteChange.Address> = []
     var terminating: Set<RouteChange.Address> = []
+    let primary = slices.filter { $0["addressType"].string == family }.flatMap { $0["endpoints"].elements }
+    let primaryPods = Set(primary.compactMap { $0["targetRef"]["name"].string })
     for slice in slices where slice["addressType"] != "FQDN" {
       let target = slice["ports"].elements.first { $0["name"].string ?? "" == port["name"].string ?? "" }
       guard let number = target?["port"].int else { continue }
       for endpoint in slice["endpoints"].elements {
         guard let ip = endpoint["addresses"].strings.first else { continue }
+        if slice["addressType"].string != family, primaryPods.contains(endpoint["targetRef"]["name"].string ?? "") {
+          continue
+        }
+        let address = RouteChange.Address(ip: ip, port: number, node: endpoint["nodeName"].string ?? "")
         let conditions = endpoint["conditions"]
         if conditions["ready"] != false {
-          ready.insert(RouteChange.Address(ip: ip, port: number))
+          ready.insert(address)
         } else if conditions["serving"] == true, conditions["terminating"] == true {
-          terminating.insert(RouteChange.Address(ip: ip, port: number))
+          terminating.insert(address)
         }
       }
     }

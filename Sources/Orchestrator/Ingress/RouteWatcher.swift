@@ -23,13 +23,16 @@ final class RouteWatcher: Sendable {
   private let classes: Informer
   private let services: Informer
   private let slices: Informer
+  private let options: IngressServer.Options
+  private let passwords: PasswordWatcher = PasswordWatcher()
   private let pending: Mutex<Pending> = Mutex(Pending())
 
-  init(client: APIClient, log: Logger) {
+  init(_ options: IngressServer.Options, client: APIClient, log: Logger) {
     func networking(_ kind: String, _ plural: String, isNamespaced: Bool) -> Informer {
       let kind = GroupVersionKind(group: "networking.k8s.io", version: "v1", kind: kind)
       return Informer(ResourceType(kind, plural: plural, isNamespaced: isNamespaced), client: client, log: log)
     }
+    self.options = options
     self.client = client
     self.log = log
     ingresses = networking("Ingress", "ingresses", isNamespaced: true)
@@ -48,16 +51,20 @@ final class RouteWatcher: Sendable {
     let certificates = CertificateWatcher(proxy, client: client, log: log) { change.yield() }
     await withDiscardingTaskGroup { group in
       for informer in [ingresses, classes, services, slices] { group.addTask { await informer.run() } }
-      group.addTask { await certificates.run() }
+      group.addTask { await certificates.run { self.passwords.reread($0) } }
+      group.addTask { await self.passwords.run(client: self.client, log: self.log) { change.yield() } }
       for informer in [ingresses, classes, services, slices] { await informer.waitUntilSynced() }
       if Task.isCancelled { return }
       // Only now: a handler hears of all known objects at once, so the first round has every Ingress.
       addHandlers { change.yield() }
       change.yield()
-      var (plan, reported): (RoutePlan, Bool?) = (RoutePlan(), nil)
+      let context = RouteFilter.Context(
+        redirectsToHTTPS: options.redirectsToHTTPS, hasCertificate: { proxy.hasCertificate(for: $0) },
+        passwords: passwords, auth: AuthClient(log: log) { self.address(ofService: $0) })
+      var (plan, reported): (RoutePlan, Bool?) = (RoutePlan(context), nil)
       for await _ in changes {
         let needsPorts = await update(&plan, certificates, proxy)
-        guard certificates.isLoaded, reported != needsPorts else { continue }
+        guard certificates.isLoaded, passwords.isLoaded, reported != needsPorts else { continue }
         reported = needsPorts
         loaded(needsPorts)
       }
@@ -78,11 +85,27 @@ final class RouteWatcher: Sendable {
       (key, ingresses.get(key).map(IngressView.init).flatMap { known.serves($0) ? $0 : nil })
     }
     certificates.update(updates)
-    for (key, ingress) in updates { plan.update(key, to: ingress) }
+    for (key, ingress) in updates {
+      passwords.update(key, to: ingress)
+      plan.update(key, to: ingress)
+    }
     for key in changed.services { plan.update(service: key) }
     let change = plan.takeChange(service: { services.get($0) }, slices: { slices.list(index: Self.byService, "\($0)") })
     if change.count > 0 { await proxy.apply(change) }
     return !plan.isEmpty || !known.hasForeignDefault
+  }
+
+  /// What the cluster's DNS answers for `name.namespace`, with or without `.svc` and the cluster's domain.
+  private func address(ofService host: String) -> String? {
+    let labels = host.split(separator: ".").map(String.init)
+    guard labels.count >= 2, ["", "svc", "svc." + options.clusterDomain].contains(labels[2...].joined(separator: ".")),
+      case let key = ObjectKey(namespace: labels[1], name: labels[0]), let spec = services.get(key)?["spec"]
+    else { return nil }
+    guard spec["clusterIP"] == "None" else {
+      return spec[spec["type"] == "ExternalName" ? "externalName" : "clusterIP"].string
+    }
+    let endpoints = slices.list(index: Self.byService, "\(key)").flatMap { $0["endpoints"].elements }
+    return endpoints.filter { $0["conditions"]["ready"] != false }.randomElement()?["addresses"].strings.first
   }
 
   private func addHandlers(_ changed: @escaping @Sendable () -> Void) {

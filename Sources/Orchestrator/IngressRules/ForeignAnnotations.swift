@@ -20,10 +20,11 @@ public struct ForeignAnnotations: Sendable {
   /// Whether the other controller would apply a protection to the paths that other Ingresses have on the same hosts.
   public private(set) var closesHosts: Bool = false
 
-  public init(_ annotations: Value) {
+  /// - Parameter honoured: the keys that `NginxAnnotations` has read.
+  public init(_ annotations: Value, except honoured: Set<String> = []) {
     let waived = Self.list(annotations[Self.waiver].string ?? "")
     if waived.contains("*") { return }
-    for member in annotations.members where member.key != IngressView.protocolAnnotation {
+    for member in annotations.members where !honoured.contains(member.key) {
       let parts = member.key.split(separator: "/", maxSplits: 1).map(String.init)
       guard parts.count == 2, !waived.contains(member.key) else { continue }
       let (domain, name) = (parts[0], parts[1].lowercased())
@@ -80,7 +81,7 @@ public struct ForeignAnnotations: Sendable {
   /// Starts of names that have one of these words and keep nobody out.
   private static let harmlessNames: [String] = [
     "cors-", "limit-", "rate-limit", "global-rate-limit", "ingress.allow-http", "allow_public_unauthenticated_access",
-    "allow_websockets", "allow_spdy", "browser-xss-filter", "frame-deny",
+    "allow_websockets", "allow_spdy", "browser-xss-filter", "frame-deny", "auth-cache-", "auth-keepalive",
   ]
 
   private static let hostWide: [String] = ["auth-tls-", "server-snippet"]
@@ -99,6 +100,8 @@ public struct ForeignAnnotations: Sendable {
     let words = Set(name.split { "-._".contains($0) })
     // Kong's, which names a KongIngress.
     if name == "override" { return true }
+    // Pods' certificates aren't verified.
+    if name == "proxy-ssl-verify" { return true }
     if words.contains("scheme") { return items == ["internal"] }
     // Any entry point but the usual ones may be a private listener.
     if name == "router.entrypoints" || name == "frontend-entry-points" {
@@ -114,13 +117,13 @@ public struct ForeignAnnotations: Sendable {
     return !words.isDisjoint(with: protectingWords) || protectingNames.contains { name.hasPrefix($0) }
   }
 
-  private static func list(_ text: String) -> Set<String> {
+  static func list(_ text: String) -> Set<String> {
     Set(text.split { $0 == "," || $0.isWhitespace }.map(String.init))
   }
 
   /// A snippet's statements, without comments. Each line starts outside quotes: where a parser would see one long
   /// string, this sees more statements, which errs on the side of a protection.
-  private static func statements(_ snippet: String) -> [String] {
+  static func statements(_ snippet: String) -> [String] {
     var statements: [String] = []
     for line in snippet.split(whereSeparator: \.isNewline) where line.first(where: { !$0.isWhitespace }) != "#" {
       var (quote, previous): (Character?, Character) = (nil, " ")

@@ -11,6 +11,9 @@ public enum IngressProblem: Error, Hashable, Sendable {
   case badCertificate(secret: String, String)
   case expiredCertificate(secret: String)
   case ignoredAnnotations([String])
+  case invalidAnnotation(String, String, closes: Bool)
+  case invalidPattern(String, String)
+  case badPasswords(secret: String, String)
   /// Annotations of the Ingress.
   case missingProtection([String], closesHosts: Bool)
   case missingServiceProtection(service: String, [String])
@@ -27,6 +30,9 @@ public enum IngressProblem: Error, Hashable, Sendable {
     case .badCertificate: "InvalidCertificate"
     case .expiredCertificate: "ExpiredCertificate"
     case .ignoredAnnotations: "UnsupportedAnnotation"
+    case .invalidAnnotation: "InvalidAnnotation"
+    case .invalidPattern: "InvalidPath"
+    case .badPasswords: "InvalidAuthSecret"
     case .missingProtection, .missingServiceProtection: "UnsupportedProtection"
     case .portTaken: "IngressPortTaken"
     }
@@ -46,6 +52,11 @@ public enum IngressProblem: Error, Hashable, Sendable {
     case .badCertificate(let secret, let cause): "Secret \"\(secret)\" can't be used for TLS: \(cause)"
     case .expiredCertificate(let secret): "The certificate in Secret \"\(secret)\" has expired"
     case .ignoredAnnotations(let keys): "These annotations have no effect here: \(keys.joined(separator: ", "))"
+    case .invalidAnnotation(let key, let cause, let closes):
+      (closes ? "This Ingress answers 503 because of \(key)" : "A value of \(key) has no effect") + ": \(cause)"
+    case .invalidPattern(let path, let cause):
+      "This Ingress answers 503: the path \(path) is not a regular expression in RE2's syntax: \(cause)"
+    case .badPasswords(let secret, let cause): "Secret \"\(secret)\" for basic authentication: \(cause)"
     case .missingProtection(let keys, let closesHosts):
       (closesHosts ? "All paths of this Ingress's hosts answer 503: it" : "This Ingress answers 503: it")
         + Self.unprotected(keys, owner: "the Ingress")
@@ -64,9 +75,6 @@ public enum IngressProblem: Error, Hashable, Sendable {
 }
 
 extension IngressView {
-  /// The one annotation of ingress-nginx that is honoured.
-  public static let protocolAnnotation = "nginx.ingress.kubernetes.io/backend-protocol"
-
   /// What is wrong with an Ingress of our class, each problem once.
   ///
   /// - Parameters:
@@ -74,8 +82,10 @@ extension IngressView {
   ///   - service: finds a Service in its namespace.
   ///   - secret: finds a Secret there.
   public func problems(now: Timestamp, service: (String) -> Value?, secret: (String) -> Value?) -> [IngressProblem] {
-    let foreign = ForeignAnnotations(annotations)
-    var problems: [IngressProblem] = [foreign.problem].compactMap { $0 }
+    let settings = IngressSettings(self)
+    let foreign = settings.foreign
+    var problems = settings.problems
+    if let problem = settings.nginx.passwords.flatMap({ $0.problem(in: secret($0.name)) }) { problems.append(problem) }
     for backend in backends {
       do { _ = try backend.port(of: service(backend.service)) } catch { problems.append(error) }
     }

@@ -26,6 +26,8 @@ public struct BytePattern: Sendable {
   private var splitCount: Int = 0
   private let groupCount: Int
 
+  public var stepCount: Int { steps.count }
+
   public init(_ source: String) throws(PatternError) {
     guard source.utf8.count <= Limits.sourceBytes else { throw PatternError("expression too large", "") }
     // One scalar for each byte of the source.

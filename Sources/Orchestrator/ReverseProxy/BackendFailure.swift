@@ -11,6 +11,8 @@ enum BackendFailure: Equatable, CustomStringConvertible {
   case closed(wasReused: Bool)
   /// The backend's machine acknowledges nothing any more.
   case silent
+  /// The backend's node doesn't answer this node's probes.
+  case nodeLost(wasSent: Bool)
   case invalidResponse
 
   /// A request that may have had its effect is sent again only if that does no harm.
@@ -18,6 +20,7 @@ enum BackendFailure: Equatable, CustomStringConvertible {
     switch self {
     case .refused, .connectTimedOut, .noHandshake, .unread: true
     case .closed, .silent: isIdempotent
+    case .nodeLost(let wasSent): isIdempotent || !wasSent
     case .invalidResponse: false
     }
   }
@@ -31,7 +34,12 @@ enum BackendFailure: Equatable, CustomStringConvertible {
     return self == .connectTimedOut || self == .silent
   }
 
-  var refusal: Refusal { self == .connectTimedOut || self == .silent ? .gatewayTimeout : .badGateway }
+  var refusal: Refusal {
+    switch self {
+    case .connectTimedOut, .silent, .nodeLost: .gatewayTimeout
+    default: .badGateway
+    }
+  }
 
   var description: String {
     switch self {
@@ -41,6 +49,7 @@ enum BackendFailure: Equatable, CustomStringConvertible {
     case .unread: "the backend did not read the request"
     case .closed: "the backend closed the connection before the response was complete"
     case .silent: "the backend's host does not respond"
+    case .nodeLost: "the backend's node is unreachable"
     case .invalidResponse: "the response is not valid HTTP; does the port speak another protocol?"
     }
   }

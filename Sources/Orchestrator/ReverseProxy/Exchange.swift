@@ -37,10 +37,11 @@ protocol BackendSide: AnyObject {
 extension ClientSide {
   func spliceBody(from socket: CInt, atMost limit: Int) -> Int { 0 }
 
-  func refuse(_ refusal: Refusal, isHead: Bool = false, on loop: ProxyLoop) {
+  func refuse(_ refusal: Refusal, isHead: Bool = false, fields: [TextField] = [], on loop: ProxyLoop) {
+    let hasBody = !isHead && refusal != .noContent
     loop.response.fill(with: refusal)
-    sendHead(loop.response, hasBody: !isHead)
-    if !isHead { sendBody(Bytes(text: refusal.body)) }
+    loop.response.with(fields) { sendHead(loop.response, hasBody: hasBody) }
+    if hasBody { sendBody(Bytes(text: refusal.body)) }
     sendEnd(trailers: [])
   }
 }
@@ -78,6 +79,19 @@ final class Exchange {
   private var isStream = false
   private var silentSeconds = 0
 
+  /// The state that only routes with a `RoutePolicy` need.
+  private final class Terms {
+    let limits: RoutePolicy.Limits
+    var verdict: Verdict = Verdict()
+    /// Runs `Verdict.deferred`.
+    var task: Task<Void, Never>?
+    var bodyBytes: Int64 = 0
+
+    init(_ limits: RoutePolicy.Limits) { self.limits = limits }
+  }
+
+  private var terms: Terms?
+
   init(client: any ClientSide, on loop: ProxyLoop) {
     self.client = client
     self.loop = loop
@@ -91,21 +105,55 @@ final class Exchange {
     do throws(Refusal) {
       guard !head.method.equals("CONNECT") else { throw .methodNotAllowed }
       let host = try Router.host(in: head.authority ?? .empty)
+      let origin = origin.isProxy ? origin.stated(in: head, proxies: loop.settings.trustedProxies) : origin
+      let destination: Destination?
       if let path = RequestPath.plain(in: head.target) {
-        service = loop.service(host: host, path: path)
+        destination = try loop.routes.router.destination(host: host, path: path)
         request = ForwardedRequest(head, target: head.target, hasBody: hasBody, from: origin)
       } else {
         let normalized = try RequestPath.normalize(head.target)
-        service = normalized.path.withUnsafeBytes { loop.service(host: host, path: $0) }
+        destination = try loop.routes.router.destination(host: host, path: normalized.path, of: head.target)
         request = normalized.target.withUnsafeBytes {
           ForwardedRequest(head, target: $0, hasBody: hasBody, from: origin)
         }
       }
-      guard let service else { throw .noRoute }
-      guard let endpoint = service.pick(except: [], now: loop.now) else { throw .noEndpoints }
-      isStream = request.isGRPC
-      if head.expectsContinue, hasBody { client?.sendContinue() }
-      attempt(endpoint, of: service, isFresh: false)
+      guard let destination else { throw .noRoute }
+      service = destination.service
+      guard let policy = destination.policy else { return try forward(expectsContinue: head.expectsContinue) }
+      terms = Terms(policy.limits)
+      let filter = policy.filtersHTTPS || !origin.isSecure ? policy.filter : nil
+      var verdict = filter?(InspectedRequest(request, from: origin)) ?? Verdict()
+      if verdict.refusal == nil, head.contentLength > policy.limits.bodyBytes ?? .max {
+        verdict.refusal = .bodyTooLarge
+      }
+      follow(verdict, expectsContinue: head.expectsContinue)
+    } catch {
+      fail(error)
+    }
+  }
+
+  @inline(__always)
+  private func forward(expectsContinue: Bool) throws(Refusal) {
+    guard let service, let endpoint = service.pick(except: [], now: loop.now) else { throw .noEndpoints }
+    isStream = request.isGRPC
+    if expectsContinue, request.hasBody { client?.sendContinue() }
+    attempt(endpoint, of: service, isFresh: false)
+  }
+
+  /// While a verdict is deferred, the body waits as it does for a connection.
+  private func follow(_ verdict: Verdict, expectsContinue: Bool) {
+    guard client != nil, let terms else { return }
+    (terms.verdict, terms.task) = (verdict, nil)
+    if let refusal = verdict.refusal { return fail(refusal) }
+    if let deferred = verdict.deferred {
+      let promise = loop.eventLoop.makePromise(of: Verdict.self)
+      promise.futureResult.assumeIsolated().whenSuccess { self.follow($0, expectsContinue: expectsContinue) }
+      terms.task = Task { promise.succeed(await deferred()) }
+      return
+    }
+    do {
+      try request.edit(as: verdict)
+      try forward(expectsContinue: expectsContinue)
     } catch {
       fail(error)
     }
@@ -113,6 +161,10 @@ final class Exchange {
 
   func requestBody(_ bytes: Bytes) {
     silentSeconds = 0
+    if let terms, request.isChunked {
+      terms.bodyBytes += Int64(bytes.count)
+      if terms.bodyBytes > terms.limits.bodyBytes ?? .max { return fail(.bodyTooLarge) }
+    }
     if isForwarding { backend?.sendBody(bytes) }
     guard canReplay else { return }
     if isForwarding, (body?.readableBytes ?? 0) + bytes.count > ProxyLimits.replayBytes { return forgetBody() }
@@ -137,6 +189,7 @@ final class Exchange {
 
   /// The client is gone.
   func cancel() {
+    terms?.task?.cancel()
     backend?.cancel()
     (client, backend) = (nil, nil)
   }
@@ -145,13 +198,18 @@ final class Exchange {
   func fail(_ refusal: Refusal) {
     guard let client else { return }
     cancel()
-    if hasResponded { client.abort() } else { client.refuse(refusal, isHead: isHead, on: loop) }
+    if hasResponded { return client.abort() }
+    client.refuse(refusal, isHead: isHead, fields: terms?.verdict.responseFields ?? [], on: loop)
   }
 
   func tick() {
     silentSeconds += 1
     if isClientCongested {
       if silentSeconds > ProxyLimits.unreadSeconds { fail(.requestTimeout) }
+    } else if let limit = routeTimeout {
+      guard silentSeconds > limit else { return }
+      warn("no progress within the route's timeout of \(limit) s")
+      fail(.gatewayTimeout)
     } else if isStream || hasResponded {
       if silentSeconds > ProxyLimits.streamSeconds { fail(.gatewayTimeout) }
     } else if !isRequestComplete, !isBackendCongested {
@@ -162,11 +220,21 @@ final class Exchange {
     }
   }
 
+  /// The route's own limit for what the backend is expected to do now.
+  private var routeTimeout: Int? {
+    guard let terms, isForwarding else { return nil }
+    if isBackendCongested { return terms.limits.sendSeconds }
+    return isRequestComplete || isStream || hasResponded ? terms.limits.readSeconds : nil
+  }
+
   // MARK: From the backend
+
+  var connectSeconds: Int? { terms?.limits.connectSeconds }
+  var hasReachableEndpoint: Bool { service?.hasReachableEndpoint ?? false }
 
   func backendConnected() {
     guard let backend else { return }
-    isForwarding = true
+    (isForwarding, silentSeconds) = (true, 0)
     backend.sendHead(of: request)
     guard request.hasBody else { return }
     body?.withUnsafeReadableBytes { backend.sendBody($0) }
@@ -180,7 +248,12 @@ final class Exchange {
     endpoint?.avoidedUntil = nil
     forgetBody()
     if head.status == 101 { isStream = true }
-    client?.sendHead(head, hasBody: hasBody)
+    if let terms {
+      let fields = terms.verdict.responseFields + (head.status < 400 ? terms.verdict.successFields : [])
+      head.with(fields) { client?.sendHead(head, hasBody: hasBody) }
+    } else {
+      client?.sendHead(head, hasBody: hasBody)
+    }
   }
 
   func responseBody(_ bytes: Bytes) {
@@ -210,7 +283,8 @@ final class Exchange {
       endpoint.avoidedUntil = loop.now + ProxyLimits.avoidSeconds
       endpoint.closeIdle()
     }
-    if canReplay, tried.count < ProxyLimits.attempts, failure.allowsRetry(isIdempotent: request.isIdempotent),
+    if canReplay, tried.count < terms?.limits.attempts ?? ProxyLimits.attempts,
+      failure.allowsRetry(isIdempotent: request.isIdempotent),
       let next = service.pick(except: tried, now: loop.now)
         ?? (failure.mayPass ? service.pick(except: [], now: loop.now) : nil)
     {

@@ -10,6 +10,12 @@ enum ProxyLimits {
   static let chunkLineBytes = 1 << 10
   /// The longest name in the DNS, and a port.
   static let authorityBytes = 261
+  /// A PROXY protocol header of version 2, with its extensions.
+  static let proxyHeaderBytes: Int = 4 << 10
+  /// The last entries of `X-Forwarded-For` that are read.
+  static let forwardedHops: Int = 32
+  /// For all regular expressions of one route lookup. `(.*)` takes three steps a byte, so the longest path fits.
+  static let patternSteps: Int = 500_000
 
   // MARK: Memory
 

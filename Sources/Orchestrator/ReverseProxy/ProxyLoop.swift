@@ -35,7 +35,7 @@ final class ProxyLoop {
   let http2Fields = HTTP2Fields()
   let pipe = SplicePipe()
 
-  private var routes = Routes()
+  private(set) var routes = Routes()
 
   private var links: [ObjectIdentifier: Link] = [:]
   private var unflushed: [Link] = []
@@ -52,9 +52,17 @@ final class ProxyLoop {
 
   // MARK: Routes
 
-  func service(host: Bytes, path: Bytes) -> Service? { routes.router.service(host: host, path: path) }
-
   func apply(_ change: RouteChange) { routes.apply(change) }
+
+  func setLostNodes(_ names: Set<String>) {
+    routes.lostNodes = names
+    leaveLostNodes()
+  }
+
+  /// Also every second: a service whose endpoints were all lost may have got another.
+  private func leaveLostNodes() {
+    if !routes.lostNodes.isEmpty { for link in Array(links.values) { link.leave(lostNodes: routes.lostNodes) } }
+  }
 
   // MARK: Connections
 
@@ -86,6 +94,7 @@ final class ProxyLoop {
     isTicking = true
     eventLoop.assumeIsolated().scheduleTask(in: .seconds(1)) {
       self.now += 1
+      self.leaveLostNodes()
       for link in Array(self.links.values) { link.tick() }
       if self.links.isEmpty { self.isTicking = false } else { self.scheduleTick() }
     }
@@ -130,6 +139,8 @@ class Link {
   func flush() {}
   /// A second has passed.
   func tick() {}
+  /// Gives up the requests that wait for one of these nodes and have another endpoint.
+  func leave(lostNodes: Set<String>) {}
   /// The loop's phase has changed.
   func drain() {}
   /// Whether a client would notice if the process ended now.

@@ -3,6 +3,7 @@ import Logging
 import NIOCore
 import NIOPosix
 import NIOSSL
+import Primitives
 import Synchronization
 
 /// A reverse proxy for HTTP/1 and HTTP/2. It knows routes, certificates and sockets, and nothing of Kubernetes.
@@ -17,6 +18,10 @@ public final class ProxyServer: Sendable {
     public var responseSeconds = 300
     /// How long requests and streams may go on after a handover.
     public var drainSeconds = 600
+    /// Clients whose `X-Forwarded-*` headers are believed.
+    public var trustedProxies: [CIDR] = []
+    /// Peers whose connections must begin with a PROXY protocol header.
+    public var proxyProtocolPeers: [CIDR] = []
 
     public init() {}
   }
@@ -35,10 +40,10 @@ public final class ProxyServer: Sendable {
   private final class Certificates: Sendable {
     let byHost = Mutex<[String: Certificate]>([:])
 
-    func find(_ name: String) -> Certificate? {
+    func find(_ name: String, orDefault: Bool = true) -> Certificate? {
       let name = name.lowercased()
       let wildcard = "*" + name.drop { $0 != "." }
-      return byHost.withLock { $0[name] ?? $0[wildcard] ?? $0[""] }
+      return byHost.withLock { $0[name] ?? $0[wildcard] ?? (orDefault ? $0[""] : nil) }
     }
   }
 
@@ -88,6 +93,14 @@ public final class ProxyServer: Sendable {
   /// For handshakes from now on; nil removes it. The empty host stands for names that have no other certificate.
   public func setCertificate(_ certificate: Certificate?, for host: String) {
     certificates.byHost.withLock { $0[host] = certificate }
+  }
+
+  /// Whether a host has a certificate other than the default one.
+  public func hasCertificate(for host: String) -> Bool { certificates.find(host, orDefault: false) != nil }
+
+  /// Stops using the endpoints on these nodes, for each backend that has others, and cuts the connections to them.
+  public func setLostNodes(_ names: Set<String>) {
+    for loop in loops { loop.eventLoop.execute { loop.value.setLostNodes(names) } }
   }
 
   /// Sends clients to the successor, and returns when all have left, or after `Settings.drainSeconds`.
@@ -148,8 +161,17 @@ public final class ProxyServer: Sendable {
     let pipeline = channel.pipeline.syncOperations
     let writer = DirectWriter()
     try pipeline.addHandler(writer)
-    if isTLS { try pipeline.addHandler(NIOSSLServerHandler(context: tls)) }
-    let origin = Origin(remote: channel.remoteAddress, local: channel.localAddress, isTLS: isTLS)
-    try pipeline.addHandler(HTTP1Client(from: origin, plain: isTLS ? nil : writer, on: loop))
+    func addHandlers(for origin: Origin) throws {
+      if isTLS { try pipeline.addHandler(NIOSSLServerHandler(context: tls)) }
+      try pipeline.addHandler(HTTP1Client(from: origin, plain: isTLS ? nil : writer, on: loop))
+    }
+    let proxies = settings.trustedProxies
+    let peer = Origin(remote: channel.remoteAddress, local: channel.localAddress, isTLS: isTLS, proxies: proxies)
+    guard settings.proxyProtocolPeers.covers(peer.client) else { return try addHandlers(for: peer) }
+    let reader = ProxyHeaderReader(on: loop) { header in
+      let stated = header.ends.map { Origin(client: $0, local: $1, port: $2, isSecure: isTLS, proxies: proxies) }
+      try addHandlers(for: stated ?? peer)
+    }
+    try pipeline.addHandler(reader)
   }
 }

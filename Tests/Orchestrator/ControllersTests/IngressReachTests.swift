@@ -40,6 +40,21 @@ import Testing
     return reach.outcome(for: IngressView(hasTLS ? ["spec": ["tls": [["secretName": "a"]]]] : [:]))
   }
 
+  @Test func `a node has an address of each family, and a Service takes those of its own`() {
+    let addresses: Value = [
+      ["type": "InternalIP", "address": "2001:db8::1"], ["type": "InternalIP", "address": "203.0.113.1"],
+    ]
+    let node: Value = ["status": ["addresses": addresses, "conditions": [["type": "Ready", "status": "True"]]]]
+    func status(taken families: Value...) -> Value {
+      let rivals = families.map { service(["ipFamilies": [$0]], ports: [["port": 1, "nodePort": 80]]) }
+      return IngressReach(nodes: [node], services: { _ in rivals }, pods: { _ in [] }).outcome(for: IngressView([:]))
+        .status
+    }
+    #expect(status() == [["ip": "203.0.113.1"], ["ip": "2001:db8::1"]])
+    #expect(status(taken: "IPv4") == [["ip": "2001:db8::1"]])
+    #expect(status(taken: "IPv6") == [["ip": "203.0.113.1"]])
+  }
+
   @Test func `a load balancer takes the port on every node`() {
     let balancer = service(["type": "LoadBalancer"], status: Self.granted)
     let plain = outcome(services: [balancer])

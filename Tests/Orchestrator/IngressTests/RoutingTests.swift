@@ -59,7 +59,7 @@ private struct Node {
       try RequestPath.plain(in: $0).map { Array($0) } ?? RequestPath.normalize($0).path
     }
     return try Array(host.utf8).withUnsafeBytes { authority in
-      try path.withUnsafeBytes { routes.router.service(host: try Router.host(in: authority), path: $0) }
+      try path.withUnsafeBytes { try routes.router.destination(host: Router.host(in: authority), path: $0)?.service }
     }
   }
 
@@ -263,7 +263,7 @@ private struct Node {
         == RouteChange.Backend(endpoints: [.init(ip: "10.0.0.3", port: 9_000)], isHTTP2: true))
     #expect(resolve(["number": 8_000], endpoints: [ready]) == RouteChange.Backend())
     #expect(
-      resolve(["name": "web"], annotations: [IngressView.protocolAnnotation: "GRPCS"], endpoints: [])
+      resolve(["name": "web"], annotations: ["nginx.ingress.kubernetes.io/backend-protocol": "GRPCS"], endpoints: [])
         == RouteChange.Backend(isTLS: true, isHTTP2: true))
   }
 
@@ -272,7 +272,7 @@ private struct Node {
     let object = ingress(
       "a",
       annotations: [
-        "nginx.ingress.kubernetes.io/auth-url": "x", "cert-manager.io/issuer": "y", "haproxy.org/timeout-server": "1s",
+        "nginx.org/policies": "x", "cert-manager.io/issuer": "y", "haproxy.org/timeout-server": "1s",
       ],
       [
         "defaultBackend": backend("guarded"),
@@ -291,7 +291,7 @@ private struct Node {
     let found = IngressView(object).problems(
       now: Timestamp(secondsSinceEpoch: 0), service: { services[$0] }, secret: { secrets[$0] })
     let expected: [IngressProblem] = [
-      .missingProtection(["nginx.ingress.kubernetes.io/auth-url"], closesHosts: false), .missingService("gone"),
+      .missingProtection(["nginx.org/policies"], closesHosts: false), .missingService("gone"),
       .missingPort(service: "udp", port: "80"), .externalName("far"),
       .missingServiceProtection(service: "guarded", ["konghq.com/plugins"]), .missingSecret("gone"),
       .badCertificate(secret: "junk", "tls.crt holds no certificate in PEM form"),

@@ -2,7 +2,7 @@ import IngressRules
 import Primitives
 import Synchronization
 
-/// Knows which Secrets the Ingresses of our classes name. Nodes may read these.
+/// Knows which Secrets the Ingresses of our classes name. Nodes may read their certificates and password hashes.
 ///
 /// Each question first takes in the cache's events since the last one. So an answer is as new as the cache, and costs
 /// the same for any number of Ingresses.
@@ -10,13 +10,16 @@ final class IngressCertificates: Sendable {
   private struct Index {
     /// The cache's own, when the index was brought up to date; nil before.
     var position: (beginning: Revision, revision: Revision)?
-    /// By `namespace/name` of a Secret and by class name, how often Ingresses name it. No count is zero.
+    /// By `key` of a Secret and by class name, how often Ingresses name it. No count is zero.
     var uses: [String: [String?: Int]] = [:]
 
     mutating func count(_ object: StoredObject, by step: Int) {
       let ingress = IngressView(object.value)
-      for (name, _) in ingress.certificates {
-        let key = "\(object.namespace)/\(name)"
+      var keys = ingress.certificates.map { IngressCertificates.key($0.secret, in: object.namespace) }
+      if let secret = NginxAnnotations(ingress).passwords {
+        keys.append(IngressCertificates.key(secret.name, in: object.namespace, isMap: secret.isMap))
+      }
+      for key in keys {
         let count = (uses[key]?[ingress.className] ?? 0) + step
         uses[key, default: [:]][ingress.className] = count > 0 ? count : nil
         if uses[key]?.isEmpty == true { uses[key] = nil }
@@ -32,10 +35,25 @@ final class IngressCertificates: Sendable {
 
   init(_ cache: WatchCache) { self.cache = cache }
 
-  func isNamed(_ name: String, in namespace: String) -> Bool {
+  /// Whether a Secret is named for TLS.
+  func isNamed(_ name: String, in namespace: String) -> Bool { isUsed(Self.key(name, in: namespace)) }
+
+  /// The forms in which a Secret is named for basic authentication.
+  func passwordUses(_ name: String, in namespace: String) -> [PasswordSecret] {
+    [false, true].filter { isUsed(Self.key(name, in: namespace, isMap: $0)) }.map {
+      PasswordSecret(name: name, isMap: $0)
+    }
+  }
+
+  /// - Parameter isMap: nil for TLS.
+  private static func key(_ name: String, in namespace: String, isMap: Bool? = nil) -> String {
+    "\(isMap.map { $0 ? "map" : "file" } ?? "tls")/\(namespace)/\(name)"
+  }
+
+  private func isUsed(_ key: String) -> Bool {
     let uses = index.withLock { index in
       update(&index)
-      return index.uses["\(namespace)/\(name)"]
+      return index.uses[key]
     }
     guard let uses else { return false }
     let classes = IngressClasses(cache.values(prefix: "/registry/ingressclasses/"))

@@ -34,9 +34,9 @@ extension Admission {
         warnings.add(["annotation \(quoted(annotation)) is deprecated, please use 'spec.ingressClassName' instead"])
       }
       let ingress = IngressView(object)
-      if let problem = ForeignAnnotations(ingress.annotations).problem, IngressClasses(ingressClasses()).serves(ingress)
-      {
-        warnings.add([String(problem.message.prefix(Warnings.Limits.characters / 2))])
+      if IngressClasses(ingressClasses()).serves(ingress) {
+        warnings.add(
+          IngressSettings(ingress).problems.map { String($0.message.prefix(Warnings.Limits.characters / 2)) })
       }
       return
     }

@@ -6,7 +6,7 @@ import KubeKinds
 import Primitives
 
 /// Lists and watches the Secrets that Ingresses of our classes name, for the label selector `TLSSecret.selector`. It
-/// gives a node in one request what `NodeAuthorizer` lets it read by name, and nothing more.
+/// gives a node in one request what `NodeAuthorizer` lets it read by name, and the password hashes of auth Secrets.
 ///
 /// A named Secret without a key pair comes as its name alone. A watch judges each event when it sends it; it has no
 /// event for a Secret that becomes named or unnamed. Lists come whole: a continue token would reveal another's name.
@@ -49,12 +49,17 @@ struct IngressCertificateHandler: Sendable {
 
   /// What a node may see of a Secret; nil for nothing.
   private func shown(_ secret: StoredObject) -> StoredObject? {
-    guard certificates.isNamed(secret.name, in: secret.namespace) else { return nil }
-    if TLSSecret.hasKeyPair(secret.value) { return secret }
-    let bare: Value = [
+    let isForTLS = certificates.isNamed(secret.name, in: secret.namespace)
+    if isForTLS, TLSSecret.hasKeyPair(secret.value) { return secret }
+    let passwords = certificates.passwordUses(secret.name, in: secret.namespace)
+    guard isForTLS || !passwords.isEmpty else { return nil }
+    var bare: Value = [
       "kind": "Secret", "apiVersion": "v1",
       "metadata": ["name": Value(secret.name), "namespace": Value(secret.namespace)],
     ]
+    for use in passwords {
+      for member in use.reducedData(of: secret.value).members { bare["data"][member.key] = member.value }
+    }
     let record = StoreRecordView(value: bare.json, revision: secret.revision)
     return StoredObject(key: secret.key, record: record) { _ in secret.fields }
   }

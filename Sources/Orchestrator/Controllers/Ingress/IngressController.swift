@@ -54,7 +54,7 @@ final class IngressController: Sendable {
     }
     followReach()
     follow(.services) { $0.backends.map(\.service) }
-    follow(.secrets) { $0.certificates.map(\.secret) }
+    follow(.secrets) { $0.certificates.map(\.secret) + [NginxAnnotations($0).passwords?.name].compactMap { $0 } }
   }
 
   func run() async {
@@ -72,7 +72,7 @@ final class IngressController: Sendable {
     @Sendable func changed() { queue.add(.reach, after: Self.patience) }
     context.informer(.nodes).addHandler { change in
       if case .updated(let old, let new) = change, IngressPorts(node: old) == IngressPorts(node: new),
-        IngressReach.address(of: NodeView(old)) == IngressReach.address(of: NodeView(new))
+        NodeView(old).clientAddresses == NodeView(new).clientAddresses
       {
         return
       }

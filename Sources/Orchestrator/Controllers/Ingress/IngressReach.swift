@@ -48,10 +48,9 @@ struct IngressReach: Equatable {
   init(nodes: [Value], services: (String) -> [Value], pods: (String) -> [Value]) {
     var entrances: [String: Entrance] = [:]
     var rivals: [Int: (services: [ServiceView], podsByNode: [String: [PodView]])] = [:]
-    for node in nodes {
-      guard let address = Self.address(of: NodeView(node)) else { continue }
+    for (node, address) in nodes.flatMap({ node in NodeView(node).clientAddresses.map { (node, $0) } }) {
       var entrance = Entrance(address: address, ports: IngressPorts(node: node))
-      for port in [entrance.ports.http, entrance.ports.https] where port != 0 && IPAddress.isV4(address) {
+      for port in [entrance.ports.http, entrance.ports.https] where port != 0 {
         let text = "\(port)/TCP"
         let found =
           rivals[port]
@@ -64,17 +63,14 @@ struct IngressReach: Equatable {
       }
       entrances[address] = entrance
     }
-    let sorted = entrances.values.sorted { $0.address < $1.address }
+    let sorted = entrances.values.sorted {
+      (IPAddress.isV4($0.address) ? 0 : 1, $0.address) < (IPAddress.isV4($1.address) ? 0 : 1, $1.address)
+    }
     plain = Self.outcome(sorted) { [$0.http == 0 ? $0.https : $0.http] }
     secure = Self.outcome(sorted) { [$0.http, $0.https] }
   }
 
   func outcome(for ingress: IngressView) -> Outcome { ingress.object["spec"]["tls"].isEmpty ? plain : secure }
-
-  /// A node's address for clients: an external one where it has one. Nil while it isn't ready.
-  static func address(of node: NodeView) -> String? {
-    node.isReady ? node.address("ExternalIP") ?? node.address("InternalIP") : nil
-  }
 
   /// The ports, as `80/TCP`, that a Service may have at a node's address.
   static func outsidePorts(of service: Value) -> [String] {
@@ -86,6 +82,7 @@ struct IngressReach: Equatable {
 
   /// Follows `RuleSet.compile`, which makes the rules.
   private static func takes(_ service: ServiceView, _ port: Int, at address: String) -> Bool {
+    guard ServiceEndpoints.families(service).contains(IPAddress.isV4(address) ? "IPv4" : "IPv6") else { return false }
     let (view, text) = (AnyObjectView(service.object), "\(port)/TCP")
     if LoadBalancerPlan.ports(view, "nodePort").contains(text) { return true }
     guard LoadBalancerPlan.ports(view).contains(text) else { return false }

@@ -23,12 +23,13 @@ struct BackendTLS: Sendable {
 extension ProxyLoop {
   /// Connects on this event loop, and puts `handler` on the connection.
   func dial(
-    _ endpoint: Endpoint, handler: any ChannelHandler, isHTTP2: Bool, failed: @escaping (BackendFailure) -> Void
+    _ endpoint: Endpoint, handler: any ChannelHandler, isHTTP2: Bool, seconds: Int?,
+    failed: @escaping (BackendFailure) -> Void
   ) {
     let tls = endpoint.isTLS ? (isHTTP2 ? backendTLS.http2 : backendTLS.http1) : nil
     let handler = NIOLoopBound(handler, eventLoop: eventLoop)
     ClientBootstrap(group: eventLoop)
-      .connectTimeout(.seconds(Int64(ProxyLimits.connectSeconds)))
+      .connectTimeout(.seconds(Int64(seconds ?? ProxyLimits.connectSeconds)))
       // `HTTP1Backend` looks at the socket when the peer's FIN comes.
       .channelOption(.allowRemoteHalfClosure, value: !isHTTP2)
       .channelOption(.recvAllocator, value: AdaptiveRecvByteBufferAllocator.proxy)
@@ -72,6 +73,9 @@ extension Channel {
     return info.tcpi_unacked > 0 && info.tcpi_retransmits >= 3
       && info.tcpi_last_ack_recv >= seconds * 1_000
   }
+
+  /// Makes the close a reset. Otherwise the kernel would deliver a request that was given up when its node is back.
+  func dropUnsentAtClose() { _ = (self as? any SocketOptionProvider)?.setSoLinger(linger(l_onoff: 1, l_linger: 0)) }
 
   /// After the peer's FIN: whether it closed before all that we sent had reached it. A FIN acknowledges all that came
   /// before it, and later bytes are answered with a reset.

@@ -39,7 +39,7 @@ final class HTTP1Backend: HTTP1Socket, BackendSide {
   override func flush() {
     if state == .open, !isDialing {
       isDialing = true
-      return loop.dial(endpoint, handler: self, isHTTP2: false) { self.fail($0) }
+      return loop.dial(endpoint, handler: self, isHTTP2: false, seconds: exchange?.connectSeconds) { self.fail($0) }
     }
     hasSent = isReady
     super.flush()
@@ -162,13 +162,19 @@ final class HTTP1Backend: HTTP1Socket, BackendSide {
     if exchange == nil {
       if seconds > ProxyLimits.idleBackendSeconds { fail(.unread) }
     } else if !isReady {
-      if seconds > ProxyLimits.handshakeSeconds { fail(.noHandshake) }
+      if seconds > ProxyLimits.handshakeSeconds + (exchange?.connectSeconds ?? 0) { fail(.noHandshake) }
     } else {
       let limit = hasHead ? ProxyLimits.unacknowledgedStreamSeconds : ProxyLimits.unacknowledgedSeconds
       // Asking costs a system call, and there may be thousands of WebSockets.
       guard hasHead ? seconds.isMultiple(of: limit) : seconds >= limit else { return }
       if context?.channel.isPeerSilent(for: limit) == true { fail(.silent) }
     }
+  }
+
+  override func leave(lostNodes: Set<String>) {
+    guard state == .open, lostNodes.contains(endpoint.node), exchange?.hasReachableEndpoint != false else { return }
+    context?.channel.dropUnsentAtClose()
+    fail(.nodeLost(wasSent: hasSent))
   }
 
   private func inputClosed(_ channel: any Channel) {

@@ -78,6 +78,8 @@ final class HTTP2Backend: Link, HTTP2Delegate {
   private var isClosed = false
   /// Without a stream, or without being ready.
   private var idleSeconds = 0
+  /// That of the first request's route.
+  private var connectSeconds: Int?
 
   init(to endpoint: Endpoint, on loop: ProxyLoop) {
     var limits = HTTP2Limits.proxy
@@ -149,7 +151,8 @@ final class HTTP2Backend: Link, HTTP2Delegate {
     guard let handler else {
       let handler = HTTP2Handler(connection: connection, delegate: self)
       self.handler = handler
-      return loop.dial(endpoint, handler: handler, isHTTP2: true) { self.close($0) }
+      connectSeconds = unopened.first?.exchange?.connectSeconds
+      return loop.dial(endpoint, handler: handler, isHTTP2: true, seconds: connectSeconds) { self.close($0) }
     }
     if isReady { for stream in takeUnopened() { stream.leave()?.backendFailed(.unread) } }
     handler.flush()
@@ -158,12 +161,23 @@ final class HTTP2Backend: Link, HTTP2Delegate {
   override func tick() {
     idleSeconds = streams.isEmpty ? idleSeconds + 1 : 0
     if !isReady {
-      if idleSeconds > ProxyLimits.handshakeSeconds { close(.noHandshake) }
+      if idleSeconds > ProxyLimits.handshakeSeconds + (connectSeconds ?? 0) { close(.noHandshake) }
     } else if streams.isEmpty {
       if endpoint.isRetired || idleSeconds > ProxyLimits.idleBackendSeconds { close(.unread) }
     } else if handler?.channel?.isPeerSilent(for: ProxyLimits.unacknowledgedStreamSeconds) == true {
       close(.silent)
     }
+  }
+
+  override func leave(lostNodes: Set<String>) {
+    guard lostNodes.contains(endpoint.node) else { return }
+    let all = unopened + streams.values
+    for stream in all where stream.exchange?.hasReachableEndpoint == true {
+      stream.leave()?.backendFailed(.nodeLost(wasSent: stream.id != nil))
+    }
+    guard all.allSatisfy({ $0.exchange == nil }) else { return }
+    handler?.channel?.dropUnsentAtClose()
+    close(.silent)
   }
 
   private func takeUnopened() -> [Stream] {

@@ -1,14 +1,15 @@
 import CLinux
 import Dispatch
 import Glibc
+import Linux
 
 /// The Unix socket at which a running proxy gives its listening sockets to the next one.
 ///
 ///     successor                         predecessor
 ///       connects             ────▶
-///                            ◀────      one byte, with the descriptors (SCM_RIGHTS)
+///                            ◀────      stops accepting; one byte, with the descriptors (SCM_RIGHTS)
 ///       accepts clients
-///       one byte             ────▶      stops accepting, drains, exits
+///       one byte             ────▶      drains, exits
 ///       listens at the path
 ///
 /// The ports are never closed, so no connection is refused. If the successor dies before its byte, the predecessor goes
@@ -25,6 +26,8 @@ public final class HandoverSocket: Sendable {
     static let descriptors = 8
     /// For the other process's byte.
     static let milliseconds: CInt = 10_000
+    /// Well below that: a keeper that hangs must not make a handover fail.
+    static let renewalMilliseconds: CInt = 2_000
   }
 
   private let directory: String
@@ -56,14 +59,15 @@ public final class HandoverSocket: Sendable {
     public var isUnanswered = false
   }
 
-  /// Gets the predecessor's sockets; none if there is no predecessor. `complete` must follow.
+  /// Gets the predecessor's sockets, or else the `SocketKeeper`'s. `complete` must follow.
   public func inherit() async -> Inheritance {
     await blocking { [self] in
       flock(lock, LOCK_EX)
       let connection = clinux_connect(directory, name)
-      guard connection >= 0 else { return Inheritance() }
+      guard connection >= 0 else { return Inheritance(descriptors: callKeeper(leaving: nil)) }
       let descriptors = Self.receive(from: connection)
-      return Inheritance(descriptors: descriptors ?? [], connection: connection, isUnanswered: descriptors == nil)
+      return Inheritance(
+        descriptors: descriptors ?? callKeeper(leaving: nil), connection: connection, isUnanswered: descriptors == nil)
     }
   }
 
@@ -80,10 +84,7 @@ public final class HandoverSocket: Sendable {
       close(connection)
     }
     for descriptor in inheritance.descriptors { close(descriptor) }
-    unlink(directory + name)
-    let listener = clinux_listen(directory, name, 4)
-    guard listener >= 0 else { throw Failure(-listener) }
-    chmod(directory + name, 0o600)
+    let listener = try Self.listen(in: directory, name: name)
     let source = DispatchSource.makeReadSource(fileDescriptor: listener, queue: .global())
     source.setEventHandler {
       let connection = clinux_accept(listener)
@@ -104,7 +105,36 @@ public final class HandoverSocket: Sendable {
     }
   }
 
+  // MARK: The keeper
+
+  /// Replaces the sockets of the `SocketKeeper`, if there is one.
+  public func keep(_ descriptors: [CInt]) async {
+    await blocking { [self] in for old in callKeeper(leaving: descriptors) { close(old) } }
+  }
+
+  /// Returns the sockets that the keeper had.
+  private func callKeeper(leaving descriptors: [CInt]?) -> [CInt] {
+    // Non-blocking: the backlog of a suspended keeper fills up.
+    let connection = socket(AF_UNIX, CInt(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue), 0)
+    guard connection >= 0 else { return [] }
+    defer { close(connection) }
+    let path = directory + name + SocketKeeper.suffix
+    guard UnixSocket.withAddress(path, { connect(connection, $0, $1) }) == 0 else { return [] }
+    let timeout = descriptors == nil ? Limits.milliseconds : Limits.renewalMilliseconds
+    guard let kept = Self.receive(from: connection, milliseconds: timeout) else { return [] }
+    if let descriptors { _ = Self.send(descriptors, to: connection) }
+    return kept
+  }
+
   // MARK: Messages
+
+  static func listen(in directory: String, name: String) throws(Failure) -> CInt {
+    unlink(directory + name)
+    let listener = clinux_listen(directory, name, 4)
+    guard listener >= 0 else { throw Failure(-listener) }
+    chmod(directory + name, 0o600)
+    return listener
+  }
 
   private func blocking<Result: Sendable>(_ work: @escaping @Sendable () -> Result) async -> Result {
     await withCheckedContinuation { continuation in
@@ -136,7 +166,7 @@ public final class HandoverSocket: Sendable {
     MemoryLayout<cmsghdr>.stride + count * MemoryLayout<CInt>.stride
   }
 
-  private static func send(_ descriptors: [CInt], to connection: CInt) -> Bool {
+  static func send(_ descriptors: [CInt], to connection: CInt) -> Bool {
     withMessage { message, header, slots in
       let count = min(descriptors.count, Limits.descriptors)
       header.pointee.cmsg_len = controlSize(count)
@@ -149,10 +179,10 @@ public final class HandoverSocket: Sendable {
   }
 
   /// The descriptors that come with the other's byte; nil if that doesn't come.
-  private static func receive(from connection: CInt) -> [CInt]? {
+  static func receive(from connection: CInt, milliseconds: CInt = Limits.milliseconds) -> [CInt]? {
     var wait = pollfd(fd: connection, events: Int16(POLLIN), revents: 0)
     var ready: CInt
-    repeat { ready = poll(&wait, 1, Limits.milliseconds) } while ready < 0 && errno == EINTR
+    repeat { ready = poll(&wait, 1, milliseconds) } while ready < 0 && errno == EINTR
     guard ready == 1 else { return nil }
     return withMessage { message, header, slots in
       guard recvmsg(connection, &message, CInt(MSG_CMSG_CLOEXEC)) == 1 else { return nil }

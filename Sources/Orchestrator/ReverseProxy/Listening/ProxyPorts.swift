@@ -81,6 +81,12 @@ public struct ProxyPorts {
     return slots.allSatisfy { $0.open != nil }
   }
 
+  /// Leaves new connections in the backlog, or accepts them again. Two processes must not accept on one socket: NIO
+  /// asserts that a readable listener has a connection.
+  public func setAccepting(_ isAccepting: Bool) async {
+    for slot in slots { try? await slot.open?.channel.setOption(.autoRead, value: isAccepting).get() }
+  }
+
   /// Takes no more connections. Those that are open go on.
   public mutating func close() async {
     for index in slots.indices {

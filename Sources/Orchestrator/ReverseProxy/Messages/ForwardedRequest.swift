@@ -1,32 +1,5 @@
 import NIOCore
 
-/// What backends are told of a client's connection.
-struct Origin {
-  /// The lines that are the same for all its requests.
-  let fields: ByteBuffer
-  private let local: SocketAddress?
-
-  init(remote: SocketAddress?, local: SocketAddress?, isTLS: Bool) {
-    let client = Self.text(of: remote)
-    fields = ByteBuffer(
-      string: "X-Forwarded-For: \(client)\r\nX-Real-IP: \(client)\r\n"
-        + "X-Forwarded-Proto: \(isTLS ? "https" : "http")\r\nX-Forwarded-Port: \(local?.port ?? 0)\r\n")
-    self.local = local
-  }
-
-  /// Stands in for the host that an HTTP/1.0 request may leave out.
-  var host: String {
-    let address = Self.text(of: local)
-    return address.utf8.contains(UInt8(ascii: ":")) ? "[\(address)]" : address
-  }
-
-  /// A socket for both families shows an IPv4 address as `::ffff:a.b.c.d`.
-  private static func text(of address: SocketAddress?) -> String {
-    let text = address?.ipAddress ?? "unknown"
-    return text.hasPrefix("::ffff:") && text.utf8.contains(UInt8(ascii: ".")) ? String(text.dropFirst(7)) : text
-  }
-}
-
 /// A request as it goes to a backend. Its head is always HTTP/1.1: that is the common case, and one buffer can be kept
 /// for another attempt. A connection that speaks HTTP/2 parses it again.
 struct ForwardedRequest {
@@ -56,7 +29,11 @@ struct ForwardedRequest {
     head.put(text: " HTTP/1.1\r\n")
     if let authority = request.authority, !authority.isEmpty {
       head.putField(Bytes(text: "Host"), authority)
-      head.putField(Bytes(text: "X-Forwarded-Host"), authority)
+      if let host = origin.forwardedHost {
+        host.withUnsafeBytes { head.putField(Bytes(text: "X-Forwarded-Host"), $0) }
+      } else {
+        head.putField(Bytes(text: "X-Forwarded-Host"), authority)
+      }
     } else {
       head.writeString("Host: \(origin.host)\r\n")
     }
@@ -64,6 +41,36 @@ struct ForwardedRequest {
     putFields(of: request)
     putFraming(of: request)
     head.put(text: "\r\n")
+  }
+
+  /// Makes the changes that a filter asks for.
+  mutating func edit(as verdict: Verdict) throws(Refusal) {
+    if verdict.target == nil, verdict.droppedNames.isEmpty, verdict.requestFields.isEmpty { return }
+    if let target = verdict.target.map({ Array($0.utf8) }) {
+      // A rewrite can join its parts to a dot segment: `/files/$1` with `../secret`.
+      guard target.allSatisfy(\.isVisible),
+        target.withUnsafeBytes({ RequestPath.plain(in: $0) != nil || (try? RequestPath.normalize($0).target) == target }
+        )
+      else { throw .badRequest }
+    }
+    func folded(_ byte: UInt8) -> UInt8 { byte == UInt8(ascii: "_") ? UInt8(ascii: "-") : byte.lowercased }
+    var new = ByteBufferAllocator().buffer(capacity: head.capacity)
+    head.withUnsafeReadableBytes { old in
+      new.put(old.word(0))
+      new.put(text: " ")
+      if let target = verdict.target { new.writeString(target) } else { new.put(old.word(1)) }
+      new.put(text: " HTTP/1.1\r\n")
+      old.forEachField { name, value in
+        let isDropped = verdict.droppedNames.contains { name.elementsEqual($0.utf8) { folded($0) == folded($1) } }
+        if !isDropped { new.putField(name, value) }
+      }
+    }
+    for (name, value) in verdict.requestFields {
+      guard value.utf8.allSatisfy(\.isFieldText) else { throw .badGateway }
+      new.writeString("\(name): \(value)\r\n")
+    }
+    new.put(text: "\r\n")
+    head = new
   }
 
   private mutating func putFields(of request: MessageHead) {

@@ -58,6 +58,25 @@ final class MessageHead {
       Field(name: Bytes(text: "Content-Type"), value: Bytes(text: "text/plain; charset=utf-8"), kind: .other))
   }
 
+  /// Has the fields of `Verdict.responseFields` while `body` runs. Values with control characters are left out.
+  func with(_ extra: [TextField], _ body: () -> Void) {
+    extra.flatMap { Array($0.name.utf8) + $0.value.utf8 }.withUnsafeBytes { bytes in
+      var (added, end): ([Field], Int) = ([], 0)
+      for field in extra {
+        let name = bytes.part(end, end + field.name.utf8.count)
+        end += name.count + field.value.utf8.count
+        let value = bytes.part(end - field.value.utf8.count, end)
+        if !name.spells("set-cookie"), !name.spells("vary") {
+          fields.removeAll { $0.name.elementsEqual(name) { $0.lowercased == $1.lowercased } }
+        }
+        if value.allSatisfy(\.isFieldText) { added.append(Field(name: name, value: value, kind: FieldKind(name))) }
+      }
+      fields += added
+      body()
+      fields.removeLast(added.count)
+    }
+  }
+
   /// Takes a field whose characters are checked.
   func add(_ name: Bytes, _ value: Bytes) throws(Refusal) {
     count += 1

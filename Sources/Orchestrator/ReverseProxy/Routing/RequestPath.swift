@@ -51,6 +51,19 @@ enum RequestPath {
     return result
   }
 
+  /// The path as a server that decodes `%2F` reads it; nil if the target has none.
+  static func withDecodedSlashes(_ target: Bytes) throws(Refusal) -> [UInt8]? {
+    var (decoded, index): ([UInt8], Int) = ([], 0)
+    while index < target.count, target[index] != UInt8(ascii: "?") {
+      let isSlash = target.part(index, target.count).begins("%2f")
+      decoded.append(isSlash ? .slash : target[index])
+      index += isSlash ? 3 : 1
+    }
+    if decoded.count == index { return nil }
+    guard let path = decoded.withUnsafeBytes({ try? normalize($0).path }) else { throw .badRequest }
+    return path
+  }
+
   /// A rule's path in the same form; nil if no request can have it.
   static func comparable(_ path: String) -> [UInt8]? {
     if path.utf8.contains(UInt8(ascii: "?")) { return nil }

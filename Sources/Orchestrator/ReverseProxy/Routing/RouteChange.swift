@@ -1,5 +1,7 @@
+import Patterns
+
 /// What is different about where requests go. Applying it costs as much as it holds, however many routes there are.
-public struct RouteChange: Sendable, Equatable {
+public struct RouteChange: Sendable {
   /// How a route's path is compared with a request's. Among paths of one length, the order here is the precedence.
   public enum PathMatch: Sendable, Comparable {
     /// Every path, and before all other routes of the host.
@@ -11,6 +13,8 @@ public struct RouteChange: Sendable, Equatable {
     case segments
     /// By characters: `/a` matches `/ab` too.
     case characters
+    /// By `Target.pattern`, and only on a host that has patterns enabled. Its length is that of the source.
+    case pattern
     /// The host's default backend, for requests that no other route matches.
     case fallback
   }
@@ -25,7 +29,7 @@ public struct RouteChange: Sendable, Equatable {
 
     /// Nil if no request can have the path.
     public init?(host: String, path: String = "/", match: PathMatch) {
-      guard var bytes = RequestPath.comparable(path) else { return nil }
+      guard var bytes = match == .pattern ? Array(path.utf8) : RequestPath.comparable(path) else { return nil }
       if match == .segments, bytes.last == .slash { bytes.removeLast() }
       self.host = host
       self.path = bytes
@@ -33,11 +37,28 @@ public struct RouteChange: Sendable, Equatable {
     }
   }
 
+  /// Where a route leads.
+  public struct Target: Sendable {
+    /// The backend's name.
+    public var backend: String
+    public var policy: RoutePolicy?
+    /// For a `pattern` route.
+    public var pattern: BytePattern?
+    /// Enables patterns for all routes of the host, and makes the literal ones ignore case. A literal route that has
+    /// this set only holds the place of its twin, the `pattern` route, and matches nothing.
+    public var enablesPatterns: Bool = false
+
+    public init(backend: String) { self.backend = backend }
+  }
+
   public struct Address: Sendable, Hashable {
     public var ip: String
     public var port: Int
+    /// Empty if it is unknown.
+    public var node: String
 
-    public init(ip: String, port: Int) {
+    public init(ip: String, port: Int, node: String = "") {
+      self.node = node
       self.ip = ip
       self.port = port
     }
@@ -56,8 +77,8 @@ public struct RouteChange: Sendable, Equatable {
     }
   }
 
-  /// New and changed routes, each with the name of its backend.
-  public var routes: [Route: String] = [:]
+  /// New and changed routes.
+  public var routes: [Route: Target] = [:]
   public var removedRoutes: [Route] = []
   /// New and changed backends, by name.
   public var backends: [String: Backend] = [:]

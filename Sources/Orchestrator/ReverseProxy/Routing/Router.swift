@@ -1,4 +1,17 @@
+import Patterns
 import Primitives
+
+/// One event loop's form of a `RouteChange.Target`.
+final class Destination {
+  let service: Service
+  let policy: RoutePolicy?
+  fileprivate let pattern: BytePattern?
+  fileprivate let enablesPatterns: Bool
+
+  init(_ target: RouteChange.Target, service: Service) {
+    (self.service, policy, pattern, enablesPatterns) = (service, target.policy, target.pattern, target.enablesPatterns)
+  }
+}
 
 /// One event loop's routes, in the form that matches borrowed bytes. Pure.
 ///
@@ -9,16 +22,19 @@ struct Router {
   private struct Path {
     var bytes: [UInt8]
     var match: RouteChange.PathMatch
-    var service: Service
+    var destination: Destination
 
     @inline(__always)
-    func matches(_ path: Bytes) -> Bool {
+    func matches(_ path: Bytes, ignoresCase: Bool = false) -> Bool {
       guard path.count >= bytes.count else { return false }
-      for index in bytes.indices where bytes[index] != path[index] { return false }
+      for index in bytes.indices where bytes[index] != path[index] {
+        guard ignoresCase, bytes[index].lowercased == path[index].lowercased else { return false }
+      }
       switch match {
       case .exact: return path.count == bytes.count
       case .segments: return path.count == bytes.count || path[bytes.count] == .slash
       case .characters, .patternStart, .wholeHost, .fallback: return true
+      case .pattern: return false
       }
     }
 
@@ -35,7 +51,9 @@ struct Router {
     let name: [UInt8]
     /// In the order of precedence.
     var paths: [Path] = []
-    var fallback: Service?
+    var fallback: Destination?
+    /// How many of the paths enable patterns.
+    var patternUsers: Int = 0
 
     init(name: [UInt8]) { self.name = name }
   }
@@ -45,18 +63,20 @@ struct Router {
   private var buckets: [UInt64: [Site]] = [:]
 
   /// Adds a route, changes it, or removes it for nil.
-  mutating func lead(_ route: RouteChange.Route, to service: Service?) {
+  mutating func lead(_ route: RouteChange.Route, to destination: Destination?) {
     let name = Array(route.host.utf8.drop { $0 == UInt8(ascii: "*") })
     let (known, hash) = name.withUnsafeBytes { (name.isEmpty ? anyHost : self.site($0), Self.hash($0)) }
     let site = known ?? Site(name: name)
     if known == nil { buckets[hash, default: []].append(site) }
     if route.match == .fallback {
-      site.fallback = service
+      site.fallback = destination
     } else {
       let place = site.paths.partitioningIndex { !$0.precedes(route) }
       let isThere =
         place < site.paths.count && (site.paths[place].bytes, site.paths[place].match) == (route.path, route.match)
-      let path = service.map { [Path(bytes: route.path, match: route.match, service: $0)] } ?? []
+      if isThere, site.paths[place].destination.enablesPatterns { site.patternUsers -= 1 }
+      if destination?.enablesPatterns == true { site.patternUsers += 1 }
+      let path = destination.map { [Path(bytes: route.path, match: route.match, destination: $0)] } ?? []
       site.paths.replaceSubrange(place..<place + (isThere ? 1 : 0), with: path)
     }
     guard site.paths.isEmpty, site.fallback == nil else { return }
@@ -67,12 +87,29 @@ struct Router {
   /// - Parameters:
   ///   - host: from `host(in:)`.
   ///   - path: from `RequestPath`.
-  func service(host: Bytes, path: Bytes) -> Service? {
+  func destination(host: Bytes, path: Bytes) throws(Refusal) -> Destination? {
+    var budget = ProxyLimits.patternSteps
     let own = site(host)
-    if let own, let service = service(of: own, path) { return service }
+    if let own, let found = try find(path, in: own, &budget) { return found }
     let wildcard = host.firstIndex(of: UInt8(ascii: ".")).flatMap { site(host.part($0, host.count)) }
-    if let wildcard, let service = service(of: wildcard, path) { return service }
-    return service(of: anyHost, path) ?? own?.fallback ?? wildcard?.fallback ?? anyHost.fallback
+    if let wildcard, let found = try find(path, in: wildcard, &budget) { return found }
+    return try find(path, in: anyHost, &budget) ?? own?.fallback ?? wildcard?.fallback ?? anyHost.fallback
+  }
+
+  /// The same for a target that had to be normalized to `path`.
+  ///
+  /// Many servers decode `%2F`, so `/admin%2Fusers` must not pass by a public `/` while `/admin` is protected.
+  func destination(host: Bytes, path: [UInt8], of target: Bytes) throws(Refusal) -> Destination? {
+    func find(_ path: [UInt8]) throws(Refusal) -> Destination? {
+      try path.withUnsafeBufferPointer { path throws(Refusal) in try destination(host: host, path: Bytes(path)) }
+    }
+    let found = try find(path)
+    if let other = try RequestPath.withDecodedSlashes(target), let protection = try find(other)?.policy?.protection,
+      protection != found?.policy?.protection
+    {
+      throw .badRequest
+    }
+    return found
   }
 
   /// The name in a `Host` field, without its port and its final dot.
@@ -96,9 +133,23 @@ struct Router {
   }
 
   @inline(__always)
-  private func service(of site: Site, _ path: Bytes) -> Service? {
-    for candidate in site.paths where candidate.matches(path) { return candidate.service }
+  private func find(_ path: Bytes, in site: Site, _ budget: inout Int) throws(Refusal) -> Destination? {
+    if site.patternUsers > 0 { return try findByPattern(path, in: site, &budget) }
+    for candidate in site.paths where candidate.matches(path) { return candidate.destination }
     return nil
+  }
+
+  private func findByPattern(_ path: Bytes, in site: Site, _ budget: inout Int) throws(Refusal) -> Destination? {
+    do {
+      return try site.paths.first { candidate in
+        if candidate.match == .pattern {
+          return try candidate.destination.pattern?.groups(in: path, budget: &budget) != nil
+        }
+        return !candidate.destination.enablesPatterns && candidate.matches(path, ignoresCase: true)
+      }?.destination
+    } catch {
+      throw .pathTooLong
+    }
   }
 
   private func site(_ name: Bytes) -> Site? {

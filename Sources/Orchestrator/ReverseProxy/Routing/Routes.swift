@@ -12,6 +12,10 @@ struct Routes {
   private var services: [String: (service: Service, keys: [EndpointKey])] = [:]
   /// Services share an endpoint and its connections. `users` counts the services that list it.
   private var endpoints: [EndpointKey: (endpoint: Endpoint, users: Int)] = [:]
+  /// The nodes that don't answer this node's probes.
+  var lostNodes: Set<String> = [] {
+    didSet { for (service, _) in services.values { service.use(service.listed, lostNodes: lostNodes) } }
+  }
 
   mutating func apply(_ change: RouteChange) {
     // Released last: an endpoint that moves from one service to another keeps its connections.
@@ -20,15 +24,18 @@ struct Routes {
       let service = services[name]?.service ?? Service(name: name)
       let keys = backend.endpoints.map { EndpointKey(address: $0, isTLS: backend.isTLS) }
       service.isHTTP2 = backend.isHTTP2
-      service.endpoints = keys.compactMap { retain($0) }
+      service.use(keys.compactMap { retain($0) }, lostNodes: lostNodes)
       released += services.updateValue((service, keys), forKey: name)?.keys ?? []
     }
     for name in change.removedBackends {
       guard let removed = services.removeValue(forKey: name) else { continue }
-      removed.service.endpoints = []
+      removed.service.use([], lostNodes: [])
       released += removed.keys
     }
-    for (route, name) in change.routes { router.lead(route, to: services[name]?.service ?? Service(name: name)) }
+    for (route, target) in change.routes {
+      let service = services[target.backend]?.service ?? Service(name: target.backend)
+      router.lead(route, to: Destination(target, service: service))
+    }
     for route in change.removedRoutes { router.lead(route, to: nil) }
     for key in released {
       endpoints[key]?.users -= 1
@@ -39,7 +46,7 @@ struct Routes {
   /// Nil for an address that is no IP address.
   private mutating func retain(_ key: EndpointKey) -> Endpoint? {
     if endpoints[key] == nil, let address = try? SocketAddress(ipAddress: key.address.ip, port: key.address.port) {
-      endpoints[key] = (Endpoint(address: address, isTLS: key.isTLS), 0)
+      endpoints[key] = (Endpoint(address: address, node: key.address.node, isTLS: key.isTLS), 0)
     }
     endpoints[key]?.users += 1
     return endpoints[key]?.endpoint

@@ -3,11 +3,20 @@ import NIOCore
 /// One event loop's view of a backend. It lasts through changes of the table, so a retry finds the newest endpoints.
 final class Service {
   let name: String
-  var endpoints: [Endpoint] = []
+  /// All of the backend's endpoints.
+  private(set) var listed: [Endpoint] = []
+  /// Those on nodes that answer. If there is none, all: the probes may be wrong.
+  private(set) var endpoints: [Endpoint] = []
+  private(set) var hasReachableEndpoint: Bool = false
   var isHTTP2 = false
   private var cursor = 0
 
   init(name: String) { self.name = name }
+
+  func use(_ all: [Endpoint], lostNodes: Set<String>) {
+    let reachable = lostNodes.isEmpty ? all : all.filter { !lostNodes.contains($0.node) }
+    (listed, endpoints, hasReachableEndpoint) = (all, reachable.isEmpty ? all : reachable, !reachable.isEmpty)
+  }
 
   /// The next endpoint in turn. Those that could not be reached lately come last.
   func pick(except tried: [Endpoint], now: Int) -> Endpoint? {
@@ -32,6 +41,7 @@ final class Service {
 /// A pod's port, and one event loop's connections to it.
 final class Endpoint {
   let address: SocketAddress
+  let node: String
   let isTLS: Bool
   /// Set while it counts as unreachable, in `ProxyLoop.now`.
   var avoidedUntil: Int?
@@ -41,7 +51,8 @@ final class Endpoint {
   var idle: [HTTP1Backend] = []
   var shared: [HTTP2Backend] = []
 
-  init(address: SocketAddress, isTLS: Bool) {
+  init(address: SocketAddress, node: String, isTLS: Bool) {
+    self.node = node
     self.address = address
     self.isTLS = isTLS
   }

@@ -2,12 +2,14 @@
 
 import concurrent.futures
 import contextlib
+import functools
 import hashlib
 import http.client
-import http.server
 import json
 import os
+import pathlib
 import queue
+import shutil
 import socket
 import ssl
 import sys
@@ -15,153 +17,11 @@ import threading
 import time
 
 import grpc
+import ingress_annotations
 from ingress_cluster import PATHS, POD, Cluster, api_connections, backend, eventually, rule, run
+from ingress_peers import MEGABYTE, Application, Client, Pod, curl, raw
 
-MEGABYTE = os.urandom(1 << 20)
 DEFAULT_MARK = "ingressclass.kubernetes.io/is-default-class"
-
-
-class Application(http.server.BaseHTTPRequestHandler):
-    """Describes the request that it got, unless the path asks for something else."""
-
-    protocol_version = "HTTP/1.1"
-    disable_nagle_algorithm = True
-    release = threading.Event()
-    crashes = 0
-    flooded = 0
-
-    def log_message(self, *_):
-        pass
-
-    def body(self):
-        if "Content-Length" in self.headers:
-            return self.rfile.read(int(self.headers["Content-Length"]))
-        pieces = []
-        while "Transfer-Encoding" in self.headers:
-            size = int(self.rfile.readline(), 16)
-            pieces.append(self.rfile.read(size + 2)[:-2])
-            if size == 0:
-                break
-        return b"".join(pieces)
-
-    def serve(self):
-        if self.path == "/late-reader":
-            self.release.wait()
-        body, write = self.body(), self.wfile.write
-        if self.headers["Upgrade"] == "websocket":
-            write(b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\nhello")
-            while data := self.rfile.read1():
-                write(data)
-            self.close_connection = True
-        elif self.path == "/stream":
-            write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nfirst\r\n")
-            self.release.wait()
-            write(b"4\r\nlast\r\n0\r\n\r\n")
-        elif self.path == "/flood":
-            write(b"HTTP/1.0 200 OK\r\n\r\n")
-            for Application.flooded in range(1, 65):
-                write(MEGABYTE)
-            self.close_connection = True
-        elif self.path.startswith("/sized/"):
-            size, missing = map(int, self.path.split("/")[2:])
-            write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % (size + missing))
-            for Application.flooded in range(size >> 20):
-                write(MEGABYTE)
-            write(MEGABYTE[len(MEGABYTE) - size % len(MEGABYTE) :])
-            self.close_connection = missing > 0
-        elif self.path in ("/crash", "/cut"):
-            Application.crashes += 1
-            write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n" if self.path == "/cut" else b"")
-            self.close_connection = True
-        else:
-            text = json.dumps(
-                {
-                    "path": self.path,
-                    "headers": {name.lower(): value for name, value in self.headers.items()},
-                    "digest": hashlib.md5(body).hexdigest(),
-                    "pod": self.server.server_address[0],
-                    "peer": self.client_address[1],
-                }
-            ).encode()
-            write(
-                b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s"
-                % (len(text), b"" if self.command == "HEAD" else text)
-            )
-            # Without saying so, as after an idle time-out.
-            self.close_connection = self.path == "/then-close"
-
-    do_GET = do_POST = do_HEAD = serve
-
-
-class Pod(http.server.ThreadingHTTPServer):
-    request_queue_size = 128
-
-    def __init__(self, address, port=8080, tls=None):
-        super().__init__((address, port), Application)
-        if tls:
-            self.socket = tls.wrap_socket(self.socket, server_side=True)
-        threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
-
-    def server_bind(self):
-        # The base class would ask the DNS for its name.
-        self.socket.bind(self.server_address)
-
-    def handle_error(self, *_):
-        pass
-
-
-TRUSTING = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-TRUSTING.check_hostname, TRUSTING.verify_mode = False, ssl.CERT_NONE
-
-
-class Client(http.client.HTTPConnection):
-    """Keeps its connection, and never repeats a request. `tls` may be the number of a port."""
-
-    def __init__(self, host="web.test", tls=False):
-        super().__init__(host, timeout=30)
-        self.tls = tls
-
-    def connect(self):
-        self.sock = socket.create_connection(("127.0.0.1", {False: 80, True: 443}.get(self.tls, self.tls)), 30)
-        self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if self.tls:
-            self.sock = TRUSTING.wrap_socket(self.sock, server_hostname=self.host)
-
-    def ask(self, path="/", method="GET", body=None, **headers):
-        self.request(method, path, body, {name.replace("_", "-"): value for name, value in headers.items()})
-        response = self.getresponse()
-        return response.status, response.read()
-
-    def seen(self, *arguments, **headers):
-        status, body = self.ask(*arguments, **headers)
-        assert status == 200, (status, body)
-        return json.loads(body)
-
-    def certificate(self):
-        self.connect()
-        return self.sock.getpeercert(True)
-
-
-def raw(text):
-    """All that the proxy says until it closes."""
-    with socket.create_connection(("127.0.0.1", 80), 30) as connection:
-        connection.sendall(text)
-        return connection.makefile("rb").read()
-
-
-def curl(path, *flags):
-    return run(
-        "curl",
-        "-sS",
-        "-k",
-        "--noproxy",
-        "*",
-        "--http2",
-        "--resolve",
-        "web.test:443:127.0.0.1",
-        *flags,
-        f"https://web.test{path}",
-    )
 
 
 def publish(name, port, addresses=(POD,), **more):
@@ -479,7 +339,7 @@ def check_many_certificates():
 
 
 def check_protections():
-    key, spec = "nginx.ingress.kubernetes.io/auth-type", {"rules": [rule("web.test", "web", "/admin")]}
+    key, spec = "haproxy.org/auth-type", {"rules": [rule("web.test", "web", "/admin")]}
     cluster.apply("Ingress", "theirs", {"annotations": {key: "basic"}}, spec={**spec, "ingressClassName": "other"})
     assert cluster.warnings == [], cluster.warnings
     cluster.apply("Ingress", "admin", {"annotations": {key: "basic"}}, spec=spec)
@@ -526,6 +386,8 @@ def check_failing_pods():
     client = Client()
     for _ in range(30):
         client.seen("/then-close")
+    # The pod may not have closed the last connection yet. A POST sent on it would get 502 without being read.
+    client.seen()
     Application.crashes = 0
     assert client.ask("/crash", "POST", b"order")[0] == 502 and Application.crashes == 1, "a POST is sent once"
     with contextlib.suppress(http.client.IncompleteRead):
@@ -555,6 +417,88 @@ def check_lost_machine():
     with concurrent.futures.ThreadPoolExecutor(2) as pool:
         asked = pool.map(lambda each: {each.seen()["pod"] for _ in range(4)}, [client, Client("lost.test")])
         assert list(asked) == [{POD}, {POD}]
+
+
+def set_endpoints(name, family, endpoints, port=8080):
+    metadata = {"labels": {"kubernetes.io/service-name": name}}
+    name += "" if family == "IPv4" else "-6"
+    ports = [{"name": "web", "port": port}]
+    cluster.apply("EndpointSlice", name, metadata, addressType=family, ports=ports, endpoints=endpoints)
+
+
+@contextlib.contextmanager
+def unreachable(*nodes):
+    """Reports nodes as the node agent does."""
+    folder = pathlib.Path(f"/run/martlet/net-{os.stat('/proc/self/ns/net').st_ino}")
+    folder.mkdir(parents=True, exist_ok=True)
+    before = ingress.log.read_text().count("unreachable nodes")
+    try:
+        (folder / "next").write_text("\n".join(nodes))
+        (folder / "next").rename(folder / "unreachable")
+        eventually("it is noticed", lambda: ingress.log.read_text().count("unreachable nodes") > before)
+        yield
+    finally:
+        shutil.rmtree(folder)
+    eventually("they are back", lambda: ingress.log.read_text().count("unreachable nodes") > before + 1)
+
+
+def check_unreachable_nodes():
+    far = "192.0.2.41"
+    both = [{"addresses": [far], "nodeName": "far"}, {"addresses": [POD], "nodeName": "near"}]
+    Pod(far)
+    server = echo_server()
+    server.add_insecure_port("0.0.0.0:9004")
+    server.start()
+    ports = {"spread": 8080, "streams": 9004, "dropped": 8085}
+    for name, port in ports.items():
+        cluster.service(name, port, [])
+        set_endpoints(name, "IPv4", both[:1], port)
+    Pod(POD, 8085)
+    run("nft", f"table ip far {{ chain input {{ type filter hook input priority 0; ip daddr {far} tcp dport 8085 drop; }}; }}")
+    patient = {"annotations": {"nginx.ingress.kubernetes.io/proxy-connect-timeout": "60"}}
+    cluster.apply("Ingress", "spread", patient, spec={"rules": [rule(f"{name}.test", name) for name in ports]})
+    client = Client("spread.test")
+    eventually("it is routed", lambda: client.ask()[0] == 200)
+
+    def pods():
+        return {client.seen()["pod"] for _ in range(4)}
+
+    Application.release.clear()
+    with concurrent.futures.ThreadPoolExecutor(3) as pool, grpc_channel("streams.test") as channel:
+        get, post = [pool.submit(Client("spread.test").ask, f"/held-by/{far}", method) for method in ("GET", "POST")]
+        connecting = pool.submit(Client("dropped.test").seen, "/", "POST", b"order")
+        messages = queue.Queue()
+        messages.put(b"a")
+        call = channel.stream_stream("/Test/Echo")(iter(messages.get, None), timeout=60)
+        assert next(call) == b"a"
+        eventually("all hang", lambda: len(Application.held) == 2 and b":8085" in run("ss", "-tn", "state", "syn-sent"))
+        for name, port in ports.items():
+            set_endpoints(name, "IPv4", both, port)
+        eventually("both pods serve", lambda: pods() == {far, POD})
+        with unreachable("far", "near"):
+            assert pods() == {far, POD} and not any(each.done() for each in (get, post, connecting, call))
+        with unreachable("far"):
+            assert json.loads(get.result()[1])["pod"] == POD and post.result()[0] == 504
+            assert connecting.result()["pod"] == POD and call.code() == grpc.StatusCode.INTERNAL
+            assert pods() == {POD}
+        messages.put(None)
+    Application.release.set()
+    assert pods() == {far, POD}
+    server.stop(0)
+
+
+def check_ipv6():
+    twin, single = "2001:db8::1", "2001:db8::2"
+    for address in twin, single:
+        run("ip", "address", "add", address, "dev", "lo", "nodad")
+        Pod(address)
+    publish("dual", 8080)
+    for family, pods in ("IPv4", {"a": POD}), ("IPv6", {"a": twin, "b": single}):
+        set_endpoints("dual", family, [{"addresses": [ip], "targetRef": {"name": pod}} for pod, ip in pods.items()])
+    client = Client("dual.test")
+    client.sock = socket.create_connection((twin, 80), 30)
+    eventually("each pod counts once", lambda: {client.seen()["pod"] for _ in range(6)} == {POD, single})
+    assert client.seen()["headers"]["x-forwarded-for"] == twin
 
 
 def check_handover():
@@ -596,7 +540,8 @@ def check_the_end():
 
 
 def start_ingress():
-    return cluster.start_ingress("--handover-socket", cluster.folder / "handover", "--threads", 2)
+    proxies = "--trusted-proxies", "192.0.2.48/30,2001:db8:1::1", "--proxy-protocol", "192.0.2.60"
+    return cluster.start_ingress("--handover-socket", cluster.folder / "handover", "--threads", 2, *proxies)
 
 
 def begin():
@@ -623,6 +568,7 @@ def begin():
 with Cluster(sys.argv[1]) as cluster:
     for flags in (
         ["--http-port", "70000"],
+        ["--trusted-proxies", "10.0.0.0/33"],
         ["--drain-timeout", "soon"],
         ["--handover-socket", cluster.folder / "kubeconfig"],
     ):
@@ -631,7 +577,11 @@ with Cluster(sys.argv[1]) as cluster:
     ingress = begin()
     Pod(POD)
     publish("web", 8080)
-    for name, check in list(globals().items()):
+    checks = dict(globals())
+    for name, check in vars(ingress_annotations).items():
+        if name.startswith("check_"):
+            checks[name] = functools.partial(check, cluster)
+    for name, check in sorted(checks.items(), key=lambda item: item[1] is check_the_end):
         if name.startswith("check_") and (len(sys.argv) == 2 or name[6:] in sys.argv):
             start = time.monotonic()
             check()

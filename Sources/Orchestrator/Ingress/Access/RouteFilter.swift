@@ -1,0 +1,194 @@
+import HTTP1Client
+import IngressRules
+import KubeAPI
+import Logging
+import Patterns
+import Primitives
+import ReverseProxy
+
+/// Applies an Ingress's annotations to the requests of one of its paths.
+///
+/// The order is: redirect to HTTPS, source ranges, CORS preflight, `app-root`, rewrite, password, external service.
+/// Preflights come before authentication, because browsers send them without credentials.
+final class RouteFilter: Sendable {
+  /// What the filters of a node share.
+  struct Context: Sendable {
+    /// For Ingresses that don't say.
+    var redirectsToHTTPS: Bool = false
+    var hasCertificate: @Sendable (_ host: String) -> Bool = { _ in false }
+    var passwords: PasswordWatcher = PasswordWatcher()
+    var auth: AuthClient = AuthClient(log: Logger(label: "ingress")) { _ in nil }
+  }
+
+  /// Some authentication services recognize ingress-nginx by it.
+  private static let sender: String = "nginx-ingress-controller"
+
+  private let rules: NginxAnnotations
+  private let context: Context
+  private let namespace: String
+  /// The hosts of the path, or of all rules for a default backend.
+  private let hosts: [String]
+  private let tlsHosts: [String]
+  private let pattern: BytePattern?
+  private let rewrite: NginxTemplate?
+  /// A CA must reach cert-manager's path over plain HTTP and without a password.
+  private let isACME: Bool
+
+  /// Nil if the route needs none.
+  ///
+  /// - Parameter path: nil for the default backend.
+  static func policy(
+    for path: IngressView.Path?, of ingress: IngressView, _ settings: IngressSettings, _ context: Context
+  ) -> RoutePolicy? {
+    let rules = settings.nginx
+    var limits = RoutePolicy.Limits()
+    (limits.bodyBytes, limits.attempts, limits.connectSeconds) = (rules.bodyBytes, rules.attempts, rules.connectSeconds)
+    (limits.sendSeconds, limits.readSeconds) = (rules.sendSeconds, rules.readSeconds)
+    let filtersHTTPS =
+      rules.isProtected || rules.cors != nil || path.map(settings.rewrites) == true || rules.appRoot != nil
+      || rules.forwardedPrefix != nil
+    guard filtersHTTPS || rules.forcesHTTPS || rules.redirectsToHTTPS ?? context.redirectsToHTTPS else {
+      return limits == RoutePolicy.Limits() ? nil : RoutePolicy(limits: limits, protection: nil)
+    }
+    let filter = RouteFilter(path, ingress, settings, context)
+    let protection = rules.isProtected ? "\(ingress.key)" : nil
+    return RoutePolicy(limits: limits, protection: protection, filtersHTTPS: filtersHTTPS) { filter.judge($0) }
+  }
+
+  private init(_ path: IngressView.Path?, _ ingress: IngressView, _ settings: IngressSettings, _ context: Context) {
+    (rules, namespace, self.context) = (settings.nginx, ingress.namespace, context)
+    hosts = path.map { [$0.host] } ?? ingress.hosts
+    tlsHosts = settings.tlsHosts
+    pattern = path.flatMap(settings.patternSource).flatMap { settings.patterns[$0] }
+    rewrite = path.map(settings.rewrites) == true ? settings.nginx.rewrite : nil
+    isACME = path?.path.hasPrefix("/.well-known/acme-challenge") ?? false
+  }
+
+  private func judge(_ request: InspectedRequest) -> Verdict {
+    var verdict = Verdict()
+    let cors = rules.cors?.answer(to: request["origin"])
+    verdict.responseFields = cors?.fields ?? []
+    if !request.isSecure, !isACME, needsHTTPS(request.host) {
+      return verdict.refusing(.permanentRedirect, [("Location", "https://\(request.host)\(request.target)")])
+    }
+    let hasLogin = !isACME && (rules.passwords != nil || rules.externalAuth != nil)
+    let isListed = rules.allowed?.covers(request.client)
+    let isDenied = !rules.denied.isEmpty && (request.client == nil || rules.denied.covers(request.client))
+    if isDenied || isListed == false && !(rules.isAnyEnough && hasLogin) { return verdict.refusing(.forbidden) }
+    if cors?.isAllowed == true, request.method == "OPTIONS" { return verdict.refusing(.noContent) }
+    if let root = rules.appRoot, request.path == "/" {
+      return verdict.refusing(.found, [("Location", request.site + InspectedRequest.escape(root.utf8))])
+    }
+    // The backend believes these headers, so a client's own never pass, however it gets in.
+    verdict.droppedNames =
+      (rules.externalAuth?.responseHeaders ?? []) + (rules.passwords == nil ? [] : ["authorization"])
+    if !isACME { rewrite(request, &verdict) }
+    if verdict.refusal != nil || !hasLogin || rules.isAnyEnough && isListed == true { return verdict }
+    return checkPassword(of: request, verdict)
+  }
+
+  private func needsHTTPS(_ host: String) -> Bool {
+    if rules.forcesHTTPS { return true }
+    return rules.redirectsToHTTPS ?? context.redirectsToHTTPS
+      && (tlsHosts.contains("") || Self.lists(tlsHosts, host) || context.hasCertificate(host))
+  }
+
+  private static func lists(_ hosts: [String], _ host: String) -> Bool {
+    hosts.contains(host) || hosts.contains("*" + host.drop { $0 != "." })
+  }
+
+  private func rewrite(_ request: InspectedRequest, _ verdict: inout Verdict) {
+    guard rewrite != nil || rules.forwardedPrefix != nil else { return }
+    let groups = pattern.flatMap(request.groups) ?? []
+    if let prefix = rules.forwardedPrefix {
+      verdict.requestFields.append(("X-Forwarded-Prefix", request.url(prefix, groups: groups)))
+    }
+    guard let rewrite else { return }
+    var target = request.url(rewrite, groups: groups)
+    // As in nginx, a final question mark drops the client's query.
+    if rewrite.source.hasSuffix("?") {
+      target.removeLast()
+    } else if case let query = request.query, !query.isEmpty {
+      target += (target.contains("?") ? "&" : "?") + query
+    }
+    if rewrite.isURL {
+      verdict = verdict.refusing(.found, [("Location", target)])
+    } else {
+      verdict.target = target.hasPrefix("/") ? target : "/" + target
+    }
+  }
+
+  // MARK: Authentication
+
+  private func checkPassword(of request: InspectedRequest, _ verdict: Verdict) -> Verdict {
+    guard let secret = rules.passwords else { return askService(about: request, verdict) }
+    guard let file = context.passwords[.init(namespace: namespace, secret: secret)] else {
+      return verdict.refusing(.noEndpoints)
+    }
+    @Sendable func conclude(_ isRight: Bool) -> Verdict {
+      if isRight { return rules.isAnyEnough ? verdict : askService(about: request, verdict) }
+      let challenge: [TextField] = [("WWW-Authenticate", "Basic realm=\"\(rules.realm)\"")]
+      guard rules.isAnyEnough, rules.externalAuth != nil else { return verdict.refusing(.unauthorized, challenge) }
+      return askService(about: request, verdict, challenge: challenge)
+    }
+    guard let login = PasswordFile.Login(request["authorization"]) else { return conclude(false) }
+    if let isRight = file.knownResult(of: login) { return conclude(isRight) }
+    var waiting = verdict
+    waiting.deferred = { await file.verify(login).map(conclude) ?? verdict.refusing(.tooManyLogins) }
+    return waiting
+  }
+
+  /// - Parameter challenge: set if a password would do as well.
+  private func askService(about request: InspectedRequest, _ verdict: Verdict, challenge: [TextField] = []) -> Verdict {
+    guard let auth = rules.externalAuth else { return verdict }
+    // The auth-url leads to a path that has an auth-url. The caller logs the status.
+    if request["x-sent-from"] == Self.sender { return verdict.refusing(.loopDetected) }
+    var server = auth.server
+    if server.host == ExternalAuth.ownHost {
+      guard Self.lists(hosts, request.host) else { return verdict.refusing(.forbidden) }
+      server.host = request.host
+    }
+    var waiting = verdict
+    waiting.deferred = { [self, server] in
+      let question = Self.question(about: request, for: auth, at: server)
+      guard let response = await context.auth.send(question, to: server, for: auth, seconds: rules.readSeconds ?? 60)
+      else { return verdict.refusing(.authenticationFailed) }
+      func fields(_ name: String) -> [TextField] {
+        response.headers.filter { $0.name.lowercased() == name.lowercased() }
+      }
+      var (verdict, cookies) = (verdict, fields("set-cookie"))
+      if auth.alwaysSetsCookie { (verdict.responseFields, cookies) = (verdict.responseFields + cookies, []) }
+      if response.status < 300 {
+        verdict.requestFields += auth.responseHeaders.flatMap(fields)
+        verdict.successFields = cookies
+        return verdict
+      }
+      if response.status == 403, challenge.isEmpty { return verdict.refusing(.forbidden) }
+      if let signIn = auth.signIn { return verdict.refusing(.found, [("Location", request.url(signIn))] + cookies) }
+      return verdict.refusing(.unauthorized, challenge + fields("www-authenticate"))
+    }
+    return waiting
+  }
+
+  /// The client's headers and a description of its request, without the body.
+  private static func question(about request: InspectedRequest, for auth: ExternalAuth, at server: HTTPTarget)
+    -> OutgoingRequest
+  {
+    let own: [TextField] = [
+      ("Host", server.authority), ("X-Original-URL", request.site + request.target), ("X-Original-URI", request.target),
+      ("X-Original-Method", request.method), ("X-Forwarded-Host", request["host"] ?? ""),
+      ("X-Auth-Request-Redirect", request.target),
+    ]
+    let custom: [TextField] = auth.headers.map { ($0, $1.parts.map { request.value(of: $0) }.joined()) }
+    // Many servers read `_` as `-`, so such a name could pass for one of ours. nginx drops them, too.
+    var headers = request.fields.filter {
+      !ExternalAuth.hopHeaders.contains($0.name.lowercased()) && !$0.name.contains("_")
+    }
+    for field in own + custom + [("X-Sent-From", sender)] {
+      let name = field.name.lowercased()
+      headers.removeAll { $0.name.utf8.count == name.utf8.count && $0.name.lowercased() == name }
+      if !field.value.isEmpty { headers.append(field) }
+    }
+    return OutgoingRequest(method: auth.method, target: request.url(auth.path), headers: headers)
+  }
+}

@@ -1,0 +1,94 @@
+import KubeAPI
+import Primitives
+
+/// The annotations of ingress-nginx that Martlet honours. Source: ingress-nginx, "Annotations".
+public struct NginxAnnotations: Sendable {
+  /// Nil where the Ingress leaves it to the controller.
+  public let redirectsToHTTPS: Bool?
+  /// Also for a host without a certificate.
+  public let forcesHTTPS: Bool
+  /// Nil for all.
+  public let allowed: [CIDR]?
+  public let denied: [CIDR]
+  public let passwords: PasswordSecret?
+  public private(set) var realm: String = ""
+  public let externalAuth: ExternalAuth?
+  /// One of the allow list, the password and the external service is enough.
+  public let isAnyEnough: Bool
+  public let cors: CORSRules?
+  public let usesRegex: Bool
+  public let rewrite: NginxTemplate?
+  public let forwardedPrefix: NginxTemplate?
+  public let appRoot: String?
+  public private(set) var bodyBytes: Int64?
+  public let connectSeconds: Int?
+  public let sendSeconds: Int?
+  public let readSeconds: Int?
+  public private(set) var attempts: Int?
+  /// In lower case.
+  public let backendProtocol: String?
+  let reader: AnnotationReader
+
+  public init(_ ingress: IngressView) {
+    var reader = AnnotationReader(ingress.annotations)
+    forcesHTTPS = reader.flag("force-ssl-redirect") ?? false
+    // Redirects always keep the slash.
+    if reader.peek("preserve-trailing-slash") == "true" { _ = reader.flag("preserve-trailing-slash") }
+    allowed = reader.read("allowlist-source-range", Self.ranges) ?? reader.read("whitelist-source-range", Self.ranges)
+    if reader.peek("allowlist-source-range") == reader.peek("whitelist-source-range") {
+      _ = reader.read("whitelist-source-range") { $0 }
+    }
+    denied = reader.read("denylist-source-range", Self.ranges) ?? []
+    passwords = PasswordSecret(&reader, namespace: ingress.namespace)
+    if passwords != nil { realm = reader.read("auth-realm") { $0.filter { !"\"\\".contains($0) && $0 >= " " } } ?? "" }
+    externalAuth = ExternalAuth(&reader, hosts: ingress.hosts)
+    isAnyEnough = reader.choice("satisfy", of: ["all", "any"], closes: false) == "any"
+    cors = CORSRules(&reader)
+    usesRegex = reader.flag("use-regex") ?? false
+    rewrite = reader.template("rewrite-target")
+    forwardedPrefix = reader.template("x-forwarded-prefix")
+    appRoot = reader.read("app-root", closes: false) { text in
+      guard text.hasPrefix("/"), text != "/" else { throw InvalidValue("it must be a path below /") }
+      return text
+    }
+    if reader.peek("proxy-body-size") != nil {
+      let size = reader.read("proxy-body-size", closes: false, Self.size) ?? 1 << 20
+      bodyBytes = size == 0 ? nil : size
+    }
+    connectSeconds = reader.number("proxy-connect-timeout", from: 1).map { min($0, 75) }
+    sendSeconds = reader.number("proxy-send-timeout", from: 1)
+    readSeconds = reader.number("proxy-read-timeout", from: 1)
+    attempts = reader.number("proxy-next-upstream-tries", from: 0).map { $0 == 0 ? 32 : min($0, 32) }
+    if reader.peek("proxy-next-upstream") == "off" { attempts = reader.read("proxy-next-upstream") { _ in 1 } }
+    // ingress-nginx redirects by default. An Ingress that has none of the annotations above may rely on plain HTTP.
+    redirectsToHTTPS = reader.flag("ssl-redirect") ?? (reader.readKeys.isEmpty ? nil : true)
+    backendProtocol = reader.choice("backend-protocol", of: ["http", "https", "grpc", "grpcs"], closes: false)
+    if reader.peek("auth-secret") ?? reader.peek("auth-url") != nil, let snippet = reader.peek("configuration-snippet"),
+      ForeignAnnotations.statements(snippet).contains(where: { $0.hasPrefix("proxy_set_header") })
+    {
+      reader.reject("configuration-snippet", "snippets aren't run, so a client could forge the headers that it sets")
+    }
+    self.reader = reader
+  }
+
+  /// Whether it keeps anybody out.
+  public var isProtected: Bool { allowed != nil || !denied.isEmpty || passwords != nil || externalAuth != nil }
+
+  /// An address or a CIDR.
+  public static func range(_ text: String) -> CIDR? { CIDR(text) ?? IPAddress(text).map(CIDR.init(host:)) }
+
+  private static func ranges(_ text: String) throws -> [CIDR] {
+    try AnnotationReader.items(text).map { item in
+      guard let range = range(item) else { throw InvalidValue("\"\(item)\" is not an IP address or a CIDR") }
+      return range
+    }
+  }
+
+  private static func size(_ text: String) throws -> Int64 {
+    let shift = ["k": 10, "m": 20, "g": 30][text.suffix(1).lowercased()] ?? 0
+    guard let number = Int64(text.dropLast(shift == 0 ? 0 : 1)), (0...Int64.max >> shift).contains(number) else {
+      throw InvalidValue("\"\(text)\" is not a size such as 512k, 8m or 1g; the limit is 1m")
+    }
+    return number << shift
+  }
+}
