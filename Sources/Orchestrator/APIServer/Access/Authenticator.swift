@@ -47,6 +47,8 @@ final class Authenticator: Sendable {
   private let lookUp: Lookup
   /// Who shows nothing; nil where nobody may.
   private let anonymous: UserInfo?
+  /// The ``Administrator``'s current generation, which is that of the administrator's token.
+  private let generation: Int64
   private let certificates = Mutex<[Data: UserInfo]>([:])
 
   init(tokens: [String: UserInfo], allowsAnonymous: Bool = true, lookUp: @escaping Lookup = { _ in nil }) {
@@ -55,6 +57,13 @@ final class Authenticator: Sendable {
     var digests: [Data: UserInfo] = [:]
     for (token, user) in tokens { digests[Self.digest(token)] = user }
     self.tokens = digests
+    generation = tokens.values.compactMap(Administrator.generation).max() ?? 0
+  }
+
+  /// Whether a user is the administrator, with credentials that have been replaced. A later generation is accepted:
+  /// another machine may be ahead of this one.
+  func isRevoked(_ user: UserInfo) -> Bool {
+    generation > 0 && Administrator.generation(of: user).map { $0 < generation } == true
   }
 
   private static func digest(_ token: String) -> Data { Data(SHA256.hash(data: Data(token.utf8))) }
@@ -65,7 +74,7 @@ final class Authenticator: Sendable {
     if let certificate = request.connection.clientCertificate,
       let user = user(of: certificate)
     {
-      return user
+      return isRevoked(user) ? nil : user
     }
     guard let header = request.fields["Authorization"] else { return anonymous }
     let parts = header.split(separator: " ", maxSplits: 1, omittingEmptySubsequences: true)

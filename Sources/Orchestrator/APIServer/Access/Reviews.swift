@@ -127,6 +127,10 @@ struct Reviews: Sendable {
   }
 
   private func access(_ spec: Value, by user: UserInfo) async -> Value {
+    // Kubelets verify certificates themselves, and ask only this.
+    if authenticator.isRevoked(user) {
+      return ["allowed": false, "denied": true, "reason": "the administrator's credentials have been replaced"]
+    }
     let info: RequestInfo
     if !spec["resourceAttributes"].isNull {
       info = RequestInfo(attributes: spec["resourceAttributes"])

@@ -25,7 +25,7 @@ import X509
 /// DIR/scheduler.kubeconfig            system:kube-scheduler
 /// DIR/controller-manager.kubeconfig   system:kube-controller-manager
 /// DIR/node-NAME.kubeconfig            system:node:NAME, group system:nodes
-/// DIR/pki/ca.crt            ca.key            the authority, valid 10 years, never renewed
+/// DIR/pki/ca.crt            ca.key            the authority, valid 10 years
 /// DIR/pki/apiserver.crt     apiserver.key     the API server's port
 /// DIR/pki/apiserver-kubelet-client.crt .key   how the API server calls the nodes
 /// DIR/pki/admin.crt .key    scheduler.crt .key    controller-manager.crt .key
@@ -38,7 +38,7 @@ import X509
 ///
 /// # What is left out
 ///
-/// Revocation, and renewal of the authority itself, which would need every client's file to change.
+/// Replacing a CA or the administrator's credentials takes all machines: see `RotationPlan`.
 public struct ClusterPKI: Sendable {
   /// How long new certificates are valid: ten years.
   public static let validity: TimeInterval = 10 * 365 * 86_400
@@ -97,7 +97,8 @@ public struct ClusterPKI: Sendable {
       guard authority.certificate.notValidAfter > now else {
         throw PKIError(
           "\(folder)/ca.crt expired on \(authority.certificate.notValidAfter). Check this machine's clock, which "
-            + "says \(now). Do not delete \(folder): it holds the keys of encrypted Secrets")
+            + "says \(now). If that is right, run 'martlet certificate renew-ca --data-dir \(directory)'. "
+            + "Do not delete \(folder): it holds the keys of encrypted Secrets")
       }
       authorityPEM = certificateText
     } else if certificateText != nil || keyText != nil {
@@ -178,10 +179,18 @@ public struct ClusterPKI: Sendable {
   public static let nodeClientName = "kube-apiserver-kubelet-client"
 
   public func ensureAdmin() throws -> Credential {
-    try ensure(
-      "admin",
-      CertificateAuthority.Request(
-        commonName: "kubernetes-admin", organizations: ["system:masters"], isClient: true))
+    let user = try administrator()
+    return try ensure(
+      "admin", CertificateAuthority.Request(commonName: user.name, organizations: user.groups, isClient: true))
+  }
+
+  func administrator() throws -> UserInfo {
+    let text = try SecretFiles(directory: folder).readOriginal(Administrator.generationFile) ?? "0"
+    guard let generation = Int64(text.trimmingCharacters(in: .whitespacesAndNewlines)), generation >= 0 else {
+      throw PKIError(
+        "\(folder)/\(Administrator.generationFile) is not a number: copy it from another control-plane machine")
+    }
+    return Administrator.user(generation: generation)
   }
 
   public func ensureScheduler() throws -> Credential {
@@ -233,9 +242,7 @@ public struct ClusterPKI: Sendable {
       }
       return token
     }
-    var generator = SystemRandomNumberGenerator()
-    let alphabet = Array("abcdefghijklmnopqrstuvwxyz0123456789")
-    let token = String((0..<32).map { _ in alphabet.randomElement(using: &generator) ?? "a" })
+    let token = Administrator.newToken()
     try files.write("admin.token", token + "\n")
     return token
   }
@@ -262,7 +269,7 @@ public struct ClusterPKI: Sendable {
     return credential(certificateText, keyText)
   }
 
-  /// False for what can't be parsed, was signed by another authority, ends soon or lacks a host.
+  /// False for what can't be parsed, was signed by another authority, ends soon, or lacks a host or a group.
   private func isUsable(
     _ certificateText: String, _ keyText: String, for request: CertificateAuthority.Request
   ) -> Bool {
@@ -275,6 +282,8 @@ public struct ClusterPKI: Sendable {
     // A leaf that ends with its authority can't be renewed to anything longer.
     let endsWithAuthority = certificate.notValidAfter >= authority.certificate.notValidAfter
     guard left > (endsWithAuthority ? 0 : whole * Self.renewalFraction) else { return false }
+    let subject = certificate.subject.flatMap { $0 }.compactMap { String($0.value) }
+    guard request.organizations.allSatisfy(subject.contains) else { return false }
     let present = Set(Self.names(of: certificate))
     for host in request.hosts {
       let name =

@@ -80,7 +80,7 @@ struct ServerCredentials: Sendable {
   /// The users of the tokens that never change.
   func staticTokens(_ configuration: KubeAPIServer.Configuration) throws -> [String: UserInfo] {
     var tokens: [String: UserInfo] = [:]
-    if let pki { tokens[try pki.ensureAdminToken()] = UserInfo(name: "kubernetes-admin", groups: ["system:masters"]) }
+    if let pki { tokens[try pki.ensureAdminToken()] = try pki.administrator() }
     if let path = configuration.tokenFile {
       tokens.merge(try Authenticator.readTokenFile(Self.text(path), path: path)) { _, new in new }
     }

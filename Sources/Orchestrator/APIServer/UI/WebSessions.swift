@@ -125,6 +125,7 @@ struct WebSessions: Sendable {
     var user = UserInfo(
       name: named["username"].string ?? "", uid: named["uid"].string ?? "", groups: named["groups"].strings)
     for member in named["extra"].members { user.extra[member.key] = member.value.strings }
+    if authenticator.isRevoked(user) { return nil }
     return (Grant(user: user, limit: content["limit"].timestamp), end, record)
   }
 
