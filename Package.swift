@@ -320,8 +320,8 @@ let package = Package(
       name: "Machines",
       dependencies: [
         "APIServer", "ClusterPlan", "Diagnostics", "EtcdMessages", "EtcdProto", "EtcdTransport", "HTTP1Client",
-        "KubeAPI", "KubeClient", "Linux", "NodeAgent", "PKI", "Primitives", "TextFiles", crypto, logging, protobuf,
-        certificates, asn1,
+        "KubeAPI", "KubeClient", "Linux", "NodeAgent", "PKI", "Primitives", "TextFiles", "ClusterDNS", crypto, logging,
+        protobuf, certificates,
       ],
       path: "Sources/Cluster/Machines", swiftSettings: strict + seldom),
     .target(
@@ -329,7 +329,7 @@ let package = Package(
       dependencies: [
         "APIServer", "CLinux", "ClusterPlan", "Controllers", "Diagnostics", "HTTP1Client", "Images", "KubeAPI",
         "KubeClient", "Linux", "Machines", "Netfilter", "NodeAgent", "Primitives", "Replica", "StoreMember", "PKI",
-        "ReverseProxy", logging,
+        "ReverseProxy", "NodeNetwork", logging,
       ],
       path: "Sources/Cluster/Supervisor", swiftSettings: strict + seldom),
     .target(
@@ -571,11 +571,7 @@ let package = Package(
       name: "ClusterPlanTests", dependencies: ["ClusterPlan", "Primitives", "TestKit"],
       path: "Tests/Cluster/ClusterPlanTests", exclude: ["Golden"], swiftSettings: strict),
     .testTarget(
-      name: "SupervisorTests",
-      dependencies: [
-        "ClusterPlan", "Primitives", "Supervisor", "TestKit", "APIServer", "KubeAPI", "Linux", "Machines", "NodeAgent",
-        "PKI", certificates,
-      ],
+      name: "SupervisorTests", dependencies: ["ClusterPlan", "Primitives", "Supervisor", "TestKit"],
       path: "Tests/Cluster/SupervisorTests", swiftSettings: strict),
     .testTarget(
       name: "BackupTests", dependencies: ["Backup"], path: "Tests/Cluster/BackupTests", swiftSettings: strict),

@@ -32,7 +32,7 @@ public struct ClusterRestore {
     let archive = try Self.isStoreSnapshot(path) ? nil : SnapshotArchive(path: path)
     let keys = try archive?.verify()
     if archive == nil { try checkStoreSnapshot(path) }
-    let machine = try machineWithoutStore()
+    let machine = try machineWithoutStore(archive?.manifest)
 
     let staging = try StagingFolder(in: directory)
     defer { staging.remove() }
@@ -91,13 +91,16 @@ public struct ClusterRestore {
   }
 
   /// The machine keeps its nodes' names and addresses, and forgets its place in the former cluster.
-  private func machineWithoutStore() throws -> String? {
+  private func machineWithoutStore(_ manifest: SnapshotArchive.Manifest?) throws -> String? {
     let path = "\(directory)/\(MachineState.fileName)"
-    guard access(path, F_OK) == 0 else { return nil }
-    guard var machine = NodeFiles.text(path).flatMap({ try? Value(json: $0) }), machine.object != nil else {
+    guard Disk.exists(path) || manifest?.network != nil else { return nil }
+    let text = Disk.exists(path) ? NodeFiles.text(path) : "{}"
+    guard var machine = text.flatMap({ try? Value(json: $0) }), machine.object != nil else {
       throw StartFailure("\(path) can't be read as a JSON object; repair it or move it away")
     }
     for key in ["store", "workerOf", "isJoining"] { _ = machine.remove(key) }
+    if manifest != nil { _ = machine.remove("network") }
+    if let network = manifest?.network { machine["network"] = network.object }
     return machine.indentedJSON() + "\n"
   }
 

@@ -1,3 +1,4 @@
+import ClusterPlan
 import Crypto
 import Diagnostics
 import Foundation
@@ -20,6 +21,8 @@ public struct SnapshotArchive {
     var martlet = Version.martlet
     public var revision: Int64
     var storeBytes: Int64
+    /// Nil in the snapshot of an earlier release.
+    var network: ClusterNetwork?
     /// Of each other member, by its name, in hexadecimal.
     var sha256: [String: String] = [:]
   }

@@ -1,3 +1,4 @@
+import ClusterPlan
 import Diagnostics
 import EtcdMessages
 import EtcdProto
@@ -45,7 +46,7 @@ public struct SnapshotSaver: Sendable {
       let file = try ClientSnapshotFile(store)
       let manifest = SnapshotArchive.Manifest(
         created: created.description, machine: machine, revision: try file.backend().status().revision,
-        storeBytes: Int64(file.size))
+        storeBytes: Int64(file.size), network: (try? MachineState(directory: dataDirectory))?.network)
       let archive = staging.path + "/snapshot.tar"
       try SnapshotArchive.pack(folder: staging.path, keys: keys, manifest: manifest, to: archive)
       try SnapshotArchive(path: archive).verify()

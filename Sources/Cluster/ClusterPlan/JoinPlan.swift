@@ -36,7 +36,7 @@ public struct JoinPlan: Sendable {
   ///   - peerURL: its member's; nil where the cluster uses an external store.
   ///   - host: the address of the machine that is asked.
   public init(_ state: MachineState, name: String, peerURL: String?, host: String) {
-    (self.name, self.peerURL, self.host) = (name, peerURL, host)
+    (self.name, self.peerURL, self.host) = (name, peerURL, IPAddress(host)?.urlHost ?? host)
     joined = state
     joined.isJoining = true
     step = .save(joined)

@@ -42,6 +42,10 @@ public struct MachineState: Codable, Equatable, Sendable {
   }
 
   public var address: String?
+  /// That of the other family, in a dual-stack cluster.
+  public var secondAddress: String?
+  /// Nil before the first start, and in the file of an earlier release, which had ``ClusterNetwork/standard``.
+  public var network: ClusterNetwork?
   /// The addresses of the bridge between the machine and its nodes' namespaces.
   public var subnet: String?
   public var firstNode: FirstNode?
@@ -54,6 +58,8 @@ public struct MachineState: Codable, Equatable, Sendable {
   /// Where other machines reach this one's API server and store member, for `martlet token create`.
   public var apiServerURL: String?
   public var storeURL: String?
+  /// The API server by `--node-external-ip`, for workers.
+  public var externalURL: String?
 
   public static let fileName = "machine.json"
 

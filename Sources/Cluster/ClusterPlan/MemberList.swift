@@ -17,7 +17,9 @@ public struct MemberList: Sendable, Equatable {
       self.isLearner = isLearner
     }
 
-    public var host: String {
+    public var host: String { urlHost.filter { $0 != "[" && $0 != "]" } }
+
+    private var urlHost: String {
       let place = peerURL.drop { $0 != "/" }.dropFirst(2)
       return String(place[..<(place.lastIndex(of: ":") ?? place.endIndex)])
     }
@@ -26,7 +28,7 @@ public struct MemberList: Sendable, Equatable {
     public var isOnLoopback: Bool { IPAddress(host)?.isLoopback ?? false }
 
     /// A member takes the port before its peer port for clients. Nil for one that other machines don't reach.
-    public var clientURL: String? { isOnLoopback ? nil : peerPort.map { "https://\(host):\($0 - 1)" } }
+    public var clientURL: String? { isOnLoopback ? nil : peerPort.map { "https://\(urlHost):\($0 - 1)" } }
   }
 
   public var members: [Member]

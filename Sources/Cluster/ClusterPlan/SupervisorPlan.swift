@@ -9,6 +9,8 @@ public struct SupervisorPlan: Sendable {
     /// Ctrl-C, a closed terminal, `martlet down`, or a shutdown of the machine.
     case interrupted
     case addressChanged
+    /// The parts need other settings or files than they were started with.
+    case reconfigured
     /// The store has removed this machine's member.
     case removed
     case failed
@@ -37,7 +39,7 @@ public struct SupervisorPlan: Sendable {
 
   public mutating func stopped(_ cause: Cause) -> Action {
     switch cause {
-    case .addressChanged:
+    case .addressChanged, .reconfigured:
       hasPods = true
       return .startAgain
     case .terminated: return keepsPods ? .leavePods : .tearDown

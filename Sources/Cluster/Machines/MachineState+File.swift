@@ -7,7 +7,7 @@ import Primitives
 extension MachineState {
   /// The address of one of them.
   public var peerAddress: IPAddress? {
-    (store?.peers.first ?? workerOf).flatMap { Kubeconfig.Server(url: $0) }.flatMap { IPAddress(v4: $0.host) }
+    (store?.peers.first ?? workerOf).flatMap { Kubeconfig.Server(url: $0) }.flatMap { IPAddress($0.host) }
   }
 
   public init(directory: String) throws {
@@ -28,6 +28,12 @@ extension MachineState {
   /// Whether the directory is that of a member of a cluster, so that a join command needs no secrets.
   public func hasJoined(directory: String) -> Bool {
     workerOf != nil || isJoining != true && access(directory + "/pki/ca.key", F_OK) == 0
+  }
+
+  /// Whether the next start creates a cluster. A first start that failed before the store ran has fixed nothing.
+  public func isNewCluster(directory: String) -> Bool {
+    workerOf == nil && store == nil && Disk.names(in: directory + "/store").isEmpty
+      && !Disk.exists(directory + "/kubeconfig") && ServerFile(directory: directory).servers.isEmpty
   }
 
   public func save(directory: String) throws {

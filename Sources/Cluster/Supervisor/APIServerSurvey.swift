@@ -22,7 +22,7 @@ struct APIServerSurvey: Sendable {
       let slice = try? await api.get(.endpointSlices, namespace: "default", name: "kubernetes", resourceVersion: "0"),
       let port = slice["ports"][0]["port"].int
     else { return }
-    let own = shape.isWorker ? [] : MachineNetwork.addresses.map(\.description)
+    let own = shape.isWorker ? [] : (MachineNetwork.addresses + shape.options.externalAddresses).map(\.description)
     let others = slice["endpoints"].elements.flatMap { $0["addresses"].strings }.filter { !own.contains($0) }
     // A single machine's earlier address is no other machine's.
     guard shape.isWorker || shape.options.foreignStore != nil || slice["endpoints"].elements.count > 1 else { return }

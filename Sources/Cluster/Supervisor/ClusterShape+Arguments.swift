@@ -1,6 +1,7 @@
 import ClusterPlan
 import Controllers
 import Machines
+import Primitives
 import Replica
 import StoreMember
 
@@ -60,14 +61,21 @@ extension ClusterShape {
   func apiServerArguments(_ index: Int) -> [String] {
     var arguments = [
       "apiserver", "--etcd-servers", endpoints, "--data-dir", apiServerDirectory(index),
-      "--secure-port", "\(apiPorts[index])", "--service-cluster-ip-range", Self.serviceRange,
+      "--secure-port", "\(apiPorts[index])", "--service-cluster-ip-range", network.services.flagValue,
     ]
     if !options.opensStore, options.foreignStore == nil { arguments.append("--etcd-verify-listener") }
-    if isReachable { arguments += ["--bind-address", "0.0.0.0", "--advertise-address", "\(address)"] }
+    if isReachable {
+      arguments += ["--bind-address", network.hasV6 ? "::" : "0.0.0.0"]
+      arguments += ["--advertise-address", "\(externalAPIAddress ?? address)"]
+    }
+    if externalAPIAddress != nil { arguments += ["--kubelet-preferred-address-types", "ExternalIP,InternalIP,Hostname"] }
+    arguments += (addresses + options.externalAddresses).flatMap { ["--certificate-host", "\($0)"] }
     // Pods' new connections go to the other machines before this one's port closes.
     if sharesStore { arguments += ["--shutdown-delay-duration", "1s"] }
     if let bridge { arguments += ["--certificate-host", "\(bridge.address)"] }
-    if index == 0 { arguments += nodes.flatMap { ["--node", "\($0.name)=\($0.address)"] } }
+    for node in nodes where index == 0 {
+      arguments += ["--node", "\(node.name)=\((node.addresses + externalAddresses(of: node)).flagValue)"]
+    }
     return arguments
   }
 
@@ -79,7 +87,8 @@ extension ClusterShape {
     [
       "controllers", "--kubeconfig", directory + "/controller-manager.kubeconfig",
       "--cluster-signing-cert-file", directory + "/pki/ca.crt", "--cluster-signing-key-file", directory + "/pki/ca.key",
-      "--allocate-node-cidrs", "--cluster-cidr", Self.podRange, "--service-cluster-ip-range", Self.serviceRange,
+      "--allocate-node-cidrs", "--cluster-cidr", network.pods.flagValue,
+      "--service-cluster-ip-range", network.services.flagValue,
       "--load-balancer-reserved-ports", Self.list(LoadBalancerSettings().reservedPorts.union(ownPorts).sorted()),
     ] + (index == 0 ? ["--manifests-dir", directory + "/manifests"] : []) + controlPlaneFlags(index)
   }
@@ -91,16 +100,25 @@ extension ClusterShape {
         "--tls-cert-file", "\(pki)/node-\(node.name).crt", "--tls-private-key-file", "\(pki)/node-\(node.name).key",
         "--client-ca-file", "\(pki)/ca.crt",
       ]
-    return ["node"] + clientFlags(node) + credentials + [
-      "--data-dir", node.directory, "--image-dir", imageDirectory, "--address", "\(node.address)",
-      "--port", "\(options.nodePort)", "--service-cidr", Self.serviceRange, "--registry-config-dir", directory,
+    var shared = network.agent.map { "--\($0.key)=\($0.value)" }.sorted()
+    if case let external = externalAddresses(of: node), !external.isEmpty {
+      shared += ["--node-external-ip", external.flagValue]
+    }
+    return ["node"] + clientFlags(node) + credentials + shared + [
+      "--data-dir", node.directory, "--image-dir", imageDirectory, "--address", node.addresses.flagValue,
+      "--port", "\(options.nodePort)", "--service-cidr", network.services.flagValue,
+      "--registry-config-dir", directory,
     ]
   }
+
+  /// A NAT leads to the machine's network, not into a namespace.
+  private func externalAddresses(of node: Node) -> [IPAddress] { node.slot == nil ? options.externalAddresses : [] }
 
   func proxyArguments(_ node: Node) -> [String] {
     // A node in a namespace has none of the machine's ports.
     let reserved = node.slot == nil ? ownPorts : [options.nodePort]
-    return ["proxy"] + clientFlags(node) + ["--cluster-cidr", Self.podRange, "--reserved-ports", Self.list(reserved)]
+    return ["proxy"] + clientFlags(node)
+      + ["--cluster-cidr", network.pods.flagValue, "--reserved-ports", Self.list(reserved)]
   }
 
   /// - Parameter part: `dns` or `ingress`. A new process takes over from the old one through the socket,
@@ -122,7 +140,7 @@ extension ClusterShape {
   }
 
   private func clientFlags(_ node: Node) -> [String] {
-    let host = node.slot == nil ? "127.0.0.1" : "\(bridge?.address ?? address)"
+    let host = node.slot == nil ? "127.0.0.1" : (bridge?.address ?? address).urlHost
     return ["--kubeconfig", kubeconfig(of: node), "--node-name", node.name]
       + serverFlags(host: host, first: node.slot ?? 0)
   }

@@ -1,4 +1,6 @@
+import ClusterPlan
 import Machines
+import Primitives
 
 /// Who can reach what on this machine.
 extension ClusterShape {
@@ -40,12 +42,12 @@ extension ClusterShape {
     guard let node = nodes.first else { return [] }
     // A node in a namespace has one address, which other machines don't reach.
     let everywhere = node.slot == nil ? "0.0.0.0" : "\(node.address)"
-    let port = extra("--port", of: "node") ?? "\(options.nodePort)"
-    var exposures = [
-      Exposure(
-        part: "node", place: "\(extra("--address", of: "node") ?? "\(node.address)"):\(port)",
-        admitted: "certificates and tokens")
-    ]
+    let host = extra("--address", of: "node") ?? "\(node.address)"
+    var exposures = [Exposure(part: "node", place: Self.place(host, [kubeletPort]), admitted: "certificates and tokens")]
+    if let vxlanPort = network.vxlanPort {
+      let place = Self.place(everywhere, [vxlanPort]) + "/udp"
+      exposures.append(Exposure(part: "VXLAN", place: place, admitted: "the other nodes' addresses; not encrypted"))
+    }
     let health = extra("--healthz-bind-address", of: "proxy") ?? Self.place(everywhere, [10_256])
     if !health.isEmpty { exposures.append(Exposure(part: "proxy health", place: health, admitted: "anyone")) }
     if options.runsIngress {
@@ -60,15 +62,10 @@ extension ClusterShape {
     return exposures + [Exposure(part: "node ports", place: place, admitted: "anyone, to what Services publish")]
   }
 
-  /// The last value that the user gave a part's flag.
-  private func extra(_ flag: String, of part: String) -> String? {
-    let words = options.extra[part] ?? []
-    guard let index = words.lastIndex(where: { $0 == flag || $0.hasPrefix(flag + "=") }) else { return nil }
-    return words[index] == flag ? words.dropFirst(index + 1).first : String(words[index].dropFirst(flag.count + 1))
-  }
+  private func extra(_ flag: String, of part: String) -> String? { options.value(of: flag, for: part) }
 
   private static func place(_ host: String, _ ports: [Int]) -> String {
-    let name = ["0.0.0.0", "::", ""].contains(host) ? "all addresses" : host
+    let name = ["0.0.0.0", "::", ""].contains(host) ? "all addresses" : IPAddress(host)?.urlHost ?? host
     return name + ":" + ports.map(String.init).joined(separator: ",")
   }
 }

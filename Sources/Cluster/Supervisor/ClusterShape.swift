@@ -16,7 +16,9 @@ public struct ClusterShape: Sendable {
   struct Node: Sendable {
     var name: String
     var directory: String
-    var address: IPAddress
+    /// That of the primary family first.
+    var addresses: [IPAddress]
+    var address: IPAddress { addresses[0] }
     /// Its place on the bridge, where it has a network namespace; nil where it uses the machine's network.
     var slot: Int?
   }
@@ -24,13 +26,13 @@ public struct ClusterShape: Sendable {
   public static let parts: [String] = [
     "store", "apiserver", "scheduler", "controllers", "node", "proxy", "dns", "ingress",
   ]
-  static let podRange = "10.244.0.0/16"
-  static let serviceRange = "10.96.0.0/12"
 
   let options: UpOptions
   let state: MachineState
   /// What other machines reach this one by; the loopback's if they don't.
   let address: IPAddress
+  /// With the one of the second family, if there is one.
+  let addresses: [IPAddress]
   /// What connects the machine with nodes in namespaces; nil where none is needed.
   let bridge: ClusterBridge?
   let members: [Member]
@@ -42,6 +44,8 @@ public struct ClusterShape: Sendable {
     self.options = options
     self.state = state
     self.address = address
+    let addresses = [address] + [state.secondAddress.flatMap { IPAddress($0) }].compactMap { $0 }
+    self.addresses = addresses
     self.bridge = bridge
     let founders = Self.founders(options)
     let plan = StorePlan(state, founders: founders.map(\.name))
@@ -58,7 +62,7 @@ public struct ClusterShape: Sendable {
       return Node(
         name: index == 0 ? first.name : "\(first.baseName)-\(index + 1)",
         directory: folder.isEmpty ? options.directory : "\(options.directory)/\(folder)",
-        address: slot.flatMap { bridge?.address(ofNode: $0) } ?? address, slot: slot)
+        addresses: slot.flatMap { bridge?.addresses(ofNode: $0) } ?? addresses, slot: slot)
     }
   }
 
@@ -82,9 +86,15 @@ public struct ClusterShape: Sendable {
   /// Whether the store has members elsewhere, without which it may have no quorum.
   var sharesStore: Bool { state.store?.peerURL != nil }
   /// The first member's ports for other machines.
-  var storeURL: String? { isReachable ? members.first.map { "https://\(address):\($0.clientPort)" } : nil }
-  var peerURL: String? { isReachable ? members.first.map { "https://\(address):\($0.peerPort)" } : nil }
-  var apiServerURL: String? { apiPorts.first.map { "https://\(address):\($0)" } }
+  var storeURL: String? { isReachable ? members.first.map { "https://\(address.urlHost):\($0.clientPort)" } : nil }
+  var peerURL: String? { isReachable ? members.first.map { "https://\(address.urlHost):\($0.peerPort)" } : nil }
+  var apiServerURL: String? { apiPorts.first.map { "https://\(address.urlHost):\($0)" } }
+  /// The address in front of a NAT, which the API server advertises in place of `address`.
+  var externalAPIAddress: IPAddress? {
+    options.externalAddresses.first { $0.isV6 == address.isV6 && $0 != address && !isWorker && isReachable }
+  }
+  var network: ClusterNetwork { state.network ?? .standard }
+  var kubeletPort: Int { options.value(of: "--port", for: "node").flatMap { Int($0) } ?? options.nodePort }
   var endpoints: String { options.foreignStore ?? members.map(\.clientURL).joined(separator: ",") }
 
   /// All nodes of a machine share their images.

@@ -5,13 +5,25 @@ import Foundation
 import Linux
 import Logging
 import Machines
+import NodeNetwork
 import Primitives
 
 /// What the user reads.
 extension LocalCluster {
-  func greet(after duration: Duration) async {
+  /// The most problems of the pods' network that a greeting lists.
+  private static let listedProblems: Int = 5
+
+  func greet(after duration: Duration, problems: [String]) async {
     guard LogFormat.current != .text else {
-      return LogLines.standardOutput.output(await greeting(after: duration) + "\n")
+      return LogLines.standardOutput.output(await greeting(after: duration, problems: problems) + "\n")
+    }
+    for problem in problems.prefix(Self.listedProblems) {
+      say("warning: the pods' network has a problem: {problem}", metadata: ["problem": "\(problem)"])
+    }
+    if let (firewall, commands) = shape.firewallCommands {
+      say(
+        "{firewall} is active; other machines need: {commands}",
+        metadata: ["firewall": "\(firewall)", "commands": "\(commands.joined(separator: " && "))"])
     }
     for exposure in shape.exposures {
       say(
@@ -27,16 +39,21 @@ extension LocalCluster {
     say(shape.isWorker ? "The node is ready" : "The cluster is ready", metadata: metadata)
   }
 
-  private func greeting(after duration: Duration) async -> String {
-    let time = rounded(duration / .seconds(1))
+  private func greeting(after duration: Duration, problems: [String]) async -> String {
+    var headline = "The \(shape.isWorker ? "node" : "cluster") is ready (\(rounded(duration / .seconds(1))) s)"
+    if !problems.isEmpty {
+      headline += ", but the pods' network is not:\n\n"
+      headline += problems.prefix(Self.listedProblems).map { "  \($0)\n" }.joined()
+      headline += "\nThe node keeps checking; 'martlet doctor' shows all findings"
+    }
     let ending =
       "Logs are in \(shape.directory)/logs. "
       + (shape.options.keepsPods ? "'martlet down'" : "Ctrl-C")
       + " stops \(shape.isWorker || shape.sharesStore ? "this machine's part" : "the cluster"); its data is kept."
     guard !shape.isWorker else {
-      return (["", "The node is ready (\(time) s).", ""] + exposureLines + [ending]).joined(separator: "\n")
+      return (["", headline + ".", ""] + exposureLines + [ending]).joined(separator: "\n")
     }
-    var lines = ["", "The cluster is ready (\(time) s). In another terminal:", ""]
+    var lines = ["", headline + ". In another terminal:", ""]
     lines += commandLines + [""] + exposureLines
     lines.append(await SignInLink.invitation(kubeconfig: shape.kubeconfig))
     if shape.isReachable {
@@ -89,6 +106,10 @@ extension LocalCluster {
     lines += exposures.map { "  \($0.part.padded(to: part))  \($0.place.padded(to: place))  \($0.admitted)" }
     if shape.nodes.isEmpty, shape.isReachable, !shape.sharesStore {
       lines += ["", "  --advertise-address 127.0.0.1 keeps these on the loopback; no machine can join then."]
+    }
+    if let (firewall, commands) = shape.firewallCommands {
+      lines += ["", "\(firewall) is active, and Martlet opens no port in it. Other machines of the cluster need:", ""]
+      lines += commands.map { "  " + $0 }
     }
     return lines + [""]
   }

@@ -4,6 +4,7 @@ import KubeClient
 import Linux
 import Logging
 import Machines
+import NodeNetwork
 import Primitives
 
 /// One run of a machine's parts, at one address. Pods and the lasting processes stay after it; ending them is
@@ -30,7 +31,7 @@ struct LocalCluster {
     processes.extraFlags = shape.options.extra
     // After a power loss the other machines may take any time to come back.
     if shape.sharesStore || shape.isWorker { processes.idleTimeout = nil }
-    processes.absentMachines = { await shape.absentMachines() }
+    processes.obstacles = { await shape.obstacles() }
     api = APIAccess(shape)
     store = StoreMembers(shape: shape, processes: processes)
   }
@@ -44,6 +45,7 @@ struct LocalCluster {
       parts.append(APIServers(shape: shape, processes: processes, access: api))
       parts.append(ControlLoops(shape: shape, processes: processes, access: api))
     }
+    parts.append(IngressSockets(shape: shape))
     if !shape.nodes.isEmpty { parts.append(Nodes(shape: shape, processes: processes, access: api, networks: networks)) }
     return parts
   }
@@ -53,7 +55,8 @@ struct LocalCluster {
     let began = ContinuousClock.now
     try recordNodes(in: processes.runDirectory)
     return try await parts().running {
-      await greet(after: .now - began)
+      let problems = await shape.pathProblems { signals.isRaised }
+      await greet(after: .now - began, problems: problems.map { "\($0): \($1.cause). Remedy: \($1.remedy)" })
       Readiness.notify("READY=1")
       defer { say("stopping") }
       return try await supervise()
@@ -72,8 +75,8 @@ struct LocalCluster {
 
   private func supervise() async throws -> SupervisorPlan.Cause? {
     var nextSurvey = ContinuousClock.now
-    var address = AddressPlan(
-      using: shape.address, isFixed: shape.options.advertiseAddress != nil, among: MachineNetwork.survey(for: state))
+    let isFixed = shape.options.address(isV6: shape.address.isV6) != nil
+    var address = AddressPlan(using: shape.address, isFixed: isFixed, among: MachineNetwork.survey(for: state))
     // In a task of its own: an API server that doesn't answer must not delay a restart.
     let servers = APIServerSurvey(api: try api.client(), shape: shape).start(every: Limits.survey)
     defer { servers.cancel() }
@@ -86,6 +89,12 @@ struct LocalCluster {
         if let change = address.observed(own, hasPeers: state.hasPeers, candidates: MachineNetwork.survey(for: state)) {
           report(change)
           if case .move = change { return .addressChanged }
+        }
+        if let second = MachineNetwork.secondAddress(beside: shape.address, state: state, given: shape.options.addresses),
+          !shape.addresses.contains(second)
+        {
+          say("this machine's second address is now {address}; pods keep running", metadata: ["address": "\(second)"])
+          return .addressChanged
         }
         await store.noteMembers()
         processes.tidy()

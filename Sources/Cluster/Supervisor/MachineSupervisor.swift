@@ -54,6 +54,8 @@ public final class MachineSupervisor {
       if let cause = try await LocalCluster(nextShape(), signals: signals).run() { return (cause, nil) }
     } catch is CancellationError {
       say("stopped before it was ready")
+    } catch is Reconfigured {
+      return (.reconfigured, nil)
     } catch is MachineRemoved {
       return (.removed, StartFailure("this machine was removed from the cluster. \(MachineRemoved.hint)"))
     } catch {
@@ -84,10 +86,10 @@ public final class MachineSupervisor {
   }
 
   private func join(_ request: JoinRequest) async throws {
-    let peer = IPAddress(v4: request.server.host)
-    let join = MachineJoin(
-      request: request, options: options,
-      address: try options.advertiseAddress.map(Self.checked) ?? MachineNetwork.routedAddress(toward: peer))
+    try options.addresses.forEach(Self.check)
+    let join = MachineJoin(request: request, options: options) { [options] isV6 in
+      options.address(isV6: isV6) ?? MachineNetwork.routedAddress(toward: IPAddress(request.server.host), isV6: isV6)
+    }
     try await signals.cancelling { try await join.run() }
     do { try ServiceSettings.forgetJoinCredentials(of: options.directory) } catch {
       say(
@@ -108,26 +110,61 @@ public final class MachineSupervisor {
         access("\(options.directory)/\($0)", F_OK) == 0
       }
     }
+    try options.addresses.forEach(Self.check)
+    let bridgeName = ClusterShape.bridgeName(directory: options.directory)
+    let used = options.usedNetworks.filter { $0.interface != bridgeName }
+    let network = try decideNetwork(state, among: used)
+    state.network = network
     let isIsolated = self.isIsolated ?? decideIsolation()
     self.isIsolated = isIsolated
     let hasJoined = state.workerOf != nil || state.store?.initialCluster != nil
     var bridge: ClusterBridge?
-    if options.nodeCount > 0, !hasJoined || isIsolated || options.nodeCount > 1 {
-      let name = ClusterShape.bridgeName(directory: options.directory)
-      guard let block = ClusterBridge.block(for: name, last: state.subnet.flatMap { CIDR(v4Network: $0) }) else {
-        throw StartFailure("no network 172.30.N.0/24 is free for the nodes of this cluster")
-      }
-      bridge = ClusterBridge(name: name, block: block)
-      state.subnet = block.description
+    let holdsExternalAddress = state.workerOf == nil && !options.externalAddresses.isEmpty
+    if options.nodeCount > 0, !hasJoined || isIsolated || options.nodeCount > 1 || holdsExternalAddress {
+      let blocks = try RangePlan.bridge(for: network, last: state.subnet.flatMap(CIDR.networks) ?? [], among: used)
+      bridge = ClusterBridge(name: bridgeName, blocks: blocks)
+      state.subnet = blocks.flagValue
     }
     var address = try await findAddress(&state, isIsolated: isIsolated)
+    var second = MachineNetwork.secondAddress(beside: address, state: state, given: options.addresses)
     // Pods reach the API server by the machine's address.
-    if address.isLoopback, let bridge { address = bridge.address }
+    if address.isLoopback, let bridge {
+      (address, second) = (bridge.address, second ?? bridge.blocks.dropFirst().first?[1])
+    }
+    state.secondAddress = second?.description
     let shape = ClusterShape(options, state: state, address: address, bridge: bridge, isIsolated: isIsolated)
     try Preflight.check(shape)
     (state.apiServerURL, state.storeURL) = (shape.apiServerURL, shape.storeURL)
+    state.externalURL = shape.externalAPIAddress.map { "https://\($0.urlHost):\(options.apiPorts[0])" }
     try state.save(directory: options.directory)
     return ClusterShape(options, state: state, address: address, bridge: bridge, isIsolated: isIsolated)
+  }
+
+  private func decideNetwork(_ state: MachineState, among used: [UsedNetwork]) throws -> ClusterNetwork {
+    let plan = options.rangePlan(isWorker: state.workerOf != nil)
+    let network: ClusterNetwork
+    if state.isNewCluster(directory: options.directory) {
+      let families = options.addresses.isEmpty ? [MachineNetwork.lacksIPv4] : options.addresses.map(\.isV6)
+      // Without a node, this cluster takes no route from another one on the machine.
+      let used = options.nodeCount > 0 ? used : options.networks(foreignTo: .standard)
+      network = try plan.found(families: families, among: used, random: .random(in: 0 ... .max))
+    } else {
+      network = try plan.resume(state.network ?? .standard)
+      // No refusal: the cluster's applications may matter more than the network that came later.
+      for collision in plan.collisions(of: network, with: options.networks(foreignTo: network))
+      where options.nodeCount > 0 {
+        say(
+          "warning: {collision}; this machine may not reach those addresses until 'martlet down'",
+          metadata: ["collision": "\(collision)"])
+      }
+    }
+    try options.checkAddresses(for: network)
+    if network.ranges != ClusterNetwork.standard.ranges {
+      say(
+        "pods get addresses from {pods}, Services from {services}",
+        metadata: ["pods": "\(network.pods.flagValue)", "services": "\(network.services.flagValue)"])
+    }
+    return network
   }
 
   /// Two nodes can't share a network namespace: they would have one table of rules, and want the same ports.
@@ -147,7 +184,7 @@ public final class MachineSupervisor {
 
   /// The address that is given, or that `AddressPlan` chooses. At boot it may come late.
   private func findAddress(_ state: inout MachineState, isIsolated: Bool) async throws -> IPAddress {
-    let given = try options.advertiseAddress.map { AddressPlan.Choice.use(try Self.checked($0)) }
+    let given = options.address(isV6: state.network?.isV6 == true).map(AddressPlan.Choice.use)
     var hasTold = false
     while true {
       switch given ?? AddressPlan.choose(state, from: MachineNetwork.survey(for: state), isIsolated: isIsolated) {
@@ -164,13 +201,12 @@ public final class MachineSupervisor {
     }
   }
 
-  private static func checked(_ address: IPAddress) throws -> IPAddress {
+  private static func check(_ address: IPAddress) throws {
     let addresses = MachineNetwork.addresses
     guard address.isLoopback || addresses.contains(address) else {
       throw StartFailure(
         "--advertise-address \(address) is not an address of this machine, which has "
-          + addresses.map(\.description).joined(separator: ", "))
+          + addresses.map(\.description).joined(separator: ", ") + "; for one in front of a NAT use --node-external-ip")
     }
-    return address
   }
 }

@@ -14,6 +14,9 @@ protocol Part {
   func stop()
 }
 
+/// Thrown by a part so that all parts start again, with what it has saved. Pods keep running.
+struct Reconfigured: Error {}
+
 extension [any Part] {
   /// Starts the parts, runs `body`, and stops the parts however that ends.
   func running<Result>(_ body: () async throws -> Result) async throws -> Result {

@@ -2,6 +2,7 @@ import ClusterPlan
 import Glibc
 import Linux
 import Netfilter
+import NodeNetwork
 import Primitives
 
 /// Ends what outlives `martlet up`: pods, DNS, Ingress, rules and links. Needs nothing but the run directory.
@@ -22,7 +23,8 @@ public struct Teardown {
     if geteuid() == 0, !run.nodes.isEmpty {
       let bridge = ClusterShape.bridgeName(directory: directory)
       ClusterBridge.remove(name: bridge)
-      try? await NftCommand.run("add table ip \(bridge)\ndelete table ip \(bridge)\n")
+      if run.nodes.first?.slot != nil, !MachineNetwork.hasNode { FirewallRules.set(isOpen: false) }
+      for ip in ["ip", "ip6"] { try? await NftCommand.run("add table \(ip) \(bridge)\ndelete table \(ip) \(bridge)\n") }
     }
     run.remove()
   }

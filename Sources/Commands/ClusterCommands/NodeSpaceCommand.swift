@@ -9,23 +9,24 @@ struct NodeSpaceCommand: AsyncParsableCommand {
     commandName: "node-space", abstract: "Hold a node's network namespace (started by up).",
     shouldDisplay: false)
 
-  @Option(help: "The node's address, in CIDR notation.")
+  @Option(help: "The node's address in CIDR notation, or one of each family.")
   var address: String
 
-  @Option(help: "The default gateway.")
+  @Option(help: "The default gateway, or one of each family.")
   var gateway: String
 
-  @Option(help: "Another address of the gateway.")
+  @Option(help: "Another address of the gateway, or one of each family.")
   var neighbour: String?
 
   func run() async throws {
-    let parts = address.split(separator: "/")
-    guard parts.count == 2, let own = IPAddress(v4: parts[0]), let length = Int(parts[1]),
-      (1...32).contains(length), let router = IPAddress(v4: gateway)
-    else { throw UsageFailure("--address and --gateway must be addresses") }
+    let own = address.commaSeparated.compactMap { CIDR($0) }
+    let gateways = gateway.commaSeparated.compactMap { IPAddress($0) }
+    guard !own.isEmpty, own.map(\.isV6) == gateways.map(\.isV6) else {
+      throw UsageFailure("--address and --gateway must be addresses")
+    }
     do {
       try NodeSpace.configure(
-        address: own, prefixLength: length, gateway: router, neighbour: neighbour.flatMap { IPAddress(v4: $0) })
+        addresses: own, gateways: gateways, neighbours: neighbour?.commaSeparated.compactMap { IPAddress($0) } ?? [])
     } catch {
       throw StartFailure(cause: error)
     }

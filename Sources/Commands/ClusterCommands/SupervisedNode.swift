@@ -8,6 +8,7 @@ enum SupervisedNode {
     "--node-name": "--node-name", "--address": "--advertise-address", "--advertise-address": "--advertise-address",
     "--preload-image": "--preload-image", "--extra-config": "--extra-config", "--token-file": "--token-file",
     "--logging-format": "--logging-format", "--log-format": "--logging-format", "--node-ip": "--advertise-address",
+    "--cluster-cidr": "--cluster-cidr", "--node-external-ip": "--node-external-ip",
   ]
 
   /// Returns other command lines as they are.

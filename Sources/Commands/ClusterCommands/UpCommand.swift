@@ -36,8 +36,14 @@ struct UpCommand: AsyncParsableCommand {
 
   @Option(
     name: [.long, .customLong("node-ip")],
-    help: "IPv4 address advertised to other machines (default: the last one used, or the default route's).")
+    help: "Address advertised to other machines, or one of each family (default: the last one, or the default route's).")
   var advertiseAddress: String?
+
+  @Option(help: "Pod range of a new cluster; one of each family for dual stack (default: 10.244.0.0/16 if free).")
+  var clusterCidr: String?
+
+  @Option(help: "Service range of a new cluster; one of each family for dual stack (default: 10.96.0.0/12 if free).")
+  var serviceCidr: String?
 
   @Option(
     help: ArgumentHelp(
@@ -102,6 +108,7 @@ struct UpCommand: AsyncParsableCommand {
 
   @OptionGroup var logFormat: LogFormatOption
   @OptionGroup(title: "Node") var node: RegistrationFlags
+  @OptionGroup(title: "Network") var network: NodeNetworkFlags
   @OptionGroup(title: "DNS") var upstream: ResolverFlags
   @OptionGroup(title: "Joining a cluster") var join: JoinFlags
   @OptionGroup(title: "Snapshots") var snapshots: SnapshotScheduleFlags

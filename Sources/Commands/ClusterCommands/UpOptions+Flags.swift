@@ -1,3 +1,4 @@
+import ClusterPlan
 import EtcdTransport
 import Glibc
 import KubeAPI
@@ -10,12 +11,8 @@ import Supervisor
 extension UpOptions {
   init(_ flags: UpCommand) throws {
     self.init(directory: NodeFiles.absolute(flags.dataDir))
-    advertiseAddress = try flags.advertiseAddress.map { text in
-      guard let address = IPAddress(v4: text), address.number != 0 else {
-        throw UsageFailure("--advertise-address must be an IPv4 address such as 10.0.0.1, not '\(text)'")
-      }
-      return address
-    }
+    addresses = try Self.addresses(flags.advertiseAddress, "--advertise-address")
+    ranges = try RangePlan(pods: flags.clusterCidr, services: flags.serviceCidr)
     foreignStore = try flags.storeEndpoints.map(Self.checkedEndpoints)
     storePorts = foreignStore != nil ? [] : try Self.ports(flags.storePorts, "--store-ports", most: 65_534)
     opensStore = flags.openStore
@@ -41,6 +38,9 @@ extension UpOptions {
     images = flags.preloadImage
     var extra = try Self.flagsByPart(flags.extraConfig)
     extra["node", default: []] += try flags.nodeArgument + flags.node.arguments() + flags.upstream.arguments()
+    // The external address is that of one node, and these flags go to all.
+    extra["node", default: []] += try flags.network.arguments().filter { !$0.hasPrefix("--node-external-ip") }
+    externalAddresses = try Self.addresses(flags.network.nodeExternalIp, "--node-external-ip")
     for host in flags.tlsSan.flatMap(\.commaSeparated).map({ $0.lowercased() }) {
       guard IPAddress(host) != nil || Names.subdomainProblems(String(host.trimmingPrefix("*."))).isEmpty else {
         throw UsageFailure("--tls-san: '\(host)' is neither a DNS name nor an IP address")
@@ -55,6 +55,19 @@ extension UpOptions {
     if let join, nodeCount > 1 || nodeCount == 0 && !join.isControlPlane {
       throw UsageFailure("a joining machine runs exactly one node; --no-node needs --control-plane")
     }
+  }
+
+  private static func addresses(_ text: String?, _ flag: String) throws -> [IPAddress] {
+    guard let text else { return [] }
+    let words = text.split(separator: ",", omittingEmptySubsequences: false)
+    // The parts' own loopback is 127.0.0.1, and a link-local IPv6 address would need a zone.
+    let found = words.compactMap { IPAddress($0) }
+      .filter { $0.number != 0 && !($0.isV6 && ($0.isLoopback || $0.isLinkLocal)) }
+    guard Set(found.map(\.isV6)).count == words.count else {
+      throw UsageFailure(
+        "\(flag) must be an IPv4 address such as 10.0.0.1, a routable IPv6 address, or one of each, not '\(text)'")
+    }
+    return found
   }
 
   private static func values(of flags: [String], in words: [String]) -> [String] {

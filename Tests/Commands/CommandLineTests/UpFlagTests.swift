@@ -10,6 +10,10 @@ import Testing
     ("--node-taint=a=b", "must end in"), ("--node-taint=a=b:NoExecute,a:NoExecute", "twice"),
     ("--max-pods=0", "1 to"), ("--tls-san=https://a", "neither"), ("--resolv-conf=here", "absolute"),
     ("--resolv-conf=/no/such/file", "No such file"), ("--stub-domain=corp", "must be like"),
+    ("--cluster-cidr=10.1.2.3/16", "such as 10.1.0.0/16"), ("--cluster-cidr=10.1.0.0/16,10.2.0.0/16", "an IPv6"),
+    ("--cluster-cidr=10.1.0.0/25", "8 to 24"), ("--service-cidr=127.0.0.0/16", "reserved"),
+    ("--service-cidr=fd00::/48", "64 to 125"), ("--node-ip=fe80::1", "routable"), ("--node-external-ip=a", "address"),
+    ("--node-ip=10.0.0.1,10.0.0.2", "one of each"), ("--pod-network=wire", "routes"),
   ])
   func aWrongValueIsRefusedBeforeAnythingStarts(flag: String, reason: String) {
     let error = #expect(throws: (any Error).self) { try UpOptions(UpCommand.parse([flag])) }

@@ -21,8 +21,10 @@ public struct JoinCommand {
     do { authorityHash = try CertificateText.publicKeyHash(authority) } catch { throw StartFailure(cause: error) }
     let isOwn = (try? TextFile.readPEM(directory + "/pki/ca.crt")).map(authority.hasPrefix) ?? false
     let state = isOwn ? try MachineState(directory: directory) : MachineState()
-    server = state.apiServerURL.flatMap { Kubeconfig.Server(url: $0) } ?? kubeconfig.servers[0]
-    if IPAddress(v4: server.host)?.isLoopback == true {
+    // The store's members reach each other by the addresses on their interfaces.
+    let url = (isControlPlane ? nil : state.externalURL) ?? state.apiServerURL
+    server = url.flatMap { Kubeconfig.Server(url: $0) } ?? kubeconfig.servers[0]
+    if IPAddress(server.host)?.isLoopback == true {
       let problem = "\(server) is reachable only from this machine; see 'martlet up --advertise-address'"
       guard !isControlPlane else { throw StartFailure(problem) }
       FileHandle.standardError.write(Data("martlet: \(problem)\n".utf8))
@@ -41,7 +43,9 @@ public struct JoinCommand {
   }
 
   public func text(token: String) -> String {
-    let flags = "--join \(server) --token \(token) --ca-cert-hash \(authorityHash)"
+    // A shell takes brackets for a pattern.
+    let url = server.host.contains(":") ? "'\(server)'" : "\(server)"
+    let flags = "--join \(url) --token \(token) --ca-cert-hash \(authorityHash)"
     guard let sealedKeys else { return "martlet node \(flags) --supervise" }
     // The endpoints of the Service `kubernetes` have one port.
     let port = server.port == 6443 ? "" : " --api-port \(server.port)"

@@ -18,15 +18,16 @@ import Primitives
 /// a control plane  authority by its hash ─▶ the cluster's keys by token and key ─▶ a learner in the store
 /// ```
 public struct MachineJoin: Sendable {
-  /// How long a node waits for its certificate. Controllers take 15 s to replace a leader.
+  /// How long a node waits for its certificate where its name may be taken. Controllers take 15 s to replace a leader.
   private static let approvalPatience = Duration.seconds(20)
+  private static let slowSignerTimeout: Duration = .seconds(300)
 
   public let request: JoinRequest
   public let options: UpOptions
-  /// Nil where the machine has none.
-  public let address: IPAddress?
+  /// The machine's address of a family; nil where it has none.
+  private let address: @Sendable (_ isV6: Bool) -> IPAddress?
 
-  public init(request: JoinRequest, options: UpOptions, address: IPAddress?) {
+  public init(request: JoinRequest, options: UpOptions, address: @escaping @Sendable (Bool) -> IPAddress?) {
     self.request = request
     self.options = options
     self.address = address
@@ -61,7 +62,7 @@ public struct MachineJoin: Sendable {
       if let key = request.certificateKeyBytes {
         try await joinControlPlane(&state, name: name, key: key)
       } else {
-        try await joinAsNode(name: name, directory: folder.isEmpty ? directory : "\(directory)/\(folder)")
+        try await joinAsNode(&state, name: name, directory: folder.isEmpty ? directory : "\(directory)/\(folder)")
         state.workerOf = "\(request.server)"
       }
       try ServerFile(directory: directory).add([request.server])
@@ -71,27 +72,78 @@ public struct MachineJoin: Sendable {
     try state.save(directory: directory)
   }
 
-  private func joinAsNode(name: String, directory nodeDirectory: String) async throws {
+  private func joinAsNode(_ state: inout MachineState, name: String, directory nodeDirectory: String) async throws {
     var join = NodeJoin(
       server: "\(request.server)", token: request.token, authorityHash: request.authorityHash, nodeName: name,
       directory: nodeDirectory, logger: Logger(label: "join", factory: LogLines.standardOutput.handler))
     join.patience = Self.approvalPatience
     join.servers = { ServerFile(directory: directory).servers }
+    // A node that has its certificate needs no API server to start, and its token may have expired.
+    if state.workerOf == nil, !Disk.exists(nodeDirectory + "/node.kubeconfig"), let token = request.token {
+      guard let hash = request.authorityHash ?? NodeFiles.text(nodeDirectory + "/pki/ca.crt").flatMap(Self.hash) else {
+        throw UsageFailure("--ca-cert-hash is needed ('martlet token create --print-join-command' prints it)")
+      }
+      let discovery = ClusterDiscovery(server: request.server)
+      let client = try discovery.client(authority: await discovery.authority(hash: hash), token: token)
+      let isPublished = try await learnNetwork(&state, by: client)
+      // Martlet's controllers sign for a free name, however slow their machine is.
+      if isPublished, (try? await client.get(.nodes, name: name)) == nil { join.patience = Self.slowSignerTimeout }
+      if isPublished { join.servingTimeout = join.patience }
+      // Before the certificate: a join that is cut short after that doesn't come here again.
+      var learned = try MachineState(directory: directory)
+      learned.network = state.network
+      try learned.save(directory: directory)
+    }
     _ = try await join.run()
+  }
+
+  private static func hash(_ authority: String) -> String? { try? CertificateText.publicKeyHash(authority) }
+
+  /// Refuses a network that this machine can't be part of.
+  ///
+  /// - Returns: whether the cluster publishes its network.
+  @discardableResult
+  private func learnNetwork(_ state: inout MachineState, by client: APIClient) async throws -> Bool {
+    let published: ClusterNetwork?
+    do { published = try await ClusterNetwork.published(by: client) } catch let error as StatusError
+      where error.code == 401
+    {
+      throw StartFailure("\(request.server) doesn't know the token, or it has expired: 'martlet token create' makes one")
+    }
+    let server = IPAddress(request.server.host)
+    // Beside its control plane, a node finds the cluster's own links and routes.
+    let isLocal = server.map(Machine.addresses().contains) ?? false
+    let network = try options.rangePlan(isWorker: !request.isControlPlane).join(published) {
+      guard !isLocal, options.nodeCount > 0 else { return [] }
+      return options.networks(foreignTo: $0) + (server.map { [UsedNetwork(.apiServer, CIDR(host: $0))] } ?? [])
+    }
+    try options.checkAddresses(for: network)
+    if address(network.isV6) == nil, !isLocal, address(!network.isV6) != nil {
+      throw StartFailure(
+        "cannot join: the cluster's primary family is IPv\(network.isV6 ? 6 : 4), and this machine has no such address "
+          + "with a route to it; see --node-ip")
+    }
+    state.network = network
+    return published != nil
   }
 
   private func joinControlPlane(_ state: inout MachineState, name: String, key: [UInt8]) async throws {
     guard let token = request.token, let hash = request.authorityHash else {
       throw UsageFailure("--control-plane needs --token and --ca-cert-hash: 'martlet token create' prints them")
     }
-    guard let address, !address.isLoopback else {
-      throw StartFailure("this machine has no network address that the other control-plane machines could reach")
-    }
     // Nothing may fail for a reason of this machine's once the store has changed.
     try Preflight.checkPorts(store: Array(options.storePorts.prefix(1)), api: options.apiPorts)
     let discovery = ClusterDiscovery(server: request.server)
     let authority = try await discovery.authority(hash: hash)
-    let secret = try await fetchSecret(by: try discovery.client(authority: authority, token: token), token, key)
+    let client = try discovery.client(authority: authority, token: token)
+    let secret = try await fetchSecret(by: client, token, key)
+    try await learnNetwork(&state, by: client)
+    guard let address = address(state.network?.isV6 == true), !address.isLoopback else {
+      throw StartFailure("this machine has no network address that the other control-plane machines could reach")
+    }
+    if let host = IPAddress(request.server.host), host.isV6 != address.isV6 {
+      throw StartFailure("--join must name an address of the cluster's primary family, on which the store listens")
+    }
     guard (secret.storePort == nil) == (options.foreignStore != nil) else {
       throw StartFailure("--store-endpoints must be set on all control-plane machines or on none")
     }
@@ -101,7 +153,13 @@ public struct MachineJoin: Sendable {
       try await checkName(name, by: try connect())
       try checkEncryption(keys, against: await EncryptionReport(connect))
     }
-    let peerURL = options.storePorts.first.map { "https://\(address):\($0 + 1)" }
+    for port in secret.storePort.map({ [$0, $0 + 1] }) ?? []
+    where await !HTTPProbe.isListening(host: request.server.host, port: port) {
+      throw StartFailure(
+        "the store's port \(port) at \(request.server.host) doesn't answer: if a firewall blocks it, 'martlet doctor' "
+          + "on that machine prints the commands that open it")
+    }
+    let peerURL = options.storePorts.first.map { "https://\(address.urlHost):\($0 + 1)" }
     let plan = JoinPlan(state, name: name, peerURL: peerURL, host: request.server.host)
     state = try await follow(plan, keys: keys, address: address, storePort: secret.storePort)
     say("joined the control plane of {server} as {node}", metadata: ["server": "\(request.server)", "node": "\(name)"])
@@ -121,7 +179,7 @@ public struct MachineJoin: Sendable {
         try SecretsKeyFile(dataDirectory: directory).markAsCopy()
       case .listMembers, .change:
         try StoreCredentials(directory: directory).ensure(address: address)
-        let endpoints = storePort.map { ["https://\(request.server.host):\($0)"] } ?? []
+        let endpoints = storePort.map { ["\(Kubeconfig.Server(host: request.server.host, port: $0))"] } ?? []
         try await StoreMembership(endpoints: endpoints, directory: directory).converge(to: "add this machine") {
           plan.advance()
           try plan.received($0)

@@ -1,6 +1,7 @@
 import CLinux
 import Glibc
 import Linux
+import Machines
 import Primitives
 
 /// The network of several nodes on one machine: a bridge, and a cable to each node's network namespace.
@@ -9,31 +10,21 @@ import Primitives
 /// the machine itself is on it with the block's first address.
 public struct ClusterBridge: Sendable {
   public let name: String
-  public let block: CIDR
-
-  public init(name: String, block: CIDR) {
-    self.name = name
-    self.block = block
-  }
+  /// One for each of the cluster's families, the primary one first.
+  public let blocks: [CIDR]
 
   /// The machine's own address on the bridge.
-  public var address: IPAddress { block[1] }
-  /// The address of a node, counted from zero.
-  public func address(ofNode index: Int) -> IPAddress { block[11 + index] }
+  public var address: IPAddress { blocks[0][1] }
+  /// The addresses of a node, counted from zero.
+  public func addresses(ofNode index: Int) -> [IPAddress] { blocks.map { $0[11 + index] } }
 
-  /// The block for the bridge of this name: `last` or, failing that, the first of the blocks `172.30.N.0/24` in which no
-  /// other address of this machine lies.
-  public static func block(for name: String, last: CIDR?) -> CIDR? {
-    let own = Machine.addresses(of: name)
-    let taken = Machine.addresses().filter { !own.contains($0) }
-    return ([last] + (0..<256).map { CIDR(v4Network: "172.30.\($0).0/24") }).compactMap { $0 }
-      .first { block in !taken.contains(where: block.contains) }
-  }
-
-  /// Makes the bridge. One that is there with this address stays, with the nodes on it.
-  public func ensure() throws {
+  /// Makes the bridge. One that is there with these addresses stays, with the nodes on it.
+  ///
+  /// - Parameter alias: a further address that the machine takes for its own.
+  public func ensure(alias: IPAddress?) throws {
     var socket = try RouteSocket()
-    if Machine.addresses(of: name) != [address] {
+    if Set(Machine.addresses(of: name)) != Set(blocks.map { $0[1] } + [alias ?? address]) {
+      for index in 0..<UpOptions.mostNodes { try socket.delete(cable(index)) }
       try socket.delete(name)
       try socket.createBridge(name)
     }
@@ -41,9 +32,12 @@ public struct ClusterBridge: Sendable {
       throw SystemError("find link", name, number: ENODEV)
     }
     try socket.setHardwareAddress(of: index, from: address)
-    try socket.addAddress(address, prefixLength: block.prefixLength, to: index)
     try socket.setUp(index)
-    try Descriptor(opening: "/proc/sys/net/ipv4/ip_forward", O_WRONLY).writeAll(Array("1".utf8))
+    for block in blocks {
+      try socket.addAddress(block[1], prefixLength: block.prefixLength, to: index)
+      try Forwarding.enable(isV6: block.isV6)
+    }
+    if let alias { try socket.addAddress(alias, prefixLength: alias.bitWidth, to: index, isDeprecated: true) }
   }
 
   public func isPlugged(_ index: Int) -> Bool { RouteSocket.index(of: cable(index)) != nil }
@@ -55,9 +49,9 @@ public struct ClusterBridge: Sendable {
     var socket = try RouteSocket()
     let cable = cable(index)
     try socket.delete(cable)
-    let address = address(ofNode: index)
+    let address = addresses(ofNode: index)[0]
     try socket.createPair(
-      cable, peer: NodeSpace.link, peerHardwareAddress: [0x0A, 0x5A] + address.bytes,
+      cable, peer: NodeSpace.link, peerHardwareAddress: [0x0A, 0x5A] + address.bytes.suffix(4),
       mtu: Machine.outboundMTU(), inNamespaceOf: pid)
     guard let link = RouteSocket.index(of: cable), let bridge = RouteSocket.index(of: name) else {
       throw SystemError("find link", cable, number: ENODEV)
@@ -69,9 +63,10 @@ public struct ClusterBridge: Sendable {
   ///
   /// - Returns: false if it is routed elsewhere already.
   public func route(_ block: CIDR, toNode index: Int) -> Bool {
-    guard var socket = try? RouteSocket() else { return false }
+    guard let node = addresses(ofNode: index).first(where: { $0.isV6 == block.isV6 }), var socket = try? RouteSocket()
+    else { return false }
     do throws(SystemError) {
-      try socket.addRoute(to: block, via: address(ofNode: index), isExclusive: true)
+      try socket.addRoute(to: block, via: node, isExclusive: true)
       return true
     } catch {
       return false
@@ -91,11 +86,12 @@ public enum NodeSpace {
 
   /// Waits for the cable of a `ClusterBridge` and sets the namespace up.
   ///
-  /// - Parameter neighbour: another address of the machine. Its own node has it, and routes to pods need it on the link.
+  /// - Parameters:
+  ///   - addresses: one for each family.
+  ///   - gateways: likewise, the primary one first.
+  ///   - neighbours: other addresses of the machine. Its own node has them, and routes to pods need them on the link.
   /// - Throws: `SystemError` if the cable doesn't come within 5 minutes.
-  public static func configure(
-    address: IPAddress, prefixLength: Int, gateway: IPAddress, neighbour: IPAddress? = nil
-  ) throws {
+  public static func configure(addresses: [CIDR], gateways: [IPAddress], neighbours: [IPAddress]) throws {
     var socket = try RouteSocket()
     if let loopback = RouteSocket.index(of: "lo") { try socket.setUp(loopback) }
     var index: UInt32?
@@ -105,18 +101,18 @@ public enum NodeSpace {
       usleep(10_000)
     }
     guard let index else { throw SystemError("wait for link", link, number: ETIMEDOUT) }
-    try socket.addAddress(address, prefixLength: prefixLength, to: index)
     try socket.setUp(index)
-    if let neighbour, let block = CIDR(v4Network: "\(neighbour)/32") { try socket.addRoute(to: block, out: index) }
-    try socket.addDefaultRoute(via: gateway)
+    for own in addresses { try socket.addAddress(own.address, prefixLength: own.prefixLength, to: index) }
+    // IPv6 answers a neighbour solicitation only on the link that has the address.
+    for neighbour in neighbours where !neighbour.isV6 { try socket.addRoute(to: CIDR(host: neighbour), out: index) }
+    for gateway in gateways.reversed() { try socket.addDefaultRoute(via: gateway) }
   }
 
-  /// Whether the namespace of a process is set up: it has a default route.
-  public static func isConfigured(pid: pid_t) -> Bool {
-    guard let bytes = try? Disk.read("/proc/\(pid)/net/route", limit: 64 << 10) else { return false }
-    return String(decoding: bytes, as: UTF8.self).split(separator: "\n").contains { line in
-      let words = line.split(separator: "\t")
-      return words.count > 2 && words[0] == "eth0" && words[1] == "00000000"
+  /// Whether the namespace of a process is set up: it has the primary family's default route, which comes last.
+  public static func isConfigured(pid: pid_t, isV6: Bool) -> Bool {
+    (NodeFiles.text("/proc/\(pid)/net/\(isV6 ? "ipv6_route" : "route")") ?? "").split(separator: "\n").contains { line in
+      let words = line.split(whereSeparator: \.isWhitespace)
+      return words.count > 2 && words.contains(link[...]) && words[1].allSatisfy { $0 == "0" }
     }
   }
 }

@@ -9,23 +9,51 @@ public enum MachineNetwork {
   /// The bridge of a node's pods, unless `martlet node --bridge` names another.
   private static let podBridge = "martlet0"
 
-  static var addresses: [IPAddress] { LocalAddresses.current().map { IPAddress(v4Number: $0) } }
+  static var addresses: [IPAddress] { Machine.addresses() }
 
-  /// Its addresses but the loopback's and those of clusters' bridges.
-  static var usableAddresses: [IPAddress] {
-    let interfaces = NetworkUsage.interfaces(ofProcess: "self").map(\.name)
-    let own = Set(interfaces.filter { $0.hasPrefix("mup") || $0 == podBridge }.flatMap(LocalAddresses.current(of:)))
-    return addresses.filter { !$0.isLoopback && !own.contains($0.v4Number) }
+  /// Its addresses of a family but the loopback's, those of clusters' bridges, and IPv6's that don't last.
+  private static func usable(isV6: Bool) -> [LocalAddresses.Entry] {
+    // A line has the address and, fifth, its flags. 0x01 is a privacy address, 0x40 one that can't be bound yet.
+    let lines = (isV6 ? NodeFiles.text("/proc/self/net/if_inet6") ?? "" : "").split(separator: "\n")
+    let passing = lines.map { $0.split(separator: " ") }
+      .filter { $0.count > 4 && (Int($0[4], radix: 16) ?? 0) & 0x41 != 0 }.map { UInt128($0[0], radix: 16) }
+    return LocalAddresses.all().filter {
+      $0.address.isV6 == isV6 && !$0.address.isLoopback && !UsedNetwork.isClusterLink($0.interface)
+        && !passing.contains($0.address.number)
+    }
   }
 
   /// The address from which the machine sends to `peer`, or without one by its default route. Nil where no route leads
   /// there: any other address might be that of a bridge of containers or virtual machines, which nobody else reaches.
-  static func routedAddress(toward peer: IPAddress?) -> IPAddress? {
-    Machine.address(toward: peer ?? Machine.beyondDefaultRoute).flatMap { usableAddresses.contains($0) ? $0 : nil }
+  static func routedAddress(toward peer: IPAddress?, isV6: Bool) -> IPAddress? {
+    let beyond = isV6 ? Machine.beyondDefaultRouteV6 : Machine.beyondDefaultRoute
+    guard let source = Machine.address(toward: peer?.isV6 == isV6 ? peer ?? beyond : beyond) else { return nil }
+    let usable = usable(isV6: isV6)
+    // The kernel prefers a privacy address to the stable one of the same subnet.
+    return (usable.first { $0.address == source } ?? usable.first { isV6 && $0.subnet.contains(source) })?.address
+  }
+
+  /// Whether a new cluster has to use IPv6. Docker's bridge doesn't make an IPv4 machine, so routes count first.
+  public static var lacksIPv4: Bool {
+    guard routedAddress(toward: nil, isV6: false) == nil else { return false }
+    return routedAddress(toward: nil, isV6: true) != nil || usable(isV6: false).isEmpty && !usable(isV6: true).isEmpty
   }
 
   static func survey(for state: MachineState) -> AddressPlan.Addresses {
-    AddressPlan.Addresses(usable: usableAddresses, routed: routedAddress(toward: state.peerAddress))
+    let isV6 = state.network?.isV6 == true
+    return AddressPlan.Addresses(
+      usable: usable(isV6: isV6).map(\.address), routed: routedAddress(toward: state.peerAddress, isV6: isV6))
+  }
+
+  /// A dual-stack node's address of the second family: the given one, the last one, one on the interface of `first`,
+  /// or the default route's.
+  static func secondAddress(beside first: IPAddress, state: MachineState, given: [IPAddress]) -> IPAddress? {
+    guard let isV6 = state.network?.pods.dropFirst().first?.isV6 else { return nil }
+    if let address = given.first(where: { $0.isV6 == isV6 && !$0.isLoopback }) { return address }
+    guard let interface = usable(isV6: first.isV6).first(where: { $0.address == first })?.interface else { return nil }
+    let usable = usable(isV6: isV6)
+    let found = usable.first { "\($0.address)" == state.secondAddress } ?? usable.first { $0.interface == interface }
+    return found?.address ?? routedAddress(toward: nil, isV6: isV6)
   }
 
   /// Takes the machine's network for a node of this process, if no other node has it.

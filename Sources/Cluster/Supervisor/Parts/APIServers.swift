@@ -1,6 +1,10 @@
+import ClusterPlan
+import Diagnostics
 import Glibc
 import KubeClient
 import Linux
+import Logging
+import Machines
 import Primitives
 
 /// The machine's API servers.
@@ -27,13 +31,30 @@ struct APIServers: Part {
   func waitUntilReady() async throws {
     try await wait(for: shape.apiPorts.count - 1)
     await APIServerSurvey(api: try access.client(), shape: shape).note()
+    do { try await shareNetwork() } catch let error where !(error is Reconfigured) {
+      // An admission webhook may refuse the write until its pods run.
+      say("warning: cannot publish the cluster's ranges for joining machines: {error}", metadata: ["error": "\(error)"])
+    }
+  }
+
+  /// Publishes the cluster's network. Ranges that the store has already win: it may be restored, or somebody else's.
+  private func shareNetwork() async throws {
+    let published = try await ClusterNetwork.published(by: access.client())
+    let network = shape.options.rangePlan(isWorker: false).applied(to: published ?? shape.network)
+    if network != published { try await network.publish(by: access.client()) }
+    guard network.ranges != shape.network.ranges else { return }
+    var state = try MachineState(directory: shape.directory)
+    state.network = network
+    try state.save(directory: shape.directory)
+    say("the store's cluster has the ranges {ranges}; restarting", metadata: ["ranges": "\(network.ranges.flagValue)"])
+    throw Reconfigured()
   }
 
   func stop() { processes.stop("apiserver") }
 
   private func wait(for index: Int) async throws {
     let port = shape.apiPorts[index]
-    try await processes.wait("API server", "https://\(shape.address):\(port)") {
+    try await processes.wait("API server", "https://\(shape.address.urlHost):\(port)") {
       // Read each time: the file may be from an earlier run with another CA.
       await (try? access.make(shape.kubeconfig(index), ports: [port]).text("/readyz"))?.status == 200
     }

@@ -1,7 +1,9 @@
+import ClusterPlan
 import Diagnostics
 import Linux
 import Logging
 import Netfilter
+import NodeNetwork
 import Primitives
 
 /// The network of nodes that don't use the machine's: a namespace each, and a bridge between them and the machine.
@@ -12,24 +14,29 @@ final class NodeNetworks: Part {
   private(set) var namespaces: [String: NetworkNamespace] = [:]
   /// The holders of an earlier start, which keep the namespaces until the new ones are ready.
   private var formerHolders: [RunDirectory.Process] = []
+  /// Restores the rules after a reload of the firewall, where no agent of this cluster runs in the machine's network.
+  private var firewallKeeper: Task<Void, Never>?
 
   init(shape: ClusterShape, processes: ProcessTable) { (self.shape, self.processes) = (shape, processes) }
 
   /// Makes the bridge and the namespaces, or takes over those in which pods still run.
   func start() async throws {
     guard let bridge = shape.bridge else { return }
-    do { try bridge.ensure() } catch { throw StartFailure("cannot create the node network", cause: error) }
+    do { try bridge.ensure(alias: shape.externalAPIAddress) } catch {
+      throw StartFailure("cannot create the node network", cause: error)
+    }
     let survivors = processes.runDirectory.processes()
     for node in shape.nodes {
       guard let slot = node.slot else { continue }
       let name = PartName.of("network", node: node.name)
       let formers = survivors.filter { $0.name == name }
       let kept = formers.first.flatMap { NetworkNamespace(of: $0.pid) }
+      let addresses = zip(node.addresses, bridge.blocks).map { CIDR($0, prefixLength: $1.prefixLength) }
       let holder = try processes.launch(
         name,
         [
-          "node-space", "--address", "\(node.address)/\(bridge.block.prefixLength)", "--gateway", "\(bridge.address)",
-          "--neighbour", "\(shape.address)",
+          "node-space", "--address", addresses.flagValue, "--gateway", bridge.blocks.map { $0[1] }.flagValue,
+          "--neighbour", shape.addresses.flagValue,
         ], in: kept.map { .joined($0) } ?? .new)
       guard let namespace = kept ?? NetworkNamespace(of: holder.pid) else {
         throw StartFailure("\(name) exited while starting (\(holder.logPath)): \(holder.logTail())")
@@ -44,49 +51,78 @@ final class NodeNetworks: Part {
       }
       formerHolders += formers
     }
-    guard !namespaces.isEmpty else { return }
+    guard !namespaces.isEmpty || shape.externalAPIAddress != nil else { return }
     do {
       // Nodes reach what this machine reaches, by its address.
-      try await NftCommand.run(Self.outboundRules(bridge))
+      try await NftCommand.run(
+        zip(bridge.blocks, shape.network.pods).map { rules(bridge.name, $0, pods: $1) }.joined())
     } catch {
       say("pods can't reach other networks: {error}", metadata: ["error": "\(error)"])
+    }
+    guard shape.nodes.first?.slot != nil else { return }
+    for problem in FirewallRules.set(isOpen: true) {
+      say("warning: {cause}; {remedy}", metadata: ["cause": "\(problem.cause)", "remedy": "\(problem.remedy)"])
+    }
+    firewallKeeper = Task {
+      while (try? await Task.sleep(for: .seconds(10))) != nil { FirewallRules.set(isOpen: true) }
     }
   }
 
   func waitUntilReady() async throws {
     for node in shape.nodes {
       guard let holder = processes[PartName.of("network", node: node.name)] else { continue }
-      try await processes.wait("network of \(node.name)", "\(node.address)") { NodeSpace.isConfigured(pid: holder.pid) }
+      try await processes.wait("network of \(node.name)", "\(node.address)") {
+        NodeSpace.isConfigured(pid: holder.pid, isV6: node.address.isV6)
+      }
     }
     RunDirectory.end(formerHolders, patience: .seconds(1))
   }
 
   /// The namespaces stay for the pods, until the ``Teardown``.
-  func stop() {}
+  func stop() { firewallKeeper?.cancel() }
 
   /// Lets the machine reach pods and services where it has no node in its own network, which would see to that.
-  func routeToIsolatedNodes(_ podCIDRs: [String: CIDR]) {
+  func routeToIsolatedNodes(_ podCIDRs: [String: [CIDR]]) {
     guard let bridge = shape.bridge, shape.nodes.first?.slot != nil else { return }
     for node in shape.nodes {
-      if let pods = podCIDRs[node.name], let slot = node.slot, !bridge.route(pods, toNode: slot) {
+      for pods in podCIDRs[node.name] ?? [] where !bridge.route(pods, toNode: node.slot ?? 0) {
         say(
           "{range} has a route already: pods of {node} may not be reachable from here",
           metadata: ["range": "\(pods)", "node": "\(node.name)"])
       }
     }
-    if let services = CIDR(v4Network: ClusterShape.serviceRange), !bridge.route(services, toNode: 0) {
+    for services in shape.network.services where !bridge.route(services, toNode: 0) {
       say("{range} has a route already: services may not be reachable from here", metadata: ["range": "\(services)"])
     }
   }
 
-  private static func outboundRules(_ bridge: ClusterBridge) -> String {
-    let isOutbound = "ip saddr \(bridge.block) ip daddr != \(ClusterShape.podRange) oifname != \"\(bridge.name)\""
-    return """
-      add table ip \(bridge.name)
-      delete table ip \(bridge.name)
-      add table ip \(bridge.name)
-      add chain ip \(bridge.name) out { type nat hook postrouting priority 100 ; }
-      add rule ip \(bridge.name) out \(isOutbound) masquerade
+  private func rules(_ bridge: String, _ block: CIDR, pods: CIDR) -> String {
+    let ip = block.isV6 ? "ip6" : "ip"
+    let table = "\(ip) \(bridge)"
+    let (from, to, known) = ("iifname \"\(bridge)\"", "oifname \"\(bridge)\"", "ct state established,related")
+    // What the machine's firewall lets pass. Of the machine's own ports, the nodes get those of the cluster.
+    var input = [known, "meta l4proto { 1, 58 }"] + shape.apiPorts.map { "tcp dport \($0)" }
+    if let port = shape.network.vxlanPort { input.append("udp dport \(port)") }
+    let hooks = [("input", input.map { "\(from) \($0)" }), ("forward", [from, "\(to) \(known)"]), ("output", [to])]
+    let marks = hooks.map { hook, matches in
+      "add chain \(table) \(hook) { type filter hook \(hook) priority -90 ; }\n"
+        + matches.map { "add rule \(table) \(hook) \($0) \(FirewallRules.marking)\n" }.joined()
+    }
+    let outbound = """
+      add table \(table)
+      delete table \(table)
+      add table \(table)
+      add chain \(table) out { type nat hook postrouting priority 100 ; }
+      add rule \(table) out \(ip) saddr \(block) \(ip) daddr != \(pods) oifname != "\(bridge)" masquerade
+      \(marks.joined())
+      """
+    guard let external = shape.externalAPIAddress, external.isV6 == block.isV6, let node = shape.nodes.first else {
+      return outbound
+    }
+    // The API server calls nodes at their external addresses, where the agent of its own machine doesn't listen.
+    return outbound + """
+      add chain \(table) own { type nat hook output priority -100 ; }
+      add rule \(table) own \(ip) daddr \(external) tcp dport \(shape.kubeletPort) dnat to \(node.address)
 
       """
   }

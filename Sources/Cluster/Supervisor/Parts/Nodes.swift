@@ -17,7 +17,7 @@ final class Nodes: Part {
   private let networks: NodeNetworks
   /// The processes that have yet to report that they serve.
   private var starting: [(process: ManagedProcess, socket: NotifySocket)] = []
-  private var podCIDRs: [String: CIDR] = [:]
+  private var podCIDRs: [String: [CIDR]] = [:]
 
   init(shape: ClusterShape, processes: ProcessTable, access: APIAccess, networks: NodeNetworks) {
     (self.shape, self.processes, self.access, self.networks) = (shape, processes, access, networks)
@@ -46,7 +46,7 @@ final class Nodes: Part {
       // One after the other, so that new nodes get their pod CIDRs in the order of their names.
       if shape.nodes.count > 1 {
         try await processes.wait("addresses of \(node.name)", "\(node.address)") {
-          await find(node) != nil && podCIDRs[node.name] != nil
+          await find(node) != nil && podCIDRs[node.name]?.isEmpty == false
         }
       }
     }
@@ -79,7 +79,7 @@ final class Nodes: Part {
   /// Reads a Node, and notes its pod CIDR.
   private func find(_ node: ClusterShape.Node) async -> NodeView? {
     let object = try? await access.client().get(.nodes, name: node.name)
-    podCIDRs[node.name] = object.flatMap(CIDR.assigned)
+    podCIDRs[node.name] = object.map(CIDR.allAssigned)
     return object.map(NodeView.init)
   }
 

@@ -20,8 +20,8 @@ final class ProcessTable {
   var extraFlags: [String: [String]] = [:]
   /// How long the processes may be idle before a start is given up; nil for no limit.
   var idleTimeout: Duration? = .seconds(60)
-  /// Names the other machines that a start needs and that don't answer; nil where none is missing.
-  var absentMachines: () async -> String? = { nil }
+  /// Names absent machines and firewalls that may hold up a start.
+  var obstacles: () async -> String? = { nil }
   /// Called for a process that has exited with `ExitStatus.removed`. Unless it throws, the process is forgotten.
   var onRemoval: (ManagedProcess) throws -> Void = { _ in }
   private let directory: String
@@ -77,7 +77,7 @@ final class ProcessTable {
       let action = plan.notReady(at: waited, isBusy: !busy.isEmpty)
       if action == .wait { continue }
       let work = "this machine is slow or busy" + (busy.isEmpty ? "" : " (working: \(busy.joined(separator: ", ")))")
-      let known: [String?] = [await absentMachines(), plan.isSlow ? work : nil, await cause()]
+      let known: [String?] = [await obstacles(), plan.isSlow ? work : nil, await cause()]
       let causes = (known.compactMap { $0 } + ["logs are in \(directory)/logs"]).joined(separator: "; ")
       if action == .giveUp { throw StartFailure("\(what) was not ready after \(waited.components.seconds) s; \(causes)") }
       say("still waiting for {part}: {cause}", metadata: ["part": "\(what)", "cause": "\(causes)"])

@@ -1,21 +1,22 @@
 """Test cases on made machines, for what a day doesn't show. The cases of a class share a site, and mostly a cluster."""
 
+import importlib
+import pkgutil
 import unittest
 
 from cluster import Build
 
-from . import encryption, joining, membership, one_machine, settings
 from .case import Case
 
 
 def run(build: Build, words: list[str], only_quick: bool) -> bool:
     Case.build = build
     chosen = unittest.TestSuite()
-    kinds = (one_machine.Running, one_machine.Stopping, joining.Joining, membership.Membership, encryption.Encryption,
-             settings.Settings)
-    for kind in kinds:
-        # In the order of the file: what takes a cluster apart comes last.
-        for name, method in vars(kind).items():
+    modules = [importlib.import_module(f".{found.name}", __name__) for found in pkgutil.iter_modules(__path__)]
+    classes = [value for module in modules for value in vars(module).values() if isinstance(value, type)]
+    for kind in dict.fromkeys(kind for kind in classes if issubclass(kind, Case)):
+        # In the order of the file, inherited cases first: what takes a cluster apart comes last.
+        for name, method in {key: value for base in reversed(kind.mro()) for key, value in vars(base).items()}.items():
             is_named = not words or any(word in f"{kind.__name__}.{name}" for word in words)
             if name.startswith("test_") and is_named and (hasattr(method, "is_quick") or not only_quick):
                 chosen.addTest(kind(name))

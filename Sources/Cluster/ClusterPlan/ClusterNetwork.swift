@@ -1,0 +1,64 @@
+import Primitives
+
+/// The network settings that all machines of a cluster share.
+///
+/// `machine.json`, a snapshot's manifest and the cluster's ConfigMap hold them in one form: ``values``.
+public struct ClusterNetwork: Equatable, Sendable, Codable {
+  /// One range for each IP family, the primary family first.
+  public var pods: [CIDR]
+  /// Of the same families as `pods`, in the same order.
+  public var services: [CIDR]
+  /// Values of ``agentFlags``, where the user gave one.
+  public var agent: [String: String] = [:]
+
+  /// The flags of the node agent on which nodes must agree, and their defaults.
+  public static let agentFlags: [String: String] = ["pod-network": "auto", "vxlan-port": "8472"]
+  /// The first choice of a new cluster, and what a cluster has that recorded none.
+  public static let standard: ClusterNetwork = ClusterNetwork(
+    pods: CIDR.list("10.244.0.0/16"), services: CIDR.list("10.96.0.0/12"))
+
+  public init(pods: [CIDR], services: [CIDR]) { (self.pods, self.services) = (pods, services) }
+
+  /// Nil where a range is missing or malformed.
+  public init?(values: [String: String]) {
+    guard let pods = values["cluster-cidr"].flatMap(CIDR.networks),
+      let services = values["service-cidr"].flatMap(CIDR.networks), pods.map(\.isV6) == services.map(\.isV6)
+    else { return nil }
+    self.init(pods: pods, services: services)
+    agent = values.filter { Self.agentFlags[$0.key] != nil }
+  }
+
+  /// By the names of the flags of `martlet up`.
+  public var values: [String: String] {
+    agent.merging(["cluster-cidr": pods.flagValue, "service-cidr": services.flagValue]) { $1 }
+  }
+
+  /// Whether the primary family is IPv6: that of the machines' addresses, the API and the store.
+  public var isV6: Bool { pods[0].isV6 }
+  public var hasV6: Bool { pods.contains(where: \.isV6) }
+  public var ranges: [CIDR] { pods + services }
+  /// Nil where the nodes use routes alone.
+  public var vxlanPort: Int? {
+    let flags = Self.agentFlags.merging(agent) { $1 }
+    return flags["pod-network"] == "routes" ? nil : flags["vxlan-port"].flatMap { Int($0) }
+  }
+
+  public init(from decoder: any Decoder) throws {
+    guard let network = Self(values: try [String: String](from: decoder)) else {
+      throw DecodingError.dataCorrupted(.init(codingPath: decoder.codingPath, debugDescription: "invalid ranges"))
+    }
+    self = network
+  }
+
+  public func encode(to encoder: any Encoder) throws { try values.encode(to: encoder) }
+}
+
+extension CIDR {
+  /// For constants.
+  static func list(_ texts: String...) -> [CIDR] { texts.compactMap { CIDR($0) } }
+}
+
+extension Array where Element: CustomStringConvertible {
+  /// Separated by commas.
+  public var flagValue: String { map(\.description).joined(separator: ",") }
+}

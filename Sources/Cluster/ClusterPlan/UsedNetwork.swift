@@ -1,0 +1,47 @@
+import Primitives
+
+/// Addresses that a machine has or reaches, and would lose to a cluster's range that overlaps them.
+public struct UsedNetwork: Equatable, Sendable, CustomStringConvertible {
+  public enum Kind: String, Sendable {
+    case subnet = "the subnet"
+    case route = "the route to"
+    case gateway = "the gateway"
+    case nameServer = "the name server"
+    case apiServer = "the API server"
+  }
+
+  public var kind: Kind
+  public var block: CIDR
+  /// Empty where it has none.
+  public var interface: String
+
+  public init(_ kind: Kind, _ block: CIDR, on interface: String = "") {
+    (self.kind, self.block, self.interface) = (kind, block.masked, interface)
+  }
+
+  public var description: String {
+    "\(kind.rawValue) \(block.size == 1 ? "\(block.address)" : "\(block)")"
+      + (interface.isEmpty ? "" : " on \(interface)")
+  }
+
+  /// A default route collides with nothing, nor do the large pieces into which VPNs cut it, such as 0.0.0.0/1.
+  public func collides(with range: CIDR) -> Bool {
+    block.overlaps(range) && (kind != .route || block.prefixLength >= (block.isV6 ? 16 : 8))
+  }
+
+  /// Whether this is a wider route, such as 10.0.0.0/8. Only the operator knows whether the range is in use behind it.
+  func merelyCovers(_ range: CIDR) -> Bool { kind == .route && block.prefixLength < range.prefixLength }
+}
+
+extension [UsedNetwork] {
+  /// Without what a node of this cluster has made: its links, and its routes to other nodes' pods.
+  public func foreign(to network: ClusterNetwork, isOwnLink: (String) -> Bool) -> [UsedNetwork] {
+    let own = filter { $0.kind == .subnet && isOwnLink($0.interface) }.map(\.block)
+    return filter { used in
+      let leadsToNode = network.pods.contains { pods in
+        pods.contains(used.block) && own.contains { pods.contains($0) && $0.prefixLength == used.block.prefixLength }
+      }
+      return !isOwnLink(used.interface) && !(used.kind == .route && leadsToNode)
+    }
+  }
+}
