@@ -50,7 +50,7 @@ struct NodeCommand: AsyncParsableCommand {
 
   @Option(
     name: [.long, .customLong("node-ip")],
-    help: "Address of the node (default: that of the default route, or 127.0.0.1).")
+    help: "Address of the node, or one of each family (default: that of the default route, or 127.0.0.1).")
   var address: String?
 
   @Option(help: "Serving certificate (PEM), followed by any intermediate CAs.")
@@ -131,6 +131,7 @@ struct NodeCommand: AsyncParsableCommand {
   var allowedUnsafeSysctls = ""
 
   @OptionGroup var node: RegistrationFlags
+  @OptionGroup var network: NodeNetworkFlags
   @OptionGroup var upstream: ResolverFlags
   @OptionGroup var eviction: EvictionOptions
 
@@ -139,12 +140,12 @@ struct NodeCommand: AsyncParsableCommand {
   func run() async throws {
     JoinCredential.hideInThisProcess()
     guard (0...65_535).contains(port) else { throw UsageFailure("--port \(port) is not a valid port") }
-    if let podCidr, CIDR(v4Network: podCidr).map({ $0.prefixLength > 29 }) ?? true {
+    if let podCidr, CIDR.networks(podCidr)?.contains(where: { $0.size < 8 }) ?? true {
       throw UsageFailure(
         "--pod-cidr must be a network of at least 8 addresses such as 10.244.0.0/24, "
           + "not '\(podCidr)'")
     }
-    guard let services = CIDR(v4Network: serviceCidr) else {
+    guard let services = CIDR.networks(serviceCidr) else {
       throw UsageFailure(
         "--service-cidr must be a network such as 10.96.0.0/12, not '\(serviceCidr)'")
     }
@@ -179,6 +180,8 @@ struct NodeCommand: AsyncParsableCommand {
     let (registration, resolver) = (try node.registration(eviction: evictionPolicy), try upstream.resolver())
     let limits = try registration.reservation.limits(directory: directory)
     OOMScore.agent.apply()
+    let (pathOptions, externalAddresses) = (try network.options(), try network.externalAddresses())
+    if let address, address.contains(",") { _ = try NodeNetworkFlags.addresses(address, flag: "--node-ip") }
     let name = try nodeName?.lowercased() ?? NodeName.ofThisMachine()
     try NodeName.check(name, origin: "--node-name")
     let credentials = try await credentials(name: name, directory: directory)
@@ -191,7 +194,7 @@ struct NodeCommand: AsyncParsableCommand {
       root: directory + "/runtime", images: images,
       shimCommand: [NodeFiles.ownExecutable, "shim"])
     runtimeSettings.registries = try registries.settings(
-      directory: directory, direct: [serviceCidr, ".svc", clusterDomain], log: log)
+      directory: directory, direct: services.map(\.description) + [".svc", clusterDomain], log: log)
     let reader = ImageStoreReader(
       name: name, directory: directory,
       kubeconfig: (credentials.kubeconfig ?? component.kubeconfig).map(NodeFiles.absolute))
@@ -201,8 +204,12 @@ struct NodeCommand: AsyncParsableCommand {
       podCidr == nil
       ? AssignedPodCIDR(nodeName: name, registration: registration, directory: directory, client: client, logger: log)
       : nil
-    runtimeSettings.podCIDR = try await obtainPodCIDR(assignedPodCIDR)
-    runtimeSettings.serviceBlock = services
+    let podCIDRs = try await obtainPodCIDRs(assignedPodCIDR)
+    if let mtu = network.podMtu, mtu < 1_280, podCIDRs.contains(where: \.isV6) {
+      throw UsageFailure("--pod-mtu must be at least 1280 for IPv6")
+    }
+    (runtimeSettings.podCIDR, runtimeSettings.secondPodCIDR) = (podCIDRs.first, podCIDRs.dropFirst().first)
+    runtimeSettings.serviceBlocks = services
     runtimeSettings.bridge = bridge
     runtimeSettings.nodeAddress = IPAddress(nodeAddress)
     runtimeSettings.cgroupParent = cgroupRoot
@@ -212,6 +219,8 @@ struct NodeCommand: AsyncParsableCommand {
       address: nodeAddress, port: port, tls: tls,
       version: "v\(Version.kubernetes).0")
     settings.currentTLS = { try? credentials.tls() }
+    settings.secondAddress = secondAddress(podCIDRs: podCIDRs)
+    (settings.pathOptions, settings.externalAddresses, settings.podMTU) = (pathOptions, externalAddresses, network.podMtu)
     settings.assignedPodCIDR = assignedPodCIDR
     settings.stopsPodsOnExit = shutdown.stopPodsOnExit
     settings.shutdownGrace = try shutdown.grace()
@@ -261,7 +270,19 @@ struct NodeCommand: AsyncParsableCommand {
     }
   }
 
-  private var nodeAddress: String { address ?? Machine.address() ?? "127.0.0.1" }
+  private var nodeAddress: String { address?.commaSeparated.first ?? Machine.address() ?? "127.0.0.1" }
+
+  /// The one that is given; else, where pods have the other family, the oldest such address of the node's interface.
+  private func secondAddress(podCIDRs: [CIDR]) -> String? {
+    if let given = address?.commaSeparated.dropFirst().first { return given }
+    let all = LocalAddresses.all()
+    guard let first = all.first(where: { $0.address == IPAddress(nodeAddress) }),
+      podCIDRs.contains(where: { $0.isV6 != first.address.isV6 })
+    else { return nil }
+    // The kernel lists IPv6 addresses newest first, and so the temporary ones before the stable one.
+    let others = all.filter { $0.interface == first.interface && $0.address.isV6 != first.address.isV6 }
+    return (first.address.isV6 ? others.first : others.last)?.address.description
+  }
 
   private func cleanUp(_ directory: String) async throws {
     var settings = CrunRuntime.Settings(
@@ -273,8 +294,8 @@ struct NodeCommand: AsyncParsableCommand {
   }
 
   /// The pod CIDR of `--pod-cidr`, or the one that the controllers assign.
-  private func obtainPodCIDR(_ assigned: AssignedPodCIDR?) async throws -> CIDR? {
-    guard let assigned else { return podCidr.flatMap { CIDR(v4Network: $0) } }
+  private func obtainPodCIDRs(_ assigned: AssignedPodCIDR?) async throws -> [CIDR] {
+    guard let assigned else { return podCidr.flatMap(CIDR.networks) ?? [] }
     // Nothing runs yet that had to be stopped: until there is a block, a signal simply ends the process.
     do {
       return try await assigned.obtain()

@@ -35,7 +35,7 @@ import Testing
           return ["spec": ["podCIDR": Value(block)]]
         },
         register: { [self] in state.withLock { $0.block = $0.next } }, logger: Logger(label: "test")
-      ).obtain().description
+      ).obtain().map(\.description).joined(separator: ",")
     }
   }
 

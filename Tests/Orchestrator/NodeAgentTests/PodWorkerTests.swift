@@ -570,7 +570,7 @@ struct PodWorkerTests {
     let image = Image(
       id: digest, manifest: digest, names: [], layers: [], size: 0, configuration: Image.Configuration())
     let made = try await ContainerPreparation(paths: PodPaths(root: "/"), api: api).configuration(
-      pod, pod.containers[0], image: image, attempt: 0, backOffStep: 0, addresses: [], podAddress: nil)
+      pod, pod.containers[0], image: image, attempt: 0, backOffStep: 0, addresses: [], podAddresses: [])
     #expect(made.environment.map { "\($0.name)=\($0.value)" } == ["A=1"])
   }
 

@@ -309,6 +309,9 @@ public struct SandboxStatus: Sendable, Equatable {
   public var createdAt: Timestamp
   /// The pod's address; nil with the node's network.
   public var address: String?
+  /// That of the other family, in a dual-stack cluster.
+  public var secondAddress: String?
+  public var addresses: [String] { [address, secondAddress].compactMap { $0 } }
   /// All attempts of all containers that were not removed, oldest first.
   public var containers: [ContainerStatus]
 
@@ -316,7 +319,7 @@ public struct SandboxStatus: Sendable, Equatable {
 
   public init(
     id: SandboxID, podUID: String, podName: String, podNamespace: String, attempt: Int,
-    isReady: Bool, createdAt: Timestamp, address: String?, containers: [ContainerStatus]
+    isReady: Bool, createdAt: Timestamp, address: String?, secondAddress: String? = nil, containers: [ContainerStatus]
   ) {
     self.id = id
     self.podUID = podUID
@@ -326,6 +329,7 @@ public struct SandboxStatus: Sendable, Equatable {
     self.isReady = isReady
     self.createdAt = createdAt
     self.address = address
+    self.secondAddress = secondAddress
     self.containers = containers
   }
 }

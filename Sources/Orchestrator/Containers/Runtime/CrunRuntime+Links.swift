@@ -1,26 +1,78 @@
+import CLinux
+import Glibc
 import Linux
 import Logging
+import Primitives
 import Synchronization
 
 extension CrunRuntime {
+  /// Gives a sandbox its veth pair, addresses and routes.
+  func plug(_ record: SandboxRecord, into network: PodNetwork, shim: ProcessIdentity, _ client: ShimClient) async throws {
+    // The MAC address comes from the IPv4 address, where there is one: network policies rely on that.
+    guard let lowest = record.addresses.min() else { return }
+    try await blocking { try network.attach(record.id, pid: shim.pid, address: lowest) }
+    for (address, block) in zip(record.addresses, network.settings.blocks) {
+      try await client.perform(.network(address: address, prefixLength: block.prefixLength, gateway: block[1]))
+    }
+  }
+
+  /// Sets the MTU of new pods, and of running ones. Their connections go on.
+  public func setPodMTU(_ mtu: UInt32) async {
+    guard let network else { return }
+    network.mtu = mtu
+    for sandbox in state.withLock({ Array($0.sandboxes.values) }) where sandbox.isReady && sandbox.record.address != nil {
+      let link = PodNetwork.linkName(sandbox.record.id)
+      guard let shim = sandbox.shim, let current = Machine.mtu(of: link), current != mtu, shim.isAlive else { continue }
+      do {
+        try await blocking {
+          try Self.inNetwork(of: shim.pid) { try Self.setMTU(mtu, of: "eth0") }
+          try Self.setMTU(mtu, of: link)
+        }
+      } catch {
+        logger.warning(
+          "cannot change the MTU of pod {namespace}/{pod}: {error}",
+          metadata: ["namespace": "\(sandbox.record.namespace)", "pod": "\(sandbox.record.name)", "error": "\(error)"])
+      }
+    }
+  }
+
+  /// A function of its own: Swift 6.3 can loop for ever on a noncopyable variable in an async function's loop.
+  private static func attach(_ link: UInt32, to bridge: UInt32) throws {
+    var socket = try RouteSocket()
+    try? socket.setUp(link, master: bridge)
+    try? socket.allowHairpin(link)
+  }
+
+  private static func setMTU(_ mtu: UInt32, of link: String) throws {
+    var socket = try RouteSocket()
+    try socket.setMTU(mtu, of: link)
+  }
+
+  /// Runs `body` in a pod's network namespace. Its shim can't be asked: it may be of an earlier release.
+  private static func inNetwork(of pid: pid_t, _ body: () throws -> Void) throws {
+    let own = try Descriptor(opening: "/proc/thread-self/ns/net", O_RDONLY).release()
+    defer { close(own) }
+    let other = try Descriptor(opening: "/proc/\(pid)/ns/net", O_RDONLY).release()
+    defer { close(other) }
+    try SystemError.check(clinux_setns(other, 0), "enter the pod's network namespace")
+    defer { if clinux_setns(own, 0) != 0 { fatalError("a thread is stuck in a pod's network namespace") } }
+    try body()
+  }
+
   /// Connects pods again whose bridge or link went while no agent ran, for instance with the node's network namespace.
   /// One that can't be connected is given up, and made anew. Call once, when the bridge is there.
   public func reconnectPods() async {
     guard let network, let bridge = RouteSocket.index(of: settings.bridge) else { return }
     for sandbox in state.withLock({ Array($0.sandboxes.values) }) {
       let record = sandbox.record
-      guard let address = record.address, let shim = sandbox.shim, let client = sandbox.client else { continue }
+      guard record.address != nil, let shim = sandbox.shim, let client = sandbox.client else { continue }
       do {
         if let link = RouteSocket.index(of: PodNetwork.linkName(record.id)) {
           // Changes nothing where all is well.
-          var socket = try RouteSocket()
-          try? socket.setUp(link, master: bridge)
-          try? socket.allowHairpin(link)
+          try Self.attach(link, to: bridge)
           continue
         }
-        try await blocking { try network.attach(record.id, pid: shim.pid, address: address) }
-        try await client.perform(
-          .network(address: address, prefixLength: record.prefixLength, gateway: network.gateway))
+        try await plug(record, into: network, shim: shim, client)
         logger.warning(
           "recreated the missing veth pair of pod {namespace}/{pod}",
           metadata: ["namespace": "\(record.namespace)", "pod": "\(record.name)"])

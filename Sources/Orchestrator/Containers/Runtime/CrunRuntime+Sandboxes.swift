@@ -95,7 +95,7 @@ extension CrunRuntime {
     }
     let ready = state.withLock { $0.sandboxes.values.filter(\.isReady).map(\.record) }
     try await hostPorts.restore(
-      ready.compactMap { record in record.address.map { (record.id, $0, record.hostPorts) } })
+      ready.filter { $0.address != nil }.map { ($0.id, $0.addresses, $0.hostPorts) })
   }
 
   /// Earlier releases kept configurations on the disk, and with them the Secrets in containers' environments.
@@ -223,6 +223,7 @@ extension CrunRuntime {
     let address = configuration.network == .pod ? try network?.allocate(for: configuration.uid) : nil
     let record = SandboxRecord(
       configuration, id: id, createdAt: .wallClock(), address: address,
+      secondAddress: address.flatMap { network?.secondAddress(for: $0) },
       gateway: address == nil ? nil : network?.gateway,
       prefixLength: network?.settings.block.prefixLength ?? 32, cgroups: cgroups,
       cgroupPath: "\(settings.cgroupParent)/pod\(configuration.uid)", crunPath: crunPath,
@@ -235,12 +236,9 @@ extension CrunRuntime {
       }
       process = started
       let client = try await connect(record)
-      if let address, let network {
-        try await blocking { try network.attach(id, pid: started.pid, address: address) }
-        try await client.perform(
-          .network(
-            address: address, prefixLength: record.prefixLength, gateway: network.gateway))
-        try await hostPorts.open(record.hostPorts, to: address, for: id)
+      if address != nil, let network {
+        try await plug(record, into: network, shim: started, client)
+        try await hostPorts.open(record.hostPorts, to: record.addresses, for: id)
       }
       unlink(SandboxFiles.unfinished(directory(id)))
       state.withLock { state in
@@ -272,7 +270,8 @@ extension CrunRuntime {
     try Disk.makeDirectories(directory, mode: 0o700, isDurable: true)
     try Disk.makeDirectories(directory + "/containers", mode: 0o700)
     let hosts = HostsFile.content(
-      configuration, address: record.address, node: (try? Disk.read("/etc/hosts")) ?? [])
+      configuration, address: record.address, secondAddress: record.secondAddress,
+      node: (try? Disk.read("/etc/hosts")) ?? [])
     for (name, content) in [
       ("hosts", hosts), ("hostname", Array((record.hostname.escapingControls + "\n").utf8)),
       ("resolv.conf", Array(configuration.resolverConfiguration.utf8)),
@@ -398,11 +397,11 @@ extension CrunRuntime {
   public func closeHostPorts(ofPod uid: String, except wanted: [HostPort]) async throws {
     let records = state.withLock { $0.sandboxes.values.filter { $0.isReady && $0.record.uid == uid }.map(\.record) }
     for var record in records where !record.hostPorts.allSatisfy(wanted.contains) {
-      guard let address = record.address else { continue }
+      guard record.address != nil else { continue }
       record.hostPorts = record.hostPorts.filter(wanted.contains)
       state.withLock { $0.sandboxes[record.id]?.record = record }
       await hostPorts.close(record.id)
-      try await hostPorts.open(record.hostPorts, to: address, for: record.id)
+      try await hostPorts.open(record.hostPorts, to: record.addresses, for: record.id)
       let path = SandboxFiles.record(directory(record.id))
       try await blocking { [record] in try Disk.write(record.json, to: path) }
     }

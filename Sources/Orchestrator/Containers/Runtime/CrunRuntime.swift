@@ -32,10 +32,12 @@ public final class CrunRuntime: ContainerRuntime {
     public var shimCommand: [String]
     /// The addresses for this node's pods; nil gives pods no network but their loopback.
     public var podCIDR: CIDR?
+    /// Those of the other family, in a dual-stack cluster.
+    public var secondPodCIDR: CIDR?
     /// The name of the bridge, at most 15 bytes.
     public var bridge = "martlet0"
     /// The addresses of services, to be routed to the bridge.
-    public var serviceBlock: CIDR?
+    public var serviceBlocks: [CIDR] = []
     /// The link with this address carries the traffic to other nodes, and so limits the pods' MTU.
     public var nodeAddress: IPAddress?
     /// The cgroup below which all pods' cgroups lie.
@@ -129,7 +131,9 @@ public final class CrunRuntime: ContainerRuntime {
     version = "crun://" + (Self.crunVersion(crun) ?? "unknown")
     network = settings.podCIDR.map {
       PodNetwork(
-        .init(block: $0, bridge: settings.bridge, services: settings.serviceBlock, nodeAddress: settings.nodeAddress))
+        .init(
+          block: $0, bridge: settings.bridge, services: settings.serviceBlocks, nodeAddress: settings.nodeAddress,
+          secondBlock: settings.secondPodCIDR))
     }
     hostPorts = HostPortTable(bridge: settings.bridge)
     puller = ImagePuller(store: settings.images, settings: settings.registries, logger: logger)
@@ -239,7 +243,7 @@ public final class CrunRuntime: ContainerRuntime {
     return SandboxStatus(
       id: record.id, podUID: record.uid, podName: record.name, podNamespace: record.namespace,
       attempt: record.attempt, isReady: sandbox.isReady, createdAt: record.createdAt,
-      address: record.address?.description,
+      address: record.address?.description, secondAddress: record.secondAddress?.description,
       containers: containers.sorted {
         ($0.createdAt, $0.id.rawValue) < ($1.createdAt, $1.id.rawValue)
       })

@@ -21,14 +21,14 @@ enum HostsFile {
   ///   - address: the pod's own; nil if it has none.
   ///   - node: the node's file, which pods on its network see too.
   static func content(
-    _ configuration: SandboxConfiguration, address: IPAddress?, node: [UInt8]
+    _ configuration: SandboxConfiguration, address: IPAddress?, secondAddress: IPAddress? = nil, node: [UInt8]
   ) -> [UInt8] {
     var bytes: [UInt8]
     if configuration.network == .host {
       bytes = Array("# Kubernetes-managed hosts file (host network).\n".utf8) + node
     } else {
       bytes = Array(loopback.utf8)
-      if let address {
+      for case let address? in [address, secondAddress] {
         let names = configuration.domain.isEmpty ? [] : [configuration.fullHostname]
         bytes += line("\(address)", names + [configuration.hostname])
       }

@@ -22,9 +22,13 @@ public final class PodNetwork: Sendable {
     /// The bridge's name, at most 15 bytes.
     var bridge: String
     /// The addresses of services: whoever on the node sends there is routed to the bridge, where the
-    /// service proxy's rules see it. Nil without services.
-    var services: CIDR?
+    /// service proxy's rules see it.
+    var services: [CIDR] = []
     var nodeAddress: IPAddress?
+    /// The block of the other family, in a dual-stack cluster. A pod has the same offset in both.
+    var secondBlock: CIDR?
+
+    public var blocks: [CIDR] { [block] + (secondBlock.map { [$0] } ?? []) }
   }
 
   public let settings: Settings
@@ -38,16 +42,29 @@ public final class PodNetwork: Sendable {
     /// before somebody else gets it.
     var next = 2
     var isPrepared = false
+    /// Nil until the paths to other nodes are known.
+    var mtu: UInt32?
   }
 
   init(_ settings: Settings) { self.settings = settings }
 
   public var gateway: IPAddress { settings.block[1] }
 
+  /// The MTU for pods.
+  var mtu: UInt32 {
+    get { state.withLock { $0.mtu } ?? Machine.outboundMTU(alsoBy: settings.nodeAddress) }
+    set { state.withLock { $0.mtu = newValue } }
+  }
+
+  /// The address of the other family for the pod that has `address`.
+  func secondAddress(for address: IPAddress) -> IPAddress? {
+    settings.secondBlock?[Int(truncatingIfNeeded: address.number &- settings.block.first.number)]
+  }
+
   /// Takes a free address: the pod's own of an earlier run, else one that was nobody's, else any.
   func allocate(for podUID: String) throws -> IPAddress {
     try state.withLock { state in
-      let last = settings.block.size - 2
+      let last = settings.blocks.map(\.size).reduce(1 << 16, min) - 2
       guard last >= 2 else {
         throw RuntimeError(.network, "the CIDR \(settings.block) has no addresses for pods")
       }
@@ -84,6 +101,7 @@ public final class PodNetwork: Sendable {
   func fits(_ sandbox: SandboxRecord) -> Bool {
     guard let address = sandbox.address else { return true }
     return settings.block.contains(address) && sandbox.gateway == gateway
+      && (sandbox.secondAddress == nil || sandbox.secondAddress == secondAddress(for: address))
   }
 
   /// Marks an address that a sandbox of an earlier run holds.
@@ -112,8 +130,8 @@ public final class PodNetwork: Sendable {
       // Locally administered, and derived from the address: a neighbour's stale entry stays right when
       // the address passes on.
       try socket.createPair(
-        name, peer: "eth0", peerHardwareAddress: [0x0A, 0x58] + address.bytes,
-        mtu: Machine.outboundMTU(alsoBy: settings.nodeAddress), inNamespaceOf: pid)
+        name, peer: "eth0", peerHardwareAddress: [0x0A, 0x58] + address.bytes.suffix(4),
+        mtu: mtu, inNamespaceOf: pid)
       guard let index = RouteSocket.index(of: name),
         let bridge = RouteSocket.index(of: settings.bridge)
       else { throw SystemError("find link", name, number: ENODEV) }
@@ -150,15 +168,7 @@ public final class PodNetwork: Sendable {
     }
   }
 
-  /// Routes another node's pods to that node.
-  public func addRoute(to block: CIDR, via node: IPAddress) throws {
-    // A node in this network namespace has its pods on a bridge, whose route must stay.
-    guard block != settings.block, !Machine.addresses().contains(node) else { return }
-    var socket = try RouteSocket()
-    try socket.addRoute(to: block, via: node)
-  }
-
-  /// Removes such a route; one to the bridge stays.
+  /// Removes a route to another node's pods; one to the bridge stays.
   public func deleteRoute(to block: CIDR) {
     guard var socket = try? RouteSocket() else { return }
     try? socket.deleteRoute(to: block)
@@ -166,7 +176,7 @@ public final class PodNetwork: Sendable {
 
   private func prepareBridge() throws(SystemError) {
     // The node is its pods' router, also between two of them.
-    try Descriptor(opening: "/proc/sys/net/ipv4/ip_forward", O_WRONLY).writeAll(Array("1".utf8))
+    for block in settings.blocks { try Forwarding.enable(isV6: block.isV6) }
     var socket = try RouteSocket()
     // One of an earlier block: what is sent to that, which may be another node's by now, would go on ending there.
     let addresses = Machine.addresses(of: settings.bridge)
@@ -189,14 +199,20 @@ public final class PodNetwork: Sendable {
     guard let index = RouteSocket.index(of: settings.bridge) else {
       throw SystemError("find link", settings.bridge, number: ENODEV)
     }
-    try socket.addAddress(gateway, prefixLength: settings.block.prefixLength, to: index)
+    // No pod is the node's router, and none has the bridge's address.
+    for name in ["accept_ra", "accept_dad"] + (settings.blocks.contains(where: \.isV6) ? ["disable_ipv6"] : []) {
+      try? Forwarding.set("ipv6/conf/\(settings.bridge)/\(name)", to: 0)
+    }
     try socket.setUp(index)
+    for block in settings.blocks { try socket.addAddress(block[1], prefixLength: block.prefixLength, to: index) }
     // A redirect would teach a pod to reach its neighbour directly, past the network policies. The kernel sends one
     // where either setting says so: other interfaces keep theirs.
     for interface in ["all", settings.bridge] {
       try Descriptor(opening: "/proc/sys/net/ipv4/conf/\(interface)/send_redirects", O_WRONLY)
         .writeAll(Array("0".utf8))
     }
-    if let services = settings.services { try socket.addRoute(to: services, out: index) }
+    for services in settings.services where settings.blocks.contains(where: { $0.isV6 == services.isV6 }) {
+      try socket.addRoute(to: services, out: index)
+    }
   }
 }

@@ -67,6 +67,9 @@ struct SandboxRecord: Sendable {
   var sharesProcesses: Bool
   var hostname: String
   var address: IPAddress?
+  /// That of the other family, in a dual-stack cluster.
+  var secondAddress: IPAddress?
+  var addresses: [IPAddress] { [address, secondAddress].compactMap { $0 } }
   var gateway: IPAddress?
   var prefixLength: Int
   var cgroups: Cgroups
@@ -101,6 +104,7 @@ struct SandboxRecord: Sendable {
       if let size = volume.sizeBytes { entry["size"] = Value(size) }
       value["memoryVolumes"].append(entry)
     }
+    if let secondAddress { value["secondAddress"] = Value(secondAddress.description) }
     if sharesProcesses { value["sharedPID"] = true }
     if let graceSeconds { value["graceSeconds"] = Value(graceSeconds) }
     if !hostPorts.isEmpty { value["hostPorts"] = .array(hostPorts.map(\.json)) }
@@ -129,8 +133,9 @@ struct SandboxRecord: Sendable {
     usesHostPID = value["hostPID"].bool ?? false
     sharesProcesses = value["sharedPID"].bool ?? false
     self.hostname = hostname
-    address = value["address"].string.flatMap { IPAddress(v4: $0) }
-    gateway = value["gateway"].string.flatMap { IPAddress(v4: $0) }
+    address = value["address"].string.flatMap { IPAddress($0) }
+    secondAddress = value["secondAddress"].string.flatMap { IPAddress($0) }
+    gateway = value["gateway"].string.flatMap { IPAddress($0) }
     prefixLength = value["prefixLength"].int ?? 32
     self.cgroups = cgroups
     self.cgroupPath = cgroupPath
@@ -148,7 +153,7 @@ struct SandboxRecord: Sendable {
 
   init(
     _ configuration: SandboxConfiguration, id: SandboxID, createdAt: Timestamp,
-    address: IPAddress?, gateway: IPAddress?, prefixLength: Int, cgroups: Cgroups,
+    address: IPAddress?, secondAddress: IPAddress? = nil, gateway: IPAddress?, prefixLength: Int, cgroups: Cgroups,
     cgroupPath: String, crunPath: String, crunRoot: String, layersDirectory: String
   ) {
     self.id = id
@@ -164,6 +169,7 @@ struct SandboxRecord: Sendable {
     hostname =
       configuration.usesFullHostname ? configuration.fullHostname : configuration.hostname
     self.address = address
+    self.secondAddress = secondAddress
     self.gateway = gateway
     self.prefixLength = prefixLength
     self.cgroups = cgroups

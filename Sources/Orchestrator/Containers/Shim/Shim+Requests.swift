@@ -64,8 +64,8 @@ enum ShimRequest: Equatable, Sendable {
     }
     switch (value["operation"].string, container) {
     case ("network", _):
-      guard let address = value["address"].string.flatMap({ IPAddress(v4: $0) }),
-        let gateway = value["gateway"].string.flatMap({ IPAddress(v4: $0) }),
+      guard let address = value["address"].string.flatMap({ IPAddress($0) }),
+        let gateway = value["gateway"].string.flatMap({ IPAddress($0) }),
         let length = value["prefixLength"].int, (0...32).contains(length)
       else { return nil }
       self = .network(address: address, prefixLength: length, gateway: gateway)
@@ -166,11 +166,13 @@ extension Shim {
         throw SystemError("find link", "eth0", number: ENODEV)
       }
       var socket = try RouteSocket()
+      // A neighbour must not make itself the pod's router, and the node knows that the addresses are unique.
+      for name in ["accept_ra", "accept_redirects", "accept_dad"] { try? Forwarding.set("ipv6/conf/eth0/\(name)", to: 0) }
       // Not its neighbours' block: all that a pod sends goes through the node, and so do the answers, in
       // which a service's address must be put back.
-      try socket.addAddress(address, prefixLength: 32, to: index)
+      try socket.addAddress(address, prefixLength: address.bitWidth, to: index)
       try socket.setUp(index)
-      if let block = CIDR(v4Network: "\(gateway)/32") { try socket.addRoute(to: block, out: index) }
+      try socket.addRoute(to: CIDR(host: gateway), out: index)
       try socket.addDefaultRoute(via: gateway)
     case .start(let id): try start(id)
     case .stop(let id, let milliseconds): stop(id, milliseconds: milliseconds)

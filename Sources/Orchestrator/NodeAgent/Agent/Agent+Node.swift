@@ -7,7 +7,7 @@ import PKI
 import Primitives
 import Synchronization
 
-/// The node's own objects in the API: its Node and its Lease; and its routes to others.
+/// The node's own objects in the API: its Node and its Lease.
 extension Agent {
   /// Registers the node, then keeps its status true.
   ///
@@ -25,13 +25,14 @@ extension Agent {
       events.record(node, .normal, reason: state, message: "Node \(settings.nodeName) status is now: \(state)")
     }
     while !Task.isCancelled {
-      let facts = MachineFacts.read(directory: settings.directory, addresses: [settings.address])
+      let facts = MachineFacts.read(directory: settings.directory, addresses: settings.addresses)
       let images = (try? await runtime.listImages()) ?? []
       let node = NodeObject(
         name: settings.nodeName, port: port, runtimeVersion: runtime.version,
         version: settings.version, images: images,
-        podCIDR: settings.assignedPodCIDR == nil ? runtime.network?.settings.block : nil,
-        pressures: pressure.conditions, registration: settings.registration)
+        podCIDRs: settings.assignedPodCIDR == nil ? runtime.network?.settings.blocks ?? [] : [],
+        pressures: pressure.conditions, registration: settings.registration,
+        externalAddresses: settings.externalAddresses, networkOutage: await pathMonitor?.outage)
       var delay = settings.statusInterval
       do {
         if !isRegistered {
@@ -39,7 +40,7 @@ extension Agent {
           isRegistered = true
         }
         let known = try await client.get(.nodes, name: settings.nodeName)
-        try checkPodCIDR(given: CIDR.assigned(to: known))
+        try checkPodCIDR(given: CIDR.allAssigned(to: known))
         let uid = known["metadata"]["uid"]
         if nodeReference.withLock({ $0["metadata"]["uid"] }) != uid {
           nodeReference.withLock { $0["metadata"]["uid"] = uid }
@@ -112,7 +113,7 @@ extension Agent {
   }
 
   private func register(_ node: NodeObject, _ facts: MachineFacts) async throws {
-    try checkPodCIDR(given: try await settings.assignedPodCIDR?.current())
+    try checkPodCIDR(given: try await settings.assignedPodCIDR?.current() ?? [])
     // What a flag says is better refused before it stands in the API.
     try await checkOtherNodes()
     do {
@@ -121,39 +122,38 @@ extension Agent {
     } catch let error as StatusError where error.code == 409 {
       try await client.patch(
         .nodes, name: settings.nodeName, .merge, ["metadata": ["labels": node.labels(facts)]])
-      if let block = node.podCIDR {
+      if let block = node.podCIDRs.first {
         // It is written once: where another block was given before, the API server refuses.
         try await client.patch(
           .nodes, name: settings.nodeName, .merge,
-          ["spec": ["podCIDR": Value(block.description), "podCIDRs": [Value(block.description)]]])
+          ["spec": ["podCIDR": Value(block.description), "podCIDRs": Value(node.podCIDRs.map(\.description))]])
       }
     }
     // Again, now that others see it: of two nodes that come at once with the same block, one at least sees the other.
-    if node.podCIDR != nil { try await checkOtherNodes() }
+    if !node.podCIDRs.isEmpty { try await checkOtherNodes() }
     // One from the time when the block was another node's would come before the way to the bridge.
-    if let network = runtime.network { network.deleteRoute(to: network.settings.block) }
+    for block in runtime.network?.settings.blocks ?? [] { runtime.network?.deleteRoute(to: block) }
   }
 
   /// Pods run here with addresses of the block with which the agent started. Where the controllers have given the node
   /// another one since, for instance after it was deleted, the old one may be another node's.
   ///
-  /// - Parameter block: the node's in the API; nil while it has none.
-  private func checkPodCIDR(given block: CIDR?) throws {
-    guard settings.assignedPodCIDR != nil, let block, let own = runtime.network?.settings.block, block != own else {
-      return
-    }
+  /// - Parameter blocks: the node's in the API.
+  private func checkPodCIDR(given blocks: [CIDR]) throws {
+    guard settings.assignedPodCIDR != nil, !blocks.isEmpty, let own = runtime.network?.settings.blocks, blocks != own
+    else { return }
     throw RuntimeError(
       .network,
-      "this node's pod CIDR is now \(block) (was \(own)): restart the node agent")
+      "this node's pod CIDR is now \(blocks.listed) (was \(own.listed)): restart the node agent")
   }
 
   /// Two nodes with the same addresses for their pods would take each other's traffic.
   private func checkOtherNodes() async throws {
-    guard let block = runtime.network?.settings.block, try await client.mayList(.nodes) else { return }
+    guard let blocks = runtime.network?.settings.blocks, try await client.mayList(.nodes) else { return }
     let nodes = try await client.list(.nodes)["items"].elements
     for node in nodes {
       guard let name = node["metadata"]["name"].string, name != settings.nodeName,
-        let other = CIDR.assigned(to: node), other.overlaps(block)
+        let other = CIDR.allAssigned(to: node).first(where: { blocks.contains(where: $0.overlaps) })
       else { continue }
       // A block that stands in the API can't be changed there.
       let isWritten = nodes.contains {
@@ -164,86 +164,6 @@ extension Agent {
         ? "delete node \(settings.nodeName) and restart its agent, with a different --pod-cidr if that flag is set"
         : "give this node a different range with --pod-cidr"
       throw RuntimeError(.network, "node \(name) already uses the pod CIDR \(other): \(advice)")
-    }
-  }
-
-  /// Where the pods of a node are to be found; nil while it hasn't said so.
-  static func route(to node: Value) -> (block: CIDR, address: IPAddress)? {
-    let addresses = node["status"]["addresses"].elements
-    guard let block = CIDR.assigned(to: node),
-      let address = addresses.first(where: { $0["type"].string == "InternalIP" })?["address"]
-        .string.flatMap({ IPAddress(v4: $0) })
-    else { return nil }
-    return (block, address)
-  }
-
-  /// Routes the other nodes' pods to their nodes, which must be neighbours of this one.
-  func keepRoutes() async {
-    let nodes = Informer(.nodes, client: client, log: logger)
-    nodes.addHandler { [settings, runtime, logger] change in
-      let node = change.object
-      guard let network = runtime.network, node["metadata"]["name"].string != settings.nodeName else { return }
-      if case .deleted = change {
-        // Another node may have the block by now, and have been told of first.
-        if let block = CIDR.assigned(to: node),
-          !nodes.list().contains(where: { CIDR.assigned(to: $0) == block })
-        {
-          network.deleteRoute(to: block)
-        }
-        return
-      }
-      guard let (block, address) = Self.route(to: node) else { return }
-      if case .updated(let old, _) = change, old["status"]["addresses"] == node["status"]["addresses"],
-        old["spec"]["podCIDR"] == node["spec"]["podCIDR"]
-      {
-        return
-      }
-      do {
-        try network.addRoute(to: block, via: address)
-      } catch {
-        logger.warning(
-          "no route to the pods of node {node}: {error}",
-          metadata: ["node": "\(node["metadata"]["name"])", "error": "\(error)"])
-      }
-    }
-    // Not one of the group: without an API server it would wait for ever, and keep the agent from ending.
-    Task { [weak self] in
-      await nodes.waitUntilSynced()
-      self?.recordRoutes(to: nodes.list())
-      nodes.addHandler { [weak self] change in
-        if case .updated(let old, let new) = change, old["spec"]["podCIDR"] == new["spec"]["podCIDR"] { return }
-        self?.recordRoutes(to: nodes.list())
-      }
-    }
-    await withTaskGroup(of: Void.self) { group in
-      group.addTask { [client, logger] in
-        let without = "this node has no routes to pods on other nodes"
-        if await client.waitUntilAllowed(toList: .nodes, without: without, log: logger) { await nodes.run() }
-      }
-      // With a link that goes down the kernel forgets its routes, and one that wasn't up yet took none. A firewall that
-      // is started anew may clear all rules.
-      group.addTask { [settings, runtime] in
-        while (try? await Task.sleep(for: settings.statusInterval)) != nil {
-          for node in nodes.list() where node["metadata"]["name"].string != settings.nodeName {
-            if let (block, address) = Self.route(to: node) { try? runtime.network?.addRoute(to: block, via: address) }
-          }
-          await runtime.hostPorts.repair()
-        }
-      }
-    }
-  }
-
-  /// Writes down which routes there are, and removes those to nodes that were deleted while no agent ran.
-  private func recordRoutes(to nodes: [Value]) {
-    let others = nodes.filter { $0["metadata"]["name"].string != settings.nodeName }
-    let blocks = Set(others.compactMap(CIDR.assigned))
-    routeRecord.withLock { record in
-      let known = record.read()
-      guard known != blocks else { return }
-      for block in known.subtracting(blocks) { runtime.network?.deleteRoute(to: block) }
-      do { try record.write(blocks) } catch {
-        logger.warning("cannot save the routes to disk: {error}", metadata: ["error": "\(error)"])
-      }
     }
   }
 

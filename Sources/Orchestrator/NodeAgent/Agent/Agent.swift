@@ -7,6 +7,8 @@ import KubeClient
 import Linux
 import Logging
 import NIOPosix
+import NodeNetwork
+import Primitives
 import Synchronization
 
 /// The agent of one node: registers the machine, keeps its lease, and runs the pods that are bound to it.
@@ -31,6 +33,13 @@ public final class Agent: Sendable {
     public var directory: String
     /// The node's address, for its status and its port.
     public var address: String
+    /// That of the other family, in a dual-stack cluster.
+    public var secondAddress: String?
+    var addresses: [String] { [address, secondAddress].compactMap { $0 } }
+    public var externalAddresses: [IPAddress] = []
+    public var pathOptions: PathOptions = PathOptions()
+    /// Nil where it is found out.
+    public var podMTU: Int?
     public var port: Int
     public var tls: TLSSettings
     /// What the port is to be encrypted by now; asked every few seconds. Nil where that can't be told.
@@ -103,7 +112,8 @@ public final class Agent: Sendable {
   let nodeReference: Mutex<Value>
   /// What the port shows, in PEM.
   let servedCertificate: Mutex<String>
-  let routeRecord: Mutex<RouteRecord>
+  /// Nil where pods have no network.
+  let pathMonitor: PathMonitor?
   /// When the pods must have stopped; nil until the node shuts down.
   let shutdownDeadline: Mutex<ContinuousClock.Instant?> = Mutex(nil)
   let workers = Mutex<[String: Running]>([:])
@@ -125,7 +135,15 @@ public final class Agent: Sendable {
     let name = Value(settings.nodeName)
     nodeReference = Mutex(["apiVersion": "v1", "kind": "Node", "metadata": ["name": name, "uid": name]])
     servedCertificate = Mutex(settings.tls.certificateChain)
-    routeRecord = Mutex(RouteRecord(directory: settings.directory))
+    pathMonitor = runtime.network.map { network in
+      let node = ClusterNode(
+        name: settings.nodeName, podCIDRs: network.settings.blocks,
+        addresses: settings.addresses.compactMap { IPAddress($0) }, externalAddresses: settings.externalAddresses,
+        options: settings.pathOptions)
+      let own = NetworkSettings(
+        node: node, bridge: runtime.settings.bridge, directory: settings.directory, podMTU: settings.podMTU)
+      return PathMonitor(own, client: client, logger: logger)
+    }
     let recorder = EventRecorder(
       client: client, component: "kubelet", host: settings.nodeName, log: logger)
     events = recorder
@@ -143,7 +161,7 @@ public final class Agent: Sendable {
     let paths = PodPaths(root: settings.directory)
     mirrors = MirrorPods(client: client, base: api, nodeName: settings.nodeName, paths: paths)
     environment = PodWorker.Environment(
-      runtime: runtime, api: api, paths: paths, addresses: [settings.address],
+      runtime: runtime, api: api, paths: paths, addresses: settings.addresses,
       nodeName: settings.nodeName,
       resolver: settings.resolver,
       names: nameServer.map { .init(server: $0, domain: settings.clusterDomain) },
@@ -226,7 +244,12 @@ public final class Agent: Sendable {
       if let staticPods { group.addTask { await staticPods.run() } }
       group.addTask { await sampler.run(every: self.settings.samplingInterval) }
       if let network = runtime.network {
-        group.addTask { await self.keepRoutes() }
+        group.addTask { [pathMonitor, events, runtime] in
+          await pathMonitor?.run(events: events) { mtu in
+            await runtime.setPodMTU(UInt32(mtu))
+            await runtime.hostPorts.repair()
+          }
+        }
         if settings.clusterDNS == nil {
           let names = ClusterNameService(
             domain: settings.clusterDomain, resolver: settings.resolver, services: services, client: client,

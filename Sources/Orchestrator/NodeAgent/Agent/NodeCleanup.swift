@@ -5,6 +5,7 @@ import Linux
 import Logging
 import NIOPosix
 import Netfilter
+import NodeNetwork
 import Primitives
 
 /// Ends the pods of a data directory and removes what their node has put on the machine, without an API server.
@@ -50,7 +51,8 @@ public enum NodeCleanup {
   ) async throws {
     MountTable.unmountAll(below: directory, except: isOperatorsDisk)
     Cgroups.detect().removeRootIfEmpty(settings.cgroupParent)
-    try removeLinksAndRoutes(directory: directory, bridge: settings.bridge, sandboxes: sandboxes)
+    try removeLinks(bridge: settings.bridge, sandboxes: sandboxes)
+    try await PathMonitor.remove(directory: directory, bridge: settings.bridge)
     guard !hasPodLinks, NftCommand.path != nil else { return }
     do {
       try await NftCommand.run("add table \(HostPortTable.table)\ndelete table \(HostPortTable.table)\n")
@@ -69,13 +71,10 @@ public enum NodeCleanup {
     return names.count == 1 || names.count == 2 && names[0] == "volumes"
   }
 
-  private static func removeLinksAndRoutes(directory: String, bridge: String, sandboxes: [SandboxID]) throws {
+  private static func removeLinks(bridge: String, sandboxes: [SandboxID]) throws {
     var socket = try RouteSocket()
     // The kernel removes them with their namespaces, but takes its time.
     for id in sandboxes { try? socket.delete(PodNetwork.linkName(id)) }
-    let routes = RouteRecord(directory: directory)
-    for block in routes.read() { try socket.deleteRoute(to: block) }
-    try routes.write([])
     let ports = "/sys/class/net/\(bridge)/brif"
     if !hasPodLinks || Disk.exists(ports) && Disk.names(in: ports).isEmpty { try socket.delete(bridge) }
   }

@@ -68,11 +68,14 @@ struct NodeObject: Sendable {
   /// The Kubernetes version whose behaviour the agent has.
   let version: String
   let images: [Image]
-  /// The addresses for the node's pods that a flag has chosen; nil where the controllers give them.
-  var podCIDR: CIDR?
+  /// The addresses for the node's pods that a flag has chosen; none where the controllers give them.
+  var podCIDRs: [CIDR] = []
   /// What the node is short of; nil before it has looked, when the API's word stays.
   var pressures: Set<Pressure>?
   var registration: NodeRegistration = NodeRegistration()
+  var externalAddresses: [IPAddress] = []
+  /// Why the other nodes don't reach this one's pods; nil while they do.
+  var networkOutage: String?
 
   enum Limits {
     /// Most images that the status lists.
@@ -93,9 +96,9 @@ struct NodeObject: Sendable {
   /// The whole object, to register with.
   func object(_ facts: MachineFacts, now: Timestamp) -> Value {
     var spec = registration.spec
-    if let podCIDR {
+    if let podCIDR = podCIDRs.first {
       spec["podCIDR"] = Value(podCIDR.description)
-      spec["podCIDRs"] = [Value(podCIDR.description)]
+      spec["podCIDRs"] = Value(podCIDRs.map(\.description))
     }
     return [
       "apiVersion": "v1", "kind": "Node",
@@ -115,12 +118,13 @@ struct NodeObject: Sendable {
       capacity[resource.key] = resource.value
       allocatable[resource.key] = resource.value
     }
+    let external: [Value] = externalAddresses.map { ["type": "ExternalIP", "address": Value($0.description)] }
     return [
       "capacity": capacity, "allocatable": allocatable,
       "conditions": conditions(previous: previous, now: now),
       "addresses": .array(
         facts.addresses.map { ["type": "InternalIP", "address": Value($0)] }
-          + [["type": "Hostname", "address": Value(facts.hostname)]]),
+          + external + [["type": "Hostname", "address": Value(facts.hostname)]]),
       "daemonEndpoints": ["kubeletEndpoint": ["Port": Value(port)]],
       "features": ["supplementalGroupsPolicy": true],
       "nodeInfo": [
@@ -169,6 +173,13 @@ struct NodeObject: Sendable {
       let isOn = pressures?.contains(pressure) ?? Self.has(pressure, previous)
       let (reason, message) = pressure.words(isOn: isOn)
       return condition(pressure.rawValue, isOn, "Kubelet" + reason, message)
+    }
+    // A cloud's route controller may own this condition.
+    let reason = previous["conditions"].elements.first { $0["type"] == "NetworkUnavailable" }?["reason"]
+    if let networkOutage {
+      own.append(condition("NetworkUnavailable", true, "PathDown", networkOutage))
+    } else if reason == "PathDown" || reason == "PathUp" {
+      own.append(condition("NetworkUnavailable", false, "PathUp", "the other nodes reach the pods of this node"))
     }
     own.append(condition("Ready", true, "KubeletReady", "kubelet is posting ready status"))
     let types = Set(own.compactMap { $0["type"].string })

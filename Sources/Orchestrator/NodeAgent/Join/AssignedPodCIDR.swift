@@ -31,7 +31,7 @@ public struct AssignedPodCIDR: Sendable {
   /// node had last.
   ///
   /// - Throws: what keeps the CIDR from being saved, or cancellation.
-  public func obtain() async throws -> CIDR {
+  public func obtain() async throws -> [CIDR] {
     while true {
       do {
         return try await current()
@@ -42,7 +42,7 @@ public struct AssignedPodCIDR: Sendable {
         if let kept {
           logger.warning(
             "cannot fetch the pod CIDR (last known: {range}): {error}",
-            metadata: ["range": "\(kept)", "error": "\(error)"])
+            metadata: ["range": "\(kept.listed)", "error": "\(error)"])
           return kept
         }
         logger.warning("cannot fetch the pod CIDR yet: {error}", metadata: ["error": "\(error)"])
@@ -54,14 +54,14 @@ public struct AssignedPodCIDR: Sendable {
   /// Returns when the API has a CIDR for the node.
   ///
   /// - Throws: what keeps the API server from answering, or the CIDR from being saved; cancellation.
-  func current() async throws -> CIDR {
+  func current() async throws -> [CIDR] {
     var hasTold = false
     while true {
       if let block = try await ask() {
         if block != kept {
           try Disk.makeDirectories(directory, mode: 0o755, isDurable: true)
-          try Disk.write(Array("\(block)\n".utf8), to: path, mode: 0o644, isDurable: true)
-          logger.info("this node's pod CIDR is {range}", metadata: ["range": "\(block)"])
+          try Disk.write(Array("\(block.listed)\n".utf8), to: path, mode: 0o644, isDurable: true)
+          logger.info("this node's pod CIDR is {range}", metadata: ["range": "\(block.listed)"])
         }
         return block
       }
@@ -75,16 +75,17 @@ public struct AssignedPodCIDR: Sendable {
   }
 
   private var path: String { directory + "/pod-cidr" }
-  private var kept: CIDR? {
-    NodeFiles.text(path)?.split(separator: "\n").first.flatMap { CIDR(v4Network: String($0)) }
+  private var kept: [CIDR]? {
+    NodeFiles.text(path)?.split(separator: "\n").first.flatMap { CIDR.networks(String($0)) }
   }
 
-  private func ask() async throws -> CIDR? {
+  private func ask() async throws -> [CIDR]? {
     do {
       guard let node = try await within(Limits.answer, find) else {
         throw HTTPClientError(.timedOut, "timed out")
       }
-      return CIDR.assigned(to: node)
+      let blocks = CIDR.allAssigned(to: node)
+      return blocks.isEmpty ? nil : blocks
     } catch let error as StatusError where error.code == 404 {
       try await register()
       return nil
@@ -112,4 +113,9 @@ extension AssignedPodCIDR {
       }
     }
   }
+}
+
+extension [CIDR] {
+  /// As flags take them.
+  var listed: String { map(\.description).joined(separator: ",") }
 }

@@ -34,10 +34,10 @@ extension PodLifecycle {
       status["hostIP"] = Value(address)
       status["hostIPs"] = .array(node.addresses.map { ["ip": Value($0)] })
     }
-    let podAddress = pod.usesHostNetwork ? node.addresses.first : plan.sandbox?.address
-    if let podAddress, plan.sandbox != nil {
+    let podAddresses = pod.usesHostNetwork ? node.addresses : plan.sandbox?.addresses ?? []
+    if let podAddress = podAddresses.first, plan.sandbox != nil {
       status["podIP"] = Value(podAddress)
-      status["podIPs"] = [["ip": Value(podAddress)]]
+      status["podIPs"] = .array(podAddresses.map { ["ip": Value($0)] })
     } else if !previous["podIP"].isNull, !plan.isFinal {
       status.set("podIP", to: .null)
       status.set("podIPs", to: .null)

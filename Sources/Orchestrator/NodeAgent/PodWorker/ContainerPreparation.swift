@@ -14,7 +14,7 @@ struct ContainerPreparation: Sendable {
   /// - Throws: ``PreparationError`` for what the pod's author must mend (`CreateContainerConfigError`).
   func configuration(
     _ pod: PodManifest, _ container: PodManifest.Container, image: Image, attempt: Int,
-    backOffStep: Int, addresses: [String], podAddress: String?
+    backOffStep: Int, addresses: [String], podAddresses: [String]
   ) async throws -> ContainerConfiguration {
     let spec = pod.specification(of: container.name)
     var configuration = ContainerConfiguration(
@@ -23,9 +23,9 @@ struct ContainerPreparation: Sendable {
     configuration.backOffStep = backOffStep
     // The status in the API lags behind the sandbox that the container is to run in.
     var object = pod.object
-    if let address = podAddress {
+    if let address = podAddresses.first {
       object["status"]["podIP"] = Value(address)
-      object["status"]["podIPs"] = [["ip": Value(address)]]
+      object["status"]["podIPs"] = .array(podAddresses.map { ["ip": Value($0)] })
     }
     if let address = addresses.first {
       object["status"]["hostIP"] = Value(address)

@@ -22,7 +22,7 @@ extension PodWorker {
       var configuration = try await preparation.configuration(
         allocated, container, image: image, attempt: attempt, backOffStep: backOffStep,
         addresses: environment.addresses,
-        podAddress: pod.usesHostNetwork ? environment.addresses.first : sandbox.address)
+        podAddresses: pod.usesHostNetwork ? environment.addresses : sandbox.addresses)
       if let target = container.target {
         configuration.processNamespace = sandbox.containers.last {
           if case .running = $0.state { $0.name == target } else { false }

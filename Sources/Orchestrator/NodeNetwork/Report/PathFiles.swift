@@ -19,10 +19,10 @@ public struct PathFiles: Sendable {
 
   public init(directory: String) { self.directory = directory }
 
-  /// The files of the node in the caller's network namespace: `/run/martlet/net-INODE`.
-  public init() {
+  /// The files of the node in a process's network namespace: `/run/martlet/net-INODE`.
+  public init(ofProcess pid: String = "self") {
     var namespace = stat()
-    stat("/proc/self/ns/net", &namespace)
+    stat("/proc/\(pid)/ns/net", &namespace)
     directory = "/run/martlet/net-\(namespace.st_ino)"
   }
 
