@@ -321,7 +321,7 @@ let package = Package(
       dependencies: [
         "APIServer", "ClusterPlan", "Diagnostics", "EtcdMessages", "EtcdProto", "EtcdTransport", "HTTP1Client",
         "KubeAPI", "KubeClient", "Linux", "NodeAgent", "PKI", "Primitives", "TextFiles", "ClusterDNS", crypto, logging,
-        protobuf, certificates,
+        protobuf, certificates, asn1,
       ],
       path: "Sources/Cluster/Machines", swiftSettings: strict + seldom),
     .target(
@@ -571,7 +571,11 @@ let package = Package(
       name: "ClusterPlanTests", dependencies: ["ClusterPlan", "Primitives", "TestKit"],
       path: "Tests/Cluster/ClusterPlanTests", exclude: ["Golden"], swiftSettings: strict),
     .testTarget(
-      name: "SupervisorTests", dependencies: ["ClusterPlan", "Primitives", "Supervisor", "TestKit"],
+      name: "SupervisorTests",
+      dependencies: [
+        "ClusterPlan", "Primitives", "Supervisor", "TestKit", "APIServer", "KubeAPI", "Linux", "Machines", "NodeAgent",
+        "PKI", certificates,
+      ],
       path: "Tests/Cluster/SupervisorTests", swiftSettings: strict),
     .testTarget(
       name: "BackupTests", dependencies: ["Backup"], path: "Tests/Cluster/BackupTests", swiftSettings: strict),

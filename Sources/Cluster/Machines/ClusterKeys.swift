@@ -6,9 +6,9 @@ import Primitives
 /// certificate from them, so they are what a joining machine gets and what a snapshot holds besides the store.
 public struct ClusterKeys: Sendable, Equatable {
   public static let required: [String] = ["ca.crt", "ca.key", "sa.key"]
-  public static let optional: [String] = [
-    "front-proxy/ca.crt", "front-proxy/ca.key", "etcd/ca.crt", "etcd/ca.key", "admin.token", "encryption-config.yaml",
-  ]
+  public static let optional: [String] =
+    ["front-proxy/ca.crt", "front-proxy/ca.key", "etcd/ca.crt", "etcd/ca.key", "admin.token", "encryption-config.yaml"]
+    + RotatingKeys.addedNames
 
   /// Each file's text, by its path below `pki`.
   public let files: [String: String]
@@ -34,7 +34,9 @@ public struct ClusterKeys: Sendable, Equatable {
   }
 
   /// Writes the files with mode 0600, each synced, over those that are there.
-  public func write(dataDirectory: String) throws {
+  public func write(dataDirectory: String) throws { try Self.write(files, dataDirectory: dataDirectory) }
+
+  static func write(_ files: [String: String], dataDirectory: String) throws {
     do {
       for (name, text) in files {
         let path = URL(filePath: "\(dataDirectory)/pki/\(name)")

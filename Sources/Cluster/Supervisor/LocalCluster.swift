@@ -22,6 +22,7 @@ struct LocalCluster {
   private let processes: ProcessTable
   private let api: APIAccess
   private let store: StoreMembers
+  private let keys: KeyOrders
 
   var state: MachineState { store.state }
 
@@ -33,6 +34,7 @@ struct LocalCluster {
     if shape.sharesStore || shape.isWorker { processes.idleTimeout = nil }
     processes.obstacles = { await shape.obstacles() }
     api = APIAccess(shape)
+    keys = KeyOrders(shape: shape)
     store = StoreMembers(shape: shape, processes: processes)
   }
 
@@ -42,6 +44,7 @@ struct LocalCluster {
     var parts: [any Part] = [networks]
     if !shape.isWorker {
       parts.append(store)
+      parts.append(keys)
       parts.append(APIServers(shape: shape, processes: processes, access: api))
       parts.append(ControlLoops(shape: shape, processes: processes, access: api))
     }
@@ -97,6 +100,7 @@ struct LocalCluster {
           return .addressChanged
         }
         await store.noteMembers()
+        try await keys.follow()
         processes.tidy()
         nextSurvey = .now + Limits.survey
       }

@@ -49,6 +49,7 @@ public final class MachineSupervisor {
 
   private func runParts(joining request: JoinRequest?) async -> (SupervisorPlan.Cause, failure: (any Error)?) {
     do {
+      try RotatingKeys.installStaged(in: options.directory)
       try await waitForClock()
       if let request { try await join(request) }
       if let cause = try await LocalCluster(nextShape(), signals: signals).run() { return (cause, nil) }

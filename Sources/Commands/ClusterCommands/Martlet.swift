@@ -29,6 +29,7 @@ struct Martlet: AsyncParsableCommand {
   private static let cluster: [any ParsableCommand.Type] = [
     UpCommand.self, UICommand.self, DownCommand.self, TokenCommand.self, LeaveCommand.self, RemoveCommand.self,
     ClusterSnapshotCommand.self, SecretsEncryptCommand.self, NodeSpaceCommand.self, ServiceCommand.self,
+    CertificateCommand.self,
   ]
 }
 

@@ -41,7 +41,7 @@ public struct MachineJoin: Sendable {
     do { authority = try SecretFiles(directory: directory + "/pki").readOriginal("ca.crt") } catch {
       throw StartFailure(cause: error)
     }
-    if let authority, let hash = request.authorityHash, (try? CertificateText.publicKeyHash(authority)) != hash {
+    if let authority, let hash = request.authorityHash, !CABundle(authority).hasOrHad(hash: hash, directory: directory) {
       throw StartFailure(
         "\(directory) belongs to a different cluster than \(request.server): give another --data-dir, or take "
           + "this machine out of that cluster first, with 'martlet leave' or 'martlet down --purge'")

@@ -1,10 +1,12 @@
-import Glibc
+import Foundation
 import KubeAPI
 import KubeClient
 import Linux
 import Logging
 import PKI
 import Primitives
+import Synchronization
+import X509
 
 /// How a machine that knows an API server's address, a bootstrap token and the hash of the cluster's authority
 /// becomes a node.
@@ -72,6 +74,12 @@ public struct NodeJoin: Sendable {
   private let nodeName: String
   private let credentials: Credentials
   private let logger: Logger
+  private let writer: Writer = Writer()
+
+  private final class Writer: Sendable {
+    /// Whether the hourly renewal or a rotation is changing the files.
+    let isBusy: Atomic<Bool> = Atomic(false)
+  }
 
   /// - Parameters:
   ///   - server: `https://HOST:PORT`.
@@ -142,24 +150,78 @@ public struct NodeJoin: Sendable {
         await renew(.kubeletServing, by: own, authority, for: Limits.approvalPatience)
       }
       do { try await Task.sleep(for: interval) } catch { return }
-      do { _ = try await run() } catch {
+      do { try await exclusively { _ = try await run() } } catch {
         if Task.isCancelled { return }
         logger.warning("the node's certificates can't be renewed: {error}", metadata: ["error": "\(error)"])
       }
     }
   }
 
+  // MARK: Rotations
+
+  /// Takes part in the rotations of `martlet certificate`, until the task is cancelled.
+  public func followRotations(by client: APIClient) async {
+    let files = SecretFiles(directory: credentials.directory + "/pki")
+    await NodeOrderWatcher(nodeName: nodeName, files: files, client: client, logger: logger) { order in
+      try await exclusively { try await carryOut(order, in: files) }
+    }.run()
+  }
+
+  /// May be interrupted and repeated.
+  private func carryOut(_ order: NodeOrder, in files: SecretFiles) async throws {
+    let former = CABundle(try files.read("ca.crt") ?? "").addingHash(to: try files.read(CABundle.formerFile))
+    try files.write(CABundle.formerFile, former)
+    try trust(order.bundle)
+    guard order.renews else { return }
+    func isCurrent(_ path: String) -> Bool {
+      guard let leaf = CABundle(NodeFiles.text(path) ?? "").certificates.first else { return false }
+      return CABundle(order.bundle).certificates.first?.publicKey.isValidSignature(leaf.signature, for: leaf) == true
+    }
+    let own = try ownClient(order.bundle)
+    defer { own.reconnect() }
+    try await obtain(.client, by: own, order.bundle, for: Limits.renewalPatience)
+    guard isCurrent(credentials.clientCertificate) else {
+      throw Failure(description: "the controllers sign with another CA than the cluster's")
+    }
+    if !rotatesServerCertificates {
+      try await obtain(.serving, by: own, order.bundle, for: Limits.renewalPatience)
+    } else if !isSelfSigned, !isCurrent(credentials.servingCertificate) {
+      // Until a person approves the next request of `keepRenewed`.
+      try signServingCertificate()
+    }
+  }
+
+  private func exclusively(_ work: () async throws -> Void) async throws {
+    while writer.isBusy.exchange(true, ordering: .acquiring) { try await Task.sleep(for: Limits.pause) }
+    defer { writer.isBusy.store(false, ordering: .releasing) }
+    try await work()
+  }
+
   // MARK: The authority
+
+  private func trust(_ authority: String) throws {
+    try write(authority, to: credentials.authority, mode: 0o644)
+    let user = "\n    client-certificate: \(credentials.clientCertificate)\n    client-key: \(credentials.clientKey)"
+    try write(
+      ClusterDiscovery.kubeconfig(server: server, authority: authority, user: user), to: credentials.kubeconfig,
+      mode: 0o600)
+  }
 
   /// The authority's certificate: as it was kept, or as the server tells, proven by its hash.
   private func authority() async throws -> String {
     if let kept = NodeFiles.text(credentials.authority) {
-      if let authorityHash, try CertificateText.publicKeyHash(kept) != authorityHash.lowercased() {
+      if let authorityHash, !CABundle(kept).hasOrHad(hash: authorityHash, directory: credentials.directory) {
         throw Failure(
           description:
             "\(credentials.directory) belongs to a different cluster than \(server): use a different --data-dir")
       }
-      return kept
+      guard let end = CABundle(kept).certificates.first?.notValidAfter, end < Date() else { return kept }
+      // A renewed CA has the same hash.
+      guard token != nil, authorityHash != nil else {
+        throw Failure(
+          description: "\(credentials.authority) expired on \(end). If this machine's clock is right, run 'martlet "
+            + "certificate renew-ca' on the control-plane machines, then a new join command here")
+      }
     }
     guard let authorityHash else {
       throw Failure(
@@ -264,11 +326,7 @@ public struct NodeJoin: Sendable {
       : (credentials.servingCertificate, credentials.servingKey)
     if purpose == .client {
       // Only now: a join that fails leaves the directory free for any cluster.
-      try write(authority, to: credentials.authority, mode: 0o644)
-      let user = "\n    client-certificate: \(certificatePath)\n    client-key: \(keyPath)"
-      try write(
-        ClusterDiscovery.kubeconfig(server: server, authority: authority, user: user), to: credentials.kubeconfig,
-        mode: 0o600)
+      try trust(authority)
     }
     try save(certificate, at: certificatePath, key, at: keyPath)
   }

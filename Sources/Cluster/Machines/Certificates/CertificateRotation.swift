@@ -1,0 +1,201 @@
+import APIServer
+import ClusterPlan
+import Diagnostics
+import Foundation
+import KubeClient
+import Primitives
+
+/// Carries out a `RotationPlan`, on any one control-plane machine. All its state is in the cluster.
+public final class CertificateRotation {
+  private typealias Order = RotationRecords.Order
+
+  private enum Limits {
+    static let pause: Duration = .milliseconds(500)
+    /// After this long without progress the command says what it waits for.
+    static let quiet: Duration = .seconds(20)
+    /// Machines named in one message.
+    static let names: Int = 20
+  }
+
+  /// How long to wait without progress.
+  public var timeout: Duration = .seconds(180)
+  /// What not to wait for: nodes by name, API servers without a store member by address.
+  public var skipped: [String] = []
+
+  private let directory: String
+  private let address: String
+  private let records: RotationRecords
+  /// Nil for an external store, whose members are no control-plane machines.
+  private let membership: StoreMembership?
+  /// The order as it was last read or written.
+  private var stored: Order?
+  /// The nodes' names by their addresses, for messages.
+  private var names: [String: String] = [:]
+
+  public init(directory: String) throws {
+    self.directory = directory
+    let (endpoints, state) = (try DataDirectory.storeEndpoints(directory), try MachineState(directory: directory))
+    guard let records = RotationRecords(endpoints: endpoints, timeout: .seconds(5)) else {
+      throw StartFailure("certificates can't be rotated through an external store with TLS")
+    }
+    self.records = records
+    address = Self.address(state.apiServerURL.flatMap { Kubeconfig.Server(url: $0)?.host } ?? "127.0.0.1")
+    membership = state.storeURL == nil ? nil : try StoreMembership(endpoints: endpoints)
+  }
+
+  /// The subcommand that finishes a rotation that has stopped halfway; nil where none has.
+  public func unfinished() async throws -> String? {
+    guard let order = try await records.order(isSerializable: true)?.order else { return nil }
+    if RotationPlan.isReplacingCA(order.step, isFinished: order.isFinished) { return "rotate-ca" }
+    return order.isFinished ? nil : "rotate"
+  }
+
+  public func run(to goal: RotationPlan.Step) async throws {
+    let own = try RotatingKeys(directory: directory)
+    // Refuses an expired CA, and says what to do.
+    do { _ = try ClusterPKI(directory: directory) } catch { throw StartFailure(cause: error) }
+    try await wait { [self] in
+      stored = try await records.order()?.order
+      return []
+    }
+    // After a restore of the store alone, its order may be older than the files.
+    let last = stored.flatMap { $0.serial < own.serial ? nil : $0 }
+    let (steps, resumes) = try RotationPlan.steps(to: goal, last: last?.step, isFinished: last?.isFinished ?? true)
+    for step in steps {
+      printNow("Step '\(step)': \(Self.summary(of: step)).")
+      if resumes, let last, step == last.step {
+        try await carryOut(Order(step: step, serial: last.serial, sealedKeys: last.sealedKeys, admitted: last.admitted))
+        continue
+      }
+      let keys = try RotatingKeys(directory: directory)
+      // By the clock, so that workers take it for a new one after a restore from a snapshot, too.
+      let serial = max(Int64(Date().timeIntervalSince1970), keys.serial + 1, (stored?.serial ?? 0) + 1)
+      let next = try keys.taking(step, serial: serial, now: Date())
+      try await carryOut(Order(step: step, serial: serial, sealedKeys: keys.seal(next)))
+    }
+  }
+
+  private static func summary(of step: RotationPlan.Step) -> String {
+    switch step {
+    case .renew: "new certificates, and new credentials for the administrator"
+    case .trust: "machines and pods trust the new CAs beside the old ones"
+    case .sign: "the new CAs sign all certificates"
+    case .drop: "the old CAs are no longer trusted"
+    }
+  }
+
+  private func carryOut(_ first: Order) async throws {
+    var order = first
+    // Best effort: whoever has a leaked credential must not stop the first step by breaking the API.
+    let before = try? RotationObjects(directory: directory)
+    names = (try? await before?.nodeNames()) ?? names
+    let servers = ((try? await before?.apiServers()) ?? []).filter { !skipped.contains($0) }
+    var ownNodes: [String] = []
+    do {
+      try await wait { try await advanceControlPlane(&order, servers: servers, ownNodes: &ownNodes) }
+    } catch  where order.step == .renew {
+      // The machines that are missing shut the former administrator out as soon as they can.
+      order.admitsAll = true
+      try? await save(order)
+      try? await RotationObjects(directory: directory).deleteJoinTokens()
+      throw error
+    }
+    order.admitsAll = true
+    if order.step == .renew { printNow("  Every API server refuses the former administrator's certificate and token.") }
+    let objects = try RotationObjects(directory: directory)
+    try await wait {
+      try await save(order)
+      if order.step != .trust { try await objects.deleteJoinTokens() }
+      // A session doesn't remember the CA of the certificate that began it.
+      if order.step == .drop { try await records.delete(folder: "/registry/websessions") }
+      return order.step == .renew ? [] : try await objects.outdatedPodBundles(except: skipped)
+    }
+    try await wait { try await objects.advanceWorkers(in: order.step, except: ownNodes + skipped) }
+    order.isFinished = true
+    try await wait {
+      try await save(order)
+      try await records.delete(folder: RotationRecords.reportFolder)
+      return []
+    }
+  }
+
+  /// - Returns: what the control plane waits for.
+  private func advanceControlPlane(
+    _ order: inout Order, servers: [String], ownNodes: inout [String]
+  ) async throws -> [String] {
+    try await save(order)
+    guard try await records.order()?.order.call == order.call else { throw RotationRecords.Conflict() }
+    let reports = try await records.reports(answering: order)
+    ownNodes = reports.flatMap(\.nodes)
+    let members = try await membership?.list().members.filter { !$0.isOnLoopback }.map(\.host) ?? []
+    let unknown = servers.filter { server in !reports.contains { $0.externalAddress == server } }
+    let others = Set((members + unknown + reports.map(\.address)).map(Self.address)).subtracting([address])
+    let machines = ([address] + others.sorted()).map { address -> RotationPlan.Machine in
+      guard let report = reports.first(where: { $0.address == address }) else {
+        return .init(address: address, state: .silent)
+      }
+      let open: RotationPlan.Machine.State = report.failure.map { .failed($0) } ?? .waiting
+      return .init(address: address, state: report.serial == order.serial ? .done : open)
+    }
+    switch RotationPlan.next(in: order.step, machines: machines, admitted: order.admitted) {
+    case .finish: return []
+    case .admit(let address):
+      printNow("  Restarting \(name(address)).")
+      order.admitted.append(address)
+      try await save(order)
+      return ["\(name(address)) has not finished its restart"]
+    case .wait(let machines):
+      let risk = order.step == .renew ? ", and may still accept the former administrator" : ""
+      return machines.map { machine in
+        switch machine.state {
+        case .silent:
+          "\(name(machine.address)) is away or runs an earlier release\(risk): start it, upgrade it, or take it out "
+            + "with 'martlet remove'"
+        case .failed(let reason): "\(name(machine.address)) has failed\(risk): \(reason)"
+        case .waiting, .done: "\(name(machine.address)) has not finished its restart"
+        }
+      }
+    }
+  }
+
+  private func save(_ order: Order) async throws {
+    guard order != stored else { return }
+    try await records.write(order, replacing: stored)
+    stored = order
+  }
+
+  /// Repeats `round` until it names no obstacle. Errors count as obstacles: store and API server restart meanwhile.
+  private func wait(_ round: () async throws -> [String]) async throws {
+    var (progress, hasPrinted) = (ContinuousClock.now, false)
+    var known: [String] = []
+    while true {
+      var problem: String?
+      do {
+        let obstacles = try await round()
+        if obstacles.isEmpty { return }
+        if obstacles != known { (known, progress, hasPrinted) = (obstacles, .now, false) }
+      } catch is RotationRecords.Conflict {
+        throw StartFailure("another 'martlet certificate' command has taken over")
+      } catch { problem = "a request to the cluster failed (is 'martlet up' running here?): \(error)" }
+      let more = known.count > Limits.names ? "\(known.count - Limits.names) more" : nil
+      let text = (known.prefix(Limits.names) + [more, problem].compactMap { $0 }).joined(separator: "; ")
+      guard .now - progress < timeout else {
+        throw StartFailure("the rotation is not finished: \(text). No machine is locked out; run the command again")
+      }
+      if !hasPrinted, .now - progress > Limits.quiet {
+        printNow("  Waiting: \(text).")
+        hasPrinted = true
+      }
+      try await Task.sleep(for: Limits.pause)
+    }
+  }
+
+  private func name(_ address: String) -> String {
+    "the control-plane machine " + (names[address].map { "\($0) (\(address))" } ?? address)
+  }
+
+  /// One spelling for a URL's host and for an address.
+  private static func address(_ host: String) -> String {
+    IPAddress(host.filter { $0 != "[" && $0 != "]" })?.description ?? host
+  }
+}

@@ -1,0 +1,64 @@
+import ClusterPlan
+import Diagnostics
+import Logging
+import Primitives
+
+/// A control-plane machine's side of a rotation, for one run of its parts.
+public final class RotationFollower {
+  private let directory: String
+  private let address: String
+  private let externalAddress: String?
+  private let nodes: [String]
+  private let records: RotationRecords
+  /// What the store has of this run.
+  private var reported: RotationRecords.Report?
+  /// The newest order whose keys the machine is known to have.
+  private var serial: Int64 = 0
+  private var failure: String?
+
+  /// Nil where the supervisor can't reach the store by itself.
+  public init?(directory: String, endpoints: [String], address: IPAddress, externalAddress: IPAddress?, nodes: [String])
+  {
+    // Short: the supervisor restarts no part meanwhile.
+    guard let records = RotationRecords(endpoints: endpoints, timeout: .seconds(1)) else { return nil }
+    (self.directory, self.address, self.nodes, self.records) = (directory, "\(address)", nodes, records)
+    self.externalAddress = externalAddress?.description
+  }
+
+  /// Reads the order, and answers it.
+  ///
+  /// - Parameter isStarting: no API server runs yet. The machine then needn't wait to be admitted, and one that was
+  ///   away doesn't serve the former administrator again.
+  /// - Returns: whether new keys are staged, so that the parts must start again.
+  /// - Throws: the store's errors.
+  public func poll(isStarting: Bool) async throws -> Bool {
+    guard let order = try await records.order(isSerializable: !isStarting)?.order else { return false }
+    if order.serial > serial {
+      do {
+        let own = try RotatingKeys(directory: directory)
+        serial = own.serial
+        if order.serial > serial {
+          let next = try own.open(order.sealedKeys)
+          if isStarting || order.admitsAll || order.admitted.contains(address) {
+            try next.stage(in: directory)
+            say(
+              "restarting for the step '{step}' of a certificate rotation; pods keep running",
+              metadata: ["step": "\(order.step)"])
+            return true
+          }
+        }
+        failure = nil
+      } catch {
+        if failure != "\(error)" { say("cannot rotate the certificates: {error}", metadata: ["error": "\(error)"]) }
+        failure = "\(error)"
+      }
+    }
+    let report = RotationRecords.Report(
+      address: address, externalAddress: externalAddress, call: order.call, serial: serial, nodes: nodes,
+      failure: failure)
+    guard !isStarting, !order.isFinished, report != reported else { return false }
+    try await records.write(report)
+    reported = report
+    return false
+  }
+}
