@@ -90,6 +90,12 @@ struct NodeLogTests {
         ))
       let wrong = try await kubectl("logs p -c other", server)
       #expect(wrong.output.contains("container other is not valid for pod p"))
+      // Nothing listens at this InternalIP.
+      let addresses = #"[{"type":"InternalIP","address":"127.0.0.2"},{"type":"ExternalIP","address":"127.0.0.1"}]"#
+      let moved = try await kubectl(
+        #"patch node node-1 --subresource=status --type=merge -p '{"status":{"addresses":\#(addresses)}}'"#, server)
+      let external = try await kubectl("logs p", server)
+      #expect(moved.code == 0 && external.output == plain.output)
     }
   }
 

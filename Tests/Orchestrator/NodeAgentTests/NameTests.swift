@@ -1,7 +1,9 @@
 import DNS
+import Glibc
 import KubeAPI
 import Logging
 import NIOPosix
+import Primitives
 import TestKit
 import Testing
 
@@ -13,6 +15,10 @@ import Testing
     service("web", ["clusterIP": "10.96.0.7", "ports": [["name": "http", "port": 80, "protocol": "TCP"]]]),
     service("db", ["clusterIP": "None"]), service("idle", ["clusterIP": "None"]),
     service("far", ["type": "ExternalName", "externalName": "Example.org."]),
+    service("dual", ["clusterIP": "10.96.0.8", "clusterIPs": ["10.96.0.8", "fd00::a8"]]),
+    service("first", ["type": "ExternalName", "externalName": "second.shop.svc.cluster.local"]),
+    service("second", ["type": "ExternalName", "externalName": "web.shop.svc.cluster.local"]),
+    service("loop", ["type": "ExternalName", "externalName": "loop.shop.svc.cluster.local"]),
   ]
   private static let slice: Value = [
     "ports": [["name": "sql", "port": 5432, "protocol": "TCP"]],
@@ -42,7 +48,7 @@ import Testing
     case .records(let records):
       return records.map { record in
         switch record.content {
-        case .address(let bytes): bytes.map(String.init).joined(separator: ".")
+        case .address(let bytes): IPAddress(bytes: bytes)?.description ?? ""
         case .alias(let name), .pointer(let name), .text(let name), .zone(let name, _): name
         case .service(let service): "\(service.target):\(service.port)"
         }
@@ -78,10 +84,67 @@ import Testing
     #expect(answer("db.shop.svc.cluster.local", .service) == answer("_sql._tcp.db.shop.svc.cluster.local", .service))
   }
 
+  @Test func `IPv6 addresses have names`() {
+    #expect(answer("dual.shop.svc.cluster.local") == "10.96.0.8")
+    #expect(answer("dual.shop.svc.cluster.local", .longAddress) == "fd00::a8")
+    #expect(answer("fd00--7.shop.pod.cluster.local", .longAddress) == "fd00::7")
+    let zone = String(repeating: "0.", count: 28) + "d.f.ip6.arpa"
+    #expect(answer("8.a." + zone, .pointer) == "dual.shop.svc.cluster.local")
+    for other in ["9.a.", "a.", "08.a.", "x.a."] { #expect(answer(other + zone, .pointer) == "unknown") }
+  }
+
+  private let server: NameServer = NameServer(
+    names, resolver: NodeResolver { _ in "" }, idleTimeout: .seconds(2), group: MultiThreadedEventLoopGroup.singleton,
+    logger: Logger(label: "test"))
+
+  private func question(_ service: String) -> [UInt8] {
+    DomainNameQuery.question(service + ".shop.svc.cluster.local", .address)
+  }
+
+  @Test func `a chain of ExternalNames is followed, and a loop fails`() async throws {
+    let chain = try #require(await server.answer(question("first"), isStream: false))
+    #expect(try DomainNameMessage.addresses(in: chain) == [[10, 96, 0, 7]] && chain[7] == 3)
+    let loop = try #require(await server.answer(question("loop"), isStream: false))
+    #expect(loop[3] & 0x0F == 2)
+  }
+
+  @Test func `a malformed query gets an error, and a response gets nothing`() async {
+    let good = question("web")
+    func changed(_ index: Int, to byte: UInt8) -> [UInt8] { good[..<index] + [byte] + good[(index + 1)...] }
+    var cases: [([UInt8], UInt8?)] = good.indices.map { (Array(good[..<$0]), $0 < 12 ? nil : 1) }
+    cases += [(changed(5, to: 2), 1), (changed(2, to: 0x28), 4), (changed(good.count - 1, to: 3), 5)]
+    cases.append((changed(2, to: 0x80), nil))
+    for (message, code) in cases {
+      let response = await server.answer(message, isStream: false)
+      #expect(response?[3] == code)
+      guard let response else { continue }
+      #expect(response.count <= message.count && response[..<2] == good[..<2])
+      #expect(await server.answer(response, isStream: false) == nil)
+    }
+  }
+
+  @Test func `a TCP connection is closed only when it is idle`() async throws {
+    let port = try Loopback.freePort()
+    let (opened, sink) = AsyncStream.makeStream(of: Void.self)
+    let serving = Task { await server.run(address: "127.0.0.1", port: port) { sink.finish() } }
+    defer { serving.cancel() }
+    for await _ in opened {}
+    let query = question("web")
+    let (bytes, isClosed) = try await NIOThreadPool.singleton.runIfActive {
+      let connection = try LoopbackConnection(port: port)
+      for _ in 0..<25 where connection.send([0, UInt8(query.count)] + query) { usleep(100_000) }
+      return connection.receiveAll(seconds: 60)
+    }
+    let response = try #require(await server.answer(query, isStream: true))
+    #expect(isClosed && bytes.count == 25 * (response.count + 2))
+  }
+
+  @Test(arguments: [("127.0.0.1", "127.0.0.1"), ("::1", "::1"), ("127.0.0.53", "192.0.2.1")])
+  func `a resolver on the loopback is used, but for systemd's stub`(own: String, expected: String) {
+    #expect(NodeResolver { "nameserver \($0 == "/etc/resolv.conf" ? own : "192.0.2.1")" }.upstreams == [expected])
+  }
+
   @Test func `answers vary in order, and empty ones name the zone`() async throws {
-    let server = NameServer(
-      Self.names, resolver: NodeResolver { _ in "" }, group: MultiThreadedEventLoopGroup.singleton,
-      logger: Logger(label: "test"))
     func ask(_ name: String, _ type: DomainNameQuery.RecordType) async -> [UInt8] {
       await server.answer(DomainNameQuery.question(name + ".shop.svc.cluster.local", type), isStream: false) ?? []
     }
