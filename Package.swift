@@ -548,6 +548,9 @@ let package = Package(
       name: "SchedulerTests", dependencies: ["KubeAPI", "Scheduler", "TestKit", "KubeClient"],
       path: "Tests/Orchestrator/SchedulerTests", exclude: ["Golden"], swiftSettings: strict),
     .testTarget(
+      name: "NodeNetworkTests", dependencies: ["NodeNetwork"], path: "Tests/Orchestrator/NodeNetworkTests",
+      swiftSettings: strict),
+    .testTarget(
       name: "ServiceProxyTests",
       dependencies: [
         "KubeAPI", "KubeClient", "Netfilter", "ServiceProxy", "TestKit", "Primitives", nioCore, nioPosix, logging,

@@ -55,7 +55,6 @@ public struct HostPort: Sendable, Hashable {
 ///
 /// The source address stays the client's: `0x8000` in the packet's mark tells the service proxy so.
 public actor HostPortTable {
-  public static let table = "ip martlet-hostports"
   private static func table(_ family: IPFamily) -> String { "\(family) martlet-hostports" }
 
   private var pods: [SandboxID: (addresses: [IPAddress], ports: [HostPort])] = [:]
@@ -77,14 +76,6 @@ public actor HostPortTable {
   public static func removeTables() async throws {
     try await NftCommand.run(NftCommand.removal(of: table(.v4)))
     try? await NftCommand.run(NftCommand.removal(of: table(.v6)))
-  }
-
-  func restore(_ known: [(id: SandboxID, address: IPAddress, ports: [HostPort])]) async throws {
-    try await restore(known.map { (id: $0.id, addresses: [$0.address], ports: $0.ports) })
-  }
-
-  func open(_ ports: [HostPort], to address: IPAddress, for id: SandboxID) async throws {
-    try await open(ports, to: [address], for: id)
   }
 
   /// Makes the tables what the sandboxes of an earlier run need.

@@ -162,7 +162,7 @@ public final class Agent: Sendable {
     mirrors = MirrorPods(client: client, base: api, nodeName: settings.nodeName, paths: paths)
     environment = PodWorker.Environment(
       runtime: runtime, api: api, paths: paths, addresses: settings.addresses,
-      nodeName: settings.nodeName,
+      podCIDRs: runtime.network?.settings.blocks ?? [], nodeName: settings.nodeName,
       resolver: settings.resolver,
       names: nameServer.map { .init(server: $0, domain: settings.clusterDomain) },
       admission: PodAdmission(

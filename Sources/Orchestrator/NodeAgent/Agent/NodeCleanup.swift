@@ -55,7 +55,7 @@ public enum NodeCleanup {
     try await PathMonitor.remove(directory: directory, bridge: settings.bridge)
     guard !hasPodLinks, NftCommand.path != nil else { return }
     do {
-      try await NftCommand.run("add table \(HostPortTable.table)\ndelete table \(HostPortTable.table)\n")
+      try await HostPortTable.removeTables()
       try await NftCommand.run(NftCommand.removal(of: PortRedirect.table))
     } catch {
       throw RuntimeError(.network, "removing the host ports: \(error)").caused(by: error)

@@ -134,7 +134,8 @@ extension PodWorker {
   func prepareVolumes() async {
     if !hasAnnouncedLimits {
       hasAnnouncedLimits = true
-      let missing = Confinement.unsupported(pod) + PodVolumes.omissions(pod) + HostPort.omissions(pod)
+      let ports = HostPort.omissions(pod, podCIDRs: environment.podCIDRs)
+      let missing = Confinement.unsupported(pod) + PodVolumes.omissions(pod) + ports
       if !missing.isEmpty {
         announce(
           "NotSupported", "this node does not support: " + missing.joined(separator: ", "),

@@ -7,6 +7,7 @@ import KubeClient
 import KubeKinds
 import Linux
 import Logging
+import Primitives
 
 /// Runs one pod: the shell around ``PodLifecycle``.
 ///
@@ -19,6 +20,7 @@ actor PodWorker {
     var api: any PodAPI
     let paths: PodPaths
     let addresses: [String]
+    var podCIDRs: [CIDR] = []
     let nodeName: String
     /// The node's own name servers.
     let resolver: NodeResolver
