@@ -548,7 +548,8 @@ let package = Package(
       name: "SchedulerTests", dependencies: ["KubeAPI", "Scheduler", "TestKit", "KubeClient"],
       path: "Tests/Orchestrator/SchedulerTests", exclude: ["Golden"], swiftSettings: strict),
     .testTarget(
-      name: "NodeNetworkTests", dependencies: ["NodeNetwork"], path: "Tests/Orchestrator/NodeNetworkTests",
+      name: "NodeNetworkTests", dependencies: ["NodeNetwork", "Primitives"],
+      path: "Tests/Orchestrator/NodeNetworkTests",
       swiftSettings: strict),
     .testTarget(
       name: "ServiceProxyTests",

@@ -253,6 +253,7 @@ struct NodeCommand: AsyncParsableCommand {
       try await withThrowingTaskGroup(of: Void.self) { group in
         group.addTask { try await agent.run() }
         if let join = credentials.join { group.addTask { await join.keepRenewed() } }
+        if let join = credentials.join { group.addTask { await join.followRotations(by: client) } }
         group.addTask { [shutdown] in
           await TerminationSignal.wait()
           if Task.isCancelled { return }
