@@ -85,7 +85,7 @@ public final class StoreClient: Sendable {
     public var description: String { socketPath.map { "unix://\($0)" } ?? authority }
 
     /// Whom requests are for, by HTTP.
-    var authority: String { socketPath == nil ? "\(host):\(port)" : host }
+    var authority: String { socketPath == nil ? "\(host.contains(":") ? "[\(host)]" : host):\(port)" : host }
   }
 
   /// Every bound of the client.

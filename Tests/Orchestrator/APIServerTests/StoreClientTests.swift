@@ -249,7 +249,7 @@ struct StoreClientTests {
     "reads endpoints as people write them",
     arguments: [
       ("http://127.0.0.1:2379", "127.0.0.1:2379"), ("localhost", "localhost:2379"),
-      ("https://store:1234/", "store:1234"), ("[::1]:2380", "::1:2380"),
+      ("https://store:1234/", "store:1234"), ("[::1]:2380", "[::1]:2380"),
     ])
   func endpoints(_ text: String, _ expected: String) {
     #expect(StoreClient.Endpoint(text)?.description == expected)

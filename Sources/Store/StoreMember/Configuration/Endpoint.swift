@@ -73,8 +73,11 @@ extension Endpoint {
   /// Whether it stands for every address of the machine: one can listen there, and nobody can connect to it.
   public var isAnyAddress: Bool { host.allSatisfy { "0.:".contains($0) } }
 
-  /// The same at another address, an IPv4 one.
-  public func url(at address: String) -> String { "\(isTLS ? "https" : "http")://\(address):\(port)" }
+  /// The same at another address. Unchanged for an IPv6 address, if it listens on IPv4 alone.
+  public func url(at address: String) -> String {
+    if address.contains(":"), !host.contains(":") { return url }
+    return "\(isTLS ? "https" : "http")://\(IPAddress(address)?.urlHost ?? address):\(port)"
+  }
 
   /// Whether two lists of URLs name the same ports, the one perhaps by DNS names and the other by addresses. Blocks.
   public static func areEquivalent(_ left: [Endpoint], _ right: [Endpoint]) -> Bool {
