@@ -339,6 +339,13 @@ let package = Package(
         "KubeClient", "Linux", "Machines", "Persistence", "Primitives", "Replica", "StoreMember", crypto, logging,
       ],
       path: "Sources/Cluster/Backup", swiftSettings: strict + seldom),
+    .target(
+      name: "Doctor",
+      dependencies: [
+        "CLinux", "ClusterDNS", "ClusterPlan", "DNS", "HTTP1Client", "KubeAPI", "KubeClient", "Linux", "Machines",
+        "NodeAgent", "NodeNetwork", "Primitives", "Supervisor", "TransportSecurity", nioSSL,
+      ],
+      path: "Sources/Cluster/Doctor", swiftSettings: strictBesideFoundation + seldom),
 
     // MARK: Commands
     .target(
@@ -375,8 +382,8 @@ let package = Package(
       name: "ClusterCommands",
       dependencies: [
         "APIServer", "Backup", "ClusterPlan", "Diagnostics", "EtcdTransport", "KubeAPI", "KubeClient", "Linux",
-        "Machines", "OrchestratorCommands", "Primitives", "StoreCommands", "StoreMember", "Supervisor", arguments,
-        logging,
+        "Machines", "OrchestratorCommands", "Primitives", "StoreCommands", "StoreMember", "Supervisor", "Doctor",
+        arguments, logging,
       ],
       path: "Sources/Commands/ClusterCommands", swiftSettings: strict + seldom),
     .executableTarget(
@@ -583,6 +590,9 @@ let package = Package(
       path: "Tests/Cluster/SupervisorTests", swiftSettings: strict),
     .testTarget(
       name: "BackupTests", dependencies: ["Backup"], path: "Tests/Cluster/BackupTests", swiftSettings: strict),
+    .testTarget(
+      name: "DoctorTests", dependencies: ["ClusterPlan", "Doctor", "NodeNetwork", "Primitives"],
+      path: "Tests/Cluster/DoctorTests", swiftSettings: strict),
     .testTarget(
       name: "CommandLineTests",
       dependencies: [

@@ -27,7 +27,8 @@ struct Martlet: AsyncParsableCommand {
     subcommands: cluster + Orchestrator.tools + EntryPoint.storeCommands + Orchestrator.parts)
 
   private static let cluster: [any ParsableCommand.Type] = [
-    UpCommand.self, UICommand.self, DownCommand.self, TokenCommand.self, LeaveCommand.self, RemoveCommand.self,
+    UpCommand.self, UICommand.self, DoctorCommand.self, DownCommand.self, TokenCommand.self, LeaveCommand.self,
+    RemoveCommand.self,
     ClusterSnapshotCommand.self, SecretsEncryptCommand.self, NodeSpaceCommand.self, ServiceCommand.self,
     CertificateCommand.self,
   ]

@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+import subprocess
 
 from chromium import eventually
 from page_cluster import RBAC, container
@@ -147,6 +148,19 @@ def finds_a_pod_by_keyboard_and_explains_it(cluster, page):
     page.click("Delete")
     page.click("Delete", "dialog button")
     page.see("There is no such Pod")
+
+
+def shows_what_the_doctor_finds(cluster, page):
+    damaged = cluster.data / "pki/<i>.crt"
+    damaged.write_text("no certificate")
+    page.go("#/nodes")
+    page.click("node", "td a")
+    page.click("Doctor")
+    command = [cluster.martlet, "doctor", "--json", "--data-dir", cluster.data, "certificates"]
+    (printed,) = json.loads(subprocess.run(command, capture_output=True).stdout)["findings"]
+    page.see("CertificateUnreadable", "pki/<i>.crt", printed["cause"], printed["remedy"], within="table")
+    page.see("3 of 3 voting members", "the Service kubernetes resolves and answers", within="table")
+    damaged.unlink()
 
 
 def keeps_users_text_as_text(cluster, page):
@@ -301,6 +315,7 @@ CASES = [
     edits_yaml_after_a_dry_run,
     rolls_back,
     finds_a_pod_by_keyboard_and_explains_it,
+    shows_what_the_doctor_finds,
     keeps_users_text_as_text,
     fits_a_narrow_screen_and_names_its_controls,
     says_when_the_server_is_gone_and_comes_back,

@@ -98,6 +98,7 @@ def a_link_has_its_makers_rights_and_ends_with_their_token(cluster):
         "data/pods",
         "data/events",
         "data/explain?namespace=shop&name=a",
+        "data/doctor?name=node",
     ):
         assert cluster.send("GET", f"/ui/{path}", None, own).status == 403, path
     found = json.loads(cluster.send("GET", "/ui/data/search?namespace=shop", None, own).body)["items"]

@@ -1,0 +1,191 @@
+import NodeNetwork
+
+struct StoreFacts {
+  struct Member: Sendable {
+    var name: String
+    var url: String
+    var isLearner: Bool = false
+    /// Nil where it answers.
+    var error: String?
+  }
+
+  var members: [Member]
+  /// Whether a linearizable request through this machine's members has succeeded.
+  var hasQuorum: Bool
+
+  var findings: [Finding] {
+    let voters = members.filter { !$0.isLearner }
+    let (answering, quorum) = (voters.count { $0.error == nil }, voters.count / 2 + 1)
+    let tally = "\(answering) of \(voters.count) voting members answer, and the quorum is \(quorum)"
+    var found: [Finding] = []
+    if !hasQuorum {
+      found.append(
+        .failure(
+          "NoQuorum", "the store commits nothing through this machine: \(tally)",
+          remedy: answering >= quorum
+            ? "open the peer port, usually TCP 2380, between the control-plane machines, and check their disks"
+            : "bring the members back; if they are lost for good, see 'martlet snapshot restore --help'"))
+    }
+    for member in members {
+      guard let error = member.error else { continue }
+      found.append(
+        .warning(
+          "StoreMemberDown", "member \(member.name) at \(member.url) doesn't answer: \(error)",
+          remedy: "start Martlet there and open that port; remove a lost machine by 'martlet remove NAME'"))
+    }
+    if voters.count == 2 {
+      found.append(
+        .warning(
+          "TwoMembers", "the store has two members, and stops when either does",
+          remedy: "join a third control-plane machine"))
+    }
+    return found.orOK(tally)
+  }
+}
+
+struct APIFacts {
+  struct Server: Sendable {
+    var url: String
+    /// Of `/readyz?verbose`; nil without an answer.
+    var status: Int?
+    /// The body, or the error.
+    var text: String
+
+    fileprivate var failedChecks: [String] {
+      text.split(separator: "\n").filter { $0.hasPrefix("[-]") }.map { String($0.dropFirst(3)) }
+    }
+  }
+
+  var servers: [Server]
+
+  var findings: [Finding] {
+    let status: Finding.Status = servers.contains { $0.status == 200 } ? .warning : .failure
+    return servers.filter { $0.status != 200 }.map { server in
+      let (reason, cause, remedy) =
+        switch server.status {
+        case nil:
+          (
+            "APIServerUnreachable", "can't be reached: \(server.text)",
+            "start Martlet there and open that port; after a TLS error, see the checks clock and certificates"
+          )
+        case 401, 403:
+          (
+            "APIServerRefuses", "refuses this machine's credentials",
+            "restart Martlet on a control-plane machine; run a new join command on a worker"
+          )
+        case let code?:
+          (
+            "APIServerNotReady", "isn't ready (status \(code)): \(server.failedChecks.listed)",
+            "run 'martlet doctor store' there, and read logs/apiserver.log"
+          )
+        }
+      return Finding(status: status, reason: reason, cause: "\(server.url) \(cause)", remedy: remedy)
+    }.orOK("ready: \(servers.map(\.url).listed)")
+  }
+
+  /// The store as a worker sees it, which has no certificate for the members.
+  var storeFindings: [Finding] {
+    if let server = servers.first(where: { $0.text.contains("[+]etcd ok") }) {
+      return [Finding(status: .ok, cause: "\(server.url) reports that the store answers")]
+    }
+    let remedy = "run 'martlet doctor store' on a control-plane machine"
+    guard let failure = servers.flatMap(\.failedChecks).first(where: { $0.hasPrefix("etcd ") }) else {
+      return [.skipped("NoAPI", "no API server reports on the store", remedy: remedy)]
+    }
+    return [.failure("NoQuorum", "no API server can use the store: \(failure)", remedy: remedy)]
+  }
+}
+
+struct NodeFacts {
+  struct Node: Sendable {
+    var name: String
+    /// Address and port of its agent.
+    var place: String
+    var isReady: Bool = true
+    /// Nil where it wasn't tried.
+    var contact: Contact?
+  }
+
+  var nodes: [Node] = []
+  var reports: [PathReport] = []
+  /// Why the nodes, or the paths to their pods, aren't known.
+  var obstacles: [Finding] = []
+
+  var findings: [Finding] {
+    var found = obstacles + reports.findings(of: .nodes)
+    for node in nodes {
+      if let contact = node.contact, contact != .answered {
+        found.append(
+          .failure(
+            "NodeUnreachable", "node \(node.name) at \(node.place) \(contact)",
+            remedy: node.isReady
+              ? "the node was Ready lately: open that port in its firewall and in those on the way"
+              : "start that machine and Martlet on it, or run 'martlet remove \(node.name)'"))
+      } else if !node.isReady {
+        found.append(.failure("NodeNotReady", "node \(node.name) isn't Ready", remedy: "run 'martlet doctor' there"))
+      }
+    }
+    if case let untried = nodes.count(where: { $0.contact == nil }), untried > 0 {
+      found.append(
+        .skipped("NodesNotTried", "no time was left for \(untried) nodes", remedy: "raise --timeout"))
+    }
+    for report in reports {
+      for path in report.paths {
+        let name = "the path from \(report.node) to the pods of \(path.node) (\(path.podCIDR), \(path.transport))"
+        if let problem = path.problem {
+          found.append(problem.finding(prefix: name + ": "))
+        } else if path.state == .down {
+          found.append(.failure("PathDown", "\(name) is down", remedy: "run 'martlet doctor' on \(path.node)"))
+        } else if path.state == .unknown {
+          found.append(
+            .skipped(
+              "PathUnknown", "\(name) has answered no probe yet",
+              remedy: "try again in a few seconds, and let both nodes send and answer probes"))
+        }
+      }
+    }
+    return found.orOK("nodes that answer: \(nodes.count); paths to their pods: \(reports.flatMap(\.paths).count)")
+  }
+}
+
+/// What a new pod on one node reaches.
+struct ServiceFacts {
+  var node: String
+  /// The cluster IP of the Service `kubernetes`.
+  var address: String
+  var service: Contact
+  var nameServer: String
+  var lookup: Contact
+  /// The addresses that the Service's name resolves to.
+  var resolved: [String]
+  /// A port of other nodes' pod networks. The Service's endpoint may be this machine, which needs no forwarding.
+  var peers: [(node: String, contact: Contact)] = []
+
+  var findings: [Finding] {
+    let pod = "from a pod on \(node)"
+    var found: [Finding] = []
+    if service != .answered {
+      found.append(
+        .failure(
+          "ServiceUnreachable", "\(pod), the Service kubernetes at \(address) \(service)",
+          remedy: "if the check api passes, read logs/proxy-\(node).log, and look in 'nft list ruleset' for a rule "
+            + "that drops pods' packets"))
+    }
+    if lookup != .answered || !resolved.contains(address) {
+      let fault = lookup == .answered ? "resolves the Service to [\(resolved.listed)], not \(address)" : "\(lookup)"
+      found.append(
+        .failure(
+          "ClusterDNSFailed", "\(pod), the name server \(nameServer) \(fault)",
+          remedy: "read logs/dns-\(node).log, and look for a rule or another program on port 53: ss -lunp"))
+    }
+    // A refusal has made the round trip, too.
+    for peer in peers where ![.answered, .refused].contains(peer.contact) {
+      found.append(
+        .failure(
+          "PodTrafficDropped", "\(pod), the pod network of \(peer.node) \(peer.contact), though the node reaches it",
+          remedy: "see the check firewall, and look in 'nft list ruleset' for a rule that drops forwarded packets"))
+    }
+    let others = peers.isEmpty ? "" : ", and so does the pod network of \(peers.map(\.node).listed)"
+    return found.orOK("\(pod), the Service kubernetes resolves and answers\(others)")
+  }
+}

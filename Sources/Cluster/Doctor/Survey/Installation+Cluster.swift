@@ -1,0 +1,169 @@
+import ClusterPlan
+import Foundation
+import HTTP1Client
+import KubeAPI
+import KubeClient
+import Linux
+import Machines
+import NIOSSL
+import Primitives
+import TransportSecurity
+
+extension Installation {
+  private static let userAgent: String = "martlet-doctor"
+  private static let readiness: String = "/readyz?verbose"
+  private static let readinessBytes: Int = 8 << 10
+
+  func store() async throws -> [Finding] {
+    _ = try nodes.get()
+    guard Disk.exists(directory + "/store") else { return try await apiServers().storeFindings }
+    let endpoints = try DataDirectory.storeEndpoints(directory)
+    // Each by itself: a client of all would wait for one that hangs.
+    let views = await endpoints.concurrentMap { url in
+      async let committed = try? members(at: url, isLinearizable: true)
+      let list = try? await members(at: url)
+      return (list: list, hasQuorum: await committed != nil)
+    }
+    guard let list = views.compactMap(\.list).first else {
+      throw Finding.failure(
+        "StoreDown", "no member answers at \(endpoints.listed)",
+        remedy: "start Martlet, and read the store's logs in \(directory)/logs")
+    }
+    let asked = await list.members.concurrentMap { member in
+      // A member takes the port before its peer port for clients.
+      let url = member.clientURL ?? "http://\(member.host):\((URL(string: member.peerURL)?.port ?? 0) - 1)"
+      var facts = StoreFacts.Member(name: member.name, url: url, isLearner: member.isLearner)
+      do { _ = try await members(at: url) } catch { facts.error = TLSFailure.plain("\(error)") }
+      return facts
+    }
+    return StoreFacts(members: asked, hasQuorum: views.contains(where: \.hasQuorum)).findings
+  }
+
+  private func members(at url: String, isLinearizable: Bool = false) async throws -> MemberList {
+    let store = try StoreMembership(endpoints: [url], directory: url.hasPrefix("https:") ? directory : nil)
+    return try await Self.answer {
+      // An election is no lost quorum.
+      for _ in 0..<(isLinearizable ? 12 : 2) {
+        if let list = try? await store.list(isLinearizable: isLinearizable) { return list }
+        try await Task.sleep(for: .milliseconds(250))
+      }
+      return try await store.list(isLinearizable: isLinearizable)
+    }
+  }
+
+  func apiServers() async throws -> APIFacts {
+    let own = server == nil ? try await blocking { try kubeconfig() } : nil
+    let known: [Kubeconfig.Server] = server.map { [$0] } ?? own?.servers ?? []
+    let servers = await known.concurrentMap { server -> APIFacts.Server in
+      do {
+        let (status, text) = try await Self.answer { () -> (status: Int, text: String) in
+          guard var own else { return try await Self.askAnonymously(server).answer }
+          own.servers = [server]
+          return try await APIClient(own, userAgent: Self.userAgent, responseBytes: Self.readinessBytes)
+            .text(Self.readiness)
+        }
+        return APIFacts.Server(url: "\(server)", status: status, text: text)
+      } catch { return APIFacts.Server(url: "\(server)", text: TLSFailure.plain("\(error)")) }
+    }
+    // Machines that have left stay on the list of servers.
+    guard servers.contains(where: { $0.status == nil }), let ready = servers.first(where: { $0.status == 200 }),
+      let nodes = try? await listNodes(at: Kubeconfig.Server(url: ready.url))
+    else { return APIFacts(servers: servers) }
+    let hosts = ["127.0.0.1"] + nodes.flatMap { $0.object["status"]["addresses"].elements.map { $0["address"].string } }
+    return APIFacts(
+      servers: servers.filter { $0.status != nil || hosts.contains(Kubeconfig.Server(url: $0.url)?.host) })
+  }
+
+  func clock() async throws -> ClockFacts {
+    let servers = try await blocking { server.map { [$0] } ?? ServerFile(directory: directory).servers }
+    let own = Machine.addresses().map(\.description)
+    async let readings = servers.filter { !own.contains($0.host) }.concurrentMap { server -> ClockFacts.Reading? in
+      let sent = Date.now
+      guard let date = try? await Self.answer({ try await Self.askAnonymously(server).date }),
+        let time = Date(http: date)
+      else { return nil }
+      return ClockFacts.Reading(server: "\(server)", sent: sent, received: .now, time: time)
+    }
+    var facts = try await blocking {
+      var past: [String: Date] = [:]
+      past["this program"] = try? Date(BuildStamp.current.date, strategy: .iso8601)
+      for certificate in (try? certificates().certificates) ?? [] { past[certificate.path] = certificate.start }
+      let state = try? SystemProgram("timedatectl").output(["show", "--property=NTPSynchronized", "--value"])
+      return ClockFacts(now: .now, past: past, isSynchronized: state.map { $0.starts(with: "yes".utf8) })
+    }
+    facts.readings = await readings.compactMap(\.self)
+    return facts
+  }
+
+  func otherNodes() async throws -> NodeFacts {
+    let deadline = ContinuousClock.now + timeout - Doctor.Limits.answer * 1.5
+    var facts = NodeFacts()
+    do {
+      let nodes = try await listNodes()
+      var probes = nodes.map { node in
+        Probe(
+          host: node.address("InternalIP") ?? node.address("ExternalIP") ?? "",
+          port: node.object["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].int ?? 0)
+      }[...]
+      facts.nodes = zip(nodes, probes).map { node, probe in
+        .init(name: node.name, place: "\(probe.host) port \(probe.port)", isReady: node.isReady)
+      }
+      repeat {
+        let batch = probes.prefix(Doctor.Limits.sockets)
+        probes = probes.dropFirst(batch.count)
+        let ended = try await blocking { Probe.run(Array(batch)) }
+        for (index, probe) in zip(batch.indices, ended) { facts.nodes[index].contact = probe.contact }
+      } while !probes.isEmpty && .now < deadline
+    } catch { facts.obstacles = [Finding(error)] }
+    let agents = await agents.value
+    facts.reports = agents.reports
+    facts.obstacles += agents.obstacles
+    return facts
+  }
+
+  private func listNodes(at server: Kubeconfig.Server? = nil) async throws -> [NodeView] {
+    var own = try await blocking { try kubeconfig() }
+    if let server { own.servers = [server] }
+    let client = try APIClient(own, userAgent: Self.userAgent)
+    do {
+      // From the server's cache, which needs no quorum.
+      let list = try await Self.answer(within: timeout * 0.6) { try await client.list(.nodes, resourceVersion: "0") }
+      return list["items"].elements.map(NodeView.init)
+    } catch {
+      throw Finding.skipped("NoAPI", TLSFailure.plain("cannot list the nodes: \(error)"), remedy: "see the check api")
+    }
+  }
+
+  /// Verifies nothing and so sends no credentials: a machine has no CA before it joins, and with a wrong clock it
+  /// accepts no certificate.
+  private static func askAnonymously(
+    _ server: Kubeconfig.Server
+  ) async throws -> (answer: (status: Int, text: String), date: String?) {
+    var tls = TLSConfiguration.makeClientConfiguration()
+    (tls.certificateVerification, tls.trustRoots) = (.none, .certificates([]))
+    let pool = try HTTPConnectionPool(settings: .init(host: server.host, port: server.port, tls: tls))
+    defer { pool.close() }
+    let response = try await pool.send(OutgoingRequest(method: "GET", target: readiness), isRepeatable: false)
+    let text = String(decoding: try await response.body.collect(limit: readinessBytes), as: UTF8.self)
+    return ((response.status, text), response.header("date"))
+  }
+
+  private static func answer<Answer: Sendable>(
+    within timeout: Duration = Doctor.Limits.answer, _ request: @escaping @Sendable () async throws -> Answer
+  ) async throws -> Answer {
+    guard let answer = try await abandoning(after: timeout, request) else {
+      throw StartFailure("no answer within \(timeout.components.seconds) s")
+    }
+    return answer
+  }
+}
+
+extension Date {
+  /// Reads `Sun, 06 Nov 1994 08:49:37 GMT`.
+  init?(http text: String) {
+    let words = text.split(separator: " ")
+    let months = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec".split(separator: " ")
+    guard words.count == 6, let month = months.firstIndex(of: words[2]) else { return nil }
+    try? self.init("\(words[3])-\(month < 9 ? "0" : "")\(month + 1)-\(words[1])T\(words[4])Z", strategy: .iso8601)
+  }
+}

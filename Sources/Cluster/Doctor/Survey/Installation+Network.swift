@@ -1,0 +1,105 @@
+import ClusterDNS
+import ClusterPlan
+import DNS
+import Glibc
+import KubeClient
+import Linux
+import Machines
+import NodeAgent
+import NodeNetwork
+import Primitives
+import Supervisor
+
+extension Installation {
+  func firewall() async throws -> FirewallFacts {
+    guard geteuid() == 0 else { throw Finding.needsRoot(to: "read the firewall's rules") }
+    let state = try state.get()
+    let firewall = try await blocking {
+      // Rules that can't be read must not pass for none.
+      do { try SystemProgram("nft").run(["list", "tables"]) } catch {
+        throw Finding.skipped("NoRules", "cannot read the firewall's rules: \(error)", remedy: "see the check kernel")
+      }
+      return MachineFirewall.detect()
+    }
+    let agents = await agents.value
+    func port(of url: String?) -> Int? { url.flatMap { Kubeconfig.Server(url: $0) }?.port }
+    let network = state?.network ?? .standard
+    var ports: [MachineFirewall.Ports] = [.tcp(agents.settings.first?.port ?? 10_250)]
+    if let port = network.vxlanPort { ports.append(.udp(port)) }
+    if state?.workerOf == nil {
+      let store = port(of: state?.storeURL) ?? 2_379
+      ports += [.tcp(port(of: state?.apiServerURL) ?? 6_443), .tcp(store, to: store + 1)]
+    }
+    let ranges = agents.settings.isEmpty ? [] : network.pods
+    return FirewallFacts(
+      active: firewall.map { ("\($0)", $0.commands(opening: ports)) },
+      disabledForwarding: ranges.map { $0.isV6 ? "net.ipv6.conf.all.forwarding" : "net.ipv4.ip_forward" }
+        .filter { Disk.readLine("/proc/sys/" + $0.replacing(".", with: "/")) == "0" },
+      reports: agents.reports, obstacle: agents.skipped)
+  }
+
+  func ranges() async throws -> RangeFacts {
+    let used = try await blocking { UsedNetwork.all() }
+    guard let state = try state.get() else {
+      guard (try? nodes.get()) == nil, server == nil else {
+        throw Finding.skipped(
+          "RangesUnknown", "\(directory) has no record of the cluster's ranges",
+          remedy: "join by the printed command, which refuses a collision")
+      }
+      return RangeFacts(used: used, lacksIPv4: MachineNetwork.lacksIPv4)
+    }
+    let (network, bridges) = (state.network ?? .standard, await agents.value.settings.map(\.bridge))
+    let foreign = used.foreign(to: network) { UsedNetwork.isClusterLink($0) || bridges.contains(where: $0.hasPrefix) }
+    return RangeFacts(network: network, used: foreign)
+  }
+
+  func mtu() async -> MTUFacts {
+    let (address, agents) = ((try? state.get())?.address.flatMap { IPAddress($0) }, await agents.value)
+    return MTUFacts(
+      linkMTU: Int(Machine.outboundMTU(alsoBy: address)), reports: agents.reports, obstacle: agents.skipped)
+  }
+
+  func dns() async throws -> DNSFacts {
+    let agent = await agents.value.settings.first
+    let probes = try await blocking(inNetworkOf: agent?.pid) {
+      let servers = agent?.upstreamServers ?? ResolverConfiguration(NodeResolver().text).servers
+      // The root zone's record names nothing of this machine, and every resolver has it.
+      let query = DomainNameQuery.question("", .zone)
+      return Probe.run(servers.prefix(Doctor.Limits.sockets).map { Probe(host: $0, port: 53, query: query) })
+    }
+    return DNSFacts(servers: probes.map { ($0.host, $0.contact) })
+  }
+
+  func service() async throws -> [Finding] {
+    let nodes = try nodes.get()
+    guard !nodes.isEmpty else {
+      throw Finding.skipped("NoNode", "this machine runs no node", remedy: "run 'martlet doctor' on one that does")
+    }
+    return await nodes.concurrentMap { node in
+      do { return try await service(from: node).findings } catch { return [Finding(error)] }
+    }.flatMap(\.self)
+  }
+
+  private func service(from node: Node) async throws -> ServiceFacts {
+    let agent = try await blocking { try AgentConnection(node, timeout: timeout / 3) }
+    let settings = agent.settings
+    guard let address = settings.serviceAddress.flatMap({ IPAddress($0) }), let nameServer = settings.nameServer else {
+      throw Finding.skipped("NoAPI", "node \(settings.name) knows no Services yet", remedy: "see the check api")
+    }
+    // Paths that are down belong to the check of the nodes.
+    let paths = (PathFiles(ofProcess: "\(settings.pid)").report()?.paths ?? []).filter { $0.state == .up }
+      .prefix(Doctor.Limits.podPeers)
+    let query = DomainNameQuery.question(
+      "kubernetes.default.svc.\(settings.domain)", address.isV6 ? .longAddress : .address)
+    let probes =
+      [Probe(host: "\(address)", port: 443), Probe(host: nameServer, port: 53, query: query)]
+      + paths.map { Probe(host: CIDR($0.podCIDR).map { "\($0[1])" } ?? "", port: 53) }
+    let pod = try await blocking { try agent.startPod(timeout: timeout) }
+    let ended = try await blocking(inNetworkOf: pod) { Probe.run(probes) }
+    try await blocking { agent.removePod() }
+    return ServiceFacts(
+      node: settings.name, address: "\(address)", service: ended[0].contact, nameServer: nameServer,
+      lookup: ended[1].contact, resolved: ended[1].resolvedAddresses,
+      peers: zip(paths, ended.dropFirst(2)).map { ($0.node, $1.contact) })
+  }
+}

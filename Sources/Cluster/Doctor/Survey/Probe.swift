@@ -1,0 +1,84 @@
+import DNS
+import Glibc
+import Linux
+import Primitives
+
+/// A TCP connection or a DNS query. It uses plain sockets, which belong to the calling thread's network namespace.
+struct Probe: Sendable {
+  /// An IP address; a link-local one with `%INTERFACE`.
+  var host: String
+  var port: Int
+  /// Nil for a TCP connection.
+  var query: [UInt8]?
+  var contact: Contact = .silent
+  var response: [UInt8] = []
+
+  /// Blocks until all have ended, or for the time of one answer.
+  static func run(_ given: [Probe]) -> [Probe] {
+    var probes = given
+    var waits = probes.indices.map {
+      pollfd(fd: probes[$0].open(), events: Int16(probes[$0].query == nil ? POLLOUT : POLLIN), revents: 0)
+    }
+    defer { for wait in waits where wait.fd >= 0 { close(wait.fd) } }
+    var nextQuery = ContinuousClock.now
+    let deadline = nextQuery + Doctor.Limits.answer
+    while waits.contains(where: { $0.fd >= 0 }), .now < deadline {
+      if .now >= nextQuery {
+        nextQuery += .seconds(1)
+        for (probe, wait) in zip(probes, waits) where wait.fd >= 0 {
+          if let query = probe.query { send(wait.fd, query, query.count, 0) }
+        }
+      }
+      guard poll(&waits, nfds_t(probes.count), 100) > 0 else { continue }
+      for index in waits.indices where waits[index].revents != 0 && probes[index].receive(from: waits[index].fd) {
+        close(waits[index].fd)
+        waits[index].fd = -1
+      }
+    }
+    return probes
+  }
+
+  /// - Returns: the socket; -1 where the probe has ended.
+  private mutating func open() -> Int32 {
+    var hints = addrinfo()
+    hints.ai_flags = AI_NUMERICHOST
+    var list: UnsafeMutablePointer<addrinfo>?
+    guard getaddrinfo(host, "\(port)", &hints, &list) == 0, let place = list?.pointee else {
+      contact = .failed("not an IP address")
+      return -1
+    }
+    defer { freeaddrinfo(list) }
+    let type = (query == nil ? SOCK_STREAM : SOCK_DGRAM).rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue
+    let handle = socket(place.ai_family, Int32(type), 0)
+    if handle >= 0, connect(handle, place.ai_addr, place.ai_addrlen) == 0 || errno == EINPROGRESS { return handle }
+    end(error: errno)
+    if handle >= 0 { close(handle) }
+    return -1
+  }
+
+  /// - Returns: whether the probe has ended.
+  private mutating func receive(from handle: Int32) -> Bool {
+    var (error, size): (Int32, socklen_t) = (0, 4)
+    getsockopt(handle, SOL_SOCKET, SO_ERROR, &error, &size)
+    guard error == 0, let query else {
+      end(error: error)
+      return true
+    }
+    // The query allows no longer response.
+    var bytes = [UInt8](repeating: 0, count: 512)
+    let count = recv(handle, &bytes, 512, 0)
+    guard count >= 12, bytes[..<2] == query[..<2] else { return false }
+    response = Array(bytes[..<count])
+    let errors: [UInt8: String] = [2: "SERVFAIL", 5: "REFUSED"]
+    contact = errors[bytes[3] & 0x0F].map(Contact.failed) ?? .answered
+    return true
+  }
+
+  private mutating func end(error: Int32) {
+    contact = error == 0 ? .answered : error == ECONNREFUSED ? .refused : .failed(errorText(error))
+  }
+
+  var resolvedAddresses: [String] {
+    ((try? DomainNameMessage.addresses(in: response)) ?? []).compactMap { IPAddress(bytes: $0)?.description }
+  }
+}

@@ -1,0 +1,52 @@
+import ArgumentParser
+import Doctor
+import Foundation
+import KubeClient
+import Machines
+import Primitives
+
+extension Check: ExpressibleByArgument {}
+
+/// `martlet doctor`: what is wrong with this machine.
+struct DoctorCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "doctor", abstract: "Check this machine and its cluster, and say how to fix what is wrong.",
+    discussion: """
+      Works before and after 'martlet up'. A check that can't run, for instance without root, is reported as skipped. \
+      Exits with 1 if a check has failed.
+
+        sudo martlet doctor
+        sudo martlet doctor --json dns service
+      """)
+
+  @Argument(help: "The checks to run (default: all).")
+  var checks: [Check] = []
+
+  @Option(help: ArgumentHelp(DataDirectory.help))
+  var dataDir: String?
+
+  @Option(help: "Check only this one of the machine's nodes.")
+  var nodeName: String?
+
+  @Option(help: ArgumentHelp("Before joining: an API server to reach and to compare clocks with.", valueName: "url"))
+  var server: String?
+
+  @Option(help: ArgumentHelp("How long each check may take. They run side by side.", valueName: "seconds"))
+  var timeout: Int = Doctor().timeoutSeconds
+
+  @Flag(help: "Print the findings as JSON.")
+  var json: Bool = false
+
+  func run() async throws {
+    guard (1...600).contains(timeout) else { throw UsageFailure("--timeout must be from 1 to 600 seconds") }
+    var doctor = Doctor()
+    (doctor.directory, doctor.nodeName, doctor.timeoutSeconds) = (dataDir, nodeName, timeout)
+    doctor.server = server.flatMap { Kubeconfig.Server(url: $0) }
+    if let server, !(1...65_535).contains(doctor.server?.port ?? 0) {
+      throw UsageFailure("--server must be a URL such as https://10.0.0.1:6443, not '\(server)'")
+    }
+    let report = await doctor.run(checks.isEmpty ? Check.allCases : checks)
+    try FileHandle.standardOutput.write(contentsOf: Data(((json ? report.json() : report.text) + "\n").utf8))
+    if report.hasFailed { throw ExitCode.failure }
+  }
+}
