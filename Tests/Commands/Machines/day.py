@@ -19,6 +19,8 @@ from report import HEADING, Step
 PARTS = ("store", "apiserver", "scheduler", "controllers", "node", "proxy", "dns", "ingress")
 # A part asks the next API server when its own has hung for so long.
 API_FAILOVER_SECONDS = 10
+# For how long requests to the other machines may fail after one is lost.
+LOSS_SECONDS = 3
 INGRESS_RESTART_SECONDS = 2
 
 
@@ -27,25 +29,26 @@ class Day:
         self.cluster = Cluster(site, build, SHORT_TIMEOUTS if is_short else DEFAULT_TIMEOUTS)
         self.newer = newer
         self.is_short = is_short
+        # The short form shares its machine with other tests, and only shows that nobody waits for the grace period.
+        self.allowance = self.cluster.timeouts.grace_period - 1 if is_short else LOSS_SECONDS
         self.shop = shop.Shop()
         self.load = Load(requests_per_second=5)
         self.steps: list[Step] = []
 
     @property
     def margin(self) -> int:
-        """What a lost machine may cost beyond the grace period.
+        """How long after the grace period the control plane may take to give a machine up.
 
         It may have led the controllers: their lease must run out, and the next leader counts the grace period anew.
-        That one looks once a monitor period, and may have to turn to another API server. The last request that goes
-        astray fails only when the client gives up.
+        That one looks once a monitor period, and may have to turn to another API server.
         """
         timeouts = self.cluster.timeouts
-        return timeouts.leader_lease + timeouts.monitor_period + API_FAILOVER_SECONDS + shop.REQUEST_SECONDS
+        return timeouts.leader_lease + timeouts.monitor_period + API_FAILOVER_SECONDS
 
     def run(self) -> None:
         print(
             f"Marks: no failed request and no restarted container in a planned step. After a loss requests may fail\n"
-            f"for the grace period of {self.cluster.timeouts.grace_period} s and a margin of {self.margin} s.\n"
+            f"for {self.allowance} s.\n"
         )
         print(HEADING)
         a, b, c = self.install()
@@ -214,14 +217,12 @@ class Day:
         self._lose(f"{host} is cut off", host, host.machine.cut_off)
 
     def _lose(self, name: str, host: Host, fault: Callable[[], None]) -> None:
-        allowance = self.cluster.timeouts.grace_period + self.margin
         others = [other for other in self.cluster.hosts if other is not host]
-        with self.step(name, allowance) as step:
+        with self.step(name, self.allowance) as step:
             before = [other.containers() for other in others]
             self.load.remove(host.address)
             fault()
-            self.cluster.wait_until_lost(host, allowance + 30)
-            # While the lost pods are still endpoints, a request misses them by a chance of 4 in 9.
+            self.cluster.wait_until_lost(host, self.cluster.timeouts.grace_period + self.margin + 30)
             self.load.wait_for_answers(8)
             if before != [other.containers() for other in others]:
                 step.faults.append("containers of the other machines have changed")

@@ -52,7 +52,14 @@ enum PathTable {
     let hooks = [("input", input), ("forward", forward), ("output", output)].flatMap { hook, rules in
       ["chain \(hook) {", "type filter hook \(hook) priority -90;"] + rules + ["}"]
     }
-    let parts: [[String]] = [["table \(table) {"], sets, ["chain tunnel-guard {"], guarding, ["drop", "}"], hooks]
+    // The first NAT decision counts: a Service or host port with this number must not capture the tunnel.
+    let ip = settings.node.addresses.first?.isV6 == true ? "ip6" : "ip"
+    let exemptions = ["prerouting", "output"].map { hook in
+      "chain nat-\(hook) { type nat hook \(hook) priority -120; \(vxlan) dnat \(ip) to \(ip) daddr; }"
+    }
+    let parts: [[String]] = [
+      ["table \(table) {"], sets, ["chain tunnel-guard {"], guarding, ["drop", "}"], hooks, exemptions,
+    ]
     return NftCommand.removal(of: table) + parts.joined().joined(separator: "\n") + "\n}\n"
   }
 }
