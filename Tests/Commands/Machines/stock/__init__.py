@@ -1,0 +1,17 @@
+"""The steps of stock_machines.py. Each raises where it fails, and otherwise leaves a cluster that any later step can use."""
+
+from . import firewalls, resources, starts
+from .bench import Bench
+from .lan import serve_lan
+from .paths import check_paths
+from .virtual_machine import VirtualMachine
+
+# With the whole cluster in the virtual machine.
+STEPS_ALONE = {"up": starts.up, "doctor": starts.doctor, "clock": starts.clock}
+STEPS = {
+    "paths": check_paths, "limits": resources.limits, "scores": resources.scores, "reservations": resources.reservations,
+    "reboot": starts.reboot, "power-cut": starts.power_cut,
+    "docker": firewalls.docker, "ufw": firewalls.ufw, "firewalld": firewalls.firewalld,
+} | STEPS_ALONE
+
+__all__ = ["STEPS", "STEPS_ALONE", "Bench", "VirtualMachine", "serve_lan"]
