@@ -77,7 +77,8 @@ import Testing
     #expect(network.paths[0].state == .unknown)
   }
 
-  @Test("one node's flag fixes the transport, and the diagnosis names it", arguments: [PathOptions.Mode.routes, .vxlan])
+  @Test(
+    "one node's flag fixes the transport, and the diagnosis names it", arguments: [PathOptions.Mode.routes, .vxlan])
   func fixed(mode: PathOptions.Mode) throws {
     var network = SimulatedNetwork(other: mode)
     network.carries = mode == .routes ? [.vxlan] : [.routes]

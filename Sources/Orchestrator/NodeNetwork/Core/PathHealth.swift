@@ -31,7 +31,9 @@ struct PathHealth: Sendable {
     static let searchInterval: Int = 150
     static let searchVisits: Int = 12
     /// MTUs of common links: PPPoE, tunnels, clouds, VPNs.
-    static let mtus: [Int] = [1_500, 1_492, 1_480, 1_460, 1_450, 1_420, 1_400, 1_380, 1_350, 1_300, 1_280, 1_200, 1_000]
+    static let mtus: [Int] = [
+      1_500, 1_492, 1_480, 1_460, 1_450, 1_420, 1_400, 1_380, 1_350, 1_300, 1_280, 1_200, 1_000,
+    ]
   }
 
   enum Probe: Hashable, Sendable {
@@ -74,7 +76,10 @@ struct PathHealth: Sendable {
 
   mutating func update(_ next: Peer) {
     guard next != peer else { return }
-    guard next.node == peer.node, next.isProbed else { return self = PathHealth(next, transport: transport) }
+    guard next.node == peer.node, next.isProbed else {
+      self = PathHealth(next, transport: transport)
+      return
+    }
     peer = next
     use(next.fixedTransport ?? transport)
   }

@@ -52,7 +52,8 @@ extension FirewallChain.Rule {
 
   /// - Parameter words: a line of `iptables -S`, behind `-A CHAIN`.
   init(iptables words: [String]) {
-    let isUnconditional = words.first == "-j" || words.starts(with: ["-m", "comment"]) && words.count { $0 == "-m" } == 1
+    let isUnconditional =
+      words.first == "-j" || words.starts(with: ["-m", "comment"]) && words.count { $0 == "-m" } == 1
     let target = isUnconditional ? words.drop { $0 != "-j" }.dropFirst().first ?? "" : ""
     // ufw logs and rejects in chains of its own, which come after the user's rules.
     let isLast = ["DROP", "REJECT"].contains(target) || target.hasPrefix("ufw") && target.contains("-after-")
@@ -62,7 +63,8 @@ extension FirewallChain.Rule {
   init(nft rule: Value) {
     let statements = Set(rule["expr"].elements.flatMap { $0.members.map(\.key) }).subtracting(["counter", "log"])
     // firewalld rejects inside the chains of its zones.
-    let isLast = statements == ["drop"] || statements == ["reject"] || rule["table"] == "firewalld" && statements == ["jump"]
+    let isLast =
+      statements == ["drop"] || statements == ["reject"] || rule["table"] == "firewalld" && statements == ["jump"]
     self = [.probes, .pods].first { rule["comment"].string == $0.comment } ?? (isLast ? .catchAll : .other)
   }
 }

@@ -22,7 +22,8 @@ struct FirewallKeeper: Sendable {
       } catch {
         written = nil
         let cause = "cannot write the nftables table \(table), without which VXLAN stays off: \(error)"
-        problems.append(.init(reason: "FirewallNotOpened", cause: cause, remedy: "check nftables with 'martlet doctor'"))
+        problems.append(
+          .init(reason: "FirewallNotOpened", cause: cause, remedy: "check nftables with 'martlet doctor'"))
         if var socket = try? RouteSocket(), rules?.isEmpty != false, !Task.isCancelled {
           try? socket.delete(settings.tunnel)
         }

@@ -52,7 +52,8 @@ public enum FirewallRules {
 
   /// iptables refuses a table in which nft has written, so its tables are changed with iptables.
   static func iptablesProgram(of chain: Value) -> String? {
-    guard chain["table"] == "filter", chain["family"] != "inet", chain["name"].string == chain["hook"].string?.uppercased()
+    guard chain["table"] == "filter", chain["family"] != "inet",
+      chain["name"].string == chain["hook"].string?.uppercased()
     else { return nil }
     let name = chain["family"] == "ip" ? "iptables" : "ip6tables"
     return [name + "-nft", name].first { Executable.find($0) != nil }
@@ -60,14 +61,17 @@ public enum FirewallRules {
 
   static func iptablesPrograms(_ chains: [Value]) -> [String] {
     // Asking the legacy program would create its table.
-    let legacy = ["ip", "ip6"].filter { NodeFiles.text("/proc/self/net/\($0)_tables_names")?.contains("filter") == true }
+    let legacy = ["ip", "ip6"].filter {
+      NodeFiles.text("/proc/self/net/\($0)_tables_names")?.contains("filter") == true
+    }
     return Set(chains.compactMap(iptablesProgram)).sorted()
       + legacy.map { $0 + "tables-legacy" }.filter { Executable.find($0) != nil }
   }
 
   /// The chains `INPUT`, `FORWARD` and `OUTPUT`, by name.
   static func list(iptables program: String) throws -> [String: FirewallChain] {
-    let text = String(decoding: try SystemProgram(program).output(["-w", "5", "-S"], mostBytes: 64 << 20), as: UTF8.self)
+    let text = String(
+      decoding: try SystemProgram(program).output(["-w", "5", "-S"], mostBytes: 64 << 20), as: UTF8.self)
     var chains: [String: FirewallChain] = [:]
     for line in text.split(separator: "\n") {
       let words = line.split(separator: " ").map(String.init)
@@ -95,7 +99,9 @@ public enum FirewallRules {
   private static func edit(iptables program: String, opening: Bool) throws {
     func run(_ command: [String], _ rule: FirewallChain.Rule) throws {
       let only = rule == .probes ? ["-p", program.hasPrefix("ip6") ? "58" : "1"] : []
-      let rest = ["-m", "mark", "--mark", "\(mark)/\(mark)", "-m", "comment", "--comment", rule.comment, "-j", "ACCEPT"]
+      let rest = [
+        "-m", "mark", "--mark", "\(mark)/\(mark)", "-m", "comment", "--comment", rule.comment, "-j", "ACCEPT",
+      ]
       try SystemProgram(program).run(["-w", "5"] + command + only + rest)
     }
     for (name, listed) in try list(iptables: program) {

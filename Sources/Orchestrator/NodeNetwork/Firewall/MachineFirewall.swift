@@ -35,7 +35,9 @@ public enum MachineFirewall: Equatable, Sendable, CustomStringConvertible {
     for program in FirewallRules.iptablesPrograms(chains).sorted(by: >) {
       guard let input = try? FirewallRules.list(iptables: program)["INPUT"] else { continue }
       // ufw leaves its chains behind when it is disabled.
-      if (try? SystemProgram(program).run(["-S", program.hasPrefix("ip6") ? "ufw6-after-input" : "ufw-after-input"])) != nil {
+      if (try? SystemProgram(program).run(["-S", program.hasPrefix("ip6") ? "ufw6-after-input" : "ufw-after-input"]))
+        != nil
+      {
         if hasUfw { return .ufw }
         if !input.dropsByDefault { continue }
       }
@@ -43,7 +45,9 @@ public enum MachineFirewall: Equatable, Sendable, CustomStringConvertible {
     }
     for chain in chains where chain["hook"] == "input" && FirewallRules.iptablesProgram(of: chain) == nil {
       guard let input = try? FirewallRules.list(nft: chain).chain else { continue }
-      if input.dropsByDefault || input.rules.contains(.catchAll) { return .nftables(chain: FirewallRules.place(of: chain)) }
+      if input.dropsByDefault || input.rules.contains(.catchAll) {
+        return .nftables(chain: FirewallRules.place(of: chain))
+      }
     }
     return nil
   }
@@ -57,13 +61,20 @@ public enum MachineFirewall: Equatable, Sendable, CustomStringConvertible {
     }
   }
 
+  /// Since 2.2 firewalld locks its table, which keeps the pods' rule out.
+  private static var firewalldReload: String {
+    let (path, setting) = ("/etc/firewalld/firewalld.conf", "NftablesTableOwner")
+    guard NodeFiles.text(path)?.contains("\n\(setting)=yes") == true else { return "firewall-cmd --reload" }
+    return "sed -i 's/^\(setting)=yes/\(setting)=no/' \(path) && systemctl restart firewalld"
+  }
+
   /// Shell commands for the operator.
   public func commands(opening ports: [Ports]) -> [String] {
     switch self {
     case .ufw: ports.map { "ufw allow \($0.text(separator: ":"))/\($0.transport)" }
     case .firewalld:
       ports.map { "firewall-cmd --permanent --add-port=\($0.text(separator: "-"))/\($0.transport)" }
-        + ["firewall-cmd --reload"]
+        + [Self.firewalldReload]
     case .iptables(let program):
       ports.map { "\(program) -I INPUT -p \($0.transport) --dport \($0.text(separator: ":")) -j ACCEPT" }
     case .nftables(let chain):
