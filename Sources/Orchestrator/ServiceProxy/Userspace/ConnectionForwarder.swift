@@ -20,7 +20,8 @@ struct ConnectionForwarder: Sendable {
   func listen(at address: SocketAddress, group: any EventLoopGroup) async throws -> any Channel {
     var bootstrap = ServerBootstrap(group: group)
     if address.protocol == .inet6 { bootstrap = bootstrap.serverChannelOption(.v6Only, value: 1) }
-    return try await bootstrap
+    return
+      try await bootstrap
       .serverChannelOption(.backlog, value: Limits.backlog)
       .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
       // What a client sends waits in the kernel until somebody can have it.

@@ -37,7 +37,8 @@ final class DatagramForwarder: ChannelInboundHandler {
   ) async throws -> any Channel {
     var bootstrap = DatagramBootstrap(group: group)
     if address.protocol == .inet6 { bootstrap = bootstrap.channelOption(.v6Only, value: 1) }
-    return try await bootstrap
+    return
+      try await bootstrap
       .channelOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: Limits.datagram))
       .channelInitializer { channel in
         channel.eventLoop.makeCompletedFuture {

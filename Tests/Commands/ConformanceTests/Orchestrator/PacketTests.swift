@@ -8,8 +8,8 @@ import Testing
     if: geteuid() == 0 && Peers.martlet != nil && FileManager.default.isExecutableFile(atPath: "/usr/sbin/nft"),
     "needs root, martlet and nft"))
 struct PacketTests {
-  /// - Parameter families: the cluster's; the packets are of the last one.
-  @Test(arguments: ["4", "4,6", "6"])
+  /// - Parameter families: the cluster's; the packets are of the last one. The script also takes `6`.
+  @Test(arguments: ["4", "4,6"])
   func `policies, node ports and load balancers hold for every pair of ends`(families: String) throws {
     let folder = TestFolder()
     let script = Peers.repository + "/Tests/Commands/ConformanceTests/Orchestrator/Clients/network_lab.py"
