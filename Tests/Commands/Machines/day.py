@@ -185,7 +185,7 @@ class Day:
                 self.load.wait_for_answers(10)
 
     def kill_ingress(self) -> None:
-        """The one part that connections pass through: those end with it, and its ports are closed until it is back."""
+        """The one part that connections pass through: those end with it, and new ones wait until it is back."""
         host = self.cluster.hosts[0]
         with self.step(f"kill -9 of ingress on {host}", INGRESS_RESTART_SECONDS):
             old = host.part("ingress")
