@@ -311,6 +311,17 @@ struct RuntimeTests {
     try await fixture.end()
   }
 
+  @Test func `a container gets its terminal, however long the path of its directory`() async throws {
+    let fixture = try RuntimeFixture()
+    let pod = try await fixture.runtime.runPodSandbox(sandbox("terminal"))
+    var configuration = try await fixture.container("c", "test -t 0 && exit 7")
+    configuration.hasTerminal = true
+    let id = try await fixture.runtime.createContainer(in: pod, configuration)
+    try await fixture.runtime.startContainer(id)
+    #expect(try await fixture.waitForExit(id).code == 7)
+    try await fixture.end()
+  }
+
   @Test func `a container ends as a whole when its memory runs out`() async throws {
     guard Cgroups.detect() == .version2 else { return }
     let fixture = try RuntimeFixture()

@@ -97,13 +97,15 @@ extension CrunRuntime {
     if request.hasTerminal {
       listener = try SystemError.check(
         clinux_listen(files.container, files.socketName, 1), "listen in", files.container)
-      arguments += ["--console-socket", "\(files.container)/\(files.socketName)"]
+      // Relative: crun 0.17 refuses a path that is longer than a socket address.
+      arguments += ["--console-socket", files.socketName]
     }
     // `crun exec` ignores the score: a probe would be as safe from the OOM killer as the agent.
     let score = process["oomScoreAdj"].int ?? 0
     var program = OOMScore.program(sandbox.crunPath, arguments + [id.rawValue], score: score)
     program.environment = ["PATH=/usr/sbin:/usr/bin:/sbin:/bin"]
     program.mountNamespace = namespace.number
+    program.directory = files.container
     var started = StartedExec(pid: 0)
     var theirs: [Int32] = []
     defer { for descriptor in theirs { close(descriptor) } }

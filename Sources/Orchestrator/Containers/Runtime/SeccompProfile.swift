@@ -88,6 +88,8 @@ enum SeccompProfile {
     if !capabilities.contains(administrator) {
       calls.append(rule(["clone"], allows: true, value: 0, mask: namespaceFlags.reduce(0, |)))
       calls += namespaceFlags.map { rule(["clone"], allows: false, value: $0, mask: $0) }
+      // crun 0.17 ignores `defaultErrnoRet`, and after EPERM glibc starts no thread.
+      calls.append(["names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": Value(ENOSYS)])
     }
     return [
       "defaultAction": "SCMP_ACT_ERRNO", "defaultErrnoRet": Value(ENOSYS), "architectures": architectures,

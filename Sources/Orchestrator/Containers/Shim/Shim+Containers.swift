@@ -101,7 +101,8 @@ extension Shim {
       unlink(directory + "/console.sock")
       listener = try SystemError.check(
         clinux_listen(directory, "console.sock", 1), "listen in", directory)
-      arguments += ["--console-socket", directory + "/console.sock"]
+      // Relative to the bundle: crun 0.17 refuses a path that is longer than a socket address.
+      arguments += ["--console-socket", "console.sock"]
     } else {
       for index in 0..<2 {
         (pipes[index], ends[index + 1]) = try Self.makePipe(index, in: directory)
