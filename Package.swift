@@ -217,7 +217,8 @@ let package = Package(
       name: "Netfilter", dependencies: ["CLinux", "Linux", "Primitives"], path: "Sources/Orchestrator/Netfilter",
       swiftSettings: strict + small),
     .target(
-      name: "NodeNetwork", dependencies: ["Linux", "KubeAPI", "KubeClient", "Netfilter", "Primitives", logging],
+      name: "NodeNetwork",
+      dependencies: ["Linux", "KubeAPI", "KubeClient", "Netfilter", "Primitives", "CLinux", logging],
       path: "Sources/Orchestrator/NodeNetwork",
       swiftSettings: strictBesideFoundation + small),
     .target(name: "Patterns", dependencies: [], path: "Sources/Orchestrator/Patterns", swiftSettings: fastInside),

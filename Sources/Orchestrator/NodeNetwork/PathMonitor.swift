@@ -47,10 +47,13 @@ public actor PathMonitor {
   private var isGuarded: Bool = false
   private var firewallProblems: [PathReport.Problem] = []
   private var report: PathReport?
+  /// The nodes that the last agent had lost. They stay out of use until this one has had the time to judge them.
+  private var inherited: Set<String>
 
   public init(_ settings: NetworkSettings, client: APIClient, logger: Logger) {
     (self.settings, self.client, self.logger, own) = (settings, client, logger, settings.node)
     informer = Informer(.nodes, client: client, log: logger)
+    inherited = Set((PathFiles().report()?.paths ?? []).filter { $0.state == .down }.map(\.node))
     prober = Prober(settings)
     routes = PodRoutes(settings, files: PathFiles())
   }
@@ -120,7 +123,9 @@ public actor PathMonitor {
     repeat {
       for probe in schedule.tick(answers: prober.answers(), random: &random) { prober.send(probe) }
       if schedule.hasChanged || .now >= heartbeat {
-        try? files.write(unreachable: schedule.unreachableNodes)
+        if schedule.now > 2 * PathHealth.Limits.firstMisses { inherited = [] }
+        if !inherited.isEmpty { inherited.subtract(schedule.paths.values.filter { $0.state == .up }.map(\.peer.node)) }
+        try? files.write(unreachable: schedule.unreachableNodes.union(inherited))
         heartbeat = .now + PathFiles.heartbeat
       }
       (isPending, schedule.hasChanged) = (isPending || schedule.hasChanged, false)

@@ -66,7 +66,7 @@ enum ShimRequest: Equatable, Sendable {
     case ("network", _):
       guard let address = value["address"].string.flatMap({ IPAddress($0) }),
         let gateway = value["gateway"].string.flatMap({ IPAddress($0) }),
-        let length = value["prefixLength"].int, (0...32).contains(length)
+        let length = value["prefixLength"].int, (0...address.bitWidth).contains(length)
       else { return nil }
       self = .network(address: address, prefixLength: length, gateway: gateway)
     case ("start", let container?): self = .start(container)

@@ -8,11 +8,20 @@ struct FirewallKeeper: Sendable {
   let settings: NetworkSettings
   /// The table as this process wrote it; nil before that, and after a failure.
   private(set) var written: String?
+  /// The generation of nftables at the start of the last round without a problem.
+  private(set) var checked: UInt32?
 
   /// - Parameter nodes: nil until the API has listed them. The last agent's table then stays, since it knows more.
   mutating func repair(nodes: [ClusterNode]?) async -> [PathReport.Problem] {
     let table = PathTable.name(bridge: settings.bridge)
     let script = PathTable.script(settings, nodes: nodes ?? [])
+    // A node that has just joined may have sent before it was known here.
+    let dropped = script == written ? (try? await Disk.onThread { [self] in strangers(in: table) }) ?? [] : []
+    let generation = NftListing.generation
+    // Legacy iptables has no generation.
+    if script == written, generation != nil, generation == checked, FirewallRules.legacyPrograms.isEmpty {
+      return dropped
+    }
     var problems: [PathReport.Problem] = []
     let rules = try? await Disk.onThread { try NftListing.objects("rule", in: "chain", "inet", table, "tunnel-guard") }
     if rules?.isEmpty != false || nodes != nil && script != written {
@@ -29,8 +38,9 @@ struct FirewallKeeper: Sendable {
         }
       }
     }
-    let more = try? await Disk.onThread { [self] in FirewallRules.set(isOpen: true) + strangers(in: table) }
-    return problems + (more ?? [])
+    problems += (try? await Disk.onThread { FirewallRules.set(isOpen: true) }) ?? []
+    checked = problems.isEmpty ? generation : nil
+    return problems + dropped
   }
 
   /// The rules in the firewall stay while another node of this machine needs them.

@@ -60,12 +60,13 @@ public enum FirewallRules {
   }
 
   static func iptablesPrograms(_ chains: [Value]) -> [String] {
-    // Asking the legacy program would create its table.
-    let legacy = ["ip", "ip6"].filter {
-      NodeFiles.text("/proc/self/net/\($0)_tables_names")?.contains("filter") == true
-    }
-    return Set(chains.compactMap(iptablesProgram)).sorted()
-      + legacy.map { $0 + "tables-legacy" }.filter { Executable.find($0) != nil }
+    Set(chains.compactMap(iptablesProgram)).sorted() + legacyPrograms
+  }
+
+  /// Only those whose table exists: asking the program would create it.
+  static var legacyPrograms: [String] {
+    ["ip", "ip6"].filter { NodeFiles.text("/proc/self/net/\($0)_tables_names")?.contains("filter") == true }
+      .map { $0 + "tables-legacy" }.filter { Executable.find($0) != nil }
   }
 
   /// The chains `INPUT`, `FORWARD` and `OUTPUT`, by name.
