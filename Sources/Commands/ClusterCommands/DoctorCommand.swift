@@ -32,20 +32,20 @@ struct DoctorCommand: AsyncParsableCommand {
   var server: String?
 
   @Option(help: ArgumentHelp("How long each check may take. They run side by side.", valueName: "seconds"))
-  var timeout: Int = Doctor().timeoutSeconds
+  var timeout: Int = Checkup().timeoutSeconds
 
   @Flag(help: "Print the findings as JSON.")
   var json: Bool = false
 
   func run() async throws {
     guard (1...600).contains(timeout) else { throw UsageFailure("--timeout must be from 1 to 600 seconds") }
-    var doctor = Doctor()
-    (doctor.directory, doctor.nodeName, doctor.timeoutSeconds) = (dataDir, nodeName, timeout)
-    doctor.server = server.flatMap { Kubeconfig.Server(url: $0) }
-    if let server, !(1...65_535).contains(doctor.server?.port ?? 0) {
+    var checkup = Checkup()
+    (checkup.directory, checkup.nodeName, checkup.timeoutSeconds) = (dataDir, nodeName, timeout)
+    checkup.server = server.flatMap { Kubeconfig.Server(url: $0) }
+    if let server, !(1...65_535).contains(checkup.server?.port ?? 0) {
       throw UsageFailure("--server must be a URL such as https://10.0.0.1:6443, not '\(server)'")
     }
-    let report = await doctor.run(checks.isEmpty ? Check.allCases : checks)
+    let report = await checkup.run(checks.isEmpty ? Check.allCases : checks)
     try FileHandle.standardOutput.write(contentsOf: Data(((json ? report.json() : report.text) + "\n").utf8))
     if report.hasFailed { throw ExitCode.failure }
   }

@@ -181,13 +181,13 @@ import Testing
 
   @Test func aCheckThatHangsOrThrowsFails() async {
     let release = DispatchSemaphore(value: 0)
-    let hung = await Doctor.findings(within: .milliseconds(10)) {
+    let hung = await Checkup.findings(within: .milliseconds(10)) {
       try await blocking { release.wait() }
       return []
     }
     release.signal()
     expect(hung, "failure TimedOut")
-    let thrown = await Doctor.findings(within: .seconds(600)) { throw StartFailure("damaged") }
+    let thrown = await Checkup.findings(within: .seconds(600)) { throw StartFailure("damaged") }
     expect(thrown, "failure CheckFailed", saying: "damaged")
   }
 

@@ -47,7 +47,7 @@ final class AgentConnection: Sendable {
   /// Waits a while for the removal, which the agent finishes in any case.
   func removePod() {
     shutdown(socket.number, Int32(SHUT_WR))
-    let _: DoctorSocket.Pod? = try? Self.receive(from: socket, timeout: Doctor.Limits.answer)
+    let _: DoctorSocket.Pod? = try? Self.receive(from: socket, timeout: Checkup.Limits.answer)
   }
 
   private static func receive<Message: Decodable>(

@@ -96,7 +96,7 @@ extension Installation {
   }
 
   func otherNodes() async throws -> NodeFacts {
-    let deadline = ContinuousClock.now + timeout - Doctor.Limits.answer * 1.5
+    let deadline = ContinuousClock.now + timeout - Checkup.Limits.answer * 1.5
     var facts = NodeFacts()
     do {
       let nodes = try await listNodes()
@@ -109,7 +109,7 @@ extension Installation {
         .init(name: node.name, place: "\(probe.host) port \(probe.port)", isReady: node.isReady)
       }
       repeat {
-        let batch = probes.prefix(Doctor.Limits.sockets)
+        let batch = probes.prefix(Checkup.Limits.sockets)
         probes = probes.dropFirst(batch.count)
         let ended = try await blocking { Probe.run(Array(batch)) }
         for (index, probe) in zip(batch.indices, ended) { facts.nodes[index].contact = probe.contact }
@@ -149,7 +149,7 @@ extension Installation {
   }
 
   private static func answer<Answer: Sendable>(
-    within timeout: Duration = Doctor.Limits.answer, _ request: @escaping @Sendable () async throws -> Answer
+    within timeout: Duration = Checkup.Limits.answer, _ request: @escaping @Sendable () async throws -> Answer
   ) async throws -> Answer {
     guard let answer = try await abandoning(after: timeout, request) else {
       throw StartFailure("no answer within \(timeout.components.seconds) s")

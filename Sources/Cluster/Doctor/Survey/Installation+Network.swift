@@ -65,7 +65,7 @@ extension Installation {
       let servers = agent?.upstreamServers ?? ResolverConfiguration(NodeResolver().text).servers
       // The root zone's record names nothing of this machine, and every resolver has it.
       let query = DomainNameQuery.question("", .zone)
-      return Probe.run(servers.prefix(Doctor.Limits.sockets).map { Probe(host: $0, port: 53, query: query) })
+      return Probe.run(servers.prefix(Checkup.Limits.sockets).map { Probe(host: $0, port: 53, query: query) })
     }
     return DNSFacts(servers: probes.map { ($0.host, $0.contact) })
   }
@@ -88,7 +88,7 @@ extension Installation {
     }
     // Paths that are down belong to the check of the nodes.
     let paths = (PathFiles(ofProcess: "\(settings.pid)").report()?.paths ?? []).filter { $0.state == .up }
-      .prefix(Doctor.Limits.podPeers)
+      .prefix(Checkup.Limits.podPeers)
     let query = DomainNameQuery.question(
       "kubernetes.default.svc.\(settings.domain)", address.isV6 ? .longAddress : .address)
     let probes =

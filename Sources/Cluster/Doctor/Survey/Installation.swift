@@ -37,18 +37,18 @@ struct Installation: Sendable {
   /// Asked once for all checks.
   let agents: Task<Agents, Never>
 
-  init(_ doctor: Doctor) {
+  init(_ checkup: Checkup) {
     let usual = [DataDirectory.local, DataDirectory.localNode, DataDirectory.system].first(where: Disk.exists)
     let given = NodeFiles.absolute(
-      doctor.directory ?? (try? DataDirectory.find(nil)) ?? usual
+      checkup.directory ?? (try? DataDirectory.find(nil)) ?? usual
         ?? (geteuid() == 0 ? DataDirectory.system : DataDirectory.local))
     // An agent knows only its node's directory.
     let parent = URL(filePath: given).deletingLastPathComponent().path
     let isOfNode = (try? Self.nodes(in: parent))?.contains { $0.directory == given } == true
     let directory = isOfNode ? parent : given
-    let nodes = Result { try Self.nodes(in: directory, named: doctor.nodeName) }.mapError { Finding($0) }
-    let timeout = Duration.seconds(doctor.timeoutSeconds)
-    (self.directory, self.nodes, self.timeout, server) = (directory, nodes, timeout, doctor.server)
+    let nodes = Result { try Self.nodes(in: directory, named: checkup.nodeName) }.mapError { Finding($0) }
+    let timeout = Duration.seconds(checkup.timeoutSeconds)
+    (self.directory, self.nodes, self.timeout, server) = (directory, nodes, timeout, checkup.server)
     state = Result {
       try Self.isPresent("\(directory)/\(MachineState.fileName)") ? MachineState(directory: directory) : nil
     }.mapError { Finding($0) }

@@ -21,7 +21,7 @@ struct Probe: Sendable {
     }
     defer { for wait in waits where wait.fd >= 0 { close(wait.fd) } }
     var nextQuery = ContinuousClock.now
-    let deadline = nextQuery + Doctor.Limits.answer
+    let deadline = nextQuery + Checkup.Limits.answer
     while waits.contains(where: { $0.fd >= 0 }), .now < deadline {
       if .now >= nextQuery {
         nextQuery += .seconds(1)

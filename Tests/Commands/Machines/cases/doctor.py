@@ -104,7 +104,7 @@ class DoctorBeforeStart(DoctorCase):
     def test_kernel_and_cgroups(self):
         no_crun = after_mounts("for path in $(which -a crun); do mount --bind /dev/null $path; done")
         self.expect(self.host, "kernel", "ProgramMissing", saying="crun", prefix=no_crun)
-        for right, features in ("sys_admin", ["namespaces"]), ("net_admin", ["bridge", "veth", "vxlan", "nftables"]):
+        for right, features in ("sys_admin", ["namespaces"]), ("net_admin", ["bridge", "veth", "nftables", "vxlan"]):
             findings = self.doctor(self.host, "kernel", prefix=["setpriv", f"--bounding-set=-{right}"])
             self.assertEqual([each["cause"].split(":")[0] for each in findings], [f"cannot use {x}" for x in features])
         empty = "mount -t tmpfs none /sys/fs/cgroup"
@@ -175,8 +175,9 @@ class DoctorInCluster(DoctorCase):
         self.expect(self.worker, "clock", saying=self.first.address)
         self.expect(self.worker, "clock", "ClockSkew", saying="ahead of", prefix=at_time("+10m"))
         self.expect(self.worker, "", "ClockBehind", "ClockSkew", "CertificateNotYetValid", prefix=at_time("-30d"))
+        self.expect(self.worker, "certificates", "CertificateExpiresSoon", prefix=at_time("+350d"))
         for host in self.first, self.worker:
-            self.expect(host, "certificates", "CertificateExpiresSoon", prefix=at_time("+350d"))
+            self.expect(host, "certificates", "CAExpiresSoon", prefix=at_time("+3640d"))
             self.expect(host, "certificates", "CertificateExpired", "CAExpired", prefix=at_time("+11y"))
 
     def test_a_machine_that_is_about_to_join(self):

@@ -9,7 +9,7 @@ import TransportSecurity
 ///
 /// Checks run side by side and share nothing but the ``Installation``, so one that hangs costs only its own findings.
 /// The doctor repairs nothing.
-public struct Doctor: Sendable {
+public struct Checkup: Sendable {
   enum Limits {
     /// For one answer from the network. TCP has sent three times by then.
     static let answer: Duration = .seconds(4)
