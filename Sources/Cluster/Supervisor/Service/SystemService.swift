@@ -120,6 +120,7 @@ public enum SystemService {
       let result = start.result.withLock { $0 }
       // Before systemd tries again.
       if case .failure? = result { try? control("stop") }
+      let began = ContinuousClock.now
       let lines = journal.newLines()
       last = lines.last ?? last
       if case .failure(let error)? = result {
@@ -131,7 +132,11 @@ public enum SystemService {
       // One round more: the greeting may come a moment after the notification.
       if isReady { return }
       isReady = result != nil
-      try await Task.sleep(for: .milliseconds(500))
+      // On a slow machine journalctl would take a third of the CPU from the start that it reports on.
+      let next = began + min((.now - began) * 20, .seconds(30))
+      repeat {
+        try await Task.sleep(for: .milliseconds(500))
+      } while ContinuousClock.now < next && start.result.withLock({ $0 == nil })
     }
   }
 
