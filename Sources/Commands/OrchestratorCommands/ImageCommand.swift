@@ -61,7 +61,7 @@ struct ImageCommand: ParsableCommand {
 
   struct Import: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Import an OCI image layout: a directory, or a tar archive of one.",
+      abstract: "Import an OCI image layout or a 'docker save' archive.",
       discussion: """
         Archives are what 'docker save', 'podman save --format oci-archive', 'skopeo copy … oci-archive:' \
         and 'docker buildx build --output type=oci' write. Every digest is verified, and every layer \

@@ -1,4 +1,5 @@
 import ArgumentParser
+import Foundation
 import Images
 import Linux
 import Logging
@@ -43,13 +44,26 @@ struct RegistryFlags: ParsableArguments {
       valueName: "registry"))
   var insecureRegistry: [String] = []
 
+  @Option(help: ArgumentHelp("kubelet's CredentialProviderConfig: a file, or a directory of them.", valueName: "path"))
+  var imageCredentialProviderConfig: String?
+
+  @Option(help: ArgumentHelp("Directory with the credential provider plug-ins.", valueName: "directory"))
+  var imageCredentialProviderBinDir: String?
+
   /// Reads the files once, so that a fault in them is told at the start.
   ///
   /// - Parameters:
   ///   - directory: the node's.
   ///   - direct: ranges and domains within the cluster, which no proxy reaches.
   func settings(directory: String, direct: [String], log: Logger) throws -> RegistrySettings {
-    for (flag, path) in [("--private-registry", privateRegistry), ("--hosts-dir", hostsDir)] {
+    let paths = [
+      ("--private-registry", privateRegistry), ("--hosts-dir", hostsDir),
+      ("--image-credential-provider-config", imageCredentialProviderConfig),
+    ]
+    guard (imageCredentialProviderConfig == nil) == (imageCredentialProviderBinDir == nil) else {
+      throw StartFailure("--image-credential-provider-config and --image-credential-provider-bin-dir need each other")
+    }
+    for (flag, path) in paths {
       guard let path, access(path, R_OK) != 0 else { continue }
       throw StartFailure("\(flag): can't read \(path): \(errorText(errno))")
     }
@@ -63,6 +77,11 @@ struct RegistryFlags: ParsableArguments {
     settings.usesDefaultEndpoint = disablesDefaultEndpoint != true
     do {
       settings.proxies = try ProxySettings(direct: direct) { name in getenv(name).map { String(cString: $0) } }
+      if let path = imageCredentialProviderConfig, let programs = imageCredentialProviderBinDir {
+        settings.credentialProviders = try CredentialProviderFile.read(
+          NodeFiles.absolute(path), programs: NodeFiles.absolute(programs),
+          environment: ProcessInfo.processInfo.environment)
+      }
       for warning in try settings.check() {
         log.warning("{warning}", metadata: ["msg": "check the registry configuration", "warning": "\(warning)"])
       }

@@ -6,6 +6,8 @@ public struct Image: Sendable, Equatable {
   public var id: Digest
   /// The digest of the manifest by which it came.
   public var manifest: Digest
+  /// The digest of the multi-platform index that led to the manifest, if there was one.
+  public var index: Digest?
   /// All names under which the store has it.
   public var names: [String]
   /// Whether it came from a registry; else somebody brought it to this node.
@@ -43,11 +45,11 @@ public struct Image: Sendable, Equatable {
     }
   }
 
-  /// How Kubernetes names the image in a container's status: repository and manifest digest.
+  /// How Kubernetes names the image in a container's status: repository and the digest that its tag stood for.
   public var repositoryDigest: String {
     guard let name = names.first, let reference = ImageName(name) else {
       return id.description
     }
-    return "\(reference.repository)@\(manifest)"
+    return "\(reference.repository)@\(index ?? manifest)"
   }
 }

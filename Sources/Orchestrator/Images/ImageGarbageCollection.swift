@@ -20,7 +20,7 @@ public struct ImageGarbageCollection: Sendable, Equatable {
 
   /// - Parameters:
   ///   - images: with the time of their last use.
-  ///   - used: manifests of images that containers have.
+  ///   - used: manifests or indexes of images that containers have.
   ///   - total: the disk's size in bytes.
   ///   - available: what is left of it.
   /// - Returns: the manifests of those to remove.
@@ -46,6 +46,7 @@ public struct ImageGarbageCollection: Sendable, Equatable {
     var removed: [Digest] = []
     for (image, lastUse) in images.sorted(by: { $0.lastUse < $1.lastUse }) where excess > 0 {
       guard image.isPulled, !used.contains(image.manifest), now.since(lastUse) >= minimumAge else { continue }
+      if let index = image.index, used.contains(index) { continue }
       removed.append(image.manifest)
       // Its layers lie here twice: as they came, and unpacked, which is rarely less.
       excess -= image.size * 2

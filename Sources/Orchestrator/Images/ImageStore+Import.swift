@@ -4,7 +4,7 @@ import KubeAPI
 import Linux
 
 extension ImageStore {
-  /// Imports the images of an OCI image layout.
+  /// Imports the images of an OCI image layout or a classic `docker save` archive.
   ///
   /// - Parameters:
   ///   - path: a layout's directory, or a tar archive of one (plain, gzip or zstd), as `docker save` of version
@@ -84,8 +84,16 @@ extension ImageStore {
     _ source: String, _ name: String?, _ architecture: String
   ) throws -> [Image] {
     guard Disk.exists(source + "/index.json"), Disk.exists(source + "/oci-layout") else {
-      throw ImageError(
-        .corrupt, "\(source): not an OCI image layout (no index.json and oci-layout in it)")
+      guard Disk.exists(source + "/manifest.json") else {
+        throw ImageError(
+          .corrupt,
+          "\(source): not an OCI image layout (no index.json and oci-layout in it) "
+            + "or a 'docker save' archive (no manifest.json)")
+      }
+      let archive = DockerArchive(source: source, layout: staging + "/docker")
+      defer { try? Disk.removeTree(archive.layout) }
+      let descriptors = try archive.convert(document(source + "/manifest.json").elements, keepsTags: name == nil)
+      return try importManifests(descriptors, from: archive.layout, name, architecture)
     }
     return try importManifests(
       document(source + "/index.json")["manifests"].elements, from: source, name, architecture)
@@ -139,11 +147,13 @@ extension ImageStore {
       for (index, layer) in manifest["layers"].elements.enumerated() {
         try unpackLayer(layer, image.diffIDs[index], as: image.layers[index], above: image.layers[..<index])
       }
+      image.index = Digest(descriptor["annotations"][Self.indexAnnotation].string ?? "")
       images.append(image)
       var annotations: Value = [
         Self.fullNameAnnotation: Value(reference.description),
         Self.nameAnnotation: Value(reference.description),
       ]
+      if let index = image.index { annotations[Self.indexAnnotation] = Value("\(index)") }
       if isPulled { annotations[Self.pulledAnnotation] = "true" }
       entries.append([
         "mediaType": descriptor["mediaType"], "digest": descriptor["digest"],
@@ -162,18 +172,21 @@ extension ImageStore {
     guard found.count < Limits.manifests, depth < 4 else {
       throw ImageError(.refused, "the layout holds too many or too deeply nested manifests")
     }
-    let platform = descriptor["platform"]
-    if let wanted = platform["architecture"].string, wanted != architecture { return }
-    if let system = platform["os"].string, system != "linux" { return }
+    let platform = ImagePlatform(architecture: architecture)
+    guard platform.rank(descriptor["platform"]) != nil else { return }
     guard let digest = Digest(descriptor["digest"].string ?? "") else {
       throw ImageError(.corrupt, "a descriptor without a sha256 digest")
     }
     let type = descriptor["mediaType"].string ?? ""
     if type.hasSuffix("image.index.v1+json") || type.hasSuffix("manifest.list.v2+json") {
-      for child in try read(digest)["manifests"].elements {
-        try collect(
-          child, name: name ?? Self.name(of: child), architecture, depth: depth + 1, read, &found)
+      let start = found.count
+      for child in platform.candidates(in: try read(digest)) {
+        let childName = name ?? Self.name(of: child)
+        // The best variant comes first, and the layout may lack the blobs of the others.
+        if child.has("platform"), found[start...].contains(where: { $0.name == childName }) { continue }
+        try collect(child, name: childName, architecture, depth: depth + 1, read, &found)
       }
+      if found.count == start + 1 { found[start].descriptor["annotations"][Self.indexAnnotation] = Value("\(digest)") }
     } else if type.hasSuffix("image.manifest.v1+json") || type.hasSuffix("manifest.v2+json") {
       let configuration = try read(digest)["config"]
       // Attestations are manifests too, of no platform.
@@ -229,6 +242,8 @@ extension ImageStore {
     // What a crash has left: directories in it may not have their access yet.
     try Disk.removeTree(temporary)
     try Disk.makeDirectories(temporary, mode: 0o755)
+    // mkdir applies the umask.
+    guard chmod(temporary, 0o755) == 0 else { throw SystemError("chmod", temporary) }
     do {
       let actual = try Self.unpack(blobPath(digest), into: temporary, above: lower.reversed().map(layerPath))
       guard actual == diffID else {

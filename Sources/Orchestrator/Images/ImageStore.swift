@@ -27,8 +27,8 @@ public struct ImageStore: Sendable {
   enum Limits {
     /// The largest index, manifest or configuration, in bytes.
     static let documentBytes: Int64 = 4 << 20
-    /// Docker's own limit: there are no images with more.
-    static let layers = 127
+    /// The most that overlayfs stacks.
+    static let layers = 500
     /// Images in one layout to import.
     static let manifests = 128
   }
@@ -37,6 +37,8 @@ public struct ImageStore: Sendable {
   static let fullNameAnnotation = "io.containerd.image.name"
   /// Marks what came from a registry, and may be looked for there again.
   static let pulledAnnotation = "io.martlet.image.pulled"
+  /// The digest of the index that led to a manifest. The index itself isn't kept.
+  static let indexAnnotation: String = "io.martlet.image.index"
 
   public init(root: String) { self.root = root }
 
@@ -76,7 +78,7 @@ public struct ImageStore: Sendable {
   /// The image of a reference in any spelling, an image id, or nil if the store has none.
   public func find(_ reference: String) throws -> Image? {
     if let id = Digest(reference) {
-      return try list().first { $0.id == id || $0.manifest == id }
+      return try list().first { $0.id == id || $0.manifest == id || $0.index == id }
     }
     guard let wanted = ImageName(reference) else {
       throw ImageError(.invalidReference, "couldn't parse image name \"\(reference)\"")
@@ -85,9 +87,8 @@ public struct ImageStore: Sendable {
       guard let name = Self.name(of: descriptor), let known = ImageName(name) else { continue }
       let matches: Bool
       if let digest = wanted.digest {
-        matches =
-          known.repository == wanted.repository
-          && (known.digest == digest || descriptor["digest"].string == digest.description)
+        let digests = [descriptor["digest"].string, descriptor["annotations"][Self.indexAnnotation].string]
+        matches = known.repository == wanted.repository && (known.digest == digest || digests.contains("\(digest)"))
       } else {
         matches = known.repository == wanted.repository && known.tag == wanted.tag && known.digest == nil
       }
@@ -115,6 +116,7 @@ public struct ImageStore: Sendable {
     var image = try image(
       manifestDigest: digest, name: Self.name(of: descriptor),
       read: { try document(blobPath($0), digest: $0) })
+    image.index = Digest(descriptor["annotations"][Self.indexAnnotation].string ?? "")
     image.isPulled = descriptor["annotations"].has(Self.pulledAnnotation)
     return image
   }

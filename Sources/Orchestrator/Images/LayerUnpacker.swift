@@ -43,7 +43,7 @@ struct LayerUnpacker: ~Copyable {
   /// The parent of the entry before, because neighbours share it.
   private var parent: (path: RawName, number: Int32)?
   /// Directories' times are set at the end: creating entries in them changes them.
-  private var directoryTimes: [(path: RawName, seconds: Int64)] = []
+  private var directoryTimes: [(path: RawName, times: [timespec])] = []
 
   /// - Parameters:
   ///   - directory: an existing, empty directory.
@@ -74,10 +74,9 @@ struct LayerUnpacker: ~Copyable {
         throw ImageError(.system, "unpacking \(entry.name): \(error)").caused(by: error)
       }
     }
-    for (path, seconds) in directoryTimes.reversed() {
+    for (path, times) in directoryTimes.reversed() {
       guard let directory = try? open(path) else { continue }
-      var times = Self.times(seconds)
-      futimens(directory.number, &times)
+      futimens(directory.number, times)
     }
     return try reader.finish().digest
   }
@@ -127,13 +126,15 @@ struct LayerUnpacker: ~Copyable {
           guard mkdirat(directory, name, 0o755) == 0 else { throw SystemError("mkdir") }
         }
       }
-      fchownat(directory, name, entry.user, entry.group, AT_SYMLINK_NOFOLLOW)
-      guard fchmodat(directory, name, entry.mode, 0) == 0 else { throw SystemError("chmod") }
-      directoryTimes.append((Self.path(components[...]), entry.modificationTime))
+      let made = openat(directory, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+      guard made >= 0 else { throw SystemError("open directory") }
+      try Self.setAccess(of: Descriptor(owning: made), entry)
+      directoryTimes.append((Self.path(components[...]), Self.times(entry)))
     case .file: try unpackFile(entry, name, in: directory, &reader)
     case .symbolicLink:
       guard symlinkat(Self.raw(entry.target), directory, name) == 0 else { throw SystemError("symlink") }
       fchownat(directory, name, entry.user, entry.group, AT_SYMLINK_NOFOLLOW)
+      utimensat(directory, name, Self.times(entry), AT_SYMLINK_NOFOLLOW)
     case .hardLink: try link(entry, name, in: directory)
     case .characterDevice, .blockDevice, .fifo:
       let type: mode_t =
@@ -150,7 +151,17 @@ struct LayerUnpacker: ~Copyable {
           directory, name, UInt32(type) | entry.mode, entry.deviceMajor, entry.deviceMinor),
         "mknod")
       fchownat(directory, name, entry.user, entry.group, AT_SYMLINK_NOFOLLOW)
+      // mknod applies the umask.
+      guard fchmodat(directory, name, entry.mode, 0) == 0 else { throw SystemError("chmod") }
+      utimensat(directory, name, Self.times(entry), AT_SYMLINK_NOFOLLOW)
     }
+  }
+
+  private static func setAccess(of file: borrowing Descriptor, _ entry: TarEntry) throws {
+    fchown(file.number, entry.user, entry.group)
+    try ExtendedAttributes.set(entry.extendedAttributes, on: file.number)
+    // Last: a new owner clears the set-id bits, and an ACL changes the permission bits.
+    guard fchmod(file.number, entry.mode) == 0 else { throw SystemError("chmod") }
   }
 
   private func unpackFile(
@@ -161,22 +172,23 @@ struct LayerUnpacker: ~Copyable {
       directory, name, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0o600)
     guard number >= 0 else { throw SystemError("create") }
     let file = Descriptor(owning: number)
-    while true {
-      let piece = try reader.readContent()
-      if piece.isEmpty { break }
-      try file.writeAll(piece)
+    if let size = entry.sparse?.size, ftruncate(number, off_t(size)) != 0 { throw SystemError("truncate") }
+    for extent in entry.sparse?.extents ?? [0..<entry.size] {
+      if extent.lowerBound > 0, lseek(number, off_t(extent.lowerBound), SEEK_SET) < 0 { throw SystemError("seek") }
+      var left = extent.upperBound - extent.lowerBound
+      while case let piece = try reader.readContent(upTo: left), !piece.isEmpty {
+        try file.writeAll(piece)
+        left -= Int64(piece.count)
+      }
     }
-    fchown(file.number, entry.user, entry.group)
-    // After the owner: changing that clears the set-id bits.
-    guard fchmod(file.number, entry.mode) == 0 else { throw SystemError("chmod") }
+    try Self.setAccess(of: file, entry)
     if let capabilities = entry.capabilities {
       let outcome = capabilities.withUnsafeBytes { bytes in
         bytes.isEmpty ? 0 : clinux_set_capabilities(number, bytes.baseAddress!, bytes.count)
       }
       try SystemError.check(outcome, "set capabilities")
     }
-    var times = Self.times(entry.modificationTime)
-    futimens(file.number, &times)
+    futimens(file.number, Self.times(entry))
   }
 
   private func link(_ entry: TarEntry, _ name: RawName, in directory: Int32) throws {
@@ -219,15 +231,15 @@ struct LayerUnpacker: ~Copyable {
       guard isNew || errno == EEXIST else { throw SystemError("mkdir") }
       let path = Self.path(components[...index])
       current = try open(path)
-      if isNew { adoptAccess(to: path, current) }
+      if isNew { try adoptAccess(to: path, current) }
     }
     return current.release()
   }
 
-  /// Gives a directory that the archive only implies the owner and mode that it has below; root and 0755 for a new one.
+  /// Gives a directory that the archive only implies its owner, mode and ACLs from below; root and 0755 if it is new.
   ///
   /// Source: containerd, which does the same; the OCI specification leaves it open.
-  private func adoptAccess(to path: RawName, _ directory: borrowing Descriptor) {
+  private func adoptAccess(to path: RawName, _ directory: borrowing Descriptor) throws(SystemError) {
     // Whatever this process creates files with.
     fchmod(directory.number, 0o755)
     for layer in lower {
@@ -235,7 +247,10 @@ struct LayerUnpacker: ~Copyable {
       let number = clinux_open_in_root(top.number, path, O_RDONLY | O_DIRECTORY, 0)
       if number == -ENOENT { continue }
       // Another kind of file, or the mark of a deletion: the directory has nothing to do with those further below.
-      if number >= 0 { Descriptor(owning: number).copyAccess(to: directory) }
+      guard number >= 0 else { return }
+      let attributes = ExtendedAttributes.read(from: number)
+      Descriptor(owning: number).copyAccess(to: directory)
+      try ExtendedAttributes.set(attributes, on: directory.number)
       return
     }
   }
@@ -268,7 +283,8 @@ struct LayerUnpacker: ~Copyable {
     return path
   }
 
-  private static func times(_ seconds: Int64) -> [timespec] {
-    [timespec(tv_sec: Int(seconds), tv_nsec: 0), timespec(tv_sec: Int(seconds), tv_nsec: 0)]
+  private static func times(_ entry: TarEntry) -> [timespec] {
+    let time = timespec(tv_sec: Int(entry.modificationTime), tv_nsec: entry.modificationNanoseconds)
+    return [time, time]
   }
 }

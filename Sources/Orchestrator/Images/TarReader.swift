@@ -27,16 +27,22 @@ struct TarEntry: Equatable {
   var deviceMinor: UInt32
   /// The raw `security.capability` attribute, if there is one.
   var capabilities: [UInt8]?
+  /// Those that ``ExtendedAttributes`` allows, by name.
+  var extendedAttributes: [String: [UInt8]] = [:]
+  /// The fraction of `modificationTime`.
+  var modificationNanoseconds: Int = 0
+  /// Of sparse files, whose `size` counts only the stored content.
+  var sparse: SparseMap?
 
   /// The path, for messages.
   var name: String { String(decoding: path, as: UTF8.self) }
 }
 
-/// Reads tar archives as container layers hold them: POSIX ustar, pax headers, and GNU's long names.
+/// Reads tar archives as container layers hold them: POSIX ustar, pax headers, GNU's long names and sparse files.
 ///
 /// A pull parser over a source of bytes: ask for an entry, read its content or leave it, ask for the
 /// next. Content never lies in memory as a whole. Every header's checksum is verified and every length
-/// is bounded, because layers are foreign input. Not read: sparse files and multi-volume archives,
+/// is bounded, because layers are foreign input. Not read: multi-volume archives,
 /// which builders of images don't make; they are an error, not skipped.
 struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
   private var source: Source
@@ -77,6 +83,7 @@ struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
     var attributes = globalAttributes
     var longPath: [UInt8]?
     var longTarget: [UInt8]?
+    var attributeBytes = 0
     while true {
       try skipContent()
       if hasEnded { return nil }
@@ -91,9 +98,18 @@ struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
       let header = try Header(block)
       switch header.kind {
       case UInt8(ascii: "x"):
-        for (key, value) in try readAttributes(header.size) { attributes[key] = value }
-      case UInt8(ascii: "g"):
         for (key, value) in try readAttributes(header.size) {
+          attributeBytes += key.utf8.count + value.count
+          guard attributeBytes <= Limits.headerBytes else { throw Self.malformed("header size") }
+          if key == "GNU.sparse.offset" || key == "GNU.sparse.numbytes" {
+            // Format 0.0 repeats these keys where 0.1 has one list.
+            attributes["GNU.sparse.map", default: []] += value + [UInt8(ascii: ",")]
+          } else {
+            attributes[key] = value
+          }
+        }
+      case UInt8(ascii: "g"):
+        for (key, value) in try readAttributes(header.size) where Self.usedAttributes.contains(key) {
           globalAttributes[key] = value
           attributes[key] = value
         }
@@ -105,11 +121,11 @@ struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
     }
   }
 
-  /// The next piece of the current entry's content; empty at its end.
-  mutating func readContent() throws -> ArraySlice<UInt8> {
+  /// The next piece of the current entry's content, of at most `limit` bytes; empty at its end.
+  mutating func readContent(upTo limit: Int64 = .max) throws -> ArraySlice<UInt8> {
     guard contentLeft > 0 else { return [] }
     if offset == buffer.count, try !fill() { throw Self.truncated }
-    let count = Int(min(contentLeft, Int64(buffer.count - offset)))
+    let count = Int(min(contentLeft, limit, Int64(buffer.count - offset)))
     defer { offset += count }
     contentLeft -= Int64(count)
     return buffer[offset..<offset + count]
@@ -120,15 +136,16 @@ struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
   ) throws -> TarEntry {
     func number(_ key: String) throws -> Int64? {
       guard let bytes = attributes[key] else { return nil }
-      // Times may carry a fraction; whole seconds are enough.
+      // Times may carry a fraction, which is read separately.
       let text = String(decoding: bytes.prefix { $0 != UInt8(ascii: ".") }, as: UTF8.self)
       guard let value = Int64(text) else { throw Self.malformed("pax \(key)") }
       return value
     }
-    let path = try Self.name(attributes["path"] ?? longPath ?? header.path)
+    let paxPath = attributes["GNU.sparse.name"] ?? attributes["path"]
+    let path = try Self.name(paxPath ?? longPath ?? header.path)
     let kind: TarEntry.Kind
     switch header.kind {
-    case 0, UInt8(ascii: "0"), UInt8(ascii: "7"):
+    case 0, UInt8(ascii: "0"), UInt8(ascii: "7"), UInt8(ascii: "S"):
       // Old archives mark directories by a slash at the end alone. The header's own field doesn't decide: it holds
       // the first 100 bytes of a long path, which may end in a slash.
       kind = path.last == UInt8(ascii: "/") ? .directory : .file
@@ -153,7 +170,7 @@ struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
       guard let value = UInt32(exactly: value) else { throw Self.malformed(name) }
       return value
     }
-    return TarEntry(
+    var entry = TarEntry(
       kind: kind,
       path: path,
       target: try Self.name(attributes["linkpath"] ?? longTarget ?? header.target),
@@ -165,6 +182,78 @@ struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
       deviceMajor: try checked(header.deviceMajor, "major"),
       deviceMinor: try checked(header.deviceMinor, "minor"),
       capabilities: attributes["SCHILY.xattr.security.capability"])
+    for (key, value) in attributes {
+      if let name = Self.extendedAttribute(key) { entry.extendedAttributes[name] = value }
+    }
+    let fraction = (attributes["mtime"] ?? []).drop { $0 != UInt8(ascii: ".") }.dropFirst()
+    if !fraction.isEmpty {
+      let digits = String(decoding: fraction, as: UTF8.self) + "00000000"
+      entry.modificationNanoseconds = Int(UInt32(digits.prefix(9)) ?? 0)
+    }
+    if kind == .file, let numbers = try sparseNumbers(header, attributes) {
+      let paxSize = try number("GNU.sparse.realsize") ?? number("GNU.sparse.size")
+      let fullSize = try paxSize ?? Header.number(header.block[483..<495], "size")
+      entry.size = contentLeft
+      entry.sparse = SparseMap(numbers, size: fullSize, storedBytes: contentLeft)
+      guard entry.sparse != nil, fullSize <= Limits.fileBytes else { throw Self.malformed("sparse map") }
+    }
+    return entry
+  }
+
+  // MARK: Sparse files
+
+  /// The offsets and lengths of a sparse file's extents; nil for other files.
+  private mutating func sparseNumbers(_ header: Header, _ attributes: [String: [UInt8]]) throws -> [Int64]? {
+    if header.kind == UInt8(ascii: "S") { return try readSparseBlocks(header) }
+    guard attributes.keys.contains(where: { $0.hasPrefix("GNU.sparse.") }) else { return nil }
+    switch try attributes["GNU.sparse.major"].map({ try Self.decimal($0[...]) }) ?? 0 {
+    case 0:
+      let list = attributes["GNU.sparse.map"] ?? []
+      return try list.split(separator: UInt8(ascii: ",")).map { try Self.decimal($0) }
+    case 1: return try readSparseLines()
+    default: throw Self.malformed("sparse version")
+    }
+  }
+
+  /// GNU's own format: pairs in the header and in blocks behind it, each list followed by a flag for "more".
+  private mutating func readSparseBlocks(_ header: Header) throws -> [Int64] {
+    var numbers: [Int64] = []
+    var list = header.block[386...482]
+    while true {
+      for start in stride(from: list.startIndex, to: list.endIndex - 1, by: 12) where list[start] != 0 {
+        numbers.append(try Header.number(list[start..<start + 12], "sparse map"))
+      }
+      if list.last == 0 { return numbers }
+      guard numbers.count <= 2 * SparseMap.maximumExtents, let block = try readBlock() else {
+        throw Self.malformed("sparse map")
+      }
+      list = block[...504]
+    }
+  }
+
+  /// Format 1.0: the content starts with the number of extents and the pairs, a number a line, padded to a block.
+  private mutating func readSparseLines() throws -> [Int64] {
+    var numbers: [Int64] = []
+    var line: ArraySlice<UInt8> = []
+    for _ in 0..<Limits.headerBytes / 512 {
+      guard contentLeft >= 512, let block = try readBlock() else { break }
+      contentLeft -= 512
+      for byte in block {
+        guard byte == UInt8(ascii: "\n") else {
+          line.append(byte)
+          continue
+        }
+        numbers.append(try Self.decimal(line))
+        line = []
+        if numbers.count % 2 == 1, numbers[0] == Int64(numbers.count / 2) { return Array(numbers.dropFirst()) }
+      }
+    }
+    throw Self.malformed("sparse map")
+  }
+
+  private static func decimal(_ digits: ArraySlice<UInt8>) throws -> Int64 {
+    guard let value = Int64(String(decoding: digits, as: UTF8.self)) else { throw malformed("sparse map") }
+    return value
   }
 
   // MARK: Bytes
@@ -215,9 +304,15 @@ struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
     return bytes
   }
 
-  /// The pax attributes that entries are made of. Others are dropped, or a run of headers could fill the memory.
+  /// The pax attributes that may be global. With any key allowed, a run of headers could fill the memory.
   private static var usedAttributes: [String] {
     ["path", "linkpath", "size", "uid", "gid", "mtime", "SCHILY.xattr.security.capability"]
+  }
+
+  /// The name of the extended attribute that a pax key stands for, if a layer may set it.
+  private static func extendedAttribute(_ key: String) -> String? {
+    let name = String(key.dropFirst("SCHILY.xattr.".count))
+    return key.hasPrefix("SCHILY.xattr.") && ExtendedAttributes.isAllowed(name) ? name : nil
   }
 
   /// Pax records: `<length> <key>=<value>\n`, the length counting itself.
@@ -240,10 +335,10 @@ struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
         let equals = bytes[next + 1..<end].firstIndex(of: UInt8(ascii: "="))
       else { throw Self.malformed("pax record") }
       let key = String(decoding: bytes[next + 1..<equals], as: UTF8.self)
-      if key.hasPrefix("GNU.sparse") { throw ImageError(.corrupt, "tar: sparse files are not supported") }
       next = end
-      guard Self.usedAttributes.contains(key) else { continue }
       let value = bytes[equals + 1..<end - 1]
+      if key.hasPrefix("GNU.sparse.") || Self.extendedAttribute(key) != nil { records.append((key, Array(value))) }
+      guard Self.usedAttributes.contains(key) else { continue }
       guard value.count <= Limits.attributeBytes else { throw Self.malformed("pax \(key)") }
       records.append((key, Array(value)))
     }
@@ -267,6 +362,7 @@ struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
 
   /// The fields of a header block.
   private struct Header {
+    let block: [UInt8]
     var kind: UInt8
     var path: [UInt8]
     var target: [UInt8]
@@ -287,6 +383,7 @@ struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
       guard try Self.number(block[148..<156], "checksum") == Int64(sum) else {
         throw ImageError(.corrupt, "tar: a header's checksum is wrong")
       }
+      self.block = block
       kind = block[156]
       path = Self.string(block[0..<100])
       target = Self.string(block[157..<257])
@@ -314,7 +411,7 @@ struct TarReader<Source: ByteSource & ~Copyable>: ~Copyable {
     }
 
     /// Octal digits, or GNU's base 256 where the highest bit is set.
-    private static func number(_ field: ArraySlice<UInt8>, _ name: String) throws -> Int64 {
+    static func number(_ field: ArraySlice<UInt8>, _ name: String) throws -> Int64 {
       if let first = field.first, first & 0x80 != 0 {
         var value: Int64 = first & 0x40 != 0 ? -1 : 0
         for (index, byte) in field.enumerated() {

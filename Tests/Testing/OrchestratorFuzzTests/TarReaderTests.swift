@@ -28,13 +28,15 @@ import Testing
   }
 
   @Test(
-    "Sparse files and overlong attributes are refused",
+    "Wrong sparse maps and overlong attributes are refused",
     arguments: [
-      ("GNU.sparse.major=1", "tar: sparse files are not supported"),
+      ("GNU.sparse.major=1", "tar: malformed sparse map"), ("GNU.sparse.major=2", "tar: malformed sparse version"),
+      ("GNU.sparse.map=0", "tar: malformed sparse map"), ("GNU.sparse.map=-1,0", "tar: malformed sparse map"),
+      ("GNU.sparse.map=1,9223372036854775807", "tar: malformed sparse map"),
       ("uid=" + String(repeating: "0", count: 5_000), "tar: malformed pax uid"),
     ])
   func refusedAttributes(record: String, failure: String) {
-    let archive = TarFuzzer.member("g", "pax", TarFuzzer.records([record])) + TarFuzzer.member("0", "file")
+    let archive = TarFuzzer.member("x", "pax", TarFuzzer.records([record])) + TarFuzzer.member("0", "file")
     #expect(TarFuzzer.read(archive).failure == failure)
   }
 }

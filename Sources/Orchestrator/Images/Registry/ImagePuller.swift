@@ -61,22 +61,34 @@ public final class ImagePuller: Sendable {
   }
 
   private func fetch(_ key: Key) async throws -> Image {
+    let provided = await CredentialProvider.ask(settings.credentialProviders, for: key.name.repository, logger: logger)
     do {
       let endpoints = try await ImageStore.onThread { [settings] in
-        try settings.endpoints(for: key.name.repository, secrets: key.credentials)
+        try settings.endpoints(for: key.name.repository, secrets: key.credentials + provided.credentials)
       }
       let sources = RepositorySources(endpoints, proxies: settings.proxies, logger: logger)
       defer { sources.close() }
       return try await fetch(key.name, from: sources)
     } catch let error as ImageError {
-      throw ImageError(error.code, "failed to pull and unpack image \"\(key.name)\": \(error)").caused(by: error)
+      throw ImageError(error.code, "failed to pull and unpack image \"\(key.name)\": \(error)\(provided.failures)")
+        .caused(by: error)
     }
   }
 
   private func fetch(_ name: ImageName, from sources: RepositorySources) async throws -> Image {
     let store = store
-    try await ImageStore.onThread { try store.prepare() }
-    let manifest = try await ownManifest(name.digest?.description ?? name.tag ?? "latest", from: sources)
+    let known = try await ImageStore.onThread { () -> Image? in
+      try store.prepare()
+      // A whole pull repairs an image whose files are missing, or whose layers an earlier release unpacked.
+      guard let image = try? store.find(name.description), image.isPulled else { return nil }
+      return ImageStore.chainIDs(of: image.diffIDs).allSatisfy { Disk.exists(store.layerPath($0)) } ? image : nil
+    }
+    let root: RegistryClient.Manifest
+    switch try await sources.resolve(name.digest?.description ?? name.tag ?? "latest", known: known) {
+    case .unchanged(let image): return image
+    case .fetched(let manifest): root = manifest
+    }
+    let manifest = try await ownManifest(root, from: sources)
     let blobs = [manifest.content["config"]] + manifest.content["layers"].elements
     guard blobs.count <= ImageStore.Limits.layers + 1 else {
       throw ImageError(.refused, "more than \(ImageStore.Limits.layers) layers")
@@ -92,21 +104,24 @@ public final class ImagePuller: Sendable {
       }
       try await group.waitForAll()
     }
-    let descriptor: Value = [
+    var descriptor: Value = [
       "mediaType": Value(manifest.mediaType), "digest": Value("\(manifest.digest)"),
       "size": Value(manifest.bytes.count),
     ]
-    return try await ImageStore.onThread { try store.publish(descriptor, name: name) }
+    if root.digest != manifest.digest {
+      descriptor["annotations"][ImageStore.indexAnnotation] = Value("\(root.digest)")
+    }
+    return try await ImageStore.onThread { [descriptor] in try store.publish(descriptor, name: name) }
   }
 
   // MARK: Indexes
 
   /// The image's manifest for this machine. A reference may lead to it through indexes.
-  private func ownManifest(_ reference: String, from sources: RepositorySources) async throws -> RegistryClient.Manifest
+  private func ownManifest(_ root: RegistryClient.Manifest, from sources: RepositorySources) async throws
+    -> RegistryClient.Manifest
   {
-    let root = try await sources.manifest(reference)
     guard root.content.has("manifests") else { return root }
-    var candidates = Self.candidates(in: root.content)
+    var candidates = ImagePlatform().candidates(in: root.content)
     for _ in 0..<Limits.candidates where !candidates.isEmpty {
       let entry = candidates.removeFirst()
       guard let digest = Digest(entry["digest"].string ?? "") else {
@@ -114,7 +129,7 @@ public final class ImagePuller: Sendable {
       }
       let manifest = try await sources.manifest(digest.description)
       if manifest.content.has("manifests") {
-        candidates = Self.candidates(in: manifest.content) + candidates
+        candidates = ImagePlatform().candidates(in: manifest.content) + candidates
       } else if entry["platform"]["architecture"].string == Machine.architecture {
         return manifest
       } else if try await isForThisMachine(manifest.content["config"], from: sources) {
@@ -124,14 +139,6 @@ public final class ImagePuller: Sendable {
     throw ImageError(
       .notFound,
       "no match for platform in manifest: linux/\(Machine.architecture); build the image for this platform too")
-  }
-
-  /// The entries of an index that name this machine's platform, and then those that name none.
-  static func candidates(in index: Value, architecture: String = Machine.architecture) -> [Value] {
-    let possible = index["manifests"].elements.filter { ["", "linux"].contains($0["platform"]["os"].string ?? "") }
-    return [architecture, ""].flatMap { wanted in
-      possible.filter { ($0["platform"]["architecture"].string ?? "") == wanted }
-    }
   }
 
   /// Asks an image's configuration for its platform. Signatures and attestations have none that is an image's.

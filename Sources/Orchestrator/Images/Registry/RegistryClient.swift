@@ -24,6 +24,11 @@ final class RegistryClient: Sendable {
     var content: Value
   }
 
+  enum Resolution {
+    case unchanged(Image)
+    case fetched(Manifest)
+  }
+
   private struct State {
     /// The endpoint's, with the scheme that it turned out to speak.
     var root: HTTPTarget
@@ -31,6 +36,8 @@ final class RegistryClient: Sendable {
     var credential: RegistryCredential?
     /// What requests carry, once the endpoint has asked.
     var authorization: String?
+    /// The same for servers that the endpoint redirects to, by origin.
+    var redirectAuthorizations: [String: String] = [:]
   }
 
   let endpoint: RegistryEndpoint
@@ -54,17 +61,36 @@ final class RegistryClient: Sendable {
     "application/vnd.docker.distribution.manifest.v2+json",
   ]
 
-  /// Tries the endpoint's credentials in turn, and keeps the one that works.
-  ///
   /// - Parameter reference: a tag or a digest.
   func manifest(_ reference: String) async throws -> Manifest {
-    do { return try await fetchManifest(reference) } catch let error as ImageError {
+    try await tryingCredentials { try await fetchManifest(reference) }
+  }
+
+  /// Checks a known image with a HEAD request, which doesn't count against a registry's pull quota but needs the same
+  /// permission. A GET follows if that settles nothing: some servers refuse HEAD or send no digest.
+  func resolve(_ reference: String, known: Image?) async throws -> Resolution {
+    try await tryingCredentials {
+      if let known {
+        let accept = Self.manifestTypes.joined(separator: ", ")
+        let response = try await get("manifests/\(reference)", [("accept", accept)], method: "HEAD").response
+        let digest = Digest(reference) ?? Digest(response.header("docker-content-digest") ?? "")
+        if response.status == 200, let digest, digest == known.index ?? known.manifest || digest == Digest(reference) {
+          return .unchanged(known)
+        }
+      }
+      return .fetched(try await fetchManifest(reference))
+    }
+  }
+
+  /// Tries the endpoint's credentials in turn, and keeps the one that works.
+  private func tryingCredentials<Content>(_ fetch: () async throws -> Content) async throws -> Content {
+    do { return try await fetch() } catch let error as ImageError {
       // Another one may have the right that this one lacks. Of the problems the first is the best one's.
       guard [.refused, .notFound].contains(error.code) else { throw error }
       let first = state.withLock { $0.credential }
       for credential in endpoint.credentials where credential != first {
         use(credential)
-        do { return try await fetchManifest(reference) } catch is ImageError {}
+        do { return try await fetch() } catch is ImageError {}
       }
       use(first)
       throw error
@@ -115,12 +141,36 @@ final class RegistryClient: Sendable {
   // MARK: Requests
 
   /// The answer to a request below the repository, whatever its status, after authentication and redirects.
-  func get(_ path: String, _ headers: [(name: String, value: String)]) async throws -> RegistryTransport.Answer {
-    var answer = try await getFindingScheme(path, headers)
-    // Only the endpoint itself may ask who the node is.
-    guard answer.response.status == 401, answer.url.origin == state.withLock({ $0.root.origin }) else { return answer }
-    let offered = AuthenticationChallenge.parse(
+  func get(
+    _ path: String, _ headers: [(name: String, value: String)], method: String = "GET"
+  ) async throws -> RegistryTransport.Answer {
+    var answer = try await getFromEndpoint(method, path, headers)
+    // Only the endpoint itself may ask who the node is. A registry that it redirects to gets an anonymous token.
+    let url = answer.url
+    guard answer.response.status == 401, url.origin != state.withLock({ $0.root.origin }),
+      let challenge = Self.challenges(of: answer).first(where: { $0.scheme == "bearer" })
+    else { return answer }
+    if let known = state.withLock({ $0.redirectAuthorizations[url.origin] }) {
+      answer = try await transport.send(method, to: url, headers: headers, confidential: [("authorization", known)])
+      if answer.response.status != 401 { return answer }
+    }
+    guard let fresh = try await authorization(for: challenge, of: url, credential: nil) else { return answer }
+    state.withLock { $0.redirectAuthorizations[url.origin] = fresh }
+    return try await transport.send(method, to: url, headers: headers, confidential: [("authorization", fresh)])
+  }
+
+  private static func challenges(of answer: RegistryTransport.Answer) -> [AuthenticationChallenge] {
+    AuthenticationChallenge.parse(
       answer.response.headers.filter { $0.name.lowercased() == "www-authenticate" }.map(\.value))
+  }
+
+  private func getFromEndpoint(
+    _ method: String, _ path: String, _ headers: [(name: String, value: String)]
+  ) async throws -> RegistryTransport.Answer {
+    var answer = try await getFindingScheme(method, path, headers)
+    let (root, credential) = state.withLock { ($0.root, $0.credential) }
+    guard answer.response.status == 401, answer.url.origin == root.origin else { return answer }
+    let offered = Self.challenges(of: answer)
     let known = ["bearer", "basic"].compactMap { scheme in offered.first { $0.scheme == scheme } }
     if known.isEmpty, !offered.isEmpty {
       let schemes = Self.printable(offered.map(\.scheme).joined(separator: ", "))
@@ -129,14 +179,14 @@ final class RegistryClient: Sendable {
     var failure: (any Error)?
     for challenge in known {
       do {
-        guard let authorization = try await authorization(for: challenge) else { continue }
-        state.withLock { $0.authorization = authorization }
+        guard let header = try await authorization(for: challenge, of: root, credential: credential) else { continue }
+        state.withLock { $0.authorization = header }
       } catch  where error is ImageError || error is ConnectionFailure {
         failure = failure ?? error
         continue
       }
-      answer = try await send(path, headers)
-      if answer.response.status != 401 { return answer }
+      answer = try await send(method, path, headers)
+      if answer.response.status != 401 || answer.url.origin != root.origin { return answer }
     }
     if let failure { throw failure }
     return answer
@@ -144,13 +194,13 @@ final class RegistryClient: Sendable {
 
   /// Where plain HTTP was only a guess and the server wants TLS, goes over to that.
   private func getFindingScheme(
-    _ path: String, _ headers: [(name: String, value: String)]
+    _ method: String, _ path: String, _ headers: [(name: String, value: String)]
   ) async throws -> RegistryTransport.Answer {
     let plain = state.withLock { $0.root }
-    guard !endpoint.hasScheme, !plain.isSecure else { return try await send(path, headers) }
+    guard !endpoint.hasScheme, !plain.isSecure else { return try await send(method, path, headers) }
     let first: Result<RegistryTransport.Answer, any Error>
     do {
-      let answer = try await send(path, headers)
+      let answer = try await send(method, path, headers)
       // That is what Go's servers and nginx say to a plain request on a TLS port.
       guard answer.response.status == 400 else { return answer }
       first = .success(answer)
@@ -161,7 +211,7 @@ final class RegistryClient: Sendable {
     secure.isSecure = true
     if !endpoint.hasPort { secure.port = 443 }
     do {
-      let answer = try await send(path, headers, root: secure)
+      let answer = try await send(method, path, headers, root: secure)
       state.withLock { [secure] in $0.root = secure }
       return answer
     } catch let failure as ConnectionFailure {
@@ -173,7 +223,7 @@ final class RegistryClient: Sendable {
   }
 
   private func send(
-    _ path: String, _ headers: [(name: String, value: String)], root: HTTPTarget? = nil
+    _ method: String, _ path: String, _ headers: [(name: String, value: String)], root: HTTPTarget? = nil
   ) async throws -> RegistryTransport.Answer {
     let known = state.withLock { $0 }
     var url = root ?? known.root
@@ -184,7 +234,7 @@ final class RegistryClient: Sendable {
       confidential.removeAll { $0.name == "authorization" }
       confidential.append(("authorization", authorization))
     }
-    return try await transport.send(to: url, headers: headers, confidential: confidential)
+    return try await transport.send(method, to: url, headers: headers, confidential: confidential)
   }
 
   /// What an answer of a wrong status means.
@@ -233,8 +283,9 @@ final class RegistryClient: Sendable {
   // MARK: Authentication
 
   /// The `Authorization` header that meets a challenge; nil where the node has nothing to meet it with.
-  private func authorization(for challenge: AuthenticationChallenge) async throws -> String? {
-    let (root, credential) = state.withLock { ($0.root, $0.credential) }
+  private func authorization(
+    for challenge: AuthenticationChallenge, of root: HTTPTarget, credential: RegistryCredential?
+  ) async throws -> String? {
     if challenge.scheme == "basic" { return credential?.basic }
     if let token = credential?.token { return "Bearer " + token }
     guard var url = challenge.parameters["realm"].flatMap({ HTTPTarget($0) ?? root.following($0) }),

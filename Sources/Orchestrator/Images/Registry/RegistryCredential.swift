@@ -23,11 +23,15 @@ public struct RegistryCredential: Sendable, Hashable {
     func document(_ key: String) -> Value? {
       secret["data"][key].string.flatMap { Base64.decode($0) }.flatMap { try? Value(json: $0) }
     }
-    let entries = document(".dockerconfigjson")?["auths"] ?? document(".dockercfg") ?? .null
-    return entries.members.compactMap { member in
+    return read(entries: document(".dockerconfigjson")?["auths"] ?? document(".dockercfg") ?? .null)
+  }
+
+  /// Reads a mapping from registries to credentials. As in kubelet, `auth` wins over `username` and `password`.
+  static func read(entries: Value) -> [RegistryCredential] {
+    entries.members.compactMap { member in
       let entry = member.value
       var credential = entry["auth"].string.flatMap { RegistryCredential(place: place(member.key), encoded: $0) }
-      if let user = entry["username"].string, let password = entry["password"].string {
+      if credential == nil, let user = entry["username"].string, let password = entry["password"].string {
         credential = RegistryCredential(place: place(member.key), user: user, password: password)
       }
       if let token = entry["identitytoken"].string, !token.isEmpty {
@@ -39,7 +43,7 @@ public struct RegistryCredential: Sendable, Hashable {
   }
 
   /// Docker Hub goes by a URL of its first days.
-  private static func place(_ key: String) -> String {
+  static func place(_ key: String) -> String {
     var text = Substring(key)
     for scheme in ["https://", "http://"] where text.hasPrefix(scheme) { text = text.dropFirst(scheme.count) }
     for version in ["/v1/", "/v2/", "/v1", "/v2", "/"] where text.hasSuffix(version) {
@@ -51,7 +55,8 @@ public struct RegistryCredential: Sendable, Hashable {
   /// Those for a repository, the one that speaks of the narrowest part first.
   static func all(in credentials: [RegistryCredential], for repository: String) -> [RegistryCredential] {
     var seen: Set<RegistryCredential> = []
-    return credentials.enumerated().filter { $0.element.matches(repository) && seen.insert($0.element).inserted }
+    return credentials.enumerated()
+      .filter { matches($0.element.place, repository) && seen.insert($0.element).inserted }
       .sorted { ($1.element.place.utf8.count, $0.offset) < ($0.element.place.utf8.count, $1.offset) }
       .map(\.element)
   }
@@ -59,7 +64,7 @@ public struct RegistryCredential: Sendable, Hashable {
   /// A `*` stands for what a part of the host's name has between two dots, or for a piece of it.
   ///
   /// Source: Kubernetes, "Images", interpretation of config.json.
-  private func matches(_ repository: String) -> Bool {
+  static func matches(_ place: String, _ repository: String) -> Bool {
     func split(_ text: String) -> (host: [Substring], path: Substring) {
       let slash = text.firstIndex(of: "/") ?? text.endIndex
       return (text[..<slash].split(separator: ".", omittingEmptySubsequences: false), text[slash...])

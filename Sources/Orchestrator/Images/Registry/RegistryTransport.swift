@@ -9,6 +9,11 @@ final class RegistryTransport: Sendable {
     /// Redirects that one request may follow.
     static let redirects = 10
     static let headTimeout = TimeAmount.seconds(30)
+    /// Repetitions of a request that a busy server turns away, and the pause before the first; it doubles.
+    static let retries: Int = 4
+    static let retryMilliseconds: Int = 100
+    /// The longest `Retry-After` that a pull waits for. Longer ones are left to the pod's back-off.
+    static let retryAfterSeconds: Int = 10
   }
 
   /// A response, and who gave it.
@@ -33,8 +38,8 @@ final class RegistryTransport: Sendable {
   ///   - form: makes it a POST, which follows no redirect.
   /// - Throws: ``ConnectionFailure``, ``ImageError``.
   func send(
-    to start: HTTPTarget, headers: [(name: String, value: String)], confidential: [(name: String, value: String)],
-    form: String? = nil
+    _ method: String = "GET", to start: HTTPTarget, headers: [(name: String, value: String)],
+    confidential: [(name: String, value: String)], form: String? = nil
   ) async throws -> Answer {
     var url = start
     for _ in 0...Limits.redirects {
@@ -46,11 +51,10 @@ final class RegistryTransport: Sendable {
         fields += confidential
       }
       let request = OutgoingRequest(
-        method: form == nil ? "GET" : "POST", target: url.path, headers: fields, body: Array((form ?? "").utf8))
-      let response = try await send(request, to: url)
+        method: form == nil ? method : "POST", target: url.path, headers: fields, body: Array((form ?? "").utf8))
+      let response = try await sendRetrying(request, to: url)
       guard form == nil, [301, 302, 303, 307, 308].contains(response.status) else { return (response, url) }
-      guard let next = response.header("location").flatMap({ url.following($0) }).flatMap({ HTTPTarget("\($0)") })
-      else {
+      guard let next = response.header("location").flatMap({ Self.resolve($0, against: url) }) else {
         throw ImageError(.unavailable, "\(url.authority) redirects without a valid URL; check the server's setup")
       }
       guard next.isSecure || !url.isSecure else {
@@ -62,6 +66,35 @@ final class RegistryTransport: Sendable {
       url = next
     }
     throw ImageError(.unavailable, "\(start.authority) redirects too many times; check the server's setup")
+  }
+
+  /// The URL that a `Location` names, which may be relative. Source: RFC 3986, section 5.2.
+  static func resolve(_ location: String, against base: HTTPTarget) -> HTTPTarget? {
+    if location.hasPrefix("//") { return HTTPTarget((base.isSecure ? "https:" : "http:") + location) }
+    let path = location.prefix { $0 != "?" && $0 != "#" }
+    if location.isEmpty || path.prefix(while: { $0 != "/" }).contains(":") { return HTTPTarget(location) }
+    let basePath = base.path.prefix { $0 != "?" }
+    if path.isEmpty { return HTTPTarget("\(base.origin)\(basePath)\(location)") }
+    var segments =
+      path.hasPrefix("/") ? [] : basePath.split(separator: "/", omittingEmptySubsequences: false).dropLast()
+    let steps = path.split(separator: "/", omittingEmptySubsequences: false)
+    for step in steps where step != "." {
+      if step != ".." { segments.append(step) } else if segments.count > 1 { segments.removeLast() }
+    }
+    if steps.last == "." || steps.last == ".." { segments.append("") }
+    return HTTPTarget("\(base.origin)\(segments.joined(separator: "/"))\(location[path.endIndex...])")
+  }
+
+  private func sendRetrying(_ request: OutgoingRequest, to url: HTTPTarget) async throws -> IncomingResponse {
+    for attempt in 0..<Limits.retries {
+      let response = try await send(request, to: url)
+      let seconds = max(0, response.header("retry-after").flatMap { Int($0) } ?? 0)
+      guard [408, 429, 500, 502, 503, 504].contains(response.status), seconds <= Limits.retryAfterSeconds else {
+        return response
+      }
+      try await Task.sleep(for: .milliseconds(max(seconds * 1_000, Limits.retryMilliseconds << attempt)))
+    }
+    return try await send(request, to: url)
   }
 
   private func send(_ request: OutgoingRequest, to url: HTTPTarget) async throws -> IncomingResponse {

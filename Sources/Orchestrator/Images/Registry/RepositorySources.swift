@@ -21,6 +21,11 @@ final class RepositorySources: Sendable {
     try await first(resolving: Digest(reference) == nil) { try await $0.manifest(reference) }
   }
 
+  /// As ``manifest(_:)``, but fetches nothing if the reference still names the image that the store has.
+  func resolve(_ reference: String, known: Image?) async throws -> RegistryClient.Resolution {
+    try await first(resolving: Digest(reference) == nil) { try await $0.resolve(reference, known: known) }
+  }
+
   /// Brings a blob into the store. Where one endpoint breaks off, the next is asked for the rest.
   func blob(_ digest: Digest, size: Int64, into store: ImageStore) async throws {
     guard let blob = try await IncomingBlob.claim(digest, size: size, in: store) else { return }

@@ -58,7 +58,11 @@ enum TarFuzzer: Fuzzer {
   static let seeds: [[UInt8]] = {
     let long = String(repeating: "directory/", count: 12) + "file"
     let attributes = records(["path=\(long)", "uid=70000", "mtime=1700000000.25", "SCHILY.xattr.security.capability=c"])
+    let sparse = records(["GNU.sparse.size=9", "GNU.sparse.map=1,1,5,2", "SCHILY.xattr.user.a=b"])
+    let lines = Array("1\n4\n2\n".utf8) + [UInt8](repeating: 0, count: 508)
     let archives: [[[UInt8]]] = [
+      [member("x", "pax", sparse), member("0", "holes", [1, 2, 3]), member("S", "empty")],
+      [member("x", "pax", records(["GNU.sparse.major=1", "GNU.sparse.realsize=9"])), member("0", "holes", lines)],
       [member("5", "etc/"), member("0", "etc/hosts", Array("127.0.0.1 localhost\n".utf8)), member("6", "pipe")],
       [member("x", "pax", attributes), member("0", "file", [1, 2, 3]), [UInt8](repeating: 0, count: 1_024)],
       [member("g", "pax", records(["gid=5", "comment=a"])), member("3", "null", device: (1, 3))],
@@ -96,7 +100,13 @@ enum TarFuzzer: Fuzzer {
   }
 
   private static func written(_ entry: TarEntry, _ content: [UInt8]) -> [UInt8] {
-    var attributes = records(["uid=\(entry.user)", "gid=\(entry.group)", "mtime=\(entry.modificationTime)"])
+    let time = "\(entry.modificationTime).\(String(1_000_000_000 + entry.modificationNanoseconds).dropFirst())"
+    var attributes = records(["uid=\(entry.user)", "gid=\(entry.group)", "mtime=\(time)"])
+    for (name, value) in entry.extendedAttributes { attributes += record(Array("SCHILY.xattr.\(name)=".utf8) + value) }
+    if let sparse = entry.sparse {
+      let map = sparse.extents.map { "\($0.lowerBound),\($0.count)" }.joined(separator: ",")
+      attributes += records(["GNU.sparse.size=\(sparse.size)", "GNU.sparse.map=\(map)"])
+    }
     let values = [
       "path=": entry.path, "linkpath=": entry.target, "SCHILY.xattr.security.capability=": entry.capabilities,
     ]

@@ -14,6 +14,7 @@ public struct RegistrySettings: Sendable {
   /// Whether a registry that has mirrors in `registries.yaml` is asked itself when they fail.
   public var usesDefaultEndpoint = true
   public var proxies = ProxySettings()
+  public var credentialProviders: [CredentialProvider] = []
 
   /// containerd's own directory. A fault in it doesn't keep the node from starting: it may be meant for containerd alone.
   public static let containerdHostsDirectory = "/etc/containerd/certs.d"

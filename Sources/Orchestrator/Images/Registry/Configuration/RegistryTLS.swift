@@ -16,6 +16,13 @@ struct RegistryTLS: Sendable, Equatable {
   /// - Throws: ``ImageError`` that names the one that can't be used.
   func configuration() throws -> TLSConfiguration {
     var configuration = TLSConfiguration.makeClientConfiguration()
+    // BoringSSL's default list, with P-521 and Ed25519 added.
+    configuration.verifySignatureAlgorithms = [
+      .ecdsaSecp256R1Sha256, .rsaPssRsaeSha256, .rsaPkcs1Sha256, .ecdsaSecp384R1Sha384, .rsaPssRsaeSha384,
+      .rsaPkcs1Sha384, .ecdsaSecp521R1Sha512, .rsaPssRsaeSha512, .rsaPkcs1Sha512, .ed25519, .rsaPkcs1Sha1,
+    ]
+    // In TLS 1.2 the certificate's curve must be among these, too.
+    configuration.curves = [.x25519_MLKEM768, .x25519, .secp256r1, .secp384r1, .secp521r1]
     if skipsVerification { configuration.certificateVerification = .none }
     configuration.additionalTrustRoots = try authorities.map { .certificates(try Self.certificates(in: $0)) }
     guard let clientCertificate else { return configuration }
