@@ -210,11 +210,19 @@ extension CrunRuntime {
     if text.isEmpty { return SIGTERM }
     if let number = Int32(text), (1...64).contains(number) { return number }
     let name = text.uppercased()
-    let known: [String: Int32] = [
+    var known: [String: Int32] = [
       "HUP": SIGHUP, "INT": SIGINT, "QUIT": SIGQUIT, "ABRT": SIGABRT, "KILL": SIGKILL,
       "USR1": SIGUSR1, "USR2": SIGUSR2, "ALRM": SIGALRM, "TERM": SIGTERM, "CONT": SIGCONT,
-      "STOP": SIGSTOP, "WINCH": SIGWINCH, "PWR": SIGPWR, "RTMIN": 34, "RTMIN+3": 37,
+      "STOP": SIGSTOP, "WINCH": SIGWINCH, "PWR": SIGPWR, "ILL": SIGILL, "TRAP": SIGTRAP, "IOT": SIGABRT,
+      "BUS": SIGBUS, "FPE": SIGFPE, "SEGV": SIGSEGV, "PIPE": SIGPIPE, "STKFLT": SIGSTKFLT, "CHLD": SIGCHLD,
+      "CLD": SIGCHLD, "TSTP": SIGTSTP, "TTIN": SIGTTIN, "TTOU": SIGTTOU, "URG": SIGURG, "XCPU": SIGXCPU,
+      "XFSZ": SIGXFSZ, "VTALRM": SIGVTALRM, "PROF": SIGPROF, "IO": SIGPOLL, "POLL": SIGPOLL, "SYS": SIGSYS,
+      "RTMIN": 34, "RTMAX": 64,
     ]
+    for offset: Int32 in 1...30 {
+      known["RTMIN+\(offset)"] = 34 + offset
+      known["RTMAX-\(offset)"] = 64 - offset
+    }
     guard let number = known[name.hasPrefix("SIG") ? String(name.dropFirst(3)) : name] else {
       throw RuntimeError(.invalidConfiguration, "unknown stop signal \"\(text)\"")
     }

@@ -81,6 +81,13 @@ struct RuntimeBundle {
     return names.map { "\($0)=\(values[$0] ?? "")" }
   }
 
+  /// crun takes a missing `HOME` from `/etc/passwd`, but leaves it unset for a user who isn't listed there.
+  private var environment: [String] {
+    let entries = Self.environment(configuration, hostname: hostname)
+    let mayBeListed = identity.isListed || configuration.mounts.contains { ["/etc", "/etc/passwd"].contains($0.target) }
+    return mayBeListed || entries.contains { $0.hasPrefix("HOME=") } ? entries : entries + ["HOME=/"]
+  }
+
   static func capabilities(
     _ security: ContainerConfiguration.Security, held: UInt64 = .max
   ) -> [String] {
@@ -117,7 +124,7 @@ struct RuntimeBundle {
       "terminal": Value(configuration.hasTerminal),
       "user": ["uid": Value(identity.user), "gid": Value(identity.group)],
       "args": Value(arguments),
-      "env": Value(Self.environment(configuration, hostname: hostname)),
+      "env": Value(environment),
       "cwd": Value(directory.isEmpty ? "/" : directory),
       "capabilities": [
         "bounding": Value(capabilities), "effective": Value(capabilities), "permitted": Value(capabilities),
@@ -138,7 +145,8 @@ struct RuntimeBundle {
     if !usesHostPID, !namespaces.contains(where: { $0.type == "pid" }) {
       spaces.append(["type": "pid"])
     }
-    if cgroups == .version2 { spaces.append(["type": "cgroup"]) }
+    // Privileged monitors and nested runtimes expect the node's whole hierarchy.
+    if cgroups == .version2, !security.isPrivileged { spaces.append(["type": "cgroup"]) }
     for (type, path) in namespaces { spaces.append(["type": Value(type), "path": Value(path)]) }
     var linux: Value = ["namespaces": .array(spaces), "resources": resources]
     if cgroups != .none { linux["cgroupsPath"] = Value(cgroupPath) }
@@ -187,13 +195,13 @@ struct RuntimeBundle {
         if let minor { rule["minor"] = Value(minor) }
         return rule
       }
-      // null, zero, full, random, urandom, tty, ptmx and the pseudo-terminals behind it; and every
+      // null, zero, full, random, urandom, tty, ptmx and the pseudo-terminals behind it, net/tun; and every
       // device may be made, which is harmless where it may not be opened.
       devices = [
         ["allow": false, "access": "rwm"],
         ["allow": true, "type": "c", "access": "m"], ["allow": true, "type": "b", "access": "m"],
         allow(1, 3), allow(1, 5), allow(1, 7), allow(1, 8), allow(1, 9), allow(5, 0), allow(5, 2),
-        allow(136, nil),
+        allow(136, nil), allow(10, 200),
       ]
     }
     var value: Value = ["devices": .array(devices)]

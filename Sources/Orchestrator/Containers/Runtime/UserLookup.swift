@@ -8,6 +8,8 @@ struct UserLookup {
     var group: UInt32
     /// Further groups that list the user by name.
     var groups: [UInt32]
+    /// Whether `/etc/passwd` has the user.
+    var isListed: Bool = false
   }
 
   /// Lines of `/etc/passwd` and `/etc/group`, split at colons.
@@ -23,19 +25,43 @@ struct UserLookup {
     groups = split(group, 3)
   }
 
-  /// Reads the files from the topmost layer that has them. Links are resolved inside of the layer.
+  /// Reads the files from an image's layers, given lowest first.
   init(layers: [String]) {
-    func find(_ name: String) -> String {
-      for layer in layers.reversed() {
-        guard let root = try? Descriptor(opening: layer, O_RDONLY | O_DIRECTORY),
-          let file = try? Descriptor(opening: name, inRoot: root, O_RDONLY | O_NONBLOCK)
-        else { continue }
-        guard file.isRegularFile else { continue }
-        return String(decoding: (try? file.read(upTo: 1 << 20)) ?? [], as: UTF8.self)
-      }
-      return ""
+    func text(_ name: String) -> String {
+      guard let path = Self.find(name, in: layers),
+        let file = try? Descriptor(opening: path, O_RDONLY | O_NOFOLLOW)
+      else { return "" }
+      return String(decoding: (try? file.read(upTo: 1 << 20)) ?? [], as: UTF8.self)
     }
-    self.init(passwd: find("etc/passwd"), group: find("etc/group"))
+    self.init(passwd: text("etc/passwd"), group: text("etc/group"))
+  }
+
+  /// Linux follows no more in one path.
+  private static let mostLinks: Int = 40
+
+  /// The regular file that a path leads to. A link may lead into another layer, but never out of the image.
+  private static func find(_ path: String, in layers: [String]) -> String? {
+    // For each directory from the root down: its copies in the layers, topmost first.
+    var directories = [Array(layers.reversed())]
+    var rest = path.split(separator: "/")[...]
+    var links = 0
+    while let name = rest.popFirst() {
+      if name == "..", directories.count > 1 { directories.removeLast() }
+      if name == "." || name == ".." { continue }
+      let copies = directories[directories.count - 1].map { "\($0)/\(name)" }.filter { Disk.kind($0) != nil }
+      guard let top = copies.first else { return nil }
+      switch Disk.kind(top) {
+      case .file: return rest.isEmpty ? top : nil
+      case .directory: directories.append(Array(copies.prefix { Disk.kind($0) == .directory }))
+      case .link:
+        links += 1
+        guard links <= mostLinks, let target = Disk.target(ofLink: top) else { return nil }
+        if target.hasPrefix("/") { directories = [directories[0]] }
+        rest.insert(contentsOf: target.split(separator: "/"), at: rest.startIndex)
+      case .other, nil: return nil
+      }
+    }
+    return nil
   }
 
   /// Resolves an image's `User` (`name`, `uid`, `user:group`), overridden by the pod's numbers.
@@ -68,6 +94,7 @@ struct UserLookup {
     } else {
       entry = users.first { UInt32($0[2]) == 0 }
     }
+    identity.isListed = entry != nil
     identity.group = entry.flatMap { UInt32($0[3]) } ?? 0
     if let name = entry?[0] {
       identity.groups = groups.filter { group in

@@ -22,19 +22,20 @@ struct VolumePart: Sendable, Equatable {
     let number = clinux_open_in_root(root.number, path, CLINUX_OPEN_PATH, 0)
     guard number == -ENOENT else { return Descriptor(owning: try SystemError.check(number, "open", path)) }
 
+    var info = stat()
+    guard fstat(root.number, &info) == 0 else { throw SystemError("stat", volume) }
     var made = "."
     for name in path.split(separator: "/") {
       let parent = try Descriptor(opening: made, inRoot: root, O_RDONLY | O_DIRECTORY)
-      guard mkdirat(parent.number, String(name), 0o755) == 0 || errno == EEXIST else {
-        throw SystemError("mkdir", path)
-      }
+      let isNew = mkdirat(parent.number, String(name), 0o755) == 0
+      guard isNew || errno == EEXIST else { throw SystemError("mkdir", path) }
       made += "/\(name)"
+      guard isNew else { continue }
+      // Who may write in the volume may do so there.
+      let directory = try Descriptor(opening: made, inRoot: root, O_RDONLY | O_DIRECTORY)
+      fchmod(directory.number, info.st_mode & 0o7777)
     }
-    let directory = try Descriptor(opening: path, inRoot: root, O_RDONLY | O_DIRECTORY)
-    // Who may write in the volume may do so there.
-    var info = stat()
-    if fstat(root.number, &info) == 0 { fchmod(directory.number, info.st_mode & 0o7777) }
-    return directory
+    return try Descriptor(opening: path, inRoot: root, O_RDONLY | O_DIRECTORY)
   }
 
   /// Mounts the part at its place.

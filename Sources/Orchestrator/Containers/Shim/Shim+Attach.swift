@@ -9,7 +9,7 @@ import Glibc
 /// | `inputEnd` | agent | none |
 /// | `resize` | agent | columns and rows, 2 bytes each |
 /// | `output`, `error` | shim | bytes that the container printed |
-/// | `end` | shim | none: the container has ended |
+/// | `end` | shim | none: the container has ended, or outlasts the client's input |
 enum AttachFrame {
   static let input: UInt8 = 0
   static let inputEnd: UInt8 = 1
@@ -70,7 +70,10 @@ extension Shim {
       switch connection.input[0] {
       case AttachFrame.input where attachment.hasInput:
         if containers[id]?.input ?? -1 >= 0 { containers[id]?.unreadInput += payload }
-      case AttachFrame.inputEnd where attachment.hasInput: endInput(id)
+      case AttachFrame.inputEnd where attachment.hasInput:
+        endInput(id)
+        // A container whose input stays open would keep the client waiting for ever.
+        if containers[id]?.closesInput == false { endAttachment(descriptor) }
       case AttachFrame.resize where length == 4:
         let numbers = payload.map(UInt16.init)
         if let terminal = containers[id]?.terminal, terminal >= 0 {
@@ -132,8 +135,12 @@ extension Shim {
   /// Tells those that are attached that the container has ended.
   mutating func endAttachments(_ id: ContainerID) {
     for (descriptor, connection) in connections where connection.attachment?.container == id {
-      connections[descriptor]?.isClosing = true
-      send(AttachFrame.make(AttachFrame.end, []), descriptor)
+      endAttachment(descriptor)
     }
+  }
+
+  private mutating func endAttachment(_ descriptor: Int32) {
+    connections[descriptor]?.isClosing = true
+    send(AttachFrame.make(AttachFrame.end, []), descriptor)
   }
 }

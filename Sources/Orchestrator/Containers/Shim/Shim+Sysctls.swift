@@ -7,6 +7,12 @@ extension Shim {
   /// Sets the pod's kernel parameters, through the shim's own namespaces. What the pod has no namespace for would be
   /// the node's, so nobody's word suffices for that.
   static func setSysctls(_ record: SandboxRecord) throws {
+    if !record.usesHostNetwork {
+      // As with containerd, any user may bind low ports and ping. A node that can't set these still runs pods.
+      for (name, value) in [("ip_unprivileged_port_start", "0"), ("ping_group_range", "0 2147483647")] {
+        try? Descriptor(opening: "/proc/sys/net/ipv4/" + name, O_WRONLY).writeAll(Array(value.utf8))
+      }
+    }
     for (name, value) in record.sysctls.sorted(by: { $0.key < $1.key }) {
       let sysctl = SysctlName(name)
       guard SysctlName.isValid(name),
