@@ -251,7 +251,10 @@ let package = Package(
       path: "Sources/Orchestrator/APIServer", swiftSettings: fastInside + staysOnExecutor),
     .target(
       name: "Controllers",
-      dependencies: ["Primitives", "KubeAPI", "KubeClient", "IngressRules", "PKI", "KubeKinds", crypto, logging],
+      dependencies: [
+        "Primitives", "KubeAPI", "KubeClient", "IngressRules", "PKI", "KubeKinds", crypto, logging, asn1, certificates,
+        nioCore, nioPosix, nioSSL, nioTLS,
+      ],
       path: "Sources/Orchestrator/Controllers", swiftSettings: fastInside),
     .target(
       name: "Manifests", dependencies: ["KubeAPI", "KubeYAML", "KubeClient", "TextFiles", crypto, logging],
@@ -546,6 +549,7 @@ let package = Package(
       name: "ControllersTests",
       dependencies: [
         "KubeAPI", "KubeClient", "PKI", "Controllers", "IngressRules", "TestKit", "KubeKinds", "Primitives", logging,
+        nioCore,
       ],
       path: "Tests/Orchestrator/ControllersTests", exclude: ["Golden"], swiftSettings: strict),
     // The pods' shim alone, which the tests of the runtime start.

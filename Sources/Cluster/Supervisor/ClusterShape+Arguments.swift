@@ -90,6 +90,7 @@ extension ClusterShape {
       "--allocate-node-cidrs", "--cluster-cidr", network.pods.flagValue,
       "--service-cluster-ip-range", network.services.flagValue,
       "--load-balancer-reserved-ports", Self.list(LoadBalancerSettings().reservedPorts.union(ownPorts).sorted()),
+      "--add-on-objects", options.overrides("--cluster-dns", of: "node") ? "local-path" : "kube-dns,local-path",
     ] + (index == 0 ? ["--manifests-dir", directory + "/manifests"] : []) + controlPlaneFlags(index)
   }
 

@@ -71,10 +71,17 @@ struct ControllersCommand: AsyncParsableCommand {
   @Option(help: "Directory of manifests to apply and keep applied, regardless of leader election.")
   var manifestsDir: String?
 
+  @Option(help: "Objects to provide for add-ons, separated by commas: kube-dns, local-path; or none.")
+  var addOnObjects: String = "none"
+
   func run() async throws {
     let election = try election.settings(ControllerManager.election)
     let monitoring = try monitoring.settings()
     guard manifestsDir?.isEmpty != true else { throw UsageFailure("--manifests-dir is empty") }
+    let addOnObjects = try addOnObjects.commaSeparated.filter { $0 != "none" }.map { name in
+      if let object = AddOnObject(rawValue: name) { return object }
+      throw UsageFailure("--add-on-objects takes kube-dns, local-path or none, not '\(name)'")
+    }
     let authority = try signing.authority()
     let podCIDRAllocators = try podCIDRs.allocators()
     let loadBalancer = try loadBalancer.settings()
@@ -91,7 +98,7 @@ struct ControllersCommand: AsyncParsableCommand {
       await ControllerManager(
         client: client, identity: ComponentOptions.identity, election: election,
         rootCertificates: certificates, monitoring: monitoring, authority: authority,
-        podCIDRAllocators: podCIDRAllocators, loadBalancer: loadBalancer,
+        podCIDRAllocators: podCIDRAllocators, loadBalancer: loadBalancer, addOnObjects: addOnObjects,
         accounts: flags.useServiceAccountCredentials ? accounts : nil, log: log
       ).run()
     }

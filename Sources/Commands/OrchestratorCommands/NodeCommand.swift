@@ -139,6 +139,8 @@ struct NodeCommand: AsyncParsableCommand {
 
   func run() async throws {
     JoinCredential.hideInThisProcess()
+    // Containers of any user must be able to enter their roots and volumes. Private files have explicit modes.
+    umask(0o022)
     guard (0...65_535).contains(port) else { throw UsageFailure("--port \(port) is not a valid port") }
     if let podCidr, CIDR.networks(podCidr)?.contains(where: { $0.size < 8 }) ?? true {
       throw UsageFailure(
@@ -253,6 +255,7 @@ struct NodeCommand: AsyncParsableCommand {
       try await withThrowingTaskGroup(of: Void.self) { group in
         group.addTask { try await agent.run() }
         if let join = credentials.join { group.addTask { await join.keepRenewed() } }
+        if let join = credentials.join { group.addTask { await join.keepAddressCertified() } }
         if let join = credentials.join { group.addTask { await join.followRotations(by: client) } }
         group.addTask { [shutdown] in
           await TerminationSignal.wait()
@@ -353,6 +356,7 @@ struct NodeCommand: AsyncParsableCommand {
         logger: try component.logger(for: "node"))
       if let file = component.serverFile.map(ServerFile.init(path:)) { join.servers = { file.servers } }
       join.address = nodeAddress
+      join.externalAddresses = try network.externalAddresses().map(\.description)
       join.rotatesServerCertificates = rotateServerCertificates
       let given = try await join.run()
       return Files(

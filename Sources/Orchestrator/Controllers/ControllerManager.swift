@@ -11,6 +11,7 @@ public struct ControllerManager: Sendable {
   private let authority: CertificateAuthority?
   private let podCIDRAllocators: [PodCIDRAllocator]
   private let loadBalancer: LoadBalancerSettings
+  private let addOnObjects: [AddOnObject]
   private let accounts: ControllerAccounts?
   private let election: LeaderElection
   private let log: Logger
@@ -30,7 +31,8 @@ public struct ControllerManager: Sendable {
     client: APIClient, identity: String, election: LeaderElection.Settings = Self.election,
     rootCertificates: String? = nil, monitoring: NodeMonitoring = NodeMonitoring(),
     authority: CertificateAuthority? = nil, podCIDRAllocators: [PodCIDRAllocator] = [],
-    loadBalancer: LoadBalancerSettings = LoadBalancerSettings(), accounts: ControllerAccounts? = nil, log: Logger
+    loadBalancer: LoadBalancerSettings = LoadBalancerSettings(), addOnObjects: [AddOnObject] = [],
+    accounts: ControllerAccounts? = nil, log: Logger
   ) {
     self.client = client
     self.rootCertificates = rootCertificates
@@ -38,6 +40,7 @@ public struct ControllerManager: Sendable {
     self.authority = authority
     self.podCIDRAllocators = podCIDRAllocators
     self.loadBalancer = loadBalancer
+    self.addOnObjects = addOnObjects
     self.accounts = accounts
     self.log = log
     self.election = LeaderElection(election, identity: identity, client: client, log: log)
@@ -47,17 +50,17 @@ public struct ControllerManager: Sendable {
   public func run() async {
     while !Task.isCancelled {
       let (client, certificates, log) = (client, rootCertificates, log)
-      await election.run { [monitoring, authority, podCIDRAllocators, loadBalancer, accounts] in
+      await election.run { [monitoring, authority, podCIDRAllocators, loadBalancer, addOnObjects, accounts] in
         let context = ControllerContext(
           client: client, rootCertificates: certificates, monitoring: monitoring, authority: authority, log: log)
-        await onEventLoops { await Self.work(context, podCIDRAllocators, loadBalancer, accounts) }
+        await onEventLoops { await Self.work(context, podCIDRAllocators, loadBalancer, addOnObjects, accounts) }
       }
     }
   }
 
   private static func work(
     _ context: ControllerContext, _ podCIDRAllocators: [PodCIDRAllocator], _ loadBalancer: LoadBalancerSettings,
-    _ accounts: ControllerAccounts?
+    _ addOnObjects: [AddOnObject], _ accounts: ControllerAccounts?
   ) async {
     var controllers: [(ControllerAccounts.Identity, @Sendable () async -> Void)] = [
       ("deployment-controller", DeploymentController(context).run),
@@ -93,6 +96,7 @@ public struct ControllerManager: Sendable {
     if !podCIDRAllocators.isEmpty {
       controllers.append(("node-controller", PodCIDRController(context, podCIDRAllocators).run))
     }
+    controllers.append((.manager, AddOnController(context, addOnObjects).run))
     // Last, so that it shares the informers that the others have asked for.
     let garbage = GarbageCollector(context)
     controllers.append(("generic-garbage-collector", garbage.run))

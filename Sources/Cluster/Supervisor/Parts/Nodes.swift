@@ -65,6 +65,7 @@ final class Nodes: Part {
         return await access.isRenewed(node.name, in: "kube-node-lease")
       }
     }
+    if !shape.isWorker, let first = shape.nodes.first { await labelAsControlPlane(first, api) }
     networks.routeToIsolatedNodes(podCIDRs)
     try await waitForNetworkParts(starting)
     starting = []
@@ -74,6 +75,19 @@ final class Nodes: Part {
     // At a shutdown the agents stop their pods, which may need Services and the API until the end.
     if MachineShutdown.isUnderway { processes.stop("node", timeout: MachineShutdown.agentTimeout) }
     processes.stop("node", "proxy")
+  }
+
+  /// A node may not give itself a role. A value that the operator has set stays.
+  private func labelAsControlPlane(_ node: ClusterShape.Node, _ api: APIClient) async {
+    let key = "node-role.kubernetes.io/control-plane"
+    do {
+      guard try await !NodeView(api.get(.nodes, name: node.name)).labels.has(key) else { return }
+      try await api.patch(.nodes, name: node.name, .strategicMerge, ["metadata": ["labels": [key: ""]]])
+    } catch {
+      say(
+        "warning: node {node} lacks the control-plane label until the next start: {error}",
+        metadata: ["node": "\(node.name)", "error": "\(error)"])
+    }
   }
 
   /// Reads a Node, and notes its pod CIDR.

@@ -1,8 +1,10 @@
-import PKI
 import Foundation
 import KubeAPI
 import KubeClient
 import Logging
+import PKI
+import SwiftASN1
+import X509
 
 /// Approves the certificates that nodes need, signs what is approved, and takes old requests away.
 struct CertificateController: Sendable {
@@ -23,7 +25,7 @@ struct CertificateController: Sendable {
     self.context = context
     let queue = WorkQueue<ObjectKey>()
     reconciler = Reconciler(
-      name: "certificates", queue: queue, workers: 1, log: context.log
+      name: "certificates", queue: queue, workers: 4, log: context.log
     ) { try await Self.reconcile($0, context) }
     context.informer(.certificateSigningRequests).addHandler { queue.add(ObjectKey($0.object)) }
   }
@@ -62,13 +64,40 @@ struct CertificateController: Sendable {
       guard let authority = context.authority else { return }
       let wish = try SigningRequest(pem: CertificatePlan.text(request))
       let asked = request["spec"]["expirationSeconds"].integer.map(TimeInterval.init)
-      let certificate = try wish.certificate(
+      var certificate = try wish.certificate(
         by: authority, usages: Set(request["spec"]["usages"].strings), now: Date(),
         validity: min(asked ?? Limits.validity, Limits.validity))
+      if request["spec"]["signerName"].string == CertificatePlan.nodeServingSigner {
+        let node = String(wish.commonName.dropFirst(CertificatePlan.nodePrefix.count))
+        certificate = try await addingAddresses(of: node, to: certificate, authority, context)
+      }
       let text = try CertificateText.pem(certificate)
       updated["status"]["certificate"] = Value(Base64.encode(text.utf8))
       try await context.client.update(.certificateSigningRequests, updated, subresource: "status")
     }
+  }
+
+  private static func addingAddresses(
+    of name: String, to certificate: Certificate, _ authority: CertificateAuthority, _ context: ControllerContext
+  ) async throws -> Certificate {
+    guard let node = context.informer(.nodes).get(name: name) else { return certificate }
+    let api = context.informer(.endpoints).get(namespace: "default", name: "kubernetes") ?? .null
+    let candidates = NodeAddressProof.candidates(
+      of: node, nodes: context.informer(.nodes).unordered(), services: context.informer(.services).unordered(),
+      apiServers: api["subsets"].elements.flatMap { $0["addresses"].elements }.compactMap { $0["ip"].string })
+    let roots = try CertificateText.pem(authority.certificate) + "\n" + (context.rootCertificates ?? "")
+    let names = try await NodeAddressProof.proven(candidates, subject: certificate.subject, roots: roots)
+      .compactMap(CertificateAuthority.addressBytes).map {
+        GeneralName.ipAddress(ASN1OctetString(contentBytes: $0[...]))
+      }
+    guard !names.isEmpty else { return certificate }
+    var extensions = certificate.extensions
+    try extensions.append(Certificate.Extension(SubjectAlternativeNames(names), critical: false))
+    return try Certificate(
+      version: .v3, serialNumber: certificate.serialNumber, publicKey: certificate.publicKey,
+      notValidBefore: certificate.notValidBefore, notValidAfter: certificate.notValidAfter, issuer: certificate.issuer,
+      subject: certificate.subject, signatureAlgorithm: certificate.signatureAlgorithm, extensions: extensions,
+      issuerPrivateKey: authority.key)
   }
 
   private static func condition(_ type: String, reason: String, _ message: String) -> Value {

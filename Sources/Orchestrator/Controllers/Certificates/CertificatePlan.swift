@@ -14,6 +14,7 @@ import KubeAPI
 ///
 /// What is approved by itself has no host names in it: the API server compares the subject. So a node can't have a
 /// certificate made by which it passes for another server, unless a person approves it.
+/// The signer adds the addresses that ``NodeAddressProof`` finds.
 /// Source: Kubernetes, "Certificates and Certificate Signing Requests", "TLS bootstrapping".
 enum CertificatePlan: Equatable {
   case leave
@@ -28,7 +29,7 @@ enum CertificatePlan: Equatable {
   static let nodeServingSigner = "martlet.io/node-serving"
   static let kubeletServingSigner = "kubernetes.io/kubelet-serving"
   static let clientSigner = "kubernetes.io/kube-apiserver-client"
-  private static let nodePrefix = "system:node:"
+  static let nodePrefix = "system:node:"
 
   /// - Parameters:
   ///   - isLiving: whether a node of that name is ready now.

@@ -172,6 +172,17 @@ public final class Agent: Sendable {
       reservation: settings.registration.reservation, logger: logger)
   }
 
+  private func publishLogs() {
+    let logs = KubeletLogs(paths: environment.paths)
+    do { try logs.mount() } catch {
+      logger.notice("the machine's /var/log won't show this node's pod logs: {error}", metadata: ["error": "\(error)"])
+    }
+    for container in runtime.pods().flatMap(\.containers) {
+      if let log = runtime.logPath(container.id) { logs.link(log, of: container.id) }
+    }
+    logs.removeDanglingLinks()
+  }
+
   /// Takes up a certificate that was renewed.
   private func keepCertificate(of listener: HTTPListener) async {
     var known = settings.tls
@@ -202,6 +213,7 @@ public final class Agent: Sendable {
       }
     }
     try await runtime.recover()
+    publishLogs()
     try runtime.network?.prepare()
     await runtime.reconnectPods()
     let pods = pods

@@ -49,6 +49,7 @@ public enum NodeCleanup {
   static func removeSharedParts(
     directory: String, _ settings: CrunRuntime.Settings, sandboxes: [SandboxID]
   ) async throws {
+    KubeletLogs(paths: PodPaths(root: directory)).unmount()
     MountTable.unmountAll(below: directory, except: isOperatorsDisk)
     Cgroups.detect().removeRootIfEmpty(settings.cgroupParent)
     try removeLinks(bridge: settings.bridge, sandboxes: sandboxes)

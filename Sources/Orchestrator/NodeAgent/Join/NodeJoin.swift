@@ -42,6 +42,8 @@ public struct NodeJoin: Sendable {
     static let approvalPatience: Duration = .seconds(900)
     /// The longest pause between two looks at a request.
     static let longestPause: Duration = .seconds(2)
+    /// How often the serving certificate is checked for the node's address.
+    static let addressInterval: Duration = .seconds(5)
     static let selfSignedSeconds = 365 * 86_400
   }
 
@@ -64,6 +66,8 @@ public struct NodeJoin: Sendable {
   public var servers: @Sendable () -> [Kubeconfig.Server] = { [] }
   /// The node's address, for certificates that name hosts.
   public var address: String?
+  /// Where a NAT leads to the node.
+  public var externalAddresses: [String] = []
   /// Whether the port's certificate is asked of `kubernetes.io/kubelet-serving`, which a person must approve. Until then
   /// the node has one that it has signed itself.
   public var rotatesServerCertificates = false
@@ -155,6 +159,34 @@ public struct NodeJoin: Sendable {
         logger.warning("the node's certificates can't be renewed: {error}", metadata: ["error": "\(error)"])
       }
     }
+  }
+
+  /// Asks for a new serving certificate while the present one has no address of the node, until the task is cancelled.
+  /// The signer adds only addresses at which the node answers, so a certificate from before the agent's start has none.
+  public func keepAddressCertified() async {
+    let eager = Backoff(first: Limits.addressInterval, last: .seconds(3_600))
+    var pauses = eager
+    while (try? await Task.sleep(for: pauses.next())) != nil {
+      guard !rotatesServerCertificates, lacksAddress, !isSelfSigned else {
+        pauses = eager
+        continue
+      }
+      try? await exclusively {
+        guard let authority = NodeFiles.text(credentials.authority) else { return }
+        let own = try ownClient(authority)
+        defer { own.reconnect() }
+        try await obtain(.serving, by: own, authority, for: Limits.servingPatience)
+      }
+    }
+  }
+
+  private var lacksAddress: Bool {
+    guard let address, IPAddress.isGlobalUnicast(address),
+      let leaf = CABundle(NodeFiles.text(credentials.servingCertificate) ?? "").certificates.first
+    else { return false }
+    let own = ([address] + externalAddresses).compactMap(CertificateAuthority.addressBytes)
+    let names = (try? leaf.extensions.subjectAlternativeNames).map(Array.init) ?? []
+    return !names.contains { if case .ipAddress(let named) = $0 { own.contains(Array(named.bytes)) } else { false } }
   }
 
   // MARK: Rotations

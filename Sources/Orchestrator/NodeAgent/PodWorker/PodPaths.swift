@@ -10,6 +10,7 @@ import Linux
 /// seccomp/                          profiles of system calls that containers may name
 /// images/                           ImageStore
 /// runtime/                          CrunRuntime
+/// runtime/log-links/                KubeletLogs
 /// ```
 struct PodPaths: Sendable {
   let root: String
@@ -38,6 +39,7 @@ struct PodPaths: Sendable {
     for name in Disk.names(in: logs) where name.hasSuffix("_\(uid)") {
       try Disk.removeTree("\(logs)/\(name)")
     }
+    KubeletLogs(paths: self).removeDanglingLinks()
   }
 
   /// The uids of pods that have files here.

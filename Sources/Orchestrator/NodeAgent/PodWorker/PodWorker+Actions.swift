@@ -21,6 +21,7 @@ extension PodWorker {
     case .resizeContainer(let id, let name): await resize(id, name)
     case .removeContainer(let id):
       try await AgentMetrics.operation("remove_container") { try await runtime.removeContainer(id) }
+      try await Disk.onThread { [paths = environment.paths] in KubeletLogs(paths: paths).removeDanglingLinks() }
     case .stopSandbox(let id):
       try await AgentMetrics.operation("stop_podsandbox") { try await runtime.stopPodSandbox(id) }
       await removeSecretsFromDisk()

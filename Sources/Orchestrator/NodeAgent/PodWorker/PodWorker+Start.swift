@@ -15,6 +15,7 @@ extension PodWorker {
     let runtime = environment.runtime
     guard let sandbox = runtime.pods(uid: pod.uid).last(where: \.isReady) else { return }
     let id: ContainerID
+    let logs = KubeletLogs(paths: environment.paths)
     // A resize that the node hasn't agreed to doesn't come in by a restart.
     let allocated = lifecycle.allocated(pod)
     do {
@@ -23,6 +24,7 @@ extension PodWorker {
         allocated, container, image: image, attempt: attempt, backOffStep: backOffStep,
         addresses: environment.addresses,
         podAddresses: pod.usesHostNetwork ? environment.addresses : sandbox.addresses)
+      configuration.mounts = logs.showingOwnLogs(in: configuration.mounts)
       if let target = container.target {
         configuration.processNamespace = sandbox.containers.last {
           if case .running = $0.state { $0.name == target } else { false }
@@ -48,6 +50,7 @@ extension PodWorker {
         .init("kubelet_started_containers_total", "Container start attempts."))
       try await AgentMetrics.operation("start_container") { try await runtime.startContainer(id) }
       announce("Started", "Started container \(name)", container: name)
+      if let log = runtime.logPath(id) { try? await Disk.onThread { logs.link(log, of: id) } }
       await runPostStartHook(container, id)
     } catch {
       // The container has now ended with code 128: its restart follows the usual rules.

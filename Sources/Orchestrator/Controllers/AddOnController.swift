@@ -1,0 +1,153 @@
+import KubeAPI
+import KubeClient
+import Primitives
+import Synchronization
+
+/// An object that charts and manifests expect under a well-known name.
+public enum AddOnObject: String, Sendable {
+  case nameService = "kube-dns"
+  case storageClass = "local-path"
+}
+
+/// Provides the ``AddOnObject``s, and leaves their names to a user's own CoreDNS or local-path-provisioner.
+final class AddOnController: Sendable {
+  private static let serviceKey: ObjectKey = ObjectKey(namespace: "kube-system", name: "kube-dns")
+  /// Marks the Service as ours.
+  private static let annotation: String = "martlet.io/built-in"
+  private static let sliceName: String = "kube-dns-built-in"
+  private static let ports: Value = [
+    ["name": "dns", "port": 53, "protocol": "UDP"], ["name": "dns-tcp", "port": 53, "protocol": "TCP"],
+  ]
+  /// The API takes no more in a slice. Pods of further nodes ask these.
+  private static let mostEndpoints: Int = 1_000
+
+  private let context: ControllerContext
+  private let queue: WorkQueue<AddOnObject> = WorkQueue()
+  /// A deleted Service stays away until the next leader starts, so that a user can create another.
+  private let hasSeenService: Atomic<Bool> = Atomic(false)
+
+  init(_ context: ControllerContext, _ objects: [AddOnObject]) {
+    self.context = context
+    if objects.contains(.nameService) {
+      context.informer(.nodes).addHandler { [queue] change in
+        if case .updated(let old, let new) = change, Self.endpoint(old) == Self.endpoint(new) { return }
+        queue.add(.nameService)
+      }
+      for type in [ResourceType.services, .endpointSlices] {
+        context.informer(type).addHandler { [queue] change in
+          let names = ["kubernetes", Self.serviceKey.name, Self.sliceName]
+          if names.contains(AnyObjectView(change.object).name) { queue.add(.nameService) }
+        }
+      }
+    }
+    if objects.contains(.storageClass) {
+      context.informer(.volumeClaims).addHandler { [queue] change in
+        if Self.waitsForClass(change.object) { queue.add(.storageClass) }
+      }
+    }
+  }
+
+  func run() async {
+    await Reconciler(name: "add-on-objects", queue: queue, workers: 1, log: context.log) { object in
+      do {
+        switch object {
+        case .nameService: try await self.keepNameService()
+        case .storageClass: try await self.createStorageClass()
+        }
+      } catch let error as StatusError where error.reason == .alreadyExists {
+        // The cache is behind.
+      }
+    }.run()
+  }
+
+  // MARK: local-path
+
+  private static func waitsForClass(_ object: Value) -> Bool {
+    let claim = VolumeClaimView(object)
+    return claim.className == AddOnObject.storageClass.rawValue && claim.volumeName.isEmpty
+  }
+
+  /// Only once a claim needs it: a class's provisioner can't be changed, so ours would keep the real one out.
+  private func createStorageClass() async throws {
+    let name = AddOnObject.storageClass.rawValue
+    // Volumes made by hand bind at once while their class doesn't exist.
+    let volumes = context.informer(.volumes).list(index: ControllerContext.byClass, name)
+    guard context.informer(.storageClasses).get(name: name) == nil,
+      volumes.allSatisfy({ $0["metadata"]["annotations"].has("pv.kubernetes.io/provisioned-by") }),
+      context.informer(.volumeClaims).list().contains(where: Self.waitsForClass)
+    else { return }
+    var wanted = StorageClassView.local
+    wanted["metadata"] = ["name": Value(name)]
+    try await context.client.create(.storageClasses, wanted)
+  }
+
+  // MARK: kube-dns
+
+  /// A node's name server. The hint keeps queries on their node. `internalTrafficPolicy` would do that too, but would
+  /// stay in the Service when a user applies CoreDNS's over it.
+  private static func endpoint(_ object: Value) -> Value? {
+    guard object["status"]["nodeInfo"]["containerRuntimeVersion"].string?.hasPrefix("crun:") == true,
+      let block = CIDR.assigned(to: object), block.size > 2
+    else { return nil }
+    let node = NodeView(object)
+    return [
+      "addresses": [Value("\(block[1])")], "conditions": ["ready": Value(node.isReady)],
+      "nodeName": Value(node.name), "hints": ["forNodes": [["name": Value(node.name)]]],
+    ]
+  }
+
+  private func keepNameService() async throws {
+    let (namespace, name) = (Self.serviceKey.namespace, Value(Self.serviceKey.name))
+    let all = context.informer(.nodes).list().compactMap(Self.endpoint)
+    guard let service = context.informer(.services).get(Self.serviceKey).map(ServiceView.init) else {
+      if !all.isEmpty, !hasSeenService.load(ordering: .relaxed) { try await createService() }
+      return
+    }
+    hasSeenService.store(true, ordering: .relaxed)
+    let current = context.informer(.endpointSlices).get(namespace: namespace, name: Self.sliceName)
+    guard service.annotations.has(Self.annotation), service.selector.isEmpty, !service.isBeingDeleted else {
+      if current != nil { try await context.client.delete(.endpointSlices, namespace: namespace, name: Self.sliceName) }
+      return
+    }
+    let family = service.object["spec"]["ipFamilies"].strings.first ?? "IPv4"
+    let endpoints = Array(
+      all.filter { IPAddress.isV6($0["addresses"].strings[0]) == (family == "IPv6") }.prefix(Self.mostEndpoints))
+    if var slice = current {
+      guard slice["endpoints"].elements != endpoints else { return }
+      slice["endpoints"] = .array(endpoints)
+      try await context.client.update(.endpointSlices, slice)
+      return
+    }
+    let metadata: Value = [
+      "name": Value(Self.sliceName),
+      "labels": ["kubernetes.io/service-name": name, "endpointslice.kubernetes.io/managed-by": "dns.martlet.io"],
+      "ownerReferences": [["apiVersion": "v1", "kind": "Service", "name": name, "uid": Value(service.uid)]],
+    ]
+    try await context.client.create(
+      .endpointSlices, namespace: namespace,
+      [
+        "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": metadata,
+        "addressType": Value(family), "ports": Self.ports, "endpoints": .array(endpoints),
+      ])
+  }
+
+  /// At the range's tenth address if that is free: CoreDNS's manifests name it, and a cluster IP can't be changed.
+  private func createService() async throws {
+    let api = context.informer(.services).get(namespace: "default", name: "kubernetes")
+    guard var bytes = api?["spec"]["clusterIP"].string.flatMap({ IPAddress($0) })?.bytes else { return }
+    bytes[bytes.count - 1] &+= 9
+    let tenth: IPAddress? = IPAddress(bytes: bytes)
+    let name = Value(Self.serviceKey.name)
+    var service: Value = [
+      "apiVersion": "v1", "kind": "Service",
+      "metadata": ["name": name, "labels": ["k8s-app": name], "annotations": [Self.annotation: "true"]],
+      "spec": ["ports": Self.ports, "clusterIP": Value(tenth?.description ?? "")],
+    ]
+    do {
+      try await context.client.create(.services, namespace: Self.serviceKey.namespace, service)
+    } catch let error as StatusError where error.code == 422 {
+      service["spec"] = ["ports": Self.ports]
+      try await context.client.create(.services, namespace: Self.serviceKey.namespace, service)
+    }
+  }
+}
