@@ -74,7 +74,7 @@ def run(arguments: argparse.Namespace, site: harness.Site, folder: Path) -> bool
 
 def main() -> None:
     arguments = parse_arguments()
-    folders = [arguments.folder.resolve() / SUITES[number] for number in arguments.debian or SUITES]
+    folders = [arguments.folder.resolve() / SUITES[number] for number in sorted(set(arguments.debian or SUITES))]
     # Only this needs the caller's network.
     for folder in folders:
         if not (folder / "base.img").exists():

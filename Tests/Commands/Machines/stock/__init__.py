@@ -1,4 +1,4 @@
-"""The steps of stock_machines.py. Each raises where it fails, and otherwise leaves a cluster that any later step can use."""
+"""The steps of stock_machines.py. Each raises where it fails. Any selection works, in this order."""
 
 from . import firewalls, resources, starts
 from .bench import Bench
@@ -10,7 +10,7 @@ from .virtual_machine import VirtualMachine
 STEPS_ALONE = {"up": starts.up, "doctor": starts.doctor, "clock": starts.clock}
 STEPS = {
     "paths": check_paths, "limits": resources.limits, "scores": resources.scores, "reservations": resources.reservations,
-    "reboot": starts.reboot, "power-cut": starts.power_cut,
+    "terminals": resources.terminals, "reboot": starts.reboot, "power-cut": starts.power_cut,
     "docker": firewalls.docker, "ufw": firewalls.ufw, "firewalld": firewalls.firewalld,
 } | STEPS_ALONE
 

@@ -114,10 +114,10 @@ class Bench:
             self.outside.machine.lose_power()
         self.outside, self._is_prepared = None, False
 
-    def kubectl(self, *arguments: str) -> str:
+    def kubectl(self, *arguments: str, stdin: int = subprocess.DEVNULL) -> str:
         command = ["timeout", "300", REPOSITORY / ".cache/peers/kubectl", f"--kubeconfig={self._kubeconfig}"]
         command += [f"--server=https://{self.api.address}:{API.PORT}", f"--cache-dir={scratch()}/kubectl", *arguments]
-        result = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        result = subprocess.run(command, stdin=stdin, capture_output=True, text=True)
         if result.returncode != 0:
             raise CommandFailed(f"kubectl {shlex.join(arguments[:3])}: {result.stdout}{result.stderr}")
         return result.stdout.strip()

@@ -1,6 +1,7 @@
-"""Steps for cgroup v2 and the OOM killer. Each reads the kernel's own files, or provokes the kernel."""
+"""Steps for cgroup v2, crun and the OOM killer. Each reads the kernel's own files, or provokes the kernel."""
 
 import json
+import os
 import re
 
 from .bench import BOX, Bench, eventually, expect, pod
@@ -46,6 +47,17 @@ def limits(bench: Bench) -> None:
     eventually("the pod is resized", lambda: has(20_000, 96))
     expect("the resized container", bench.status("busy")["containerStatuses"][0]["containerID"], before)
     bench.kubectl("delete", "pod", "busy", "hungry")
+
+
+def terminals(bench: Bench) -> None:
+    """Versions of crun differ in how they pass a terminal, and in what they make of a seccomp profile."""
+    confined = {"seccompProfile": {"type": "RuntimeDefault"}}
+    bench.api.apply(pod("tty", "test -t 0 && ! unshare -U true", restart="Never", tty=True, securityContext=confined))
+    bench.wait_for_pod("tty", "Succeeded")
+    bench.kubectl("delete", "pod", "tty")
+    own, terminal = os.openpty()
+    with open(own), open(terminal):
+        bench.kubectl("exec", "-it", "client", "--", "test", "-t", "0", stdin=terminal)
 
 
 def part_scores(bench: Bench) -> dict[str, set[int]]:

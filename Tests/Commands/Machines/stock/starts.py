@@ -1,9 +1,9 @@
 """Steps in which the machine or the whole cluster starts. Nobody types a command after a boot."""
 
-import re
+import json
 import time
 
-from .bench import BOX, DATA, Bench, eventually, expect
+from .bench import BOX, Bench, eventually, expect
 from .paths import check_paths
 from .resources import part_scores
 
@@ -31,19 +31,25 @@ def up(bench: Bench) -> str:
     parts = part_scores(bench)
     exposed = {name: parts[name] for name in ("store", "apiserver", "node", "shim") if max(parts[name]) >= -997}
     expect("parts that the kernel may kill before a Guaranteed pod", exposed, {})
-    check_paths(bench)
-    return power_cut(bench)
+    return check_paths(bench)
+
+
+def _findings(bench: Bench) -> dict[str, str]:
+    """The causes of the doctor's failed and skipped checks, by their reasons."""
+    report = json.loads(bench.vm.run("martlet doctor --json --timeout 120 2>/dev/null", check=False))
+    return {one["reason"]: one["cause"] for one in report["findings"] if one["status"] in ("failure", "skipped")}
 
 
 def doctor(bench: Bench) -> None:
-    bench.vm.run(f"martlet doctor --data-dir {DATA}")
+    expect("the doctor's findings", _findings(bench), {})
 
 
 def clock(bench: Bench) -> str:
-    bench.vm.reboot(days_behind=30)
+    bench.vm.lose_power()
+    bench.vm.power_on(days_behind=30)
     expect("days behind", round((time.time() - int(bench.vm.run("date +%s"))) / 86_400), 30)
     eventually("the service names the clock", lambda: "clock" in bench.vm.run("journalctl -b -u martlet"))
-    report = bench.vm.run(f"! martlet doctor --data-dir {DATA}")
-    expect(f"doctor blames the clock in\n{report}\n", bool(re.search(r"(?im)^\W*(fail|error).*clock", report)), True)
+    findings = _findings(bench)
+    expect(f"the clock is among {findings}", "ClockBehind" in findings, True)
     bench.vm.run(f"date --set @{time.time():.0f}")
     return _is_back(bench)

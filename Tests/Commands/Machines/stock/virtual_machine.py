@@ -4,7 +4,7 @@ import datetime
 import subprocess
 from pathlib import Path
 
-from harness import CommandFailed, Failure, scratch, wait_until
+from harness import CommandFailed, Failure, cgroups, scratch, wait_until
 
 
 class VirtualMachine:
@@ -19,6 +19,9 @@ class VirtualMachine:
         # All commands share one connection: a login takes seconds.
         self.control_socket = scratch() / "ssh.socket"
         self._qemu: subprocess.Popen[bytes] | None = None
+        # It competes for the processors as the run's other machines do.
+        self._cgroup = f"{scratch().name}/{folder.name}"
+        cgroups.create(self._cgroup)
 
     def erase(self) -> None:
         """Forgets all writes to the disk."""
@@ -27,12 +30,14 @@ class VirtualMachine:
 
     def power_on(self, days_behind: int = 0) -> None:
         clock = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=days_behind)
-        options = f"""-machine q35 -accel tcg,tb-size=512 -cpu max -m 2304 -nodefaults -display none -no-reboot
+        options = f"""-machine q35 -accel tcg,tb-size=512 -cpu Westmere -m 2304 -nodefaults -display none -no-reboot
             -kernel vmlinuz -initrd initrd -rtc base={clock:%Y-%m-%dT%H:%M:%S} -serial file:console.log
             -drive file=disk.qcow2,if=virtio -drive file=swap.img,format=raw,if=virtio -device virtio-rng-pci
             -netdev tap,id=lan,ifname={self.TAP},script=no,downscript=no -device virtio-net-pci,netdev=lan,romfile="""
-        kernel = "root=/dev/vda ro quiet console=ttyS0 mitigations=off tsc=reliable"
+        kernel = "root=/dev/vda ro quiet console=ttyS0 mitigations=off tsc=reliable systemd.default_device_timeout_sec=900"
         qemu = self._qemu = subprocess.Popen(["qemu-system-x86_64", *options.split(), "-append", kernel], cwd=self.folder)
+        for hierarchy in cgroups.hierarchies():
+            (hierarchy.base / self._cgroup / "cgroup.procs").write_text(str(qemu.pid))
         wait_until("the machine has booted", lambda: qemu.poll() is not None or self.run("echo up"), 900, (CommandFailed,))
         if qemu.poll() is not None:
             raise Failure(f"QEMU ended with {qemu.poll()}: see {self.folder}/console.log")
@@ -45,11 +50,11 @@ class VirtualMachine:
         subprocess.run(["ssh", "-S", self.control_socket, "-O", "exit", self.NAME], capture_output=True)
         self.control_socket.unlink(missing_ok=True)
 
-    def reboot(self, days_behind: int = 0) -> None:
+    def reboot(self) -> None:
         self.run("systemctl reboot --no-block", check=False)
         wait_until("the machine has shut down", lambda: self._qemu and self._qemu.poll() is not None, 600)
         self.lose_power()
-        self.power_on(days_behind)
+        self.power_on()
 
     def run(self, script: str, check: bool = True, seconds: float = 900) -> str:
         """Runs a shell script as root, and returns its output and errors."""
