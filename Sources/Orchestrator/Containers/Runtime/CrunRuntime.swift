@@ -54,8 +54,8 @@ public final class CrunRuntime: ContainerRuntime {
   enum Limits {
     /// Threads for blocking work: enough to start pods while a layer is unpacked.
     static let threads = 4
-    /// How long a shim may take to come up, in milliseconds.
-    static let shimStartMilliseconds: Int32 = 10_000
+    /// How long a shim may take to come up, in milliseconds. On a slow machine a retry would be no faster.
+    static let shimStartMilliseconds: Int32 = 60_000
     /// How long the start of the agent waits for what a shim says of its containers.
     static let answer: Duration = .seconds(2)
     /// How long a shim may take to end its containers, in milliseconds.
