@@ -211,6 +211,16 @@ struct ServiceStrategy: ResourceStrategy {
       validation.errors.append(
         .invalid(path, spec["clusterIPs"], "first value must match `clusterIP`"))
     }
+    if !spec["ipFamilyPolicy"].isNull {
+      validation.supported(
+        spec["ipFamilyPolicy"], ["PreferDualStack", "RequireDualStack", "SingleStack"],
+        FieldPath("spec").child("ipFamilyPolicy"))
+    }
+    validation.distinct(spec["ipFamilies"], FieldPath("spec.ipFamilies"))
+    for (index, family) in spec["ipFamilies"].elements.enumerated() {
+      validation.supported(
+        family, ["IPv4", "IPv6"], FieldPath("spec").child("ipFamilies").index(index))
+    }
     if addresses.count > 2 {
       validation.errors.append(
         .invalid(path, spec["clusterIPs"], "may only hold up to 2 values"))
@@ -223,16 +233,6 @@ struct ServiceStrategy: ResourceStrategy {
       }
     }
     if addresses.allSatisfy(IPAddress.isValid) { validation.errors += ServiceFamilies.mismatches(in: spec) }
-    if !spec["ipFamilyPolicy"].isNull {
-      validation.supported(
-        spec["ipFamilyPolicy"], ["PreferDualStack", "RequireDualStack", "SingleStack"],
-        FieldPath("spec").child("ipFamilyPolicy"))
-    }
-    validation.distinct(spec["ipFamilies"], FieldPath("spec.ipFamilies"))
-    for (index, family) in spec["ipFamilies"].elements.enumerated() {
-      validation.supported(
-        family, ["IPv4", "IPv6"], FieldPath("spec").child("ipFamilies").index(index))
-    }
   }
 
   private func validatePolicies(
