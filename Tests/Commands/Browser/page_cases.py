@@ -159,7 +159,7 @@ def shows_what_the_doctor_finds(cluster, page):
     command = [cluster.martlet, "doctor", "--json", "--data-dir", cluster.data, "certificates"]
     (printed,) = json.loads(subprocess.run(command, capture_output=True).stdout)["findings"]
     page.see("CertificateUnreadable", "pki/<i>.crt", printed["cause"], printed["remedy"], within="table")
-    page.see("3 of 3 voting members", "the Service kubernetes resolves and answers", within="table")
+    page.see("NoNameServer", "3 of 3 voting members", "the Service kubernetes resolves and answers", within="table")
     damaged.unlink()
 
 

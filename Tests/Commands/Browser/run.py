@@ -43,6 +43,9 @@ def main():
         "--extra-config",
         "apiserver.audit-log-path=audit.log",
     )
+    # The doctor would ask the name servers of the machine that runs the test.
+    (cluster.folder / "resolv.conf").write_text("# none\n")
+    cluster.flags += ["--resolv-conf", str(cluster.folder / "resolv.conf")]
     (cluster.folder / "policy.json").write_text(json.dumps(AUDIT_POLICY))
     with Chromium() as page, cluster, concurrent.futures.ThreadPoolExecutor() as pool:
         page_cases.prepare(cluster)

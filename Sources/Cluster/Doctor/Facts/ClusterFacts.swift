@@ -119,7 +119,7 @@ struct NodeFacts {
           .failure(
             "NodeUnreachable", "node \(node.name) at \(node.place) \(contact)",
             remedy: node.isReady
-              ? "the node was Ready lately: open that port in its firewall and in those on the way"
+              ? "if Martlet still runs there, open that port in its firewall and in those on the way"
               : "start that machine and Martlet on it, or run 'martlet remove \(node.name)'"))
       } else if !node.isReady {
         found.append(.failure("NodeNotReady", "node \(node.name) isn't Ready", remedy: "run 'martlet doctor' there"))
@@ -185,7 +185,7 @@ struct ServiceFacts {
           "PodTrafficDropped", "\(pod), the pod network of \(peer.node) \(peer.contact), though the node reaches it",
           remedy: "see the check firewall, and look in 'nft list ruleset' for a rule that drops forwarded packets"))
     }
-    let others = peers.isEmpty ? "" : ", and so does the pod network of \(peers.map(\.node).listed)"
+    let others = peers.isEmpty ? "" : ", and so does the pod network of \(Set(peers.map(\.node)).sorted().listed)"
     return found.orOK("\(pod), the Service kubernetes resolves and answers\(others)")
   }
 }

@@ -84,7 +84,7 @@ struct DiskFacts {
     func text(_ time: Duration) -> String { String(format: "%.1f ms", time / .milliseconds(1)) }
     let sorted = syncTimes.sorted()
     let (median, slowest) = (sorted.dropFirst(sorted.count / 2).first ?? .zero, sorted.last ?? .zero)
-    let times = "a synced write to \(path) takes \(text(median)), the slowest of \(sorted.count) \(text(slowest))"
+    let times = "a synced write to \(path) takes \(text(median)), and \(text(slowest)) at worst"
     var found = [obstacle].compactMap(\.self)
     if median > Self.slowSync || slowest >= Self.stall {
       found.append(
