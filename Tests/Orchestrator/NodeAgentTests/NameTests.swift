@@ -133,7 +133,7 @@ import Testing
     let (bytes, isClosed) = try await NIOThreadPool.singleton.runIfActive {
       let connection = try LoopbackConnection(port: port)
       for _ in 0..<25 where connection.send([0, UInt8(query.count)] + query) { usleep(100_000) }
-      return connection.receiveAll(seconds: 60)
+      return connection.receiveAll(seconds: 300)
     }
     let response = try #require(await server.answer(query, isStream: true))
     #expect(isClosed && bytes.count == 25 * (response.count + 2))

@@ -94,7 +94,8 @@ class OwnResolver(Case):
 
     def test_a_published_port_takes_no_queries(self):
         rule = "fib daddr type local udp dport 53 redirect to :5300"
-        self.machine.run(["nft", f"table ip other {{ chain c {{ type nat hook prerouting priority -100; {rule}; }}; }}"])
+        chain = f"chain c {{ type nat hook prerouting priority -100; {rule}; }}"
+        self.machine.run(["nft", f"table ip other {{ {chain}; }}"])
         self.addCleanup(self.machine.run, ["nft", "delete table ip other"])
         self.assertTrue(self.resolves())
 
