@@ -89,7 +89,8 @@ class AddOns(Case):
     def test_a_claim_gets_local_path(self):
         self.assertNotIn("local-path", self.first.kubectl("get", "storageclasses").output)
         spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
-        self.api.apply(manifest("PersistentVolumeClaim", "c", NAMESPACE, spec=spec | {"storageClassName": "local-path"}))
+        spec["storageClassName"] = "local-path"
+        self.api.apply(manifest("PersistentVolumeClaim", "c", NAMESPACE, spec=spec))
         volumes = [{"name": "c", "persistentVolumeClaim": {"claimName": "c"}}]
         self.start("keeper", {"volumeMounts": [{"name": "c", "mountPath": "/data"}]}, volumes=volumes)
         self.assertEqual(self.shell("keeper", "echo kept >/data/file; cat /data/file"), "kept\n")
@@ -115,7 +116,7 @@ class AddOns(Case):
         for sockets in "true", "false":
             script = f"echo {sockets} | KUBECTL_REMOTE_COMMAND_WEBSOCKETS={sockets} {kubectl} attach -i reader"
             self.first.machine.run(["sh", "-c", script], seconds=30)
-        wait_until("both arrive", lambda: self.first.kubectl("logs", "-n", NAMESPACE, "reader").output == "true\nfalse\n")
+        wait_until("logged", lambda: self.first.kubectl("logs", "-n", NAMESPACE, "reader").output == "true\nfalse\n")
 
     def test_a_certificate_names_only_proven_addresses(self):
         trust = ssl.create_default_context(cafile=self.first.data / "pki/ca.crt")
