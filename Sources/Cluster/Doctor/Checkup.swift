@@ -15,7 +15,7 @@ public struct Checkup: Sendable {
     static let answer: Duration = .seconds(4)
     /// Probes at a time. A process may have only 1,024 descriptors.
     static let sockets: Int = 256
-    /// Other nodes that the pod connects to.
+    /// Paths to other nodes that the pod tries.
     static let podPeers: Int = 8
   }
 

@@ -6,7 +6,7 @@ import Primitives
 ///
 /// Behind the ICMP header come a secret of 4 bytes, a token of 8, and padding. The kernel discards packets without the
 /// secret, so a flood of other ICMP can't push replies out of the buffer.
-final class PingSocket {
+public final class PingSocket {
   /// Holds a tick's probes at full size, also while they wait for ARP.
   private static let bufferBytes: Int32 = 4 << 20
   private static let messageBytes: Int = 20
@@ -15,7 +15,7 @@ final class PingSocket {
   private let isV6: Bool
   private let secret: UInt32 = .random(in: 0 ... .max)
 
-  init(source: IPAddress) throws(SystemError) {
+  public init(source: IPAddress) throws(SystemError) {
     isV6 = source.isV6
     let kind = Int32(SOCK_RAW.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue)
     descriptor = socket(source.socketFamily, kind, Int32(isV6 ? IPPROTO_ICMPV6 : IPPROTO_ICMP))
@@ -41,7 +41,7 @@ final class PingSocket {
   /// A packet that can't be sent counts as lost.
   ///
   /// - Parameter size: of the whole IP packet, at least.
-  func send(_ token: UInt64, to target: IPAddress, size: Int) {
+  public func send(_ token: UInt64, to target: IPAddress, size: Int) {
     var packet = [UInt8](repeating: 0, count: max(size - (isV6 ? 40 : 20), Self.messageBytes))
     packet.withUnsafeMutableBytes { bytes in
       bytes[0] = isV6 ? 128 : 8
@@ -55,7 +55,7 @@ final class PingSocket {
   }
 
   /// The tokens of the replies that have arrived, at most `limit`.
-  func receive(limit: Int) -> [UInt64] {
+  public func receive(limit: Int) -> [UInt64] {
     var tokens: [UInt64] = []
     var packet = [UInt8](repeating: 0, count: headerBytes + Self.messageBytes)
     for _ in 0..<limit {

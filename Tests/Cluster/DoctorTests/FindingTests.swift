@@ -171,7 +171,7 @@ import Testing
   @Test func service() {
     var facts = ServiceFacts(
       node: "a", address: "10.96.0.1", service: .answered, nameServer: "10.244.0.1", lookup: .answered,
-      resolved: ["10.96.0.1"], peers: [("b", .refused)])
+      resolved: ["10.96.0.1"], peers: [("b", .answered)])
     expect(facts.findings, "ok")
     facts.resolved = ["0.0.0.0"]
     expect(facts.findings, "failure ClusterDNSFailed", saying: "[0.0.0.0]")

@@ -158,7 +158,7 @@ struct ServiceFacts {
   var lookup: Contact
   /// The addresses that the Service's name resolves to.
   var resolved: [String]
-  /// A port of other nodes' pod networks. The Service's endpoint may be this machine, which needs no forwarding.
+  /// Pings to other nodes' pod networks. The Service's endpoint may be this machine, which needs no forwarding.
   var peers: [(node: String, contact: Contact)] = []
 
   var findings: [Finding] {
@@ -178,8 +178,7 @@ struct ServiceFacts {
           "ClusterDNSFailed", "\(pod), the name server \(nameServer) \(fault)",
           remedy: "read logs/dns-\(node).log, and look for a rule or another program on port 53: ss -lunp"))
     }
-    // A refusal has made the round trip, too.
-    for peer in peers where ![.answered, .refused].contains(peer.contact) {
+    for peer in peers where peer.contact != .answered {
       found.append(
         .failure(
           "PodTrafficDropped", "\(pod), the pod network of \(peer.node) \(peer.contact), though the node reaches it",

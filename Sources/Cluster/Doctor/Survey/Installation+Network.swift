@@ -91,15 +91,17 @@ extension Installation {
       .prefix(Checkup.Limits.podPeers)
     let query = DomainNameQuery.question(
       "kubernetes.default.svc.\(settings.domain)", address.isV6 ? .longAddress : .address)
-    let probes =
-      [Probe(host: "\(address)", port: 443), Probe(host: nameServer, port: 53, query: query)]
-      + paths.map { Probe(host: CIDR($0.podCIDR).map { "\($0[1])" } ?? "", port: 53) }
+    let probes = [Probe(host: "\(address)", port: 443), Probe(host: nameServer, port: 53, query: query)]
+    let peers = paths.compactMap { path in CIDR(path.podCIDR).map { (node: path.node, gateway: $0[1]) } }
     let pod = try await blocking { try agent.startPod(timeout: timeout) }
+    // A node's firewall lets other nodes' pods ping its bridge, but reach none of its ports.
+    async let pinging = blocking(inNetworkOf: pod) { try Probe.ping(peers.map(\.gateway)) }
     let ended = try await blocking(inNetworkOf: pod) { Probe.run(probes) }
+    let pinged = try await pinging
     try await blocking { agent.removePod() }
     return ServiceFacts(
       node: settings.name, address: "\(address)", service: ended[0].contact, nameServer: nameServer,
       lookup: ended[1].contact, resolved: ended[1].resolvedAddresses,
-      peers: zip(paths, ended.dropFirst(2)).map { ($0.node, $1.contact) })
+      peers: zip(peers, pinged).map { ($0.node, $1) })
   }
 }

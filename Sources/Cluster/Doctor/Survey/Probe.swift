@@ -1,6 +1,7 @@
 import DNS
 import Glibc
 import Linux
+import NodeNetwork
 import Primitives
 
 /// A TCP connection or a DNS query. It uses plain sockets, which belong to the calling thread's network namespace.
@@ -36,6 +37,19 @@ struct Probe: Sendable {
       }
     }
     return probes
+  }
+
+  /// Blocks like ``run(_:)``.
+  static func ping(_ targets: [IPAddress]) throws -> [Contact] {
+    let sockets = try targets.map { try PingSocket(source: IPAddress(0, isV6: $0.isV6)) }
+    var silent = Array(targets.indices)
+    let deadline = ContinuousClock.now + Checkup.Limits.answer
+    while !silent.isEmpty, .now < deadline {
+      for index in silent { sockets[index].send(0, to: targets[index], size: 0) }
+      usleep(100_000)
+      silent.removeAll { !sockets[$0].receive(limit: 1).isEmpty }
+    }
+    return targets.indices.map { silent.contains($0) ? .silent : .answered }
   }
 
   /// - Returns: the socket; -1 where the probe has ended.

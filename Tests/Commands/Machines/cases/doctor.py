@@ -201,6 +201,14 @@ class DoctorInCluster(DoctorCase):
         with changed(self.worker, f"echo 0 >{switch}", f"echo 1 >{switch}"):
             self.expect(self.worker, "firewall", "ForwardingOff")
 
+    def test_the_remedy_for_a_firewall_is_enough(self):
+        rules = "type filter hook input priority 0; policy drop; iif lo accept; ct state established accept;"
+        with changed(self.worker, f"nft 'table inet own {{ chain in {{ {rules} }}; }}'", "nft delete table inet own"):
+            self.expect(self.first, "nodes", "NodeUnreachable")
+            (finding,) = self.doctor(self.worker, "firewall")
+            self.worker.machine.run(["sh", "-ec", finding["remedy"].split(": ", 1)[1]])
+            self.expect(self.first, "nodes service", saying="the pod network of worker")
+
     def test_a_killed_doctor_leaves_no_pod(self):
         before = traces(self.worker.machine)
         with dropping(self.worker, "prerouting", "iifname martlet0"):
