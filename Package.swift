@@ -285,7 +285,7 @@ let package = Package(
       dependencies: [
         "Primitives", "KubeAPI", "KubeYAML", "KubeClient", "HTTP1Client", "HTTP2", "HTTPServer", "CLinux", "Prometheus",
         "Netfilter", "PKI", "SPDY", "TextFiles", "ClusterDNS", "Containers", "Images", "KubeKinds", "Linux",
-        "NodeNetwork", certificates, crypto, nioCore, nioPosix, nioSSL, logging,
+        "NodeNetwork", certificates, crypto, nioCore, nioPosix, nioSSL, logging, asn1,
       ],
       path: "Sources/Orchestrator/NodeAgent", swiftSettings: strictBesideFoundation + small),
     .target(

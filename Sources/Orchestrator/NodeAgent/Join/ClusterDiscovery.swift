@@ -1,3 +1,4 @@
+import Foundation
 import HTTP1Client
 import Images
 import KubeAPI
@@ -6,6 +7,9 @@ import NIOCore
 import NIOSSL
 import PKI
 import Primitives
+import SwiftASN1
+import TextFiles
+import X509
 
 /// How a machine that knows an API server's address and the hash of the cluster's authority comes to trust that server.
 ///
@@ -40,7 +44,29 @@ public struct ClusterDiscovery: Sendable {
     if let theirs = date.flatMap(Self.time), let problem = Self.clockProblem(own: .wallClock(), server: theirs) {
       throw NodeJoin.Failure(description: problem)
     }
+    // The hash covers one key. Whatever else the bundle holds must come from a server that this key has certified.
+    let pinned = try Certificate(pemEncoded: PEM.first("CERTIFICATE", in: pem))
+    if try CertificateText.pem(pinned).filter({ !$0.isWhitespace }) == pem.filter({ !$0.isWhitespace }) { return pem }
+    let confirmed = try? await clusterInfo(roots: Self.roots(trusting: pinned)).map
+    guard confirmed?["data"]["kubeconfig"] == map["data"]["kubeconfig"] else {
+      throw NodeJoin.Failure(
+        description:
+          "\(server) publishes several CAs, and shows no certificate from the one of --ca-cert-hash: the CA is being "
+          + "replaced just now, or the connection is being intercepted")
+    }
     return pem
+  }
+
+  /// Trust in one CA alone. BoringSSL wants chains to end at a root, so an intermediate CA gets a temporary one.
+  private static func roots(trusting ca: Certificate) throws -> [Certificate] {
+    if ca.issuer == ca.subject { return [ca] }
+    let root = try CertificateAuthority(commonName: "pinned", now: Date(), validity: 3_600)
+    let reissued = try Certificate(
+      version: .v3, serialNumber: ca.serialNumber, publicKey: ca.publicKey, notValidBefore: ca.notValidBefore,
+      notValidAfter: ca.notValidAfter, issuer: root.certificate.subject, subject: ca.subject,
+      extensions: .init(ca.extensions.filter { $0.oid != .X509ExtensionID.authorityKeyIdentifier }),
+      issuerPrivateKey: root.key)
+    return [reissued, root.certificate]
   }
 
   /// A client that trusts the authority alone.
@@ -87,9 +113,15 @@ public struct ClusterDiscovery: Sendable {
     return try? Timestamp("\(words[3])-\(month < 9 ? "0" : "")\(month + 1)-\(words[1])T\(words[4])Z")
   }
 
-  private func clusterInfo() async throws -> (map: Value, date: String?) {
+  /// - Parameter roots: nil to verify nothing.
+  private func clusterInfo(roots: [Certificate]? = nil) async throws -> (map: Value, date: String?) {
     var tls = TLSConfiguration.makeClientConfiguration()
-    tls.certificateVerification = .none
+    if let roots {
+      tls.trustRoots = .certificates(
+        try roots.flatMap { try NIOSSLCertificate.fromPEMBytes(Array(CertificateText.pem($0).utf8)) })
+    } else {
+      tls.certificateVerification = .none
+    }
     do {
       let pool = try HTTPConnectionPool(settings: .init(host: server.host, port: server.port, tls: tls))
       defer { pool.cut() }
