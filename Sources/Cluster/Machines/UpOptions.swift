@@ -57,7 +57,8 @@ public struct UpOptions: Sendable {
   /// Refuses an address of a family that the cluster lacks, and a family that the kernel lacks.
   public func checkAddresses(for network: ClusterNetwork) throws {
     for address in addresses where !address.isLoopback && !network.pods.map(\.isV6).contains(address.isV6) {
-      throw StartFailure("--node-ip \(address) is not of the IP family of the cluster's pods, \(network.pods.flagValue)")
+      throw StartFailure(
+        "--node-ip \(address) is not of the IP family of the cluster's pods, \(network.pods.flagValue)")
     }
     if network.hasV6, nodeCount > 0, Disk.readLine("/proc/sys/net/ipv6/conf/default/disable_ipv6") != "0" {
       throw StartFailure(

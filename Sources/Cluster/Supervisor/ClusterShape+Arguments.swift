@@ -68,7 +68,9 @@ extension ClusterShape {
       arguments += ["--bind-address", network.hasV6 ? "::" : "0.0.0.0"]
       arguments += ["--advertise-address", "\(externalAPIAddress ?? address)"]
     }
-    if externalAPIAddress != nil { arguments += ["--kubelet-preferred-address-types", "ExternalIP,InternalIP,Hostname"] }
+    if externalAPIAddress != nil {
+      arguments += ["--kubelet-preferred-address-types", "ExternalIP,InternalIP,Hostname"]
+    }
     arguments += (addresses + options.externalAddresses).flatMap { ["--certificate-host", "\($0)"] }
     // Pods' new connections go to the other machines before this one's port closes.
     if sharesStore { arguments += ["--shutdown-delay-duration", "1s"] }

@@ -43,7 +43,9 @@ extension ClusterShape {
     // A node in a namespace has one address, which other machines don't reach.
     let everywhere = node.slot == nil ? "0.0.0.0" : "\(node.address)"
     let host = extra("--address", of: "node") ?? "\(node.address)"
-    var exposures = [Exposure(part: "node", place: Self.place(host, [kubeletPort]), admitted: "certificates and tokens")]
+    var exposures = [
+      Exposure(part: "node", place: Self.place(host, [kubeletPort]), admitted: "certificates and tokens")
+    ]
     if let vxlanPort = network.vxlanPort {
       let place = Self.place(everywhere, [vxlanPort]) + "/udp"
       exposures.append(Exposure(part: "VXLAN", place: place, admitted: "the other nodes' addresses; not encrypted"))

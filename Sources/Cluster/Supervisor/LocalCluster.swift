@@ -93,7 +93,8 @@ struct LocalCluster {
           report(change)
           if case .move = change { return .addressChanged }
         }
-        if let second = MachineNetwork.secondAddress(beside: shape.address, state: state, given: shape.options.addresses),
+        if let second = MachineNetwork.secondAddress(
+          beside: shape.address, state: state, given: shape.options.addresses),
           !shape.addresses.contains(second)
         {
           say("this machine's second address is now {address}; pods keep running", metadata: ["address": "\(second)"])

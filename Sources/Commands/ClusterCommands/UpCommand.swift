@@ -36,7 +36,8 @@ struct UpCommand: AsyncParsableCommand {
 
   @Option(
     name: [.long, .customLong("node-ip")],
-    help: "Address advertised to other machines, or one of each family (default: the last one, or the default route's).")
+    help: "Address advertised to other machines, or one of each family (default: the last one, or the default route's)."
+  )
   var advertiseAddress: String?
 
   @Option(help: "Pod range of a new cluster; one of each family for dual stack (default: 10.244.0.0/16 if free).")

@@ -222,7 +222,9 @@ struct NodeCommand: AsyncParsableCommand {
       version: "v\(Version.kubernetes).0")
     settings.currentTLS = { try? credentials.tls() }
     settings.secondAddress = secondAddress(podCIDRs: podCIDRs)
-    (settings.pathOptions, settings.externalAddresses, settings.podMTU) = (pathOptions, externalAddresses, network.podMtu)
+    (settings.pathOptions, settings.externalAddresses, settings.podMTU) = (
+      pathOptions, externalAddresses, network.podMtu
+    )
     settings.assignedPodCIDR = assignedPodCIDR
     settings.stopsPodsOnExit = shutdown.stopPodsOnExit
     settings.shutdownGrace = try shutdown.grace()

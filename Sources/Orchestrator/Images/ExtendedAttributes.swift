@@ -1,4 +1,4 @@
-import CZstd
+import CLinux
 import Glibc
 import Linux
 

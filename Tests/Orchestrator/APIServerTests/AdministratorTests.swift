@@ -21,7 +21,9 @@ struct AdministratorTests {
   func sessions(token: String?) async throws {
     let store = MemoryStore()
     func sessions(_ generation: Int64) -> WebSessions {
-      WebSessions(store: store, authenticator: authenticator(generation), isReady: { true }, now: { Timestamp(secondsSinceEpoch: 1_767_225_600) })
+      WebSessions(
+        store: store, authenticator: authenticator(generation), isReady: { true },
+        now: { Timestamp(secondsSinceEpoch: 1_767_225_600) })
     }
     let secret = try await sessions(1).begin(.init(user: Administrator.user(generation: 1), token: token)).secret
     #expect(try await sessions(1).session(secret) != nil)

@@ -41,7 +41,8 @@ public struct MachineJoin: Sendable {
     do { authority = try SecretFiles(directory: directory + "/pki").readOriginal("ca.crt") } catch {
       throw StartFailure(cause: error)
     }
-    if let authority, let hash = request.authorityHash, !CABundle(authority).hasOrHad(hash: hash, directory: directory) {
+    if let authority, let hash = request.authorityHash, !CABundle(authority).hasOrHad(hash: hash, directory: directory)
+    {
       throw StartFailure(
         "\(directory) belongs to a different cluster than \(request.server): give another --data-dir, or take "
           + "this machine out of that cluster first, with 'martlet leave' or 'martlet down --purge'")
@@ -108,7 +109,8 @@ public struct MachineJoin: Sendable {
     do { published = try await ClusterNetwork.published(by: client) } catch let error as StatusError
       where error.code == 401
     {
-      throw StartFailure("\(request.server) doesn't know the token, or it has expired: 'martlet token create' makes one")
+      throw StartFailure(
+        "\(request.server) doesn't know the token, or it has expired: 'martlet token create' makes one")
     }
     let server = IPAddress(request.server.host)
     // Beside its control plane, a node finds the cluster's own links and routes.

@@ -110,7 +110,8 @@ public enum NodeSpace {
 
   /// Whether the namespace of a process is set up: it has the primary family's default route, which comes last.
   public static func isConfigured(pid: pid_t, isV6: Bool) -> Bool {
-    (NodeFiles.text("/proc/\(pid)/net/\(isV6 ? "ipv6_route" : "route")") ?? "").split(separator: "\n").contains { line in
+    (NodeFiles.text("/proc/\(pid)/net/\(isV6 ? "ipv6_route" : "route")") ?? "").split(separator: "\n").contains {
+      line in
       let words = line.split(whereSeparator: \.isWhitespace)
       return words.count > 2 && words.contains(link[...]) && words[1].allSatisfy { $0 == "0" }
     }

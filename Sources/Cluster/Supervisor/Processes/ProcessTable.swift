@@ -79,7 +79,9 @@ final class ProcessTable {
       let work = "this machine is slow or busy" + (busy.isEmpty ? "" : " (working: \(busy.joined(separator: ", ")))")
       let known: [String?] = [await obstacles(), plan.isSlow ? work : nil, await cause()]
       let causes = (known.compactMap { $0 } + ["logs are in \(directory)/logs"]).joined(separator: "; ")
-      if action == .giveUp { throw StartFailure("\(what) was not ready after \(waited.components.seconds) s; \(causes)") }
+      if action == .giveUp {
+        throw StartFailure("\(what) was not ready after \(waited.components.seconds) s; \(causes)")
+      }
       say("still waiting for {part}: {cause}", metadata: ["part": "\(what)", "cause": "\(causes)"])
     }
     let taken = (ContinuousClock.now - began) / .seconds(1)

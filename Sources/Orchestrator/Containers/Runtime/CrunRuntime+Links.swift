@@ -7,7 +7,8 @@ import Synchronization
 
 extension CrunRuntime {
   /// Gives a sandbox its veth pair, addresses and routes.
-  func plug(_ record: SandboxRecord, into network: PodNetwork, shim: ProcessIdentity, _ client: ShimClient) async throws {
+  func plug(_ record: SandboxRecord, into network: PodNetwork, shim: ProcessIdentity, _ client: ShimClient) async throws
+  {
     // The MAC address comes from the IPv4 address, where there is one: network policies rely on that.
     guard let lowest = record.addresses.min() else { return }
     try await blocking { try network.attach(record.id, pid: shim.pid, address: lowest) }
@@ -20,7 +21,8 @@ extension CrunRuntime {
   public func setPodMTU(_ mtu: UInt32) async {
     guard let network else { return }
     network.mtu = mtu
-    for sandbox in state.withLock({ Array($0.sandboxes.values) }) where sandbox.isReady && sandbox.record.address != nil {
+    for sandbox in state.withLock({ Array($0.sandboxes.values) }) where sandbox.isReady && sandbox.record.address != nil
+    {
       let link = PodNetwork.linkName(sandbox.record.id)
       guard let shim = sandbox.shim, let current = Machine.mtu(of: link), current != mtu, shim.isAlive else { continue }
       do {

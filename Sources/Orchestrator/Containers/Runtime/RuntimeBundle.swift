@@ -84,7 +84,8 @@ struct RuntimeBundle {
   /// crun takes a missing `HOME` from `/etc/passwd`, but leaves it unset for a user who isn't listed there.
   private var environment: [String] {
     let entries = Self.environment(configuration, hostname: hostname)
-    let mayBeListed = identity.isListed || configuration.mounts.contains { ["/etc", "/etc/passwd"].contains($0.target) }
+    let mayBeListed =
+      identity.isListed || configuration.mounts.contains { ["/etc", "/etc/passwd"].contains($0.target) }
     return mayBeListed || entries.contains { $0.hasPrefix("HOME=") } ? entries : entries + ["HOME=/"]
   }
 

@@ -167,7 +167,9 @@ extension Shim {
       }
       var socket = try RouteSocket()
       // A neighbour must not make itself the pod's router, and the node knows that the addresses are unique.
-      for name in ["accept_ra", "accept_redirects", "accept_dad"] { try? Forwarding.set("ipv6/conf/eth0/\(name)", to: 0) }
+      for name in ["accept_ra", "accept_redirects", "accept_dad"] {
+        try? Forwarding.set("ipv6/conf/eth0/\(name)", to: 0)
+      }
       // Not its neighbours' block: all that a pod sends goes through the node, and so do the answers, in
       // which a service's address must be put back.
       try socket.addAddress(address, prefixLength: address.bitWidth, to: index)

@@ -12,11 +12,6 @@ public enum LocalAddresses {
     public var address: IPAddress { subnet.address }
   }
 
-  /// The IPv4 addresses of all interfaces, or of one, in the machine's byte order.
-  public static func current(of interface: String? = nil) -> [UInt32] {
-    Machine.addresses(of: interface).filter { !$0.isV6 }.map(\.v4Number)
-  }
-
   /// Both families, IPv4 first. IPv6's link-local addresses are left out: they mean nothing without a zone.
   public static func all() -> [Entry] {
     var first: UnsafeMutablePointer<ifaddrs>?

@@ -8,6 +8,8 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>
+// Swift's Glibc module leaves this header out.
+#include <sys/xattr.h>
 
 // MARK: Processes
 
