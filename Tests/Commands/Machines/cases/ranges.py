@@ -64,8 +64,8 @@ class Ranges(Case):
         host = self.newcomer("worker")
         host.launch(self.first.join_command()).wait_for_text(NODE_READY)
         self.assertEqual(network(host), network(self.first))
-        (agent,) = host.part("node")
-        self.assertLessEqual({"10.246.0.0/16", "--vxlan-port=4790"}, set(host.machine.processes()[agent]))
+        words = {word for pid in host.part("node") for word in host.machine.processes()[pid]}
+        self.assertLessEqual({"10.246.0.0/16", "--vxlan-port=4790"}, words)
         self.assertNotIn("network is not", host.service.text)
         host.martlet("leave", "--data-dir", host.data)
 
@@ -75,8 +75,8 @@ class Ranges(Case):
         second.up("--store-ports=3379", "--api-port=7443")
         self.addCleanup(second.stop, signal.SIGINT)
         self.assertEqual(network(second), {"cluster-cidr": "10.247.0.0/16", "service-cidr": "10.248.0.0/16"})
-        for address in "10.246.0.1", "10.248.0.1":
-            second.machine.run(["busybox", "nc", "-w", "5", address, "443", "-e", "true"])
+        for address in "10.245.0.1", "10.247.0.1":
+            second.machine.run(["busybox", "ping", "-c", "1", address])
 
     def test_a_range_is_fixed_and_the_store_remembers_it(self):
         recorded = network(self.first)
@@ -88,6 +88,21 @@ class Ranges(Case):
 
 
 class ClosedPorts(PodCase):
+    def test_nodes_in_namespaces_pass_the_machines_firewall(self):
+        host = type(self).first = self.cluster.install("n")
+        self.addCleanup(host.machine.lose_power)
+        for hook in "input", "forward":
+            rules = f"type filter hook {hook} priority 0; policy drop; iif lo accept;"
+            host.machine.run(["nft", f"table inet filter {{ chain {hook} {{ {rules} }}; }}"])
+        before = host.machine.run(["nft", "list ruleset"]).output
+        host.up("--nodes=2", "--isolate-network", "--preload-image", images.layout("back"))
+        self.run_pods("n-1", "n-2")
+        self.assert_reaches("n-1", "back", BALANCER_PORT)
+        self.assert_reaches_api("n-2")
+        self.assertIn("1 packets received", self.in_pod("n-1", f"busybox ping -c 1 {self.site.network.gateway}"))
+        host.stop(signal.SIGINT)
+        self.assertEqual(host.machine.run(["nft", "list ruleset"]).output, before)
+
     def test_up_names_a_dead_path_and_the_commands_that_open_the_ports(self):
         first = type(self).first = self.cluster.install("a")
         first.flags.append("--pod-network=vxlan")
