@@ -125,6 +125,9 @@ public struct MachineJoin: Sendable {
         "cannot join: the cluster's primary family is IPv\(network.isV6 ? 6 : 4), and this machine has no such address "
           + "with a route to it; see --node-ip")
     }
+    if published == nil {
+      say("the cluster publishes no ranges; assuming {ranges}", metadata: ["ranges": "\(network.ranges.flagValue)"])
+    }
     state.network = network
     return published != nil
   }

@@ -93,6 +93,7 @@ class ClosedPorts(PodCase):
         self.addCleanup(host.machine.lose_power)
         for hook in "input", "forward":
             rules = f"type filter hook {hook} priority 0; policy drop; iif lo accept;"
+            rules += "iif eth0 tcp dport 6443 accept;"
             host.machine.run(["nft", f"table inet filter {{ chain {hook} {{ {rules} }}; }}"])
         before = host.machine.run(["nft", "list ruleset"]).output
         host.up("--nodes=2", "--isolate-network", "--preload-image", images.layout("back"))
