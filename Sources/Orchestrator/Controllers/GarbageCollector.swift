@@ -118,13 +118,12 @@ struct GarbageCollector: Sendable {
 
   func runInformers() async {
     await withTaskGroup(of: Void.self) { group in
-      for informer in ownInformers {
-        group.addTask { [client] in
-          while await !client.serves(informer.type) {
-            do { try await Task.sleep(for: Self.discoveryInterval) } catch { return }
-          }
-          await informer.run()
+      await group.startGradually(ownInformers) { [client] informer, answered in
+        while await !client.serves(informer.type) {
+          answered()
+          do { try await Task.sleep(for: Self.discoveryInterval) } catch { return }
         }
+        await informer.run(answered: answered)
       }
     }
     kinds.stop()

@@ -37,7 +37,7 @@ final class SharedInformers: Sendable {
   func start(in group: inout TaskGroup<Void>) async {
     state.withLock { $0.isStarted = true }
     let informers = all
-    for informer in informers { group.addTask { await informer.run() } }
+    await group.startGradually(informers) { await $0.run(answered: $1) }
     for informer in informers { await informer.waitUntilSynced() }
   }
 }
