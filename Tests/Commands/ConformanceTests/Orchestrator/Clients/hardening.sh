@@ -75,6 +75,6 @@ done
 check 2.1-2.7 '^0{12}$' '[1-9]' "$answers"
 check 4.1.1-4.1.10 '^600$' '^[0-7 ]+$' "$(modes "$data"/node-*.kubeconfig "$data"/pki/node-*)"
 check '4.2.1-4.2.3, 4.2.9' 401 200 "$(status "https://$node:$port/pods")"
-check 4.2.4 "^( *[0-9.]+:(53|$port))+$" : "$(listeners node-)"
-check 4.2.13 'max-pids' 'data-dir' "$("$martlet" node --help)"
+check 4.2.4 "^( *[0-9.]+:(10253|$port))+$" : "$(listeners node-)"
+check 4.2.13 'podPidsLimit":[0-9]' 'podPidsLimit":-1' "$(k get --raw "/api/v1/nodes/$(k get nodes -o 'jsonpath={.items[0].metadata.name}')/proxy/configz")"
 check 4.3.1 '^( *(127\.0\.0\.1:[0-9]+|0\.0\.0\.0:10256))*$' : "$(listeners proxy-)"
