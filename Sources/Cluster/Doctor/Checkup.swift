@@ -11,8 +11,8 @@ import TransportSecurity
 /// The doctor repairs nothing.
 public struct Checkup: Sendable {
   enum Limits {
-    /// For one answer from the network. TCP has sent three times by then.
-    static let answer: Duration = .seconds(4)
+    /// For one answer from the network. TCP has sent three times by then. A longer timeout stretches it.
+    @TaskLocal static var answer: Duration = .seconds(4)
     /// Probes at a time. A process may have only 1,024 descriptors.
     static let sockets: Int = 256
     /// Paths to other nodes that the pod tries.
@@ -31,6 +31,10 @@ public struct Checkup: Sendable {
 
   /// Abandons the checks that time out: the process should end soon after.
   public func run(_ checks: [Check]) async -> Report {
+    await Limits.$answer.withValue(max(Limits.answer, .seconds(timeoutSeconds) / 5)) { await report(on: checks) }
+  }
+
+  private func report(on checks: [Check]) async -> Report {
     let installation = Task { try await blocking { Installation(self) } }
     let running = Check.allCases.filter(checks.contains).map { check in
       let findings = Task {

@@ -8,14 +8,15 @@ import Linux
 func blocking<Answer: Sendable>(
   inNetworkOf pid: Int32? = nil, _ work: @escaping @Sendable () throws -> Answer
 ) async throws -> Answer {
-  try await withCheckedThrowingContinuation { continuation in
+  let limit = Checkup.Limits.answer
+  return try await withCheckedThrowingContinuation { continuation in
     Thread.detachNewThread {
       let result = Result {
         if let pid {
           let namespace = try Descriptor(opening: "/proc/\(pid)/ns/net", O_RDONLY)
           try SystemError.check(clinux_setns(namespace.number, CLINUX_NEW_NETWORK), "enter a network namespace")
         }
-        return try work()
+        return try Checkup.Limits.$answer.withValue(limit, operation: work)
       }
       continuation.resume(with: result)
     }
