@@ -95,7 +95,7 @@ def reservations(bench: Bench) -> None:
 
     def is_reported() -> bool:
         found = bench.api.get("Node", BOX)["status"]["allocatable"]
-        return expect("allocatable", (found["cpu"], found["memory"]), ("750m", f"{300 << 10}Ki"))
+        return expect("allocatable", (found["cpu"], found["memory"]), ("750m", "300Mi"))
 
     # That leaves 400 MiB, of which 100 are the eviction threshold.
     bench.start(

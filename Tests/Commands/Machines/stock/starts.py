@@ -41,7 +41,8 @@ def _findings(bench: Bench) -> dict[str, str]:
 
 
 def doctor(bench: Bench) -> None:
-    expect("the doctor's findings", _findings(bench), {})
+    # For some minutes after the start the one CPU is overloaded, and the doctor is right to complain.
+    eventually("the doctor finds nothing", lambda: expect("its findings", _findings(bench), {}))
 
 
 def clock(bench: Bench) -> str:
