@@ -35,7 +35,7 @@ def _firewall(bench: Bench, program: str, enable: str, reload: str, disable: str
     bench.vm.run("systemd-run --unit=bystander busybox httpd -f -p 9999 -h /etc")
     bench.vm.run(enable)
     printed = bench.start()
-    commands = re.findall(rf"^ *((?:{program}|sed) .*)", printed, re.MULTILINE)
+    commands = re.findall(rf"^ +((?:{program}|sed) .*)", printed, re.MULTILINE)
     expect(f"{program} commands are printed in\n{printed}\n", bool(commands), True)
     bench.vm.run("; ".join(commands))
     check_paths(bench, 600)
