@@ -257,7 +257,7 @@ final class LocalClusterFixture {
       "this did not come true: \(what)\n\(last.map { "\($0)\n" } ?? "")" + ((try? kubectlState()) ?? ""))
   }
 
-  /// The web servers in the pods' containers.
+  /// The web servers in this cluster's containers, which mount files of its directory.
   func containerProcesses() -> [pid_t] {
     (try? FileManager.default.contentsOfDirectory(atPath: "/proc"))?.compactMap { Int32($0) }
       .filter { pid in
@@ -265,7 +265,10 @@ final class LocalClusterFixture {
           return false
         }
         let words = data.split(separator: 0).map { String(decoding: $0, as: UTF8.self) }
-        return words.prefix(6) == ["httpd", "-f", "-p", "8080", "-h", "/www"]
+        guard words.prefix(6) == ["httpd", "-f", "-p", "8080", "-h", "/www"] else { return false }
+        let mounts = FileManager.default.contents(atPath: "/proc/\(pid)/mountinfo") ?? Data()
+        let name = directory.split(separator: "/").suffix(2).joined(separator: "/")
+        return String(decoding: mounts, as: UTF8.self).contains(name)
       } ?? []
   }
 
