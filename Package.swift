@@ -221,6 +221,10 @@ let package = Package(
       dependencies: ["Linux", "KubeAPI", "KubeClient", "Netfilter", "Primitives", "CLinux", logging],
       path: "Sources/Orchestrator/NodeNetwork",
       swiftSettings: strictBesideFoundation + small),
+    .target(
+      name: "PluginRPC", dependencies: ["HTTP2", "HTTP1Client", "Linux", logging, nioCore, nioPosix, protobuf],
+      path: "Sources/Orchestrator/PluginRPC", exclude: ["Protos"],
+      swiftSettings: strictBesideFoundation + seldom),
     .target(name: "Patterns", dependencies: [], path: "Sources/Orchestrator/Patterns", swiftSettings: fastInside),
     .target(
       name: "CEL", dependencies: ["Primitives", "Patterns"], path: "Sources/Orchestrator/CEL", swiftSettings: fast),

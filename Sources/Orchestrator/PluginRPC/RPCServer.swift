@@ -1,0 +1,78 @@
+import Glibc
+import HTTP2
+import NIOCore
+import NIOPosix
+import SwiftProtobuf
+
+/// Serves unary gRPC methods at a Unix socket that only its owner may use.
+public enum RPCServer {
+  /// What answers the calls of one method.
+  public struct Method: Sendable {
+    let answer: @Sendable ([UInt8]) async throws -> [UInt8]
+
+    /// An `RPCError` that `handle` throws becomes the call's status; any other error has the code `unknown`.
+    public static func unary<Request: Message, Response: Message>(
+      _ handle: @escaping @Sendable (Request) async throws -> Response
+    ) -> Method {
+      Method { try await handle(Request(serializedBytes: $0)).serializedBytes() }
+    }
+  }
+
+  /// Serves until the task is cancelled. Replaces a socket that an earlier process left.
+  ///
+  /// - Parameter methods: by path, such as `/v1beta1.Registration/Register`.
+  public static func serve(socket: String, methods: [String: Method]) async throws {
+    let router = GRPCRouter(methods.keys.map { GRPCRouter.Method($0) })
+    let listener = try await withShortPath(socket) { path in
+      try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton).childChannelInitializer { channel in
+        channel.eventLoop.makeCompletedFuture {
+          let calls = IncomingCalls(methods: Array(methods.values), loop: channel.eventLoop)
+          let connection = GRPCServerConnection(
+            router: router, delegate: calls, maxMessageSize: RPCClient.Limits.messageBytes)
+          try channel.pipeline.syncOperations.addHandler(connection.makeHandler())
+          // The connection doesn't retain its delegate.
+          channel.closeFuture.assumeIsolated().whenComplete { _ in withExtendedLifetime(calls) {} }
+        }
+      }.bind(unixDomainSocketPath: path, cleanupExistingSocketFile: true).get()
+    }
+    chmod(socket, 0o600)
+    try await withTaskCancellationHandler {
+      try await listener.closeFuture.get()
+    } onCancel: {
+      listener.close(promise: nil)
+    }
+  }
+}
+
+/// The calls of one connection. Lives on the connection's event loop.
+private final class IncomingCalls: GRPCServerDelegate {
+  private let methods: [RPCServer.Method]
+  private let loop: any EventLoop
+
+  init(methods: [RPCServer.Method], loop: any EventLoop) {
+    self.methods = methods
+    self.loop = loop
+  }
+
+  func grpc(_ connection: GRPCServerConnection, unary method: Int, stream: StreamID, message: UnsafeRawBufferPointer) {
+    let (answer, request) = (methods[method].answer, Array(message))
+    loop.makeFutureWithTask { try await answer(request) }.assumeIsolated().whenComplete { result in
+      guard connection.isOpen(stream) else { return }
+      switch result {
+      case .success(let response): response.withUnsafeBytes { _ = connection.respond(stream, $0) }
+      case .failure(let error as RPCError): connection.finish(stream, GRPCStatus(error.code, error.message))
+      case .failure(let error): connection.finish(stream, GRPCStatus(.unknown, "\(error)"))
+      }
+      connection.flush()
+    }
+  }
+
+  // No method streams, and a cancelled call runs to its end.
+  func grpc(_: GRPCServerConnection, opened method: Int, stream: StreamID, headers: HeaderBlock) {}
+  func grpc(_: GRPCServerConnection, received message: UnsafeRawBufferPointer, method: Int, stream: StreamID) {}
+  func grpc(_: GRPCServerConnection, halfClosed stream: StreamID, method: Int) {}
+  func grpc(_: GRPCServerConnection, cancelled stream: StreamID, method: Int) {}
+  func grpc(_: GRPCServerConnection, writable stream: StreamID, method: Int) {}
+  func grpcReadComplete(_: GRPCServerConnection) {}
+  func grpcClosed(_: GRPCServerConnection) {}
+}
