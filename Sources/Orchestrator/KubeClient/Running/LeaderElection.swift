@@ -24,6 +24,12 @@ public struct LeaderElection: Sendable {
 
     public init(name: String) { self.name = name }
 
+    /// Times that an operator chose are kept as they are.
+    fileprivate var mayStretch: Bool {
+      let defaults = Settings(name: name)
+      return leaseDuration == defaults.leaseDuration && renewDeadline == defaults.renewDeadline
+    }
+
     /// What is wrong with the times, in Kubernetes' words; nil if nothing is.
     public var problem: String? {
       if leaseDuration <= renewDeadline {
@@ -43,7 +49,11 @@ public struct LeaderElection: Sendable {
   private let identity: String
   private let client: APIClient
   private let log: Logger
+  private let memory: LeaseMemory = LeaseMemory()
 
+  private var stretch: Int { settings.mayStretch ? memory.stretch.withLock { $0.factor } : 1 }
+  private var renewDeadline: Duration { settings.renewDeadline * stretch }
+  private var leaseSeconds: Value { Value((settings.leaseDuration * stretch).components.seconds) }
   private var name: String { settings.name }
   private var namespace: String { settings.namespace }
 
@@ -75,7 +85,7 @@ public struct LeaderElection: Sendable {
       renewed = clock.now
       let known = seen
       let (outcome, found) =
-        await within(settings.renewDeadline) {
+        await within(renewDeadline) {
           var seen = known
           let outcome = await acquire(&seen, clock)
           return (outcome, seen)
@@ -107,17 +117,20 @@ public struct LeaderElection: Sendable {
       try? await Task.sleep(for: settings.retryPeriod)
       let asked = clock.now
       // A server that doesn't answer must not keep this replica working past its deadline.
-      let outcome = await within(settings.renewDeadline - (asked - renewed)) {
+      let outcome = await within(renewDeadline - (asked - renewed)) {
         var ignored: (version: String, at: ContinuousClock.Instant)?
         return await acquire(&ignored, clock)
       }
       switch outcome {
-      case .held: renewed = asked
+      case .held:
+        renewed = asked
+        memory.stretch.withLock { $0.renewed(after: clock.now - asked) }
       case .taken:
         log.error("leadership lost: another replica took the lease", metadata: ["lease": "\(name)"])
         return
       case .failed, nil:
-        guard clock.now - renewed >= settings.renewDeadline else { continue }
+        guard clock.now - renewed >= renewDeadline else { continue }
+        memory.stretch.withLock { $0.missedDeadline() }
         log.error("leadership lost: the lease could not be renewed", metadata: ["lease": "\(name)"])
         return
       }
@@ -130,10 +143,16 @@ public struct LeaderElection: Sendable {
   private func acquire(
     _ seen: inout (version: String, at: ContinuousClock.Instant)?, _ clock: ContinuousClock
   ) async -> Outcome {
+    // A renewal is one request: the update fails if anybody else has written since.
+    let previous = memory.written.withLock { $0.take() }
     do {
       var lease: Value
       do {
-        lease = try await client.get(.leases, namespace: namespace, name: name)
+        if let previous {
+          lease = previous
+        } else {
+          lease = try await client.get(.leases, namespace: namespace, name: name)
+        }
       } catch let error as StatusError where error.code == 404 {
         try await client.create(.leases, namespace: namespace, newLease())
         return .held
@@ -142,7 +161,9 @@ public struct LeaderElection: Sendable {
       if holder != identity && !holder.isEmpty {
         let version = lease["metadata"]["resourceVersion"].string ?? ""
         if seen?.version != version { seen = (version, clock.now) }
-        guard clock.now - seen!.at > settings.leaseDuration else { return .taken }
+        memory.stretch.withLock { $0.reset() }
+        let granted = Duration.seconds(lease["spec"]["leaseDurationSeconds"].int ?? 0)
+        guard clock.now - seen!.at > max(settings.leaseDuration, granted) else { return .taken }
       }
       var spec = lease["spec"]
       if holder != identity {
@@ -150,11 +171,14 @@ public struct LeaderElection: Sendable {
         spec.set("leaseTransitions", to: Value((spec["leaseTransitions"].int ?? 0) + 1))
       }
       spec.set("holderIdentity", to: Value(identity))
-      spec.set("leaseDurationSeconds", to: Value(settings.leaseDuration.components.seconds))
+      spec.set("leaseDurationSeconds", to: leaseSeconds)
       spec.set("renewTime", to: Value(Timestamp.now.microDescription))
       lease.set("spec", to: spec)
-      try await client.update(.leases, lease)
+      let written = try await client.update(.leases, lease)
+      memory.written.withLock { $0 = written }
       return .held
+    } catch let error as StatusError where previous != nil && [404, 409].contains(error.code) {
+      return await acquire(&seen, clock)
     } catch {
       return .failed
     }
@@ -167,7 +191,7 @@ public struct LeaderElection: Sendable {
       "metadata": ["name": Value(name), "namespace": Value(namespace)],
       "spec": [
         "holderIdentity": Value(identity),
-        "leaseDurationSeconds": Value(settings.leaseDuration.components.seconds),
+        "leaseDurationSeconds": leaseSeconds,
         "acquireTime": now,
         "renewTime": now, "leaseTransitions": 0,
       ],
@@ -176,6 +200,7 @@ public struct LeaderElection: Sendable {
 
   /// Gives the lease up, if it is still this replica's.
   private func release() async {
+    memory.written.withLock { $0 = nil }
     guard var lease = try? await client.get(.leases, namespace: namespace, name: name),
       lease["spec"]["holderIdentity"].string == identity
     else { return }
@@ -189,4 +214,11 @@ public struct LeaderElection: Sendable {
 /// Whether this process leads, for who reads its metrics.
 private final class LeadershipFlag: Sendable {
   let value = Atomic(false)
+}
+
+/// What a replica remembers from one request, and one term, to the next.
+private final class LeaseMemory: Sendable {
+  /// The lease as this replica last wrote it.
+  let written: Mutex<Value?> = Mutex(nil)
+  let stretch: Mutex<LeaseStretch> = Mutex(LeaseStretch())
 }
