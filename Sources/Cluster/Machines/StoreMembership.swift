@@ -12,8 +12,10 @@ public final class StoreMembership: Sendable {
 
   private let client: MessageClient
 
-  /// - Parameter directory: whose certificate to show; nil for members on the loopback.
-  public init(endpoints: [String], directory: String? = nil) throws {
+  /// - Parameters:
+  ///   - directory: whose certificate to show; nil for members on the loopback.
+  ///   - timeout: for connecting and for a call, instead of the defaults.
+  public init(endpoints: [String], directory: String? = nil, timeout: Duration? = nil) throws {
     let parsed = endpoints.compactMap { StoreClient.Endpoint($0) }
     guard !parsed.isEmpty else { throw StartFailure("no member of the store is known") }
     var settings = MessageClient.Settings(endpoints: parsed)
@@ -22,6 +24,7 @@ public final class StoreMembership: Sendable {
     } else {
       settings.callTimeout = .seconds(1)
     }
+    if let timeout { (settings.connectTimeout, settings.callTimeout) = (timeout, timeout) }
     client = MessageClient(settings)
   }
 

@@ -40,12 +40,13 @@ extension Installation {
   }
 
   private func members(at url: String, isLinearizable: Bool = false) async throws -> MemberList {
-    let store = try StoreMembership(endpoints: [url], directory: url.hasPrefix("https:") ? directory : nil)
+    let store = try StoreMembership(
+      endpoints: [url], directory: url.hasPrefix("https:") ? directory : nil, timeout: Checkup.Limits.answer / 2)
     return try await Self.answer {
       // An election is no lost quorum.
       for _ in 0..<(isLinearizable ? 12 : 2) {
         if let list = try? await store.list(isLinearizable: isLinearizable) { return list }
-        try await Task.sleep(for: .milliseconds(250))
+        try await Task.sleep(for: Checkup.Limits.answer / 16)
       }
       return try await store.list(isLinearizable: isLinearizable)
     }
