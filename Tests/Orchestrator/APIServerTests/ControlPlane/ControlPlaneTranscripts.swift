@@ -1,6 +1,7 @@
 import Controllers
 import Dispatch
 import Foundation
+import KubeAPI
 import KubeClient
 import Logging
 import Scheduler
@@ -67,6 +68,11 @@ final class HollowCluster: Sendable {
         group.addTask { await scheduler.run() }
         for node in hollow { group.addTask { await node.run() } }
       }
+    }
+    // A new node is tainted until the controllers have seen it ready, and transcripts count on every node.
+    let admin = try client("kubeconfig", "test")
+    while try await admin.list(.nodes)["items"].elements.count(where: { NodeView($0).taints.isEmpty }) < nodes {
+      try await Task.sleep(for: .milliseconds(50))
     }
   }
 
