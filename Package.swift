@@ -583,8 +583,8 @@ let package = Package(
       name: "NodeAgentTests",
       dependencies: [
         "KubeAPI", "NodeAgent", "Netfilter", "CLinux", "HTTP1Client", "HTTPServer", "TestKit", "martlet-shim-fixture",
-        "DNS", "SPDY", "ClusterDNS", "Containers", "Images", "KubeClient", "Linux", "Primitives", logging, nioCore,
-        nioPosix,
+        "DNS", "SPDY", "ClusterDNS", "Containers", "Images", "KubeClient", "Linux", "Primitives", "HTTP2", "PluginRPC",
+        logging, nioCore, nioPosix, protobuf,
       ],
       path: "Tests/Orchestrator/NodeAgentTests", exclude: ["Golden"], swiftSettings: strictBesideFoundation),
     .testTarget(
