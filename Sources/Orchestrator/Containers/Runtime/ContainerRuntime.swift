@@ -127,9 +127,22 @@ public struct SandboxConfiguration: Sendable, Equatable {
     }
   }
 
+  /// The node's user and group ids that stand for a pod's ids 0 through 65535.
+  public struct UserNamespace: Sendable, Equatable {
+    public static let length: UInt32 = 65_536
+    /// The pod's root, as the node sees it.
+    public var firstHostID: UInt32
+    public init(firstHostID: UInt32) { self.firstHostID = firstHostID }
+  }
+
   public var name: String
   public var namespace: String
   public var uid: String
+  /// The pod's labels and annotations, for network plug-ins and runtime handlers.
+  public var labels: [String: String] = [:]
+  public var annotations: [String: String] = [:]
+  /// Nil for the node's users. Otherwise all containers join it, and all their mounts are idmapped.
+  public var userNamespace: UserNamespace?
   /// Zero for the pod's first sandbox, then one more for each that replaced a lost one.
   public var attempt = 0
   public var hostname = ""
@@ -201,6 +214,19 @@ public struct ContainerConfiguration: Sendable, Equatable {
       self.propagation = propagation
     }
   }
+  /// A device of the node that the container may open.
+  public struct Device: Sendable, Equatable {
+    /// A device node, a link to one, or a directory of them.
+    public var hostPath: String
+    public var containerPath: String
+    /// Letters of `rwm`: read, write, mknod.
+    public var permissions: String
+    public init(hostPath: String, containerPath: String, permissions: String) {
+      self.hostPath = hostPath
+      self.containerPath = containerPath
+      self.permissions = permissions
+    }
+  }
   /// Limits; nil means none.
   public struct Resources: Sendable, Equatable {
     /// Weight among others, 1024 for one CPU requested.
@@ -208,6 +234,8 @@ public struct ContainerConfiguration: Sendable, Equatable {
     /// Microseconds of CPU per 100 ms.
     public var cpuQuota: Int64?
     public var memoryLimitBytes: Int64?
+    /// Bytes by page size as cgroups spell it: `2MB`, `1GB`.
+    public var hugePageLimits: [String: Int64] = [:]
     /// Who is killed first when memory runs out, -1000 through 1000.
     public var oomScoreAdjustment: Int64?
     /// The `resources` of the manifest that all this follows from.
@@ -238,7 +266,10 @@ public struct ContainerConfiguration: Sendable, Equatable {
     /// Which calls the kernel refuses instead: the part `linux.seccomp` of an OCI configuration.
     public var systemCallProfile: Value?
     /// The name of an AppArmor profile that the kernel has loaded; nil for none.
+    /// ``AppArmorProfile/name`` stands for the runtime's default.
     public var appArmorProfile: String?
+    /// `procMount: Unmasked`: nothing in `/proc` and `/sys` is hidden or made read-only.
+    public var hasUnmaskedProc: Bool = false
     /// Without the prefix `CAP_`; `ALL` stands for all.
     public var addedCapabilities: [String] = []
     public var droppedCapabilities: [String] = []
@@ -262,6 +293,11 @@ public struct ContainerConfiguration: Sendable, Equatable {
   public var workingDirectory: String?
   public var environment: [(name: String, value: String)] = []
   public var mounts: [Mount] = []
+  public var devices: [Device] = []
+  /// Fully qualified names of the Container Device Interface: `vendor.com/class=name`.
+  public var cdiDevices: [String] = []
+  /// From device plug-ins, for the runtime and its hooks.
+  public var annotations: [String: String] = [:]
   /// The container whose processes it sees and may signal; nil for processes of its own.
   public var processNamespace: ContainerID?
   public var resources = Resources()
@@ -290,6 +326,7 @@ public struct ContainerConfiguration: Sendable, Equatable {
       && a.arguments == b.arguments && a.workingDirectory == b.workingDirectory
       && a.environment.elementsEqual(b.environment, by: ==) && a.mounts == b.mounts
       && a.processNamespace == b.processNamespace
+      && a.devices == b.devices && a.cdiDevices == b.cdiDevices && a.annotations == b.annotations
       && a.resources == b.resources && a.security == b.security
       && a.hasInput == b.hasInput && a.closesInputOnce == b.closesInputOnce
       && a.hasTerminal == b.hasTerminal && a.terminationMessagePath == b.terminationMessagePath
