@@ -62,10 +62,36 @@ public struct VolumeView: ObjectView {
     return self.claim.isNull && !isBeingDeleted && className == claim.className
       && wanted["accessModes"].strings.allSatisfy(modes.contains)
       && capacity >= claim.size
+      && (own["volumeAttributesClassName"].string ?? "") == (wanted["volumeAttributesClassName"].string ?? "")
       && (own["volumeMode"].string ?? "Filesystem") == (wanted["volumeMode"].string ?? "Filesystem")
       && (wanted["selector"].isNull
         || ((try? LabelSelector(object: wanted["selector"]))?.matches(labels) ?? false))
   }
+}
+
+/// A volume as its CSI driver knows it. Several PersistentVolumes may name the same one.
+public struct CSIVolumeID: Sendable, Hashable, CustomStringConvertible {
+  public let driver: String
+  public let handle: String
+
+  private static let prefix: String = "kubernetes.io/csi/"
+
+  /// Nil for other types of volumes.
+  public init?(_ volume: VolumeView) {
+    let source = volume.object["spec"]["csi"]
+    guard let driver = source["driver"].string, let handle = source["volumeHandle"].string else { return nil }
+    (self.driver, self.handle) = (driver, handle)
+  }
+
+  /// Reads `description`.
+  public init?(uniqueName name: String) {
+    let parts = name.dropFirst(Self.prefix.count).split(separator: "^", maxSplits: 1)
+    guard name.hasPrefix(Self.prefix), parts.count == 2 else { return nil }
+    (driver, handle) = (String(parts[0]), String(parts[1]))
+  }
+
+  /// The name in a node's `volumesInUse` and `volumesAttached`.
+  public var description: String { "\(Self.prefix)\(driver)^\(handle)" }
 }
 
 /// A kind of storage, read. Source: Kubernetes, "Storage Classes".

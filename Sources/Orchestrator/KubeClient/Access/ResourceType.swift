@@ -33,6 +33,11 @@ public struct ResourceType: Sendable, Hashable {
       GroupVersionKind(group: group, version: "v1", kind: kind), plural: plural, isNamespaced: true)
   }
 
+  private static func storage(_ kind: String, _ plural: String) -> ResourceType {
+    ResourceType(
+      GroupVersionKind(group: "storage.k8s.io", version: "v1", kind: kind), plural: plural, isNamespaced: false)
+  }
+
   public static let pods = core("Pod", "pods")
   public static let nodes = core("Node", "nodes", namespaced: false)
   public static let namespaces = core("Namespace", "namespaces", namespaced: false)
@@ -66,9 +71,12 @@ public struct ResourceType: Sendable, Hashable {
     GroupVersionKind(
       group: "apiextensions.k8s.io", version: "v1", kind: "CustomResourceDefinition"),
     plural: "customresourcedefinitions", isNamespaced: false)
-  public static let storageClasses = ResourceType(
-    GroupVersionKind(group: "storage.k8s.io", version: "v1", kind: "StorageClass"), plural: "storageclasses",
-    isNamespaced: false)
+  public static let storageClasses = storage("StorageClass", "storageclasses")
+  public static let csiDrivers = storage("CSIDriver", "csidrivers")
+  public static let csiNodes = storage("CSINode", "csinodes")
+  public static let volumeAttachments = storage("VolumeAttachment", "volumeattachments")
+  public static let volumeAttributesClasses = storage("VolumeAttributesClass", "volumeattributesclasses")
+  public static let storageCapacities = v1("storage.k8s.io", "CSIStorageCapacity", "csistoragecapacities")
   public static let runtimeClasses = ResourceType(
     GroupVersionKind(group: "node.k8s.io", version: "v1", kind: "RuntimeClass"),
     plural: "runtimeclasses", isNamespaced: false)
