@@ -130,8 +130,8 @@ public enum Disk {
     return stat(path, &info) == 0 ? info.st_mode & S_IFMT : nil
   }
 
-  /// Removes a file or a whole tree. It never follows symbolic links and never crosses into another
-  /// file system, so a mount that is still there stops it with EBUSY instead of being emptied.
+  /// Removes a file or a whole tree. It never follows symbolic links and never enters a mount, not even
+  /// a bind mount of the same file system: one that is still there stops it with EBUSY instead of being emptied.
   ///
   /// Containers leave what they like: names that are no text, and directories nested deeper than paths can tell.
   public static func removeTree(_ path: String) throws(SystemError) {
@@ -146,6 +146,7 @@ public enum Disk {
   public static func removeTree(_ name: [CChar], in directory: Int32, _ path: String) throws(SystemError) {
     if unlinkat(directory, name, 0) == 0 || errno == ENOENT { return }
     guard errno == EISDIR || errno == EPERM else { throw SystemError("unlink", path) }
+    if try removeIfEmpty(name, in: directory, path) { return }
     do {
       let number = openat(directory, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
       guard number >= 0 else { throw SystemError("open", path) }
@@ -161,6 +162,13 @@ public enum Disk {
     guard unlinkat(directory, name, AT_REMOVEDIR) == 0 || errno == ENOENT else { throw SystemError("rmdir", path) }
   }
 
+  /// The kernel refuses a mount point before it asks the mounted file system, which may never answer.
+  private static func removeIfEmpty(_ name: [CChar], in directory: Int32, _ path: String) throws(SystemError) -> Bool {
+    if unlinkat(directory, name, AT_REMOVEDIR) == 0 { return true }
+    guard errno != EBUSY else { throw SystemError("remove in", path) }
+    return false
+  }
+
   /// Each level holds a descriptor. What lies deeper is moved to the top, where its turn comes again.
   private static let deepestLevel = 100
 
@@ -173,6 +181,7 @@ public enum Disk {
     for name in try rawNames(in: directory, path) {
       if unlinkat(directory, name, 0) == 0 || errno == ENOENT { continue }
       guard errno == EISDIR || errno == EPERM else { throw SystemError("unlink in", path) }
+      if try removeIfEmpty(name, in: directory, path) { continue }
       let number = openat(directory, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
       guard number >= 0 else { throw SystemError("open in", path) }
       let inner = Descriptor(owning: number)
@@ -233,21 +242,28 @@ public enum Disk {
   /// Bytes that a file or a whole tree occupies.
   public static func usage(of path: String) -> Int64 { size(of: path).bytes }
 
-  /// What a file or a whole tree occupies. Links aren't followed, and other file systems don't count.
+  /// What a file or a whole tree occupies. Links aren't followed, and mounts in it are not touched.
   public static func size(of path: String) -> Size {
     var size = Size()
-    measure(path, device: nil, depth: 0, &size)
+    var mounts: Set<String> = []
+    if kind(path) == .directory, let real = realPath(path) {
+      mounts = Set(MountTable.places(below: real).map { path + $0.dropFirst(real.count) })
+    }
+    measure(path, device: nil, mounts: mounts, depth: 0, &size)
     return size
   }
 
-  private static func measure(_ path: String, device: dev_t?, depth: Int, _ size: inout Size) {
+  private static func measure(_ path: String, device: dev_t?, mounts: Set<String>, depth: Int, _ size: inout Size) {
+    if mounts.contains(path) { return }
     var info = stat()
     guard lstat(path, &info) == 0, device ?? info.st_dev == info.st_dev, depth < 2_000 else { return }
     // The unit is the same for all file systems: stat(2).
     size.bytes += Int64(info.st_blocks) * 512
     size.files += 1
     guard info.st_mode & S_IFMT == S_IFDIR else { return }
-    for name in names(in: path) { measure(path + "/" + name, device: info.st_dev, depth: depth + 1, &size) }
+    for name in names(in: path) {
+      measure(path + "/" + name, device: info.st_dev, mounts: mounts, depth: depth + 1, &size)
+    }
   }
 
   /// Bytes in all and available on the file system of `path`, and files (inodes) it can hold, and can still take.

@@ -1,4 +1,5 @@
 import CLinux
+import Glibc
 
 /// What is mounted in the agent's own namespace. Source: proc_pid_mountinfo(5).
 public enum MountTable {
@@ -6,6 +7,33 @@ public enum MountTable {
   public static func places(below directory: String) -> [String] {
     guard let real = Disk.realPath(directory), let bytes = try? Disk.read("/proc/self/mountinfo") else { return [] }
     return places(below: real, in: String(decoding: bytes, as: UTF8.self))
+  }
+
+  /// Whether something is mounted at a path. The mounted file system isn't asked.
+  public static func isMountPoint(_ path: String) -> Bool {
+    guard let slash = path.lastIndex(of: "/"), let parent = Disk.realPath(String(path[..<slash])) else { return false }
+    return places(below: parent).contains(parent + path[slash...])
+  }
+
+  /// Lets mounts below a directory propagate to and from other namespaces. Under systemd they do already.
+  public static func makeShared(_ directory: String) throws(SystemError) {
+    guard let real = Disk.realPath(directory) else { throw SystemError("resolve", directory) }
+    var holder = (place: "", isShared: false)
+    for line in String(decoding: try Disk.read("/proc/self/mountinfo"), as: UTF8.self).split(separator: "\n") {
+      let fields = line.split(separator: " ")
+      guard fields.count > 6, case let place = unescaped(fields[4]), place.count >= holder.place.count,
+        place == "/" || (real + "/").hasPrefix(place + "/")
+      else { continue }
+      holder = (place, fields[6].hasPrefix("shared:"))
+    }
+    if holder.isShared { return }
+    if holder.place != real {
+      let flags = CLINUX_MOUNT_BIND | CLINUX_MOUNT_RECURSIVE
+      try SystemError.check(clinux_mount(real, real, nil, flags, nil), "mount", real)
+    }
+    // MS_SHARED of mount(2).
+    let shared: UInt = 1 << 20
+    try SystemError.check(clinux_mount(nil, real, nil, shared | CLINUX_MOUNT_RECURSIVE, nil), "share", real)
   }
 
   /// Takes away what containers have mounted below a directory: it couldn't be removed else.
