@@ -220,6 +220,7 @@ struct NodeCommand: AsyncParsableCommand {
       nodeName: name, directory: directory,
       address: nodeAddress, port: port, tls: tls,
       version: "v\(Version.kubernetes).0")
+    settings.rootDirectory = try KubeletDirectory(claiming: node.rootDirectory(), dataDirectory: directory, logger: log)
     settings.currentTLS = { try? credentials.tls() }
     settings.secondAddress = secondAddress(podCIDRs: podCIDRs)
     (settings.pathOptions, settings.externalAddresses, settings.podMTU) = (

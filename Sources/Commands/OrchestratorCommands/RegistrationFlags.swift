@@ -1,4 +1,5 @@
 import ArgumentParser
+import Glibc
 import NodeAgent
 import Primitives
 
@@ -29,7 +30,25 @@ public struct RegistrationFlags: ParsableArguments, Sendable {
   @Option(parsing: .unconditional, help: "Maximum processes and threads in each pod (default: -1, no limit).")
   var podMaxPids: Int64?
 
+  @Option(
+    help: ArgumentHelp(
+      "Directory for CSI drivers and device plugins, or 'private' for one in the data directory "
+        + "(default: $MARTLET_ROOT_DIR, or /var/lib/kubelet if no other node uses it).", valueName: "path"))
+  var rootDir: String?
+
   public init() {}
+
+  func rootDirectory() throws -> String? {
+    guard let given = rootDir ?? getenv("MARTLET_ROOT_DIR").map({ String(cString: $0) }), !given.isEmpty else {
+      return nil
+    }
+    if given == "private" { return given }
+    let names = given.split(separator: "/")
+    guard given.hasPrefix("/"), !names.isEmpty, !names.contains("..") else {
+      throw UsageFailure("--root-dir must be an absolute path such as /var/lib/kubelet, or 'private', not '\(given)'")
+    }
+    return "/" + names.joined(separator: "/")
+  }
 
   private var labels: [String] { nodeLabels.flatMap(\.commaSeparated) }
   private var taints: [String] { registerWithTaints.flatMap(\.commaSeparated) }
@@ -42,7 +61,9 @@ public struct RegistrationFlags: ParsableArguments, Sendable {
     let lists: [String] = labels.map { "--node-labels=\($0)" } + taints.map { "--register-with-taints=\($0)" }
     let reserved: [String] = system.map { "--system-reserved=\($0)" } + kube.map { "--kube-reserved=\($0)" }
     let numbers: [String?] = [maxPods.map { "--max-pods=\($0)" }, podMaxPids.map { "--pod-max-pids=\($0)" }]
-    return lists + reserved + numbers.compactMap { $0 }
+    _ = try rootDirectory()
+    let root: [String] = rootDir.map { ["--root-dir=\($0)"] } ?? []
+    return lists + reserved + numbers.compactMap { $0 } + root
   }
 
   func registration(eviction: EvictionPolicy = EvictionPolicy()) throws -> NodeRegistration {

@@ -31,6 +31,9 @@ public final class Agent: Sendable {
     public var nodeName: String
     /// The agent's own directory.
     public var directory: String
+    public var rootDirectory: KubeletDirectory
+    /// Where plug-ins look for a kubelet.
+    public var kubeletDirectory: String { rootDirectory.path }
     /// The node's address, for its status and its port.
     public var address: String
     /// That of the other family, in a dual-stack cluster.
@@ -79,6 +82,7 @@ public final class Agent: Sendable {
     ) {
       self.nodeName = nodeName
       self.directory = directory
+      rootDirectory = KubeletDirectory(in: directory)
       self.address = address
       self.port = port
       self.tls = tls

@@ -1,0 +1,74 @@
+import Glibc
+import Linux
+import Logging
+import Primitives
+
+/// The directory in which plug-ins look for a kubelet: `--root-dir`.
+///
+/// Their manifests name `/var/lib/kubelet`, and a machine has only one. The first node to come takes it. Any other uses
+/// `kubelet` in its data directory, and its pods get that one when they ask for the machine's.
+public struct KubeletDirectory: Sendable {
+  static let standard: String = "/var/lib/kubelet"
+  /// A link to the data directory of the node that uses the directory. It outlasts the agent, as mounts do.
+  private static let ownerLink: String = "/martlet-node"
+
+  public let path: String
+  /// Whether it takes the place of the standard directory for this node's pods.
+  let isSubstitute: Bool
+
+  init(in dataDirectory: String) {
+    path = (Disk.realPath(dataDirectory) ?? dataDirectory) + "/kubelet"
+    isSubstitute = true
+  }
+
+  /// - Parameter given: an absolute path, `private`, or nil for the standard directory if that is free.
+  public init(claiming given: String?, dataDirectory: String, logger: Logger) throws {
+    let own = KubeletDirectory(in: dataDirectory)
+    // Drivers that run have mounted the directory of the agent before this one.
+    guard given != "private", given != nil || !Disk.exists(own.path + "/plugins_registry") else {
+      self = own
+      return
+    }
+    do {
+      self = try KubeletDirectory(taking: given ?? Self.standard, for: Disk.realPath(dataDirectory) ?? dataDirectory)
+    } catch {
+      guard given == nil else { throw StartFailure("--root-dir", cause: error) }
+      logger.notice("plug-ins of this node use {path}: {error}", metadata: ["path": "\(own.path)", "error": "\(error)"])
+      self = own
+    }
+  }
+
+  private init(taking directory: String, for owner: String) throws {
+    try Disk.makeDirectories(directory)
+    // Several nodes of a machine may start at once.
+    let lock = try Descriptor(opening: directory, O_RDONLY | O_DIRECTORY)
+    flock(lock.number, LOCK_EX)
+    defer { flock(lock.number, LOCK_UN) }
+    path = directory
+    isSubstitute = false
+    let link = directory + Self.ownerLink
+    if let other = Disk.target(ofLink: link) {
+      if other == owner { return }
+      if Disk.exists(other) { throw StartFailure("\(directory) belongs to the node in \(other)") }
+    }
+    // Every kubelet writes this file at its start.
+    if Disk.exists(directory + "/cpu_manager_state") { throw StartFailure("\(directory) belongs to a kubelet") }
+    try Disk.makeDirectories(owner)
+    unlink(link)
+    guard symlink(owner, link) == 0 else { throw SystemError("symlink", link) }
+  }
+
+  /// Leaves the standard directory to the next node, unless volumes are still set up in it.
+  static func release(by dataDirectory: String) {
+    guard let owner = Disk.target(ofLink: standard + ownerLink), owner == Disk.realPath(dataDirectory),
+      Disk.names(in: standard + "/pods").isEmpty
+    else { return }
+    unlink(standard + ownerLink)
+  }
+
+  /// Where a path that a pod or a plug-in names is on this node.
+  func resolve(_ named: String) -> String {
+    guard isSubstitute, (named + "/").hasPrefix(Self.standard + "/") else { return named }
+    return path + named.dropFirst(Self.standard.count)
+  }
+}
