@@ -101,7 +101,7 @@ public final class Agent: Sendable {
 
   let settings: Settings
   let client: APIClient
-  let runtime: CrunRuntime
+  let runtime: any NodeRuntime
   let logger: Logger
   let environment: PodWorker.Environment
   let events: EventRecorder
@@ -129,7 +129,7 @@ public final class Agent: Sendable {
     let task: Task<Void, Never>
   }
 
-  public init(_ settings: Settings, client: APIClient, runtime: CrunRuntime, logger: Logger) {
+  public init(_ settings: Settings, client: APIClient, runtime: any NodeRuntime, logger: Logger) {
     self.settings = settings
     self.client = client
     self.runtime = runtime

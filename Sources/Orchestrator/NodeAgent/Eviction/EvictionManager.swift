@@ -25,7 +25,7 @@ struct EvictionManager: Sendable {
 
   let agent: Agent
 
-  private var runtime: CrunRuntime { agent.runtime }
+  private var runtime: any NodeRuntime { agent.runtime }
   private var logger: Logger { agent.logger }
 
   func run() async {
@@ -64,7 +64,7 @@ struct EvictionManager: Sendable {
   }
 
   private func measure() async -> [EvictionSignal: PressureTracker.Measurement] {
-    let (directory, images) = (agent.settings.directory, runtime.settings.images.root)
+    let (directory, images) = (agent.settings.directory, runtime.imageDirectory)
     let measured = try? await Disk.onThread {
       var measured: [EvictionSignal: PressureTracker.Measurement] = [:]
       let memory = min(Machine.availableMemoryBytes, runtime.memoryLeftForPods ?? .max)
@@ -90,7 +90,7 @@ struct EvictionManager: Sendable {
   /// Image garbage collection, which begins long before there is a shortage.
   private func collectImages(last: inout ContinuousClock.Instant?) async {
     let rules = agent.settings.imageGarbageCollection
-    let disk = try? await Disk.onThread { [root = runtime.settings.images.root] in Disk.capacity(of: root) }
+    let disk = try? await Disk.onThread { [root = runtime.imageDirectory] in Disk.capacity(of: root) }
     let isFull = disk.map { rules.isDue(total: $0.total, available: $0.available) } ?? false
     let interval = isFull ? ImageGarbageCollection.fullInterval : ImageGarbageCollection.interval
     if let last, ContinuousClock.now - last < interval { return }
@@ -127,7 +127,7 @@ struct EvictionManager: Sendable {
   }
 
   private func hasOneDisk() async -> Bool {
-    let (directory, images) = (agent.settings.directory, runtime.settings.images.root)
+    let (directory, images) = (agent.settings.directory, runtime.imageDirectory)
     let isSame = try? await Disk.onThread {
       var (one, other) = (stat(), stat())
       return stat(directory, &one) != 0 || stat(images, &other) != 0 || one.st_dev == other.st_dev
@@ -229,7 +229,7 @@ struct EvictionManager: Sendable {
       "\(signal.rawValue) is \(signal.text(shortage.available)), below the \(signal.text(shortage.threshold)) of "
       + (shortage.isHard ? "--eviction-hard" : "--eviction-soft")
     if signal.pressure == .disk {
-      let path = signal.isOfImages ? runtime.settings.images.root : agent.settings.directory
+      let path = signal.isOfImages ? runtime.imageDirectory : agent.settings.directory
       message += ", and no unused images or logs are left to remove: free disk space on \(path)"
       record("FreeDiskSpaceFailed", message)
     }

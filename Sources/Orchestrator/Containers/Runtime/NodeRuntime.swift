@@ -1,0 +1,45 @@
+import Images
+
+/// What the agent needs of a runtime beyond single pods: its start and end, the node's network, limits and disks.
+public protocol NodeRuntime: ContainerRuntime {
+  var settings: RuntimeSettings { get }
+  /// Nil where the agent gives pods no network.
+  var network: PodNetwork? { get }
+  var hostPorts: HostPortTable { get }
+  /// Why no pod can start now, for the node's Ready condition; nil if all is well. Costs no I/O.
+  var outage: String? { get }
+
+  /// Finds the pods of an earlier run. Call once, before anything else.
+  func recover() async throws
+  /// Connects those pods to the bridge again. Call once, when the bridge is there.
+  func reconnectPods() async
+  /// Marks running containers as interrupted by the node's shutdown.
+  func beginShutdown() async
+  func stopAllPods(grace: Duration) async
+  /// Ends the runtime's own work; pods run on.
+  func shutDown() async
+
+  func setPodMTU(_ mtu: UInt32) async
+  func closeHostPorts(ofPod uid: String, except wanted: [HostPort]) async throws
+  /// The pid of a process in a running sandbox's namespaces.
+  func process(in sandbox: SandboxID) -> Int32?
+
+  func updateNodeLimits() async throws
+  var memoryLeftForPods: Int64? { get }
+
+  /// A directory on the file system that holds the images.
+  var imageDirectory: String { get }
+  func garbageCollectImages(_ rules: ImageGarbageCollection) async throws -> Int
+  func removeUnusedImages(bytes: Int64, minimumAge: Duration) async throws -> Int
+  func removeRotatedLogs() async throws -> Int
+  func removeFilesOfEndedContainers() async throws -> Int
+  func files(of id: ContainerID) -> [String]
+}
+
+/// Both runtimes take the same settings.
+public typealias RuntimeSettings = CrunRuntime.Settings
+
+extension CrunRuntime: NodeRuntime {
+  public var outage: String? { nil }
+  public var imageDirectory: String { settings.images.root }
+}
