@@ -14,6 +14,7 @@
 #include <netinet/in.h>
 #include <poll.h>
 #include <sys/ioctl.h>
+#include <sys/mman.h>
 #include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
@@ -38,6 +39,15 @@
 #ifndef SYS_move_mount
 #define SYS_move_mount 429
 #endif
+#ifndef SYS_mount_setattr
+#define SYS_mount_setattr 442
+#endif
+#ifndef MOUNT_ATTR_RDONLY
+#define MOUNT_ATTR_RDONLY 1
+#endif
+#ifndef MOUNT_ATTR_IDMAP
+#define MOUNT_ATTR_IDMAP 0x100000
+#endif
 #ifndef OPEN_TREE_CLONE
 #define OPEN_TREE_CLONE 1
 #endif
@@ -58,6 +68,7 @@ const int CLINUX_NEW_MOUNT = CLONE_NEWNS;
 const int CLINUX_NEW_NETWORK = CLONE_NEWNET;
 const int CLINUX_NEW_IPC = CLONE_NEWIPC;
 const int CLINUX_NEW_UTS = CLONE_NEWUTS;
+const int CLINUX_NEW_USER = CLONE_NEWUSER;
 
 const unsigned long CLINUX_MOUNT_BIND = MS_BIND;
 const unsigned long CLINUX_MOUNT_RECURSIVE = MS_REC;
@@ -282,6 +293,22 @@ int clinux_mount(const char *source, const char *target, const char *type, unsig
   return result(mount(source, target, type, flags, options));
 }
 
+int clinux_bind_mapped(const char *source, const char *target, int user_namespace, int read_only) {
+  int tree = (int)syscall(SYS_open_tree, AT_FDCWD, source, OPEN_TREE_CLONE | O_CLOEXEC | AT_RECURSIVE);
+  if (tree < 0) return -errno;
+  // struct mount_attr, which older headers lack: set, clear, propagation, user namespace.
+  uint64_t mapped[4] = {MOUNT_ATTR_IDMAP, 0, 0, (uint64_t)user_namespace};
+  uint64_t locked[4] = {MOUNT_ATTR_RDONLY, 0, 0, 0};
+  int depth = AT_EMPTY_PATH | (read_only > 1 ? AT_RECURSIVE : 0);
+  int outcome = 0;
+  if ((user_namespace >= 0 && syscall(SYS_mount_setattr, tree, "", AT_EMPTY_PATH, mapped, sizeof mapped) < 0) ||
+      (read_only && syscall(SYS_mount_setattr, tree, "", depth, locked, sizeof locked) < 0) ||
+      syscall(SYS_move_mount, tree, "", AT_FDCWD, target, MOVE_MOUNT_F_EMPTY_PATH) < 0)
+    outcome = -errno;
+  close(tree);
+  return outcome;
+}
+
 int clinux_unmount_lazily(const char *target) {
   return result(umount2(target, MNT_DETACH | UMOUNT_NOFOLLOW));
 }
@@ -325,6 +352,8 @@ int clinux_syncfs(int file) { return result(syncfs(file)); }
 int clinux_set_capabilities(int file, const void *bytes, size_t count) {
   return result(fsetxattr(file, "security.capability", bytes, count, 0));
 }
+
+int clinux_memory_file(void) { return result(memfd_create("martlet", MFD_CLOEXEC)); }
 
 int clinux_pipe(int *ends) {
   if (pipe2(ends, O_CLOEXEC) < 0) return -errno;

@@ -46,6 +46,7 @@ extern const int CLINUX_NEW_MOUNT;
 extern const int CLINUX_NEW_NETWORK;
 extern const int CLINUX_NEW_IPC;
 extern const int CLINUX_NEW_UTS;
+extern const int CLINUX_NEW_USER;
 
 /// Starts a program and stores its process id. A failure in the child, the exec itself included, is
 /// returned here as its negated errno, and then nothing runs.
@@ -80,6 +81,10 @@ extern const unsigned long CLINUX_MOUNT_NOEXEC;
 
 int clinux_mount(const char *_Nullable source, const char *_Nonnull target,
                  const char *_Nullable type, unsigned long flags, const char *_Nullable options);
+/// Bind-mounts a tree. With a descriptor of a user namespace (not -1), the top mount's files have their usual
+/// owners as seen from inside of it. `read_only`: 1 for the top mount, 2 for all.
+int clinux_bind_mapped(const char *_Nonnull source, const char *_Nonnull target, int user_namespace,
+                       int read_only);
 /// Unmounts at once for new accesses; the kernel lets go when the last user does.
 int clinux_unmount_lazily(const char *_Nonnull target);
 
@@ -107,6 +112,9 @@ extern const int CLINUX_OPEN_PATH;
 int clinux_syncfs(int file);
 /// Gives a file its `security.capability` attribute.
 int clinux_set_capabilities(int file, const void *_Nonnull bytes, size_t count);
+
+/// A file in memory that has no path, and closes on exec.
+int clinux_memory_file(void);
 
 /// A pipe whose ends close on exec; `ends[0]` is read, and it doesn't block.
 int clinux_pipe(int *_Nonnull ends);
