@@ -62,6 +62,9 @@ public final class APIClient: Sendable {
     try servers.replace(by: configuration)
   }
 
+  /// The client certificate in use; nil if there is none.
+  public var certificatePEM: [UInt8]? { servers.certificatePEM }
+
   /// Closes all connections to the server in use: behind one address there may be others than the one that hangs.
   public func reconnect() { servers.cut() }
 

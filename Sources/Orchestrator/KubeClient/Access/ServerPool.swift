@@ -93,6 +93,8 @@ final class ServerPool: Sendable {
     for pool in old.pools { pool.close() }
   }
 
+  var certificatePEM: [UInt8]? { state.withLock { $0.configuration.certificatePEM } }
+
   /// Closes the connections to the server that is asked now.
   func cut() { state.withLock { $0.pools[$0.current] }.cut() }
 
@@ -125,11 +127,18 @@ final class ServerPool: Sendable {
       if let token { request.headers.append(("authorization", "Bearer \(token)")) }
       for header in impersonation { request.headers.append((header.name, header.value)) }
       attempts += 1
+      let start = ContinuousClock.now
+      var status = 0
+      defer {
+        ClientMetrics.count(
+          request.method, host: pool.settings.host, port: pool.settings.port, status: status, after: .now - start)
+      }
       do {
         let response = try await pool.send(
           request,
           headTimeout: patience ?? (count > 1 ? Limits.patienceAmongSeveral : Limits.patience),
           isRepeatable: isRepeatable)
+        status = response.status
         if response.status == 401, let credential { state.withLock { $0.credentials }?.discard(credential) }
         // Perhaps only this server has lost the store.
         if response.status == 503 { turn(from: pool) }

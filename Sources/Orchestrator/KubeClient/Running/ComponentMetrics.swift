@@ -21,22 +21,11 @@ public final class ComponentMetrics: Sendable {
     public func hash(into hasher: inout Hasher) { hasher.combine(name) }
   }
 
-  /// Upper bounds of durations, in seconds: a millisecond, and doubled.
-  private static let bounds = (0..<15).map { Double(1 << $0) / 1_000 }
-
-  private struct Histogram {
-    var counts = Array(repeating: 0, count: ComponentMetrics.bounds.count + 1)
-    var sum = 0.0
-
-    mutating func add(_ seconds: Double, at place: Int) {
-      counts[place] += 1
-      sum += seconds
-    }
-  }
-
   private struct State {
     var counters: [Family: [String: Int]] = [:]
-    var histograms: [Family: [String: Histogram]] = [:]
+    var histograms: [Family: [String: MetricHistogram]] = [:]
+    var followedHistograms: [Family: [String: @Sendable () -> MetricHistogram]] = [:]
+    var collectors: [String: @Sendable (inout PrometheusText) -> Void] = [:]
     var followed: [Family: [String: @Sendable () -> Int]] = [:]
   }
   private let state = Mutex(State())
@@ -54,11 +43,11 @@ public final class ComponentMetrics: Sendable {
 
   public func observe(_ family: Family, _ labels: [(String, String)] = [], _ duration: Duration) {
     let labels = Self.labels(labels)
-    let seconds = duration / .seconds(1)
-    let place = Self.bounds.firstIndex { seconds <= $0 } ?? Self.bounds.count
-    state.withLock { state in
-      state.histograms[family, default: [:]][labels, default: Histogram()].add(seconds, at: place)
-    }
+    state.withLock { $0.histograms[family, default: [:]][labels, default: MetricHistogram()].add(duration) }
+  }
+
+  public func set(_ family: Family, _ labels: [(String, String)] = [], to value: Int) {
+    follow(family, labels) { value }
   }
 
   /// Has a number read whenever the page is made; the last one that is given for the same labels counts.
@@ -69,10 +58,33 @@ public final class ComponentMetrics: Sendable {
     state.withLock { $0.followed[family, default: [:]][labels] = read }
   }
 
+  /// As `follow`, for a histogram.
+  public func followHistogram(
+    _ family: Family, _ labels: [(String, String)] = [], _ read: @escaping @Sendable () -> MetricHistogram
+  ) {
+    let labels = Self.labels(labels)
+    state.withLock { $0.followedHistograms[family, default: [:]][labels] = read }
+  }
+
+  /// Lets a part write whole families whenever the page is made; the last collector of a name counts.
+  public func collect(_ name: String, _ write: @escaping @Sendable (inout PrometheusText) -> Void) {
+    state.withLock { $0.collectors[name] = write }
+  }
+
   /// All metrics, and the process's own.
   public var page: PrometheusText {
-    let state = state.withLock { $0 }
     var page = PrometheusText()
+    write(to: &page)
+    ClientMetrics.write(to: &page)
+    page.buildInfo()
+    page.process()
+    return page
+  }
+
+  /// Adds only what was counted here.
+  public func write(to page: inout PrometheusText) {
+    var state = state.withLock { $0 }
+    for (family, readers) in state.followedHistograms { state.histograms[family] = readers.mapValues { $0() } }
     for (family, values) in state.counters.sorted(by: { $0.key.name < $1.key.name }) {
       page.family(family.name, "counter", family.help)
       for (labels, value) in values.sorted(by: { $0.key < $1.key }) {
@@ -88,11 +100,9 @@ public final class ComponentMetrics: Sendable {
     for (family, values) in state.histograms.sorted(by: { $0.key.name < $1.key.name }) {
       page.family(family.name, "histogram", family.help)
       for (labels, value) in values.sorted(by: { $0.key < $1.key }) {
-        page.histogram(
-          family.name, labels, bounds: Self.bounds, counts: value.counts, sum: value.sum)
+        value.write(family.name, labels, to: &page)
       }
     }
-    page.process()
-    return page
+    for (_, collect) in state.collectors.sorted(by: { $0.key < $1.key }) { collect(&page) }
   }
 }

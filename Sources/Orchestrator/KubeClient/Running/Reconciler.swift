@@ -49,6 +49,7 @@ public struct Reconciler<Key: Hashable & Sendable>: Sendable {
     metrics.follow(.init("workqueue_retries_total", "Keys requeued for a retry."), labels) {
       queue.counts.retries
     }
+    metrics.followHistogram(.init("workqueue_queue_duration_seconds", "How long a key waited."), labels) { queue.waits }
   }
 
   private func work() async {

@@ -25,9 +25,10 @@ public final class WorkQueue<Key: Hashable & Sendable>: Sendable {
   }
 
   private struct State {
-    /// Those that have keys, the highest priority first; `waiting` is the same as a set.
+    /// Those that have keys, the highest priority first; `waiting` has the same keys, with their arrivals.
     var lanes: [Lane] = []
-    var waiting: Set<Key> = []
+    var waiting: [Key: ContinuousClock.Instant] = [:]
+    var waits: MetricHistogram = MetricHistogram()
     var working: Set<Key> = []
     /// Added while being worked on.
     var again: Set<Key> = []
@@ -59,7 +60,7 @@ public final class WorkQueue<Key: Hashable & Sendable>: Sendable {
   public func add(_ key: Key) {
     let priority = priority?(key) ?? 0
     let worker: CheckedContinuation<Key?, Never>? = state.withLock { state in
-      guard !state.isClosed, !state.waiting.contains(key) else { return nil }
+      guard !state.isClosed, state.waiting[key] == nil else { return nil }
       if state.working.contains(key) {
         state.again.insert(key)
         return nil
@@ -67,9 +68,10 @@ public final class WorkQueue<Key: Hashable & Sendable>: Sendable {
       state.adds += 1
       if let worker = state.idleWorkers.popLast() {
         state.working.insert(key)
+        state.waits.add(0)
         return worker
       }
-      state.waiting.insert(key)
+      state.waiting[key] = .now
       let place = state.lanes.firstIndex { $0.priority <= priority } ?? state.lanes.count
       if place == state.lanes.count || state.lanes[place].priority != priority {
         state.lanes.insert(Lane(priority: priority), at: place)
@@ -129,6 +131,9 @@ public final class WorkQueue<Key: Hashable & Sendable>: Sendable {
     state.withLock { ($0.waiting.count, $0.adds, $0.retries) }
   }
 
+  /// How long keys have waited for a worker.
+  public var waits: MetricHistogram { state.withLock { $0.waits } }
+
   /// The next key, which nobody else gets until `done`; nil once the queue is closed.
   public func next() async -> Key? {
     await withCheckedContinuation { continuation in
@@ -140,7 +145,7 @@ public final class WorkQueue<Key: Hashable & Sendable>: Sendable {
         }
         let key = state.lanes[0].take()
         if state.lanes[0].head == state.lanes[0].keys.count { state.lanes.removeFirst() }
-        state.waiting.remove(key)
+        if let arrival = state.waiting.removeValue(forKey: key) { state.waits.add(ContinuousClock.now - arrival) }
         state.working.insert(key)
         return .some(key)
       }
