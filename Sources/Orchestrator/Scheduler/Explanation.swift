@@ -16,12 +16,21 @@ public struct Explanation: Sendable, Equatable {
       /// Weighted.
       public var points: Int64
     }
+    /// The numbers behind "Insufficient cpu" and "Too many pods".
+    public struct Shortage: Sendable, Equatable {
+      public var resource: String
+      public var wanted: Quantity
+      /// What other pods don't request; never negative.
+      public var free: Quantity
+      public var allocatable: Quantity
+    }
 
     public var name: String
     public var filters: [Filtering]
     /// Empty where a filter objects. Scores that tell no two nodes apart, or that the pod gives no cause for, are
     /// left out.
     public var scores: [Scoring]
+    public var shortages: [Shortage]
 
     public var isFeasible: Bool { filters.allSatisfy(\.reasons.isEmpty) }
     public var total: Int64 { scores.reduce(0) { $0 + $1.points } }
@@ -43,7 +52,7 @@ public struct Explanation: Sendable, Equatable {
       Node(
         name: snapshot.infos[slot].name,
         filters: filters.map { Node.Filtering(filter: $0.rawValue, reasons: $0.reasons(against: slot, in: cycle)) },
-        scores: [])
+        scores: [], shortages: Self.shortages(on: cycle.node(slot), for: cycle.pod.requests))
     }
     let feasible = nodes.indices.filter { nodes[$0].isFeasible }
     let candidates = feasible.map { snapshot.order[$0] }
@@ -57,6 +66,17 @@ public struct Explanation: Sendable, Equatable {
     gates = pod.object["spec"]["schedulingGates"].elements.compactMap { $0["name"].string }
     outcome = ScheduleResult.decide(pod, snapshot).outcome
     if candidates.isEmpty { preemption = Preemption.decide(pod, snapshot, budgets: budgets) }
+  }
+
+  private static func shortages(on node: NodeInfo, for requests: ResourceAmounts) -> [Node.Shortage] {
+    var all = requests.amounts.map { name, amount in
+      let free = max(node.allocatable[name] - node.requested[name], .zero)
+      return Node.Shortage(resource: name, wanted: amount, free: free, allocatable: node.allocatable[name])
+    }
+    if let most = node.podLimit, node.podCount >= most {
+      all.append(Node.Shortage(resource: "pods", wanted: Quantity(1), free: .zero, allocatable: Quantity(most)))
+    }
+    return all.filter { $0.wanted > $0.free }
   }
 
   /// For people.
@@ -76,6 +96,9 @@ public struct Explanation: Sendable, Equatable {
         lines.append("\(node.name): can't run the pod")
         for filter in node.filters where !filter.reasons.isEmpty {
           lines.append("  \(filter.filter.padded(to: 34))\(filter.reasons.joined(separator: "; "))")
+          for lack in node.shortages where filter.filter == FilterPlugin.nodeResourcesFit.rawValue {
+            lines.append("    \(lack.resource): needs \(lack.wanted), free \(lack.free) of \(lack.allocatable)")
+          }
         }
         let passed = node.filters.filter(\.reasons.isEmpty).map(\.filter)
         if !passed.isEmpty { lines.append("  passes \(passed.joined(separator: ", "))") }

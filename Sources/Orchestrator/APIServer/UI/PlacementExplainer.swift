@@ -13,7 +13,7 @@ final class PlacementExplainer: Sendable {
     let nodes, pods, namespaces, budgets, claims, volumes, classes: ArraySlice<StoredObject>
   }
 
-  /// An explanation parses every pod and node, so there is one at a time.
+  /// An explanation reads every pod and node once, so there is one at a time.
   private let isBusy = Atomic(false)
 
   func explain(_ stored: StoredObject, _ objects: Objects) async throws(StatusError) -> Value {
@@ -22,18 +22,24 @@ final class PlacementExplainer: Sendable {
     }
     defer { isBusy.store(false, ordering: .releasing) }
     let pod = PodView(stored.value)
-    let explanation = Explanation(
-      anew: pod, nodes: await objects.nodes.parsed(), pods: await objects.pods.parsed(),
-      namespaces: await objects.namespaces.parsed(), budgets: await objects.budgets.parsed(),
-      claims: await objects.claims.parsed(), volumes: await objects.volumes.parsed(),
-      classes: await objects.classes.parsed())
+    let namespaces = Dictionary(objects.namespaces.map { ($0.name, $0.labels) }) { first, _ in first }
+    var survey = PlacementSurvey(anew: pod, namespaces: namespaces, storage: Self.storage(of: pod, objects))
+    await objects.nodes.parse { survey.add(node: $0) }
+    await objects.pods.parse { survey.add(pod: $0) }
+    let victimNodes = survey.victimNodes()
+    var budgets: [Value] = []
+    if !victimNodes.names.isEmpty {
+      await objects.pods.filter { victimNodes.names.contains($0.nodeName ?? "") }.parse {
+        survey.add(possibleVictim: $0)
+      }
+      await objects.budgets.parse { budgets.append($0) }
+    }
+    let explanation = survey.explanation(budgets: budgets)
     var objections: [String: Int] = [:]
     for node in explanation.nodes {
       for reason in node.filters.flatMap(\.reasons) { objections[reason, default: 0] += 1 }
     }
-    let ranked = explanation.nodes.sorted {
-      ($0.isFeasible ? 0 : 1, -$0.total, $0.name) < ($1.isFeasible ? 0 : 1, -$1.total, $1.name)
-    }
+    let ranked = explanation.nodes.map { (node: $0, rank: Self.rank(of: $0)) }.sorted { $0.rank < $1.rank }.map(\.node)
     var shown = Array(ranked.prefix(Limits.nodes))
     shown += ranked.dropFirst(Limits.nodes).filter { $0.name == pod.nodeName }
     let commonest = objections.sorted { ($1.value, $0.key) < ($0.value, $1.key) }.prefix(Limits.nodes)
@@ -42,6 +48,7 @@ final class PlacementExplainer: Sendable {
       "nodes": .array(shown.map(Self.value(of:))), "gates": Value(explanation.gates),
       "objections": .array(commonest.map { ["reason": Value($0.key), "nodes": Value($0.value)] }),
     ]
+    if !victimNodes.isWhole { answer["preemptionNodes"] = Value(victimNodes.names.count) }
     if case .bind(let node) = explanation.outcome { answer["chosen"] = Value(node) }
     if let preemption = explanation.preemption {
       answer["preemption"] = ["node": Value(preemption.node), "victims": Value(preemption.victims.map(\.key))]
@@ -49,24 +56,48 @@ final class PlacementExplainer: Sendable {
     return answer
   }
 
+  private static func storage(of pod: PodView, _ objects: Objects) -> PodStorage {
+    func find(in list: ArraySlice<StoredObject>) -> (String) -> Value? {
+      { name in list.first { $0.name == name }?.valueWithoutManagers }
+    }
+    return PodStorage(
+      of: pod, claim: find(in: objects.claims), volume: find(in: objects.volumes),
+      volumesOfClass: { name in
+        Array(objects.volumes.lazy.map(\.valueWithoutManagers).filter { VolumeView($0).className == name })
+      }, storageClass: find(in: objects.classes))
+  }
+
+  /// The best first; of the nodes that don't fit, those that lack only resources, and the least of them.
+  private static func rank(of node: Explanation.Node) -> (Int, Double, Int64, String) {
+    let others = node.filters.reduce(0) { $0 + $1.reasons.count } - node.shortages.count
+    let lack = node.shortages.reduce(0.0) { $0 + 1 - Double($1.free.milliValue) / Double($1.wanted.milliValue) }
+    return (others, lack, -node.total, node.name)
+  }
+
+  private static func value(of shortage: Explanation.Node.Shortage) -> Value {
+    [
+      "resource": Value(shortage.resource), "wanted": Value(shortage.wanted), "free": Value(shortage.free),
+      "allocatable": Value(shortage.allocatable),
+    ]
+  }
+
   private static func value(of node: Explanation.Node) -> Value {
     let objecting = node.filters.filter { !$0.reasons.isEmpty }
     return [
-      "name": Value(node.name), "points": Value(node.total),
+      "name": Value(node.name), "points": Value(node.total), "shortages": .array(node.shortages.map(value(of:))),
       "scores": .array(node.scores.map { ["name": Value($0.score), "points": Value($0.points)] }),
       "filters": .array(objecting.map { ["name": Value($0.filter), "reasons": Value($0.reasons)] }),
     ]
   }
 }
 
-extension ArraySlice<StoredObject> {
-  /// Their values, with pauses for other requests.
-  fileprivate func parsed() async -> [Value] {
-    var values: [Value] = []
-    for object in self {
-      values.append(object.valueWithoutManagers)
-      if values.count % ClusterCensus.Limits.objectsPerTurn == 0 { await Task.yield() }
+extension Sequence<StoredObject> {
+  /// Hands over their values one by one, with pauses for other requests. What replicas share is parsed once.
+  func parse(_ take: (Value) -> Void) async {
+    let cache = SubtreeCache()
+    for (index, object) in enumerated() {
+      take(object.json.withUnsafeBytes { try? cache.parse($0, withoutManagers: .whole) } ?? .null)
+      if (index + 1) % ClusterCensus.Limits.objectsPerTurn == 0 { await Task.yield() }
     }
-    return values
   }
 }

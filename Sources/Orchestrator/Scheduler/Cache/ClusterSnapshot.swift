@@ -133,6 +133,21 @@ public struct ClusterSnapshot: Sendable {
     }
   }
 
+  /// Counts a bound pod in its node's sums without keeping it, so it can't be removed or preempted.
+  mutating func tally(_ pod: PodView, inClass: Bool) {
+    let slot = takeSlot(for: pod.nodeName)
+    if inClass { _ = classes.add(pod, on: slot) }
+    infos[slot].tally(pod)
+    usages[slot] = NodeUsage(infos[slot])
+  }
+
+  /// Keeps a pod that was only tallied.
+  mutating func place(tallied pod: PodView, inClass: Bool) {
+    infos[takeSlot(for: pod.nodeName)].untally(pod)
+    place(pod, on: pod.nodeName)
+    if inClass, let place = places[pod.uid] { classes.remove(place.class, from: place.slot) }
+  }
+
   public mutating func remove(pod uid: String) {
     nominated[uid] = nil
     if !assumedVolumes.isEmpty { assumedVolumes = assumedVolumes.filter { $0.value != uid } }

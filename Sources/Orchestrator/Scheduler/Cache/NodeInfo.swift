@@ -12,6 +12,8 @@ public struct NodeInfo: Sendable {
   public private(set) var requested = ResourceAmounts()
   /// Pods by uid.
   public private(set) var pods: [String: PodView] = [:]
+  /// Further pods, which count in `requested` but aren't kept. Only a `PlacementSurvey` has any.
+  private var tallied: Int = 0
   public private(set) var allocatable = ResourceAmounts()
   /// How many pods there may be; nil without a bound.
   private(set) var podLimit: Int64?
@@ -24,6 +26,7 @@ public struct NodeInfo: Sendable {
   init(name: String) { self.name = name }
 
   var isKnown: Bool { !object.object.isNull }
+  var podCount: Int { pods.count + tallied }
 
   mutating func update(_ object: NodeView) {
     self.object = object
@@ -38,6 +41,16 @@ public struct NodeInfo: Sendable {
   mutating func add(_ pod: PodView) {
     pods[pod.uid] = pod
     requested.add(pod.heldRequests)
+  }
+
+  mutating func tally(_ pod: PodView) {
+    tallied += 1
+    requested.add(pod.heldRequests)
+  }
+
+  mutating func untally(_ pod: PodView) {
+    tallied -= 1
+    requested.subtract(pod.heldRequests)
   }
 
   mutating func remove(pod uid: String) -> PodView? {
@@ -80,7 +93,7 @@ struct NodeUsage: Sendable {
   init(_ node: NodeInfo) {
     allocatable = ComputeResources(allocatable: node.allocatable)
     requested = ComputeResources(requested: node.requested)
-    pods = node.pods.count
+    pods = node.podCount
     isOpen = !node.isCordoned && node.noScheduleTaints.isEmpty && Int64(pods) < node.podLimit ?? .max
     hasPreferNoScheduleTaints = !node.preferNoScheduleTaints.isEmpty
   }

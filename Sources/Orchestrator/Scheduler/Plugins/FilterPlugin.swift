@@ -89,7 +89,7 @@ enum FilterPlugin: String, CaseIterable, Sendable {
     _ node: NodeInfo, _ requests: ResourceAmounts
   ) -> [String] {
     var lacking: [String] = []
-    if let most = node.podLimit, Int64(node.pods.count) + 1 > most {
+    if let most = node.podLimit, Int64(node.podCount) + 1 > most {
       lacking.append("Too many pods")
     }
     for (name, amount) in requests.amounts where !amount.isZero {
