@@ -249,8 +249,8 @@ let package = Package(
       dependencies: [
         "Primitives", "KubeAPI", "KubeYAML", "PKI", "HTTP1Client", "EtcdTransport", "HTTPServer", "Compression",
         "Prometheus", "IngressRules", "CWebPage", "EtcdWire", "Scheduler", "SPDY", "EventLoops", "CLZ4", "TextFiles",
-        "KubeKinds", "Linux", certificates, asn1, crypto, cryptoExtras, nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS,
-        logging,
+        "KubeKinds", "Linux", "Reachability", certificates, asn1, crypto, cryptoExtras, nioCore, nioPosix, nioHTTP1,
+        nioSSL, nioTLS, logging,
       ],
       path: "Sources/Orchestrator/APIServer", swiftSettings: fastInside + staysOnExecutor),
     .target(
@@ -312,6 +312,9 @@ let package = Package(
       dependencies: ["KubeAPI", "TextFiles", "HTTP1Client", "Patterns", "Primitives", nioSSL],
       path: "Sources/Orchestrator/IngressRules",
       swiftSettings: strict),
+    .target(
+      name: "Reachability", dependencies: ["IngressRules", "KubeAPI", "Primitives", nioSSL],
+      path: "Sources/Orchestrator/Reachability", swiftSettings: strict + small),
     .target(
       name: "Ingress",
       dependencies: [
@@ -382,8 +385,8 @@ let package = Package(
         "APIServer", "ClusterDNS", "Containers", "Controllers", "Diagnostics", "EtcdTransport", "HTTP1Client",
         "HTTPServer", "Images", "Ingress", "KubeAPI", "KubeClient", "Linux", "Machines", "Manifests", "Netfilter",
         "NodeAgent", "PKI", "Primitives", "Prometheus", "ReverseProxy", "Scheduler", "ServiceProxy", "StoreMember",
-        "Supervisor", "TextFiles", "TransportSecurity", "NodeNetwork", "IngressRules", arguments, crypto, logging,
-        nioCore, nioPosix,
+        "Supervisor", "TextFiles", "TransportSecurity", "NodeNetwork", "IngressRules", "Reachability", arguments,
+        crypto, logging, nioCore, nioPosix,
       ],
       path: "Sources/Commands/OrchestratorCommands", swiftSettings: strict + seldom),
     .target(
@@ -576,7 +579,8 @@ let package = Package(
     .testTarget(
       name: "IngressTests",
       dependencies: [
-        "HTTP2", "KubeAPI", "KubeClient", "Ingress", "IngressRules", "ReverseProxy", "Primitives", nioCore,
+        "HTTP2", "KubeAPI", "KubeClient", "Ingress", "IngressRules", "ReverseProxy", "Primitives", "Reachability",
+        nioCore,
       ],
       path: "Tests/Orchestrator/IngressTests", swiftSettings: strict),
     .testTarget(

@@ -4,6 +4,7 @@ import HTTPServer
 import KubeAPI
 import KubeKinds
 import Primitives
+import Reachability
 import SwiftASN1
 import X509
 
@@ -19,6 +20,7 @@ import X509
 /// | `data/events?namespace=` | the newest events, as a list to watch from | `list` on events |
 /// | `data/search?text=&namespace=` | objects whose names contain the text | `list`, for each kind |
 /// | `data/explain?namespace=&name=` | the scheduler's decision for a pod | what `martlet explain` takes |
+/// | `data/reach?kind=&namespace=&name=&from=` | the hops of a Service or an Ingress | `get`; each hop its own |
 /// | `data/doctor?name=` | the findings of `martlet doctor` on a node | `get` on `nodes/proxy` |
 struct PageEndpoints: Sendable {
   enum Limits {
@@ -66,23 +68,26 @@ struct PageEndpoints: Sendable {
     }
     switch path {
     case "data/store":
-      if let why = authorizer.refusal(of: RequestInfo(path: "/metrics", verb: "get"), by: user) {
+      if let why = await refusal(of: RequestInfo(path: "/metrics", verb: "get"), by: user) {
         throw .forbidden(GroupResource(group: "", resource: ""), name: "", why: why)
       }
       return .json(await store.members())
     case "data/pods":
-      _ = try list("pods", in: namespace, by: user)
+      _ = try await list("pods", in: namespace, by: user)
       return .json(await census.pods(in: namespace))
     case "data/nodes":
-      _ = try list("nodes", by: user)
+      _ = try await list("nodes", by: user)
       let query = ClusterCensus.NodeQuery(
         offset: Int(text("offset")) ?? 0, limit: Int(text("limit")) ?? 0, name: text("name"),
         isExact: request.target.isTrue("exact"), isOnlyTrouble: request.target.isTrue("trouble"),
-        countsPods: (try? list("pods", by: user)) != nil)
+        countsPods: (try? await list("pods", by: user)) != nil)
       return .json(await census.nodes(query))
-    case "data/events": return .json(try events(in: namespace, by: user))
-    case "data/search": return .json(search(text("text").lowercased(), in: namespace, by: user))
+    case "data/events": return .json(try await events(in: namespace, by: user))
+    case "data/search": return .json(await search(text("text").lowercased(), in: namespace, by: user))
     case "data/explain": return .json(try await explain(text("name"), in: namespace, by: user))
+    case "data/reach":
+      guard let subject = Trace.Subject(rawValue: text("kind")) else { throw .badRequest("kind is service or ingress") }
+      return .json(try await trace(subject, text("name"), in: namespace, from: text("from"), by: user))
     case "data/doctor": return .json(try await doctor(on: text("name"), by: user))
     default: throw .unknownPath
     }
@@ -113,7 +118,7 @@ struct PageEndpoints: Sendable {
   private func doctor(on name: String, by user: UserInfo) async throws(StatusError) -> Value {
     let resource = GroupResource(group: "", resource: "nodes")
     let attributes: Value = ["verb": "get", "resource": "nodes", "subresource": "proxy", "name": Value(name)]
-    if let why = authorizer.refusal(of: RequestInfo(attributes: attributes), by: user) {
+    if let why = await refusal(of: RequestInfo(attributes: attributes), by: user) {
       throw .forbidden(resource, name: name, why: why)
     }
     guard let node = reader.node(named: name) else { throw .notFound(resource, name: name) }
@@ -132,6 +137,10 @@ struct PageEndpoints: Sendable {
     return ["findings": .array(findings)]
   }
 
+  private func refusal(of request: RequestInfo, by user: UserInfo) async -> String? {
+    authorizer.refusal(of: request, by: user)
+  }
+
   // MARK: From the cache
 
   /// - Parameters:
@@ -140,7 +149,7 @@ struct PageEndpoints: Sendable {
   /// - Throws: 403 for a user who may not list them.
   private func list(
     _ name: String, in namespace: String = "", by user: UserInfo
-  ) throws(StatusError) -> (objects: ArraySlice<StoredObject>, revision: Revision, resource: ResourceDefinition) {
+  ) async throws(StatusError) -> (objects: ArraySlice<StoredObject>, revision: Revision, resource: ResourceDefinition) {
     let parts = name.split(separator: ".", maxSplits: 1).map(String.init)
     let named = GroupResource(group: parts.count > 1 ? parts[1] : "", resource: parts[0])
     guard let resource = reader.scheme().resource(named) else { throw .unknownPath }
@@ -148,7 +157,7 @@ struct PageEndpoints: Sendable {
     let attributes: Value = [
       "verb": "list", "group": Value(named.group), "resource": Value(named.resource), "namespace": Value(scope),
     ]
-    if let why = authorizer.refusal(of: RequestInfo(attributes: attributes), by: user) {
+    if let why = await refusal(of: RequestInfo(attributes: attributes), by: user) {
       throw .forbidden(named, name: "", why: why)
     }
     let (objects, revision) = reader.cache.list(
@@ -157,8 +166,8 @@ struct PageEndpoints: Sendable {
   }
 
   /// The API lists by name, so a page of it would not have the newest.
-  private func events(in namespace: String, by user: UserInfo) throws(StatusError) -> Value {
-    let (objects, revision, resource) = try list("events", in: namespace, by: user)
+  private func events(in namespace: String, by user: UserInfo) async throws(StatusError) -> Value {
+    let (objects, revision, resource) = try await list("events", in: namespace, by: user)
     let newest = objects.sorted { $0.revision > $1.revision }.prefix(Limits.events)
     return [
       "metadata": ["resourceVersion": Value(String(revision.rawValue))],
@@ -167,10 +176,12 @@ struct PageEndpoints: Sendable {
   }
 
   /// Looks in all namespaces, or in the given one for a user who may not.
-  private func search(_ text: String, in namespace: String, by user: UserInfo) -> Value {
+  private func search(_ text: String, in namespace: String, by user: UserInfo) async -> Value {
     var found: [Value] = []
     for name in Self.searched {
-      guard let list = (try? list(name, by: user)) ?? (try? list(name, in: namespace, by: user)) else { continue }
+      var allowed = try? await list(name, by: user)
+      if allowed == nil { allowed = try? await list(name, in: namespace, by: user) }
+      guard let list = allowed else { continue }
       var left = Limits.matchesPerKind
       for object in list.objects where left > 0 && object.name.hasPart(text) {
         left -= 1
@@ -183,8 +194,39 @@ struct PageEndpoints: Sendable {
     return ["items": .array(found)]
   }
 
+  private func trace(
+    _ subject: Trace.Subject, _ name: String, in namespace: String, from client: String, by user: UserInfo
+  ) async throws(StatusError) -> Value {
+    do {
+      let now = Timestamp(secondsSinceEpoch: Int64(Date().timeIntervalSince1970))
+      return try await Trace.follow(subject, name, in: namespace, from: client, now: now) {
+        try await objects(for: $0, by: user)
+      }.value
+    } catch {
+      throw error as? StatusError ?? .internalError("\(error)")
+    }
+  }
+
+  /// What the API would answer the user; nil for 403.
+  private func objects(for read: ObjectRead, by user: UserInfo) async throws -> [Value]? {
+    let (group, plural) = (read.resource.group, read.resource.rawValue)
+    guard let name = read.name else {
+      guard let all = try? await list("\(plural).\(group)", in: read.namespace, by: user) else { return nil }
+      let selector = try LabelSelector(read.labelSelector)
+      var values: [Value] = []
+      await all.objects.filter { selector.matches($0.labels) }.prefix(read.limit + 1).parse { values.append($0) }
+      return values
+    }
+    let attributes: Value = [
+      "verb": "get", "group": Value(group), "resource": Value(plural), "name": Value(name),
+      "namespace": Value(read.resource == .namespaces ? name : read.namespace),
+    ]
+    guard await refusal(of: RequestInfo(attributes: attributes), by: user) == nil else { return nil }
+    return try await reader.find(group, plural, read.namespace, name).map { [$0] } ?? []
+  }
+
   private func explain(_ name: String, in namespace: String, by user: UserInfo) async throws(StatusError) -> Value {
-    let pods = try list("pods", by: user).objects
+    let pods = try await list("pods", by: user).objects
     guard let pod = pods.first(where: { $0.name == name && $0.namespace == namespace }) else {
       throw .notFound(GroupResource(group: "", resource: "pods"), name: name)
     }

@@ -1,0 +1,207 @@
+import KubeAPI
+import Primitives
+
+/// Whether network policies drop a connection, by the rules of `Docs/NetworkPolicies.md`.
+struct PolicyHops {
+  enum Source {
+    case anybody
+    /// The built-in Ingress, which calls pods from every node.
+    case nodes
+    case pod(PodView)
+  }
+
+  struct Target {
+    let pod: PodView
+    let port: Int64
+    let transport: String
+
+    var text: String { "port \(port)/\(transport) of \(pod.name)" }
+  }
+
+  /// The policies that select a pod in one direction, none of which opens the port to everybody.
+  private struct Isolation {
+    let policies: [AnyObjectView]
+    /// Those of all rules that have the port.
+    let peers: [Value]
+
+    func hop(_ state: Hop.State, _ verb: String, _ object: String, advice: String = "") -> Hop {
+      let names = listed(policies.map(\.name))
+      let subject = policies.count == 1 ? "NetworkPolicy \(names) \(verb)s" : "NetworkPolicies \(names) \(verb)"
+      let allowed = peers.isEmpty ? "No rule allows that port." : "Allowed: \(listed(peers.map(describe)))."
+      return Hop(state, "\(subject) \(object). \(allowed)\(advice)").about("NetworkPolicy", policies)
+    }
+
+    private func describe(_ peer: Value) -> String {
+      if let block = peer["ipBlock"]["cidr"].string {
+        let holes = peer["ipBlock"]["except"].strings
+        return holes.isEmpty ? block : "\(block) (except \(listed(holes)))"
+      }
+      func some(_ noun: String, _ selector: Value) -> String {
+        guard let parsed = try? LabelSelector(object: selector), !parsed.requirements.isEmpty else {
+          return "all \(noun)"
+        }
+        return "\(noun) with \(parsed)"
+      }
+      let spaces = peer["namespaceSelector"]
+      return
+        "\(some("pods", peer["podSelector"])) in \(spaces.isNull ? policies[0].namespace : some("namespaces", spaces))"
+    }
+  }
+
+  private static let namespaceName: String = "kubernetes.io/metadata.name"
+  /// What cluster DNS counts as.
+  private static let nameServer: PodView = PodView([
+    "metadata": ["namespace": "kube-system", "labels": ["k8s-app": "kube-dns"]],
+    "spec": ["containers": [["ports": [["name": "dns", "containerPort": 53, "protocol": "UDP"]]]]],
+  ])
+
+  let source: Source
+  let readings: Readings
+  /// The Service's primary family.
+  var isV6: Bool = false
+
+  /// For a client pod: whether it may ask for the Service's address.
+  var nameLookup: [Hop] {
+    guard case .pod(let client) = source else { return [] }
+    let hop = Hop("DNS") {
+      let target = Target(pod: Self.nameServer, port: 53, transport: "UDP")
+      guard let isolation = try isolation(of: client, isEgress: true, target), try !admits(isolation, target.pod) else {
+        return Hop(.ok, "No policy keeps \(client.name) from cluster DNS.")
+      }
+      // The name server listens at the node's gateway address.
+      if isolation.peers.contains(where: { $0.has("ipBlock") }), let node = try readings.get(.nodes, client.nodeName),
+        Self.gateways(of: node).contains(where: { Self.admits(isolation.peers, $0) })
+      {
+        return Hop(.ok, "An ipBlock lets \(client.name) reach cluster DNS.")
+      }
+      return isolation.hop(.broken, "drop", "the DNS queries of \(client.name) (53/UDP), so names don't resolve")
+    }
+    return [hop]
+  }
+
+  func hops(to targets: [Target]) -> [Hop] {
+    guard !targets.isEmpty else { return [] }
+    let incoming = Hop("Network policy") {
+      var verdicts: [String: [(name: String, byGateway: Bool)]] = [:]
+      return try worst(targets.compactMap { try ingress($0, &verdicts) }, of: targets.count)
+        ?? Hop(.ok, "No policy drops these connections at the pods.")
+    }
+    guard case .pod(let client) = source else { return [incoming] }
+    let outgoing = Hop("Egress policy") {
+      let faults = try targets.compactMap { target -> Hop? in
+        guard target.pod.key != client.key, let isolation = try isolation(of: client, isEgress: true, target),
+          try !admits(isolation, target.pod)
+        else { return nil }
+        return isolation.hop(.broken, "drop", "what \(client.name) sends to \(target.text)")
+      }
+      return worst(faults, of: targets.count) ?? Hop(.ok, "No policy keeps \(client.name) from sending to the pods.")
+    }
+    return [outgoing, incoming]
+  }
+
+  /// Connections are spread over all pods, so one pod that drops them breaks the hop.
+  private func worst(_ faults: [Hop], of total: Int) -> Hop? {
+    guard var hop = faults.first(where: { $0.state == .broken }) ?? faults.first else { return nil }
+    let alike = faults.count { $0.state == hop.state }
+    if total > 1 { hop.text += " This affects \(alike) of \(total) pods." }
+    return hop
+  }
+
+  /// Nil if the target admits the source.
+  ///
+  /// - Parameter refused: by a list of peers, the nodes that it lacks. Replicas share the answer.
+  private func ingress(_ target: Target, _ refused: inout [String: [(name: String, byGateway: Bool)]]) throws -> Hop? {
+    guard let isolation = try isolation(of: target.pod, isEgress: false, target) else { return nil }
+    switch source {
+    case .anybody:
+      return isolation.peers.isEmpty
+        ? isolation.hop(.broken, "drop", "connections to \(target.text)")
+        : isolation.hop(.warning, "restrict", "who may call \(target.text)")
+    case .pod(let client):
+      let isOwnNode = Self.usesHostNetwork(client) && client.nodeName == target.pod.nodeName
+      if try client.key == target.pod.key || isOwnNode || admits(isolation, client) { return nil }
+      return isolation.hop(.broken, "drop", "connections from \(client.key) to \(target.text)")
+    case .nodes:
+      let (nodes, isWhole) = try readings.sample(.nodes)
+      let key = Value.array(isolation.peers).jsonString
+      let all = refused[key] ?? nodes.compactMap { refusal(of: $0, by: isolation.peers) }
+      refused[key] = all
+      let others = all.filter { $0.name != target.pod.nodeName }
+      if others.isEmpty, !isWhole {
+        throw Unread(cause: "the first \(nodes.count) nodes are allowed, but there are more")
+      }
+      if others.isEmpty { return nil }
+      let byGateway = others.allSatisfy(\.byGateway)
+      return isolation.hop(
+        byGateway ? .warning : .broken, "drop",
+        "requests from node \(listed(others.map(\.name))) to \(target.text)\(byGateway ? ", unless they go by VXLAN" : "")",
+        advice: " The Ingress calls from the nodes' addresses: allow them with an ipBlock.")
+    }
+  }
+
+  private func refusal(of node: Value, by peers: [Value]) -> (name: String, byGateway: Bool)? {
+    let own = node["status"]["addresses"].elements.filter { $0["type"] == "InternalIP" }.map { $0["address"] }
+    if Self.admits(peers, address(among: own)) { return nil }
+    let gateway = Self.gateways(of: node).first { $0.isV6 == isV6 }
+    return (AnyObjectView(node).name, Self.admits(peers, gateway))
+  }
+
+  private static func gateways(of node: Value) -> [IPAddress] {
+    CIDR.allAssigned(to: node).filter { $0.size > 1 }.map { $0[1] }
+  }
+
+  // MARK: Rules
+
+  /// Nil if the pod may talk to anybody on the target's port.
+  private func isolation(of pod: PodView, isEgress: Bool, _ target: Target) throws -> Isolation? {
+    if Self.usesHostNetwork(pod) { return nil }
+    let policies = try readings.all(.networkpolicies, in: pod.namespace).filter {
+      $0["spec"]["policyTypes"].strings.contains(isEgress ? "Egress" : "Ingress")
+        && Self.selects($0["spec"]["podSelector"], pod.labels)
+    }
+    let rules = policies.flatMap { $0["spec"][isEgress ? "egress" : "ingress"].elements }.filter { rule in
+      rule["ports"].isEmpty || rule["ports"].elements.contains { Self.opens($0, target) }
+    }
+    let peers = rules.map { $0[isEgress ? "to" : "from"].elements }
+    if policies.isEmpty || peers.contains(where: \.isEmpty) { return nil }
+    return Isolation(policies: policies.map(AnyObjectView.init), peers: peers.flatMap { $0 })
+  }
+
+  private static func opens(_ port: Value, _ target: Target) -> Bool {
+    guard port.transport == target.transport else { return false }
+    guard let first = target.pod.number(of: port["port"], target.transport) else { return port["port"].isNull }
+    return first <= target.port && target.port <= port["endPort"].integer ?? first
+  }
+
+  private func admits(_ isolation: Isolation, _ pod: PodView) throws -> Bool {
+    let addresses = pod.object["status"]["podIPs"].elements.map { $0["ip"] } + [pod.object["status"]["podIP"]]
+    if Self.admits(isolation.peers, address(among: addresses)) { return true }
+    if Self.usesHostNetwork(pod) { return false }
+    return try isolation.peers.contains { peer in
+      guard !peer.has("ipBlock"), Self.selects(peer["podSelector"], pod.labels) else { return false }
+      let spaces = peer["namespaceSelector"]
+      if spaces.isNull { return pod.namespace == isolation.policies[0].namespace }
+      // The usual selector needs only the namespace's name, and so no permission to read the namespace.
+      if try LabelSelector(object: spaces).requirements.allSatisfy({ $0.key == Self.namespaceName }) {
+        return Self.selects(spaces, [Self.namespaceName: Value(pod.namespace)])
+      }
+      return Self.selects(spaces, try readings.get(.namespaces, pod.namespace)?["metadata"]["labels"] ?? .null)
+    }
+  }
+
+  private static func admits(_ peers: [Value], _ address: IPAddress?) -> Bool {
+    guard let address else { return false }
+    func covers(_ block: Value) -> Bool { CIDR(block.string ?? "")?.contains(address) == true }
+    return peers.contains { covers($0["ipBlock"]["cidr"]) && !$0["ipBlock"]["except"].elements.contains(where: covers) }
+  }
+
+  private func address(among texts: [Value]) -> IPAddress? {
+    texts.compactMap { IPAddress($0.string ?? "") }.first { $0.isV6 == isV6 }
+  }
+
+  private static func selects(_ selector: Value, _ labels: Value) -> Bool {
+    selector.isEmpty || (try? LabelSelector(object: selector))?.matches(labels) == true
+  }
+
+  private static func usesHostNetwork(_ pod: PodView) -> Bool { pod.object["spec"]["hostNetwork"] == true }
+}

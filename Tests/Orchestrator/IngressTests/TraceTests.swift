@@ -1,0 +1,174 @@
+import KubeAPI
+import Testing
+
+@testable import Reachability
+
+/// Each test breaks one thing of a working shop. Certificates, and real packets beside the verdicts, are among the
+/// browser's cases.
+@Suite struct TraceTests {
+  private struct Shop {
+    var objects: [ObjectRead.Resource: [Value]] = [:]
+    var forbidden: ObjectRead.Resource?
+
+    init() throws {
+      try add(
+        .ingresses, "shop",
+        """
+        {"spec": {"rules": [{"host": "shop.test", "http": {"paths": [{"path": "/", "pathType": "Prefix",
+          "backend": {"service": {"name": "web", "port": {"number": 80}}}}]}}]},
+         "status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}}
+        """)
+      try add(
+        .services, "web",
+        #"{"spec": {"clusterIP": "10.96.0.9", "selector": {"app": "web"}, "ports": [{"port": 80, "targetPort": "http"}]}}"#
+      )
+      try add(
+        .endpointslices, "web",
+        """
+        {"metadata": {"labels": {"kubernetes.io/service-name": "web"}}, "ports": [{"port": 8080}],
+         "endpoints": [{"addresses": ["10.1.1.2"], "nodeName": "n1"}]}
+        """)
+      try add(.namespaces, "shop", #"{"metadata": {"labels": {"team": "sales"}}}"#)
+      for (number, name) in [(1, "web"), (2, "client")] {
+        try add(
+          .pods, name,
+          """
+          {"metadata": {"labels": {"app": "\(name)"}},
+           "spec": {"nodeName": "n\(number)",
+                    "containers": [{"name": "main", "ports": [{"name": "http", "containerPort": 8080}]}]},
+           "status": {"podIP": "10.1.\(number).2", "conditions": [{"type": "Ready", "status": "True"}]}}
+          """)
+        try add(
+          .nodes, "n\(number)",
+          """
+          {"spec": {"podCIDR": "10.1.\(number).0/24", "podCIDRs": ["10.1.\(number).0/24"]},
+           "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.\(number)"}]}}
+          """)
+      }
+    }
+
+    mutating func add(_ resource: ObjectRead.Resource, _ name: String, _ json: String) throws {
+      var object = try Value(json: json)
+      object["metadata"]["name"] = Value(name)
+      object["metadata"]["namespace"] = "shop"
+      objects[resource, default: []].append(object)
+    }
+
+    mutating func isolate(_ direction: String, allowing rules: String) throws {
+      try add(
+        .networkpolicies, "wall",
+        #"{"spec": {"policyTypes": ["\#(direction)"], "\#(direction.lowercased())": [\#(rules)]}}"#)
+    }
+
+    /// The first object.
+    subscript(resource: ObjectRead.Resource) -> Value {
+      get { objects[resource]?[0] ?? .null }
+      set { objects[resource]?[0] = newValue }
+    }
+
+    func trace(_ subject: Trace.Subject = .ingress, from client: String = "") async throws -> Trace {
+      let name = subject == .ingress ? "shop" : "web"
+      return try await Trace.follow(subject, name, in: "shop", from: client, now: Timestamp(secondsSinceEpoch: 0)) {
+        read in
+        if read.resource == forbidden { return nil }
+        let selector = try LabelSelector(read.labelSelector)
+        return (objects[read.resource] ?? []).map(AnyObjectView.init)
+          .filter { $0.name == read.name ?? $0.name && selector.matches($0.labels) }.map(\.object)
+      }
+    }
+  }
+
+  private func expect(_ start: String, _ words: String, after change: (inout Shop) throws -> Void) async throws {
+    var shop = try Shop()
+    try change(&shop)
+    let verdict = try await shop.trace().verdict
+    #expect(verdict.name.hasPrefix(start) && verdict.text.contains(words), "\(start): \(verdict.name). \(verdict.text)")
+  }
+
+  @Test func theFirstBrokenHopIsNamed() async throws {
+    try await expect("No fault found", "No request was sent") { _ in }
+    try await expect("Broken at Class", "\"nginx\" not found") {
+      $0[.ingresses]["spec"]["ingressClassName"] = "nginx"
+      $0[.ingresses]["status"] = .null
+    }
+    try await expect("Broken at Annotations", "503") {
+      $0[.ingresses]["metadata"]["annotations"] = ["haproxy.org/auth-type": "basic-auth"]
+    }
+    try await expect("Broken at Rule", "shop/older has the same") {
+      try $0.add(.ingresses, "older", $0[.ingresses].jsonString)
+    }
+    try await expect("No fault found", "No request") { try $0.add(.ingresses, "younger", $0[.ingresses].jsonString) }
+    try await expect("Broken at Certificate", "\"tls\" not found") {
+      $0[.ingresses]["spec"]["tls"] = [["secretName": "tls"]]
+    }
+    try await expect("Broken at Service port", "\"web\" not found") { $0.objects[.services] = [] }
+    try await expect("Broken at Service port", "Its ports: 81/TCP") { $0[.services]["spec"]["ports"][0]["port"] = 81 }
+    try await expect("Broken at Selector", "web, has app=web") { $0[.services]["spec"]["selector"]["app"] = "wbe" }
+    try await expect("Broken at Readiness", "probe of container main (GET /ready on port 80)") {
+      $0[.pods]["status"] = ["containerStatuses": [["name": "main", "ready": false]]]
+      $0[.pods]["spec"]["containers"][0]["readinessProbe"] = ["httpGet": ["path": "/ready", "port": 80]]
+    }
+    try await expect("Broken at Target port", "8080/TCP (http)") {
+      $0[.services]["spec"]["ports"][0]["targetPort"] = "www"
+    }
+    try await expect("Check Target port", "only 8080") { $0[.services]["spec"]["ports"][0]["targetPort"] = 80 }
+    try await expect("Broken at Endpoints", "ready address") { $0.objects[.endpointslices] = [] }
+    try await expect("Broken at Network policy", "wall drops requests from node n2 to port 8080/TCP") {
+      try $0.isolate("Ingress", allowing: "")
+    }
+  }
+
+  @Test(
+    "A rule's verdicts for the Ingress, for the client pod, and for any client",
+    arguments: [
+      ("{}", "ok ok ok"),
+      (#"{"ports": [{"port": 80}]}"#, "broken broken broken"),
+      (#"{"ports": [{"port": 8080, "protocol": "UDP"}]}"#, "broken broken broken"),
+      (#"{"ports": [{"port": "http"}]}"#, "ok ok ok"),
+      (#"{"ports": [{"port": 8000, "endPort": 8080}]}"#, "ok ok ok"),
+      (#"{"from": [{"podSelector": {"matchLabels": {"app": "client"}}}]}"#, "broken ok warning"),
+      (#"{"from": [{"podSelector": {"matchLabels": {"app": "other"}}}]}"#, "broken broken warning"),
+      (#"{"from": [{"namespaceSelector": {"matchLabels": {"team": "sales"}}}]}"#, "broken ok warning"),
+      (#"{"from": [{"namespaceSelector": {"matchLabels": {"team": "other"}}}]}"#, "broken broken warning"),
+      (#"{"from": [{"ipBlock": {"cidr": "192.0.2.0/24"}}]}"#, "ok broken warning"),
+      (#"{"from": [{"ipBlock": {"cidr": "192.0.2.0/24", "except": ["192.0.2.2/32"]}}]}"#, "broken broken warning"),
+      (#"{"from": [{"ipBlock": {"cidr": "10.1.0.0/16"}}]}"#, "warning ok warning"),
+    ])
+  func policies(rule: String, states: String) async throws {
+    var shop = try Shop()
+    try shop.isolate("Ingress", allowing: rule)
+    let traces = try await [shop.trace(), shop.trace(.service, from: "client"), shop.trace(.service)]
+    #expect(traces.map(\.verdict.state.rawValue).joined(separator: " ") == states)
+  }
+
+  @Test(arguments: [
+    (#"{"to": [{"podSelector": {}}]}"#, "Broken at DNS"),
+    (#"{"ports": [{"port": 53, "protocol": "UDP"}]}"#, "Broken at Egress policy (port 80/TCP)"),
+    (#"{"to": [{"namespaceSelector": {}}]}"#, "No fault found"),
+  ])
+  func egress(rule: String, verdict: String) async throws {
+    var shop = try Shop()
+    try shop.isolate("Egress", allowing: rule)
+    #expect(try await shop.trace(.service, from: "shop/client").verdict.name == verdict)
+  }
+
+  @Test(arguments: [ObjectRead.Resource.ingressclasses, .services, .pods, .endpointslices, .networkpolicies])
+  func aForbiddenHopIsUnknown(resource: ObjectRead.Resource) async throws {
+    try await expect("No fault found up to", " \(resource)") { $0.forbidden = resource }
+  }
+
+  @Test func limitsAreReported() async throws {
+    try await expect("No fault found up to Network policy", "more than 1000") {
+      $0.objects[.networkpolicies] = Array(repeating: [:], count: 1_001)
+    }
+    try await expect("No fault found up to Limit", "at most 100") {
+      $0[.ingresses]["spec"]["rules"] = .array(Array(repeating: $0[.ingresses]["spec"]["rules"][0], count: 101))
+    }
+  }
+
+  @Test(arguments: [("a/b/c", 400), ("../web", 400), ("shop/", 400), ("absent", 404)])
+  func badClients(client: String, code: Int) async throws {
+    let error = await #expect(throws: StatusError.self) { try await Shop().trace(.service, from: client) }
+    #expect(error?.code == code)
+  }
+}
