@@ -94,12 +94,12 @@ class Servers(contextlib.ExitStack):
     def ours(self):
         return self.api_server(self.martlet, "apiserver", "--data-dir=apiserver")
 
-    def real(self):
+    def real(self, *flags):
         subprocess.run(["openssl", "genrsa", "-out", self.folder / "key", "2048"], check=True, capture_output=True)
         return self.api_server(
             KUBERNETES / "kube-apiserver", "--bind-address=127.0.0.1", "--advertise-address=192.0.2.1",
             "--cert-dir=real", "--service-account-key-file=key", "--service-account-signing-key-file=key",
-            "--service-account-issuer=https://kubernetes.default.svc", "--service-cluster-ip-range=10.96.0.0/12")
+            "--service-account-issuer=https://kubernetes.default.svc", "--service-cluster-ip-range=10.96.0.0/12", *flags)
 
     def put(self, key, value):
         """Writes to the store, past every API server."""

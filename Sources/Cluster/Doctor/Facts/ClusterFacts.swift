@@ -52,7 +52,12 @@ struct APIFacts {
     var text: String
 
     fileprivate var failedChecks: [String] {
-      text.split(separator: "\n").filter { $0.hasPrefix("[-]") }.map { String($0.dropFirst(3)) }
+      // Many checks fail for one reason; the first stands for them.
+      var reasons: Set<Substring> = []
+      return text.split(separator: "\n")
+        .filter { line in
+          line.hasPrefix("[-]") && (line.hasSuffix("withheld") || reasons.insert(line.drop { $0 != " " }).inserted)
+        }.map { String($0.dropFirst(3)) }
     }
   }
 

@@ -66,7 +66,7 @@ struct Bootstrap: Sendable {
       }
     }
     if Task.isCancelled { return }
-    health.noteBootstrapped()
+    health.noteFinished(.endpoints)
     // One task writes the endpoints, so that an older list never replaces a newer one for good.
     let (requests, request) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
     await withDiscardingTaskGroup { group in
@@ -133,6 +133,7 @@ struct Bootstrap: Sendable {
           ],
         ])
     }
+    health.noteFinished(.namespaces)
     for (name, what) in [
       ("system-cluster-critical", "cluster"), ("system-node-critical", "node"),
     ] {
@@ -149,17 +150,21 @@ struct Bootstrap: Sendable {
                 + "another node if necessary."),
         ])
     }
+    health.noteFinished(.priorityClasses)
     if try await !hasStorageClass() {
       try await ensure("storage.k8s.io/v1", "storageclasses", StorageClassView.local)
     }
     if makesStandardObjects {
       try await makeRoles()
+      health.noteFinished(.roles)
       try await makeInfrastructure()
+      health.noteFinished(.authenticationInfo)
     }
     if let authorityPEM {
       try await put("v1", "configmaps", namespace: "kube-public", clusterInformation(authorityPEM))
     }
     try await ServiceClaimRepair(reader: reader).run()
+    health.noteFinished(.serviceRepair)
     try await makeService()
   }
 
@@ -198,7 +203,9 @@ struct Bootstrap: Sendable {
   /// What clients and servers of other groups look for.
   private func makeInfrastructure() async throws(StatusError) {
     try await makeServiceCIDR()
+    health.noteFinished(.serviceCIDR)
     try await StandardFlowControl.keep(reader: reader, pipeline: pipeline)
+    health.noteFinished(.flowSchemas)
     // The metrics are served without an APIService: its name belongs to metrics-server, and Helm takes over no object.
     let without = [APIServiceView.group, ResourceDefinition.metricsGroup]
     for version in Scheme.builtIn.groupVersions where !without.contains(version.group) {
@@ -206,6 +213,7 @@ struct Bootstrap: Sendable {
         "\(APIServiceView.group)/v1", "apiservices",
         APIServiceView.local(version, isCustom: false))
     }
+    health.noteFinished(.apiServices)
     // kube-controller-manager takes legacy tokens for unused that were not used since.
     try await ensure(
       "v1", "configmaps", namespace: "kube-system",
@@ -214,6 +222,7 @@ struct Bootstrap: Sendable {
         "metadata": ["name": "kube-apiserver-legacy-service-account-token-tracking", "namespace": "kube-system"],
         "data": ["since": TokenAuthenticator.day(of: now())],
       ])
+    health.noteFinished(.tokenTracking)
     try await put(
       "v1", "configmaps", namespace: "kube-system",
       [

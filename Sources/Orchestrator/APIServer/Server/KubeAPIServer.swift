@@ -410,23 +410,23 @@ public final class KubeAPIServer: Sendable {
         }
       }
       group.addTask { [self] in
-        await CustomKindCleaner(
+        let cleaner = CustomKindCleaner(
           reader: registry.reader, pipeline: registry.pipeline, deleter: registry.deleter, lister: registry.lister,
-          naming: registry.admission.naming, logger: logger
-        ).run()
+          naming: registry.admission.naming, logger: logger)
+        await health.run(.customResources, cleaner.run)
       }
       group.addTask { [self] in await keepCertificates() }
       group.addTask { [self] in
-        await FlowControlKeeper(
+        let keeper = FlowControlKeeper(
           flows: flows, reader: registry.reader, pipeline: registry.pipeline, now: environment.now,
-          makesStandardObjects: configuration.makesStandardObjects, logger: logger
-        ).run()
+          makesStandardObjects: configuration.makesStandardObjects, logger: logger)
+        await health.run(.flowControl, keeper.run)
       }
       group.addTask { [self] in
-        await APIServiceKeeper(
+        let keeper = APIServiceKeeper(
           reader: registry.reader, pipeline: registry.pipeline, deleter: registry.deleter, now: environment.now,
-          aggregation: aggregation, makesStandardObjects: configuration.makesStandardObjects, logger: logger
-        ).run()
+          aggregation: aggregation, makesStandardObjects: configuration.makesStandardObjects, logger: logger)
+        await health.run(.apiServices, keeper.run)
       }
     }
   }
@@ -469,6 +469,7 @@ public final class KubeAPIServer: Sendable {
   private func watchStore() async {
     var answered = ContinuousClock.now
     while !Task.isCancelled {
+      health.probeLog()
       do throws(StoreError) {
         _ = try await registry.reader.revisions.read()
         answered = .now
