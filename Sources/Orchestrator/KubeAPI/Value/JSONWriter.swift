@@ -9,6 +9,8 @@ struct JSONWriter {
   /// How many arrays and objects are open, and the most that were.
   private var depth = 0
   private var deepest = 0
+  /// Where the outermost open object that begins with `$patch` starts; -1 for none.
+  private var patchStart: Int = -1
 
   private init(capacity: Int) {
     start = .allocate(capacity: capacity)
@@ -44,16 +46,40 @@ struct JSONWriter {
       }
       close("]")
     case .object(let object):
+      let begin = count
       open("{")
       object.members.withUnsafeBufferPointer { members in
         for index in members.indices {
           if index > 0 { put(byte: UInt8(ascii: ",")) }
           put(string: members[index].key)
+          if index == 0, start[begin + 2] == UInt8(ascii: "$"), patchStart < 0, members[0].key == "$patch" {
+            patchStart = begin
+          }
           put(byte: UInt8(ascii: ":"))
           put(members[index].value)
         }
       }
       close("}")
+      if patchStart == begin { escapePatchAsGo() }
+    }
+  }
+
+  /// Go also escapes `<`, `>`, `&`, U+2028 and U+2029. That matters in one place: Kubernetes' controllers and kubectl
+  /// compare the patch in a ControllerRevision with their own, byte for byte.
+  @inline(never)
+  private mutating func escapePatchAsGo() {
+    let patch = UnsafeBufferPointer(start: start + patchStart, count: count - patchStart)
+    let text = String(decoding: patch, as: UTF8.self)
+    (count, patchStart) = (patchStart, -1)
+    for scalar in text.unicodeScalars {
+      switch scalar {
+      case "<": put(literal: #"\u003c"#)
+      case ">": put(literal: #"\u003e"#)
+      case "&": put(literal: #"\u0026"#)
+      case "\u{2028}": put(literal: #"\u2028"#)
+      case "\u{2029}": put(literal: #"\u2029"#)
+      default: for byte in scalar.utf8 { put(byte: byte) }
+      }
     }
   }
 
