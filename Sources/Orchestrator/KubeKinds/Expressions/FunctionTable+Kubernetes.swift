@@ -2,7 +2,7 @@ import CEL
 
 extension FunctionTable {
   /// What rules and policies may call. Source: Kubernetes, "Common Expression Language in Kubernetes", "CEL libraries".
-  static let kubernetes = FunctionTable(kubernetesFunctions)
+  public static let kubernetes = FunctionTable(kubernetesFunctions)
 
   static let kubernetesFunctions: [Function] = [
     standardFunctions, quantities, addresses, addressRanges, urls, formats, semanticVersions, access,

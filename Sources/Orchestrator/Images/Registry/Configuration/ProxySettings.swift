@@ -49,7 +49,7 @@ public struct ProxySettings: Sendable {
   }
 
   /// Nil for a direct connection, which this machine's loopback always gets.
-  func proxy(for url: HTTPTarget) -> HTTPProxy? {
+  public func proxy(for url: HTTPTarget) -> HTTPProxy? {
     if url.isLoopback || exceptions.contains(where: { Self.matches($0, url) }) { return nil }
     return url.isSecure ? secure : plain
   }
