@@ -225,6 +225,9 @@ let package = Package(
       name: "PluginRPC", dependencies: ["HTTP2", "HTTP1Client", "Linux", logging, nioCore, nioPosix, protobuf],
       path: "Sources/Orchestrator/PluginRPC", exclude: ["Protos"],
       swiftSettings: strictBesideFoundation + seldom),
+    .target(
+      name: "ZoneInfo", dependencies: ["Primitives"], path: "Sources/Orchestrator/ZoneInfo",
+      swiftSettings: strictBesideFoundation + small),
     .target(name: "Patterns", dependencies: [], path: "Sources/Orchestrator/Patterns", swiftSettings: fastInside),
     .target(
       name: "CEL", dependencies: ["Primitives", "Patterns"], path: "Sources/Orchestrator/CEL", swiftSettings: fast),

@@ -1,12 +1,12 @@
-import Foundation
 import KubeAPI
 import KubeKinds
+import ZoneInfo
 
 extension Admission {
   /// Lets rules and policies name the time zones of which the machine has data.
   static func lendTimeZones() {
     useTimeZones { name, seconds in
-      TimeZone(identifier: name)?.secondsFromGMT(for: Date(timeIntervalSince1970: TimeInterval(seconds)))
+      ZoneDatabase.machine.offset(of: name, at: seconds).map { Int($0) }
     }
   }
 
@@ -15,7 +15,7 @@ extension Admission {
   /// - Throws: 422, as for what is wrong with the job itself.
   static func checkTimeZone(of job: Value, _ resource: ResourceDefinition) throws(StatusError) {
     guard resource.groupResource == GroupResource(group: "batch", resource: "cronjobs"),
-      let zone = job["spec"]["timeZone"].string, TimeZone(identifier: zone) == nil
+      let zone = job["spec"]["timeZone"].string, ZoneDatabase.machine.offset(of: zone, at: 0) == nil
     else { return }
     throw .invalid(
       resource.kind, name: job["metadata"]["name"].string ?? "",

@@ -1,6 +1,6 @@
-import Foundation
 import KubeAPI
 import KubeClient
+import ZoneInfo
 
 /// Carries out `CronJobPlan`s.
 struct CronJobController: Sendable {
@@ -24,9 +24,7 @@ struct CronJobController: Sendable {
 
   /// The offset of a named zone, by the machine's own time zone data.
   private static func offset(_ name: String?, _ time: Timestamp) -> Int64? {
-    guard let zone = name.map(TimeZone.init(identifier:)) ?? TimeZone.current else { return nil }
-    let date = Date(timeIntervalSince1970: Double(time.secondsSinceEpoch))
-    return Int64(zone.secondsFromGMT(for: date))
+    ZoneDatabase.machine.offset(of: name, at: time.secondsSinceEpoch)
   }
 
   private static func reconcile(
