@@ -50,9 +50,12 @@ struct AutoscalerController: Sendable {
         target, namespace: key.namespace, name: reference["name"].string ?? "", subresource: "scale")
       let selector = scale["status"]["selector"].string ?? ""
       let pods = try pods(selector, in: key.namespace, context)
-      let metrics = await metrics(selector, in: key.namespace, context)
+      let answers = await AdapterMetric.fetchAll(of: AnyObjectView(autoscaler), pods: selector, context)
+      let needsResources = answers.count < autoscaler["spec"]["metrics"].elements.count
+      let metrics = needsResources ? await metrics(selector, in: key.namespace, context) : .success([:])
       plan = memory.with(key) {
-        AutoscalerPlan.decide(autoscaler, scale: scale, pods: pods, metrics: metrics, pace: &$0, now: .now)
+        AutoscalerPlan.decide(
+          autoscaler, scale: scale, pods: pods, metrics: metrics, answers: answers, pace: &$0, now: .now)
       }
       if let replicas = plan.replicas {
         let before = scale["spec"]["replicas"].integer ?? 0

@@ -23,10 +23,11 @@ struct AutoscalerPlan: Equatable {
   ///   - scale: the target's.
   ///   - pods: the target's.
   ///   - metrics: what metrics.k8s.io tells of them, by name; or why it doesn't.
+  ///   - answers: those of adapters, by the index in `spec.metrics`.
   ///   - pace: remembers what was recommended.
   static func decide(
     _ autoscaler: Value, scale: Value, pods: [PodView], metrics: Result<[String: Value], AutoscalerFailure>,
-    pace: inout ScalingPace, now: Timestamp
+    answers: [Int: AdapterMetric.Answer] = [:], pace: inout ScalingPace, now: Timestamp
   ) -> AutoscalerPlan {
     var plan = AutoscalerPlan(autoscaler, now)
     let spec = autoscaler["spec"]
@@ -46,7 +47,7 @@ struct AutoscalerPlan: Equatable {
       (desired, reason) = (range.upperBound, "Current number of replicas above Spec.MaxReplicas")
     } else if current < range.lowerBound {
       (desired, reason) = (range.lowerBound, "Current number of replicas below Spec.MinReplicas")
-    } else if let (recommended, metric) = plan.recommend(current, pods, metrics) {
+    } else if let (recommended, metric) = plan.recommend(scale, pods, metrics, answers) {
       desired = plan.follow(recommended, current, range, &pace)
       reason = desired > current ? "\(metric) above target" : "All metrics below target"
     }
@@ -81,23 +82,33 @@ struct AutoscalerPlan: Equatable {
 
   /// - Returns: how many pods the metrics want, and which of them wants most; nil where that can't be said.
   private mutating func recommend(
-    _ current: Int64, _ pods: [PodView], _ metrics: Result<[String: Value], AutoscalerFailure>
+    _ scale: Value, _ pods: [PodView], _ metrics: Result<[String: Value], AutoscalerFailure>,
+    _ answers: [Int: AdapterMetric.Answer]
   ) -> (replicas: Int64, metric: String)? {
+    let current = scale["spec"]["replicas"].integer ?? 0
     let wanted = autoscaler["spec"]["metrics"].elements
     var best: (replicas: Int64, metric: String)?
     var failures: [(reason: String, message: String)] = []
     var values: [Value] = []
-    for metric in wanted {
+    for (index, metric) in wanted.enumerated() {
       let type = metric["type"].string ?? ""
       do throws(AutoscalerFailure) {
-        let (replicas, name, value) = try Self.read(metric, type, current, pods, now, metrics)
+        let (replicas, name, value) =
+          if let custom = AdapterMetric(metric, namespace: AnyObjectView(autoscaler).namespace) {
+            try custom.read(answers[index], scale: scale, pods: pods, now: now)
+          } else {
+            try Self.read(metric, type, current, pods, now, metrics)
+          }
         values.append(value)
         if best.map({ replicas > $0.replicas }) ?? true { best = (replicas, name) }
       } catch {
         failures.append(("FailedGet\(type)Metric", error.message))
+        // Readers pair the entries with `spec.metrics` by position.
+        values.append(["type": ""])
       }
     }
     autoscaler["status"]["currentMetrics"] = values.isEmpty ? nil : .array(values)
+    events += failures.map { JobPlan.Event(isWarning: true, reason: $0.reason, message: $0.message) }
     if let best, failures.isEmpty || best.replicas >= current {
       set(
         "ScalingActive", true, "ValidMetricFound",
@@ -107,7 +118,6 @@ struct AutoscalerPlan: Equatable {
     guard let first = failures.first else { return nil }
     set(
       "ScalingActive", false, first.reason, "the HPA was unable to compute the replica count: \(first.message)")
-    events += failures.map { JobPlan.Event(isWarning: true, reason: $0.reason, message: $0.message) }
     events.append(
       JobPlan.Event(
         isWarning: true, reason: "FailedComputeMetricsReplicas",
@@ -124,7 +134,7 @@ struct AutoscalerPlan: Equatable {
     switch type {
     case "Resource": member = "resource"
     case "ContainerResource": member = "containerResource"
-    default: throw AutoscalerFailure("there is no API for metrics of type \(type) in this cluster")
+    default: throw AutoscalerFailure("unknown metric source type \"\(type)\"")
     }
     let source = metric[member]
     let resource = source["name"].string ?? ""
@@ -144,7 +154,7 @@ struct AutoscalerPlan: Equatable {
       throw AutoscalerFailure("failed to get \(resource) \(estimateName(target)): \(error.message)").caused(by: error)
     }
     var value: Value = [
-      "name": Value(resource), "current": ["averageValue": Value(estimate.average)],
+      "name": Value(resource), "current": ["averageValue": Value(estimate.average.roundedUpToMilli())],
     ]
     if let percent = estimate.percent { value["current"]["averageUtilization"] = Value(percent) }
     if isContainer { value["container"] = source["container"] }

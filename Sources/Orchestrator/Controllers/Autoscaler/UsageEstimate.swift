@@ -72,7 +72,7 @@ struct UsageEstimate: Equatable {
       throw AutoscalerFailure("did not receive metrics for targeted pods (pods might be unready)")
     }
     var estimate = UsageEstimate(
-      replicas: current, percent: nil, average: Quantity(nanoUnits: used / Int128(measured.count)).roundedUpToMilli())
+      replicas: current, percent: nil, average: Quantity(nanoUnits: used / Int128(measured.count)))
     if case .percentOfRequests(let percent) = target {
       estimate.percent = Int64(clamping: used * Int128(percent) / wanted)
     }
