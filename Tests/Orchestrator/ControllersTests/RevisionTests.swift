@@ -11,7 +11,7 @@ struct RevisionTests {
     "spec": [
       "template": [
         "metadata": ["labels": ["app": "agent"]],
-        "spec": ["containers": [["name": "main", "image": "agent:1"]]],
+        "spec": ["containers": [["name": "main", "image": "agent:1", "args": ["a && b > c"]]]],
       ]
     ],
   ])
@@ -21,9 +21,11 @@ struct RevisionTests {
     let plan = RevisionPlan.decide(owner, revisions: [], used: [])
     #expect(
       try #require(plan.create)["data"].jsonString
-        == #"{"spec":{"template":{"$patch":"replace","metadata":{"creationTimestamp":null,"#
-        + #""labels":{"app":"agent"}},"spec":{"containers":[{"image":"agent:1","name":"main","#
-        + #""resources":{}}]}}}}"#)
+        == #"{"spec":{"template":{"$patch":"replace","metadata":{"labels":{"app":"agent"}},"spec":{"containers":[{"#
+        + #""args":["a \u0026\u0026 b \u003e c"],"image":"agent:1","imagePullPolicy":"IfNotPresent","name":"main","#
+        + #""resources":{},"terminationMessagePath":"/dev/termination-log","terminationMessagePolicy":"File"}],"#
+        + #""dnsPolicy":"ClusterFirst","restartPolicy":"Always","schedulerName":"default-scheduler","#
+        + #""securityContext":{},"terminationGracePeriodSeconds":30}}}}"#)
   }
 
   @Test("is known again, also where an earlier version wrote it")

@@ -55,7 +55,7 @@ struct DaemonSetController: Sendable {
     }
     if try await RevisionPlan.adopt(into: object, .daemonSets, context) { return }
     let mayAct = PodCreation.isSettled(key, context, expectations)
-    let pods = context.informer(.pods).list(index: ControllerContext.byController, set.uid).map(PodView.init)
+    var pods = context.informer(.pods).list(index: ControllerContext.byController, set.uid).map(PodView.init)
     let history = RevisionPlan.decide(
       set, revisions: context.informer(.controllerRevisions).list(index: ControllerContext.byController, set.uid),
       used: Set(
@@ -64,6 +64,7 @@ struct DaemonSetController: Sendable {
       return try await RevisionPlan.noteCollision(of: object, .daemonSets, context)
     }
     let hash = RevisionPlan.hash(of: history.currentName, owner: set.name)
+    if !history.duplicates.isEmpty { pods = pods.map { relabeled($0, of: set, history, hash: hash) } }
     let plan = pace.measure(key) {
       DaemonSetPlan.decide(
         set, pods: pods, nodes: context.informer(.nodes).list().map(NodeView.init), hash: hash,
@@ -97,5 +98,31 @@ struct DaemonSetController: Sendable {
     if let failure { throw failure }
     try await history.cleanUp(namespace: key.namespace, context)
     if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
+    if history.hasOldBytes { await correctGenerations(of: pods, set, hash: hash, context) }
+  }
+
+  /// A pod of a duplicate revision, as one of the current revision: its template is the same.
+  private static func relabeled(_ pod: PodView, of set: AnyObjectView, _ history: RevisionPlan, hash: String) -> PodView
+  {
+    guard history.duplicates.contains("\(set.name)-\(pod.labels[RevisionPlan.hashLabel].string ?? "")") else {
+      return pod
+    }
+    var object = pod.object
+    object["metadata"]["labels"][RevisionPlan.hashLabel] = Value(hash)
+    return PodView(object)
+  }
+
+  /// Earlier releases labelled pods with the set's generation, not the template's. Kubernetes' controller recognizes
+  /// neither those pods nor their revision, and would replace them.
+  private static func correctGenerations(
+    of pods: [PodView], _ set: AnyObjectView, hash: String, _ context: ControllerContext
+  ) async {
+    let (label, generation) = (DaemonSetPlan.generationLabel, DaemonSetPlan.templateGeneration(of: set))
+    for pod in pods where pod.labels[RevisionPlan.hashLabel].string == hash && pod.labels[label] != generation {
+      // Nothing here depends on the label; the next reconciliation tries again.
+      _ = try? await context.client.patch(
+        .pods, namespace: pod.namespace, name: pod.name, .merge,
+        ["metadata": ["uid": Value(pod.uid), "labels": [label: generation]]])
+    }
   }
 }

@@ -87,6 +87,13 @@ public struct DaemonSetPlan: Sendable, Equatable {
     return nil
   }
 
+  /// Kubernetes' controller keeps a pod whose label is the `templateGeneration`, whatever its hash.
+  static let generationLabel: String = "pod-template-generation"
+
+  static func templateGeneration(of set: AnyObjectView) -> Value {
+    Value(set.annotations["deprecated.daemonset.template.generation"].string ?? "\(set.generation)")
+  }
+
   /// A pod for one node: the scheduler binds it there and nowhere else.
   static func pod(of set: AnyObjectView, node: String, hash: String) -> Value {
     let template = set.object["spec"]["template"]
@@ -97,7 +104,7 @@ public struct DaemonSetPlan: Sendable, Equatable {
       metadata[part] = template["metadata"][part]
     }
     metadata["labels"][RevisionPlan.hashLabel] = Value(hash)
-    metadata["labels"]["pod-template-generation"] = Value("\(set.generation)")
+    metadata["labels"][generationLabel] = templateGeneration(of: set)
     metadata["ownerReferences"] = [OwnerReference(controller: set.object).value]
     var spec = template["spec"]
     spec["tolerations"] = tolerations(spec)

@@ -109,7 +109,10 @@ struct Rollout {
     }
     all = sorted
     let wanted = Rollout.comparable(deployment.template)
-    let new = sorted.first { Rollout.comparable($0.template) == wanted }
+    // Kubernetes' controller copies the template in Go's form: `1Gi` for `1024Mi`.
+    let new =
+      sorted.first { Rollout.comparable($0.template) == wanted }
+      ?? sorted.first { CanonicalTemplate.of(Rollout.comparable($0.template)) == CanonicalTemplate.of(wanted) }
     self.new = new
     old = sorted.filter { $0.uid != new?.uid }
   }

@@ -1,6 +1,5 @@
 import KubeAPI
 import KubeClient
-import KubeKinds
 
 /// The history of a DaemonSet's or StatefulSet's templates, each in a ControllerRevision.
 ///
@@ -10,6 +9,10 @@ struct RevisionPlan: Equatable {
   /// The revision of the template as it is now.
   var currentName = ""
   var currentNumber: Int64 = 0
+  /// The other revisions of the same template. Kubernetes' controller makes a new one when only the bytes differ.
+  var duplicates: [String] = []
+  /// Whether Kubernetes' controller would not recognize the current revision: an earlier release wrote it.
+  var hasOldBytes: Bool = false
   var create: Value?
   /// A revision that gets a new number.
   var renumber: (name: String, number: Int64)?
@@ -29,14 +32,17 @@ struct RevisionPlan: Equatable {
   ///   - used: names of revisions that pods still have.
   static func decide(_ owner: AnyObjectView, revisions: [Value], used: Set<String>) -> RevisionPlan
   {
-    let template = Schema.podTemplate.current(owner.object["spec"]["template"])
+    let template = CanonicalTemplate.of(owner.object["spec"]["template"])
     let sorted = revisions.sorted { number($0) < number($1) }
     var plan = RevisionPlan()
     let highest = sorted.last.map(number) ?? 0
     let hash = TemplateHash.name(
       of: owner.object["spec"]["template"],
       collisions: owner.object["status"]["collisionCount"].integer ?? 0)
-    if let known = sorted.last(where: { Schema.podTemplate.current(Self.template(in: $0)) == template }) {
+    let equal = sorted.filter { CanonicalTemplate.of(Self.template(in: $0)) == template }
+    if let known = equal.last {
+      plan.duplicates = equal.dropLast().map { AnyObjectView($0).name }
+      plan.hasOldBytes = Self.template(in: known)["metadata"].has("creationTimestamp")
       plan.currentName = AnyObjectView(known).name
       plan.currentNumber = number(known)
       if number(known) < highest {
@@ -46,9 +52,7 @@ struct RevisionPlan: Equatable {
     } else {
       plan.currentName = "\(owner.name)-\(hash)"
       plan.currentNumber = highest + 1
-      plan.create = revision(
-        owner, name: plan.currentName, hash: hash, highest + 1,
-        data(of: complete(owner.object["spec"]["template"])))
+      plan.create = revision(owner, name: plan.currentName, hash: hash, highest + 1, data(of: template))
     }
     let limit = owner.object["spec"]["revisionHistoryLimit"].integer ?? 10
     let spare = sorted.filter {
@@ -68,37 +72,9 @@ struct RevisionPlan: Equatable {
   /// The patch that brings an object back to this template: what `kubectl rollout undo` applies.
   ///
   /// Clients in Go find an object's revision by comparing these bytes with what they make of the object themselves:
-  /// keys in order, and all that Go's types write of a template.
+  /// the template must be a `CanonicalTemplate`. With `$patch` first, it is also written with Go's escapes.
   private static func data(of template: Value) -> Value {
-    var template = template
-    template["$patch"] = "replace"
-    return ordered(["spec": ["template": template]])
-  }
-
-  /// A template with the fields that Go's types write though they are empty.
-  private static func complete(_ template: Value) -> Value {
-    var template = template
-    if template["metadata"]["creationTimestamp"].isNull {
-      template["metadata"].set("creationTimestamp", to: nil)
-    }
-    for list in ["containers", "initContainers"] {
-      for index in template["spec"][list].elements.indices {
-        template["spec"][list][index].setDefault("resources", to: [:])
-      }
-    }
-    return template
-  }
-
-  private static func ordered(_ value: Value) -> Value {
-    switch value {
-    case .array(let elements): .array(elements.map(ordered))
-    case .object(let object):
-      .object(
-        Value.Object(
-          object.members.sorted { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) }
-            .map { ($0.key, ordered($0.value)) }))
-    default: value
-    }
+    ["spec": ["template": ["$patch": "replace", "metadata": template["metadata"], "spec": template["spec"]]]]
   }
 
   /// The template that a revision holds.
@@ -162,7 +138,7 @@ struct RevisionPlan: Equatable {
       } catch let error as StatusError where error.reason == .alreadyExists {
         let existing = try await context.client.get(
           .controllerRevisions, namespace: owner.namespace, name: currentName)
-        return Self.complete(Self.template(in: existing)) == Self.template(in: create)
+        return CanonicalTemplate.of(Self.template(in: existing)) == Self.template(in: create)
           && AnyObjectView(existing).controller?.uid == owner.uid
       }
     }
