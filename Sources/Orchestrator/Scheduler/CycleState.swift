@@ -5,6 +5,7 @@ import KubeAPI
 struct CycleState {
   let pod: PodInfo
   let volumes: VolumeBinding
+  let volumeLimits: NodeVolumeLimits
   let spread: PodTopologySpread
   let podAffinity: InterPodAffinity
   /// By slot, with nominated pods.
@@ -18,6 +19,7 @@ struct CycleState {
   init(_ pod: PodView, _ snapshot: ClusterSnapshot) {
     self.pod = PodInfo(pod)
     volumes = VolumeBinding(pod, snapshot)
+    volumeLimits = NodeVolumeLimits(pod, snapshot.storage.catalog)
     spread = PodTopologySpread(pod, snapshot)
     podAffinity = InterPodAffinity(pod, snapshot)
     infos = snapshot.infos

@@ -47,7 +47,7 @@ public struct Explanation: Sendable, Equatable {
   /// - Parameter budgets: disruption budgets, for preemption.
   public init(_ pod: PodView, _ snapshot: ClusterSnapshot, budgets: [Value] = []) {
     let cycle = CycleState(pod, snapshot)
-    let filters = FilterPlugin.allCases.filter { $0 != .dynamicResources || cycle.pod.hasResourceClaims }
+    let filters = FilterPlugin.allCases.filter { !$0.isRare || $0.isNeeded(in: cycle) }
     var nodes = snapshot.order.map { slot in
       Node(
         name: snapshot.infos[slot].name,

@@ -88,7 +88,7 @@ public struct ScheduleResult: Sendable, Equatable {
       statuses.sort { $0.node < $1.node }
     }
     let node = snapshot.infos[slots[best]]
-    let volumes = cycle.volumes.picks(at: node.object)?.mapValues(\.name) ?? [:]
+    let volumes = cycle.volumes.picks(at: node.object).volumes
     return ScheduleResult(outcome: .bind(node: node.name), statuses: statuses, volumes: volumes)
   }
 

@@ -203,7 +203,7 @@ final class SchedulingLoop: Sendable {
       let node = state.withLock({ $0.snapshot.place(of: pod.uid) })
     else { return }
     do {
-      let progress = try await volumes.bind(for: pod, on: node)
+      let progress = try await volumes.bind(for: pod, on: node, nodes.get(name: node))
       if progress == .underWay, nodes.get(name: node) != nil { return bindings.add(key, after: Limits.volumeInterval) }
       if progress != .ready {
         // Its node left before the volumes were there, or can't have them; or nobody makes them.

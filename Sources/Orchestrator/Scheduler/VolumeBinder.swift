@@ -15,7 +15,11 @@ final class VolumeBinder: Sendable {
     var sent: [String: Int64] = [:]
   }
 
-  private static let byClass = "class"
+  /// Free volumes by their class, the others by their claim's key; other kinds by `StorageCatalog.group`.
+  private static let byGroup: String = "group"
+  /// The caller runs them.
+  let informers: [Informer]
+  private let catalog: StorageCatalog
   private let client: APIClient
   private let timeout: Duration
   private let claims: Informer
@@ -30,16 +34,29 @@ final class VolumeBinder: Sendable {
     claims = Informer(.volumeClaims, client: client, log: log)
     volumes = Informer(.volumes, client: client, log: log)
     storageClasses = Informer(.storageClasses, client: client, log: log)
-    volumes.addIndex(Self.byClass) { [VolumeView($0).className] }
+    volumes.addIndex(Self.byGroup) { object in
+      let (volume, claim) = (VolumeView(object), VolumeView(object).claim)
+      return [claim.isNull ? volume.className : "\(claim["namespace"].string ?? "")/\(claim["name"].string ?? "")"]
+    }
+    var byType: [ResourceType: Informer] = [.volumeClaims: claims, .volumes: volumes, .storageClasses: storageClasses]
+    for type in StorageCatalog.types where byType[type] == nil {
+      byType[type] = Informer(type, client: client, log: log)
+      byType[type]?.addIndex(Self.byGroup) { [StorageCatalog.group(of: $0)] }
+    }
+    informers = Array(byType.values)
+    catalog = StorageCatalog(
+      find: { [byType] in byType[$0]?.get($1) },
+      list: { [byType] in byType[$0]?.unordered(index: Self.byGroup, $1) ?? [] })
   }
 
-  /// The caller runs them.
-  var informers: [Informer] { [claims, volumes, storageClasses] }
-
   func storage(of pod: PodView) -> PodStorage {
-    PodStorage(
+    var storage = PodStorage(
       of: pod, claim: { claims.get(namespace: pod.namespace, name: $0) }, volume: { volumes.get(name: $0) },
-      volumesOfClass: { volumes.list(index: Self.byClass, $0) }, storageClass: { storageClasses.get(name: $0) })
+      volumesOfClass: { name in
+        ([name] + pod.claims.map { "\(pod.namespace)/\($0.claim)" }).flatMap { catalog.list(.volumes, $0) }
+      }, storageClass: { storageClasses.get(name: $0) })
+    storage.catalog = catalog
+    return storage
   }
 
   /// Notes `ScheduleResult.volumes`. The pod's wait begins here.
@@ -52,7 +69,9 @@ final class VolumeBinder: Sendable {
 
   /// Gives a pod's claims the volumes that were found for them, and says on the others where theirs are to be made.
   /// The caller asks again while that is under way.
-  func bind(for pod: PodView, on node: String) async throws -> Progress {
+  ///
+  /// - Parameter object: the node, unless it is gone.
+  func bind(for pod: PodView, on node: String, _ object: @autoclosure () -> Value?) async throws -> Progress {
     let assumed = state.withLock { $0.assumed[pod.uid] }
     var isReady = true
     for (_, name, _) in pod.claims {
@@ -62,6 +81,12 @@ final class VolumeBinder: Sendable {
       }
       if claim.isBound {
         state.withLock { $0.sent[claim.uid] = nil }
+        guard let volume = volumes.get(name: claim.volumeName).map(VolumeView.init) else {
+          isReady = false
+          continue
+        }
+        // A provisioner may have ignored the selected node.
+        guard let object = object(), volume.isReachable(from: NodeView(object)) else { return .impossible }
         continue
       }
       isReady = false
@@ -82,9 +107,9 @@ final class VolumeBinder: Sendable {
     else { return false }
     if volume.claim["uid"].string == claim.uid { return true }
     // Only as it is known here: somebody else may have taken it.
-    try await client.patch(
-      .volumes, name: name, .merge,
-      ["metadata": ["resourceVersion": Value(volume.resourceVersion)], "spec": ["claimRef": claim.reference]])
+    var metadata: Value = ["resourceVersion": Value(volume.resourceVersion)]
+    if volume.claim.isNull { metadata["annotations"] = ["pv.kubernetes.io/bound-by-controller": "yes"] }
+    try await client.patch(.volumes, name: name, .merge, ["metadata": metadata, "spec": ["claimRef": claim.reference]])
     return true
   }
 

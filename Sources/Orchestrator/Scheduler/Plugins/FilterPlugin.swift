@@ -11,6 +11,8 @@ enum FilterPlugin: String, CaseIterable, Sendable {
   case nodeAffinity = "NodeAffinity"
   case nodePorts = "NodePorts"
   case nodeResourcesFit = "NodeResourcesFit"
+  case volumeRestrictions = "VolumeRestrictions"
+  case nodeVolumeLimits = "NodeVolumeLimits"
   case volumeBinding = "VolumeBinding"
   case podTopologySpread = "PodTopologySpread"
   case interPodAffinity = "InterPodAffinity"
@@ -18,6 +20,11 @@ enum FilterPlugin: String, CaseIterable, Sendable {
 
   /// A pod that ran without the devices of its claims would fail in ways that are harder to see.
   private static let noDevices = "node(s) can't get the pod's resourceClaims: this scheduler does not allocate devices"
+  private static let claimTaken: String =
+    "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod"
+
+  /// Whether explanations leave the filter out for pods that don't need it.
+  var isRare: Bool { [.volumeRestrictions, .nodeVolumeLimits, .dynamicResources].contains(self) }
 
   /// Whether the filter may reject a node that `NodeUsage.surelyAdmits` the pod.
   func isNeeded(in cycle: CycleState) -> Bool {
@@ -27,6 +34,8 @@ enum FilterPlugin: String, CaseIterable, Sendable {
     case .nodeAffinity: !cycle.pod.labels.isEverything || !cycle.pod.affinity.isNull
     case .nodePorts: !cycle.pod.hostPorts.isEmpty
     case .nodeResourcesFit: cycle.pod.requests.amounts.contains { $0.name != "cpu" && $0.name != "memory" }
+    case .volumeRestrictions: cycle.volumes.isClaimTaken
+    case .nodeVolumeLimits: cycle.volumeLimits.filters
     case .volumeBinding: cycle.volumes.filters
     case .podTopologySpread: cycle.spread.filters
     case .interPodAffinity: cycle.podAffinity.filters
@@ -40,7 +49,7 @@ enum FilterPlugin: String, CaseIterable, Sendable {
   func isResolvable(_ reasons: [String]) -> Bool {
     switch self {
     case .nodeUnschedulable, .nodeName, .taintToleration, .nodeAffinity, .volumeBinding, .dynamicResources: false
-    case .nodePorts, .nodeResourcesFit: true
+    case .nodePorts, .nodeResourcesFit, .volumeRestrictions, .nodeVolumeLimits: true
     case .podTopologySpread: !reasons.contains(PodTopologySpread.missingLabelReason)
     case .interPodAffinity: !reasons.contains(InterPodAffinity.affinityReason)
     }
@@ -58,6 +67,8 @@ enum FilterPlugin: String, CaseIterable, Sendable {
     case .nodeAffinity: Self.affinity(node.object, cycle.pod)
     case .nodePorts: Self.hostPorts(node, cycle.pod)
     case .nodeResourcesFit: Self.resources(node, cycle.pod.requests)
+    case .volumeRestrictions: cycle.volumes.isClaimTaken ? [Self.claimTaken] : []
+    case .nodeVolumeLimits: cycle.volumeLimits.isExceeded(on: node) ? ["node(s) exceed max volume count"] : []
     case .volumeBinding: cycle.volumes.reason(against: node.object).map { [$0] } ?? []
     case .podTopologySpread: cycle.spread.reason(against: slot).map { [$0] } ?? []
     case .interPodAffinity: cycle.podAffinity.reason(against: slot).map { [$0] } ?? []

@@ -4,9 +4,12 @@ import KubeAPI
 public struct PodStorage: Sendable {
   /// The claims of the pod's namespace that it names, those that there are.
   public var claims: [VolumeClaimView]
-  /// The volumes that these have got, and the free ones of classes for which nobody makes any.
+  /// The volumes that these have got, and the free ones of classes that wait for a pod.
   public var volumes: [VolumeView]
   public var classes: [StorageClassView]
+  public var catalog: StorageCatalog = Self.emptyCatalog
+
+  private static let emptyCatalog: StorageCatalog = StorageCatalog()
 
   public init(claims: [VolumeClaimView] = [], volumes: [VolumeView] = [], classes: [StorageClassView] = []) {
     self.claims = claims
@@ -19,7 +22,7 @@ public struct PodStorage: Sendable {
   /// - Parameters:
   ///   - claim: finds a claim of the pod's namespace by its name.
   ///   - volume: finds a volume by its name.
-  ///   - volumesOfClass: all volumes of a class.
+  ///   - volumesOfClass: at least those of a class that are free or kept for the pod's claims.
   public init(
     of pod: PodView, claim: (String) -> Value?, volume: (String) -> Value?,
     volumesOfClass: (String) -> [Value], storageClass: (String) -> Value?
@@ -31,7 +34,7 @@ public struct PodStorage: Sendable {
       if let own = volume(found.volumeName) { volumes.append(VolumeView(own)) }
       guard let kind = storageClass(found.className).map(StorageClassView.init) else { continue }
       classes.append(kind)
-      if kind.provisioner == StorageClassView.noProvisioner, found.volumeName.isEmpty {
+      if kind.waitsForConsumer, found.volumeName.isEmpty {
         volumes += volumesOfClass(found.className).map(VolumeView.init)
       }
     }
@@ -41,16 +44,17 @@ public struct PodStorage: Sendable {
 /// Which nodes a pod's volumes allow.
 ///
 /// A claim that has its volume binds the pod to the nodes from which that can be reached. One whose class waits for the
-/// pod goes wherever the pod goes; only where nobody makes volumes, one must be there already, and another for each
-/// claim. Any other claim without a volume keeps the pod waiting. Source: Kubernetes, "Storage Classes", volume binding
-/// mode.
+/// pod takes a free volume at the node, another for each claim, or else needs one made there (`VolumeProvisioning`).
+/// Any other claim without a volume keeps the pod waiting. Source: Kubernetes, "Storage Classes", volume binding mode.
 struct VolumeBinding {
   /// What keeps the pod from every node, in Kubernetes' words; nil if nothing does.
   private(set) var obstacle: String?
+  /// Whether another pod has one of its ReadWriteOncePod claims.
+  private(set) var isClaimTaken: Bool = false
   /// Volumes that the pod has got.
   private var own: [VolumeView] = []
   /// The claims that must find a volume at their node, those that want least first, and what would do for each.
-  private var choices: [(claim: VolumeClaimView, volumes: [VolumeView])] = []
+  private var choices: [(claim: VolumeClaimView, volumes: [VolumeView], provisioning: VolumeProvisioning)] = []
   /// Nodes where volumes of the pod are being made already.
   private var chosen: Set<String> = []
 
@@ -64,11 +68,9 @@ struct VolumeBinding {
           : "persistentvolumeclaim \"\(name)\" not found"
         continue
       }
+      if claim.isForOnePod, snapshot.isUsed(claim, byOthersThan: pod) { isClaimTaken = true }
       if isOwn, let why = pod.objection(toOwn: claim) {
         obstacle = why
-      } else if claim.isForOnePod, snapshot.isUsed(claim, byOthersThan: pod) {
-        obstacle =
-          "node has pod using PersistentVolumeClaim with the same name and ReadWriteOncePod access mode"
       } else if claim.isBeingDeleted {
         obstacle = "persistentvolumeclaim \"\(name)\" is being deleted"
       } else if claim.isBound || claim.object["status"]["phase"] == "Lost" {
@@ -78,14 +80,18 @@ struct VolumeBinding {
           obstacle =
             "persistentvolumeclaim \"\(name)\" bound to non-existent persistentvolume \"\(claim.volumeName)\""
         }
-      } else if let kind = storage.classes.first(where: { $0.name == claim.className }), kind.waitsForConsumer {
-        if let node = claim.selectedNode, snapshot.node(named: node) != nil { chosen.insert(node) }
-        if kind.provisioner == StorageClassView.noProvisioner {
-          let volumes = storage.volumes.filter {
-            claim.isNamed(by: $0.claim) || $0.fits(claim) && !snapshot.isAssumed($0, forOthersThan: pod)
-          }
-          choices.append((claim, volumes.sorted { ($0.capacity, $0.name) < ($1.capacity, $1.name) }))
+      } else if let kind = storage.classes.first(where: { $0.name == claim.className }), kind.waitsForConsumer,
+        claim.volumeName.isEmpty
+      {
+        if let node = claim.selectedNode, snapshot.node(named: node) != nil {
+          chosen.insert(node)
+          if kind.provisioner != StorageClassView.noProvisioner { continue }
         }
+        if choices.contains(where: { $0.claim.name == name }) { continue }
+        let volumes = storage.volumes.filter {
+          claim.isNamed(by: $0.claim) || $0.fits(claim) && !snapshot.isAssumed($0, forOthersThan: pod)
+        }.sorted { ($0.capacity, $0.name) < ($1.capacity, $1.name) }
+        choices.append((claim, volumes, VolumeProvisioning(claim, kind, storage.catalog)))
       } else {
         obstacle = "pod has unbound immediate PersistentVolumeClaims"
       }
@@ -93,21 +99,21 @@ struct VolumeBinding {
     choices.sort { ($0.claim.size, $0.claim.name) < ($1.claim.size, $1.claim.name) }
   }
 
-  /// The volume that each claim gets at a node which has to find one there, by the claim's name: the smallest that is
-  /// left. Nil where one finds none.
-  func picks(at node: NodeView) -> [String: VolumeView]? {
-    var picks: [String: VolumeView] = [:]
-    var taken: Set<String> = []
-    for (claim, volumes) in choices {
-      let own = volumes.first { claim.isNamed(by: $0.claim) }
-      guard
-        let pick = own.map({ $0.isReachable(from: node) ? $0 : nil })
-          ?? volumes.first(where: { !taken.contains($0.name) && $0.isReachable(from: node) })
-      else { return nil }
-      taken.insert(pick.name)
-      picks[claim.name] = pick
+  /// The existing volume that each claim gets at a node, by the claim's name: the smallest that is left. With a reason
+  /// where a claim finds none, and none can be made.
+  func picks(at node: NodeView) -> (volumes: [String: String], reason: String?) {
+    var picks: [String: String] = [:]
+    for (claim, volumes, provisioning) in choices {
+      if let own = volumes.first(where: { claim.isNamed(by: $0.claim) }) {
+        guard own.isReachable(from: node) else { return ([:], VolumeProvisioning.noVolumeReason) }
+        picks[claim.name] = own.name
+      } else if let free = volumes.first(where: { !picks.values.contains($0.name) && $0.isReachable(from: node) }) {
+        picks[claim.name] = free.name
+      } else if let reason = provisioning.reason(against: node) {
+        return ([:], reason)
+      }
     }
-    return picks
+    return (picks, nil)
   }
 
   var filters: Bool { obstacle != nil || !own.isEmpty || !choices.isEmpty || !chosen.isEmpty }
@@ -115,9 +121,26 @@ struct VolumeBinding {
   /// The reason that storage gives against a node; nil if there is none.
   func reason(against node: NodeView) -> String? {
     if let obstacle { return obstacle }
-    if !own.allSatisfy({ $0.isReachable(from: node) }) || !chosen.isEmpty && chosen != [node.name] {
-      return "node(s) had volume node affinity conflict"
+    if !own.allSatisfy({ $0.isReachable(from: node) }) {
+      return "node(s) didn't match PersistentVolume's node affinity"
     }
-    return picks(at: node) == nil ? "node(s) didn't find available persistent volumes to bind" : nil
+    if !chosen.isEmpty, chosen != [node.name] { return VolumeProvisioning.noVolumeReason }
+    if !own.allSatisfy({ Self.isInZone(node, of: $0) }) { return "node(s) had no available volume zone" }
+    return picks(at: node).reason
+  }
+
+  /// Older volumes name their zones and regions in labels, several as `a__b`. A node without such labels takes all.
+  private static func isInZone(_ node: NodeView, of volume: VolumeView) -> Bool {
+    func places(_ labels: Value) -> [String?] {
+      ["zone", "region"].map {
+        labels["topology.kubernetes.io/\($0)"].string ?? labels["failure-domain.beta.kubernetes.io/\($0)"].string
+      }
+    }
+    if volume.labels.isEmpty { return true }
+    let own = places(node.labels)
+    return own == [nil, nil]
+      || zip(places(volume.labels), own).allSatisfy { wanted, place in
+        wanted?.split(separator: "__").contains { String($0) == place } ?? true
+      }
   }
 }

@@ -1,0 +1,52 @@
+import KubeAPI
+import KubeClient
+
+/// Keeps a node from getting more volumes of a CSI driver than its CSINode allows.
+///
+/// A volume counts once, from when a pod with its claim is placed until it is detached.
+/// Source: Kubernetes, "Node-specific Volume Limits".
+struct NodeVolumeLimits {
+  private struct Volume: Hashable {
+    let driver: String
+    /// The driver's handle; for a volume that is yet to be made, its claim's key.
+    let name: String
+  }
+
+  private let catalog: StorageCatalog
+  private var wanted: Set<Volume> = []
+
+  init(_ pod: PodView, _ catalog: StorageCatalog) {
+    self.catalog = catalog
+    wanted = Set(volumes(of: pod))
+  }
+
+  var filters: Bool { !wanted.isEmpty }
+
+  /// O(pods of the node) where the node limits one of the pod's drivers.
+  func isExceeded(on node: NodeInfo) -> Bool {
+    guard filters else { return false }
+    return catalog.object(.csiNodes, node.name)["spec"]["drivers"].elements.contains { entry in
+      let own = wanted.filter { $0.driver == entry["name"].string }
+      guard let limit = entry["allocatable"]["count"].int, let driver = own.first?.driver else { return false }
+      let attached = catalog.list(.volumeAttachments, node.name).compactMap {
+        volume(named: $0["spec"]["source"]["persistentVolumeName"].string ?? "")
+      }
+      let present = Set((node.pods.values.flatMap(volumes) + attached).filter { $0.driver == driver })
+      return !own.isSubset(of: present) && present.union(own).count > limit
+    }
+  }
+
+  private func volumes(of pod: PodView) -> [Volume] {
+    pod.claims.compactMap { _, name, _ in
+      let claim = VolumeClaimView(catalog.object(.volumeClaims, namespace: pod.namespace, name))
+      // The claim's cache may be ahead of the volume's.
+      if !catalog.object(.volumes, claim.volumeName).isNull { return volume(named: claim.volumeName) }
+      let provisioner = catalog.object(.storageClasses, claim.className)["provisioner"].string
+      return provisioner.map { Volume(driver: $0, name: claim.key) }
+    }
+  }
+
+  private func volume(named name: String) -> Volume? {
+    CSIVolumeID(VolumeView(catalog.object(.volumes, name))).map { Volume(driver: $0.driver, name: $0.handle) }
+  }
+}
