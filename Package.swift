@@ -252,15 +252,15 @@ let package = Package(
       dependencies: [
         "Primitives", "KubeAPI", "KubeYAML", "PKI", "HTTP1Client", "EtcdTransport", "HTTPServer", "Compression",
         "Prometheus", "IngressRules", "CWebPage", "EtcdWire", "Scheduler", "SPDY", "EventLoops", "CLZ4", "TextFiles",
-        "KubeKinds", "Linux", "Reachability", certificates, asn1, crypto, cryptoExtras, nioCore, nioPosix, nioHTTP1,
-        nioSSL, nioTLS, logging,
+        "KubeKinds", "Linux", "Reachability", "ZoneInfo", certificates, asn1, crypto, cryptoExtras, nioCore, nioPosix,
+        nioHTTP1, nioSSL, nioTLS, logging,
       ],
       path: "Sources/Orchestrator/APIServer", swiftSettings: fastInside + staysOnExecutor),
     .target(
       name: "Controllers",
       dependencies: [
-        "Primitives", "KubeAPI", "KubeClient", "IngressRules", "PKI", "KubeKinds", crypto, logging, asn1, certificates,
-        nioCore, nioPosix, nioSSL, nioTLS,
+        "Primitives", "KubeAPI", "KubeClient", "IngressRules", "PKI", "KubeKinds", "HTTP1Client", "ZoneInfo", crypto,
+        logging, asn1, certificates, nioCore, nioPosix, nioSSL, nioTLS,
       ],
       path: "Sources/Orchestrator/Controllers", swiftSettings: fastInside),
     .target(

@@ -157,6 +157,7 @@ struct ElectionOptions: ParsableArguments {
       "--leader-elect", "--allocate-node-cidrs", "--load-balancer", "--audit-log-compress",
       "--encryption-provider-config-automatic-reload", "--service-account-extend-token-expiration",
       "--use-service-account-credentials", "--anonymous-auth", "--enable-bootstrap-token-auth", "--allow-privileged",
+      "--disable-force-detach-on-timeout",
     ]
     return arguments.map { booleans.contains($0) ? $0 + "=true" : $0 }
   }

@@ -25,6 +25,9 @@ struct NodeMonitoringFlags: ParsableArguments {
   @Option(help: "Fraction of unhealthy nodes at which eviction slows down or stops.")
   var unhealthyZoneThreshold = 0.55
 
+  @Option(help: "Whether an unhealthy node keeps its mounted CSI volumes until it is tainted as out of service.")
+  var disableForceDetachOnTimeout: Bool = false
+
   func settings() throws -> NodeMonitoring {
     var settings = NodeMonitoring()
     settings.period = try Self.duration(nodeMonitorPeriod, "--node-monitor-period")
@@ -40,6 +43,7 @@ struct NodeMonitoringFlags: ParsableArguments {
     settings.secondaryEvictionRate = secondaryNodeEvictionRate
     settings.largeClusterSize = largeClusterSizeThreshold
     settings.unhealthyThreshold = unhealthyZoneThreshold
+    settings.forcesDetachOnTimeout = !disableForceDetachOnTimeout
     return settings
   }
 

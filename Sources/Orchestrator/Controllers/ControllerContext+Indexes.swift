@@ -16,7 +16,7 @@ extension ControllerContext {
   static let byService = "service"
   /// Volumes, and claims, of the storage class with this name.
   static let byClass = "class"
-  /// Pods that use the claim with this key.
+  /// Pods that use the claim with this key, and volumes that name it.
   static let byClaim = "claim"
   /// Pods to which their node leads this host port, as `80/TCP`.
   static let byHostPort: String = "host port"
@@ -34,7 +34,9 @@ extension ControllerContext {
     switch informer.type {
     case .pods: addPodIndexes(to: informer)
     case .volumeClaims: informer.addIndex(byClass) { [VolumeClaimView($0).className] }
-    case .volumes: informer.addIndex(byClass) { [VolumeView($0).className] }
+    case .volumes:
+      informer.addIndex(byClass) { [VolumeView($0).className] }
+      informer.addIndex(byClaim) { [VolumeView($0).claimKey.description] }
     case .endpointSlices:
       informer.addIndex(byService) { slice in
         let view = AnyObjectView(slice)

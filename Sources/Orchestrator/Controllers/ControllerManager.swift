@@ -84,6 +84,8 @@ public struct ControllerManager: Sendable {
       ("node-controller", TaintEvictionController(context).run),
       ("pod-garbage-collector", PodGarbageController(context).run),
       ("persistent-volume-binder", VolumeController(context).run),
+      ("attachdetach-controller", AttachDetachController(context).run),
+      ("volumeattributesclass-protection-controller", AttributesClassController(context).run),
       ("ephemeral-volume-controller", EphemeralVolumeController(context).run),
       ("horizontal-pod-autoscaler", AutoscalerController(context).run),
       ("resourcequota-controller", ResourceQuotaController(context).run),

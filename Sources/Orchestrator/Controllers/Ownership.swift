@@ -60,7 +60,7 @@ extension ControllerContext {
   func remove(finalizer: String, from object: some ObjectView, _ type: ResourceType) async throws {
     do {
       // Kubernetes' roles for the volumes' controllers may update, but not patch.
-      if type == .volumes || type == .volumeClaims {
+      if type == .volumes || type == .volumeClaims || type == .volumeAttributesClasses {
         var released = object.object
         released["metadata"]["finalizers"] = Value(object.finalizers.filter { $0 != finalizer })
         try await client.update(type, released)

@@ -62,6 +62,7 @@ struct Admission: Sendable {
     case ("", "persistentvolumeclaims"): return mutateClaim(&object)
     case ("networking.k8s.io", "ingresses"): return mutateIngress(&object)
     case ("", "persistentvolumes"): return Self.add(VolumeView.protection, to: &object)
+    case ("storage.k8s.io", "volumeattributesclasses"): return Self.add("kubernetes.io/vac-protection", to: &object)
     case ("resource.k8s.io", "resourceclaims"), ("resource.k8s.io", "resourceclaimtemplates"):
       return try await admitAdminAccess(object, of: resource, namespace: namespace)
     default: return

@@ -17,6 +17,8 @@ public struct NodeMonitoring: Sendable {
   public var largeClusterSize = 50
   /// The part of the nodes that must be lost to be many: `--unhealthy-zone-threshold`.
   public var unhealthyThreshold = 0.55
+  /// Whether a lost node's volumes are detached after a while: not with `--disable-force-detach-on-timeout`.
+  public var forcesDetachOnTimeout: Bool = true
 
   public init() {}
 

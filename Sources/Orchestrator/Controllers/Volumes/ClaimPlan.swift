@@ -50,7 +50,7 @@ public enum ClaimPlan: Sendable, Equatable {
     _ claim: VolumeClaimView, volumes: [VolumeView], storageClass: StorageClassView?, node: NodeView?
   ) -> ClaimPlan {
     if !claim.volumeName.isEmpty { return keep(claim, volumes.first { $0.name == claim.volumeName }) }
-    if let own = volumes.first(where: { claim.isNamed(by: $0.claim) && !$0.isBeingDeleted }) {
+    if let own = volumes.first(where: { claim.isNamed(by: $0.claim) && !$0.isBeingDeleted && hasMode($0, of: claim) }) {
       return .bind(volume: own.name)
     }
     if storageClass?.waitsForConsumer == true, claim.selectedNode == nil {
@@ -72,10 +72,27 @@ public enum ClaimPlan: Sendable, Equatable {
         ? .wait(.normal("FailedBinding", "volume \"\(claim.volumeName)\" that the claim names does not exist"))
         : .lost(.warning("ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!"))
     }
+    if volume.claim.isNull, !claim.isBound, !hasMode(volume, of: claim) {
+      return .wait(
+        .warning("VolumeMismatch", "Cannot bind to requested volume \"\(volume.name)\": incompatible volumeMode"))
+    }
     if volume.claim.isNull || claim.isNamed(by: volume.claim) { return .bind(volume: volume.name) }
     return claim.isBound
       ? .lost(.warning("ClaimMisbound", "Two claims are bound to the same volume, this one is bound incorrectly"))
       : .wait(.warning("FailedBinding", "volume \"\(volume.name)\" already bound to a different claim."))
+  }
+
+  /// A block device that is taken for a file system would be formatted.
+  private static func hasMode(_ volume: VolumeView, of claim: VolumeClaimView) -> Bool {
+    (volume.object["spec"]["volumeMode"] == "Block") == (claim.object["spec"]["volumeMode"] == "Block")
+  }
+
+  /// The class for a waiting claim that was made while there was no default one: the newest default.
+  static func lateDefault(for claim: VolumeClaimView, among classes: [StorageClassView]) -> String? {
+    guard claim.object["spec"]["storageClassName"].isNull, claim.volumeName.isEmpty else { return nil }
+    return classes.filter(\.isDefault).max {
+      ($0.creationTime ?? .distantPast, $1.name) < ($1.creationTime ?? .distantPast, $0.name)
+    }?.name
   }
 
   private static func provision(
@@ -102,6 +119,10 @@ public enum ClaimPlan: Sendable, Equatable {
     let spec = volume?.object["spec"] ?? .null
     status["accessModes"] = spec["accessModes"]
     if volume == nil || status["phase"].string != phase { status["capacity"] = spec["capacity"] }
+    // Later changes are the resizer's to report, too.
+    if volume == nil || status["phase"] == "Pending" {
+      status["currentVolumeAttributesClassName"] = spec["volumeAttributesClassName"]
+    }
     status["phase"] = Value(phase)
     return status
   }
@@ -121,6 +142,12 @@ public enum VolumePhase: String, Sendable {
       // Without a uid it is kept for a claim that is still to come.
       return volume.claim["uid"].isEmpty ? .available : .released
     }
-    return claim.volumeName == volume.name ? .bound : .available
+    if claim.volumeName == volume.name { return .bound }
+    // It was made for a claim that has got another meanwhile: its provisioner deletes it.
+    let isSurplus =
+      !claim.volumeName.isEmpty && volume.claim["uid"].string == claim.uid
+      && volume.annotations.has("pv.kubernetes.io/provisioned-by")
+      && volume.object["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
+    return isSurplus ? .released : .available
   }
 }

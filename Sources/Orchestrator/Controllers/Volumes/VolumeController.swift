@@ -12,6 +12,8 @@ struct VolumeController: Sendable {
 
   /// How often it is said again what a claim waits for: events are gone after an hour, and nobody may ever answer.
   private static let reminder = Duration.seconds(900)
+  /// Provisioners that are built on older libraries read only this.
+  private static let betaProvisionerKey: String = "volume.beta.kubernetes.io/storage-provisioner"
   private static let boundKey = "pv.kubernetes.io/bind-completed"
   private static let boundByControllerKey = "pv.kubernetes.io/bound-by-controller"
 
@@ -32,19 +34,28 @@ struct VolumeController: Sendable {
     context.informer(.volumeClaims).addHandler { change in
       let claim = VolumeClaimView(change.object)
       claims.add(ObjectKey(claim.object))
-      if !claim.volumeName.isEmpty { volumes.add(ObjectKey(namespace: "", name: claim.volumeName)) }
+      // Also those that were made for it, and that it never got.
+      for volume in context.informer(.volumes).unordered(index: ControllerContext.byClaim, claim.key) {
+        volumes.add(ObjectKey(volume))
+      }
+      if case .updated(let old, _) = change, claim.size > VolumeClaimView(old).size {
+        Self.tell(.normal("ExternalExpanding", "waiting for an external controller to expand this PVC"), claim, context)
+      }
     }
     context.informer(.volumes).addHandler { change in
       let volume = VolumeView(change.object)
       volumes.add(ObjectKey(volume.object))
-      guard volume.claim.isNull else {
-        return claims.add(
-          ObjectKey(
-            namespace: volume.claim["namespace"].string ?? "", name: volume.claim["name"].string ?? ""))
+      if case .updated(let old, _) = change, VolumeView(old).claim != volume.claim {
+        claims.add(VolumeView(old).claimKey)
       }
+      guard volume.claim.isNull else { return claims.add(volume.claimKey) }
       addWaiting(of: volume.className)
     }
-    context.informer(.storageClasses).addHandler { addWaiting(of: AnyObjectView($0.object).name) }
+    context.informer(.storageClasses).addHandler { change in
+      let storageClass = StorageClassView(change.object)
+      addWaiting(of: storageClass.name)
+      if storageClass.isDefault { addWaiting(of: "") }
+    }
     context.informer(.pods).addHandler { change in
       let pod = PodView(change.object)
       var isGone = pod.isFinished
@@ -75,9 +86,15 @@ struct VolumeController: Sendable {
       guard claim.annotations[VolumeClaimView.provisionerKey].string != provisioner else { return }
       var marked = claim.object
       marked["metadata"]["annotations"][VolumeClaimView.provisionerKey] = Value(provisioner)
+      marked["metadata"]["annotations"][betaProvisionerKey] = Value(provisioner)
       try await context.client.update(.volumeClaims, marked)
       tell(plan.notice, claim, context)
-    case .wait(let notice): tell(notice, claim, context)
+    case .wait(let notice):
+      let classes = context.informer(.storageClasses).list().map(StorageClassView.init)
+      guard let name = ClaimPlan.lateDefault(for: claim, among: classes) else { return tell(notice, claim, context) }
+      var updated = claim.object
+      updated["spec"]["storageClassName"] = Value(name)
+      try await context.client.update(.volumeClaims, updated)
     case .lost(let notice):
       guard claim.object["status"]["phase"] != "Lost" else { return }
       try await write("Lost", nil, of: claim, context)
@@ -89,6 +106,7 @@ struct VolumeController: Sendable {
     let volumes =
       claim.volumeName.isEmpty
       ? context.informer(.volumes).list(index: ControllerContext.byClass, claim.className)
+        + context.informer(.volumes).list(index: ControllerContext.byClaim, claim.key)
       : [context.informer(.volumes).get(name: claim.volumeName)].compactMap { $0 }
     return ClaimPlan.decide(
       claim, volumes: volumes.map(VolumeView.init),
@@ -160,8 +178,17 @@ struct VolumeController: Sendable {
 
   private static func reconcile(volume key: ObjectKey, _ context: ControllerContext) async throws {
     guard let volume = context.informer(.volumes).get(key).map(VolumeView.init) else { return }
-    let phase = VolumePhase.decide(volume, claim: try await holder(of: volume, context))
-    if volume.object["status"]["phase"].string != phase.rawValue {
+    let claim = try await holder(of: volume, context)
+    let phase = VolumePhase.decide(volume, claim: claim)
+    if phase == .available, let claim, !claim.volumeName.isEmpty, volume.annotations.has(boundByControllerKey),
+      volume.claim["uid"].string == claim.uid
+    {
+      // It was reserved for a claim that has got another.
+      var freed = volume.object
+      freed["spec"].remove("claimRef")
+      freed["metadata"]["annotations"].remove(boundByControllerKey)
+      try await context.client.update(.volumes, freed)
+    } else if volume.object["status"]["phase"].string != phase.rawValue {
       var updated = volume.object
       updated["status"]["phase"] = Value(phase.rawValue)
       updated["status"]["lastPhaseTransitionTime"] = Value(Timestamp.now)
@@ -188,4 +215,9 @@ struct VolumeController: Sendable {
       return nil
     }
   }
+}
+
+extension VolumeView {
+  /// The claim that `claimRef` names; empty for none.
+  var claimKey: ObjectKey { ObjectKey(namespace: claim["namespace"].string ?? "", name: claim["name"].string ?? "") }
 }

@@ -1,0 +1,45 @@
+import KubeAPI
+import KubeClient
+
+/// Keeps a deleted VolumeAttributesClass until no claim or volume names it. Admission has added the finalizer.
+struct AttributesClassController: Sendable {
+  private static let protection: String = "kubernetes.io/vac-protection"
+  /// How often a deleted class that is in use is looked at.
+  private static let interval: Duration = .seconds(2)
+  private let client: APIClient
+  /// Not a shared one: all controllers wait for those, and API servers before 1.34 lack the kind.
+  private let classes: Informer
+  private let reconciler: Reconciler<ObjectKey>
+
+  init(_ context: ControllerContext) {
+    let queue = WorkQueue<ObjectKey>()
+    let classes = Informer(.volumeAttributesClasses, client: context.client, log: context.log)
+    let users = [context.informer(.volumeClaims), context.informer(.volumes)]
+    (self.classes, client) = (classes, context.client)
+    classes.addHandler { queue.add(ObjectKey($0.object)) }
+    reconciler = Reconciler(name: "vacprotection", queue: queue, workers: 1, log: context.log) { key in
+      guard let own = classes.get(key).map(AnyObjectView.init), own.isBeingDeleted,
+        own.finalizers.contains(Self.protection)
+      else { return }
+      if users.contains(where: { $0.unordered().contains { Self.classNames(in: $0).contains(Value(key.name)) } }) {
+        return queue.add(key, after: Self.interval)
+      }
+      try await context.remove(finalizer: Self.protection, from: own, .volumeAttributesClasses)
+    }
+  }
+
+  func run() async {
+    guard await client.serves(classes.type) else { return }
+    await withTaskGroup(of: Void.self) { group in
+      group.addTask { await classes.run() }
+      await reconciler.run()
+    }
+  }
+
+  private static func classNames(in object: Value) -> [Value] {
+    [
+      object["spec"]["volumeAttributesClassName"], object["status"]["currentVolumeAttributesClassName"],
+      object["status"]["modifyVolumeStatus"]["targetVolumeAttributesClassName"],
+    ]
+  }
+}
