@@ -119,6 +119,9 @@ struct Answers: Sendable {
   private func listValue(_ items: [Value], of resource: ResourceDefinition, metadata: Value) -> Value {
     switch format.form {
     case .object:
+      var metadata = metadata
+      // Untyped clients read the key without looking whether it is there.
+      if resource.structure != nil { metadata.setDefault("continue", to: "") }
       return [
         "kind": Value(resource.listKind), "apiVersion": Value(resource.apiVersion),
         "metadata": metadata, "items": .array(items),

@@ -21,7 +21,10 @@ struct BindingHandler: Sendable {
     let options = try WriteOptions(call.request, kind: "CreateOptions")
     let answers = try Answers(call.request, now: environment.now, allowsForms: false)
     let kind = GroupVersionKind(group: "", version: "v1", kind: "Binding")
-    let binding = try await dynamicAdmission.admit(RequestBody.parse(call.request, kind: kind).value, call, options)
+    let binding = try await dynamicAdmission.admit(RequestBody.value(of: call.request, kind: kind), call, options)
+    if let name = binding["metadata"]["name"].string, name != call.info.name {
+      throw .badRequest("name in URL does not match name in Binding object")
+    }
     let node = binding["target"]["name"].string ?? ""
     let targetKind = binding["target"]["kind"].string ?? "Node"
     var errors: [FieldError] = []

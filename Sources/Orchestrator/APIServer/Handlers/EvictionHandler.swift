@@ -17,7 +17,8 @@ struct EvictionHandler: Sendable {
     var options = try WriteOptions(call.request, kind: "CreateOptions")
     let answers = try Answers(call.request, now: environment.now, allowsForms: false)
     let kind = GroupVersionKind(group: "policy", version: "v1", kind: "Eviction")
-    var eviction = try RequestBody.parse(call.request, kind: kind).value
+    var eviction = try RequestBody.value(of: call.request, kind: kind)
+    guard case .object = eviction else { throw .undecodable(kind, "it is no object") }
     let name = eviction["metadata"]["name"].string ?? call.info.name
     if name != call.info.name {
       throw .badRequest("name in URL does not match name in Eviction object")
@@ -26,15 +27,18 @@ struct EvictionHandler: Sendable {
     guard let pod = try await reader.current(call) else { throw call.notFound }
     eviction = try await dynamicAdmission.admit(eviction, call, options)
     let given = eviction["deleteOptions"]
-    var deletion = DeleteOptions()
-    deletion.gracePeriodSeconds = given["gracePeriodSeconds"].integer
-    deletion.uid = given["preconditions"]["uid"].string ?? pod.uid
+    var deletion = try DeleteOptions(sent: given.isNull ? [:] : given)
+    // Before the budget is spent.
+    try deletion.checkPreconditions(pod, of: call.resource)
+    deletion.uid = pod.uid
     if Self.countsForBudgets(pod.value) {
       // The server writes these statuses. The client owns nothing of them.
       var own = options
       own.fieldManager = ""
       try await spendBudget(for: pod, own)
-      try await noteEviction(of: pod, call.resource, own)
+      try await noteEviction(of: pod, call.resource, deletion, own)
+      // The condition has given the pod a new version.
+      deletion.revision = nil
     }
     guard
       try await deleter.delete(key: call.key, name: call.info.name, of: call.resource, deletion, options) != nil
@@ -50,10 +54,11 @@ struct EvictionHandler: Sendable {
 
   /// Sets the pod's DisruptionTarget condition.
   private func noteEviction(
-    of pod: StoredObject, _ resource: ResourceDefinition, _ options: WriteOptions
+    of pod: StoredObject, _ resource: ResourceDefinition, _ deletion: DeleteOptions, _ options: WriteOptions
   ) async throws(StatusError) {
     for _ in 0..<WritePipeline.Limits.attempts {
       guard let current = try await reader.stored(at: pod.key, of: resource), current.uid == pod.uid else { return }
+      try deletion.checkPreconditions(current, of: resource)
       var changed = current.value
       changed.setCondition(
         "DisruptionTarget", status: "True", reason: "EvictionByEvictionAPI",

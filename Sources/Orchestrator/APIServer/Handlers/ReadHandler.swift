@@ -40,7 +40,9 @@ struct ReadHandler: Sendable {
   }
 
   func list(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
-    let options = try ListOptions(call.request.target, resource: call.resource, isWatch: false)
+    var options = try ListOptions(call.request.target, resource: call.resource, isWatch: false)
+    // Informers start so, and get the cache whole: further pages would come from the store.
+    if options.revision == .zero, options.continuation == nil { options.limit = nil }
     let answers = try Answers(call.request, now: environment.now)
     let page: ObjectLister.Page
     do throws(StatusError) {

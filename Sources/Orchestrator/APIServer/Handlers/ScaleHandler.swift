@@ -43,7 +43,7 @@ struct ScaleHandler: Sendable {
     } else {
       try options.forbidForce()
     }
-    let whole: Value = isPatch ? .null : try RequestBody.parse(call.request, kind: Scale.kind).value
+    let whole: Value = isPatch ? .null : try RequestBody.value(of: call.request, kind: Scale.kind)
     let written = try await pipeline.retryOnConflict(call, options) { old async throws(StatusError) in
       let before = scale(of: old, call.resource)
       var object = call.resource.current(call.resource.storage.served(old.value))
@@ -56,10 +56,13 @@ struct ScaleHandler: Sendable {
       } else {
         wanted = try patch?.apply(to: before, schema: schema) ?? whole
       }
-      let decoded: Value
+      var decoded: Value
       do throws(SchemaError) { decoded = try schema.decode(wanted).value } catch {
         throw configuration?.refusal(error) ?? .undecodable(Scale.kind, error.message)
       }
+      decoded["metadata"].setDefault("name", to: Value(call.info.name))
+      try call.checkIdentity(of: &decoded)
+      try call.checkUID(of: decoded, against: old)
       let revision = try decoded.givenRevision()
       if let revision, revision != old.revision {
         throw .conflict(call.resource.groupResource, name: call.info.name)

@@ -19,7 +19,7 @@ struct TokenRequestHandler: Sendable {
   func create(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
     let answers = try Answers(call.request, now: environment.now, allowsForms: false)
     let options = try WriteOptions(call.request, kind: "CreateOptions")
-    let body = try RequestBody.parse(call.request, kind: Self.tokenKind).value
+    let body = try RequestBody.value(of: call.request, kind: Self.tokenKind)
     guard let schema = SchemaCatalog.kubernetes.schema(for: Self.tokenKind) else {
       throw .internalError("no schema for TokenRequest")
     }
@@ -34,6 +34,7 @@ struct TokenRequestHandler: Sendable {
       request["spec"]["audiences"] = Value(tokens.issuers)
     }
     try validate(request, account)
+    try call.checkUID(of: request, against: account)
     let seconds = request["spec"]["expirationSeconds"].integer ?? 3600
     let now = environment.now()
     var claims = ServiceAccountTokens.Claims(
@@ -53,7 +54,7 @@ struct TokenRequestHandler: Sendable {
     request["apiVersion"] = Value(Self.tokenKind.apiVersion)
     request["metadata"] = [
       "name": Value(account.name), "namespace": Value(call.namespace),
-      "creationTimestamp": Value(now),
+      "uid": Value(account.uid), "creationTimestamp": Value(now),
     ]
     request["status"] = ["token": Value(token), "expirationTimestamp": Value(expires)]
     return answers.plain(request, status: 201)
@@ -80,7 +81,7 @@ struct TokenRequestHandler: Sendable {
       errors.append(
         .invalid(path, .integer(seconds), "may not specify a duration larger than 2^32 seconds"))
     }
-    if !errors.isEmpty { throw .invalid(Self.tokenKind, name: account.name, errors) }
+    if !errors.isEmpty { throw .invalid(Self.tokenKind, name: "", errors) }
   }
 
   /// Binds a token to an object: it is good for as long as that lives.

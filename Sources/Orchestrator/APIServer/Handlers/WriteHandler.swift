@@ -68,14 +68,12 @@ final class WriteHandler: Sendable {
           throw .conflict(call.resource.groupResource, name: call.info.name)
         }
         if revision == nil, !call.resource.strategy.allowsUnconditionalUpdate {
+          // Kubernetes names the resource here, not the kind.
           throw .invalid(
-            call.resource.kind, name: call.info.name,
-            [
-              .invalid(
-                FieldPath("metadata.resourceVersion"), goText: "0x0",
-                "must be specified for an update")
-            ])
+            GroupVersionKind(call.resource.groupVersion, call.resource.plural), name: call.info.name,
+            [.invalid(FieldPath("metadata.resourceVersion"), 0, "must be specified for an update")])
         }
+        try call.checkUID(of: object, against: old)
         return try await pipeline.update(
           old, to: object, of: call.resource, subresource: call.info.subresource, options)
       }
@@ -83,7 +81,7 @@ final class WriteHandler: Sendable {
         .warning(warnings)
     } catch  where error.reason == .notFound {
       guard call.resource.strategy.allowsCreateOnUpdate, call.info.subresource.isEmpty,
-        revision == nil
+        revision == nil, object["metadata"]["uid"].isEmpty
       else { throw error }
       try await checkMayCreate(call)
       let object = try await pipeline.create(
@@ -104,6 +102,12 @@ final class WriteHandler: Sendable {
 }
 
 extension ResourceCall {
+  /// A UID in a body is a precondition.
+  func checkUID(of object: Value, against stored: StoredObject) throws(StatusError) {
+    let uid = object["metadata"]["uid"].string ?? ""
+    if !uid.isEmpty, uid != stored.uid { throw .uidPrecondition(uid, failedBy: stored, of: resource) }
+  }
+
   /// Checks that an object is the one that the URL names, and gives it that namespace, or none.
   func checkIdentity(of object: inout Value) throws(StatusError) {
     let namespace = object["metadata"]["namespace"].string ?? ""

@@ -21,19 +21,7 @@ struct ObjectDeleter: Sendable {
     for _ in 0..<WritePipeline.Limits.attempts {
       guard let old = try await reader.stored(at: key, of: resource) else { return nil }
       try await allocator.admitRelease(of: old, from: resource)
-      let kind = GroupResource(group: resource.kind.group, resource: resource.kind.kind)
-      if let uid = deletion.uid, uid != old.uid {
-        throw .conflict(
-          kind, name: name,
-          why: "the UID in the precondition (\(uid)) does not match the UID in record (\(old.uid)). "
-            + "The object might have been deleted and then recreated")
-      }
-      if let revision = deletion.revision, revision != old.revision {
-        throw .conflict(
-          kind, name: name,
-          why: "the ResourceVersion in the precondition (\(revision)) does not match the ResourceVersion in record "
-            + "(\(old.revision)). The object might have been modified")
-      }
+      try deletion.checkPreconditions(old, of: resource)
       var object = old.value
       let before = object
       mark(&object, of: resource, deletion)
@@ -93,6 +81,7 @@ struct ObjectDeleter: Sendable {
       }
       if resource.groupResource == GroupResource(group: "", resource: "namespaces") {
         object["status"]["phase"] = "Terminating"
+        object["metadata"].remove("deletionGracePeriodSeconds")
       }
       if resource.kind.kind == "CustomResourceDefinition" {
         object["metadata"]["finalizers"].append(Value(CustomResourceDefinitionStrategy.finalizer))

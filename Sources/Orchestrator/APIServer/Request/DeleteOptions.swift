@@ -20,40 +20,55 @@ struct DeleteOptions: Sendable {
   /// The client said `orphanDependents=false`: it alone is told 202 of an object that is still there.
   private(set) var expectsToWait = false
 
+  private static let kind: GroupVersionKind = GroupVersionKind(group: "", version: "v1", kind: "DeleteOptions")
+  private static let schema: Schema? = SchemaCatalog.kubernetes.schema(named: "meta.v1.DeleteOptions")
+
   init() {}
 
   init(_ request: HTTPRequest) throws(StatusError) {
+    if !request.body.isEmpty {
+      try self.init(sent: RequestBody.value(of: request, kind: Self.kind))
+      return
+    }
+    var value: Value = [:]
+    if let text = request.target.value(of: "gracePeriodSeconds"), !text.isEmpty {
+      guard let seconds = Int64(text) else {
+        throw .badRequest("strconv.ParseInt: parsing \(quoted(text)): invalid syntax")
+      }
+      value["gracePeriodSeconds"] = .integer(seconds)
+    }
+    value["propagationPolicy"] = Value(request.target.value(of: "propagationPolicy"))
+    if request.target.value(of: "orphanDependents") != nil {
+      value["orphanDependents"] = Value(request.target.isTrue("orphanDependents"))
+    }
+    try self.init(decoded: value)
+  }
+
+  /// The options in a body, or in an Eviction. A value of a wrong type is refused: what is overlooked here deletes.
+  init(sent: Value) throws(StatusError) {
+    guard let schema = Self.schema else { throw .internalError("no schema for DeleteOptions") }
+    let value: Value
+    do throws(SchemaError) { value = try schema.decode(sent).value } catch {
+      throw .undecodable(Self.kind, error.message)
+    }
+    try self.init(decoded: value)
+  }
+
+  private init(decoded value: Value) throws(StatusError) {
     var errors: [FieldError] = []
-    var policy: String?
-    var orphan: Bool?
-    if request.body.isEmpty {
-      if let text = request.target.value(of: "gracePeriodSeconds"), !text.isEmpty {
-        guard let seconds = Int64(text) else {
-          throw .badRequest("strconv.ParseInt: parsing \(quoted(text)): invalid syntax")
-        }
-        gracePeriodSeconds = seconds
+    let dryRun = value["dryRun"].strings
+    isDryRun = !dryRun.isEmpty
+    if dryRun.contains(where: { $0 != "All" }) {
+      errors.append(.notSupported(FieldPath("dryRun"), Value(dryRun), ["All"]))
+    }
+    gracePeriodSeconds = value["gracePeriodSeconds"].integer
+    let (policy, orphan) = (value["propagationPolicy"].string, value["orphanDependents"].bool)
+    uid = value["preconditions"]["uid"].string
+    if let text = value["preconditions"]["resourceVersion"].string {
+      guard let number = Int64(text) else {
+        throw .badRequest("Invalid value: \(quoted(text)): invalid resource version")
       }
-      policy = request.target.value(of: "propagationPolicy")
-      if request.target.value(of: "orphanDependents") != nil {
-        orphan = request.target.isTrue("orphanDependents")
-      }
-    } else {
-      let value = try Self.body(of: request)
-      let dryRun = value["dryRun"].strings
-      isDryRun = !dryRun.isEmpty
-      if dryRun.contains(where: { $0 != "All" }) {
-        errors.append(.notSupported(FieldPath("dryRun"), Value(dryRun), ["All"]))
-      }
-      gracePeriodSeconds = value["gracePeriodSeconds"].integer
-      policy = value["propagationPolicy"].string
-      orphan = value["orphanDependents"].bool
-      uid = value["preconditions"]["uid"].string
-      if let text = value["preconditions"]["resourceVersion"].string {
-        guard let number = Int64(text) else {
-          throw .badRequest("Invalid value: \(quoted(text)): invalid resource version")
-        }
-        revision = Revision(number)
-      }
+      revision = Revision(number)
     }
     if policy != nil && orphan != nil {
       errors.append(
@@ -67,7 +82,7 @@ struct DeleteOptions: Sendable {
         errors.append(
           .notSupported(
             FieldPath("propagationPolicy"), .string(policy),
-            ["Foreground", "Background", "Orphan", "nil"]))
+            ["Foreground", "Background", "Orphan", "nil"], keepsOrder: true))
       }
     } else if let orphan {
       propagation = orphan ? .orphan : .background
@@ -80,15 +95,20 @@ struct DeleteOptions: Sendable {
     if !errors.isEmpty { throw .invalidOptions(errors, kind: "DeleteOptions") }
   }
 
-  /// The options that a client sent. A value of a wrong type is refused: what is overlooked here deletes.
-  private static func body(of request: HTTPRequest) throws(StatusError) -> Value {
-    let kind = GroupVersionKind(group: "", version: "v1", kind: "DeleteOptions")
-    let value = try RequestBody.parse(request, kind: kind).value
-    guard let schema = SchemaCatalog.kubernetes.schema(named: "meta.v1.DeleteOptions") else {
-      throw .internalError("no schema for DeleteOptions")
+  /// - Throws: 409 where the client means another object, or another version of it.
+  func checkPreconditions(_ object: StoredObject, of resource: ResourceDefinition) throws(StatusError) {
+    let kind = GroupResource(group: resource.kind.group, resource: resource.kind.kind)
+    if let uid, uid != object.uid {
+      throw .conflict(
+        kind, name: object.name,
+        why: "the UID in the precondition (\(uid)) does not match the UID in record (\(object.uid)). "
+          + "The object might have been deleted and then recreated")
     }
-    do throws(SchemaError) { return try schema.decode(value).value } catch {
-      throw .undecodable(kind, error.message)
+    if let revision, revision != object.revision {
+      throw .conflict(
+        kind, name: object.name,
+        why: "the ResourceVersion in the precondition (\(revision)) does not match the ResourceVersion in record "
+          + "(\(object.revision)). The object might have been modified")
     }
   }
 

@@ -130,7 +130,7 @@ struct ListOptions: Sendable {
       if match == nil {
         errors.append(
           .notSupported(
-            path, .string(matchText), [Match.exact.rawValue, Match.notOlderThan.rawValue, ""]))
+            path, .string(matchText), [Match.exact.rawValue, Match.notOlderThan.rawValue, ""], keepsOrder: true))
       }
       if match == .exact && revision == .zero {
         errors.append(

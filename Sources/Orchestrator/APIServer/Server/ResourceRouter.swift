@@ -149,7 +149,7 @@ final class ResourceRouter: Sendable {
   }
 
   private func notAllowed(_ call: ResourceCall) -> StatusError {
-    call.info.subresource.isEmpty
+    call.info.subresource.isEmpty && !call.info.verb.isEmpty
       ? .methodNotAllowed(call.resource.groupResource, verb: call.info.verb) : .methodNotAllowed
   }
 }

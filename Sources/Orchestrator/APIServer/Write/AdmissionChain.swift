@@ -67,7 +67,13 @@ final class AdmissionChain: Sendable {
         }
       case .prepare:
         if write.isCreate {
+          let revision = state.object["metadata"].remove("resourceVersion")?.string
           try prepareForCreate(&state.object, write)
+          if let revision, UInt64(revision) ?? 0 > 0 {
+            // Policies and webhooks see it.
+            state.object["metadata"]["resourceVersion"] = Value(revision)
+            state.createsWithRevision = true
+          }
           if write.resource.isPod { try state.object.checkGrowth("with the selectors of its matchLabelKeys") }
         } else {
           Self.prepareForUpdate(&state.object, from: state.old, write)
@@ -138,13 +144,6 @@ final class AdmissionChain: Sendable {
   private func prepareForCreate(_ object: inout Value, _ write: WriteRequest) throws(StatusError) {
     if let author = write.options.author {
       CertificateSignerAdmission.setRequester(of: &object, write.resource, to: author)
-    }
-    // Kubernetes' storage refuses a revision, so a dry run takes it. Zero and other text name none.
-    if let revision = object["metadata"].remove("resourceVersion")?.string, UInt64(revision) ?? 0 > 0,
-      !write.options.isDryRun
-    {
-      throw StatusError(
-        code: 500, reason: .unknown, message: "resourceVersion should not be set on objects to be created")
     }
     try write.resource.prepareForCreate(
       &object,

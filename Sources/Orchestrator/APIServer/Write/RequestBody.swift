@@ -37,6 +37,15 @@ struct RequestBody: Sendable {
     }
   }
 
+  /// Reads the options of a DELETE, or the body of a subresource. A body of another kind would read as an empty one, and
+  /// delete a pod or scale to zero. Any version will do: clients send DeleteOptions in the version of the resource.
+  static func value(of request: HTTPRequest, kind: GroupVersionKind) throws(StatusError) -> Value {
+    let value = try parse(request, kind: kind).value
+    let given = value["kind"].string ?? ""
+    if given.isEmpty || given == kind.kind { return value }
+    throw .badRequest("the request body must be of kind \(kind.kind), not \(quoted(String(given.prefix(100))))")
+  }
+
   /// Reads an object of a resource and brings it into its schema's form.
   init(_ request: HTTPRequest, of resource: ResourceDefinition) throws(StatusError) {
     let parsed = try Self.parse(request, kind: resource.kind)

@@ -141,13 +141,14 @@ struct ServiceAllocation: Sendable {
         continue
       }
       let key = Self.key(ofAddress: wish)
-      guard !before.contains(key) else { continue }
+      // Validation refuses an address that replaces another.
+      guard !before.contains(key), index >= before.count(where: { $0.hasPrefix(Self.addressPrefix) }) else { continue }
       let value = service["spec"]["clusterIPs"]
       if let range = pools.first, !pools.contains(where: { $0.isAssignable(wish) }) {
         errors.append(
           .invalid(
             path, value,
-            "failed to allocate IP \(wish): provided IP is not in the valid range. "
+            "failed to allocate IP \(wish): the provided IP (\(wish)) is not in the valid range. "
               + "The range of valid IPs is \(range)"))
       }
       requested[key] = .invalid(

@@ -84,7 +84,11 @@ final class WritePipeline: Sendable {
     isRecorded: Bool = false, _ options: WriteOptions
   ) async throws(StatusError) -> WriteResult? {
     let uid = value["metadata"]["uid"].string ?? ""
-    if !uid.isEmpty && uid != old.uid { throw .uidPrecondition(uid, failedBy: old, of: resource) }
+    if !uid.isEmpty && uid != old.uid {
+      // Controllers patch with a UID, and take this error to mean that the object was recreated.
+      throw .invalid(
+        resource.kind, name: old.name, [.invalid(FieldPath("metadata.uid"), Value(uid), "field is immutable")])
+    }
     let now = now()
     let write = WriteRequest(
       resource: resource, namespace: old.namespace, replaced: old, subresource: subresource,
@@ -207,13 +211,19 @@ final class WritePipeline: Sendable {
       ServiceAllocation.concerns(write.resource) ? ServiceAllocation.companions(of: state.object, from: state.old) : []
     if let decision = state.naming { claims.append(admission.naming.confirm(decision, of: &state.object)) }
     let object = state.object
+    // Kubernetes' storage refuses it: after all admission, and not in a dry run.
+    let isRefused = state.createsWithRevision && !write.options.isDryRun
     let name = Self.name(write, state)
     let key = write.replaced?.key ?? write.resource.storageKey(namespace: write.namespace, name: name)
     let counted: ResourceQuotaAdmission.CountedWrite =
       write.isCreate ? .creation(object) : .update(from: state.old, to: object, isReport: write.subresource == "status")
     return try await quotas.enforce(counted, of: write.resource, name: name, in: write.namespace) {
       (usage) async throws(StatusError) in
-      try await writer.put(
+      if isRefused {
+        throw StatusError(
+          code: 500, reason: .unknown, message: "resourceVersion should not be set on objects to be created")
+      }
+      return try await writer.put(
         object, of: write.resource, key: key, expected: write.replaced?.revision ?? .zero, write.options,
         companions: claims + usage)
     }

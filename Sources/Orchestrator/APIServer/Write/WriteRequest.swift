@@ -38,6 +38,8 @@ struct WriteState {
   var old: Value = .null
   /// The update changes nothing. `object` is `old` then.
   var isNoOp = false
+  /// The new object came with a resourceVersion. Zero and other text name none.
+  var createsWithRevision: Bool = false
   /// Of a CustomResourceDefinition.
   var naming: CustomResourceNaming.Decision?
   /// Of a Service.

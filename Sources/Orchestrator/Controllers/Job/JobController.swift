@@ -117,7 +117,7 @@ struct JobController: Sendable {
             "$deleteFromPrimitiveList/finalizers": [Value(JobPlan.finalizer)],
           ]
         ])
-    } catch let error as StatusError where error.code == 404 || error.code == 409 {}
+    } catch let error as StatusError where error.isObjectOutdated {}
   }
 
   private static func isLeaving(_ namespace: String, _ context: ControllerContext) -> Bool {

@@ -143,7 +143,7 @@ struct NodeLifecycleController: Sendable {
         try await context.client.patchStatus(of: pod, ["conditions": [condition]])
         context.events.record(
           pod.object, .warning, reason: "NodeNotReady", message: "Node is not ready")
-      } catch let error as StatusError where error.code == 404 || error.code == 409 {}
+      } catch let error as StatusError where error.isObjectOutdated {}
     }
   }
 }

@@ -86,6 +86,11 @@ extension StatusError: CustomStringConvertible {
 }
 
 extension StatusError {
+  /// Whether a write that named a UID failed because the object was deleted, recreated or changed.
+  public var isObjectOutdated: Bool {
+    code == 404 || code == 409 || code == 422 && details?.causes.contains { $0.field == "metadata.uid" } == true
+  }
+
   /// The `Status` object to send as the response's body.
   public var value: Value {
     var status = Value.status("Failure")

@@ -11,6 +11,8 @@ extension Names {
 }
 
 struct RoleStrategy: ResourceStrategy {
+  let allowsCreateOnUpdate: Bool = true
+
   func nameProblems(_ name: String, isPrefix: Bool) -> [String] { Names.pathSegmentProblems(name) }
 
   func validate(_ role: Value) -> [FieldError] {
@@ -59,6 +61,7 @@ struct RoleStrategy: ResourceStrategy {
 }
 
 struct RoleBindingStrategy: ResourceStrategy {
+  let allowsCreateOnUpdate: Bool = true
   static let group = "rbac.authorization.k8s.io"
 
   func nameProblems(_ name: String, isPrefix: Bool) -> [String] { Names.pathSegmentProblems(name) }

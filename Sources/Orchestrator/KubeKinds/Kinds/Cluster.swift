@@ -71,16 +71,22 @@ struct NamespaceStrategy: ResourceStrategy {
 
 struct NodeStrategy: ResourceStrategy {
   /// A node comes with its status: its agent creates it.
-  func prepareForCreate(_ node: inout Value) { fillAllocatable(&node) }
+  func prepareForCreate(_ node: inout Value) { completeStatus(&node) }
 
   func prepareForUpdate(_ node: inout Value, from old: Value) { node["status"] = old["status"] }
 
   func prepareForStatusUpdate(_ node: inout Value, from old: Value) {
     node["spec"] = old["spec"]
-    fillAllocatable(&node)
+    completeStatus(&node)
   }
 
-  private func fillAllocatable(_ node: inout Value) {
+  private static let systemInfo: [String] =
+    SchemaCatalog.kubernetes.schema(named: "core.v1.NodeSystemInfo")?.type.fields.filter(\.isRequired).map(\.name) ?? []
+
+  private func completeStatus(_ node: inout Value) {
+    // Generated clients refuse a whole list in which one node lacks a required field.
+    for name in Self.systemInfo where !node["status"]["nodeInfo"].has(name) { node["status"]["nodeInfo"][name] = "" }
+    node["status"]["daemonEndpoints"]["kubeletEndpoint"].setDefault("Port", to: 0)
     let capacity = node["status"]["capacity"]
     if !capacity.isEmpty { node["status"].setDefault("allocatable", to: capacity) }
   }
@@ -163,6 +169,18 @@ struct ServiceAccountStrategy: ResourceStrategy {
 struct EventStrategy: ResourceStrategy {
   let allowsCreateOnUpdate = true
 
+  /// Kubernetes always sends these, and clients read `source.component` without a check.
+  func prepareForCreate(_ event: inout Value) {
+    event.setDefault("source", to: [:])
+    event.setDefault("reportingComponent", to: "")
+    event.setDefault("reportingInstance", to: "")
+  }
+
+  func prepareForUpdate(_ event: inout Value, from old: Value) { prepareForCreate(&event) }
+
+  /// Recorders name an event after its object, which may be `system:node`.
+  func nameProblems(_ name: String, isPrefix: Bool) -> [String] { Names.pathSegmentProblems(name) }
+
   func validate(_ event: Value) -> [FieldError] {
     let involved = event["involvedObject"]["namespace"].string ?? ""
     let own = event["metadata"]["namespace"].string ?? ""
@@ -180,6 +198,8 @@ struct EventStrategy: ResourceStrategy {
 
 struct RegardingEventStrategy: ResourceStrategy {
   let allowsCreateOnUpdate = true
+
+  func applyDefaults(_ event: inout Value) { event.setDefault("deprecatedSource", to: [:]) }
 
   func validate(_ event: Value) -> [FieldError] {
     var errors: [FieldError] = []

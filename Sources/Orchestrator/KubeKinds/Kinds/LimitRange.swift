@@ -2,6 +2,8 @@ import KubeAPI
 
 /// What containers, pods and claims of a namespace may ask for. Source: Kubernetes, "Limit Ranges".
 struct LimitRangeStrategy: ResourceStrategy {
+  let allowsCreateOnUpdate: Bool = true
+
   private static let types = ["Container", "PersistentVolumeClaim", "Pod"]
   private static let maps = ["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"]
 

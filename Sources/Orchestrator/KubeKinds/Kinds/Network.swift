@@ -4,6 +4,8 @@ import Primitives
 // Endpoints of services, and disruption budgets.
 
 struct EndpointsStrategy: ResourceStrategy {
+  let allowsCreateOnUpdate: Bool = true
+
   func validate(_ endpoints: Value) -> [FieldError] {
     var validation = PodValidation()
     for (index, subset) in endpoints["subsets"].elements.enumerated() {
@@ -145,6 +147,8 @@ struct EndpointSliceStrategy: ResourceStrategy {
 struct PodDisruptionBudgetStrategy: ResourceStrategy {
   let hasGeneration = true
   let hasStatus = true
+
+  func nameProblems(_ name: String, isPrefix: Bool) -> [String] { Names.pathSegmentProblems(name) }
 
   func validate(_ budget: Value) -> [FieldError] {
     let spec = budget["spec"]

@@ -2,6 +2,7 @@ import KubeAPI
 
 /// A way of running containers, and what it means for pods. Source: Kubernetes, "Runtime Class".
 struct RuntimeClassStrategy: ResourceStrategy {
+  let allowsCreateOnUpdate: Bool = true
   let allowsUnconditionalUpdate = false
 
   func validate(_ object: Value) -> [FieldError] {

@@ -5,6 +5,7 @@ import Primitives
 /// needs nothing but the object: which of them belong to which type, what stays on an update, what is
 /// wrong.
 struct ServiceStrategy: ResourceStrategy {
+  let allowsCreateOnUpdate: Bool = true
   let hasStatus = true
   let answersDeletedObject = true
 

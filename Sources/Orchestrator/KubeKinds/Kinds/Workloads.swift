@@ -370,6 +370,7 @@ struct ControllerRevisionStrategy: ResourceStrategy {
   func validate(_ object: Value) -> [FieldError] {
     var validation = PodValidation()
     validation.notNegative(object["revision"], FieldPath("revision"))
+    if object["data"].isNull { validation.errors.append(.required(FieldPath("data"), "data is mandatory")) }
     return validation.errors.all
   }
 

@@ -2,7 +2,7 @@ import KubeAPI
 
 extension TablePrinter {
   static let configMap = TablePrinter(columns: [
-    .name, Column("Data", type: "integer", description: "The number of entries."), .age,
+    .name, Column("Data", description: "The number of entries."), .age,
   ]) { object, now in
     [
       Cell.name(object),
@@ -13,7 +13,7 @@ extension TablePrinter {
 
   static let secret = TablePrinter(columns: [
     .name, Column("Type", description: "What the secret is for."),
-    Column("Data", type: "integer", description: "The number of entries."), .age,
+    Column("Data", description: "The number of entries."), .age,
   ]) { object, now in
     [
       Cell.name(object), Cell.text(object["type"]), Value(object["data"].members.count),

@@ -226,6 +226,10 @@ extension SchemaDefaults {
     "apiextensions.v1.ServiceReference": [("port", 443)],
     "apiregistration.v1.ServiceReference": [("port", 443)],
     "networking.v1.IngressClassParametersReference": [("scope", "Cluster")],
+    "apiextensions.v1.CustomResourceDefinitionVersion": [("served", false), ("storage", false)],
+    "apps.v1.ControllerRevision": [("revision", 0)],
+    "apps.v1.StatefulSetOrdinals": [("start", 0)],
+    "networking.v1.NetworkPolicySpec": [("podSelector", [:])],
     "networking.v1.NetworkPolicyPort": [("protocol", "TCP")],
     "scheduling.v1.PriorityClass": [("preemptionPolicy", "PreemptLowerPriority"), ("value", 0)],
     "storage.v1.CSIDriver": [("spec", [:])],
@@ -337,7 +341,11 @@ extension SchemaDefaults {
   @Sendable private static func defaultPullPolicy(_ container: inout Value) {
     guard container["imagePullPolicy"].isEmpty else { return }
     let image = ImageReference(container["image"].string ?? "")
-    container["imagePullPolicy"] =
-      image.digest == nil && (image.tag ?? "latest") == "latest" ? "Always" : "IfNotPresent"
+    // A placeholder such as `$IMAGE` is no image name, and has no implied tag.
+    let name = image.repository.utf8.reversed().lazy.prefix { $0 != UInt8(ascii: "/") }
+    let isLatest =
+      image.digest == nil && (image.tag ?? "latest") == "latest" && !name.isEmpty
+      && name.allSatisfy { "abcdefghijklmnopqrstuvwxyz0123456789._-".utf8.contains($0) }
+    container["imagePullPolicy"] = isLatest ? "Always" : "IfNotPresent"
   }
 }

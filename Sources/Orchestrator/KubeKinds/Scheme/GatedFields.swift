@@ -52,7 +52,8 @@ enum GatedFields {
   private static let containerLists = ["containers", "initContainers", "ephemeralContainers"]
   private static let ofPod = paths(
     "hostnameOverride volumes.*.projected.sources.*.clusterTrustBundle volumes.*.projected.sources.*.podCertificate")
-  private static let ofContainers = paths("*.lifecycle.stopSignal *.env.*.valueFrom.fileKeyRef *.restartPolicyRules")
+  private static let stopSignal: Path = ["*", "lifecycle", "stopSignal"]
+  private static let ofContainers = paths("*.env.*.valueFrom.fileKeyRef *.restartPolicyRules")
 
   /// - Parameters:
   ///   - old: null for a new object.
@@ -69,7 +70,10 @@ enum GatedFields {
 
   private static func drop(fromPod spec: inout Value, old: Value) {
     drop(ofPod, from: &spec, old: old)
-    for list in containerLists where spec.has(list) { drop(ofContainers, from: &spec[list], old: old[list]) }
+    for list in containerLists where spec.has(list) {
+      if has(stopSignal, spec[list]), !has(stopSignal, old[list]) { dropStopSignals(from: &spec[list], old: old[list]) }
+      drop(ofContainers, from: &spec[list], old: old[list])
+    }
     // Of containers' own restart policies only that of sidecars is not gated.
     for list in ["containers", "initContainers"] {
       func isGated(_ container: Value) -> Bool {
@@ -89,6 +93,16 @@ enum GatedFields {
     }
     remove(&spec["volumes"])
     for list in containerLists { update([list, "*", "volumeMounts"], in: &spec, remove) }
+  }
+
+  /// A `lifecycle` that held nothing else goes too, unless an earlier release stored it empty: a pod's can't change.
+  private static func dropStopSignals(from containers: inout Value, old: Value) {
+    for index in containers.elements.indices where containers[index]["lifecycle"].has("stopSignal") {
+      containers[index]["lifecycle"].remove("stopSignal")
+      if containers[index]["lifecycle"].isEmpty, old[index]["lifecycle"] != [:] {
+        containers[index].remove("lifecycle")
+      }
+    }
   }
 
   private static func drop(_ paths: [Path], from value: inout Value, old: Value) {

@@ -57,6 +57,7 @@ extension ResourceDefinition {
   /// It stops once it has added `Value.Limits.requestBytes`. `Value.checkGrowth` refuses such an object.
   public func applyDefaults(_ object: inout Value) {
     if schema.catalog === SchemaCatalog.kubernetes {
+      if !object.has("spec"), schema.field("spec") != nil { object["spec"] = [:] }
       guard SchemaDefaults.kubernetes.apply(to: &object, schema: schema) else { return }
     }
     strategy.applyDefaults(&object)
@@ -65,6 +66,8 @@ extension ResourceDefinition {
   /// A stored object in the form that it would get today.
   public func current(_ object: Value) -> Value {
     if structure != nil { return object }
+    var object = object
+    if !object.has("spec"), schema.field("spec") != nil { object["spec"] = [:] }
     var current = schema.current(object)
     strategy.applyDefaults(&current)
     return current
@@ -137,10 +140,8 @@ extension ResourceDefinition {
   ) {
     let before = old["metadata"]
     object["metadata"]["generation"] = before["generation"]
-    for key in ["uid", "creationTimestamp"] where object["metadata"][key].isEmpty {
-      object["metadata"][key] = before[key]
-    }
-    for key in ["name", "namespace"] where object["metadata"][key].isEmpty {
+    object["metadata"]["creationTimestamp"] = before["creationTimestamp"]
+    for key in ["uid", "name", "namespace"] where object["metadata"][key].isEmpty {
       object["metadata"][key] = before[key]
     }
     // Deletion can't be undone; only a deletion sets these.

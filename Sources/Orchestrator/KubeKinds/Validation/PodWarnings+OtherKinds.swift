@@ -28,6 +28,14 @@ extension PodWarnings {
           warnings.add("allowedTopologies[\(index)].matchLabelExpressions[\(position)].key: \(text)")
         }
       }
+    case "Secret" where object["type"] == "kubernetes.io/tls":
+      for (key, noun) in [("tls.crt", "certificate"), ("tls.key", "key")] {
+        let bytes = object["data"][key].string.flatMap(Base64.decode) ?? []
+        if bytes.split(separator: UInt8(ascii: "\n")).contains(where: { $0.starts(with: "-----BEGIN ".utf8) }) {
+          continue
+        }
+        return ["tls: failed to find any PEM data in \(noun) input"]
+      }
     case "ServiceAccount":
       checkAnnotation(
         "kubernetes.io/enforce-mountable-secrets",
