@@ -16,12 +16,17 @@ import time
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 KUBERNETES = ROOT / ".cache/peers/kubernetes-1.34/bin"
 JSON, PROTOBUF = "application/json", "application/vnd.kubernetes.protobuf"
+GIVEN_PORTS: set[int] = set()
 
 
 def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+    """Never the same one twice: its server may not have bound it yet."""
+    while True:
+        with socket.socket() as probe:
+            probe.bind(("127.0.0.1", 0))
+            if (port := probe.getsockname()[1]) not in GIVEN_PORTS:
+                GIVEN_PORTS.add(port)
+                return port
 
 
 def wait_until(what, condition, seconds=120):

@@ -1,0 +1,64 @@
+"""Sends the same requests to kube-apiserver 1.34 and to Martlet's API server, each on a store of its own.
+
+    compare.py MARTLET
+
+Fails on a difference that is of no kind in Docs/API.md, and on a kind there that no longer occurs.
+"""
+
+import collections
+import concurrent.futures
+import json
+import pathlib
+import re
+import sys
+
+ROOT = pathlib.Path(__file__).resolve().parents[3]
+sys.path.insert(0, str(ROOT / "Scripts/prepare"))
+import api_servers  # noqa: E402
+import cases  # noqa: E402
+import custom_cases  # noqa: E402
+import differences  # noqa: E402
+from session import Session  # noqa: E402
+
+
+def answers(is_real):
+    with api_servers.Servers(sys.argv[1]) as servers:
+        server = servers.real("--authorization-mode=Node,RBAC") if is_real else servers.ours()
+        session = Session(server.port)
+        cases.prepare(session)
+        # kube-apiserver delays the creates of a CRD's first five seconds, so the other cases run in between.
+        custom_cases.prepare(session, servers)
+        for section in cases.SECTIONS + custom_cases.SECTIONS:
+            section(session)
+        return session.answers
+
+
+def real_answers():
+    try:
+        return answers(True)
+    except (AssertionError, KeyError):
+        # On a busy machine, kube-apiserver ends a watch whose cache takes 3 s to catch up.
+        return answers(True)
+
+
+def documented_kinds():
+    section = (ROOT / "Docs/API.md").read_text().split("## Differences in responses\n")[1].split("\n## ")[0]
+    return set(re.findall(r"^\| (.+?) \|", section, re.MULTILINE)[1:])
+
+
+def main():
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        pending = pool.submit(real_answers)
+        ours, real = answers(False), pending.result()
+    documented, seen = documented_kinds(), collections.Counter()
+    for label in real:
+        for kind, path, theirs, mine in differences.between(real[label], ours[label]):
+            seen[kind] += 1
+            if kind not in documented:
+                print(f"{label}: {path}\n  kube-apiserver {json.dumps(theirs):.400}\n  Martlet        {json.dumps(mine):.400}")
+    print(f"{len(real)} requests; differences: {dict(seen)}")
+    if set(seen) != documented:
+        sys.exit(f"not in Docs/API.md: {set(seen) - documented}; documented, but not seen: {documented - set(seen)}")
+
+
+main()

@@ -1,0 +1,64 @@
+"""An administrator's connection to one API server, which keeps the answers for the comparison."""
+
+import dataclasses
+import http.client
+import json
+import ssl
+
+import api_servers
+import yaml
+
+MERGE, STRATEGIC = "application/merge-patch+json", "application/strategic-merge-patch+json"
+JSON_PATCH, APPLY = "application/json-patch+json", "application/apply-patch+yaml"
+
+
+def url(collection):
+    """`apps/v1/*/deployments` as a path; the star is the cases' namespace."""
+    return ("/api/" if collection.startswith("v1/") else "/apis/") + collection.replace("*", "namespaces/compared")
+
+
+@dataclasses.dataclass
+class Answer:
+    status: int
+    body: object
+    warnings: list = dataclasses.field(default_factory=list)
+    # Where the answer is meant to differ: the kind of that difference, and Martlet's status.
+    differs: tuple = ()
+
+
+class Session:
+    def __init__(self, port):
+        self.port, self.answers = port, {}
+        self.connection = self.connect()
+
+    def connect(self):
+        return http.client.HTTPSConnection("127.0.0.1", self.port, context=ssl._create_unverified_context(), timeout=120)
+
+    def send(self, method, path, body=None, content=api_servers.JSON, **headers):
+        """A body that is text is YAML, and goes as JSON. Bytes go as they are."""
+        if body is not None and not isinstance(body, bytes):
+            body = json.dumps(yaml.safe_load(body) if isinstance(body, str) else body).encode()
+        headers = {"Authorization": "Bearer admin", "User-Agent": "compare", "Content-Type": content} | headers
+        self.connection.request(method, path, body, headers)
+        response = self.connection.getresponse()
+        parse = {api_servers.JSON: json.loads, "application/yaml": yaml.safe_load}.get(response.headers["Content-Type"], bytes.decode)
+        return Answer(response.status, parse(response.read()), sorted(response.headers.get_all("Warning", [])))
+
+    def note(self, label, answer):
+        self.answers[f"{len(self.answers)} {label}"] = answer
+        return answer.body
+
+    def ask(self, method, path, body=None, content=api_servers.JSON, label=None, differs=(), **headers):
+        answer = dataclasses.replace(self.send(method, path, body, content, **headers), differs=differs)
+        return self.note(label or f"{method} {path} {body or ''} {headers or ''}", answer)
+
+    def wait(self, status, *request):
+        api_servers.wait_until(f"{status} for {request}", lambda: self.send(*request).status == status)
+
+    def watch(self, path):
+        """Opens a watch now; its events are read as they are asked for."""
+        connection = self.connect()
+        connection.request("GET", path + "&watch=1", headers={"Authorization": "Bearer admin"})
+        response = connection.getresponse()
+        assert response.status == 200, response.read()
+        return map(json.loads, response)
