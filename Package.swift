@@ -228,6 +228,14 @@ let package = Package(
     .target(
       name: "ZoneInfo", dependencies: ["Primitives"], path: "Sources/Orchestrator/ZoneInfo",
       swiftSettings: strictBesideFoundation + small),
+    .target(
+      name: "VolumeMounts",
+      dependencies: [
+        "CLinux", "HTTP1Client", "HTTP2", "KubeAPI", "KubeClient", "Linux", "PluginRPC", "Primitives", crypto, logging,
+        protobuf,
+      ],
+      path: "Sources/Orchestrator/VolumeMounts", exclude: ["Protos"],
+      swiftSettings: strictBesideFoundation + seldom),
     .target(name: "Patterns", dependencies: [], path: "Sources/Orchestrator/Patterns", swiftSettings: fastInside),
     .target(
       name: "CEL", dependencies: ["Primitives", "Patterns"], path: "Sources/Orchestrator/CEL", swiftSettings: fast),
@@ -292,7 +300,7 @@ let package = Package(
       dependencies: [
         "Primitives", "KubeAPI", "KubeYAML", "KubeClient", "HTTP1Client", "HTTP2", "HTTPServer", "CLinux", "Prometheus",
         "Netfilter", "PKI", "SPDY", "TextFiles", "ClusterDNS", "Containers", "Images", "KubeKinds", "Linux",
-        "NodeNetwork", certificates, crypto, nioCore, nioPosix, nioSSL, logging, asn1,
+        "NodeNetwork", "PluginRPC", "VolumeMounts", certificates, crypto, nioCore, nioPosix, nioSSL, logging, asn1,
       ],
       path: "Sources/Orchestrator/NodeAgent", swiftSettings: strictBesideFoundation + small),
     .target(
@@ -591,7 +599,7 @@ let package = Package(
       dependencies: [
         "KubeAPI", "NodeAgent", "Netfilter", "CLinux", "HTTP1Client", "HTTPServer", "TestKit", "martlet-shim-fixture",
         "DNS", "SPDY", "ClusterDNS", "Containers", "Images", "KubeClient", "Linux", "Primitives", "HTTP2", "PluginRPC",
-        logging, nioCore, nioPosix, protobuf,
+        "VolumeMounts", logging, nioCore, nioPosix, protobuf,
       ],
       path: "Tests/Orchestrator/NodeAgentTests", exclude: ["Golden"], swiftSettings: strictBesideFoundation),
     .testTarget(

@@ -19,7 +19,7 @@ public struct OwnFiles {
     "images", "logs", MachineState.fileName, "manifests", "node", "run", DataDirectory.snapshotFolderFile, "snapshots",
   ]
   /// Of a machine that is a node alone, whose folder is the data directory itself.
-  private static let nodeNames: Set<String> = ["image-store", "pods", "routes", "runtime", "volumes"]
+  private static let nodeNames: Set<String> = ["image-store", "kubelet", "pods", "routes", "runtime", "volumes"]
 
   private let directory: String
   private let foreign: Set<String>

@@ -3,6 +3,7 @@ import KubeAPI
 import Logging
 import Synchronization
 import Testing
+import VolumeMounts
 
 @testable import ClusterDNS
 @testable import Containers

@@ -2,10 +2,14 @@ import Containers
 import KubeAPI
 import Logging
 import Synchronization
+import VolumeMounts
 
 /// The orderly end of all pods, while the agent still serves their names and runs their hooks.
 /// Source: Kubernetes, "Node Shutdowns".
 extension Agent {
+  /// How long drivers get to unmount the volumes of the pods that have stopped.
+  private static let unmountTimeout: Duration = .seconds(15)
+
   /// What containers may still take to stop; nil until the node shuts down.
   var shutdownTimeLeft: Duration? {
     shutdownDeadline.withLock { $0 }.map { max($0 - .now, .seconds(PodLifecycle.Limits.leastGraceSeconds)) }
@@ -15,17 +19,19 @@ extension Agent {
   /// it while ``run()`` runs, and cancel that afterwards: it then ends the sandboxes, and pods that have no worker.
   ///
   /// Static pods and those of the critical classes may serve the others. They stop last, and the last third of `grace`
-  /// is kept for them.
+  /// is kept for them. So do privileged pods while CSI or NFS volumes are mounted: they may be needed to unmount these.
   public func shutDownPods(grace: Duration) async {
     let deadline = ContinuousClock.now + grace
     shutdownDeadline.withLock { $0 = deadline }
     await runtime.beginShutdown()
     var ordinary: [PodWorker] = []
     var critical: [PodWorker] = []
+    let mounting = await volumeManager.pods
     for worker in podWorkers {
       let pod = await worker.pod
       let isStatic = worker.environment.api is MirrorPods
-      if isStatic || EvictionRanking.isCritical(PodView(pod.object)) {
+      let mayBeDriver = await worker.mayServeVolumes && !mounting.isEmpty && !mounting.contains(pod.uid)
+      if isStatic || mayBeDriver || EvictionRanking.isCritical(PodView(pod.object)) {
         critical.append(worker)
       } else {
         ordinary.append(worker)
@@ -45,6 +51,12 @@ extension Agent {
     let end = deadline + .seconds(PodLifecycle.Limits.leastGraceSeconds) + PodWorker.Limits.shutdownPublication
     for worker in group {
       while await !worker.hasShutDown, podWorkers.contains(where: { $0 === worker }), ContinuousClock.now < end {
+        guard (try? await Task.sleep(for: .milliseconds(20))) != nil else { return }
+      }
+    }
+    let limit = min(end, .now + Self.unmountTimeout)
+    for worker in group {
+      while await volumeManager.pods.contains(worker.pod.uid), ContinuousClock.now < limit {
         guard (try? await Task.sleep(for: .milliseconds(20))) != nil else { return }
       }
     }

@@ -10,6 +10,7 @@ import NIOPosix
 import NodeNetwork
 import Primitives
 import Synchronization
+import VolumeMounts
 
 /// The agent of one node: registers the machine, keeps its lease, and runs the pods that are bound to it.
 ///
@@ -106,6 +107,7 @@ public final class Agent: Sendable {
   let environment: PodWorker.Environment
   let events: EventRecorder
   private let localVolumes: LocalVolumes
+  let volumeManager: VolumeManager
   /// The API's pods of this node.
   let pods: Informer
   let services: Informer
@@ -162,12 +164,15 @@ public final class Agent: Sendable {
     let api = KubePodAPI(
       client: client, recorder: recorder, services: services,
       references: ReferencedObjects(client: client, log: logger))
-    let paths = PodPaths(root: settings.directory)
+    let paths = PodPaths(root: settings.directory, kubelet: settings.rootDirectory)
+    volumeManager = VolumeManager(
+      nodeName: settings.nodeName, root: settings.kubeletDirectory, records: paths.mountRecords,
+      resolve: settings.rootDirectory.resolve, client: client, events: recorder, logger: logger)
     mirrors = MirrorPods(client: client, base: api, nodeName: settings.nodeName, paths: paths)
     environment = PodWorker.Environment(
       runtime: runtime, api: api, paths: paths, addresses: settings.addresses,
       podCIDRs: runtime.network?.settings.blocks ?? [], nodeName: settings.nodeName,
-      resolver: settings.resolver,
+      mounts: volumeManager, resolver: settings.resolver,
       names: nameServer.map { .init(server: $0, domain: settings.clusterDomain) },
       admission: PodAdmission(
         sysctls: settings.sysctls,
@@ -218,13 +223,14 @@ public final class Agent: Sendable {
     }
     try await runtime.recover()
     publishLogs()
+    await recoverVolumes()
     try runtime.network?.prepare()
     await runtime.reconnectPods()
     let pods = pods
     let sampler = ResourceSampler(runtime: runtime)
     let metrics = MetricsEndpoints(
       sampler: sampler, nodeName: settings.nodeName, directory: settings.directory,
-      detail: StatsDetail(paths: PodPaths(root: settings.directory), runtime: runtime) {
+      detail: StatsDetail(paths: environment.paths, runtime: runtime, mounts: volumeManager) {
         pods.get(namespace: $0, name: $1)
       }, workers: { [weak self] in self?.podWorkers ?? [] })
     let server = AgentServer(
@@ -256,6 +262,8 @@ public final class Agent: Sendable {
       group.addTask { await DoctorSocket(agent: self).run() }
       group.addTask { await self.services.run() }
       group.addTask { await self.localVolumes.run() }
+      group.addTask { await self.volumeManager.run() }
+      group.addTask { await self.followPlugins() }
       group.addTask { await self.passEvents() }
       if let staticPods { group.addTask { await staticPods.run() } }
       group.addTask { await sampler.run(every: self.settings.samplingInterval) }

@@ -7,6 +7,7 @@ import NIOPosix
 import Netfilter
 import NodeNetwork
 import Primitives
+import VolumeMounts
 
 /// Ends the pods of a data directory and removes what their node has put on the machine, without an API server.
 ///
@@ -50,6 +51,8 @@ public enum NodeCleanup {
     directory: String, _ settings: CrunRuntime.Settings, sandboxes: [SandboxID]
   ) async throws {
     KubeletLogs(paths: PodPaths(root: directory)).unmount()
+    await VolumeManager.detachAll(records: PodPaths(root: directory).mountRecords)
+    KubeletDirectory.release(by: directory)
     MountTable.unmountAll(below: directory, except: isOperatorsDisk)
     Cgroups.detect().removeRootIfEmpty(settings.cgroupParent)
     try removeLinks(bridge: settings.bridge, sandboxes: sandboxes)
@@ -69,7 +72,7 @@ public enum NodeCleanup {
   /// - Parameter path: relative to the data directory.
   static func isOperatorsDisk(_ path: Substring) -> Bool {
     let names = path.split(separator: "/")
-    return names.count == 1 || names.count == 2 && names[0] == "volumes"
+    return names.count == 1 && path != "kubelet" || names.count == 2 && names[0] == "volumes"
   }
 
   private static func removeLinks(bridge: String, sandboxes: [SandboxID]) throws {

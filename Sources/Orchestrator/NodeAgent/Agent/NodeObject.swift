@@ -3,6 +3,7 @@ import Images
 import KubeAPI
 import Linux
 import Primitives
+import VolumeMounts
 
 /// What a machine is, for its Node object.
 public struct MachineFacts: Sendable, Equatable {
@@ -102,7 +103,7 @@ struct NodeObject: Sendable {
     }
     return [
       "apiVersion": "v1", "kind": "Node",
-      "metadata": ["name": Value(name), "labels": labels(facts)],
+      "metadata": ["name": Value(name), "labels": labels(facts), "annotations": [VolumeManager.managedKey: "true"]],
       "spec": spec,
       "status": status(facts, previous: .null, now: now),
     ]

@@ -5,12 +5,14 @@ import KubeClient
 import Linux
 import Prometheus
 import Synchronization
+import VolumeMounts
 
 /// What `/stats/summary` tells of files, networks and processes. It is looked up when somebody asks, because files are
 /// counted one by one.
 struct StatsDetail: Sendable {
   let paths: PodPaths
   let runtime: any ContainerRuntime
+  let mounts: VolumeManager
   /// A pod as the API has it, by namespace and name.
   let manifest: @Sendable (String, String) -> Value?
 
@@ -77,10 +79,10 @@ struct StatsDetail: Sendable {
       var size: Disk.Size?
       if volume.has("emptyDir") {
         size = own.add(path)
-      } else if claim == nil {
+      } else if !PodVolumes.isLinked(volume) {
         size = Disk.size(of: path)
       }
-      guard var told = Self.files(path, size, now) else { continue }
+      guard var told = usage(ofVolume: path).map({ Self.files($0, size, now) }) else { continue }
       told["name"] = Value(name)
       if let claim { told["pvcRef"] = ["name": Value(claim), "namespace": Value(pod.namespace)] }
       volumes.append(told)
@@ -96,12 +98,22 @@ struct StatsDetail: Sendable {
 
   /// - Parameter size: what is used; nil for all that is used of the file system.
   private static func files(_ path: String, _ size: Disk.Size?, _ now: Timestamp) -> Value? {
-    guard let disk = Disk.capacity(of: path) else { return nil }
-    return [
-      "time": Value(now), "availableBytes": Value(disk.available), "capacityBytes": Value(disk.total),
-      "usedBytes": Value(size?.bytes ?? disk.total - disk.available), "inodesFree": Value(disk.freeFiles),
-      "inodes": Value(disk.files), "inodesUsed": Value(size?.files ?? disk.files - disk.freeFiles),
+    VolumeUsage(ofFileSystem: path).map { files($0, size, now) }
+  }
+
+  private static func files(_ disk: VolumeUsage, _ size: Disk.Size?, _ now: Timestamp) -> Value {
+    [
+      "time": Value(now), "availableBytes": Value(disk.bytes.available), "capacityBytes": Value(disk.bytes.total),
+      "usedBytes": Value(size?.bytes ?? disk.bytes.used), "inodesFree": Value(disk.inodes.available),
+      "inodes": Value(disk.inodes.total), "inodesUsed": Value(size?.files ?? disk.inodes.used),
     ]
+  }
+
+  /// A `csi` or `nfs` volume is never asked here: its server may be dead.
+  private func usage(ofVolume path: String) -> VolumeUsage? {
+    guard let target = Disk.target(ofLink: path) else { return VolumeUsage(ofFileSystem: path) }
+    if let kubelet = paths.kubelet, target.hasPrefix(kubelet.path + "/") { return mounts.usage(at: target) }
+    return Disk.type(target) == S_IFBLK ? nil : VolumeUsage(ofFileSystem: target)
   }
 
   private static func network(_ interfaces: [NetworkUsage], _ now: Timestamp) -> Value {
@@ -156,28 +168,26 @@ struct StatsDetail: Sendable {
         page.sample("kubelet_volume_stats_\(name)", claim.key, "\(number)")
       }
     }
-    family("available_bytes", "Bytes free in a claim's volume.", claims.map(\.value.available))
-    family("capacity_bytes", "Volume capacity in bytes.", claims.map(\.value.total))
-    family("used_bytes", "Bytes used in the volume.", claims.map { $0.value.total - $0.value.available })
-    family("inodes", "Total inodes in the volume.", claims.map(\.value.files))
-    family("inodes_free", "Free inodes in the volume.", claims.map(\.value.freeFiles))
-    family("inodes_used", "Used inodes in the volume.", claims.map { $0.value.files - $0.value.freeFiles })
+    family("available_bytes", "Bytes free in a claim's volume.", claims.map(\.value.bytes.available))
+    family("capacity_bytes", "Volume capacity in bytes.", claims.map(\.value.bytes.total))
+    family("used_bytes", "Bytes used in the volume.", claims.map(\.value.bytes.used))
+    family("inodes", "Total inodes in the volume.", claims.map(\.value.inodes.total))
+    family("inodes_free", "Free inodes in the volume.", claims.map(\.value.inodes.available))
+    family("inodes_used", "Used inodes in the volume.", claims.map(\.value.inodes.used))
   }
 
   private static let looks = Atomic(0)
 
-  private typealias Capacity = (total: Int64, available: Int64, files: Int64, freeFiles: Int64)
-
   /// By the claims' labels.
-  private func capacities(_ sandboxes: [SandboxStatus]) -> [String: Capacity] {
-    var found: [String: Capacity] = [:]
+  private func capacities(_ sandboxes: [SandboxStatus]) -> [String: VolumeUsage] {
+    var found: [String: VolumeUsage] = [:]
     for sandbox in sandboxes where sandbox.isReady {
       guard let object = manifest(sandbox.podNamespace, sandbox.podName) else { continue }
       for claim in PodView(object).claims {
         let labels = PrometheusText.labels([
           ("namespace", sandbox.podNamespace), ("persistentvolumeclaim", claim.claim),
         ])
-        found[labels] = Disk.capacity(of: paths.volume(sandbox.podUID, claim.volume))
+        found[labels] = usage(ofVolume: paths.volume(sandbox.podUID, claim.volume))
       }
     }
     return found

@@ -43,6 +43,8 @@ struct ContainerPreparation: Sendable {
     configuration.closesInputOnce = spec["stdinOnce"].bool ?? false
     configuration.hasTerminal = spec["tty"].bool ?? false
     configuration.mounts = try await Disk.onThread { try mounts(pod, spec, environment) }
+    if let kubelet = paths.kubelet { configuration.mounts = kubelet.addingRealPaths(to: configuration.mounts) }
+    configuration.devices = try PodVolumes.devices(pod, spec, paths: paths)
     configuration.resources = Self.resources(pod, spec)
     configuration.podResources = Self.resources(of: pod)
     configuration.security = Self.security(pod, spec)
@@ -249,9 +251,9 @@ struct ContainerPreparation: Sendable {
 
   /// Where a volume lies on the node; nil for a claim's that is gone.
   private func path(of volume: Value, _ pod: PodManifest) -> String? {
-    if let path = volume["hostPath"]["path"].string { return path }
+    if let path = volume["hostPath"]["path"].string { return paths.host(path) }
     let path = paths.volume(pod.uid, volume["name"].string ?? "")
-    return volume.has("persistentVolumeClaim") || volume.has("ephemeral") ? Disk.target(ofLink: path) : path
+    return PodVolumes.isLinked(volume) ? Disk.target(ofLink: path) : path
   }
 
   /// The volumes in which containers may mount what the node is to see. Those in memory are the pod's alone.

@@ -11,10 +11,17 @@ import Linux
 /// images/                           ImageStore
 /// runtime/                          CrunRuntime
 /// runtime/log-links/                KubeletLogs
+/// runtime/mounts/                   VolumeManager
+/// kubelet/                          KubeletDirectory, unless that is the machine's
 /// ```
 struct PodPaths: Sendable {
   let root: String
+  var kubelet: KubeletDirectory?
 
+  /// Where a hostPath is on this node.
+  func host(_ path: String) -> String { kubelet?.resolve(path) ?? path }
+
+  var mountRecords: String { root + "/runtime/mounts" }
   var pods: String { root + "/pods" }
   var logs: String { root + "/logs" }
   var systemCallProfiles: String { root + "/seccomp" }

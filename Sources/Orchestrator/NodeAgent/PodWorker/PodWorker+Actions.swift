@@ -144,17 +144,19 @@ extension PodWorker {
       }
     }
     let start = ContinuousClock.now
-    defer { AgentMetrics.observeVolumes(.now - start, hasFailed: !lifecycle.hasVolumes) }
+    var isPending = false
+    defer { if !isPending { AgentMetrics.observeVolumes(.now - start, hasFailed: !lifecycle.hasVolumes) } }
     do {
       environment.api.follow(PodVolumes.references(pod), for: pod) { [weak self] in
         Task { await self?.volumesChanged() }
       }
-      try await volumes.prepare(pod)
+      try await volumes.prepare(pod, mounted: mountsChanged)
       lifecycle.volumesPrepared()
       // What changed in between, and tokens' ends, are seen at the first look.
       hasStaleVolumes = true
     } catch {
-      announce("FailedMount", "\(error)", isWarning: true)
+      isPending = error is PodVolumes.MountPending
+      if !isPending { announce("FailedMount", "\(error)", isWarning: true) }
       lifecycle.volumesFailed("\(error)", now: .wallClock())
     }
   }

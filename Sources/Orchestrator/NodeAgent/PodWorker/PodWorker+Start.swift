@@ -11,7 +11,7 @@ extension PodWorker {
   ) async {
     let name = container.name
     // The pod may have been deleted while the container before this one was started.
-    guard !isLeaving, let image = await image(for: container), !isLeaving else { return }
+    guard !isLeaving, let image = await image(for: container), await checkMounts(), !isLeaving else { return }
     let runtime = environment.runtime
     guard let sandbox = runtime.pods(uid: pod.uid).last(where: \.isReady) else { return }
     let id: ContainerID

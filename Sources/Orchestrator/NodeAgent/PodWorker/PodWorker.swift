@@ -8,6 +8,7 @@ import KubeKinds
 import Linux
 import Logging
 import Primitives
+import VolumeMounts
 
 /// Runs one pod: the shell around ``PodLifecycle``.
 ///
@@ -22,6 +23,8 @@ actor PodWorker {
     let addresses: [String]
     var podCIDRs: [CIDR] = []
     let nodeName: String
+    /// Nil for a node without `csi` and `nfs` volumes.
+    var mounts: VolumeManager?
     /// The node's own name servers.
     let resolver: NodeResolver
     /// Where pods ask for the cluster's names; nil where nobody answers on this node.
@@ -71,6 +74,8 @@ actor PodWorker {
   var storageCheck: Timestamp?
   /// Set when the content of a volume may have changed.
   var hasStaleVolumes = false
+  /// Set when a volume that the pod waits for may have been mounted.
+  var hasMountNews: Bool = false
   /// The status that was published last, and what the API made of it.
   private var lastPublication: (given: Value, stored: Value)?
   /// Whether the object's status may not be the API's.
@@ -89,8 +94,9 @@ actor PodWorker {
     self.isGone = isGone
     pod = PodManifest(object)
     lifecycle = PodLifecycle(node: .init(addresses: environment.addresses))
-    volumes = PodVolumes(paths: environment.paths, api: environment.api, reservation: environment.reservation) {
-      [runtime = environment.runtime] uid, path in
+    volumes = PodVolumes(
+      paths: environment.paths, api: environment.api, reservation: environment.reservation, mounts: environment.mounts
+    ) { [runtime = environment.runtime] uid, path in
       runtime.pods(uid: uid).last(where: \.isReady).flatMap { runtime.path(path, in: $0.id) }
     }
     preparation = ContainerPreparation(
@@ -204,6 +210,7 @@ actor PodWorker {
     while await iterator.next() != nil, !Task.isCancelled {
       let began = ContinuousClock.now
       defer { AgentMetrics.observePodSync(.now - began) }
+      if hasMountNews { (hasMountNews, lifecycle.volumeFailure) = (false, nil) }
       var hasActed = await settleAdmission()
       let resizeCheck = hasActed ? await settleResize() : nil
       var wakeAt = hasActed ? nil : Timestamp.wallClock().adding(Limits.retry)
@@ -228,6 +235,7 @@ actor PodWorker {
         hasShutDown = isLastDecision
         for action in decision.actions {
           if action == .deleteObject, isGone || lifecycle.hasDeletedObject { return }
+          if action == .removeFiles, await !releaseMounts() { break }
           do {
             try await perform(action)
             hasActed = true
@@ -246,6 +254,7 @@ actor PodWorker {
         }
       }
       await syncProbes()
+      await releaseMountsIfEnded()
       for due in [await refreshVolumes(), await checkStorage(), resizeCheck].compactMap({ $0 }) {
         wakeAt = min(wakeAt ?? due, due)
       }

@@ -1,3 +1,4 @@
+import Containers
 import Glibc
 import Linux
 import Logging
@@ -9,6 +10,8 @@ import Primitives
 /// `kubelet` in its data directory, and its pods get that one when they ask for the machine's.
 public struct KubeletDirectory: Sendable {
   static let standard: String = "/var/lib/kubelet"
+  /// Manifests mount them with `type: Directory`.
+  static let folders: [String] = ["pods", "plugins", "plugins_registry"]
   /// A link to the data directory of the node that uses the directory. It outlasts the agent, as mounts do.
   private static let ownerLink: String = "/martlet-node"
 
@@ -64,11 +67,22 @@ public struct KubeletDirectory: Sendable {
       Disk.names(in: standard + "/pods").isEmpty
     else { return }
     unlink(standard + ownerLink)
+    for name in folders + [""] { rmdir("\(standard)/\(name)") }
   }
 
   /// Where a path that a pod or a plug-in names is on this node.
   func resolve(_ named: String) -> String {
     guard isSubstitute, (named + "/").hasPrefix(Self.standard + "/") else { return named }
     return path + named.dropFirst(Self.standard.count)
+  }
+
+  /// A driver is called with the node's paths, so its container gets a substitute under both names.
+  func addingRealPaths(to mounts: [ContainerConfiguration.Mount]) -> [ContainerConfiguration.Mount] {
+    mounts
+      + mounts.compactMap { mount in
+        var copy = mount
+        copy.target = resolve(mount.target)
+        return copy.target != mount.target && mount.source.hasPrefix(path) ? copy : nil
+      }
   }
 }

@@ -4,6 +4,7 @@ import Images
 import KubeAPI
 import Linux
 import Primitives
+import VolumeMounts
 
 /// Fills a pod's volumes: directories on the node that its containers mount.
 ///
@@ -19,6 +20,7 @@ struct PodVolumes: Sendable {
   let paths: PodPaths
   let api: any PodAPI
   let reservation: ResourceReservation
+  let mounts: VolumeManager?
   let tokens = TokenCache()
   let secrets: SecretContent = SecretContent()
   /// How the agent reaches a directory in the running sandbox of a pod; nil while there is none.
@@ -26,11 +28,13 @@ struct PodVolumes: Sendable {
 
   init(
     paths: PodPaths, api: any PodAPI, reservation: ResourceReservation = ResourceReservation(),
+    mounts: VolumeManager? = nil,
     pathInSandbox: @escaping @Sendable (_ uid: String, _ directory: String) -> String? = { _, _ in nil }
   ) {
     self.paths = paths
     self.api = api
     self.reservation = reservation
+    self.mounts = mounts
     self.pathInSandbox = pathInSandbox
   }
 
@@ -99,7 +103,10 @@ struct PodVolumes: Sendable {
   }
 
   /// Prepares all volumes of a pod; directories that are there already stay.
-  func prepare(_ pod: PodManifest) async throws {
+  ///
+  /// - Parameter mounted: called when it is worth trying again after ``MountPending``.
+  func prepare(_ pod: PodManifest, mounted: @escaping @Sendable () -> Void = {}) async throws {
+    var isPending = false
     try Disk.makeDirectories(paths.volumes(pod.uid), mode: 0o750)
     for volume in pod.object["spec"]["volumes"].elements {
       let name = volume["name"].string ?? ""
@@ -108,17 +115,20 @@ struct PodVolumes: Sendable {
         continue
       }
       do {
-        try await prepare(pod, name, source.key, source.value)
+        try await prepare(pod, name, source.key, source.value, mounted)
+      } catch is MountPending {
+        isPending = true
       } catch let error as SystemError {
         throw PreparationError("MountVolume.SetUp failed for volume \"\(name)\" ", cause: error)
       } catch let error as PreparationError {
         throw PreparationError("MountVolume.SetUp failed for volume \"\(name)\" ", cause: error)
       }
     }
+    if isPending { throw MountPending() }
   }
 
   private func prepare(
-    _ pod: PodManifest, _ name: String, _ kind: String, _ source: Value
+    _ pod: PodManifest, _ name: String, _ kind: String, _ source: Value, _ mounted: @escaping @Sendable () -> Void = {}
   ) async throws {
     switch kind {
     case "emptyDir":
@@ -130,11 +140,12 @@ struct PodVolumes: Sendable {
     case "hostPath": try await hostPath(source)
     case "persistentVolumeClaim", "ephemeral":
       let claim = PodView(pod.object).claims.first { $0.volume == name }?.claim ?? ""
-      let volume = try await api.volume(ofClaim: claim, for: pod)["spec"]
-      if let problem = Self.problem(withMode: volume["volumeMode"].string, of: name, pod) {
+      let volume = try await api.volume(ofClaim: claim, for: pod)
+      if let problem = Self.problem(withMode: volume["spec"]["volumeMode"].string, of: name, pod) {
         throw PreparationError(problem)
       }
-      try await claimed(name, pod, volume)
+      if try await mount(name, of: pod, persistentVolume: volume, changed: mounted) { return }
+      try await claimed(name, pod, volume["spec"])
     case "configMap", "secret", "downwardAPI", "projected":
       var files = Files()
       let mode = source["defaultMode"].int.map { mode_t(truncatingIfNeeded: $0) & 0o777 } ?? 0o644
@@ -153,6 +164,7 @@ struct PodVolumes: Sendable {
         try publish(files, to: paths.volume(pod.uid, name), group: fsGroup(pod))
       }
     default:
+      if try await mount(name, of: pod, persistentVolume: .null, changed: mounted) { return }
       throw PreparationError("volumes of type \(kind) are not supported by this node")
     }
   }
@@ -166,7 +178,7 @@ struct PodVolumes: Sendable {
     where container[unfit].elements.contains(where: { $0["name"].string == name }) {
       return "volume \(name) has volumeMode \(mode), but is specified in \(unfit)"
     }
-    return mode == "Block" ? "this node does not support raw block volumes" : nil
+    return nil
   }
 
   func fsGroup(_ pod: PodManifest) -> UInt32? {
@@ -192,31 +204,31 @@ struct PodVolumes: Sendable {
     let path: String
     if let host = source["hostPath"]["path"].string {
       try await hostPath(source["hostPath"])
-      path = host
+      path = paths.host(host)
+    } else if let device = source["local"]["path"].string, source["volumeMode"] == "Block" {
+      guard Disk.type(device) == S_IFBLK else { throw PreparationError("path \"\(device)\" is not a block device") }
+      path = device
     } else if let local = source["local"]["path"].string {
       // Apart, as below: a file system of the network may never answer.
       let type = try await Disk.onThread { Disk.type(local) }
       guard type == S_IFDIR else { throw PreparationError("path \"\(local)\" does not exist") }
       path = local
       // Once for each pod. A hostPath's is the host's own business.
-      if let group = fsGroup(pod), !Disk.exists(link), !isOnlyRead(name, pod) {
+      if let group = fsGroup(pod), Disk.kind(link) == nil, !isOnlyRead(name, pod) {
         let policy = pod.object["spec"]["securityContext"]["fsGroupChangePolicy"].string
         let owner = VolumeGroup(group: group, trustsRoot: policy == "OnRootMismatch")
         // Whoever has a million files there must not hold up the agent's lease.
         try await Disk.onThread { try owner.own(local) }
       }
     } else {
-      throw PreparationError("this node can mount only hostPath and local PersistentVolumes")
+      throw PreparationError("this node can mount only csi, nfs, hostPath and local PersistentVolumes")
     }
-    let options = Self.restrictions(among: source["mountOptions"].strings)
-    if options != Self.mountOptions(of: link) { try Disk.write(Value(options), to: link + Self.optionsSuffix) }
-    if Disk.exists(link) { return }
-    unlink(link)
-    guard symlink(path, link) == 0 else { throw SystemError("symlink", link) }
+    let options = source["mountOptions"].strings + (isOnlyRead(name, pod) ? ["ro"] : [])
+    try self.link(name, of: pod, to: path, options: options)
   }
 
   /// No volume's name has a dot.
-  private static let optionsSuffix: String = ".options"
+  static let optionsSuffix: String = ".options"
 
   /// Those of a PersistentVolume's `mountOptions` that restrict a bind mount. The others concern a file system.
   static func restrictions(among options: [String]) -> [String] {
@@ -235,11 +247,12 @@ struct PodVolumes: Sendable {
   }
 
   private func hostPath(_ source: Value) async throws {
-    try await Disk.onThread { try Self.checkHostPath(source) }
+    let path = paths.host(source["path"].string ?? "")
+    if let kubelet = paths.kubelet, path.hasPrefix(kubelet.path) { try await mounts?.shareRoot() }
+    try await Disk.onThread { try Self.checkHostPath(path, source) }
   }
 
-  private static func checkHostPath(_ source: Value) throws {
-    let path = source["path"].string ?? ""
+  private static func checkHostPath(_ path: String, _ source: Value) throws {
     guard path.hasPrefix("/"), !path.split(separator: "/").contains("..") else {
       throw PreparationError("hostPath \"\(path)\" must be absolute and without '..'")
     }

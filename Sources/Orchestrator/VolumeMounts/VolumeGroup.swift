@@ -5,14 +5,19 @@ import Linux
 /// Gives all that lies in a volume to the group that a pod names (`fsGroup`).
 ///
 /// Containers of other pods may put links there meanwhile: what has been opened is changed, never a path.
-struct VolumeGroup {
+public struct VolumeGroup: Sendable {
   var group: UInt32
   /// Whether a volume whose root is right is left as it is (`fsGroupChangePolicy: OnRootMismatch`).
   var trustsRoot: Bool
 
   private static let mostLevels = 500
 
-  func own(_ volume: String) throws(SystemError) {
+  public init(group: UInt32, trustsRoot: Bool) {
+    self.group = group
+    self.trustsRoot = trustsRoot
+  }
+
+  public func own(_ volume: String) throws(SystemError) {
     let root = try Descriptor(opening: volume, CLINUX_OPEN_PATH)
     var info = stat()
     guard fstat(root.number, &info) == 0 else { throw SystemError("stat", volume) }

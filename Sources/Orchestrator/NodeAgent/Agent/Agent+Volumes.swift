@@ -1,0 +1,28 @@
+import Linux
+import Logging
+import PluginRPC
+import VolumeMounts
+
+/// The node's part in `csi` and `nfs` volumes.
+extension Agent {
+  /// Before any pod has a worker. A failure costs only the pods that need a driver.
+  func recoverVolumes() async {
+    // The directory makes a pod that the API has forgotten a stranger, whose worker unmounts its volumes.
+    for uid in await volumeManager.recover() { try? Disk.makeDirectories(environment.paths.pod(uid), mode: 0o750) }
+    do {
+      for name in KubeletDirectory.folders {
+        try Disk.makeDirectories("\(settings.kubeletDirectory)/\(name)", mode: 0o750)
+      }
+      // A data directory gets no mount until a pod needs it.
+      if !settings.rootDirectory.isSubstitute { try await volumeManager.shareRoot() }
+    } catch {
+      logger.error("cannot prepare the directory of plug-ins: {error}", metadata: ["error": "\(error)"])
+    }
+  }
+
+  func followPlugins() async {
+    let handlers: [String: any PluginHandler] = ["CSIPlugin": volumeManager]
+    let directory = settings.kubeletDirectory + "/plugins_registry"
+    await PluginRegistry(directory: directory, handlers: handlers, logger: logger).run()
+  }
+}

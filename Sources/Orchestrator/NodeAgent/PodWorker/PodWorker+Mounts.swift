@@ -1,0 +1,43 @@
+import Containers
+import KubeAPI
+import VolumeMounts
+
+/// The pod's `csi` and `nfs` volumes. The worker never waits for them, so a driver can't hold up probes or a stop.
+extension PodWorker {
+  var mountsChanged: @Sendable () -> Void { { [weak self] in Task { await self?.noteMountNews() } } }
+
+  private func noteMountNews() {
+    hasMountNews = true
+    poke()
+  }
+
+  /// Returns whether none is mounted for the pod any more.
+  func releaseMounts() async -> Bool {
+    await environment.mounts?.tearDown(pod: pod.object, changed: mountsChanged) ?? true
+  }
+
+  /// A pod that has ended, or whose node shuts down, stays in the API. Its volumes may be needed elsewhere.
+  func releaseMountsIfEnded() async {
+    guard hasShutDown || PodView(pod.object).isFinished, await environment.mounts?.pods.contains(pod.uid) == true
+    else { return }
+    let runtime = environment.runtime
+    // A sandbox holds the mounts of subPaths.
+    for sandbox in runtime.pods(uid: pod.uid) where sandbox.isReady && hasShutDown {
+      try? await runtime.stopPodSandbox(sandbox.id)
+    }
+    guard !runtime.pods(uid: pod.uid).contains(where: { $0.isReady || $0.hasRunningContainers }) else { return }
+    _ = await releaseMounts()
+  }
+
+  /// Returns false, and has the volumes prepared again, if one is no longer mounted.
+  func checkMounts() async -> Bool {
+    guard await environment.mounts?.isIntact(pod: pod.uid) == false else { return true }
+    lifecycle.hasVolumes = false
+    return false
+  }
+
+  /// Whether other pods' volumes may depend on it, as on a CSI driver or a storage engine.
+  var mayServeVolumes: Bool {
+    pod.object["spec"]["containers"].elements.contains { $0["securityContext"]["privileged"] == true }
+  }
+}

@@ -1,0 +1,135 @@
+import Crypto
+import Glibc
+import KubeAPI
+import Linux
+
+/// What it takes to undo one pod's mount of one volume, when the API no longer knows either.
+///
+/// The paths are kubelet's, because drivers mount and parse them: see `Docs/CSI.md`.
+struct MountRecord: Sendable, Equatable {
+  /// The kubelet directory.
+  let root: String
+  let podUID: String
+  /// Of the PersistentVolume, or of an inline volume.
+  let name: String
+  /// Empty for `nfs`.
+  let driver: String
+  let handle: String
+  let isBlock: Bool
+  /// Whether the Node lists it in `volumesInUse`.
+  var isInUse: Bool = false
+  /// These two are on the disk before the driver is called: a call whose answer is lost may have had its effect.
+  var mayBeStaged: Bool = false
+  var mayBePublished: Bool = false
+  /// Whether containers may use it.
+  var isReady: Bool = false
+
+  init(_ request: MountRequest, root: String) {
+    (self.root, podUID, name, isBlock) = (root, request.podUID, request.name, request.isBlock)
+    driver = request.source["driver"].string ?? ""
+    let own = request.isInline ? "csi-" + Self.hash(request.podUID + request.name) : request.name
+    handle = request.source["volumeHandle"].string ?? own
+  }
+
+  var isNFS: Bool { driver.isEmpty }
+  var uniqueName: String { "kubernetes.io/csi/\(driver)^\(handle)" }
+  func attachmentName(node: String) -> String { "csi-" + Self.hash(handle + driver + node) }
+
+  private static func hash(_ text: String) -> String {
+    SHA256.hash(data: Array(text.utf8)).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+  }
+
+  // MARK: Paths
+
+  private var pod: String { "\(root)/pods/\(podUID)" }
+  private var plugin: String { root + "/plugins/kubernetes.io/csi" }
+  private var deviceLink: String { "\(pod)/volumeDevices/kubernetes.io~csi/\(name)" }
+
+  var target: String {
+    if isNFS { return "\(pod)/volumes/kubernetes.io~nfs/\(name)" }
+    return isBlock
+      ? "\(plugin)/volumeDevices/publish/\(name)/\(podUID)" : "\(pod)/volumes/kubernetes.io~csi/\(name)/mount"
+  }
+
+  var staging: String {
+    isBlock ? "\(plugin)/volumeDevices/staging/\(name)" : "\(plugin)/\(driver)/\(Self.hash(handle))/globalmount"
+  }
+
+  private var targetNote: String { isBlock ? deviceLink : Self.parent(target) + "/vol_data.json" }
+  private var stagingNote: String {
+    (isBlock ? "\(plugin)/volumeDevices/\(name)/data" : Self.parent(staging)) + "/vol_data.json"
+  }
+
+  private static func parent(_ path: String) -> String { String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)]) }
+
+  func makeStaging() throws {
+    for path in [staging, Self.parent(stagingNote)] { try Disk.makeDirectories(path, mode: 0o750) }
+    let note: Value = ["driverName": Value(driver), "volumeHandle": Value(handle)]
+    try Disk.write(note.json, to: stagingNote, mode: 0o644, isDurable: false)
+  }
+
+  /// The target itself is for the driver to create.
+  func prepareTarget(node: String, isInline: Bool) throws {
+    for path in [target, targetNote] { try Disk.makeDirectories(Self.parent(path), mode: 0o750) }
+    if isBlock {
+      guard symlink(target, deviceLink) == 0 || errno == EEXIST else { throw SystemError("symlink", deviceLink) }
+      return
+    }
+    let note: Value = [
+      "attachmentID": Value(attachmentName(node: node)), "driverName": Value(driver), "nodeName": Value(node),
+      "specVolID": Value(name), "volumeHandle": Value(handle),
+      "volumeLifecycleMode": isInline ? "Ephemeral" : "Persistent",
+    ]
+    try Disk.write(note.json, to: targetNote, mode: 0o644, isDurable: false)
+  }
+
+  func removeTarget() throws { try remove(target, note: targetNote) }
+  func removeStaging() throws { try remove(staging, note: stagingNote) }
+
+  /// Never removes what a directory contains: that may be the volume's data.
+  private func remove(_ path: String, note: String) throws {
+    if let mount = Self.mounts(at: path).first { throw MountError("\(mount) is still mounted") }
+    for var path in [path, note] {
+      unlink(path)
+      rmdir(path)
+      // Drivers mount the directories at which this stops.
+      repeat { path = Self.parent(path) } while path != root + "/pods" && path != plugin && rmdir(path) == 0
+    }
+  }
+
+  /// The mounts at and below a path, the latest first. None of them is touched.
+  static func mounts(at path: String) -> [String] {
+    guard let above = Disk.realPath(parent(path)) else { return [] }
+    let prefix = above + path.dropFirst(parent(path).count) + "/"
+    return MountTable.places(below: above).filter { ($0 + "/").hasPrefix(prefix) }
+  }
+
+  // MARK: On disk
+
+  var fileName: String { Self.hash(target) + ".json" }
+
+  var json: Value {
+    [
+      "root": Value(root), "pod": Value(podUID), "name": Value(name), "driver": Value(driver), "handle": Value(handle),
+      "block": Value(isBlock), "inUse": Value(isInUse), "staged": Value(mayBeStaged),
+      "published": Value(mayBePublished), "ready": Value(isReady),
+    ]
+  }
+
+  init(file: String) throws {
+    let value = try Value(json: Disk.read(file))
+    guard let root = value["root"].string, let pod = value["pod"].string, let name = value["name"].string,
+      let driver = value["driver"].string, let handle = value["handle"].string
+    else { throw MountError("a field is missing") }
+    (self.root, podUID, self.name, self.driver, self.handle) = (root, pod, name, driver, handle)
+    isBlock = value["block"] == true
+    isInUse = value["inUse"] == true
+    mayBeStaged = value["staged"] == true
+    mayBePublished = value["published"] == true
+    isReady = value["ready"] == true
+  }
+
+  static func files(in directory: String) -> [String] {
+    Disk.names(in: directory).filter { $0.hasSuffix(".json") }.map { "\(directory)/\($0)" }
+  }
+}

@@ -1,0 +1,81 @@
+import HTTP2
+import KubeAPI
+import KubeClient
+import PluginRPC
+
+/// Grows a file system after the driver's resizer has grown the volume under it.
+extension VolumeManager {
+  /// A failure is an event: the pod can use the volume at its old size.
+  func expand(_ mount: Mount, _ request: MountRequest) async {
+    guard !request.isReadOnly, let name = request.spec["claimRef"]["name"].string,
+      let claim = try? await client.get(.volumeClaims, namespace: request.namespace, name: name),
+      let reported = Self.bytes(claim["status"]["capacity"])
+    else { return }
+    // Every node grows a shared volume, also after the first has reported the new size.
+    let isForEachNode =
+      request.accessModes.contains("ReadWriteMany")
+      && !claim["metadata"]["annotations"].has("volume.kubernetes.io/node-expand-not-required")
+    let size = isForEachNode ? mount.sizeBytes ?? reported : reported
+    mount.sizeBytes = size
+    let state = claim["status"]["allocatedResourceStatuses"]["storage"].string
+    guard state?.hasPrefix("NodeResize") ?? (Self.bytes(claim["spec"]["resources"]["requests"]) ?? 0 > size),
+      state != "NodeResizeInfeasible"
+    else { return }
+    do {
+      try await step("MountVolume.NodeExpandVolume", mount) { try await grow(mount, request, claim, from: size) }
+    } catch {
+      warn(mount, "FileSystemResizeFailed", error)
+    }
+  }
+
+  private static func bytes(_ resources: Value) -> Int64? { resources["storage"].quantity?.value }
+
+  private func grow(_ mount: Mount, _ request: MountRequest, _ claim: Value, from size: Int64) async throws {
+    let capacity = try await client.get(.volumes, name: request.name)["spec"]["capacity"]
+    guard let wanted = Self.bytes(capacity), wanted > size else { return }
+    let (record, driver) = (mount.record, try driver(of: mount))
+    let features = try await driver.features()
+    guard features.contains(.expansion) else { return }
+    var call = Csi_ExpandRequest()
+    (call.volumeID, call.path, call.capability) = (record.handle, record.target, request.capability(features))
+    (call.range.requiredBytes, call.stagingPath) = (wanted, record.mayBeStaged ? record.staging : "")
+    call.secrets = try await secrets("nodeExpandSecretRef", request)
+    await takeTurn(record.uniqueName)
+    defer { endTurn(record.uniqueName) }
+    var claim = claim
+    if claim["status"]["allocatedResourceStatuses"]["storage"] == "NodeResizePending" {
+      guard let marked = try await write(state: "NodeResizeInProgress", [:], to: claim) else { return }
+      claim = marked
+    }
+    let conditions = claim["status"]["conditions"].elements.filter { $0["type"] != "NodeResizeError" }
+    do { try await driver.call("NodeExpandVolume", call) } catch let error as RPCError where error.isFinal {
+      let failure: Value = ["type": "NodeResizeError", "status": "True", "message": Value("\(error)")]
+      let isInfeasible = [.invalidArgument, .outOfRange, .notFound].contains(error.code)
+      let state: Value = isInfeasible ? "NodeResizeInfeasible" : claim["status"]["allocatedResourceStatuses"]["storage"]
+      _ = try await write(state: state, ["conditions": .array(conditions + [failure])], to: claim)
+      throw error
+    }
+    let ended: [Value] = ["Resizing", "FileSystemResizePending", "ControllerResizeError"]
+    let status: Value = ["capacity": capacity, "conditions": .array(conditions.filter { !ended.contains($0["type"]) })]
+    guard try await write(state: .null, status, to: claim) != nil else { return }
+    mount.sizeBytes = wanted
+    measure(mount)
+    let message = "MountVolume.NodeExpandVolume succeeded for volume \"\(record.name)\" \(nodeName)"
+    self.record(.normal, "FileSystemResizeSuccessful", message, about: mount)
+    events.record(claim, .normal, reason: "FileSystemResizeSuccessful", message: message)
+  }
+
+  /// Returns nil if the claim has changed meanwhile: the next check starts over.
+  private func write(state: Value, _ status: Value, to claim: Value) async throws -> Value? {
+    var status = status
+    status.set("allocatedResourceStatuses", to: state.isNull ? .null : ["storage": state])
+    let key = ObjectKey(claim)
+    let patch: Value = ["metadata": ["resourceVersion": claim["metadata"]["resourceVersion"]], "status": status]
+    do {
+      return try await client.patch(
+        .volumeClaims, namespace: key.namespace, name: key.name, .merge, patch, subresource: "status")
+    } catch let error as StatusError where error.code == 409 {
+      return nil
+    }
+  }
+}

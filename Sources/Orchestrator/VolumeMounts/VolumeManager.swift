@@ -1,0 +1,335 @@
+import Glibc
+import KubeAPI
+import KubeClient
+import Linux
+import Logging
+import Synchronization
+
+/// Mounts the `csi` and `nfs` volumes of a node's pods.
+///
+/// Each mount of each pod has a task that takes it through these steps, and back in reverse order:
+///
+/// ```
+/// listed in volumesInUse ─▶ attached (by the control plane) ─▶ staged (once a node) ─▶ published ─▶ ready
+/// ```
+///
+/// The control plane detaches no volume that a healthy node lists. So the attachment is checked after the listing, and
+/// the listing ends only when the mount table shows that the driver has let go. Each step is in a ``MountRecord`` before
+/// it is taken, so an agent that follows a crash or a power cut can undo it.
+///
+/// Callers never wait for a driver or a server: they state what they want, and are called back. Operations on one
+/// volume take turns; those on different volumes run in parallel.
+public actor VolumeManager {
+  enum Limits {
+    /// One call to a driver, or one `mount`; kubelet's time.
+    static let call: Duration = .seconds(120)
+    static let longestBackoff: Duration = .seconds(30)
+    /// How long a pod waits for an attachment before an event says so.
+    static let quietAttachment: Duration = .seconds(15)
+    /// Between two looks at a mounted volume and its claim's size.
+    static let check: Duration = .seconds(10)
+    /// Between two measurements, republications, and repairs of the Node.
+    static let refresh: Duration = .seconds(60)
+    /// How long an unmount waits for the server.
+    static let flush: Duration = .seconds(10)
+    /// Of `mount`, for an event.
+    static let outputBytes: Int = 1_024
+  }
+
+  /// The Node's annotation that has the control plane attach its volumes.
+  public static let managedKey: String = "volumes.kubernetes.io/controller-managed-attach-detach"
+
+  final class Mount {
+    var record: MountRecord
+    /// Nil for a record of an earlier agent, until the pod's worker asks.
+    var request: MountRequest?
+    /// What events are about; null while unknown.
+    var pod: Value = .null
+    /// Never reset.
+    var isLeaving: Bool = false
+    /// Whether the target was a mount point when it became ready. A driver may also just fill a directory.
+    var wasMounted: Bool = false
+    var isMeasuring: Bool = false
+    /// The size that this node knows the file system to have; nil before the first look.
+    var sizeBytes: Int64?
+    var changed: @Sendable () -> Void = {}
+    var task: Task<Void, Never>?
+    /// What the task waits for, if that may be cut short. Never a call to a driver: it could overtake its own undoing.
+    var wait: Task<Void, any Error>?
+
+    init(_ record: MountRecord) { self.record = record }
+  }
+
+  let nodeName: String
+  private let root: String
+  private let records: String
+  let resolve: @Sendable (String) -> String
+  let client: APIClient
+  let events: EventRecorder
+  let logger: Logger
+  /// By target path.
+  var mounts: [String: Mount] = [:]
+  /// In the order of registration. During its upgrade a driver may be here twice.
+  var drivers: [CSIDriver] = []
+  var withdrawn: Set<String> = []
+  /// The staging paths that this agent has set up.
+  var staged: Set<String> = []
+  /// Who waits for each turn that is taken: at most one task a mount.
+  private var turns: [String: [CheckedContinuation<Void, Never>]] = [:]
+  /// Whether the Node or the CSINode may be out of date.
+  var isNodeStale: Bool = true
+  private let usages: Mutex<[String: VolumeUsage]> = Mutex([:])
+
+  /// - Parameters:
+  ///   - root: the kubelet directory.
+  ///   - records: a directory of the agent's own.
+  ///   - resolve: where a socket that a driver names is on this node.
+  public init(
+    nodeName: String, root: String, records: String, resolve: @escaping @Sendable (String) -> String,
+    client: APIClient, events: EventRecorder, logger: Logger
+  ) {
+    self.nodeName = nodeName
+    self.root = root
+    self.records = records
+    self.resolve = resolve
+    self.client = client
+    self.events = events
+    self.logger = logger
+  }
+
+  /// Takes over from the agent before. Call it first.
+  ///
+  /// - Returns: the uids of the pods that have mounts.
+  public func recover() -> Set<String> {
+    for file in MountRecord.files(in: records) {
+      do {
+        let mount = Mount(try MountRecord(file: file))
+        mount.wasMounted = MountTable.isMountPoint(mount.record.target)
+        if mount.record.isReady, !mount.wasMounted { markLost(mount) }
+        mounts[mount.record.target] = mount
+      } catch {
+        logger.error(
+          "cannot read the mount record {path}: {error}", metadata: ["path": "\(file)", "error": "\(error)"])
+      }
+    }
+    return pods
+  }
+
+  /// Unmounts without the drivers, as a reboot does. The records stay for the next agent.
+  public static func detachAll(records: String) async {
+    let found = MountRecord.files(in: records).compactMap { try? MountRecord(file: $0) }
+    await detachMounts(at: found.map(\.target) + Set(found.filter(\.mayBeStaged).map(\.staging)))
+  }
+
+  /// Lets mounts in the kubelet directory propagate between the node and drivers' containers.
+  public func shareRoot() throws { try MountTable.makeShared(root) }
+
+  // MARK: For pods
+
+  /// Returns the path of the volume if it is ready. Otherwise `changed` is called when it is.
+  public func setUp(_ request: MountRequest, changed: @escaping @Sendable () -> Void) throws -> String? {
+    let record = MountRecord(request, root: root)
+    let mount = mounts[record.target] ?? Mount(record)
+    guard mount.record.uniqueName == record.uniqueName else {
+      throw MountError("an inline volume and a PersistentVolume of the pod are both named \(record.name)")
+    }
+    // A pod may name one claim twice, and write by only one of the names.
+    if mount.request?.isReadOnly != false { mount.request = request }
+    (mount.pod, mount.changed) = (request.pod, changed)
+    mounts[record.target] = mount
+    start(mount)
+    return mount.record.isReady && !mount.isLeaving ? record.target : nil
+  }
+
+  /// Returns whether the pod has no mounts left. Otherwise `changed` is called as they go.
+  ///
+  /// None of its containers may run.
+  public func tearDown(pod: Value, changed: @escaping @Sendable () -> Void) -> Bool {
+    let own = mounts.values.filter { $0.record.podUID == pod["metadata"]["uid"].string }
+    for mount in own where !mount.isLeaving {
+      (mount.isLeaving, mount.pod) = (true, pod)
+      mount.wait?.cancel()
+      start(mount)
+    }
+    for mount in own { mount.changed = changed }
+    return !own.contains { $0.record.mayBePublished }
+  }
+
+  /// The uids of the pods for which something is set up.
+  public var pods: Set<String> { Set(mounts.values.map(\.record.podUID)) }
+
+  /// Whether a container that starts now gets the pod's volumes, not the empty directories under them.
+  public func isIntact(pod uid: String) -> Bool {
+    let own = mounts.values.filter { $0.record.podUID == uid && $0.request != nil }
+    for mount in own where isLost(mount) { markLost(mount) }
+    return own.allSatisfy(\.record.isReady)
+  }
+
+  /// The last measurement of the volume at a path.
+  public nonisolated func usage(at target: String) -> VolumeUsage? { usages.withLock { $0[target] } }
+
+  // MARK: A mount's task
+
+  private func start(_ mount: Mount) {
+    guard mount.task == nil else { return }
+    mount.task = Task {
+      await keep(mount)
+      await remove(mount)
+    }
+  }
+
+  private func keep(_ mount: Mount) async {
+    var backoff = Backoff(first: .milliseconds(500), last: Limits.longestBackoff)
+    var refreshed: ContinuousClock.Instant?
+    while !mount.isLeaving, !Task.isCancelled, let request = mount.request {
+      var delay = Limits.check
+      do {
+        if isLost(mount) { markLost(mount) }
+        let isDue = refreshed.map { .now - $0 >= Limits.refresh } ?? true
+        if !mount.record.isReady {
+          try await makeReady(mount, request)
+        } else if !mount.record.isNFS {
+          // The pod doesn't need the driver now, and after a restart it hasn't registered yet.
+          guard (try? driver(of: mount)) != nil else { throw CancellationError() }
+          await expand(mount, request)
+          if isDue { try await republish(mount, request) }
+        }
+        if isDue {
+          refreshed = .now
+          measure(mount)
+        }
+        backoff.reset()
+      } catch {
+        if !mount.isLeaving { warn(mount, mount.record.isBlock ? "FailedMapVolume" : "FailedMount", error) }
+        delay = backoff.next()
+      }
+      if !mount.isLeaving { await pause(mount, for: delay) }
+    }
+  }
+
+  private func makeReady(_ mount: Mount, _ request: MountRequest) async throws {
+    let target = mount.record.target
+    try shareRoot()
+    if mount.record.isNFS {
+      try await step("MountVolume.SetUp", mount) {
+        try await update(mount) { $0.mayBePublished = true }
+        if mount.isLeaving { throw CancellationError() }
+        try Disk.makeDirectories(target, mode: 0o750)
+        mount.wait = Task { try await NFSMount.mount(request, target: target) }
+        try await mount.wait?.value
+      }
+    } else {
+      try await publish(mount, request, policy: policy(of: mount))
+      await expand(mount, request)
+    }
+    mount.wasMounted = MountTable.isMountPoint(target)
+    try await update(mount) { $0.isReady = true }
+    mount.changed()
+  }
+
+  private func remove(_ mount: Mount) async {
+    var backoff = Backoff(first: .milliseconds(500), last: Limits.longestBackoff)
+    let target = mount.record.target
+    while !Task.isCancelled {
+      do {
+        // A full disk must not keep a pod from leaving. The next agent would only repeat the calls.
+        try? await update(mount) { $0.isReady = false }
+        try await unpublish(mount)
+        let file = "\(records)/\(mount.record.fileName)"
+        if unlink(file) == 0 { try? await Disk.onThread { try Disk.syncName(of: file) } }
+        if mount.record.isInUse {
+          mount.record.isInUse = false
+          if (try? await reportVolumesInUse()) == nil { isNodeStale = true }
+        }
+        mounts[target] = nil
+        usages.withLock { $0[target] = nil }
+        return mount.changed()
+      } catch {
+        warn(mount, "FailedUnMount", error)
+        await pause(mount, for: backoff.next())
+      }
+    }
+  }
+
+  private func isLost(_ mount: Mount) -> Bool {
+    mount.record.isReady && mount.wasMounted && !MountTable.isMountPoint(mount.record.target)
+  }
+
+  private func markLost(_ mount: Mount) {
+    mount.record.isReady = false
+    staged.remove(mount.record.staging)
+    mount.wait?.cancel()
+  }
+
+  /// Beside the mount's task, and one at a time: the answer may never come.
+  func measure(_ mount: Mount) {
+    guard !mount.isMeasuring else { return }
+    mount.isMeasuring = true
+    Task { [record = mount.record] in
+      let usage =
+        record.isNFS
+        ? try? await Disk.onThread { VolumeUsage(ofFileSystem: record.target) }
+        : try? await driver(of: mount).usage(handle: record.handle, path: record.target)
+      if !mount.isLeaving { usages.withLock { $0[record.target] = usage } }
+      mount.isMeasuring = false
+    }
+  }
+
+  // MARK: Helpers of the steps
+
+  func update(_ mount: Mount, _ change: (inout MountRecord) -> Void) async throws {
+    change(&mount.record)
+    try await Disk.onThread { [records, record = mount.record] in
+      let (file, bytes) = ("\(records)/\(record.fileName)", record.json.json)
+      if (try? Disk.read(file)) == bytes { return }
+      try Disk.makeDirectories(records, mode: 0o700, isDurable: true)
+      try Disk.write(bytes, to: file)
+    }
+  }
+
+  func pause(_ mount: Mount, for time: Duration) async {
+    mount.wait = Task { try await Task.sleep(for: time) }
+    try? await mount.wait?.value
+  }
+
+  func takeTurn(_ key: String) async {
+    guard turns[key] != nil else {
+      turns[key] = []
+      return
+    }
+    await withCheckedContinuation { turns[key]?.append($0) }
+  }
+
+  func endTurn(_ key: String) {
+    if turns[key]?.isEmpty == false { turns[key]?.removeFirst().resume() } else { turns[key] = nil }
+  }
+
+  /// Puts kubelet's name for a step in front of its error.
+  func step<Result>(_ name: String, _ mount: Mount, _ work: () async throws -> Result) async throws -> Result {
+    do { return try await work() } catch let error where !(error is CancellationError) {
+      throw MountError("\(name) failed for volume \"\(mount.record.name)\" : \(error)")
+    }
+  }
+
+  func warn(_ mount: Mount, _ reason: String, _ error: any Error) {
+    if error is CancellationError || Task.isCancelled { return }
+    let message = "\(error)" + (mount.record.isNFS ? "" : " (driver \(mount.record.driver))")
+    logger.warning(
+      "pod {uid}: {error}",
+      metadata: ["msg": "volume operation failed", "uid": "\(mount.record.podUID)", "error": "\(message)"])
+    record(.warning, reason, message, about: mount)
+  }
+
+  func record(_ kind: EventRecorder.Kind, _ reason: String, _ message: String, about mount: Mount) {
+    guard mount.pod["metadata"]["name"].string ?? "" != "" else { return }
+    let pod: Value = ["apiVersion": "v1", "kind": "Pod", "metadata": mount.pod["metadata"]]
+    events.record(pod, kind, reason: reason, message: message)
+  }
+
+  /// Null if there is no such object.
+  func find(_ type: ResourceType, _ name: String) async throws -> Value {
+    do { return try await client.get(type, name: name) } catch let error as StatusError where error.code == 404 {
+      return .null
+    }
+  }
+}
