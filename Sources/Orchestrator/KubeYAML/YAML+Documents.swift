@@ -36,9 +36,10 @@ extension YAML {
 
   /// Reads a file's documents, without the empty ones. JSON objects in a row are documents, too.
   ///
+  /// - Parameter maximumBytes: of all documents as JSON. Aliases are bounded only within each document.
   /// - Throws: unless the file was understood to its last byte.
   public static func documents(
-    in file: [UInt8], scalars: Scalars = .typed, allowsRepeatedKeys: Bool = false
+    in file: [UInt8], scalars: Scalars = .typed, allowsRepeatedKeys: Bool = false, maximumBytes: Int? = nil
   ) throws(FileFailure) -> [Document] {
     var bytes: [UInt8]
     do throws(TextFile.EncodingFailure) { bytes = Array(try TextFile.decode(file).utf8) } catch {
@@ -59,7 +60,14 @@ extension YAML {
       }
     }
     var found: [Document] = []
-    for (first, lines) in parts { found += try documents(of: lines, from: first, scalars, allowsRepeatedKeys) }
+    var size = 0
+    for (first, lines) in parts {
+      let next = try documents(of: lines, from: first, scalars, allowsRepeatedKeys)
+      found += next
+      guard let maximumBytes else { continue }
+      size += next.reduce(0) { $0 + $1.value.json.count }
+      if size > maximumBytes { throw FileFailure(line: first, problem: "the documents exceed \(maximumBytes) bytes") }
+    }
     return found
   }
 

@@ -24,6 +24,8 @@ actor ClusterCensus {
     var isOnlyTrouble: Bool
     /// Whether the user may know what pods request.
     var countsPods: Bool
+    /// A column of the page, with `-` before it for descending order. Resources sort by their requested share.
+    var sort: String
   }
 
   /// In the order of their keys, as the cache has them.
@@ -74,10 +76,21 @@ actor ClusterCensus {
       allocatable.add(node.allocatable)
       taken.add(requested[object.name] ?? Room())
     }
-    let matches = nodes.filter {
+    var matches = nodes.filter {
       (query.isExact ? $0.object.name == query.name : $0.object.name.hasPart(query.name))
         && (!query.isOnlyTrouble || $0.entry.hasTrouble)
     }
+    let column = query.sort.drop { $0 == "-" }
+    let amounts: [Substring: KeyPath<Room, Int64>] = ["CPU": \.cpu, "Memory": \.memory, "Pods": \.pods]
+    if let amount = amounts[column] {
+      let shares = matches.map { object, node in
+        Double(requested[object.name]?[keyPath: amount] ?? 0) / Double(max(node.allocatable[keyPath: amount], 1))
+      }
+      matches = zip(shares, matches).sorted { $0.0 < $1.0 }.map(\.1)
+    } else if column == "State" {
+      matches = matches.filter(\.entry.hasTrouble) + matches.filter { !$0.entry.hasTrouble }
+    }
+    if query.sort.hasPrefix("-") { matches.reverse() }
     let page = matches.dropFirst(max(query.offset, 0)).prefix(min(max(query.limit, 0), Limits.nodesPerPage))
     let items = page.map { object, node -> Value in
       [

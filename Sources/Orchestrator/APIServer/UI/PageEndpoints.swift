@@ -3,6 +3,7 @@ import HTTP1Client
 import HTTPServer
 import KubeAPI
 import KubeKinds
+import KubeYAML
 import Primitives
 import Reachability
 import SwiftASN1
@@ -14,9 +15,10 @@ import X509
 /// |---|---|---|
 /// | `links` (POST) | the secret of a one-time link with the caller's rights | a certificate or a token |
 /// | `session` | who the caller is | |
+/// | `documents` (POST) | the YAML documents of the body as JSON: the page has no parser | |
 /// | `data/store` | the store's members | `get` on `/metrics` |
 /// | `data/pods?namespace=` | pods counted by state, and some that have trouble | `list` on pods |
-/// | `data/nodes?offset=&limit=&name=&exact=&trouble=` | nodes, and sums | `list` on nodes; on pods, for requests |
+/// | `data/nodes?offset=&limit=&name=&exact=&trouble=&sort=` | nodes, sums | `list` on nodes; on pods for requests |
 /// | `data/events?namespace=` | the newest events, as a list to watch from | `list` on events |
 /// | `data/search?text=&namespace=` | objects whose names contain the text | `list`, for each kind |
 /// | `data/explain?namespace=&name=` | the scheduler's decision for a pod | what `martlet explain` takes |
@@ -26,6 +28,7 @@ struct PageEndpoints: Sendable {
   enum Limits {
     static let events = 100
     static let matchesPerKind = 6
+    static let documentBytes: Int = 3 << 20
     static let doctor: Duration = .seconds(35)
   }
 
@@ -57,7 +60,8 @@ struct PageEndpoints: Sendable {
     guard !user.isAnonymous else { throw .unauthorized }
     let path = request.target.segments.dropFirst().joined(separator: "/")
     if path == "session" { return .json(user.value) }
-    guard request.method == (path == "links" ? "POST" : "GET") else { throw .methodNotAllowed }
+    guard request.method == (["links", "documents"].contains(path) ? "POST" : "GET") else { throw .methodNotAllowed }
+    if path == "documents" { return .json(try documents(in: request.body)) }
     if path == "links" { return .json(try await link(request, user), status: 201) }
     try await reader.waitForCache(.zero)
     let text = { (name: String) in request.target.value(of: name) ?? "" }
@@ -80,7 +84,7 @@ struct PageEndpoints: Sendable {
       let query = ClusterCensus.NodeQuery(
         offset: Int(text("offset")) ?? 0, limit: Int(text("limit")) ?? 0, name: text("name"),
         isExact: request.target.isTrue("exact"), isOnlyTrouble: request.target.isTrue("trouble"),
-        countsPods: (try? await list("pods", by: user)) != nil)
+        countsPods: (try? await list("pods", by: user)) != nil, sort: text("sort"))
       return .json(await census.nodes(query))
     case "data/events": return .json(try await events(in: namespace, by: user))
     case "data/search": return .json(await search(text("text").lowercased(), in: namespace, by: user))
@@ -90,6 +94,15 @@ struct PageEndpoints: Sendable {
       return .json(try await trace(subject, text("name"), in: namespace, from: text("from"), by: user))
     case "data/doctor": return .json(try await doctor(on: text("name"), by: user))
     default: throw .unknownPath
+    }
+  }
+
+  private func documents(in text: [UInt8]) throws(StatusError) -> Value {
+    do {
+      let documents = try YAML.documents(in: text, maximumBytes: Limits.documentBytes)
+      return ["items": .array(documents.map { ["line": Value($0.line), "object": $0.value] })]
+    } catch {
+      throw .badRequest(error.description)
     }
   }
 
