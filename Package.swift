@@ -267,8 +267,8 @@ let package = Package(
     .target(
       name: "Controllers",
       dependencies: [
-        "Primitives", "KubeAPI", "KubeClient", "IngressRules", "PKI", "KubeKinds", "HTTP1Client", "ZoneInfo", crypto,
-        logging, asn1, certificates, nioCore, nioPosix, nioSSL, nioTLS,
+        "Primitives", "KubeAPI", "KubeClient", "IngressRules", "PKI", "KubeKinds", "HTTP1Client", "ZoneInfo",
+        "NodeNetwork", crypto, logging, asn1, certificates, nioCore, nioPosix, nioSSL, nioTLS,
       ],
       path: "Sources/Orchestrator/Controllers", swiftSettings: fastInside),
     .target(
@@ -342,8 +342,8 @@ let package = Package(
       name: "Machines",
       dependencies: [
         "APIServer", "ClusterPlan", "Diagnostics", "EtcdMessages", "EtcdProto", "EtcdTransport", "HTTP1Client",
-        "KubeAPI", "KubeClient", "Linux", "NodeAgent", "PKI", "Primitives", "TextFiles", "ClusterDNS", crypto, logging,
-        protobuf, certificates, asn1,
+        "KubeAPI", "KubeClient", "Linux", "NodeAgent", "PKI", "Primitives", "TextFiles", "ClusterDNS", "NodeNetwork",
+        crypto, logging, protobuf, certificates, asn1,
       ],
       path: "Sources/Cluster/Machines", swiftSettings: strict + seldom),
     .target(

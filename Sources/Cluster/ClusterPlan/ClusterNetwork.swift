@@ -37,10 +37,11 @@ public struct ClusterNetwork: Equatable, Sendable, Codable {
   public var isV6: Bool { pods[0].isV6 }
   public var hasV6: Bool { pods.contains(where: \.isV6) }
   public var ranges: [CIDR] { pods + services }
-  /// Nil where the nodes use routes alone.
+  public var usesCNI: Bool { agent["pod-network"] == "cni" }
+  /// Nil where the nodes use routes alone, or plug-ins.
   public var vxlanPort: Int? {
     let flags = Self.agentFlags.merging(agent) { $1 }
-    return flags["pod-network"] == "routes" ? nil : flags["vxlan-port"].flatMap { Int($0) }
+    return flags["pod-network"] == "routes" || usesCNI ? nil : flags["vxlan-port"].flatMap { Int($0) }
   }
 
   public init(from decoder: any Decoder) throws {

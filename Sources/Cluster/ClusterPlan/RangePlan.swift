@@ -106,7 +106,8 @@ public struct RangePlan: Sendable {
   ///   - used: the machine's networks that aren't those of the given cluster.
   public func join(_ published: ClusterNetwork?, among used: (ClusterNetwork) -> [UsedNetwork]) throws -> ClusterNetwork
   {
-    for (flag, value) in agent {
+    // A cluster moves to CNI plug-ins node by node.
+    for (flag, value) in agent where value != "cni" {
       if let published, let theirs = published.agent[flag] ?? ClusterNetwork.agentFlags[flag], theirs != value {
         throw StartFailure("--\(flag) \(value) differs from the cluster's \(theirs): omit the flag")
       }

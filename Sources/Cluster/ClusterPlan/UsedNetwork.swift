@@ -37,7 +37,12 @@ extension [UsedNetwork] {
   /// Without what a node of this cluster has made: its links, and its routes to other nodes' pods.
   public func foreign(to network: ClusterNetwork, isOwnLink: (String) -> Bool) -> [UsedNetwork] {
     let own = filter { $0.kind == .subnet && isOwnLink($0.interface) }.map(\.block)
+    let uplinks = filter { $0.kind == .route && $0.block.prefixLength == 0 }.map(\.interface)
     return filter { used in
+      // Plug-ins make links of any name and routes of any size.
+      if network.usesCNI, network.pods.contains(where: { $0.contains(used.block) }) {
+        return used.kind == .subnet && uplinks.contains(used.interface)
+      }
       let leadsToNode = network.pods.contains { pods in
         pods.contains(used.block) && own.contains { pods.contains($0) && $0.prefixLength == used.block.prefixLength }
       }

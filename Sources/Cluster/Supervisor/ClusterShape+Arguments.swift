@@ -129,7 +129,7 @@ extension ClusterShape {
   func handoverArguments(_ part: String, _ node: Node) -> [String] {
     [part] + clientFlags(node) + [
       "--handover-socket", "\(part)-\(node.slot ?? 0).sock",
-    ]
+    ] + (part == "dns" && network.usesCNI ? ["--address", "\(network.services[0].first)"] : [])
   }
 
   /// What no Service may take over. The third member's lie among the node ports.

@@ -1,5 +1,6 @@
 import ClusterPlan
 import Diagnostics
+import KubeAPI
 import KubeClient
 import Linux
 import Logging
@@ -58,12 +59,23 @@ struct LocalCluster {
     let began = ContinuousClock.now
     try recordNodes(in: processes.runDirectory)
     return try await parts().running {
-      let problems = await shape.pathProblems { signals.isRaised }
-      await greet(after: .now - began, problems: problems.map { "\($0): \($1.cause). Remedy: \($1.remedy)" })
+      let problems = await networkProblems()
+      await greet(after: .now - began, problems: problems)
       Readiness.notify("READY=1")
       defer { say("stopping") }
       return try await supervise()
     }
+  }
+
+  private func networkProblems() async -> [String] {
+    guard shape.network.usesCNI else {
+      return await shape.pathProblems { signals.isRaised }.map { "\($0): \($1.cause). Remedy: \($1.remedy)" }
+    }
+    var problems: [String] = []
+    for node in shape.nodes where (try? await NodeView(api.client().get(.nodes, name: node.name)).isReady) != true {
+      problems.append("node \(node.name) stays NotReady until a CNI network is installed")
+    }
+    return problems
   }
 
   /// Tears down the nodes of an earlier start that this one lacks, and records its own.

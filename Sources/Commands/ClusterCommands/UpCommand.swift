@@ -82,6 +82,12 @@ struct UpCommand: AsyncParsableCommand {
   @Flag(help: "Run no Ingress controller on this machine: ports 80 and 443 stay free.")
   var noIngress = false
 
+  @Flag(help: "Route no Services on this machine: kube-proxy or a CNI plugin does.")
+  var noProxy: Bool = false
+
+  @Flag(help: "Enforce no network policies on this machine: a CNI plugin does.")
+  var noNetworkPolicy: Bool = false
+
   @Flag(help: "Give the first node a network namespace too, so that it uses none of this machine's ports.")
   var isolateNetwork = false
 

@@ -38,6 +38,8 @@ extension UpOptions {
     images = flags.preloadImage
     var extra = try Self.flagsByPart(flags.extraConfig)
     extra["node", default: []] += try flags.nodeArgument + flags.node.arguments() + flags.upstream.arguments()
+    if flags.noProxy { extra["proxy", default: []].append("--services=false") }
+    if flags.noNetworkPolicy { extra["proxy", default: []].append("--network-policy=false") }
     // The external address is that of one node, and these flags go to all.
     extra["node", default: []] += try flags.network.arguments().filter { !$0.hasPrefix("--node-external-ip") }
     externalAddresses = try Self.addresses(flags.network.nodeExternalIp, "--node-external-ip")

@@ -29,6 +29,9 @@ struct DNSCommand: AsyncParsableCommand {
   @Option(help: "This node's pod CIDRs; the first one's first address is the gateway (default: the Node's).")
   var podCidr: String?
 
+  @Option(help: "Address to serve instead. With CNI plugins: the Service range's network address, such as 10.96.0.0.")
+  var address: String?
+
   @Option(help: "Port to serve. Pods query port 53, which nftables leads to a socket on 10253.")
   var port = 53
 
@@ -47,6 +50,8 @@ struct DNSCommand: AsyncParsableCommand {
       }
       return block
     }
+    if let address, !IPAddress.isValid(address) { throw UsageFailure("--address '\(address)' is not an IP address") }
+    let fixed = address.flatMap { IPAddress($0) } ?? block?[1]
     let (client, log) = try component.connect(as: "dns")
     let handover: NameServerHandover?
     do { handover = try handoverSocket.map { try NameServerHandover(path: $0) } } catch {
@@ -66,8 +71,8 @@ struct DNSCommand: AsyncParsableCommand {
       await withTaskGroup(of: Void.self) { group in
         group.addTask { await services.run() }
         group.addTask {
-          if let block {
-            await names.run(podCIDR: block, port: port, isServing: isServing)
+          if let fixed {
+            await names.run(address: fixed, port: port, isServing: isServing)
           } else {
             await names.run(nodeName: name, port: port, isServing: isServing)
           }

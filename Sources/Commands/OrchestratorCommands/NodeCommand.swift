@@ -183,6 +183,7 @@ struct NodeCommand: AsyncParsableCommand {
     let limits = try registration.reservation.limits(directory: directory)
     OOMScore.agent.apply()
     let (pathOptions, externalAddresses) = (try network.options(), try network.externalAddresses())
+    let cni = try network.cni()
     if let address, address.contains(",") { _ = try NodeNetworkFlags.addresses(address, flag: "--node-ip") }
     let name = try nodeName?.lowercased() ?? NodeName.ofThisMachine()
     try NodeName.check(name, origin: "--node-name")
@@ -203,14 +204,17 @@ struct NodeCommand: AsyncParsableCommand {
     let presence = reader.register(with: images, logger: log)
     defer { withExtendedLifetime(presence) {} }
     let assignedPodCIDR =
-      podCidr == nil
+      podCidr == nil && cni == nil
       ? AssignedPodCIDR(nodeName: name, registration: registration, directory: directory, client: client, logger: log)
       : nil
     let podCIDRs = try await obtainPodCIDRs(assignedPodCIDR)
     if let mtu = network.podMtu, mtu < 1_280, podCIDRs.contains(where: \.isV6) {
       throw UsageFailure("--pod-mtu must be at least 1280 for IPv6")
     }
-    (runtimeSettings.podCIDR, runtimeSettings.secondPodCIDR) = (podCIDRs.first, podCIDRs.dropFirst().first)
+    if cni == nil {
+      (runtimeSettings.podCIDR, runtimeSettings.secondPodCIDR) = (podCIDRs.first, podCIDRs.dropFirst().first)
+    }
+    runtimeSettings.cni = cni
     runtimeSettings.serviceBlocks = services
     runtimeSettings.bridge = bridge
     runtimeSettings.nodeAddress = IPAddress(nodeAddress)
@@ -222,7 +226,8 @@ struct NodeCommand: AsyncParsableCommand {
       version: "v\(Version.kubernetes).0")
     settings.rootDirectory = try KubeletDirectory(claiming: node.rootDirectory(), dataDirectory: directory, logger: log)
     settings.currentTLS = { try? credentials.tls() }
-    settings.secondAddress = secondAddress(podCIDRs: podCIDRs)
+    settings.secondAddress = secondAddress(podCIDRs: cni == nil ? podCIDRs : services)
+    settings.podCIDRs = podCIDRs
     (settings.pathOptions, settings.externalAddresses, settings.podMTU) = (
       pathOptions, externalAddresses, network.podMtu
     )

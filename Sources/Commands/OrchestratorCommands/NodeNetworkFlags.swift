@@ -1,4 +1,5 @@
 import ArgumentParser
+import Containers
 import NodeNetwork
 import Primitives
 
@@ -6,7 +7,8 @@ import Primitives
 public struct NodeNetworkFlags: ParsableArguments, Sendable {
   @Option(
     help: ArgumentHelp(
-      "How pods reach other nodes: routes, vxlan, or auto (default), which uses VXLAN where routes don't work.",
+      "How pods reach other nodes: routes, vxlan, or auto (default), which uses VXLAN where routes don't work. "
+        + "With cni, the plugins of --cni-conf-dir connect the pods.",
       valueName: "mode"))
   public var podNetwork: String?
 
@@ -25,15 +27,49 @@ public struct NodeNetworkFlags: ParsableArguments, Sendable {
   @Option(help: ArgumentHelp("Whether paths to other nodes are checked by ping (default: true).", valueName: "bool"))
   public var pathProbes: Bool?
 
+  @Option(help: ArgumentHelp("CNI network configurations (default: /etc/cni/net.d).", valueName: "directory"))
+  public var cniConfDir: String?
+
+  @Option(help: ArgumentHelp("CNI plugins (default: /opt/cni/bin,/usr/lib/cni).", valueName: "directories"))
+  public var cniBinDir: String?
+
+  @Option(help: ArgumentHelp("Time limit of each call of a CNI plugin (default: 2m).", valueName: "duration"))
+  public var cniTimeout: String?
+
   public init() {}
+
+  /// Nil unless plug-ins connect the pods.
+  func cni() throws -> CNISettings? {
+    let settings = try pluginSettings()
+    if podNetwork == "cni" {
+      guard podMtu == nil else { throw UsageFailure("--pod-mtu: with --pod-network cni the plugins set the MTU") }
+      return settings
+    }
+    guard cniConfDir ?? cniBinDir ?? cniTimeout == nil else {
+      throw UsageFailure("--cni-conf-dir, --cni-bin-dir and --cni-timeout need --pod-network cni")
+    }
+    return nil
+  }
+
+  private func pluginSettings() throws -> CNISettings {
+    var settings = CNISettings()
+    if let cniConfDir { settings.configurationDirectory = cniConfDir }
+    if let cniBinDir { settings.programDirectories = cniBinDir.commaSeparated }
+    if let cniTimeout { settings.timeout = try NodeMonitoringFlags.duration(cniTimeout, "--cni-timeout") }
+    for path in [settings.configurationDirectory] + settings.programDirectories where !path.hasPrefix("/") {
+      throw UsageFailure("--cni-conf-dir and --cni-bin-dir take absolute paths, not '\(path)'")
+    }
+    return settings
+  }
 
   /// The same flags for a child process, checked.
   public func arguments() throws -> [String] {
-    _ = (try options(), try externalAddresses())
+    _ = (try options(), try externalAddresses(), try pluginSettings())
     let flags: [String?] = [
       podNetwork.map { "--pod-network=\($0)" }, vxlanPort.map { "--vxlan-port=\($0)" },
       podMtu.map { "--pod-mtu=\($0)" }, nodeExternalIp.map { "--node-external-ip=\($0)" },
-      pathProbes.map { "--path-probes=\($0)" },
+      pathProbes.map { "--path-probes=\($0)" }, cniConfDir.map { "--cni-conf-dir=\($0)" },
+      cniBinDir.map { "--cni-bin-dir=\($0)" }, cniTimeout.map { "--cni-timeout=\($0)" },
     ]
     return flags.compactMap { $0 }
   }
@@ -45,7 +81,7 @@ public struct NodeNetworkFlags: ParsableArguments, Sendable {
   public func options() throws -> PathOptions {
     var options = PathOptions()
     guard let mode = PathOptions.Mode(rawValue: podNetwork ?? "auto") else {
-      throw UsageFailure("--pod-network must be auto, routes or vxlan, not '\(podNetwork ?? "")'")
+      throw UsageFailure("--pod-network must be auto, routes, vxlan or cni, not '\(podNetwork ?? "")'")
     }
     guard let port = UInt16(exactly: vxlanPort ?? Int(options.vxlanPort)), port > 0 else {
       throw UsageFailure("--vxlan-port must be a port from 1 to 65535")

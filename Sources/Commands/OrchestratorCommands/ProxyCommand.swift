@@ -55,6 +55,12 @@ struct ProxyCommand: AsyncParsableCommand {
       valueName: "address"))
   var healthzBindAddress: String?
 
+  @Option(help: "Whether to route Services. Turn it off beside kube-proxy or a CNI plugin that replaces it.")
+  var services: Bool = true
+
+  @Option(help: "Whether to enforce network policies. Turn it off beside a CNI plugin that enforces them.")
+  var networkPolicy: Bool = true
+
   @Flag(help: "Remove the nftables rules on exit. By default they stay, and Services keep working.")
   var removeRulesOnExit = false
 
@@ -110,10 +116,24 @@ struct ProxyCommand: AsyncParsableCommand {
     }
     let router = ServiceRouter(settings, client: client, keeper: keeper, log: log)
     let enforcer = PolicyEnforcer(nodeName: settings.nodeName, hasNftables: mode == .nftables, client: client, log: log)
-    await component.runUntilStopped { [removeRulesOnExit] in
+    if !networkPolicy {
+      await enforcer.removeRules()
+      log.notice("network policies are left to another program")
+    }
+    if !services {
+      if mode == .nftables { try await NftablesRules.removeServices() }
+      log.notice("Services are left to another program")
+      Readiness.notify("READY=1")
+    }
+    await component.runUntilStopped { [removeRulesOnExit, services, networkPolicy] in
       await withTaskGroup(of: Void.self) { group in
+        if networkPolicy { group.addTask { await enforcer.run(removesRulesOnExit: removeRulesOnExit) } }
+        // The health port is the other proxy's too.
+        guard services else {
+          while (try? await Task.sleep(for: .seconds(3_600))) != nil {}
+          return
+        }
         group.addTask { await router.run() }
-        group.addTask { await enforcer.run(removesRulesOnExit: removeRulesOnExit) }
         group.addTask { await healthPort?.serve(log: log) { router.health } }
       }
     }

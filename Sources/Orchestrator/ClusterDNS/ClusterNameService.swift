@@ -41,32 +41,32 @@ public final class ClusterNameService: Sendable {
     self.logger = logger
   }
 
-  /// Serves at the gateway of a pod CIDR until the task is cancelled. To be called once.
+  /// Serves at an address until the task is cancelled. To be called once.
   ///
   /// - Parameter isServing: called whenever the port has been opened.
-  public func run(podCIDR: CIDR, port: Int = 53, isServing: @escaping @Sendable () -> Void = {}) async {
-    let (blocks, sink) = AsyncStream.makeStream(of: CIDR.self)
-    sink.yield(podCIDR)
-    await run(blocks, port: port, isServing: isServing)
+  public func run(address: IPAddress, port: Int = 53, isServing: @escaping @Sendable () -> Void = {}) async {
+    let (addresses, sink) = AsyncStream.makeStream(of: IPAddress.self)
+    sink.yield(address)
+    await run(addresses, port: port, isServing: isServing)
     sink.finish()
   }
 
-  /// The same for the pod CIDR of a Node, whichever it has. An agent with `--pod-cidr` writes that there.
+  /// The same for the gateway of a Node's pod CIDR. An agent with `--pod-cidr` writes that there.
   public func run(nodeName: String, port: Int = 53, isServing: @escaping @Sendable () -> Void = {}) async {
-    let (blocks, sink) = AsyncStream.makeStream(of: CIDR.self, bufferingPolicy: .bufferingNewest(1))
+    let (addresses, sink) = AsyncStream.makeStream(of: IPAddress.self, bufferingPolicy: .bufferingNewest(1))
     let nodes = Informer(.nodes, client: client, fieldSelector: "metadata.name=\(nodeName)", log: logger)
     nodes.addHandler { change in
       // The pods of a node that was deleted still ask where they did.
-      if let block = CIDR.assigned(to: change.object) { sink.yield(block) }
+      if let block = CIDR.assigned(to: change.object), block.size > 2 { sink.yield(block[1]) }
     }
     logger.info("waiting for the pod CIDR of node {node}", metadata: ["node": "\(nodeName)"])
     await withTaskGroup(of: Void.self) { group in
       group.addTask { await nodes.run() }
-      await run(blocks, port: port, isServing: isServing)
+      await run(addresses, port: port, isServing: isServing)
     }
   }
 
-  private func run(_ blocks: AsyncStream<CIDR>, port: Int, isServing: @escaping @Sendable () -> Void) async {
+  private func run(_ addresses: AsyncStream<IPAddress>, port: Int, isServing: @escaping @Sendable () -> Void) async {
     await withTaskGroup(of: Void.self) { group in
       let without = "endpoints are fetched on demand for DNS queries"
       group.addTask { [client, slices, logger] in
@@ -75,9 +75,8 @@ public final class ClusterNameService: Sendable {
       await services.waitUntilSynced()
       if await client.isAllowed(toList: .endpointSlices) { await slices.waitUntilSynced() }
       var current: (gateway: IPAddress, task: Task<Void, Never>)?
-      for await block in blocks where block.size > 2 && block[1] != current?.gateway && !Task.isCancelled {
+      for await gateway in addresses where gateway != current?.gateway && !Task.isCancelled {
         current?.task.cancel()
-        let gateway = block[1]
         let task = Task { [server, logger] in
           await server.run(address: "\(gateway)", port: port) {
             logger.info("serving DNS on {address}:{port}", metadata: ["address": "\(gateway)", "port": "\(port)"])

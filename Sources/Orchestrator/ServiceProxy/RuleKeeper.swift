@@ -91,6 +91,14 @@ public struct NftablesRules: RuleKeeper {
 
   public func remove() async { try? await Self.removeAll(run: run) }
 
+  /// Removes the Services' tables alone.
+  public static func removeServices() async throws {
+    // Without a table of ours, the sysctl is another proxy's.
+    if (try? await NftCommand.list(table: NftScript.table(.v4))) != nil { LoopbackRouting.set(false) }
+    try await NftCommand.run(NftCommand.removal(of: NftScript.table(.v4)))
+    try? await NftCommand.run(NftCommand.removal(of: NftScript.table(.v6)))
+  }
+
   /// Takes away every table that a proxy makes, whichever proxy made it.
   public static func removeAll(run: (String) async throws -> Void = NftCommand.run) async throws {
     // Before its guard goes.

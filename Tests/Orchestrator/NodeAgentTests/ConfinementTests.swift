@@ -34,7 +34,7 @@ import Testing
     }
     #expect(throws: PreparationError.self) { try profile(pod(annotations: [Self.annotation: "mine"])) }
     #expect(try profile(pod(), hasAppArmor: false) == nil)
-    #expect(try profile(pod(usual, ["appArmorProfile": ["type": "Unconfined"]]), hasAppArmor: false) == nil)
+    #expect(try profile(pod(usual, ["appArmorProfile": ["type": "Unconfined"]]), hasAppArmor: false) == "unconfined")
   }
 
   @Test func `an SELinux label is refused where it would confine, and reported elsewhere`() throws {

@@ -432,15 +432,6 @@ struct PodWorkerTests {
     }
   }
 
-  @Test func `a pod that asks for a user namespace does not start`() async throws {
-    let fixture = try RuntimeFixture()
-    let api = ScriptedAPI(manifest("users", ["hostUsers": false, "containers": [["name": "c", "image": "busybox"]]]))
-    try await run(api, fixture) { _ in
-      try await wait("the refusal") { api.messages.contains { $0.contains("asks for a user namespace") } }
-      #expect(fixture.runtime.pods().isEmpty)
-    }
-  }
-
   @Test func `a volume's mount options restrict its containers`() async throws {
     let fixture = try RuntimeFixture()
     try Disk.makeDirectories(fixture.root + "/disk")

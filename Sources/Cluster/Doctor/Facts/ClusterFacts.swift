@@ -165,9 +165,10 @@ struct ServiceFacts {
   var resolved: [String]
   /// Pings to other nodes' pod networks. The Service's endpoint may be this machine, which needs no forwarding.
   var peers: [(node: String, contact: Contact)] = []
+  var isFromPod: Bool = true
 
   var findings: [Finding] {
-    let pod = "from a pod on \(node)"
+    let pod = isFromPod ? "from a pod on \(node)" : "from node \(node) itself (the CNI plugins' network isn't tried)"
     var found: [Finding] = []
     if service != .answered {
       found.append(

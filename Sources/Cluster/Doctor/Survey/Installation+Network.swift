@@ -83,6 +83,11 @@ extension Installation {
   private func service(from node: Node) async throws -> ServiceFacts {
     let agent = try await blocking { try AgentConnection(node, timeout: timeout / 3) }
     let settings = agent.settings
+    if let message = settings.notReadyMessage {
+      throw Finding.failure(
+        "PodsCannotStart", "node \(settings.name): \(message)",
+        remedy: "start the container runtime, or install the network add-on and read its pods' logs")
+    }
     guard let address = settings.serviceAddress.flatMap({ IPAddress($0) }), let nameServer = settings.nameServer else {
       throw Finding.skipped("NoAPI", "node \(settings.name) knows no Services yet", remedy: "see the check api")
     }
@@ -93,7 +98,9 @@ extension Installation {
       "kubernetes.default.svc.\(settings.domain)", address.isV6 ? .longAddress : .address)
     let probes = [Probe(host: "\(address)", port: 443), Probe(host: nameServer, port: 53, query: query)]
     let peers = paths.compactMap { path in CIDR(path.podCIDR).map { (node: path.node, gateway: $0[1]) } }
-    let pod = try await blocking { try agent.startPod(timeout: timeout) }
+    // Plug-ins such as Calico's connect only pods that the API knows.
+    let hasPod = settings.usesCNI != true
+    let pod = hasPod ? try await blocking { try agent.startPod(timeout: timeout) } : settings.pid
     // A node's firewall lets other nodes' pods ping its bridge, but reach none of its ports.
     async let pinging = blocking(inNetworkOf: pod) { try Probe.ping(peers.map(\.gateway)) }
     let ended = try await blocking(inNetworkOf: pod) { Probe.run(probes) }
@@ -102,6 +109,6 @@ extension Installation {
     return ServiceFacts(
       node: settings.name, address: "\(address)", service: ended[0].contact, nameServer: nameServer,
       lookup: ended[1].contact, resolved: ended[1].resolvedAddresses,
-      peers: zip(peers, pinged).map { ($0.node, $1) })
+      peers: zip(peers, pinged).map { ($0.node, $1) }, isFromPod: hasPod)
   }
 }

@@ -97,6 +97,7 @@ struct Installation: Sendable {
       do {
         let settings = try await answer.value
         agents.settings.append(settings)
+        if settings.usesCNI == true { continue }
         guard let report = PathFiles(ofProcess: "\(settings.pid)").report() else {
           throw Finding.skipped(
             "NoPathReport", "node \(settings.name) has not reported its paths to other nodes",

@@ -1,6 +1,7 @@
 import ClusterDNS
 import ClusterPlan
 import Linux
+import NodeNetwork
 import Primitives
 
 extension UsedNetwork {
@@ -18,7 +19,7 @@ extension UsedNetwork {
 
   /// Whether Martlet makes links of this name: the pods' bridge, its VXLAN links, or a bridge between nodes.
   public static func isClusterLink(_ name: String) -> Bool {
-    name.hasPrefix("martlet0") || name.hasSuffix("-vx") || name.hasPrefix("mup")
+    name.hasPrefix("martlet0") || name.hasSuffix("-vx") || name.hasPrefix("mup") || name == NameServerLink.name
   }
 }
 

@@ -2,12 +2,13 @@ import ClusterPlan
 import Glibc
 import Linux
 import Machines
+import NodeNetwork
 import Primitives
 
 /// Finds out what the machine's network has: its address, and whether another node uses it.
 public enum MachineNetwork {
-  /// The bridge of a node's pods, unless `martlet node --bridge` names another.
-  private static let podBridge = "martlet0"
+  /// Whether a node's link is there. `martlet node --bridge` may name another.
+  private static var hasNodeLink: Bool { if_nametoindex("martlet0") != 0 || if_nametoindex(NameServerLink.name) != 0 }
 
   static var addresses: [IPAddress] { Machine.addresses() }
 
@@ -60,7 +61,7 @@ public enum MachineNetwork {
   ///
   /// - Parameter hadIt: whether pods of an earlier start may still run in it.
   static func claim(hadIt: Bool) -> Bool {
-    guard hadIt || if_nametoindex(podBridge) == 0 else { return false }
+    guard hadIt || !hasNodeLink else { return false }
     // An abstract socket belongs to the network namespace, and goes with the process.
     let handle = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
     let address = withUnsafeBytes(of: sa_family_t(AF_UNIX)) { Array($0) } + Array("\0martlet-node".utf8)
@@ -73,6 +74,6 @@ public enum MachineNetwork {
 
   /// Whether a node runs in the machine's network.
   public static var hasNode: Bool {
-    if_nametoindex(podBridge) != 0 || NodeFiles.text("/proc/self/net/unix")?.contains("@martlet-node") == true
+    hasNodeLink || NodeFiles.text("/proc/self/net/unix")?.contains("@martlet-node") == true
   }
 }

@@ -56,8 +56,10 @@ final class Nodes: Part {
     let api = try access.client()
     for node in shape.nodes {
       func cause() async -> String? { await lastWords(of: node, api) }
-      try await processes.wait("node \(node.name)", "ready", cause: cause) {
+      try await processes.wait("node \(node.name)", shape.network.usesCNI ? "registered" : "ready", cause: cause) {
         guard let view = await find(node) else { return false }
+        // The network add-on is installed through the running cluster.
+        if shape.network.usesCNI { return await access.isRenewed(node.name, in: "kube-node-lease") }
         // New nodes are tainted until the controllers have seen that they are ready.
         guard view.isReady, !view.taints.contains(where: { $0["key"] == "node.kubernetes.io/not-ready" }) else {
           return false

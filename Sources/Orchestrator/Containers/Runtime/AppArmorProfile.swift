@@ -1,12 +1,17 @@
 import CLinux
 import Glibc
 import Linux
+import Logging
 import Synchronization
 
 /// The AppArmor profile `RuntimeDefault`. It forbids mounts, writing to the kernel's settings, and signals or tracing
 /// that leave the profile. Source: apparmor.d(5).
 public enum AppArmorProfile {
   public static let name: String = "martlet-default"
+  /// Stands for no profile, not even the default.
+  public static let unconfined: String = "unconfined"
+
+  public static var isEnabled: Bool { Disk.readLine("/sys/module/apparmor/parameters/enabled") == "Y" }
 
   static let text: String = """
     profile \(name) flags=(attach_disconnected,mediate_deleted) {
@@ -22,6 +27,9 @@ public enum AppArmorProfile {
       signal (send) peer=\(name),
       ptrace (readby,tracedby),
       ptrace (read,trace) peer=\(name),
+      # Where crun has a profile, as on Ubuntu, it stacks the two.
+      signal (send) peer=\(name)//&crun,
+      ptrace (read,trace) peer=\(name)//&crun,
 
       deny /proc/{kcore,sysrq-trigger} rwlk,
       deny /proc/* w,
@@ -35,8 +43,28 @@ public enum AppArmorProfile {
 
   private static let isLoaded: Mutex<Bool> = Mutex(false)
 
+  private static let hasWarned: Atomic<Bool> = Atomic(false)
+
+  /// The profile that a container runs under. One that names none gets the default if the machine can load it. Blocks.
+  static func prepare(for security: ContainerConfiguration.Security, _ logger: Logger) throws -> String? {
+    if let asked = security.appArmorProfile {
+      if asked == name { try load() }
+      return asked == unconfined ? nil : asked
+    }
+    guard isEnabled, !security.isPrivileged else { return nil }
+    do {
+      try load()
+      return name
+    } catch {
+      if !hasWarned.exchange(true, ordering: .relaxed) {
+        logger.warning("containers get no default AppArmor profile: {error}", metadata: ["error": "\(error)"])
+      }
+      return nil
+    }
+  }
+
   /// Loads the profile into the kernel, once in the life of this process. Blocks.
-  public static func load() throws {
+  private static func load() throws {
     try isLoaded.withLock { isLoaded in
       guard !isLoaded else { return }
       guard let parser = Executable.find("apparmor_parser") else {

@@ -5,6 +5,26 @@ import Primitives
 
 /// Limits of containers that run. New containers get theirs from crun.
 extension Cgroups {
+  /// Whether the controller for huge pages is there.
+  var limitsHugePages: Bool {
+    Disk.exists(Self.root + "/hugetlb") || Disk.readLine(Self.root + "/cgroup.controllers")?.contains("hugetlb") == true
+  }
+
+  /// Applies the limits of huge pages to reservations too. A program then sees `mmap` fail, and can do without them,
+  /// where it would get SIGBUS at the first access.
+  func limitHugePageReservations(_ path: String) {
+    let directory = Self.root + (self == .version2 ? "" : "/hugetlb") + path
+    for name in Disk.names(in: directory) where name.hasSuffix(".rsvd.max") || name.hasSuffix(".rsvd.limit_in_bytes") {
+      guard let limit = Disk.readLine(directory + "/" + name.replacing(".rsvd", with: "")) else { continue }
+      try? Descriptor(opening: "\(directory)/\(name)", O_WRONLY).writeAll(Array(limit.utf8))
+    }
+  }
+
+  /// Version 1's limit of memory and swap together; nil where there is none.
+  func swapLimitFile(_ path: String) -> String? {
+    ["\(Self.root)/memory\(path)/memory.memsw.limit_in_bytes"].first(where: Disk.exists)
+  }
+
   /// The files below ``root`` that hold a container's limits, and what is to be in them. What isn't limited is left as
   /// it is: a limit can't be taken away.
   func settings(_ resources: ContainerConfiguration.Resources, _ path: String) -> [(file: String, value: String)] {
@@ -40,6 +60,13 @@ extension Cgroups {
         "cannot decrease memory limits: attempting to set container \"\(name)\" memory limit (\(limit)) "
           + "below current usage (\(used))")
     }
+    // It may never be below the limit of memory alone.
+    func limitSwap(_ bytes: Int64?) {
+      guard let bytes, resources.memoryLimitBytes != nil, let file = swapLimitFile(path) else { return }
+      try? Descriptor(opening: file, O_WRONLY).writeAll(Array("\(bytes)".utf8))
+    }
+    limitSwap(-1)
+    defer { limitSwap(resources.memoryLimitBytes) }
     for (file, value) in settings(resources, path) {
       do {
         try Descriptor(opening: Self.root + file, O_WRONLY).writeAll(Array(value.utf8))

@@ -265,8 +265,8 @@ public struct ContainerConfiguration: Sendable, Equatable {
     public var filtersSystemCalls = false
     /// Which calls the kernel refuses instead: the part `linux.seccomp` of an OCI configuration.
     public var systemCallProfile: Value?
-    /// The name of an AppArmor profile that the kernel has loaded; nil for none.
-    /// ``AppArmorProfile/name`` stands for the runtime's default.
+    /// The name of an AppArmor profile that the kernel has loaded, ``AppArmorProfile/unconfined``, or
+    /// ``AppArmorProfile/name`` for the runtime's default. Nil is that default where the machine has AppArmor.
     public var appArmorProfile: String?
     /// `procMount: Unmasked`: nothing in `/proc` and `/sys` is hidden or made read-only.
     public var hasUnmaskedProc: Bool = false

@@ -3,6 +3,7 @@ import Images
 import KubeAPI
 import KubeClient
 import Linux
+import Logging
 import NIOPosix
 import Synchronization
 
@@ -85,6 +86,7 @@ extension CrunRuntime {
       containerDirectory: directory, heldCapabilities: Machine.heldCapabilities,
       leastOOMScoreAdjustment: Machine.leastOOMScoreAdjustment,
       hostDevices: configuration.security.isPrivileged ? HostDevices.list() : [])
+    try adapt(&bundle, to: sandbox)
     if (try? Disk.readJSON(SandboxFiles.shim(self.directory(sandbox.id))))?[ImageVolumes.shimFeature] == true {
       let declared = try images.document(images.blobPath(configuration.image.id))["config"]["Volumes"]
       bundle.imageVolumes = try ImageVolumes.paths(declared: declared, mounts: configuration.mounts)
@@ -109,6 +111,41 @@ extension CrunRuntime {
     } catch {
       try? Disk.removeTree(directory)
       throw error
+    }
+  }
+
+  /// Fills in what depends on the machine and the sandbox.
+  private func adapt(_ bundle: inout RuntimeBundle, to sandbox: SandboxRecord) throws {
+    let configuration = bundle.configuration
+    (bundle.usesHostIPC, bundle.limitsSwap) = (sandbox.usesHostIPC, cgroups.swapLimitFile("") != nil)
+    // They tell of other containers' activity.
+    let processors = "/sys/devices/system/cpu"
+    bundle.maskedPaths = Disk.names(in: processors).map { "\(processors)/\($0)/thermal_throttle" }.filter(Disk.exists)
+    // Hooks and tracers find the pod by containerd's annotations.
+    for (key, value) in [
+      ("container-type", "container"), ("container-name", configuration.name), ("sandbox-id", sandbox.id.rawValue),
+      ("sandbox-name", sandbox.name), ("sandbox-namespace", sandbox.namespace), ("sandbox-uid", sandbox.uid),
+      ("image-name", configuration.imageReference),
+    ] { bundle.configuration.annotations["io.kubernetes.cri." + key] = value }
+    bundle.devices = try configuration.devices.flatMap { device in
+      try HostDevices.resolve(device).map { ($0, device.permissions) }
+    }
+    bundle.configuration.security.appArmorProfile = try AppArmorProfile.prepare(for: configuration.security, logger)
+    if !cgroups.limitsHugePages {
+      // As containerd does. The scheduler still counts the pages.
+      bundle.configuration.resources.hugePageLimits = [:]
+      if configuration.resources.hugePageLimits.values.contains(where: { $0 > 0 }) {
+        logger.warning(
+          "pod {namespace}/{pod}: huge pages are not limited, since the hugetlb cgroup controller is missing",
+          metadata: ["namespace": "\(sandbox.namespace)", "pod": "\(sandbox.name)"])
+      }
+    }
+    guard sandbox.firstHostID != nil else { return }
+    // The pod's root is no privileged user of the machine.
+    bundle.hostDevices = []
+    let ids = [Int64(bundle.identity.user), Int64(bundle.identity.group)] + configuration.security.supplementalGroups
+    if let id = ids.first(where: { $0 >= SandboxConfiguration.UserNamespace.length }) {
+      throw RuntimeError(.invalidConfiguration, "with hostUsers: false, user and group ids end at 65535: \(id)")
     }
   }
 

@@ -71,6 +71,9 @@ extension CrunRuntime {
         guard network?.fits(record) != false else {
           throw RuntimeError(.notFound, "this node's pod CIDR has changed")
         }
+        guard settings.cni == nil || record.gateway == nil else {
+          throw RuntimeError(.notFound, "this node now uses CNI plugins")
+        }
         let isTakenOver = sandbox.shim?.isAlive == true ? (try? await takeOver(record)) != nil : false
         if !isTakenOver { try await replaceShim(of: record) }
         // An earlier release left these to the OOM killer.
@@ -89,6 +92,7 @@ extension CrunRuntime {
       }
     }
     removeConfigurationsOfEndedContainers()
+    await plugins.recover(running: Set(pods().filter(\.isReady).map(\.id)))
     guard let network else { return }
     for record in state.withLock({ $0.sandboxes.values.map(\.record) }).sorted(by: { $0.createdAt < $1.createdAt }) {
       if let address = record.address { network.remember(address, of: record.uid) }
@@ -240,10 +244,12 @@ extension CrunRuntime {
         try await plug(record, into: network, shim: started, client)
         try await hostPorts.open(record.hostPorts, to: record.addresses, for: id)
       }
+      let usesPlugins = settings.cni != nil && configuration.network == .pod
+      let connected = usesPlugins ? try await attachByPlugins(record, configuration, shim: started) : record
       unlink(SandboxFiles.unfinished(directory(id)))
       state.withLock { state in
         state.sandboxes[id] = Sandbox(
-          record: record, isReady: true, client: client, shim: started)
+          record: connected, isReady: true, client: client, shim: started)
       }
       return id
     } catch {
@@ -258,12 +264,14 @@ extension CrunRuntime {
         try Disk.removeTree(directory)
       }
       await releaseNetwork(record)
+      // The pod's event doesn't wait for a plug-in that hangs.
+      Task { try await plugins.detach(id) }
       throw error
     }
   }
 
   /// Writes what the shim and the containers will read.
-  private func prepareFiles(
+  func prepareFiles(
     _ configuration: SandboxConfiguration, _ record: SandboxRecord
   ) throws {
     let directory = directory(record.id)
@@ -366,6 +374,11 @@ extension CrunRuntime {
   }
 
   public func stopPodSandbox(_ id: SandboxID) async throws {
+    try await endProcesses(of: id)
+    try await plugins.detach(id, isShuttingDown: state.withLock { $0.isShuttingDown })
+  }
+
+  private func endProcesses(of id: SandboxID) async throws {
     // Without its client, the end of the connection is not taken for a loss.
     let known: Sandbox? = state.withLock { state in
       state.sandboxes[id]?.isEnding = true
@@ -397,7 +410,7 @@ extension CrunRuntime {
   public func closeHostPorts(ofPod uid: String, except wanted: [HostPort]) async throws {
     let records = state.withLock { $0.sandboxes.values.filter { $0.isReady && $0.record.uid == uid }.map(\.record) }
     for var record in records where !record.hostPorts.allSatisfy(wanted.contains) {
-      guard record.address != nil else { continue }
+      guard record.gateway != nil else { continue }
       record.hostPorts = record.hostPorts.filter(wanted.contains)
       state.withLock { $0.sandboxes[record.id]?.record = record }
       await hostPorts.close(record.id)

@@ -30,8 +30,10 @@ public final class CrunRuntime: ContainerRuntime {
     public var registries = RegistrySettings()
     /// The command that runs a shim; the sandbox's directory is appended.
     public var shimCommand: [String]
-    /// The addresses for this node's pods; nil gives pods no network but their loopback.
+    /// The addresses for this node's pods; nil for no bridge.
     public var podCIDR: CIDR?
+    /// The plug-ins that connect pods instead. With neither, pods have only their loopback.
+    public var cni: CNISettings?
     /// Those of the other family, in a dual-stack cluster.
     public var secondPodCIDR: CIDR?
     /// The name of the bridge, at most 15 bytes.
@@ -72,6 +74,7 @@ public final class CrunRuntime: ContainerRuntime {
   let crunPath: String
   let cgroups: Cgroups
   public let network: PodNetwork?
+  let plugins: CNINetwork
   public let hostPorts: HostPortTable
   private let puller: ImagePuller
   let logger: Logger
@@ -135,6 +138,7 @@ public final class CrunRuntime: ContainerRuntime {
           block: $0, bridge: settings.bridge, services: settings.serviceBlocks, nodeAddress: settings.nodeAddress,
           secondBlock: settings.secondPodCIDR))
     }
+    plugins = CNINetwork(settings.cni, directory: settings.root + "/cni", logger: logger)
     hostPorts = HostPortTable(bridge: settings.bridge)
     puller = ImagePuller(store: settings.images, settings: settings.registries, logger: logger)
     threads = NIOThreadPool(numberOfThreads: Limits.threads)
@@ -357,6 +361,7 @@ public final class CrunRuntime: ContainerRuntime {
   }
 
   func releaseNetwork(_ record: SandboxRecord) async {
+    await plugins.release(record.id)
     guard let network, let address = record.address else { return }
     await hostPorts.close(record.id)
     network.detach(record.id)

@@ -13,22 +13,33 @@ enum HostDevices {
       let path = "\(directory)/\(name)"
       var info = stat()
       guard !own.contains(name), lstat(path, &info) == 0 else { return [] }
-      let type: String
-      switch info.st_mode & S_IFMT {
-      case S_IFDIR: return list(in: path)
-      case S_IFCHR: type = "c"
-      case S_IFBLK: type = "b"
-      default: return []
-      }
-      let (major, minor) = numbers(UInt64(info.st_rdev))
-      return [
-        [
-          "path": Value(path), "type": Value(type), "major": Value(major), "minor": Value(minor),
-          "fileMode": Value(Int(info.st_mode & 0o7777)), "uid": Value(Int(info.st_uid)),
-          "gid": Value(Int(info.st_gid)),
-        ]
-      ]
+      if info.st_mode & S_IFMT == S_IFDIR { return list(in: path) }
+      return [entry(info, at: path)].compactMap { $0 }
     }
+  }
+
+  /// The device nodes that a container is given, at the paths where it sees them.
+  static func resolve(_ device: ContainerConfiguration.Device) throws -> [Value] {
+    var info = stat()
+    guard stat(device.hostPath, &info) == 0 else { throw SystemError("find the device", device.hostPath) }
+    let path = device.containerPath.isEmpty ? device.hostPath : device.containerPath
+    if let entry = entry(info, at: path) { return [entry] }
+    let found = list(in: device.hostPath)
+    guard !found.isEmpty else { throw RuntimeError(.invalidConfiguration, "\(device.hostPath) is not a device node") }
+    return found.map { entry in
+      var entry = entry
+      entry["path"] = Value(path + String((entry["path"].string ?? "").dropFirst(device.hostPath.count)))
+      return entry
+    }
+  }
+
+  private static func entry(_ info: stat, at path: String) -> Value? {
+    guard let type = [S_IFCHR: "c", S_IFBLK: "b"][info.st_mode & S_IFMT] else { return nil }
+    let (major, minor) = numbers(UInt64(info.st_rdev))
+    return [
+      "path": Value(path), "type": Value(type), "major": Value(major), "minor": Value(minor),
+      "fileMode": Value(Int(info.st_mode & 0o7777)), "uid": Value(Int(info.st_uid)), "gid": Value(Int(info.st_gid)),
+    ]
   }
 
   /// Source: makedev(3); the kernel's encoding keeps the first 8 bits of the minor number apart from the rest.

@@ -38,7 +38,7 @@ enum ImageVolumes {
   }
 
   /// Copies what the image has at these paths, with owners and modes. The container's root must be mounted.
-  static func fill(_ paths: [String], in container: String) throws {
+  static func fill(_ paths: [String], in container: String, firstHostID: uid_t = 0) throws {
     guard !paths.isEmpty else { return }
     let user = try Disk.readJSON(container + "/config.json")["process"]["user"]
     let root = try Descriptor(opening: container + "/rootfs", O_RDONLY | O_DIRECTORY)
@@ -52,8 +52,9 @@ enum ImageVolumes {
         _ = source.number
       } catch let error as SystemError where error.number == ENOENT {
         // An image needn't have the directory.
+        if firstHostID != 0, chown(place, firstHostID, firstHostID) != 0 { throw SystemError("chown", place) }
       }
-      try makeWritable(place, for: user)
+      try makeWritable(place, for: user, offset: firstHostID)
     }
   }
 
@@ -70,11 +71,11 @@ enum ImageVolumes {
   }
 
   /// Gives the directory to the container's user, unless that may write there already.
-  private static func makeWritable(_ place: String, for user: Value) throws(SystemError) {
-    guard let id = user["uid"].integer.flatMap({ uid_t(exactly: $0) }), id != 0 else { return }
+  private static func makeWritable(_ place: String, for user: Value, offset: uid_t) throws(SystemError) {
+    guard let id = user["uid"].integer.flatMap({ uid_t(exactly: $0 + Int64(offset)) }), id != 0 else { return }
     var info = stat()
     guard stat(place, &info) == 0 else { throw SystemError("stat", place) }
-    let isMember = user["additionalGids"].elements.contains { $0.integer == Int64(info.st_gid) }
+    let isMember = user["additionalGids"].elements.contains { $0.integer == Int64(info.st_gid) - Int64(offset) }
     let needed: mode_t = info.st_uid == id ? 0o300 : isMember ? 0o030 : 0o003
     if info.st_mode & needed == needed { return }
     guard chown(place, id, info.st_gid) == 0, chmod(place, info.st_mode & 0o7777 | 0o700) == 0 else {

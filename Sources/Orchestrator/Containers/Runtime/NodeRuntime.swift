@@ -1,4 +1,5 @@
 import Images
+import Primitives
 
 /// What the agent needs of a runtime beyond single pods: its start and end, the node's network, limits and disks.
 public protocol NodeRuntime: ContainerRuntime {
@@ -8,6 +9,8 @@ public protocol NodeRuntime: ContainerRuntime {
   var hostPorts: HostPortTable { get }
   /// Why no pod can start now, for the node's Ready condition; nil if all is well. Costs no I/O.
   var outage: String? { get }
+  /// Why the CNI plug-ins can connect no pod now; nil if they can. Called every second on a node that uses them.
+  func networkProblem(podCIDRs: [CIDR]) async -> String?
 
   /// Finds the pods of an earlier run. Call once, before anything else.
   func recover() async throws

@@ -26,8 +26,15 @@ struct RuntimeBundle {
   var leastOOMScoreAdjustment: Int64 = -1_000
   /// What a privileged container finds in `/dev` besides the usual.
   var hostDevices: [Value] = []
+  /// The configuration's devices, as entries of `linux.devices`.
+  var devices: [(entry: Value, permissions: String)] = []
   /// Where the container sees its ``ImageVolumes``.
   var imageVolumes: [String] = []
+  var usesHostIPC: Bool = false
+  /// Whether cgroups of version 1 count swap, which a memory limit then includes.
+  var limitsSwap: Bool = false
+  /// What is masked on this machine besides the usual.
+  var maskedPaths: [String] = []
 
   static let defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
@@ -136,7 +143,8 @@ struct RuntimeBundle {
     // The first is named again, as Kubernetes' other runtimes do: a program may ask for the list alone.
     let primary = Int64(identity.group)
     let ofImage = security.joinsGroupsOfImage ? identity.groups.map(Int64.init) : []
-    let groups = [primary] + (ofImage + security.supplementalGroups).filter { $0 != primary }
+    var seen: Set<Int64> = []
+    let groups = ([primary] + ofImage + security.supplementalGroups).filter { seen.insert($0).inserted }
     process["user"]["additionalGids"] = .array(groups.map { Value($0) })
     if let adjustment = configuration.resources.oomScoreAdjustment {
       process["oomScoreAdj"] = Value(max(adjustment, leastOOMScoreAdjustment))
@@ -158,30 +166,37 @@ struct RuntimeBundle {
     } else if propagations.contains(.fromNode) {
       linux["rootfsPropagation"] = "rslave"
     }
-    if security.isPrivileged {
-      linux["devices"] = .array(hostDevices)
-    } else {
+    for entry in hostDevices where !devices.contains(where: { $0.entry["path"] == entry["path"] }) {
+      linux["devices"].append(entry)
+    }
+    for device in devices { linux["devices"].append(device.entry) }
+    if !security.isPrivileged {
       if let profile = security.systemCallProfile {
         linux["seccomp"] = profile
       } else if security.filtersSystemCalls {
         linux["seccomp"] = SeccompProfile.json(capabilities)
       }
+    }
+    if !security.isPrivileged, !security.hasUnmaskedProc {
       linux["maskedPaths"] = [
         "/proc/acpi", "/proc/asound", "/proc/kcore", "/proc/keys", "/proc/latency_stats",
         "/proc/timer_list", "/proc/timer_stats", "/proc/sched_debug", "/proc/scsi", "/sys/firmware",
-        "/sys/devices/virtual/powercap",
+        "/sys/devices/virtual/powercap", "/proc/interrupts",
       ]
+      for path in maskedPaths { linux["maskedPaths"].append(Value(path)) }
       linux["readonlyPaths"] = [
         "/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger",
       ]
     }
-    return [
+    var document: Value = [
       "ociVersion": "1.0.2",
       "process": process,
       "root": ["path": "rootfs", "readonly": Value(security.hasReadOnlyRoot)],
       "mounts": .array(mounts),
       "linux": linux,
     ]
+    for (key, value) in configuration.annotations.sorted(by: <) { document["annotations"][key] = Value(value) }
+    return document
   }
 
   private var resources: Value {
@@ -204,10 +219,20 @@ struct RuntimeBundle {
         allow(1, 3), allow(1, 5), allow(1, 7), allow(1, 8), allow(1, 9), allow(5, 0), allow(5, 2),
         allow(136, nil), allow(10, 200),
       ]
+      for (entry, permissions) in self.devices {
+        devices.append([
+          "allow": true, "type": entry["type"], "major": entry["major"], "minor": entry["minor"],
+          "access": Value(permissions.isEmpty ? "rwm" : permissions),
+        ])
+      }
     }
     var value: Value = ["devices": .array(devices)]
     let limits = configuration.resources
     if let memory = limits.memoryLimitBytes { value["memory"]["limit"] = Value(memory) }
+    if let memory = limits.memoryLimitBytes, limitsSwap { value["memory"]["swap"] = Value(memory) }
+    for (size, bytes) in limits.hugePageLimits.sorted(by: <) {
+      value["hugepageLimits"].append(["pageSize": Value(size), "limit": Value(bytes)])
+    }
     if let shares = limits.cpuShares { value["cpu"]["shares"] = Value(shares) }
     if let quota = limits.cpuQuota {
       value["cpu"]["quota"] = Value(quota)
@@ -245,12 +270,18 @@ struct RuntimeBundle {
     for (index, path) in imageVolumes.enumerated() {
       mounts.append(bind(ImageVolumes.directory(index, in: containerDirectory), path, ["rw"]))
     }
-    var binds = [(target: "/dev/shm", mount: bind(sandboxDirectory + "/shm", "/dev/shm", ["rw"]))]
-    let targets = Set(configuration.mounts.map(\.target))
+    let targets = Set(configuration.mounts.map { "/" + $0.target.split(separator: "/").joined(separator: "/") })
+    // A volume replaces the usual mount at its place. The node's `/dev` brings its own terminals and queues.
+    mounts.removeAll { mount in
+      let place = mount["destination"].string ?? ""
+      return targets.contains(place) || targets.contains("/dev") && place.hasPrefix("/dev/")
+    }
+    let memory = bind(usesHostIPC ? "/dev/shm" : sandboxDirectory + "/shm", "/dev/shm", ["rw"])
+    var binds = targets.contains("/dev/shm") ? [] : [(target: "/dev/shm", mount: memory)]
     for (name, target) in [
       ("hosts", "/etc/hosts"), ("hostname", "/etc/hostname"), ("resolv.conf", "/etc/resolv.conf"),
     ] where !targets.contains(target) {
-      let root = configuration.security.hasReadOnlyRoot ? "ro" : "rw"
+      let root = configuration.security.hasReadOnlyRoot && name != "hosts" ? "ro" : "rw"
       binds.append((target, bind("\(sandboxDirectory)/\(name)", target, [root])))
     }
     let message = configuration.terminationMessagePath

@@ -8,7 +8,7 @@ import Primitives
 /// The files of a sandbox, in its directory:
 ///
 /// ```
-/// sandbox.json                   what the agent asked for; written once
+/// sandbox.json                   what the agent asked for, and its addresses
 /// shim.json                      which process is the shim; gone once the sandbox has ended
 /// holder.json, pause             which process keeps the namespaces for another shim, and its program
 /// unfinished                     there until the sandbox has its network and is one that containers can use
@@ -18,6 +18,7 @@ import Primitives
 /// shm/                           their /dev/shm (seen only in the shim's mount namespace)
 /// memory/                        a tmpfs for files that hold a container's environment (the same): ID.json, the
 ///                                specifications of execs, and crun/, where crun keeps a copy of each configuration
+/// userns                         a mount of the pod's user namespace, if it has one (the same)
 /// processes/                     the bundle of the process that holds a shared process namespace, if there is one
 /// containers/ID/container.json   what the agent asked for; written anew when it is resized
 ///               config.json      a link to the OCI runtime configuration, memory/ID.json
@@ -70,6 +71,7 @@ struct SandboxRecord: Sendable {
   /// That of the other family, in a dual-stack cluster.
   var secondAddress: IPAddress?
   var addresses: [IPAddress] { [address, secondAddress].compactMap { $0 } }
+  /// Nil unless it is on the node's bridge.
   var gateway: IPAddress?
   var prefixLength: Int
   var cgroups: Cgroups
@@ -84,6 +86,8 @@ struct SandboxRecord: Sendable {
   var sysctls: [String: String]
   /// The pod's `terminationGracePeriodSeconds`; nil in records of older versions.
   var graceSeconds: Int64?
+  /// The root of its user namespace; nil with the node's users.
+  var firstHostID: UInt32?
 
   var json: Value {
     var value: Value = [
@@ -94,8 +98,9 @@ struct SandboxRecord: Sendable {
       "cgroups": Value(cgroups.rawValue), "cgroupPath": Value(cgroupPath),
       "crun": Value(crunPath), "crunRoot": Value(crunRoot), "layers": Value(layersDirectory),
     ]
-    if let address, let gateway {
-      value["address"] = Value(address.description)
+    if let firstHostID { value["firstHostID"] = Value(firstHostID) }
+    if let address { value["address"] = Value(address.description) }
+    if let gateway {
       value["gateway"] = Value(gateway.description)
       value["prefixLength"] = Value(prefixLength)
     }
@@ -147,6 +152,7 @@ struct SandboxRecord: Sendable {
     }
     hostPorts = value["hostPorts"].elements.compactMap { HostPort(json: $0) }
     graceSeconds = value["graceSeconds"].integer
+    firstHostID = value["firstHostID"].int.flatMap { UInt32(exactly: $0) }
     sysctls = [:]
     for member in value["sysctls"].members { sysctls[member.key] = member.value.string }
   }
@@ -180,6 +186,7 @@ struct SandboxRecord: Sendable {
     memoryVolumes = configuration.memoryVolumes
     hostPorts = configuration.hostPorts
     sysctls = configuration.sysctls
+    firstHostID = configuration.userNamespace?.firstHostID
     graceSeconds = configuration.graceSeconds
   }
 }

@@ -76,8 +76,9 @@ extension Shim {
   private mutating func launch(
     _ id: ContainerID, _ record: ContainerRecord, _ directory: String
   ) throws -> RunningContainer {
-    try mountRoot(record, directory)
-    try ImageVolumes.fill(record.imageVolumes, in: directory)
+    let users = PodUsers(self.record, in: self.directory)
+    try mountRoot(record, directory, users)
+    try ImageVolumes.fill(record.imageVolumes, in: directory, firstHostID: users?.firstHostID ?? 0)
     // Once crun has made the container they are mounted there.
     defer { for part in record.parts { part.unmount() } }
     for part in record.parts { try part.mount() }
@@ -114,11 +115,14 @@ extension Shim {
         ends[0] = pair[0]
       }
     }
-    let created = crun.run(
-      arguments + [id.rawValue], log: errors, input: ends[0], output: ends[1], error: ends[2])
+    func create() -> Int32? {
+      crun.run(arguments + [id.rawValue], log: errors, input: ends[0], output: ends[1], error: ends[2])
+    }
+    let created = if let users { try users.withBundle(directory, create) } else { create() }
     guard created == 0 else { throw Self.failure("create", created, errors) }
     self.record.cgroups.endTogether(record.cgroupPath)
     self.record.cgroups.forbidSwap(record.cgroupPath)
+    self.record.cgroups.limitHugePageReservations(record.cgroupPath)
     if record.hasTerminal {
       // crun has sent it before it ended.
       terminal = try SystemError.check(
@@ -157,11 +161,12 @@ extension Shim {
   }
 
   /// Mounts the container's root: the image's layers, and a directory for what it writes.
-  private mutating func mountRoot(_ record: ContainerRecord, _ directory: String) throws(SystemError) {
+  private mutating func mountRoot(_ record: ContainerRecord, _ directory: String, _ users: PodUsers?) throws {
     let root = directory + "/rootfs"
     for name in ["rootfs", "upper", "work"] {
       try Disk.makeDirectories("\(directory)/\(name)", mode: 0o755)
     }
+    try users?.own(directory + "/upper")
     if record.layers.isEmpty {
       // An image without layers is an empty root.
       try SystemError.check(
@@ -181,12 +186,18 @@ extension Shim {
         throw SystemError("link", layer)
       }
     }
-    guard chdir(links) == 0 else { throw SystemError("chdir", links) }
-    defer { chdir("/") }
     let lower = layers.indices.map { "\($0)" }.joined(separator: ":")
     let options = "lowerdir=\(lower),upperdir=\(directory)/upper,workdir=\(directory)/work"
-    try SystemError.check(
-      clinux_mount("overlay", root, "overlay", 0, options), "mount overlay", root)
+    func mount(layersIn place: String) throws {
+      guard chdir(place) == 0 else { throw SystemError("chdir", place) }
+      defer { chdir("/") }
+      try SystemError.check(clinux_mount("overlay", root, "overlay", 0, options), "mount overlay", root)
+    }
+    guard let users else { return try mount(layersIn: links) }
+    try users.withStaging { staging in
+      for number in layers.indices { try users.bind("\(links)/\(number)", at: "\(staging)/\(number)") }
+      try mount(layersIn: staging)
+    }
   }
 
   // MARK: Running

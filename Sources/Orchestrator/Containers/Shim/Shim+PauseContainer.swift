@@ -26,9 +26,13 @@ extension Shim {
       PauseContainer.bundle(record.cgroups, cgroupPath: "\(record.cgroupPath)/\(record.id)"),
       to: own + "/config.json", isDurable: false)
     let errors = own + "/crun.log"
-    let code = Crun(record).run(
-      ["run", "--detach", "--bundle", own, "--pid-file", own + "/pid", record.id.rawValue],
-      log: errors)
+    func run() -> Int32? {
+      Crun(record).run(
+        ["run", "--detach", "--bundle", own, "--pid-file", own + "/pid", record.id.rawValue], log: errors)
+    }
+    let users = PodUsers(record, in: directory)
+    try users?.own(own + "/rootfs")
+    let code = if let users { try users.withBundle(own, run) } else { run() }
     guard code == 0 else { throw failure("run", code, errors) }
     guard let pid = Disk.readLine(own + "/pid").flatMap({ pid_t($0) }) else {
       throw RuntimeError(.startFailed, "crun wrote no process id")

@@ -16,8 +16,8 @@ import Linux
 /// One process per pod, `martlet shim`, is all of that at once:
 ///
 /// - It starts in new mount, network, IPC and host-name namespaces. Containers join its network, IPC and
-///   host name by path (`/proc/PID/ns/…`), so they reach each other on localhost. Nothing is bind-mounted
-///   to keep namespaces alive: they end with their processes, the kernel then removes the network cable,
+///   host name by path (`/proc/PID/ns/…`), so they reach each other on localhost. Only ``CNINetwork`` mounts
+///   one on the node. Otherwise they end with their processes, the kernel then removes the veth pair,
 ///   and no crash can leave one behind.
 /// - It leaves the agent's cgroup. If it is killed, another one adopts its containers (`Shim+Takeover.swift`).
 /// - Every mount a pod needs (overlay roots, memory volumes, `/dev/shm`) is made in its mount
@@ -155,6 +155,7 @@ public struct Shim: ~Copyable {
   }
 
   private static func setUpNamespaces(_ record: SandboxRecord, _ directory: String) throws {
+    try PodUsers(record, in: directory)?.create()
     if !record.usesHostNetwork {
       let name = record.hostname
       try SystemError.check(clinux_sethostname(name, name.utf8.count), "set the host name", name)

@@ -27,12 +27,13 @@ extension Agent {
     while !Task.isCancelled {
       let facts = MachineFacts.read(directory: settings.directory, addresses: settings.addresses)
       let images = (try? await runtime.listImages()) ?? []
-      let node = NodeObject(
+      var node = NodeObject(
         name: settings.nodeName, port: port, runtimeVersion: runtime.version,
         version: settings.version, images: images,
-        podCIDRs: settings.assignedPodCIDR == nil ? runtime.network?.settings.blocks ?? [] : [],
+        podCIDRs: settings.assignedPodCIDR == nil ? runtime.network?.settings.blocks ?? settings.podCIDRs : [],
         pressures: pressure.conditions, registration: settings.registration,
         externalAddresses: settings.externalAddresses, networkOutage: await pathMonitor?.outage)
+      node.notReadyMessage = notReadyMessage
       var delay = settings.statusInterval
       do {
         if !isRegistered {
@@ -48,6 +49,9 @@ extension Agent {
           _ = try? await within(Limits.retry) { try await self.writeLease() }
         }
         try await announceServingKey(on: known)
+        try await syncNetwork(with: known)
+        node.notReadyMessage = notReadyMessage
+        let isReady = node.notReadyMessage == nil
         if lastReport == nil {
           events.record(known, .normal, reason: "Starting", message: "Starting kubelet.")
           reportMissingTaints(of: known)
@@ -63,7 +67,9 @@ extension Agent {
         if isDue || comparable != lastStatus || !NodeView(known).isReady {
           try await client.patch(
             .nodes, name: settings.nodeName, .merge, ["status": status], subresource: "status")
-          if lastReport == nil || !NodeView(known).isReady { tell(of: known, "NodeReady") }
+          if lastReport == nil || NodeView(known).isReady != isReady {
+            tell(of: known, isReady ? "NodeReady" : "NodeNotReady")
+          }
           for kind in Pressure.allCases where NodeObject.has(kind, status) != NodeObject.has(kind, known["status"]) {
             tell(of: known, "Node" + kind.words(isOn: NodeObject.has(kind, status)).reason)
           }

@@ -62,6 +62,8 @@ public final class Agent: Sendable {
     public var clusterDNS: String?
     /// Asks the API server for the pod CIDR; nil where `--pod-cidr` sets it.
     public var assignedPodCIDR: AssignedPodCIDR?
+    /// Those of `--pod-cidr`, on a node with CNI plug-ins.
+    public var podCIDRs: [CIDR] = []
     /// How often the node is looked at for its status.
     public var statusInterval: Duration = .seconds(10)
     /// How often what pods use is looked at.
@@ -160,7 +162,7 @@ public final class Agent: Sendable {
       .pods, client: client, fieldSelector: "spec.nodeName=\(settings.nodeName)", log: logger)
     self.pods = pods
     services = Informer(.services, client: client, log: logger)
-    let nameServer = settings.clusterDNS ?? runtime.network.map { "\($0.gateway)" }
+    let nameServer = settings.clusterDNS ?? (runtime.network?.gateway ?? settings.linkAddress(runtime))?.description
     let api = KubePodAPI(
       client: client, recorder: recorder, services: services,
       references: ReferencedObjects(client: client, log: logger))
@@ -171,7 +173,8 @@ public final class Agent: Sendable {
     mirrors = MirrorPods(client: client, base: api, nodeName: settings.nodeName, paths: paths)
     environment = PodWorker.Environment(
       runtime: runtime, api: api, paths: paths, addresses: settings.addresses,
-      podCIDRs: runtime.network?.settings.blocks ?? [], nodeName: settings.nodeName,
+      podCIDRs: runtime.network?.settings.blocks ?? runtime.settings.serviceBlocks,
+      pluginNetwork: settings.usesCNI ? PluginNetworkState() : nil, nodeName: settings.nodeName,
       mounts: volumeManager, resolver: settings.resolver,
       names: nameServer.map { .init(server: $0, domain: settings.clusterDomain) },
       admission: PodAdmission(
@@ -224,8 +227,7 @@ public final class Agent: Sendable {
     try await runtime.recover()
     publishLogs()
     await recoverVolumes()
-    try runtime.network?.prepare()
-    await runtime.reconnectPods()
+    try await prepareNetwork()
     let pods = pods
     let sampler = ResourceSampler(runtime: runtime)
     let metrics = MetricsEndpoints(
@@ -256,6 +258,7 @@ public final class Agent: Sendable {
       group.addTask { await self.keepCertificate(of: listener) }
       group.addTask { try await self.keepNode(port: port) }
       group.addTask { await self.keepLease() }
+      group.addTask { await self.watchReadiness() }
       group.addTask { await EvictionManager(agent: self).run() }
       group.addTask { await pods.run() }
       group.addTask { await self.followImports() }
@@ -267,19 +270,19 @@ public final class Agent: Sendable {
       group.addTask { await self.passEvents() }
       if let staticPods { group.addTask { await staticPods.run() } }
       group.addTask { await sampler.run(every: self.settings.samplingInterval) }
-      if let network = runtime.network {
+      if runtime.network != nil {
         group.addTask { [pathMonitor, events, runtime] in
           await pathMonitor?.run(events: events) { mtu in
             await runtime.setPodMTU(UInt32(mtu))
             await runtime.hostPorts.repair()
           }
         }
-        if settings.clusterDNS == nil {
-          let names = ClusterNameService(
-            domain: settings.clusterDomain, resolver: settings.resolver, services: services, client: client,
-            logger: logger)
-          group.addTask { await names.run(podCIDR: network.settings.block) }
-        }
+      }
+      if settings.clusterDNS == nil, let address = environment.names.flatMap({ IPAddress($0.server) }) {
+        let names = ClusterNameService(
+          domain: settings.clusterDomain, resolver: settings.resolver, services: services, client: client,
+          logger: logger)
+        group.addTask { await names.run(address: address) }
       }
       // The first failure ends the agent; so does cancellation.
       do {

@@ -56,6 +56,7 @@ public enum NodeCleanup {
     MountTable.unmountAll(below: directory, except: isOperatorsDisk)
     Cgroups.detect().removeRootIfEmpty(settings.cgroupParent)
     try removeLinks(bridge: settings.bridge, sandboxes: sandboxes)
+    if Disk.exists(settings.root) { try NameServerLink.remove() }
     try await PathMonitor.remove(directory: directory, bridge: settings.bridge)
     guard !hasPodLinks, NftCommand.path != nil else { return }
     do {

@@ -77,6 +77,8 @@ struct NodeObject: Sendable {
   var externalAddresses: [IPAddress] = []
   /// Why the other nodes don't reach this one's pods; nil while they do.
   var networkOutage: String?
+  /// Why the node is not ready; nil if it is.
+  var notReadyMessage: String?
 
   enum Limits {
     /// Most images that the status lists.
@@ -182,7 +184,9 @@ struct NodeObject: Sendable {
     } else if reason == "PathDown" || reason == "PathUp" {
       own.append(condition("NetworkUnavailable", false, "PathUp", "the other nodes reach the pods of this node"))
     }
-    own.append(condition("Ready", true, "KubeletReady", "kubelet is posting ready status"))
+    own.append(
+      notReadyMessage.map { condition("Ready", false, "KubeletNotReady", $0) }
+        ?? condition("Ready", true, "KubeletReady", "kubelet is posting ready status"))
     let types = Set(own.compactMap { $0["type"].string })
     let foreign = previous["conditions"].elements.filter {
       !types.contains($0["type"].string ?? "")

@@ -31,6 +31,9 @@ public struct DoctorSocket: Sendable {
     public var domain: String
     /// The cluster IP of the Service `kubernetes`; nil until the agent has reached the API.
     public var serviceAddress: String?
+    /// Whether plug-ins connect the pods; nil from an earlier release.
+    public var usesCNI: Bool?
+    public var notReadyMessage: String?
   }
 
   public enum Pod: Codable, Sendable {
@@ -110,8 +113,9 @@ public struct DoctorSocket: Sendable {
       name: agent.settings.nodeName, pid: getpid(), pidNamespace: Disk.target(ofLink: "/proc/self/ns/pid"),
       bridge: agent.runtime.settings.bridge, port: agent.settings.port,
       upstreamServers: ResolverConfiguration(agent.settings.resolver.text).servers,
-      nameServer: agent.settings.clusterDNS ?? agent.runtime.network?.gateway.description,
+      nameServer: agent.environment.names?.server,
       domain: agent.settings.clusterDomain,
-      serviceAddress: agent.services.get(namespace: "default", name: "kubernetes")?["spec"]["clusterIP"].string)
+      serviceAddress: agent.services.get(namespace: "default", name: "kubernetes")?["spec"]["clusterIP"].string,
+      usesCNI: agent.settings.usesCNI, notReadyMessage: agent.notReadyMessage)
   }
 }

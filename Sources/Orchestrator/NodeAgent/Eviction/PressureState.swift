@@ -19,6 +19,8 @@ final class PressureState: Sendable {
     sleeper?.cancel()
   }
 
+  func wake() { state.withLock { $0.sleeper }?.cancel() }
+
   /// Sleeps until the time is over or the conditions are no longer `known`. For one task at a time.
   func sleep(for duration: Duration, while known: Set<Pressure>?) async {
     let sleeper = Task { try await Task.sleep(for: duration) }

@@ -186,6 +186,8 @@ public struct PodLifecycle: Sendable {
   public mutating func started(_ container: String) { failures[container] = nil }
 
   public mutating func sandboxFailed(_ message: String, now: Timestamp) {
+    // At most 16 s: nothing tells when a network plug-in's daemon is back.
+    if let count = sandboxFailure?.count { sandboxFailure?.count = min(count, 3) }
     sandboxFailure = Self.failure(
       after: sandboxFailure, "FailedCreatePodSandBox", message, now, firstSeconds: 2)
   }

@@ -11,20 +11,11 @@ struct Confinement: Sendable {
 
   static var ofMachine: Confinement {
     Confinement(
-      hasAppArmor: Disk.readLine("/sys/module/apparmor/parameters/enabled") == "Y",
+      hasAppArmor: AppArmorProfile.isEnabled,
       hasSELinux: Disk.readLine("/sys/fs/selinux/enforce") == "1")
   }
 
-  /// - Throws: ``RuntimeError`` if the pod asks for a sandbox that this node can't make.
-  static func checkSandbox(of pod: PodManifest) throws {
-    guard pod.object["spec"]["hostUsers"] == false else { return }
-    throw RuntimeError(
-      .invalidConfiguration,
-      "hostUsers: false asks for a user namespace, which this node does not support; "
-        + "without the field the pod runs with the node's users")
-  }
-
-  /// The name of the profile that a container runs under; nil for none. The container's field comes first, then the
+  /// The name of the profile that a container asks for, if any. The container's field comes first, then the
   /// annotation for it, then the pod's field. Source: Kubernetes, "Restrict a Container's Access to Resources with
   /// AppArmor".
   func appArmorProfile(_ pod: PodManifest, _ container: Value) throws -> String? {
@@ -37,7 +28,8 @@ struct Confinement: Sendable {
       }
     }
     if profile.isNull { profile = pod.object["spec"]["securityContext"]["appArmorProfile"] }
-    guard let type = profile["type"].string, type != "Unconfined" else { return nil }
+    guard let type = profile["type"].string else { return nil }
+    if type == "Unconfined" { return AppArmorProfile.unconfined }
     // As with seccomp, a privileged container is exempt from the runtime's own profile.
     if type == "RuntimeDefault", container["securityContext"]["privileged"] == true { return nil }
     guard hasAppArmor else { throw PreparationError("Cannot enforce AppArmor: AppArmor is not enabled on the host") }
@@ -48,24 +40,22 @@ struct Confinement: Sendable {
     return name
   }
 
-  /// Without SELinux a label confines nothing on any Kubernetes node, and ``unsupported(_:)`` reports it.
+  /// Without SELinux a label confines nothing on any Kubernetes node, and ``unsupported(_:usesCNI:)`` reports it.
   func checkSELinux(_ pod: PodManifest, _ container: Value) throws {
     guard hasSELinux, Self.hasLabel(container) || Self.hasLabel(pod.object["spec"]) else { return }
     throw PreparationError("Cannot enforce seLinuxOptions: this node gives containers no SELinux labels")
   }
 
   /// Settings that have no effect here, for an event.
-  static func unsupported(_ pod: PodManifest) -> [String] {
+  static func unsupported(_ pod: PodManifest, usesCNI: Bool = false) -> [String] {
     let spec = pod.object["spec"]
     var found: [String] = []
-    // Such a pod may still run from an earlier release.
-    if spec["hostUsers"] == false { found.append("spec.hostUsers") }
     if ([spec] + spec["initContainers"].elements + spec["containers"].elements).contains(where: hasLabel) {
       found.append("seLinuxOptions")
     }
     if !spec["resourceClaims"].isEmpty { found.append("spec.resourceClaims") }
     let limits = ["kubernetes.io/ingress-bandwidth", "kubernetes.io/egress-bandwidth"]
-    return found + limits.filter { pod.object["metadata"]["annotations"].has($0) }
+    return found + limits.filter { !usesCNI && pod.object["metadata"]["annotations"].has($0) }
   }
 
   private static func hasLabel(_ owner: Value) -> Bool {

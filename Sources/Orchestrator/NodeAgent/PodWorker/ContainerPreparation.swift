@@ -53,9 +53,7 @@ struct ContainerPreparation: Sendable {
     configuration.security.appArmorProfile = try await Disk.onThread {
       let confinement = Confinement.ofMachine
       try confinement.checkSELinux(pod, spec)
-      let profile = try confinement.appArmorProfile(pod, spec)
-      if profile == AppArmorProfile.name { try AppArmorProfile.load() }
-      return profile
+      return try confinement.appArmorProfile(pod, spec)
     }
     if let path = spec["terminationMessagePath"].string, !path.isEmpty {
       configuration.terminationMessagePath = path
@@ -353,6 +351,7 @@ struct ContainerPreparation: Sendable {
     if let group = shared["fsGroup"].integer { result.supplementalGroups.append(group) }
     result.joinsGroupsOfImage = shared["supplementalGroupsPolicy"] != "Strict"
     result.isPrivileged = own["privileged"].bool ?? false
+    result.hasUnmaskedProc = own["procMount"] == "Unmasked" && pod.object["spec"]["hostUsers"] == false
     result.hasReadOnlyRoot = own["readOnlyRootFilesystem"].bool ?? false
     result.allowsPrivilegeEscalation = own["allowPrivilegeEscalation"].bool ?? true
     result.filtersSystemCalls = seccompProfile(pod, spec)["type"] == "RuntimeDefault"

@@ -23,10 +23,10 @@ extension PodWorker {
       try await AgentMetrics.operation("remove_container") { try await runtime.removeContainer(id) }
       try await Disk.onThread { [paths = environment.paths] in KubeletLogs(paths: paths).removeDanglingLinks() }
     case .stopSandbox(let id):
-      try await AgentMetrics.operation("stop_podsandbox") { try await runtime.stopPodSandbox(id) }
+      try await endSandbox("stop_podsandbox") { try await runtime.stopPodSandbox(id) }
       await removeSecretsFromDisk()
     case .removeSandbox(let id):
-      try await AgentMetrics.operation("remove_podsandbox") { try await runtime.removePodSandbox(id) }
+      try await endSandbox("remove_podsandbox") { try await runtime.removePodSandbox(id) }
     case .removeFiles:
       try await Disk.onThread { [paths = environment.paths, uid = pod.uid] in
         try paths.remove(uid: uid)
@@ -136,7 +136,8 @@ extension PodWorker {
     if !hasAnnouncedLimits {
       hasAnnouncedLimits = true
       let ports = HostPort.omissions(pod, podCIDRs: environment.podCIDRs)
-      let missing = Confinement.unsupported(pod) + PodVolumes.omissions(pod) + ports
+      let unsupported = Confinement.unsupported(pod, usesCNI: environment.pluginNetwork != nil)
+      let missing = unsupported + PodVolumes.omissions(pod) + ports
       if !missing.isEmpty {
         announce(
           "NotSupported", "this node does not support: " + missing.joined(separator: ", "),

@@ -3,14 +3,22 @@ import Containers
 import KubeAPI
 import KubeClient
 import Linux
+import Synchronization
 
 /// The pod's environment.
 extension PodWorker {
   func createSandbox(_ attempt: Int) async {
+    if !pod.usesHostNetwork, let problem = environment.pluginNetwork?.problem.withLock({ $0 }) {
+      announce("NetworkNotReady", "network is not ready: \(problem)", isWarning: true)
+      return lifecycle.sandboxFailed(problem, now: .wallClock())
+    }
     let spec = pod.object["spec"]
     var configuration = SandboxConfiguration(
       name: pod.name, namespace: pod.namespace, uid: pod.uid)
     configuration.attempt = attempt
+    let metadata = pod.object["metadata"]
+    for member in metadata["labels"].members { configuration.labels[member.key] = member.value.string }
+    for member in metadata["annotations"].members { configuration.annotations[member.key] = member.value.string }
     configuration.graceSeconds = pod.graceSeconds
     configuration.network = pod.usesHostNetwork ? .host : .pod
     name(&configuration)
@@ -32,7 +40,11 @@ extension PodWorker {
     }
     await removeSecretsFromDisk()
     do {
-      try Confinement.checkSandbox(of: pod)
+      if spec["hostUsers"] == false {
+        configuration.userNamespace = try await Disk.onThread { [paths = environment.paths, uid = pod.uid] in
+          try UserNamespaceRanges.allocate(for: uid, paths: paths)
+        }
+      }
       configuration.sharedPaths = try await Disk.onThread { [preparation, pod] in preparation.sharedPaths(pod) }
       // What the node allows may have changed since it took the pod.
       if let problem = environment.admission?.forbiddenSysctl(of: pod) {
@@ -52,6 +64,20 @@ extension PodWorker {
       announce(
         "FailedCreatePodSandBox", "Failed to create pod sandbox: \(error)", isWarning: true)
       lifecycle.sandboxFailed("\(error)", now: .wallClock())
+    }
+  }
+
+  /// Ends the back-off after a sandbox that failed.
+  func retrySandbox() {
+    lifecycle.sandboxCreated()
+    poke()
+  }
+
+  /// A failure is an event too: a network plug-in can keep a pod `Terminating`.
+  func endSandbox(_ operation: String, _ work: @Sendable () async throws -> Void) async throws {
+    do { try await AgentMetrics.operation(operation, work) } catch  where !Task.isCancelled {
+      announce("FailedKillPod", "error killing pod: \(error)", isWarning: true)
+      throw error
     }
   }
 

@@ -21,7 +21,10 @@ actor PodWorker {
     var api: any PodAPI
     let paths: PodPaths
     let addresses: [String]
+    /// Ranges of the pods' address families.
     var podCIDRs: [CIDR] = []
+    /// Nil unless CNI plug-ins connect the pods.
+    var pluginNetwork: PluginNetworkState?
     let nodeName: String
     /// Nil for a node without `csi` and `nfs` volumes.
     var mounts: VolumeManager?

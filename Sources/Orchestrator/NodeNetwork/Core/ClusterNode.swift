@@ -5,6 +5,8 @@ import Primitives
 public struct PathOptions: Hashable, Sendable {
   public enum Mode: String, CaseIterable, Sendable {
     case auto, routes, vxlan
+    /// Plug-ins connect the pods. Such a node keeps no paths, and publishes no options.
+    case cni
   }
 
   static let annotation: String = "martlet.io/pod-network"

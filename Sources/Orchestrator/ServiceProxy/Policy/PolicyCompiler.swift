@@ -281,7 +281,10 @@ struct PolicyCompiler {
         peer["ipBlock"].isNull && Self.selector(peer["podSelector"], or: .nothing).matches(Self.dnsLabels)
           && namespaces(of: peer, policy).contains(Self.dnsNamespace)
       }
-    guard isPeer, let gateway = podCIDR?.gateway else { return [] }
+    guard isPeer else { return [] }
+    let linked = nodes.lazy.compactMap(\.nameServer).first { IPFamily($0) == family }
+    let servers = [podCIDR?.gateway, linked].compactMap { $0 }.sorted().map { $0...$0 }
+    guard !servers.isEmpty else { return [] }
     return Self.dnsPorts.filter { own in
       ports.isEmpty
         || ports.contains { port in
@@ -289,7 +292,7 @@ struct PolicyCompiler {
             && (port["port"].string == own.name || Self.numbers(port)?.contains(53) == true)
         }
     }.map {
-      Allowance(peer: .addresses([gateway...gateway]), ports: .numbers($0.transport, [53...53]), policy: policy.name)
+      Allowance(peer: .addresses(servers), ports: .numbers($0.transport, [53...53]), policy: policy.name)
     }
   }
 }

@@ -1,7 +1,9 @@
 import KubeAPI
 import KubeClient
+import Linux
 import Logging
 import Netfilter
+import NodeNetwork
 import Primitives
 import Synchronization
 
@@ -75,7 +77,12 @@ public final class PolicyEnforcer: Sendable {
       group.addTask { while (try? await Task.sleep(for: Limits.check)) != nil { self.doubt() } }
       group.addTask { for await _ in NftMonitor.tableRemovals() { self.doubt() } }
     }
-    if removesRulesOnExit, hasNftables { try? await write(DualPolicyRules(), after: nil) }
+    if removesRulesOnExit { await removeRules() }
+  }
+
+  /// Removes the rules, whichever proxy wrote them.
+  public func removeRules() async {
+    if hasNftables { try? await write(DualPolicyRules(), after: nil) }
   }
 
   private func doubt() {
@@ -174,6 +181,12 @@ public final class PolicyEnforcer: Sendable {
     if old == nil, rules.v6.isEmpty { try? await NftCommand.run(NftCommand.removal(of: PolicyScript.table(.v6))) }
     let script = PolicyScript.change(from: old, to: rules)
     if script.isEmpty { return }
+    if nodes.list().contains(where: { NameServerLink.address(of: $0) != nil }), !Disk.exists("/proc/sys/net/bridge") {
+      complain(
+        of: rules.policies.subtracting(old?.policies ?? []),
+        "Enforced on node \(nodeName) for routed packets only: its kernel lacks br_netfilter, so pods on a CNI "
+          + "plugin's bridge reach each other")
+    }
     do {
       try await NftCommand.run(script)
     } catch {

@@ -1,4 +1,5 @@
 import KubeAPI
+import NodeNetwork
 import Primitives
 
 /// What network policies see of a node: the source addresses that its own and masqueraded traffic may have.
@@ -7,10 +8,13 @@ struct PolicyNode: Equatable, Sendable {
   var addresses: [IPAddress]
   /// The source by VXLAN, and through a ClusterIP.
   var gateways: [IPAddress]
+  /// Where its cluster DNS is, if not at its gateway. The same on all such nodes.
+  var nameServer: IPAddress?
 
   init(_ node: Value) {
     addresses = node["status"]["addresses"].elements.filter { $0["type"] == "InternalIP" }
       .compactMap { IPAddress($0["address"].string ?? "") }
     gateways = CIDR.allAssigned(to: node).map(\.gateway)
+    nameServer = NameServerLink.address(of: node)
   }
 }

@@ -1,0 +1,112 @@
+import CLinux
+import Glibc
+import Images
+import KubeAPI
+import Linux
+
+/// The user namespace of a pod with `hostUsers: false`.
+///
+/// The shim stays the node's root, but lives in network, IPC and host-name namespaces that the pod's user namespace
+/// owns. Layers and volumes are idmapped mounts, so their files keep the owners that any other pod would see.
+///
+/// crun sets a container up as the pod's root, who may not enter the node's data directory. So the shim mounts the
+/// root and the volumes at a *staging directory* meanwhile, in its own mount namespace. That also needs no support
+/// for idmapped mounts from crun.
+struct PodUsers {
+  private static let staging: String = "/run/martlet-userns"
+  private static let length: UInt32 = SandboxConfiguration.UserNamespace.length
+
+  let firstHostID: UInt32
+  /// A mount that keeps the namespace, also for the next shim.
+  private let namespace: String
+
+  /// Nil for a pod with the node's users.
+  init?(_ record: SandboxRecord, in directory: String) {
+    guard let first = record.firstHostID else { return nil }
+    (firstHostID, namespace) = (first, directory + "/userns")
+  }
+
+  /// Creates the user namespace, and moves the calling thread into the namespaces that it owns.
+  func create() throws {
+    guard let sleep = Executable.find("sleep") else { throw RuntimeError(.unavailable, "sleep is not installed") }
+    var helper = ChildProcess(sleep, ["60"])
+    helper.namespaces = CLINUX_NEW_USER | CLINUX_NEW_NETWORK | CLINUX_NEW_IPC | CLINUX_NEW_UTS
+    let pid: pid_t
+    do { pid = try helper.spawn() } catch {
+      throw RuntimeError(
+        .unavailable, "hostUsers: false: cannot create a user namespace (see user.max_user_namespaces): \(error)")
+    }
+    defer {
+      kill(pid, SIGKILL)
+      ChildProcess.wait(for: pid)
+    }
+    for map in ["uid_map", "gid_map"] {
+      try Descriptor(opening: "/proc/\(pid)/\(map)", O_WRONLY).writeAll(Array("0 \(firstHostID) \(Self.length)".utf8))
+    }
+    for name in ["net", "ipc", "uts"] {
+      let other = try Descriptor(opening: "/proc/\(pid)/ns/\(name)", O_RDONLY)
+      try SystemError.check(clinux_setns(other.number, 0), "enter the namespace", name)
+    }
+    try Disk.write([], to: namespace, isDurable: false)
+    try SystemError.check(
+      clinux_mount("/proc/\(pid)/ns/user", namespace, nil, CLINUX_MOUNT_BIND, nil), "mount", namespace)
+  }
+
+  /// Gives a file to the pod's root.
+  func own(_ path: String) throws(SystemError) {
+    guard chown(path, firstHostID, firstHostID) == 0 else { throw SystemError("chown", path) }
+  }
+
+  /// Runs `body` with an empty staging directory, whose path it gets.
+  func withStaging<Result>(_ body: (String) throws -> Result) throws -> Result {
+    try Disk.makeDirectories(Self.staging)
+    try SystemError.check(clinux_mount("tmpfs", Self.staging, "tmpfs", 0, "mode=711"), "mount", Self.staging)
+    defer {
+      _ = clinux_mount("none", Self.staging, nil, CLINUX_MOUNT_PRIVATE | CLINUX_MOUNT_RECURSIVE, nil)
+      _ = clinux_unmount_lazily(Self.staging)
+    }
+    return try body(Self.staging)
+  }
+
+  /// - Parameter options: of an OCI mount. Read-only is set here, since the pod's root could undo what crun sets.
+  func bind(_ source: String, at place: String, isMapped: Bool = true, options: [String] = []) throws {
+    guard let type = Disk.type(source) else { throw SystemError("stat", source) }
+    if type == S_IFDIR { try Disk.makeDirectories(place) } else { try Disk.write([], to: place, isDurable: false) }
+    let users = try Descriptor(opening: namespace, O_RDONLY)
+    let readOnly: Int32 = options.contains("rro") ? 2 : options.contains("ro") ? 1 : 0
+    let outcome = clinux_bind_mapped(source, place, isMapped ? users.number : -1, readOnly)
+    guard outcome < 0 else { return }
+    throw RuntimeError(
+      .unavailable,
+      "hostUsers: false needs Linux 6.3 and file systems with idmapped mounts: "
+        + SystemError("mount", source, number: -outcome).description)
+  }
+
+  /// Rewrites a bundle's configuration for the namespace, and stages its mounts while crun creates the container.
+  func withBundle<Result>(_ bundle: String, _ create: () throws -> Result) throws -> Result {
+    try withStaging { staging in
+      // Behind the link, so that the environment stays in memory.
+      guard let path = Disk.realPath(bundle + "/config.json") else { throw SystemError("find the bundle", bundle) }
+      var document = try Disk.readJSON(path)
+      let mapping: Value = [["containerID": 0, "hostID": Value(firstHostID), "size": Value(Self.length)]]
+      (document["linux"]["uidMappings"], document["linux"]["gidMappings"]) = (mapping, mapping)
+      document["linux"]["namespaces"].append(["type": "user", "path": Value(namespace)])
+      try bind(bundle + "/rootfs", at: staging + "/rootfs", isMapped: false)
+      document["root"]["path"] = Value(staging + "/rootfs")
+      var mounts = document["mounts"].elements
+      for (index, mount) in mounts.enumerated() {
+        let options = mount["options"].strings
+        guard options.contains("rbind") || options.contains("bind"), let source = mount["source"].string else {
+          continue
+        }
+        // An image's volumes were copied from the root, whose owners are mapped already.
+        let isMapped = !source.hasPrefix(SandboxFiles.imageVolumes(bundle) + "/")
+        try bind(source, at: "\(staging)/\(index)", isMapped: isMapped, options: options)
+        mounts[index]["source"] = Value("\(staging)/\(index)")
+      }
+      document["mounts"] = .array(mounts)
+      try Disk.write(document, to: path, isDurable: false)
+      return try create()
+    }
+  }
+}

@@ -1,0 +1,42 @@
+import Containers
+import Linux
+import Synchronization
+
+/// Gives each pod with `hostUsers: false` ids that no other pod of the node and no user of the machine has.
+///
+/// A file in the pod's directory holds its range, which is so kept over restarts and freed with the pod.
+enum UserNamespaceRanges {
+  private static let length: Int = Int(SandboxConfiguration.UserNamespace.length)
+  private static let lock: Mutex<Void> = Mutex(())
+
+  /// Blocks.
+  static func allocate(for uid: String, paths: PodPaths) throws -> SandboxConfiguration.UserNamespace {
+    func file(_ uid: String) -> String { paths.pod(uid) + "/first-host-id" }
+    func recorded(_ uid: String) -> UInt32? { Disk.readLine(file(uid)).flatMap { UInt32($0) } }
+    return try lock.withLock { _ in
+      if let first = recorded(uid) { return .init(firstHostID: first) }
+      let lists = ["/etc/subuid", "/etc/subgid"].map { String(decoding: (try? Disk.read($0)) ?? [], as: UTF8.self) }
+      let taken = Set(Disk.names(in: paths.pods).compactMap(recorded))
+      guard let first = firstFree(taken: taken, subordinateIDs: lists.joined(separator: "\n")) else {
+        throw RuntimeError(.unavailable, "no ids are free for a user namespace: see the user kubelet in /etc/subuid")
+      }
+      try Disk.makeDirectories(paths.pod(uid))
+      try Disk.write(Array("\(first)".utf8), to: file(uid))
+      return .init(firstHostID: first)
+    }
+  }
+
+  /// - Parameter subordinateIDs: lines as in subuid(5). As in Kubernetes, a range of the user `kubelet` is the pods'.
+  static func firstFree(taken: Set<UInt32>, subordinateIDs: String) -> UInt32? {
+    let usable = length..<Int(UInt32.max)
+    var pool = usable
+    var foreign = taken.map { Int($0)..<Int($0) + length }
+    for fields in subordinateIDs.split(separator: "\n").map({ $0.split(separator: ":") }) where fields.count == 3 {
+      guard let first = UInt32(fields[1]), let count = UInt32(fields[2]) else { continue }
+      let range = Int(first)..<Int(first) + Int(count)
+      if fields[0] == "kubelet" { pool = range.clamped(to: usable) } else { foreign.append(range) }
+    }
+    return stride(from: pool.lowerBound, through: pool.upperBound - length, by: length)
+      .first { !foreign.contains(where: ($0..<$0 + length).overlaps) }.map { UInt32($0) }
+  }
+}
