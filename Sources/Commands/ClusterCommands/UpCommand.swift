@@ -119,6 +119,7 @@ struct UpCommand: AsyncParsableCommand {
   @OptionGroup(title: "DNS") var upstream: ResolverFlags
   @OptionGroup(title: "Joining a cluster") var join: JoinFlags
   @OptionGroup(title: "Snapshots") var snapshots: SnapshotScheduleFlags
+  @OptionGroup(title: "Access (give these on one control-plane machine, for all)") var access: ClusterAccessFlags
 
   func run() async throws {
     JoinCredential.hideInThisProcess()

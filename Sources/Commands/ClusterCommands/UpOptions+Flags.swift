@@ -52,8 +52,10 @@ extension UpOptions {
     // The agent and its second name server must give the same answers at the same address.
     let shared = ["--cluster-domain", "--pod-cidr", "--resolv-conf", "--stub-domain"]
     extra["dns", default: []].insert(contentsOf: Self.values(of: shared, in: extra["node"] ?? []), at: 0)
-    self.extra = extra
     join = try flags.join.request()
+    let isWorker = join.map { !$0.isControlPlane } ?? ((try? MachineState(directory: directory))?.workerOf != nil)
+    for word in try flags.access.arguments(isWorker: isWorker) { extra["apiserver", default: []].append(word) }
+    self.extra = extra
     if let join, nodeCount > 1 || nodeCount == 0 && !join.isControlPlane {
       throw UsageFailure("a joining machine runs exactly one node; --no-node needs --control-plane")
     }

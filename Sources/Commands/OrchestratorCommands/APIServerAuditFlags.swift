@@ -6,9 +6,6 @@ import Primitives
 
 /// The audit log, by kube-apiserver's flags. Unlike there, its files are bounded by default.
 struct APIServerAuditFlags: ParsableArguments {
-  @Option(help: ArgumentHelp("Policy (audit.k8s.io/v1) that says which requests are recorded.", valueName: "file"))
-  var auditPolicyFile: String?
-
   @Option(help: ArgumentHelp("Where the audit log is written; - for standard output.", valueName: "file"))
   var auditLogPath: String?
 
@@ -27,7 +24,7 @@ struct APIServerAuditFlags: ParsableArguments {
   // What is always so here.
   @Option(help: .hidden) var auditLogFormat = "json"
 
-  /// Opens the log.
+  /// Opens the log. The policy is among the access flags, which must have been applied.
   func apply(to configuration: inout KubeAPIServer.Configuration) throws {
     guard auditLogFormat == "json" else {
       throw UsageFailure("--audit-log-format \(auditLogFormat): only json is supported")
@@ -37,7 +34,9 @@ struct APIServerAuditFlags: ParsableArguments {
       throw UsageFailure(
         "--audit-log-maxsize must be 0 to 1000000, --audit-log-maxage 0 to 36500, --audit-log-maxbackup 0 or more")
     }
-    if auditPolicyFile == nil, auditLogPath == nil { return }
+    let access = configuration.access.local
+    let auditPolicyFile = access["audit-policy-file"]?.last
+    if auditLogPath == nil, auditPolicyFile == nil || access["audit-webhook-config-file"] != nil { return }
     guard let auditPolicyFile, let auditLogPath, !auditPolicyFile.isEmpty, !auditLogPath.isEmpty else {
       throw UsageFailure("--audit-policy-file and --audit-log-path must be given together")
     }

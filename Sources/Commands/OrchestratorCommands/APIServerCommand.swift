@@ -54,6 +54,7 @@ struct APIServerCommand: AsyncParsableCommand {
   @OptionGroup var peers: APIServerPeerFlags
   @OptionGroup var encryption: APIServerEncryptionFlags
   @OptionGroup var audit: APIServerAuditFlags
+  @OptionGroup(title: "Access") var access: APIServerAccessFlags
 
   @Option(help: "Address to listen on; 0.0.0.0 or :: for all (default: 127.0.0.1; with kubeadm's files, all).")
   var bindAddress: String?
@@ -225,6 +226,7 @@ struct APIServerCommand: AsyncParsableCommand {
         addresses: halves.count > 1 ? halves[1].split(separator: ",").map(String.init) : [])
     }
     try encryption.apply(to: &configuration)
+    access.apply(to: &configuration)
     try audit.apply(to: &configuration)
     return configuration
   }

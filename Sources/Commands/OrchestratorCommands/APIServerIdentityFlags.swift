@@ -31,20 +31,11 @@ struct APIServerIdentityFlags: ParsableArguments {
   @Option(help: "Accept the bootstrap tokens in kube-system, which nodes use to join.")
   var enableBootstrapTokenAuth = true
 
-  @Option(
-    help: ArgumentHelp(
-      "Issuer URL of service account tokens. If repeated, tokens of all issuers are accepted.",
-      valueName: "url"))
-  var serviceAccountIssuer: [String] = []
-
   @Option(help: "Make pods' tokens valid for a year, for programs that read their token only once.")
   var serviceAccountExtendTokenExpiration = true
 
   @Option(help: "Admission plugins to disable. Only ServiceAccount can be, for use without controllers.")
   var disableAdmissionPlugins = ""
-
-  @Option(help: "Node,RBAC (the default), or RBAC: nodes have only the rights that roles give them.")
-  var authorizationMode: [String] = []
 
   // What is always so here. Lists add up when they are repeated, as kube-apiserver's do.
   @Option(help: .hidden) var allowPrivileged = "true"
@@ -69,10 +60,6 @@ struct APIServerIdentityFlags: ParsableArguments {
     configuration.acceptsBootstrapTokens = enableBootstrapTokenAuth
     configuration.clientAuthorityFile = clientCaFile
     configuration.tokenKeyFile = serviceAccountSigningKeyFile
-    guard !serviceAccountIssuer.contains(where: \.isEmpty) else {
-      throw UsageFailure("--service-account-issuer is empty")
-    }
-    configuration.tokenIssuers = serviceAccountIssuer
     configuration.extendsTokenExpiration = serviceAccountExtendTokenExpiration
     let disabled = disableAdmissionPlugins.split(separator: ",")
     if let other = disabled.first(where: { $0 != "ServiceAccount" }) {
@@ -86,13 +73,6 @@ struct APIServerIdentityFlags: ParsableArguments {
     if let both = enabled.first(where: disabled.contains) {
       throw UsageFailure("\(both) is in both --enable-admission-plugins and --disable-admission-plugins")
     }
-    let modes = (authorizationMode.isEmpty ? "Node,RBAC" : authorizationMode.joined(separator: ",")).commaSeparated
-    // AlwaysAllow restricts nothing, so nobody gets in because it is left out.
-    if let other = modes.first(where: { !["Node", "RBAC", "AlwaysAllow"].contains($0) }) {
-      throw UsageFailure("--authorization-mode: \(other) is not supported; use Node,RBAC or RBAC")
-    }
-    guard modes.contains("RBAC") else { throw UsageFailure("--authorization-mode: RBAC can't be disabled") }
-    configuration.authorizesNodes = modes.contains("Node")
     guard allowPrivileged == "true" else {
       throw UsageFailure("--allow-privileged \(allowPrivileged): use Pod Security labels on namespaces")
     }

@@ -6,6 +6,7 @@ import { redraw, restartAll } from './live.js';
 const BEAT = 5000;
 const BEAT_WHILE_LOST = 1500;
 const PATIENCE = 8000;
+const ATTEMPT = 'martlet.sign-in';
 
 export const session = {
   /** Null while nobody is signed in. */
@@ -20,11 +21,33 @@ export const session = {
 /** When the server last answered. */
 let answered = new Date();
 
-/** `credential` is `{ link }` or `{ token }`. */
+/** `credential` is `{ link }`, `{ token }` or `{ code, verifier }`. */
 export async function signIn(credential) {
   const response = await send('/session', { method: 'POST', body: credential });
   setSessionKey(response.headers.get('Martlet-Key'));
   await accept(response);
+}
+
+/** Leaves for the OpenID provider. Only this tab can finish the sign-in. */
+export async function goToProvider() {
+  const { url, state, verifier } = await (await send('/provider', { method: 'POST', body: {} })).json();
+  sessionStorage.setItem(ATTEMPT, JSON.stringify({ state, verifier, view: location.hash }));
+  location.assign(url);
+}
+
+/** The provider's answer leaves the address, and so the browser's history, before anything else happens. */
+async function returnFromProvider(answer) {
+  const attempt = JSON.parse(sessionStorage.getItem(ATTEMPT));
+  sessionStorage.removeItem(ATTEMPT);
+  history.replaceState(null, '', location.pathname + (attempt?.view ?? ''));
+  try {
+    // Some providers leave the state out of a refusal.
+    if (attempt && answer.has('error')) throw new Error(answer.get('error_description') ?? answer.get('error'));
+    if (!attempt || answer.get('state') !== attempt.state) throw new Error('it was not begun in this tab');
+    await signIn({ code: answer.get('code'), verifier: attempt.verifier });
+  } catch (error) {
+    session.notice = `Signing in failed: ${error.message}`;
+  }
 }
 
 export async function signOut() {
@@ -48,6 +71,8 @@ function forget(notice) {
 }
 
 export async function checkSession() {
+  const answer = new URLSearchParams(location.search);
+  if (answer.has('code') || answer.has('error')) await returnFromProvider(answer);
   const key = sessionKey();
   if (!key) return session.user && forget('You have signed out in another tab.');
   try {

@@ -1,6 +1,7 @@
 import Crypto
 import Foundation
 import HTTPServer
+import KubeAPI
 import SwiftASN1
 import Synchronization
 import X509
@@ -27,6 +28,12 @@ public struct UserInfo: Sendable, Equatable {
     name: "system:anonymous", groups: ["system:unauthenticated"])
 
   public var isAnonymous: Bool { groups.contains("system:unauthenticated") }
+
+  /// With the group of all who are authenticated, which a provider or a webhook may have named already.
+  var authenticated: UserInfo {
+    if isAnonymous || name == Self.anonymous.name || groups.contains("system:authenticated") { return self }
+    return UserInfo(name: name, uid: uid, groups: groups + ["system:authenticated"], extra: extra)
+  }
 }
 
 /// Finds out who makes a request: by client certificate, else by bearer token.
@@ -50,8 +57,19 @@ final class Authenticator: Sendable {
   /// The ``Administrator``'s current generation, which is that of the administrator's token.
   private let generation: Int64
   private let certificates = Mutex<[Data: UserInfo]>([:])
+  /// The API's audiences.
+  private let audiences: @Sendable () -> [String]
+  private let now: @Sendable () -> Timestamp
+  /// Asked last, so the cluster's own tokens never wait for it.
+  let external: Replaceable<ExternalAuthenticator> = Replaceable()
+  /// The only paths that may be requested without credentials; nil for all.
+  let anonymousPaths: Replaceable<Set<String>> = Replaceable()
 
-  init(tokens: [String: UserInfo], allowsAnonymous: Bool = true, lookUp: @escaping Lookup = { _ in nil }) {
+  init(
+    tokens: [String: UserInfo], allowsAnonymous: Bool = true, audiences: @escaping @Sendable () -> [String] = { [] },
+    now: @escaping @Sendable () -> Timestamp = ServerEnvironment().now, lookUp: @escaping Lookup = { _ in nil }
+  ) {
+    (self.audiences, self.now) = (audiences, now)
     anonymous = allowsAnonymous ? .anonymous : nil
     self.lookUp = lookUp
     var digests: [Data: UserInfo] = [:]
@@ -76,18 +94,30 @@ final class Authenticator: Sendable {
     {
       return isRevoked(user) ? nil : user
     }
-    guard let header = request.fields["Authorization"] else { return anonymous }
+    guard let header = request.fields["Authorization"] else { return anonymous(for: request) }
     let parts = header.split(separator: " ", maxSplits: 1, omittingEmptySubsequences: true)
-    guard parts.count == 2, parts[0].lowercased() == "bearer" else { return anonymous }
+    guard parts.count == 2, parts[0].lowercased() == "bearer" else { return anonymous(for: request) }
     return await user(ofToken: parts[1].trimmingCharacters(in: .whitespaces))
   }
 
+  private func anonymous(for request: HTTPRequest) -> UserInfo? {
+    anonymousPaths.current?.contains(request.target.path) == false ? nil : anonymous
+  }
+
   /// The user of a bearer token; nil where nobody knows it.
-  func user(ofToken token: String) async -> UserInfo? {
+  func user(ofToken token: String, asksOthers: Bool = true) async -> UserInfo? {
     var user = tokens[Self.digest(token)]
     if user == nil { user = await lookUp(token) }
     user?.groups.append("system:authenticated")
-    return user
+    guard user == nil, asksOthers, case .accepted(let found, _) = await askOthers(token, for: audiences()) else {
+      return user
+    }
+    return found
+  }
+
+  /// What OpenID providers and the token webhook say.
+  func askOthers(_ token: String, for wanted: [String]) async -> ExternalAuthenticator.Verdict {
+    await external.current?.judge(token, for: wanted, own: audiences(), now: now()) ?? .refused(reasons: [])
   }
 
   private func user(of certificate: [UInt8]) -> UserInfo? {

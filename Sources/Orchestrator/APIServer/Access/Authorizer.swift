@@ -5,6 +5,10 @@ import KubeKinds
 protocol Authorizer: Sendable {
   /// Whether nodes have rights of their own: `Node` in `--authorization-mode`.
   var authorizesNodes: Bool { get }
+  /// Nil unless webhooks take part in decisions.
+  var chain: AuthorizerChain? { get }
+  /// By the built-in rules alone. `finalRefusal` asks webhooks too.
+  ///
   /// - Returns: nil to allow; else why not, in the words that follow the refusal.
   func refusal(of info: RequestInfo, by user: UserInfo) -> String?
   /// What a user may do, as far as it can be told in rules.
@@ -14,7 +18,17 @@ protocol Authorizer: Sendable {
 }
 
 extension Authorizer {
+  var chain: AuthorizerChain? { nil }
   func reason(for info: RequestInfo, by user: UserInfo) -> String { "" }
+}
+
+extension RequestInfo {
+  /// How a 403 begins.
+  func refusal(for user: UserInfo) -> String {
+    guard isResource else { return "User \"\(user.name)\" cannot \(verb) path \"\(path)\"" }
+    return "User \"\(user.name)\" cannot \(verb) resource \"\(resourceText)\" in API group \"\(group)\""
+      + (namespace.isEmpty ? " at the cluster scope" : " in the namespace \"\(namespace)\"")
+  }
 }
 
 /// The rules that no role can change: administrators do everything, the cluster's own components
@@ -81,8 +95,7 @@ struct ComponentAuthorizer: Authorizer {
     if user.groups.contains("system:masters") { return nil }
     if !info.isResource {
       let verb = info.verb == "head" ? "get" : info.verb
-      return Self.paths(for: user).contains { $0.allows(verb, path: info.path) }
-        ? nil : "User \"\(user.name)\" cannot \(info.verb) path \"\(info.path)\""
+      return Self.paths(for: user).contains { $0.allows(verb, path: info.path) } ? nil : info.refusal(for: user)
     }
     if info.verb == "create", !user.isAnonymous, Self.questionRules.contains(where: { $0.allows(info) }) { return nil }
     // A component's own rights are all it ever has.
@@ -90,13 +103,7 @@ struct ComponentAuthorizer: Authorizer {
       return nil
     }
     if Self.standardRules(of: user).contains(where: { $0.allows(info) }) { return nil }
-    var text =
-      "User \"\(user.name)\" cannot \(info.verb) resource \"\(info.resourceText)\" "
-      + "in API group \"\(info.group)\""
-    text +=
-      info.namespace.isEmpty
-      ? " at the cluster scope" : " in the namespace \"\(info.namespace)\""
-    return text
+    return info.refusal(for: user)
   }
 
   /// Whether the server lives, and which it is.

@@ -10,16 +10,16 @@ enum Impersonation {
   private static let prefix = "Impersonate-"
   private static let extraPrefix = "impersonate-extra-"
 
-  /// - Throws: 403 where the sender mustn't, 500 (as Kubernetes) where something but no user is claimed.
-  static func user(
-    for sender: UserInfo, _ request: HTTPRequest, _ authorizer: any Authorizer
-  ) throws(StatusError) -> UserInfo {
+  /// Nil for the usual request, which claims nothing.
+  ///
+  /// - Throws: 500 (as Kubernetes) where something but no user is claimed.
+  static func claim(of request: HTTPRequest) throws(StatusError) -> UserInfo? {
     let fields = request.fields.fields.filter {
       // Most begin with another letter, and every request comes by here.
       ($0.name.utf8.first ?? 0) | 0x20 == UInt8(ascii: "i")
         && $0.name.lowercased().hasPrefix("impersonate-")
     }
-    if fields.isEmpty { return sender }
+    if fields.isEmpty { return nil }
     let name = request.fields[prefix + "User"] ?? ""
     guard !name.isEmpty else {
       throw .internalError("requested \(fields.map(\.name).sorted()) without impersonating a user")
@@ -31,33 +31,35 @@ enum Impersonation {
       let key = String(field.name.lowercased().dropFirst(extraPrefix.count))
       user.extra[key.removingPercentEncoding ?? key, default: []].append(field.value)
     }
-    try check(user, by: sender, authorizer)
-    complete(&user)
     return user
   }
 
-  private static func check(
-    _ user: UserInfo, by sender: UserInfo, _ authorizer: any Authorizer
-  ) throws(StatusError) {
+  /// - Throws: 403 where the sender mustn't.
+  static func grant(
+    _ claim: UserInfo, to sender: UserInfo, _ authorizer: any Authorizer
+  ) async throws(StatusError) -> UserInfo {
+    var user = claim
     func require(_ resource: String, _ name: String, group: String = "", namespace: String = "")
-      throws(StatusError)
+      async throws(StatusError)
     {
       let info = RequestInfo(
         impersonating: resource, name: name, group: group, namespace: namespace)
-      guard let refusal = authorizer.refusal(of: info, by: sender) else { return }
+      guard let refusal = await authorizer.finalRefusal(of: info, by: sender) else { return }
       throw .forbidden(GroupResource(group: group, resource: resource), name: name, why: refusal)
     }
     if let account = serviceAccount(user.name) {
-      try require("serviceaccounts", account.name, namespace: account.namespace)
+      try await require("serviceaccounts", account.name, namespace: account.namespace)
     } else {
-      try require("users", user.name)
+      try await require("users", user.name)
     }
-    for name in user.groups { try require("groups", name) }
+    for name in user.groups { try await require("groups", name) }
     let authentication = "authentication.k8s.io"
-    if !user.uid.isEmpty { try require("uids", user.uid, group: authentication) }
+    if !user.uid.isEmpty { try await require("uids", user.uid, group: authentication) }
     for (key, values) in user.extra.sorted(by: { $0.key < $1.key }) {
-      for value in values { try require("userextras/\(key)", value, group: authentication) }
+      for value in values { try await require("userextras/\(key)", value, group: authentication) }
     }
+    complete(&user)
+    return user
   }
 
   /// The groups that everybody of the kind is in.

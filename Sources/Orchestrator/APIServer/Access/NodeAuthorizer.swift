@@ -34,12 +34,27 @@ struct NodeAuthorizer: Sendable {
   func refusal(
     of info: RequestInfo, by user: UserInfo
   ) async -> String? {
+    if let chain = authorizer.chain {
+      return await chain.decide(info, by: user, nodes: self).refusal(of: info, by: user)
+    }
     guard let refusal = authorizer.refusal(of: info, by: user) else { return nil }
-    guard authorizer.authorizesNodes, let node = user.nodeName, info.isResource,
-      Self.verbs["\(info.group)/\(info.resourceText)"]?.contains(info.verb) == true
-    else { return refusal }
+    guard let node = node(asking: info, as: user) else { return refusal }
     return await isNeeded(by: node, info)
       ? nil : refusal + ": no relationship found between node '\(node)' and this object"
+  }
+
+  /// Whether the user is a node, and may use the object because of its pods.
+  func isRelated(_ info: RequestInfo, to user: UserInfo) async -> Bool {
+    guard let node = node(asking: info, as: user) else { return false }
+    return await isNeeded(by: node, info)
+  }
+
+  /// Nil unless a node makes a request that a relationship could allow.
+  private func node(asking info: RequestInfo, as user: UserInfo) -> String? {
+    guard authorizer.authorizesNodes, let node = user.nodeName, info.isResource,
+      Self.verbs["\(info.group)/\(info.resourceText)"]?.contains(info.verb) == true
+    else { return nil }
+    return node
   }
 
   /// What a node may do with related objects, by group and resource.

@@ -27,6 +27,7 @@ struct Reviews: Sendable {
       .strict(call.resource.kind, unknown: $0, duplicates: $1)
     }
     var review = body.value
+    review.setDefault("metadata", to: [:])
     let spec = review["spec"]
     switch call.resource.kind.kind {
     case "SelfSubjectReview":
@@ -44,9 +45,7 @@ struct Reviews: Sendable {
       }
       review["status"] = rules(of: call.user, in: namespace)
     default:
-      let user = UserInfo(
-        name: spec["user"].string ?? "", uid: spec["uid"].string ?? "",
-        groups: spec["groups"].strings)
+      let user = UserInfo(value: spec, name: "user")
       var problems: [FieldError] = []
       if user.name.isEmpty, user.groups.isEmpty {
         problems.append(
@@ -101,25 +100,27 @@ struct Reviews: Sendable {
   /// A service account's token tells whom it is for; any other is for this API. Source: Kubernetes, TokenReview v1.
   private func tokenStatus(_ spec: Value) async -> Value {
     let token = spec["token"].string ?? ""
-    let own = tokens.issuers
+    let own = tokens.audiences
     let wanted = spec["audiences"].strings.isEmpty ? own : spec["audiences"].strings
     let claims = tokens.read(token, now: environment.now())
     let given = claims?.audiences ?? own
     let common = given.filter { wanted.contains($0) }
     var user: UserInfo?
-    if let claims {
-      guard !common.isEmpty else {
-        let problem =
-          "token audiences \(Self.list(given)) is invalid for the target audiences \(Self.list(wanted))"
-        return ["user": [:], "error": Value("[invalid bearer token, \(problem)]")]
-      }
-      user = await tokenAuthenticator.user(of: claims, token: token)
-      user?.groups.append("system:authenticated")
+    var problems = ["invalid bearer token"]
+    if claims != nil, common.isEmpty {
+      problems.append("token audiences \(Self.list(given)) is invalid for the target audiences \(Self.list(wanted))")
+    } else if let claims {
+      user = await tokenAuthenticator.user(of: claims, token: token)?.authenticated
     } else if !common.isEmpty {
-      user = await authenticator.user(ofToken: token)
+      user = await authenticator.user(ofToken: token, asksOthers: false)
     }
-    guard let user else { return ["user": [:], "error": "[invalid bearer token]"] }
-    return ["authenticated": true, "user": user.value, "audiences": Value(common)]
+    let verdict: ExternalAuthenticator.Verdict =
+      if let user { .accepted(user, audiences: common) } else { await authenticator.askOthers(token, for: wanted) }
+    switch verdict {
+    case .accepted(let user, let audiences):
+      return ["authenticated": true, "user": user.value, "audiences": Value(audiences)]
+    case .refused(let reasons): return ["user": [:], "error": Value(FieldError.aggregate(problems + reasons))]
+    }
   }
 
   private static func list(_ audiences: [String]) -> String {
@@ -138,13 +139,17 @@ struct Reviews: Sendable {
       let path = spec["nonResourceAttributes"]["path"].string ?? ""
       info = RequestInfo(path: path, verb: spec["nonResourceAttributes"]["verb"].string ?? "get")
     }
-    return ["allowed": Value(await nodeAuthorizer.refusal(of: info, by: user) == nil)]
+    if let chain = authorizer.chain {
+      return await chain.decide(info, by: user, selectors: spec["resourceAttributes"], nodes: nodeAuthorizer).status
+    }
+    guard await nodeAuthorizer.refusal(of: info, by: user) == nil else { return AccessDecision().status }
+    return AccessDecision(verdict: .allow, reason: authorizer.reason(for: info, by: user)).status
   }
 
   private func rules(of user: UserInfo, in namespace: String) -> Value {
     let rules = authorizer.rules(of: user, in: namespace)
     return [
-      "incomplete": false,
+      "incomplete": Value(authorizer.chain != nil),
       "nonResourceRules": .array(rules.filter { !$0.paths.isEmpty }.map(\.value)),
       "resourceRules": .array(rules.filter { $0.paths.isEmpty }.map(\.value)),
     ]

@@ -68,6 +68,7 @@ final class RoleAuthorizer: Authorizer {
   private let components: ComponentAuthorizer
   private let compiled = Mutex(Compiled())
   private let changes: [WatchCache.LastChange]
+  let links: Replaceable<[AuthorizerChain.Link]> = Replaceable()
 
   init(cache: WatchCache, authorizesNodes: Bool = true) {
     components = ComponentAuthorizer(authorizesNodes: authorizesNodes)
@@ -78,6 +79,13 @@ final class RoleAuthorizer: Authorizer {
   // MARK: Judging
 
   var authorizesNodes: Bool { components.authorizesNodes }
+  var chain: AuthorizerChain? { links.current.map { AuthorizerChain(links: $0, roles: self) } }
+
+  /// For a chain, in which the Node authorizer has a place of its own.
+  func allowsWithoutNodeRights(_ info: RequestInfo, by user: UserInfo) -> Bool {
+    ComponentAuthorizer(authorizesNodes: false).refusal(of: info, by: user) == nil
+      || grants(of: user).contains { $0.allows(info) }
+  }
 
   func refusal(of info: RequestInfo, by user: UserInfo) -> String? {
     guard let refusal = components.refusal(of: info, by: user) else { return nil }
@@ -119,7 +127,7 @@ final class RoleAuthorizer: Authorizer {
   ///   would not be asked what was bound to it before.
   func checkGrant(
     _ object: Value, from before: Value, of resource: ResourceDefinition, by user: UserInfo
-  ) throws(StatusError) {
+  ) async throws(StatusError) {
     let namespace = object["metadata"]["namespace"].string ?? ""
     let role = object["roleRef"]
     let wanted: [AccessRule]?
@@ -136,7 +144,7 @@ final class RoleAuthorizer: Authorizer {
       exception.name = role["name"].string ?? ""
       wanted = rules(ofRole: exception.name, namespace: isClusterRole ? nil : namespace)
     }
-    if refusal(of: exception, by: user) == nil { return }
+    if await finalRefusal(of: exception, by: user) == nil { return }
     guard let wanted else {
       throw .notFound(
         GroupResource(group: exception.group, resource: exception.resource), name: exception.name)

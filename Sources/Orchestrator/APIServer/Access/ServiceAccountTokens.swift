@@ -46,12 +46,31 @@ final class ServiceAccountTokens: Sendable {
     static func == (left: Claims, right: Claims) -> Bool { left.identifier == right.identifier }
   }
 
-  /// Who new tokens are from; those of the others still count, so that a cluster can go from one name to the next.
-  let issuers: [String]
-  private let signingKey: TokenKey
-  /// Whose signatures count: the signing key, and those of other servers and of earlier times.
-  private let keys: [TokenKey]
-  private let verified = Mutex<[Data: Claims]>([:])
+  /// What may change while the server runs.
+  struct Options: Sendable {
+    /// Who new tokens are from; those of the others still count, so that a cluster can go from one name to the next.
+    var issuers: [String] = []
+    /// A token for this API has one of them. Empty for the issuers.
+    var audiences: [String] = []
+    /// Where others find the keys; nil for this server.
+    var keysURL: String?
+    /// The cluster's RSA key, whose signatures count whether or not it signs new tokens.
+    var sharedKey: TokenKey?
+    var signsWithSharedKey: Bool = false
+  }
+
+  private struct State {
+    /// With the defaults filled in.
+    var options: Options = Options()
+    var verified: [Data: Claims] = [:]
+    /// Counts the changes of `options`, so that a check under the former ones is not remembered.
+    var generation: Int = 0
+  }
+
+  private let ownKey: TokenKey
+  /// Whose signatures count: `ownKey`, and those of other servers and of earlier times.
+  private let givenKeys: [TokenKey]
+  private let state: Mutex<State> = Mutex(State())
   private let extendsExpiration: Bool
   private let uses = Mutex((valid: 0, stale: 0))
 
@@ -62,14 +81,25 @@ final class ServiceAccountTokens: Sendable {
   ///   - extendsExpiration: see `extend`.
   init(pem: String, others: [TokenKey] = [], issuers: [String] = [], extendsExpiration: Bool = true) throws {
     self.extendsExpiration = extendsExpiration
-    self.issuers = issuers.isEmpty ? [Self.usualIssuer] : issuers
     guard let key = try TokenKey.all(in: pem, name: "the service account signing key").first(where: \.canSign) else {
       throw PKIError("the service account signing key is not a private key")
     }
-    signingKey = key
+    ownKey = key
     var seen: Set<String> = []
-    keys = ([key] + others).filter { seen.insert($0.identifier).inserted }
+    givenKeys = ([key] + others).filter { seen.insert($0.identifier).inserted }
+    use(Options(issuers: issuers))
   }
+
+  func use(_ given: Options) {
+    var options = given
+    if options.issuers.isEmpty { options.issuers = [Self.usualIssuer] }
+    if options.audiences.isEmpty { options.audiences = options.issuers }
+    state.withLock { $0 = State(options: options, generation: $0.generation + 1) }
+  }
+
+  var issuers: [String] { state.withLock { $0.options.issuers } }
+  var audiences: [String] { state.withLock { $0.options.audiences } }
+  private var keys: [TokenKey] { state.withLock { $0.options.sharedKey }.map { givenKeys + [$0] } ?? givenKeys }
 
   static func newKey() -> String { P256.Signing.PrivateKey().pemRepresentation }
 
@@ -80,7 +110,7 @@ final class ServiceAccountTokens: Sendable {
   func extend(_ claims: inout Claims) {
     guard extendsExpiration, claims.bound?.kind == "pod",
       claims.expires - claims.issued == ServiceAccountAdmission.tokenSeconds,
-      claims.audiences.allSatisfy({ issuers.contains($0) })
+      claims.audiences.allSatisfy({ audiences.contains($0) })
     else { return }
     claims.warnAfter = claims.expires
     claims.expires = claims.issued + Limits.extendedSeconds
@@ -102,6 +132,7 @@ final class ServiceAccountTokens: Sendable {
       "nbf": Value(claims.issued),
       "sub": Value("system:serviceaccount:\(claims.namespace):\(claims.account)"),
     ]
+    let signingKey = state.withLock { $0.options.signsWithSharedKey ? $0.options.sharedKey : nil } ?? ownKey
     let head: Value = ["alg": Value(signingKey.algorithm), "kid": Value(signingKey.identifier), "typ": "JWT"]
     return try CompactJWS.sign(header: Data(head.json), claims: Data(body.json), signature: signingKey.signature)
   }
@@ -110,35 +141,32 @@ final class ServiceAccountTokens: Sendable {
 
   /// What a token says, if it was signed here, is of now and for this API; whether its account lives is for
   /// the caller to find out.
-  func verify(_ token: String, now: Timestamp) -> Claims? {
-    guard let claims = read(token, now: now), claims.audiences.contains(where: { issuers.contains($0) })
-    else { return nil }
-    return claims
-  }
+  func verify(_ token: String, now: Timestamp) -> Claims? { read(token, now: now, isForThisAPI: true) }
 
   /// As `verify`, whomever the token is for.
-  func read(_ token: String, now: Timestamp) -> Claims? {
+  func read(_ token: String, now: Timestamp, isForThisAPI: Bool = false) -> Claims? {
     guard token.utf8.count <= Limits.bytes else { return nil }
     let digest = Data(SHA256.hash(data: Data(token.utf8)))
-    let known = verified.withLock { $0[digest] }
+    let (known, own, generation) = state.withLock { ($0.verified[digest], $0.options.audiences, $0.generation) }
     guard let claims = known ?? check(token) else { return nil }
     if known == nil {
-      verified.withLock { verified in
-        if verified.count >= Limits.remembered { verified.removeAll() }
-        verified[digest] = claims
+      state.withLock { state in
+        if state.verified.count >= Limits.remembered { state.verified.removeAll() }
+        if state.generation == generation { state.verified[digest] = claims }
       }
     }
+    if isForThisAPI, !claims.audiences.contains(where: { own.contains($0) }) { return nil }
     // Clocks of servers may differ a little.
     let time = now.secondsSinceEpoch
     return time < claims.expires && time >= claims.issued - 60 ? claims : nil
   }
 
   private func check(_ token: String) -> Claims? {
-    let body = CompactJWS.verifiedClaims(of: Array(token.utf8)) { head, signature, signed in
-      let algorithm = (try? Value(json: Array(head)))?["alg"].string
-      return keys.contains { $0.algorithm == algorithm && $0.isValid(signature, for: signed) }
-    }
-    guard let body, let value = try? Value(json: Array(body)) else { return nil }
+    // The issuer comes first: every request of a provider's user passes here.
+    guard let parts = WebToken(token), (issuers + [Self.legacyIssuer]).contains(parts.claims["iss"].string ?? ""),
+      keys.contains(where: { $0.algorithm == parts.algorithm && $0.isValid(parts.signature, for: parts.signed) })
+    else { return nil }
+    let value = parts.claims
     if value["iss"].string == Self.legacyIssuer, !value.has("kubernetes.io") { return legacyClaims(value) }
     guard issuers.contains(value["iss"].string ?? "") else { return nil }
     let own = value["kubernetes.io"]
@@ -170,7 +198,7 @@ final class ServiceAccountTokens: Sendable {
       value["sub"].string == UserInfo(serviceAccount: account, in: namespace).name
     else { return nil }
     return Claims(
-      namespace: namespace, account: account, accountUID: uid, audiences: issuers, issued: 0, expires: .max,
+      namespace: namespace, account: account, accountUID: uid, audiences: audiences, issued: 0, expires: .max,
       identifier: "", legacySecret: secret)
   }
 
@@ -202,7 +230,8 @@ final class ServiceAccountTokens: Sendable {
   /// - Parameter address: host and port of this server.
   func discovery(at address: String) -> Value {
     [
-      "issuer": Value(issuers[0]), "jwks_uri": Value("https://\(address)\(Self.keysPath)"),
+      "issuer": Value(issuers[0]),
+      "jwks_uri": Value(state.withLock { $0.options.keysURL } ?? "https://\(address)\(Self.keysPath)"),
       "response_types_supported": ["id_token"], "subject_types_supported": ["public"],
       "id_token_signing_alg_values_supported": Value(Set(keys.map(\.algorithm)).sorted()),
     ]

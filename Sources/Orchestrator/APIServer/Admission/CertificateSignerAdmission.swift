@@ -27,9 +27,8 @@ struct CertificateSignerAdmission: Sendable {
   /// - Throws: 403 where the author lacks the right.
   func check(
     _ request: Value, from before: Value, _ resource: ResourceDefinition, subresource: String, by author: UserInfo?
-  ) throws(StatusError) {
-    guard let author, resource.kind.kind == "CertificateSigningRequest", resource.kind.group == Self.certificates
-    else { return }
+  ) async throws(StatusError) {
+    guard let author, resource.kind.group == Self.certificates else { return }
     let verb: String
     switch subresource {
     case "approval": verb = "approve"
@@ -45,7 +44,7 @@ struct CertificateSignerAdmission: Sendable {
       var right = RequestInfo(path: "", verb: verb)
       right.isResource = true
       (right.group, right.resource, right.name) = (Self.certificates, "signers", name)
-      if roles.refusal(of: right, by: author) == nil { return }
+      if await roles.finalRefusal(of: right, by: author) == nil { return }
     }
     throw .forbidden(
       resource.groupResource, name: before["metadata"]["name"].string ?? "",

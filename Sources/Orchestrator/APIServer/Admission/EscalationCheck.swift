@@ -17,7 +17,7 @@ struct EscalationCheck: Sendable {
     if Self.withoutGarbageCollectionFields(object) == Self.withoutGarbageCollectionFields(old) { return }
     // A role that was created a moment ago counts.
     try await reader.syncCache()
-    try roles.checkGrant(object, from: old, of: resource, by: author)
+    try await roles.checkGrant(object, from: old, of: resource, by: author)
   }
 
   /// Deletion and garbage collection write these fields, and they grant nothing.

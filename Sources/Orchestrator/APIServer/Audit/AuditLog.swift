@@ -4,7 +4,7 @@ import Logging
 import Prometheus
 import Synchronization
 
-/// Writes audit events in their order, on a thread of its own. No request waits for the disk.
+/// Writes audit events in their order, on a thread of its own, and hands them to the webhook. No request waits.
 ///
 /// When the queue is half full, new events lose their bodies. When it is full they are dropped, and counted.
 final class AuditLog: Sendable {
@@ -23,10 +23,13 @@ final class AuditLog: Sendable {
     var bytes = 0
     var events = 0
     var lost = 0
+    var lostByWebhook: Int = 0
     var lastComplaint: ContinuousClock.Instant?
   }
 
-  let policy: AuditPolicy
+  /// Nil while nothing is recorded.
+  let policy: Replaceable<AuditPolicy> = Replaceable()
+  private let webhook: AuditWebhook = AuditWebhook()
   let environment: ServerEnvironment
   private let write: @Sendable (String) -> Bool
   private let queueBytes: Int
@@ -36,14 +39,23 @@ final class AuditLog: Sendable {
 
   /// - Parameter write: appends one line, and says whether it could. It may block.
   init(
-    policy: AuditPolicy, environment: ServerEnvironment, queueBytes: Int = Limits.queueBytes, logger: Logger,
+    policy: AuditPolicy?, environment: ServerEnvironment, queueBytes: Int = Limits.queueBytes, logger: Logger,
     write: @escaping @Sendable (String) -> Bool
   ) {
-    self.policy = policy
+    self.policy.replace(by: policy)
     self.environment = environment
     self.queueBytes = queueBytes
     self.logger = logger
     self.write = write
+  }
+
+  func use(_ policy: AuditPolicy?, webhook settings: AuditWebhook.Settings?) {
+    webhook.use(settings)
+    self.policy.replace(by: policy)
+  }
+
+  func decide(_ info: RequestInfo, by user: UserInfo?) -> AuditPolicy.Decision {
+    policy.current?.decide(info, by: user) ?? AuditPolicy.Decision()
   }
 
   func record(_ event: AuditEvent) {
@@ -65,18 +77,23 @@ final class AuditLog: Sendable {
   /// Waits until what was recorded is written, or for `Limits.flushWait`.
   func flush() async {
     let end = ContinuousClock.now + Limits.flushWait
+    webhook.hurry()
     // A task of its own, as the caller's is cancelled when the server stops.
     await Task {
-      while state.withLock({ $0.bytes > 0 }), ContinuousClock.now < end { try? await Task.sleep(for: .milliseconds(5)) }
+      while state.withLock({ $0.bytes > 0 }) || !webhook.isIdle, ContinuousClock.now < end {
+        try? await Task.sleep(for: .milliseconds(5))
+      }
     }.value
   }
 
   func addMetrics(to page: inout PrometheusText) {
-    let (events, lost) = state.withLock { ($0.events, $0.lost) }
+    guard policy.isSet else { return }
+    let (events, lost, lostByWebhook) = state.withLock { ($0.events, $0.lost, $0.lostByWebhook) }
     page.family("apiserver_audit_event_total", "counter", "Audit events that the policy asked for.")
     page.sample("apiserver_audit_event_total", "", "\(events)")
     page.family("apiserver_audit_error_total", "counter", "Audit events that were not written.")
     page.sample("apiserver_audit_error_total", "plugin=\"log\"", "\(lost)")
+    page.sample("apiserver_audit_error_total", "plugin=\"webhook\"", "\(lostByWebhook)")
   }
 
   private func drain() {
@@ -85,17 +102,24 @@ final class AuditLog: Sendable {
       return state.waiting
     }
     for event in events {
-      if !write(event.value.jsonString + "\n") { noteLoss("the audit log can't be written; is its disk full?") }
+      let text = event.value.jsonString
+      webhook.append(text) { self.noteWebhookFailure($0, lost: $1) }
+      if !write(text + "\n") { noteLoss("the audit log can't be written; is its disk full?") }
       state.withLock { $0.bytes -= event.bytes }
     }
   }
 
-  private func noteLoss(_ why: String) {
+  private func noteWebhookFailure(_ why: String, lost: Int) {
+    guard lost == 0 else { return noteLoss(why, byWebhook: lost) }
+    logger.warning("audit events are delayed: {error}", metadata: ["error": "\(why)"])
+  }
+
+  private func noteLoss(_ why: String, byWebhook: Int = 0) {
     let lost = state.withLock { state -> Int? in
-      state.lost += 1
+      if byWebhook == 0 { state.lost += 1 } else { state.lostByWebhook += byWebhook }
       if let last = state.lastComplaint, ContinuousClock.now - last < Limits.complaintInterval { return nil }
       state.lastComplaint = .now
-      return state.lost
+      return state.lost + state.lostByWebhook
     }
     if let lost { logger.error("audit events are lost: {error}", metadata: ["error": "\(why)", "lost": "\(lost)"]) }
   }

@@ -48,7 +48,7 @@ final class RequestAudit: Sendable {
   func noteSender(_ user: UserInfo) {
     state.withLock { state in
       state.event.user = user
-      state.event.decision = log.policy.decide(state.event.info, by: user)
+      state.event.decision = log.decide(state.event.info, by: user)
     }
     record(.requestReceived)
   }
@@ -85,7 +85,7 @@ final class RequestAudit: Sendable {
     var response = response
     let (identifier, isAuthenticated) = state.withLock { state -> (String, Bool) in
       let isAuthenticated = state.event.user != nil
-      if !isAuthenticated { state.event.decision = log.policy.decide(state.event.info, by: nil) }
+      if !isAuthenticated { state.event.decision = log.decide(state.event.info, by: nil) }
       Self.note(response, in: &state.event)
       state.isOpen = isAuthenticated
       return (state.event.identifier, isAuthenticated)

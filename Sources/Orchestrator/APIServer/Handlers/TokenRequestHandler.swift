@@ -31,7 +31,7 @@ struct TokenRequestHandler: Sendable {
     request = try await dynamicAdmission.admit(request, call, options)
     request["spec"].setDefault("expirationSeconds", to: 3600)
     if request["spec"]["audiences"].isEmpty {
-      request["spec"]["audiences"] = Value(tokens.issuers)
+      request["spec"]["audiences"] = Value(tokens.audiences)
     }
     try validate(request, account)
     try call.checkUID(of: request, against: account)

@@ -74,7 +74,7 @@ struct ServerCredentials: Sendable {
     }
     return try ServiceAccountTokens(
       pem: pem, others: try configuration.tokenCheckFiles.flatMap { try TokenKey.all(in: Self.pem($0), name: $0) },
-      issuers: configuration.tokenIssuers, extendsExpiration: configuration.extendsTokenExpiration)
+      extendsExpiration: configuration.extendsTokenExpiration)
   }
 
   /// The users of the tokens that never change.

@@ -94,6 +94,7 @@ final class AdmissionPolicies: Sendable {
     for value in parameters {
       var facts = facts
       facts.parameters = value
+      facts = await request.answering(facts, by: context.authorizer) { _ = policy.judge($0) }
       for denial in policy.judge(facts) {
         let subject = "ValidatingAdmissionPolicy '\(policy.name)' with binding '\(binding.name)'"
         if binding.warns {

@@ -131,14 +131,15 @@ final class MutatingPolicies: Sendable {
     let (policy, version) = (invocation.policy, invocation.version)
     var shown = try await context.converter.converted(round.request, to: version)
     let namespace = try await shown.namespaceObject(context.find) ?? .null
-    func facts(_ request: AdmissionRequest) -> AdmissionFacts {
+    func facts(_ request: AdmissionRequest, for evaluate: (AdmissionFacts) -> Void) async -> AdmissionFacts {
       var facts = request.facts(in: version, context.authorizer)
       facts.namespace = namespace
       facts.parameters = invocation.parameters
-      return facts
+      return await request.answering(facts, by: context.authorizer, evaluate)
     }
     do throws(MatchConditions.Failure) {
-      guard try policy.conditions.match(facts(shown)) else { return [] }
+      let facts = await facts(shown) { _ = try? policy.conditions.match($0) }
+      guard try policy.conditions.match(facts) else { return [] }
     } catch {
       return [error.message]
     }
@@ -146,7 +147,7 @@ final class MutatingPolicies: Sendable {
     var problems: [String] = []
     var hasChange = false
     for mutation in policy.mutations {
-      let facts = facts(shown)
+      let facts = await facts(shown) { _ = try? policy.change(by: mutation, $0) }
       let changed: Value
       do throws(MutatingPolicy.Failure) {
         changed = try Self.apply(policy.change(by: mutation, facts), to: facts.object, shown.form(in: version))

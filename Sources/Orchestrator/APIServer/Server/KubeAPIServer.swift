@@ -53,8 +53,7 @@ public final class KubeAPIServer: Sendable {
     public var tokenKeyFile: String?
     /// Files in PEM with more keys whose tokens count.
     public var tokenCheckFiles: [String] = []
-    /// Who those tokens are from, the present name first. Empty: the cluster's usual name.
-    public var tokenIssuers: [String] = []
+    public var access: AccessOptions = AccessOptions()
     /// Whether the tokens of pods' usual volumes are good for a year instead of an hour.
     public var extendsTokenExpiration = true
     /// Kubernetes' EncryptionConfiguration. Nil: `pki/encryption-config.yaml` of the data directory, if it is there.
@@ -131,7 +130,8 @@ public final class KubeAPIServer: Sendable {
   private let listener: HTTPListener
   private let store: EncryptedStore
   private let encryptionFile: EncryptionFile
-  private let auditLog: AuditLog?
+  private let auditLog: AuditLog
+  private let access: AccessKeeper
   let cache: WatchCache
   private let registry: Registry
   private let serviceRanges: [CIDR]
@@ -177,7 +177,10 @@ public final class KubeAPIServer: Sendable {
     encryptionFile = EncryptionFile(configuration, logger: logger)
     let store = EncryptedStore(backend, keys: try encryptionFile.load(sharedIn: backend, pki: credentials.pki))
     self.store = store
-    auditLog = try configuration.audit.map { try KubeAPIServer.makeAuditLog($0, environment, logger) }
+    auditLog = AuditLog(policy: nil, environment: environment, logger: logger) { [file = configuration.audit] line in
+      file?.write(line) ?? true
+    }
+    access = try AccessKeeper(configuration, pki: credentials.pki, store: backend, logger: logger)
     let source = SchemeSource()
     let scheme: @Sendable () -> Scheme = { source.current }
     cache = WatchCache(
@@ -186,7 +189,7 @@ public final class KubeAPIServer: Sendable {
       fieldIndex: { prefix, value in scheme().storage.fields(of: value, prefix: prefix) },
       executor: EventLoopExecutor(storeLoop), logger: logger)
     source.follow(cache)
-    let roles = RoleAuthorizer(cache: cache, authorizesNodes: configuration.authorizesNodes)
+    let roles = RoleAuthorizer(cache: cache, authorizesNodes: access.authorizesNodes)
     let accountTokens = try credentials.accountTokens(configuration)
     registry = Registry(
       scheme: scheme, store: store, cache: cache, roles: roles,
@@ -207,15 +210,17 @@ public final class KubeAPIServer: Sendable {
     let tokenAuthenticator = TokenAuthenticator(
       tokens: accountTokens, reader: registry.reader, pipeline: registry.pipeline, now: environment.now,
       acceptsBootstrapTokens: configuration.acceptsBootstrapTokens)
-    let authenticator = Authenticator(tokens: tokens, allowsAnonymous: configuration.allowsAnonymous) {
-      await tokenAuthenticator.user(of: $0)
-    }
+    let authenticator = Authenticator(
+      tokens: tokens, allowsAnonymous: configuration.allowsAnonymous, audiences: { accountTokens.audiences },
+      now: environment.now, lookUp: { await tokenAuthenticator.user(of: $0) })
     let nodeAuthorizer = NodeAuthorizer(authorizer: roles, reader: registry.reader)
     let reviews = Reviews(
       authenticator: authenticator, tokenAuthenticator: tokenAuthenticator, tokens: accountTokens, authorizer: roles,
       nodeAuthorizer: nodeAuthorizer, environment: environment)
     let sessions = WebSessions(
       store: store, authenticator: authenticator, isReady: { [cache] in cache.isReady }, now: environment.now)
+    try access.configure(
+      .init(authenticator: authenticator, roles: roles, tokens: accountTokens, auditLog: auditLog, sessions: sessions))
     let inFlight = MaxInFlightLimiter.Limits(reads: configuration.mostReads, writes: configuration.mostWrites)
     flows = FlowController(inFlight)
     let router = RequestRouter(
@@ -241,7 +246,7 @@ public final class KubeAPIServer: Sendable {
       addMetrics: { [auditLog, cache, flows] page in
         flows.addMetrics(to: &page)
         accountTokens.addMetrics(to: &page)
-        auditLog?.addMetrics(to: &page)
+        auditLog.addMetrics(to: &page)
         KubeAPIServer.addEncryptionMetrics(of: store, cache, to: &page)
       },
       logger: logger)
@@ -264,17 +269,6 @@ public final class KubeAPIServer: Sendable {
         cache.stopWatching()
       }
     ) { request in await webUI.handle(request) }
-  }
-
-  private static func makeAuditLog(
-    _ audit: Configuration.Audit, _ environment: ServerEnvironment, _ logger: Logger
-  ) throws(ConfigurationError) -> AuditLog {
-    do throws(ConfigurationError) {
-      let policy = try AuditPolicy(file: try ConfigurationField.bytes(ofFile: audit.policyFile))
-      return AuditLog(policy: policy, environment: environment, logger: logger, write: audit.write)
-    } catch {
-      throw ConfigurationError("--audit-policy-file \(audit.policyFile)", cause: error)
-    }
   }
 
   private static func addEncryptionMetrics(
@@ -394,14 +388,20 @@ public final class KubeAPIServer: Sendable {
     }
     support.cancel()
     await support.value
-    await auditLog?.flush()
+    await auditLog.flush()
     if let failure { throw failure }
   }
 
   /// What requests need, and what looks after the server, until cancelled.
   private func runSupport() async {
     await withTaskGroup(of: Void.self) { group in
-      group.addTask { [cache] in await cache.run() }
+      group.addTask { [access, cache] in
+        // Until the cache is filled the server is not ready, and its refusals are 503.
+        await access.load()
+        async let following: Void = access.follow()
+        await cache.run()
+        await following
+      }
       group.addTask { [self] in await watchStore() }
       group.addTask { [self] in await encryptionFile.follow(for: store, cache: cache) }
       if configuration.compactionInterval > .zero {

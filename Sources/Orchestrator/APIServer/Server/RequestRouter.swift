@@ -20,8 +20,7 @@ final class RequestRouter: Sendable {
   private let page: PageEndpoints
   /// For the object counts in `/metrics`.
   private let cache: WatchCache
-  /// Nil where there is none.
-  private let auditLog: AuditLog?
+  private let auditLog: AuditLog
   /// Adds what other parts count to `/metrics`.
   private let addMetrics: @Sendable (inout PrometheusText) -> Void
   private let logger: Logger
@@ -36,7 +35,7 @@ final class RequestRouter: Sendable {
     authenticator: Authenticator, authorizer: any Authorizer, nodeAuthorizer: NodeAuthorizer,
     resources: ResourceRouter, documents: APIDocuments, aggregation: Aggregation, health: HealthChecks,
     page: PageEndpoints, cache: WatchCache, requestTimeout: Duration, flows: FlowController?,
-    maxInFlight: MaxInFlightLimiter, heartbeats: HeartbeatBatcher, auditLog: AuditLog?,
+    maxInFlight: MaxInFlightLimiter, heartbeats: HeartbeatBatcher, auditLog: AuditLog,
     addMetrics: @escaping @Sendable (inout PrometheusText) -> Void, logger: Logger
   ) {
     self.auditLog = auditLog
@@ -66,7 +65,7 @@ final class RequestRouter: Sendable {
     let start = ContinuousClock.now
     metrics.begin(key)
     let warnings = Warnings()
-    let audit = auditLog.map { RequestAudit(request, info, target: target, log: $0) }
+    let audit = auditLog.policy.isSet ? RequestAudit(request, info, target: target, log: auditLog) : nil
     func audited() async -> HTTPResponse {
       guard let audit else { return await answer(request, info, key, warnings, nil) }
       return await RequestAudit.$current.withValue(audit) { await answer(request, info, key, warnings, audit) }
@@ -114,8 +113,11 @@ final class RequestRouter: Sendable {
       let request = try WebSocketToken.moveToHeader(request)
       guard let sender = await authenticator.authenticate(request) else { throw unlessStarting(.unauthorized) }
       audit?.noteSender(sender)
-      let user = try Impersonation.user(for: sender, request, authorizer)
-      if let audit, request.fields.contains("Impersonate-User") { audit.noteImpersonated(user) }
+      var user = sender
+      if let claim = try Impersonation.claim(of: request) {
+        user = try await Impersonation.grant(claim, to: sender, authorizer)
+        audit?.noteImpersonated(user)
+      }
       // A watch has a seat while it starts, other streams have none.
       if let flows, !key.isLongRunning || info.verb == "watch" {
         let route = flows.route(info, by: user)
@@ -176,10 +178,19 @@ final class RequestRouter: Sendable {
       return answer
     }
     if request.target.segments.first == "ui" { return try await page.answer(request, of: user) }
-    let refusal = await nodeAuthorizer.refusal(of: info, by: user)
-    if let audit, audit.isRecorded {
-      audit.noteAuthorization(
-        of: request, isAllowed: refusal == nil, reason: refusal == nil ? authorizer.reason(for: info, by: user) : "")
+    let refusal: String?
+    if let chain = authorizer.chain {
+      let selectors = AuthorizationWebhook.selectors(of: request.target, info)
+      let decision = await chain.decide(info, by: user, selectors: selectors, nodes: nodeAuthorizer)
+      refusal = decision.refusal(of: info, by: user)
+      audit?.noteAuthorization(of: request, isAllowed: refusal == nil, reason: decision.failure ?? decision.reason)
+      if let failure = decision.failure { throw unlessStarting(.internalError(failure)) }
+    } else {
+      refusal = await nodeAuthorizer.refusal(of: info, by: user)
+      if let audit, audit.isRecorded {
+        audit.noteAuthorization(
+          of: request, isAllowed: refusal == nil, reason: refusal == nil ? authorizer.reason(for: info, by: user) : "")
+      }
     }
     if let refusal {
       throw unlessStarting(

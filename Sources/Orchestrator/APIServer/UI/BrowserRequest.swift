@@ -11,6 +11,8 @@ struct BrowserRequest: Sendable {
   init(_ request: HTTPRequest) { self.request = request }
 
   private var host: String { request.fields["Host"] ?? "" }
+  /// The page's address, as the browser knows it.
+  var page: String { "https://\(host)/ui/" }
   private var protocols: [String] { request.fields.elements(of: "Sec-WebSocket-Protocol") }
 
   /// Browsers set these two fields themselves. One must be there, and neither may speak against it.

@@ -151,7 +151,7 @@ struct PageEndpoints: Sendable {
   }
 
   private func refusal(of request: RequestInfo, by user: UserInfo) async -> String? {
-    authorizer.refusal(of: request, by: user)
+    await authorizer.finalRefusal(of: request, by: user)
   }
 
   // MARK: From the cache

@@ -17,6 +17,9 @@ struct WebSessions: Sendable {
     static let session: Duration = .seconds(8 * 3_600)
     /// Links and sessions of one user; one more ends the oldest.
     static let recordsPerUser = 64
+    /// How long one server has to renew a token before another may try, and how often the others look.
+    static let renewal: Duration = .seconds(45)
+    static let renewalPoll: Duration = .milliseconds(200)
   }
 
   /// Whose rights a link or a session has, and for how long at most.
@@ -26,7 +29,18 @@ struct WebSessions: Sendable {
     var token: String?
     /// When that certificate ends.
     var limit: Timestamp?
+    var renewal: Renewal?
   }
+
+  /// How a provider's ID token, which often lasts only minutes, is replaced.
+  struct Renewal: Sendable {
+    let refreshToken: String
+    var due: Timestamp
+    /// A server is asking the provider. Only one may: a refresh token may be good for a single use.
+    var isUnderWay: Bool = false
+  }
+
+  private typealias Entry = (grant: Grant, end: Timestamp, record: StoreRecord)
 
   /// Both halves of a session.
   struct Secret: Sendable {
@@ -49,6 +63,7 @@ struct WebSessions: Sendable {
   /// False while the server starts, and can't judge tokens yet.
   let isReady: @Sendable () -> Bool
   let now: @Sendable () -> Timestamp
+  let provider: Replaceable<ProviderSignIn> = Replaceable()
 
   // MARK: Links
 
@@ -59,8 +74,8 @@ struct WebSessions: Sendable {
 
   /// - Returns: nil for a link that was used, has ended, or never was one.
   func redeem(link secret: String) async throws(StatusError) -> Grant? {
-    guard let found = try await read(.link, secret), try await delete(found.record) else { return nil }
-    return found.grant
+    guard let found = try await read(.link, secret), let grant = try await checked(found.grant) else { return nil }
+    return try await delete(found.record) ? grant : nil
   }
 
   func grant(token: String) async throws(StatusError) -> Grant? {
@@ -77,11 +92,54 @@ struct WebSessions: Sendable {
 
   /// - Returns: nil where it has ended, or its token has.
   func session(_ secret: Secret) async throws(StatusError) -> (user: UserInfo, end: Timestamp)? {
-    try await read(.session, secret.text).map { ($0.grant.user, $0.end) }
+    var hasRenewed = false
+    while let found = try await read(.session, secret.text) {
+      let renewal = found.grant.renewal
+      if let renewal, renewal.due <= now(), !hasRenewed, let provider = provider.current {
+        // A task of its own: a browser that hangs up must not cost the new refresh token.
+        hasRenewed = try await Task { await renew(found, renewal, secret, at: provider) }.value.get()
+      } else if let grant = try await checked(found.grant) {
+        return (grant.user, found.end)
+      } else if renewal.map({ $0.isUnderWay && now() < $0.due }) != true {
+        return nil
+      }
+      do { try await Task.sleep(for: Limits.renewalPoll) } catch { throw .timeout("the session is being renewed") }
+    }
+    return nil
+  }
+
+  /// Where the provider refuses or is down, the session lasts as long as the token that it has.
+  ///
+  /// - Returns: false where another request was first.
+  private func renew(
+    _ found: Entry, _ renewal: Renewal, _ secret: Secret, at provider: ProviderSignIn
+  ) async -> Result<Bool, StatusError> {
+    func put(_ grant: Grant, over revision: Revision) async throws(StatusError) -> StoreSwapOutcome {
+      let value = try Self.seal(grant, until: found.end, .session, secret.text)
+      let swap = StoreSwap(
+        key: found.record.key, expected: revision, change: .put(value: value, lease: found.record.lease))
+      return try await storing { () throws(StoreError) in try await store.swap(swap) }
+    }
+    var grant = found.grant
+    grant.renewal = Renewal(refreshToken: renewal.refreshToken, due: now().adding(Limits.renewal), isUnderWay: true)
+    do throws(StatusError) {
+      guard case .done(let claimed) = try await put(grant, over: found.record.modRevision) else {
+        return .success(false)
+      }
+      grant.renewal?.isUnderWay = false
+      let renewed = try? await provider.renew(grant.token ?? "", by: renewal.refreshToken, now: now())
+      _ = try await put(renewed ?? grant, over: claimed)
+      return .success(true)
+    } catch {
+      return .failure(error)
+    }
   }
 
   func end(_ secret: Secret) async throws(StatusError) {
-    if let record = try await record(at: Self.key(.session, secret.text)) { _ = try await delete(record) }
+    // A renewal may change the record in between.
+    while let record = try await record(at: Self.key(.session, secret.text)), try await !delete(record) {
+      do { try await Task.sleep(for: Limits.renewalPoll) } catch { throw .timeout("the session is being renewed") }
+    }
   }
 
   // MARK: Records
@@ -91,13 +149,7 @@ struct WebSessions: Sendable {
     _ grant: Grant, _ purpose: Purpose, _ secret: String, for life: Duration
   ) async throws(StatusError) -> Timestamp {
     let end = min(now().adding(life), grant.limit ?? now().adding(life))
-    let content: Value = [
-      "user": grant.user.value, "token": Value(grant.token), "limit": Value(grant.limit?.description),
-      "end": Value(end),
-    ]
-    guard let sealed = try? AES.GCM.seal(content.json, using: Self.sealingKey(purpose, secret)).combined else {
-      throw .internalError("the session can't be encrypted")
-    }
+    let value = try Self.seal(grant, until: end, purpose, secret)
     var query = StoreQuery(.prefix(Array(Self.folder(of: secret).utf8)))
     query.keysOnly = true
     let own = try await storing { () throws(StoreError) in try await store.read(query).records }
@@ -106,27 +158,48 @@ struct WebSessions: Sendable {
     }
     _ = try await storing { () throws(StoreError) in
       let lease = try await store.grantLease(seconds: life.components.seconds)
-      let value = Array(Base64URL.encode(sealed).utf8)
       return try await store.swap(
         StoreSwap(key: Self.key(purpose, secret), expected: .zero, change: .put(value: value, lease: lease)))
     }
     return end
   }
 
-  private func read(
-    _ purpose: Purpose, _ secret: String
-  ) async throws(StatusError) -> (grant: Grant, end: Timestamp, record: StoreRecord)? {
+  private static func seal(
+    _ grant: Grant, until end: Timestamp, _ purpose: Purpose, _ secret: String
+  ) throws(StatusError) -> [UInt8] {
+    var content: Value = [
+      "user": grant.user.value, "token": Value(grant.token), "limit": Value(grant.limit?.description),
+      "end": Value(end),
+    ]
+    if let renewal = grant.renewal {
+      content["refreshToken"] = Value(renewal.refreshToken)
+      content["renewalDue"] = Value(renewal.due)
+      content["isRenewing"] = Value(renewal.isUnderWay)
+    }
+    guard let sealed = try? AES.GCM.seal(content.json, using: sealingKey(purpose, secret)).combined else {
+      throw .internalError("the session can't be encrypted")
+    }
+    return Array(Base64URL.encode(sealed).utf8)
+  }
+
+  /// Nil where the grant's credential is no longer good.
+  private func checked(_ stored: Grant) async throws(StatusError) -> Grant? {
+    if let token = stored.token { return try await grant(token: token) }
+    return authenticator.isRevoked(stored.user) ? nil : stored
+  }
+
+  /// The grant is not `checked` yet.
+  private func read(_ purpose: Purpose, _ secret: String) async throws(StatusError) -> Entry? {
     guard let record = try await record(at: Self.key(purpose, secret)), let sealed = Base64URL.decode(record.value),
       let bytes = try? AES.GCM.open(AES.GCM.SealedBox(combined: sealed), using: Self.sealingKey(purpose, secret)),
       let content = try? Value(json: Array(bytes)), let end = content["end"].timestamp, now() < end
     else { return nil }
-    if let token = content["token"].string { return try await grant(token: token).map { ($0, end, record) } }
-    let named = content["user"]
-    var user = UserInfo(
-      name: named["username"].string ?? "", uid: named["uid"].string ?? "", groups: named["groups"].strings)
-    for member in named["extra"].members { user.extra[member.key] = member.value.strings }
-    if authenticator.isRevoked(user) { return nil }
-    return (Grant(user: user, limit: content["limit"].timestamp), end, record)
+    var grant = Grant(
+      user: UserInfo(value: content["user"]), token: content["token"].string, limit: content["limit"].timestamp)
+    if let token = content["refreshToken"].string, let due = content["renewalDue"].timestamp {
+      grant.renewal = Renewal(refreshToken: token, due: due, isUnderWay: content["isRenewing"] == true)
+    }
+    return (grant, end, record)
   }
 
   /// Asks one member first: the page is to show a store that has lost its quorum. It may lack a new record.
@@ -151,7 +224,7 @@ struct WebSessions: Sendable {
 
   private static let ownerLength = 12
 
-  private static func random() -> String {
+  static func random() -> String {
     Base64URL.encode(SymmetricKey(size: .bits192).withUnsafeBytes { Data($0) })
   }
 

@@ -6,7 +6,8 @@ import KubeAPI
 /// | path | what |
 /// |---|---|
 /// | `/ui/`, `/ui/main.js`, … | the page's files, for anybody (`PageFiles`) |
-/// | `/ui/session` | POST signs in by a link's secret or a token, GET says who it is, DELETE signs out |
+/// | `/ui/session` | POST signs in by a link's secret, a token or a provider's code, GET says who it is, DELETE signs out |
+/// | `/ui/provider` | GET names the OpenID provider, if there is one; POST begins to sign in there (`ProviderSignIn`) |
 /// | `/ui/api/…`, `/ui/apis/…` | the API, as the session's user |
 /// | `/ui/links`, `/ui/data/…` | `PageEndpoints`, behind the router's filters |
 ///
@@ -59,6 +60,7 @@ struct WebUI: Sendable {
     guard browser.isFromOwnOrigin else {
       throw StatusError(code: 403, reason: .forbidden, message: "sessions are valid only for same-origin requests")
     }
+    if request.target.path == "/ui/provider" { return .json(try await provider(for: browser)) }
     if isSession, request.method == "POST" { return try await signIn(browser) }
     let forwarded = try browser.forwarded()
     guard let secret = browser.secret, let session = try await sessions.session(secret) else {
@@ -75,21 +77,40 @@ struct WebUI: Sendable {
     return response
   }
 
+  private func provider(for browser: BrowserRequest) async throws(StatusError) -> Value {
+    let provider = sessions.provider.current
+    guard browser.request.method == "POST" else { return ["issuer": Value(provider?.issuer.url)] }
+    guard let provider else { throw .badRequest("no OpenID provider is configured") }
+    do { return try await provider.begin(from: browser.page) } catch {
+      throw .serviceUnavailable("cannot sign in at the provider: \(error)")
+    }
+  }
+
   /// Goes through the router, without its body, so that the audit log has it.
   private func signIn(_ browser: BrowserRequest) async throws(StatusError) -> HTTPResponse {
     guard browser.request.body.count <= Limits.signInBytes else { throw .tooLarge("limit is \(Limits.signInBytes)") }
     let body = (try? Value(json: browser.request.body)) ?? .null
-    let grant: WebSessions.Grant?
+    var grant: WebSessions.Grant?
+    var failure: AccessFailure?
     if let link = body["link"].string {
       grant = try await sessions.redeem(link: link)
     } else if let token = body["token"].string {
       grant = try await sessions.grant(token: token)
+    } else if let code = body["code"].string, let verifier = body["verifier"].string,
+      let provider = sessions.provider.current
+    {
+      do throws(AccessFailure) {
+        grant = try await provider.redeem(code: code, verifier: verifier, from: browser.page, now: sessions.now())
+      } catch {
+        failure = error
+      }
     } else {
       throw .badRequest("signing in takes a JSON object with a \"link\" or a \"token\"")
     }
     var forwarded = try browser.forwarded()
     forwarded.body = []
     var response = await route(forwarded, as: grant?.user)
+    if let failure { throw StatusError(code: 401, reason: .unauthorized, message: failure.description) }
     guard let grant, response.status == 200 else { return response }
     if let old = browser.secret { try await sessions.end(old) }
     let (secret, end) = try await sessions.begin(grant)

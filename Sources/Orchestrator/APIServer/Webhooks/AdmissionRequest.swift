@@ -147,13 +147,32 @@ struct AdmissionRequest: Sendable {
     AdmissionFacts(
       object: converted(object, from: resource, to: version),
       old: converted(old, from: resource, to: version), request: description(in: version)
-    ) { [user] question in
-      let account = question.serviceAccount
-      let subject =
-        account.name.isEmpty ? user : UserInfo(serviceAccount: account.name, in: account.namespace)
-      return authorizer.refusal(of: RequestInfo(question), by: subject)
+    ) { [user] question in authorizer.refusal(of: RequestInfo(question), by: question.subject(or: user)) }
+  }
+
+  /// Lets authorization webhooks answer what expressions ask. An expression can't wait, so `evaluate` is tried until
+  /// it asks nothing new. Without webhooks the facts stay as they are.
+  func answering(
+    _ facts: AdmissionFacts, by authorizer: any Authorizer, _ evaluate: (AdmissionFacts) -> Void
+  ) async -> AdmissionFacts {
+    guard authorizer.chain != nil else { return facts }
+    var facts = facts
+    var answers: [(question: AccessQuestion, refusal: String?)] = []
+    while true {
+      let unanswered = Replaceable<AccessQuestion>()
+      facts.check = { [answers] question in
+        if let known = answers.first(where: { $0.question == question }) { return known.refusal }
+        if !unanswered.isSet { unanswered.replace(by: question) }
+        return "too many authorization checks"
+      }
+      evaluate(facts)
+      guard let next = unanswered.current, answers.count < Self.mostAccessQuestions else { return facts }
+      answers.append((next, await authorizer.finalRefusal(of: RequestInfo(next), by: next.subject(or: user))))
     }
   }
+
+  /// More than the cost budgets of one policy pay for.
+  private static let mostAccessQuestions: Int = 100
 
   private static func names(of kind: GroupVersionKind) -> Value {
     ["group": Value(kind.group), "version": Value(kind.version), "kind": Value(kind.kind)]
@@ -164,6 +183,12 @@ struct AdmissionRequest: Sendable {
       "group": Value(resource.kind.group), "version": Value(resource.kind.version),
       "resource": Value(resource.plural),
     ]
+  }
+}
+
+extension AccessQuestion {
+  fileprivate func subject(or user: UserInfo) -> UserInfo {
+    serviceAccount.name.isEmpty ? user : UserInfo(serviceAccount: serviceAccount.name, in: serviceAccount.namespace)
   }
 }
 

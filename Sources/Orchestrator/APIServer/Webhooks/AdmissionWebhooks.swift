@@ -108,7 +108,9 @@ final class AdmissionWebhooks: Sendable {
     }
     if webhook.conditions.isEmpty { return version }
     do throws(MatchConditions.Failure) {
-      let facts = request.facts(in: version, authorizer)
+      let facts = await request.answering(request.facts(in: version, authorizer), by: authorizer) {
+        _ = try? webhook.conditions.match($0)
+      }
       return try webhook.conditions.match(facts) ? version : nil
     } catch {
       if webhook.ignoresFailures { return nil }

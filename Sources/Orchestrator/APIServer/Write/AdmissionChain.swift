@@ -94,7 +94,8 @@ final class AdmissionChain: Sendable {
       case .timeZoneValidation:
         try Admission.checkTimeZone(of: state.object, write.resource)
       case .certificateSigner:
-        try certificateSigner.check(
+        guard write.resource.kind.kind == "CertificateSigningRequest" else { continue }
+        try await certificateSigner.check(
           state.object, from: state.old, write.resource, subresource: write.subresource, by: write.options.author)
       case .escalationCheck:
         guard let author = write.options.author, escalation.concerns(write.resource, by: author) else { continue }

@@ -51,8 +51,8 @@ extension StoreConformance {
       let file = folder.path + "/store.yaml"
       try "heartbeat-interval: 0\n".write(toFile: file, atomically: false, encoding: .utf8)
       let cases: [(command: String, reason: String)] = [
-        ("apiserver --authorization-mode=Node,RBAC,Webhook", "Webhook is not supported"),
-        ("apiserver --authorization-mode=Webhook --authorization-mode=RBAC", "Webhook is not supported"),
+        ("apiserver --authorization-mode=Node,RBAC,Webhook", "Webhook needs"),
+        ("apiserver --authorization-mode=Webhook --authorization-mode=RBAC", "Webhook needs"),
         (
           "apiserver --enable-admission-plugins=AlwaysPullImages --enable-admission-plugins=NodeRestriction",
           "there is no plugin AlwaysPullImages"

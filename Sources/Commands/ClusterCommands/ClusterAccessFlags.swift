@@ -1,0 +1,27 @@
+import APIServer
+import ArgumentParser
+import OrchestratorCommands
+import Primitives
+
+/// The flags of `martlet up` that one machine gives to the API servers of all.
+struct ClusterAccessFlags: ParsableArguments {
+  @OptionGroup var flags: AccessFlags
+
+  @Option(help: "How new service account tokens are signed: ES256 (default) or RS256. Existing tokens stay valid.")
+  var serviceAccountSigningAlgorithm: String?
+
+  @Option(
+    help: "Remove the cluster's settings of: oidc, token-webhook, authorization, audit, service-accounts, or all.")
+  var unsetAccess: [String] = []
+
+  /// For this machine's API servers, which publish them.
+  func arguments(isWorker: Bool) throws -> [String] {
+    var given = flags.given
+    given["service-account-signing-algorithm"] = serviceAccountSigningAlgorithm.map { [$0] }
+    if !unsetAccess.isEmpty { given["unset-access"] = unsetAccess }
+    guard let first = given.keys.min() else { return [] }
+    if isWorker { throw UsageFailure("--\(first) has no effect on a worker: give it on a control-plane machine") }
+    do { try AccessOptions.check(shared: given) } catch { throw UsageFailure("\(error)") }
+    return given.sorted { $0.key < $1.key }.flatMap { name, values in values.map { "--cluster-access=\(name)=\($0)" } }
+  }
+}

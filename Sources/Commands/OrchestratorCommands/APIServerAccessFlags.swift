@@ -1,0 +1,28 @@
+import APIServer
+import ArgumentParser
+import Foundation
+import Images
+
+/// An API server's own ``AccessFlags``, and those that `martlet up` has it publish.
+struct APIServerAccessFlags: ParsableArguments {
+  @OptionGroup var local: AccessFlags
+
+  @Flag(help: "Also use the sign-in, webhook and token flags that 'martlet up' was given on any machine.")
+  var followClusterAccess: Bool = false
+
+  /// `FLAG=VALUE`.
+  @Option(help: .hidden) var clusterAccess: [String] = []
+
+  func apply(to configuration: inout KubeAPIServer.Configuration) {
+    var shared: AccessOptions.Flags = [:]
+    for pair in clusterAccess {
+      let name = pair.prefix { $0 != "=" }
+      shared[String(name), default: []].append(String(pair.dropFirst(name.count + 1)))
+    }
+    configuration.access.local = local.given
+    configuration.access.shared = followClusterAccess || !shared.isEmpty ? shared : nil
+    configuration.access.proxy = { url in
+      try ProxySettings { $0.hasPrefix("CONTAINERD_") ? nil : ProcessInfo.processInfo.environment[$0] }.proxy(for: url)
+    }
+  }
+}

@@ -1,0 +1,235 @@
+import EtcdTransport
+import Foundation
+import Logging
+import Primitives
+import Synchronization
+import TextFiles
+
+/// Keeps a server's ``AccessSettings`` up to date.
+///
+///     shared flags, their files ─▶ AccessRecord in the store ─▶ every server's watch ─┬▶ AccessReader ─▶ `Parts`
+///     local flags, their files ───────────────────────────────────────────────────────┘
+///
+/// A server publishes its shared flags when it starts and when one of their files changes, never because the record
+/// has changed: two servers with different flags don't fight. Settings that can't be used leave the former ones in
+/// force. Until a server has read the record it authorizes only administrators, since a webhook might deny the others.
+final class AccessKeeper: Sendable {
+  enum Limits {
+    /// How often files are read. A change counts when two readings agree: an editor may be halfway through.
+    static let interval: Duration = .milliseconds(500)
+  }
+
+  /// What the settings are handed to.
+  struct Parts: Sendable {
+    let authenticator: Authenticator
+    let roles: RoleAuthorizer
+    let tokens: ServiceAccountTokens
+    let auditLog: AuditLog
+    let sessions: WebSessions
+  }
+
+  private struct State {
+    var context: AccessReader.Context
+    var local: [String: AccessFlag]
+    /// As last published, or as read at the start.
+    var shared: [String: AccessFlag]
+    var record: AccessRecord = AccessRecord()
+    var parts: Parts?
+    /// The last one that was logged.
+    var failure: String?
+  }
+
+  /// Fixed at the start, as in kube-apiserver.
+  let authorizesNodes: Bool
+  private let options: AccessOptions
+  /// Seals the record; nil for a server that doesn't follow it.
+  private let secret: [UInt8]?
+  private let store: any ObjectStore
+  private let logger: Logger
+  private let state: Mutex<State>
+
+  /// Reads and checks the files.
+  init(_ configuration: KubeAPIServer.Configuration, pki: ClusterPKI?, store: any ObjectStore, logger: Logger) throws {
+    var options = configuration.access
+    if let audit = configuration.audit { options.local["audit-policy-file"] = [audit.policyFile] }
+    (self.options, self.store, self.logger) = (options, store, logger)
+    let context = AccessReader.Context(proxy: options.proxy, logger: logger)
+    let local = AccessReader(options.local, context: context)
+    authorizesNodes = try local.read().authorizesNodes ?? configuration.authorizesNodes
+    secret = try options.shared.map { _ in
+      guard let pki else { throw ConfigurationError("--follow-cluster-access needs --data-dir") }
+      return try AccessRecord.secret(tokenKey: try pki.ensureTokenKey())
+    }
+    let shared = try AccessReader(options.shared ?? [:], context: context).readShared()
+    state = Mutex(State(context: context, local: local.flags, shared: shared))
+  }
+
+  /// Puts the local flags into force.
+  func configure(_ parts: Parts) throws {
+    try change { $0.parts = parts }
+    if secret != nil { parts.roles.links.replace(by: []) }
+  }
+
+  /// Publishes the shared flags and puts the cluster's into force. It tries until it succeeds or is cancelled.
+  func load() async {
+    guard let secret else { return }
+    while !Task.isCancelled {
+      do { return try take(try await publish(state.withLock { $0.shared }, secret)) } catch {
+        report(error, "cannot load the cluster's access settings; the server is not ready: {error}")
+      }
+      try? await Task.sleep(for: Limits.interval)
+    }
+  }
+
+  /// Takes up changes until cancelled.
+  func follow() async {
+    async let files: Void = followFiles()
+    if let secret { await followRecord(secret) }
+    await files
+  }
+
+  // MARK: Putting into force
+
+  private func settings(of state: State) throws -> AccessSettings {
+    let flags = state.record.flags.merging(state.local) { $1 }
+    var settings = try AccessReader(copies: flags, context: state.context).read()
+    guard settings.authorizesNodes ?? authorizesNodes == authorizesNodes else {
+      throw ConfigurationError("adding or removing the Node authorizer needs a restart")
+    }
+    settings.tokens.sharedKey = try state.record.rsaKey.flatMap { try TokenKey.all(in: $0, name: "the RSA key").first }
+    // Running pods have tokens from before the cluster got an issuer.
+    if state.local["service-account-issuer"] == nil, !settings.tokens.issuers.contains(ServiceAccountTokens.usualIssuer)
+    {
+      settings.tokens.issuers.append(ServiceAccountTokens.usualIssuer)
+    }
+    return settings
+  }
+
+  /// Changes nothing where the result can't be used.
+  private func change(_ edit: @Sendable (inout State) -> Void) throws {
+    try state.withLock { state in
+      var next = state
+      edit(&next)
+      let settings = try settings(of: next)
+      (next.context.providers, next.failure) = (settings.authenticator?.issuers.map(\.provider) ?? [], nil)
+      state = next
+      guard let parts = next.parts else { return }
+      for provider in next.context.providers { provider.keepFresh() }
+      // What records and restricts comes before what lets in.
+      parts.auditLog.use(settings.auditPolicy, webhook: settings.auditWebhook)
+      parts.authenticator.anonymousPaths.replace(by: settings.anonymousPaths)
+      parts.roles.links.replace(by: settings.authorizers)
+      parts.tokens.use(settings.tokens)
+      parts.authenticator.external.replace(by: settings.authenticator)
+      parts.sessions.provider.replace(by: settings.signIn)
+    }
+  }
+
+  private func report(
+    _ error: any Error, _ message: Logger.Message = "cannot use the new access settings; keeping the previous: {error}"
+  ) {
+    let text = "\(error)"
+    guard !Task.isCancelled, state.withLock({ exchange(&$0.failure, with: text) }) != text else { return }
+    logger.log(level: error is StoreError ? .warning : .error, message, metadata: ["error": "\(text)"])
+  }
+
+  // MARK: The store
+
+  /// - Returns: the record as it is afterwards.
+  private func publish(_ flags: [String: AccessFlag], _ secret: [UInt8]) async throws -> AccessRecord {
+    // Each further round follows another server's write.
+    while true {
+      let stored = try await store.get(AccessRecord.key).record
+      var old: AccessRecord?
+      do { old = try AccessRecord.open(stored?.value, with: secret) } catch {
+        guard AccessRecord.unset(by: flags).contains("all") else { throw error }
+      }
+      var next = state.withLock { $0 }
+      next.record = old ?? AccessRecord()
+      try next.record.take(flags)
+      if next.record == old { return next.record }
+      // Groups that are right alone may contradict each other.
+      _ = try settings(of: next)
+      let swap = StoreSwap(
+        key: Array(AccessRecord.key.utf8), expected: stored?.modRevision ?? .zero,
+        change: .put(value: try next.record.sealed(with: secret), lease: .none))
+      if case .done = try await store.swap(swap) { return next.record }
+    }
+  }
+
+  private func take(_ record: AccessRecord) throws {
+    let before = state.withLock { $0.record }
+    try change { $0.record = record }
+    guard record != before else { return }
+    let words = record.flags.flatMap { name, flag in flag.values.map { "--\(name)=\($0)" } }.sorted()
+    let list = words.isEmpty ? "none" : words.joined(separator: " ")
+    logger.notice("the cluster's access settings are now: {flags}", metadata: ["flags": "\(list)"])
+  }
+
+  private func followRecord(_ secret: [UInt8]) async {
+    func note(_ stored: StoreRecord?) {
+      do {
+        let record = try AccessRecord.open(stored?.value, with: secret)
+        if record != state.withLock({ $0.record }) { try take(record) }
+      } catch {
+        report(error)
+      }
+    }
+    while !Task.isCancelled {
+      // The watch cache reports a store that fails.
+      if let (stored, revision) = try? await store.get(AccessRecord.key) {
+        note(stored)
+        try? await store.watch(.key(Array(AccessRecord.key.utf8)), from: revision.next) { update in
+          if case .changes(let changes) = update, let last = changes.last {
+            note(last.kind == .put ? last.record : nil)
+          }
+        }
+      }
+      try? await Task.sleep(for: Limits.interval)
+    }
+  }
+
+  // MARK: Files
+
+  private func followFiles() async {
+    var previous: [String: String] = [:]
+    while (try? await Task.sleep(for: Limits.interval)) != nil {
+      let known = state.withLock { $0 }
+      let copies = [known.local, known.shared].flatMap(\.values).flatMap(\.files)
+      if copies.isEmpty { return }
+      var changed: [String: String] = [:]
+      for (path, copy) in copies where Self.canBeReadAgain(path) {
+        let text = (try? TextFile.read(path, limit: ConfigurationField.Limits.fileBytes)) ?? ""
+        if text != copy { changed[path] = text }
+      }
+      defer { previous = changed }
+      guard !changed.isEmpty, changed == previous,
+        !changed.keys.contains(where: { TextFile.isOpenForWriting($0) == true })
+      else { continue }
+      do {
+        try await reload(after: known)
+        logger.notice("reloaded {files}", metadata: ["files": "\(changed.keys.sorted().joined(separator: ", "))"])
+      } catch {
+        report(error)
+      }
+    }
+  }
+
+  /// Not a pipe, and not a file that is gone: the copy stays in force.
+  private static func canBeReadAgain(_ path: String) -> Bool {
+    (try? URL(filePath: path).resolvingSymlinksInPath().resourceValues(forKeys: [.isRegularFileKey]))?.isRegularFile
+      == true
+  }
+
+  private func reload(after known: State) async throws {
+    let reader = AccessReader(options.local, context: known.context)
+    _ = try reader.read()
+    if case let local = reader.flags, local != known.local { try change { $0.local = local } }
+    guard let secret else { return }
+    let shared = try AccessReader(options.shared ?? [:], context: known.context).readShared()
+    // Another machine may have replaced the other groups since.
+    let groups = shared.keys.filter { shared[$0] != known.shared[$0] }.map(AccessGroup.init(flag:))
+    _ = try await publish(shared.filter { groups.contains(AccessGroup(flag: $0.key)) }, secret)
+    state.withLock { ($0.shared, $0.failure) = (shared, nil) }
+  }
+}

@@ -1,0 +1,51 @@
+import HTTP1Client
+import Logging
+
+/// The flags that say who gets in, who decides, and where requests are recorded. `Docs/Authentication.md` lists them.
+public struct AccessOptions: Sendable {
+  /// The values of each flag, by its name without dashes in front.
+  public typealias Flags = [String: [String]]
+
+  /// For this server alone. They come before the cluster's.
+  public var local: Flags = [:]
+  /// What this server publishes to all that follow the cluster's settings. Nil: it doesn't follow them.
+  public var shared: Flags?
+  /// Which proxy leads to a provider or a webhook.
+  public var proxy: @Sendable (HTTPTarget) throws -> HTTPProxy? = { _ in nil }
+
+  public init() {}
+
+  /// Reads flags that are to be shared, and their files, as a server would.
+  public static func check(shared flags: Flags) throws {
+    _ = try AccessReader(flags, context: AccessReader.Context(logger: Logger(label: "martlet"))).readShared()
+  }
+}
+
+/// A flag with copies of the files that it names, directly or through another file: all that another machine needs.
+struct AccessFlag: Codable, Equatable, Sendable {
+  var values: [String]
+  /// Each file's text, by its path.
+  var files: [String: String] = [:]
+}
+
+/// Flags that belong together. The cluster's settings are replaced and removed by the group.
+enum AccessGroup: String, CaseIterable {
+  case oidc, authorization, audit
+  case tokenWebhook = "token-webhook"
+  case serviceAccounts = "service-accounts"
+
+  init?(flag: String) {
+    guard let group = Self.allCases.first(where: { $0.prefixes.contains { flag.hasPrefix($0) } }) else { return nil }
+    self = group
+  }
+
+  private var prefixes: [String] {
+    switch self {
+    case .oidc: ["authentication-config", "oidc-", "ui-oidc-"]
+    case .tokenWebhook: ["authentication-token-webhook-"]
+    case .authorization: ["authorization-"]
+    case .audit: ["audit-"]
+    case .serviceAccounts: ["service-account-", "api-audiences"]
+    }
+  }
+}
