@@ -266,7 +266,7 @@ final class SchedulingLoop: Sendable {
         events.record(
           victim.object, .normal, reason: "Preempted",
           message: "Preempted by pod \(pod.uid) on node \(preemption.node)")
-      } catch let error as StatusError where error.code == 404 || error.code == 409 {}
+      } catch let error as StatusError where error.isObjectOutdated {}
     }
   }
 }
