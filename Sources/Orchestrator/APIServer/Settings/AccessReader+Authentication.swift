@@ -89,6 +89,6 @@ extension AccessReader {
     guard let issuer = issuers.first(where: { $0.url == url }) else { return nil }
     return ProviderSignIn(
       issuer: issuer, clientID: try self["ui-oidc-client-id"].choice(issuer.audiences, or: issuer.audiences[0]),
-      clientSecret: try file("ui-oidc-client-secret-file") { $0.trimmed }, scopes: list("ui-oidc-scopes"))
+      clientSecret: try file("ui-oidc-client-secret-file") { $0.trimmed } ?? "", scopes: list("ui-oidc-scopes"))
   }
 }

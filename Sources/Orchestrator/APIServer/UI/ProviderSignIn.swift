@@ -16,8 +16,8 @@ struct ProviderSignIn: Sendable {
 
   let issuer: TokenIssuer
   let clientID: String
-  /// Nil for a public client.
-  let clientSecret: String?
+  /// Empty for a public client.
+  let clientSecret: String
   /// Empty for the usual ones.
   let scopes: [String]
 
@@ -61,12 +61,12 @@ struct ProviderSignIn: Sendable {
     let discovery = try await issuer.provider.discovery()
     let methods = discovery["token_endpoint_auth_methods_supported"].strings
     var (fields, authorization) = (fields, String?.none)
-    if let clientSecret, methods.isEmpty || methods.contains("client_secret_basic") {
+    if !clientSecret.isEmpty, methods.isEmpty || methods.contains("client_secret_basic") {
       let login = "\(PercentEncoding.encode(clientID)):\(PercentEncoding.encode(clientSecret))"
       authorization = "Basic \(Base64.encode(login.utf8))"
     } else {
       fields["client_id"] = clientID
-      fields["client_secret"] = clientSecret
+      if !clientSecret.isEmpty { fields["client_secret"] = clientSecret }
     }
     let answer = try await issuer.provider.server.call(
       try OpenIDProvider.endpoint("token_endpoint", in: discovery), body: Array(Self.form(fields).utf8),
