@@ -4,7 +4,9 @@ import KubeClient
 import Linux
 import Logging
 import Machines
+import NodeNetwork
 import Primitives
+import Prometheus
 
 /// `martlet dns`: the second name server of a node.
 struct DNSCommand: AsyncParsableCommand {
@@ -70,6 +72,13 @@ struct DNSCommand: AsyncParsableCommand {
     await component.runUntilStopped { [port] in
       await withTaskGroup(of: Void.self) { group in
         group.addTask { await services.run() }
+        group.addTask {
+          await PathFiles().publishNameMetrics {
+            var page = PrometheusText()
+            NameMetrics.write(to: &page, server: "dns")
+            return page.text
+          }
+        }
         group.addTask {
           if let fixed {
             await names.run(address: fixed, port: port, isServing: isServing)

@@ -35,6 +35,10 @@ enum MetricsPort {
   static func becomeReady(_ client: APIClient) async {
     var backoff = Backoff(first: .milliseconds(50), last: .seconds(2))
     while await (try? client.text("/api"))?.status != 200 { try? await Task.sleep(for: backoff.next()) }
+    markReady()
+  }
+
+  static func markReady() {
     isReady.store(true, ordering: .relaxed)
     Readiness.notify("READY=1")
   }
@@ -55,12 +59,15 @@ enum MetricsPort {
     }
   }
 
+  private static func response(_ page: PrometheusText) -> HTTPResponse {
+    HTTPResponse(status: 200, fields: ["Content-Type": PrometheusText.contentType], body: .bytes(Array(page.text.utf8)))
+  }
+
   static func answer(_ path: String) -> HTTPResponse {
     switch path {
-    case "/metrics":
-      HTTPResponse(
-        status: 200, fields: ["Content-Type": PrometheusText.contentType],
-        body: .bytes(Array(ComponentMetrics.shared.page.text.utf8)))
+    case "/metrics": response(ComponentMetrics.shared.page)
+    case "/metrics/slis":
+      response(.healthIndicators([("ping", "healthz", true), ("started", "readyz", isReady.load(ordering: .relaxed))]))
     case "/readyz" where !isReady.load(ordering: .relaxed): .text(500, "no API server has accepted this component\n")
     case "/healthz", "/livez", "/readyz": HTTPResponse(status: 200, body: .bytes(Array("ok".utf8)))
     default: HTTPResponse(status: 404, body: .bytes(Array("404 page not found\n".utf8)))

@@ -32,6 +32,7 @@ struct ProxyCommand: AsyncParsableCommand {
   }
 
   @OptionGroup var component: ComponentOptions
+  @OptionGroup var metrics: MetricsOptions
 
   @Option(help: "Name of the node (default: the host name).")
   var nodeName: String?
@@ -102,7 +103,7 @@ struct ProxyCommand: AsyncParsableCommand {
     settings.reservedPorts = reserved
     let healthChecks = HealthCheckPorts(log: log)
     settings.healthChecksChanged = { healthChecks.update($0) }
-    settings.rulesWritten = { Readiness.notify("READY=1") }
+    settings.rulesWritten = { MetricsPort.markReady() }
     let keeper: any RuleKeeper
     switch mode {
     case .nftables:
@@ -123,8 +124,9 @@ struct ProxyCommand: AsyncParsableCommand {
     if !services {
       if mode == .nftables { try await NftablesRules.removeServices() }
       log.notice("Services are left to another program")
-      Readiness.notify("READY=1")
+      MetricsPort.markReady()
     }
+    Task { [place = metrics.metricsBindAddress ?? "127.0.0.1:10249"] in await MetricsPort.serve(place, log: log) }
     await component.runUntilStopped { [removeRulesOnExit, services, networkPolicy] in
       await withTaskGroup(of: Void.self) { group in
         if networkPolicy { group.addTask { await enforcer.run(removesRulesOnExit: removeRulesOnExit) } }

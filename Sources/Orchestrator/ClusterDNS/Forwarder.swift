@@ -31,7 +31,9 @@ final class Forwarder: Sendable {
   /// - Returns: nil where no server has answered.
   func forward(_ query: [UInt8], name: String, isStream: Bool) async -> [UInt8]? {
     let now = ContinuousClock.now - start
-    if let cached = cache.withLock({ $0.response(to: query, now: now) }) { return cached }
+    let cached = cache.withLock { $0.response(to: query, now: now) }
+    NameMetrics.countCacheLookUp(found: cached)
+    if let cached { return cached }
     defer { pending.subtract(1, ordering: .relaxed) }
     guard pending.add(1, ordering: .relaxed).newValue <= Limits.pending else { return nil }
     let servers = servers(for: name)

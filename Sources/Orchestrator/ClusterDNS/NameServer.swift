@@ -117,7 +117,15 @@ final class NameServer: Sendable {
   /// - Parameter isStream: whether the question came over TCP, where answers aren't cut.
   /// - Returns: nil for what is no question.
   func answer(_ message: [UInt8], isStream: Bool) async -> [UInt8]? {
-    guard let query = try? DomainNameQuery(message) else { return DomainNameQuery.rejection(of: message) }
+    let (start, query) = (ContinuousClock.now, try? DomainNameQuery(message))
+    let response: [UInt8]? =
+      if let query { await answer(query, message, isStream: isStream) } else { DomainNameQuery.rejection(of: message) }
+    guard let response else { return nil }
+    NameMetrics.count(message, type: query?.type, response: response, isStream: isStream, after: .now - start)
+    return response
+  }
+
+  private func answer(_ query: DomainNameQuery, _ message: [UInt8], isStream: Bool) async -> [UInt8] {
     let limit = isStream ? Limits.message : query.datagramLimit
     guard await knowsEndpoints(of: query.name) else { return query.answer([], .failed) }
     switch names.answer(query.name, query.type) {

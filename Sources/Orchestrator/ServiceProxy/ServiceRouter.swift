@@ -58,6 +58,8 @@ public final class ServiceRouter: Sendable {
   /// Whether a table was removed since the rules were last looked for.
   private let isInDoubt = Atomic(false)
   private let changed: Mutex<Set<ObjectKey>> = Mutex([])
+  /// When the first of them changed.
+  private let firstChange: Mutex<ContinuousClock.Instant?> = Mutex(nil)
   private let unreachable: Mutex<UnreachableNodes> = Mutex(UnreachableNodes())
   private let signals: AsyncStream<Void>
   private let signal: AsyncStream<Void>.Continuation
@@ -120,6 +122,7 @@ public final class ServiceRouter: Sendable {
   }
 
   private func note(_ key: ObjectKey) {
+    firstChange.withLock { $0 = $0 ?? .now }
     changed.withLock { _ = $0.insert(key) }
     signal.yield()
   }
@@ -179,6 +182,7 @@ public final class ServiceRouter: Sendable {
     signal.yield()
     for await _ in signals {
       if Task.isCancelled { return }
+      let (start, notice) = (ContinuousClock.now, firstChange.withLock { $0.take() })
       var keys = changed.withLock { keys in
         defer { keys = [] }
         return keys
@@ -209,11 +213,13 @@ public final class ServiceRouter: Sendable {
           settings.rulesWritten()
         }
         written = rules
+        ProxyMetrics.synced(since: start, notice: notice, now: .now)
         progress.withLock { $0.noteUpdate(at: .now) }
         try? await Task.sleep(for: Limits.collect)
       } catch {
         log.warning("cannot apply the nftables rules; rewriting all of them: {error}", metadata: ["error": "\(error)"])
         written = nil
+        ProxyMetrics.countFailures(1)
         try? await Task.sleep(for: Limits.retry)
         signal.yield()
       }

@@ -15,6 +15,7 @@ import Logging
 /// | `/metrics/resource` | the same for Prometheus |
 /// | `/metrics/cadvisor` | the same under cAdvisor's names |
 /// | `/metrics/probes` | the results of containers' probes |
+/// | `/metrics/slis` | the health check |
 /// | `/metrics` | what the agent does |
 /// | `/pods` | the pods that the API has for this node |
 /// | `/runningpods` | the pods that run here, whether the API knows them or not |
@@ -59,6 +60,7 @@ struct AgentServer: Sendable {
     case "metrics" where segments == ["metrics", "resource"]: return await metrics.resources().compressed(for: request)
     case "metrics" where segments == ["metrics", "cadvisor"]: return await metrics.containers().compressed(for: request)
     case "metrics" where segments == ["metrics", "probes"]: return await metrics.probes().compressed(for: request)
+    case "metrics" where segments == ["metrics", "slis"]: return metrics.indicators()
     case "metrics" where segments.count == 1: return await metrics.component(runtime.pods()).compressed(for: request)
     case "pods" where segments.count == 1:
       return json([

@@ -156,6 +156,7 @@ public struct NodeJoin: Sendable {
       do { try await Task.sleep(for: interval) } catch { return }
       do { try await exclusively { _ = try await run() } } catch {
         if Task.isCancelled { return }
+        CertificateMetrics.countRenewalErrors(1, isClient: true)
         logger.warning("the node's certificates can't be renewed: {error}", metadata: ["error": "\(error)"])
       }
     }
@@ -314,6 +315,7 @@ public struct NodeJoin: Sendable {
       logger.info("renewed the certificate", metadata: ["signer": "\(purpose.signer)"])
     } catch {
       if Task.isCancelled { return }
+      CertificateMetrics.countRenewalErrors(1, isClient: purpose == .client)
       logger.warning("the certificate could not be renewed and will expire: {error}", metadata: ["error": "\(error)"])
     }
   }

@@ -1,8 +1,10 @@
+import ClusterDNS
 import Containers
 import HTTPServer
 import KubeAPI
 import KubeClient
 import Linux
+import NodeNetwork
 import Prometheus
 
 /// The documents about what is used, made of the last sample.
@@ -55,11 +57,14 @@ struct MetricsEndpoints: Sendable {
       page.sample(
         "volume_manager_total_volumes", "state=\"\(state)_state_of_world\"", "\(pods.reduce(0) { $0 + $1.count })")
     }
+    NameMetrics.write(to: &page, server: "node", merging: PathFiles().nameMetrics)
     await detail.addClaims(to: &page, sandboxes)
     return HTTPResponse(
       status: 200, fields: ["Content-Type": PrometheusText.contentType],
       body: .bytes(Array(page.text.utf8)))
   }
+
+  func indicators() -> HTTPResponse { page(PrometheusText.healthIndicators([("ping", "healthz", true)]).text) }
 
   func resources() async -> HTTPResponse { page(ResourceMetrics.text(await sampler.last)) }
 

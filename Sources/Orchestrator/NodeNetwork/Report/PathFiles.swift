@@ -15,6 +15,7 @@ public struct PathFiles: Sendable {
   /// Node names, one a line.
   private var listPath: String { directory + "/unreachable" }
   private var reportPath: String { directory + "/paths.json" }
+  private var nameMetricsPath: String { directory + "/dns-metrics" }
   private var tunnelPath: String { directory + "/vxlan" }
 
   public init(directory: String) { self.directory = directory }
@@ -56,8 +57,23 @@ public struct PathFiles: Sendable {
 
   func write(tunnelConfiguration text: String) throws { try write(Array(text.utf8), to: tunnelPath) }
 
-  func remove() {
-    for path in [listPath, reportPath, tunnelPath] { unlink(path) }
+  /// The other direction: what `martlet dns` has counted, for the agent's `/metrics`.
+  public var nameMetrics: String {
+    String(decoding: (try? Disk.read(nameMetricsPath, limit: Self.maximumBytes)) ?? [], as: UTF8.self)
+  }
+
+  /// Keeps ``nameMetrics`` current until the task is cancelled.
+  public func publishNameMetrics(_ page: @Sendable () -> String) async {
+    while (try? await Task.sleep(for: Self.heartbeat)) != nil {
+      if case let text = page(), text != nameMetrics { try? write(Array(text.utf8), to: nameMetricsPath) }
+    }
+    remove([nameMetricsPath])
+  }
+
+  func remove() { remove([listPath, reportPath, tunnelPath, nameMetricsPath]) }
+
+  private func remove(_ paths: [String]) {
+    for path in paths { unlink(path) }
     rmdir(directory)
     rmdir("/run/martlet")
   }
