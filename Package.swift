@@ -236,6 +236,13 @@ let package = Package(
       ],
       path: "Sources/Orchestrator/VolumeMounts", exclude: ["Protos"],
       swiftSettings: strictBesideFoundation + seldom),
+    .target(
+      name: "Devices",
+      dependencies: [
+        "Containers", "HTTP2", "Images", "KubeAPI", "Linux", "PluginRPC", "Primitives", logging, protobuf,
+      ],
+      path: "Sources/Orchestrator/Devices", exclude: ["Protos"],
+      swiftSettings: strictBesideFoundation + seldom),
     .target(name: "Patterns", dependencies: [], path: "Sources/Orchestrator/Patterns", swiftSettings: fastInside),
     .target(
       name: "CEL", dependencies: ["Primitives", "Patterns"], path: "Sources/Orchestrator/CEL", swiftSettings: fast),
@@ -260,8 +267,8 @@ let package = Package(
       dependencies: [
         "Primitives", "KubeAPI", "KubeYAML", "PKI", "HTTP1Client", "EtcdTransport", "HTTPServer", "Compression",
         "Prometheus", "IngressRules", "CWebPage", "EtcdWire", "Scheduler", "SPDY", "EventLoops", "CLZ4", "TextFiles",
-        "KubeKinds", "Linux", "Reachability", "ZoneInfo", "CEL", certificates, asn1, crypto, cryptoExtras, nioCore,
-        nioPosix, nioHTTP1, nioSSL, nioTLS, logging,
+        "KubeKinds", "Linux", "Reachability", "ZoneInfo", "CEL", "KubeClient", certificates, asn1, crypto, cryptoExtras,
+        nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS, logging,
       ],
       path: "Sources/Orchestrator/APIServer", swiftSettings: fastInside + staysOnExecutor),
     .target(
@@ -285,14 +292,14 @@ let package = Package(
       name: "Containers",
       dependencies: [
         "CLinux", "HTTP1Client", "HTTPServer", "Images", "KubeAPI", "KubeClient", "Linux", "Netfilter", "Primitives",
-        logging, nioCore, nioPosix,
+        "KubeYAML", logging, nioCore, nioPosix,
       ],
       path: "Sources/Orchestrator/Containers", swiftSettings: strictBesideFoundation + small),
     .target(
       name: "ClusterDNS",
       dependencies: [
         "CLinux", "DNS", "HTTP1Client", "KubeAPI", "KubeClient", "Linux", "Primitives", "TextFiles", "Netfilter",
-        logging, nioCore, nioPosix,
+        "Prometheus", logging, nioCore, nioPosix,
       ],
       path: "Sources/Orchestrator/ClusterDNS", swiftSettings: strictBesideFoundation + small),
     .target(
@@ -300,7 +307,8 @@ let package = Package(
       dependencies: [
         "Primitives", "KubeAPI", "KubeYAML", "KubeClient", "HTTP1Client", "HTTP2", "HTTPServer", "CLinux", "Prometheus",
         "Netfilter", "PKI", "SPDY", "TextFiles", "ClusterDNS", "Containers", "Images", "KubeKinds", "Linux",
-        "NodeNetwork", "PluginRPC", "VolumeMounts", certificates, crypto, nioCore, nioPosix, nioSSL, logging, asn1,
+        "NodeNetwork", "PluginRPC", "VolumeMounts", "Devices", certificates, crypto, nioCore, nioPosix, nioSSL, logging,
+        asn1,
       ],
       path: "Sources/Orchestrator/NodeAgent", swiftSettings: strictBesideFoundation + small),
     .target(

@@ -121,7 +121,10 @@ public struct SandboxConfiguration: Sendable, Equatable {
     public var path: String
     /// Its limit; nil is the kernel's default, half of the memory.
     public var sizeBytes: Int64?
-    public init(path: String, sizeBytes: Int64?) {
+    /// The page size of a hugetlbfs; nil for a tmpfs.
+    public var hugePageBytes: Int64?
+    public init(path: String, sizeBytes: Int64?, hugePageBytes: Int64? = nil) {
+      self.hugePageBytes = hugePageBytes
       self.path = path
       self.sizeBytes = sizeBytes
     }

@@ -91,7 +91,7 @@ extension CrunRuntime {
       let declared = try images.document(images.blobPath(configuration.image.id))["config"]["Volumes"]
       bundle.imageVolumes = try ImageVolumes.paths(declared: declared, mounts: configuration.mounts)
     }
-    let json = try bundle.json()
+    let json = try CDIRegistry.inject(configuration, into: bundle.json())
     do {
       try Disk.makeDirectories(directory, mode: 0o700, isDurable: true)
       if let slash = container.logPath.lastIndex(of: "/") {

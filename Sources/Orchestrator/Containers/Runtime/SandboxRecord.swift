@@ -107,6 +107,7 @@ struct SandboxRecord: Sendable {
     for volume in memoryVolumes {
       var entry: Value = ["path": Value(volume.path)]
       if let size = volume.sizeBytes { entry["size"] = Value(size) }
+      if let size = volume.hugePageBytes { entry["pageSize"] = Value(size) }
       value["memoryVolumes"].append(entry)
     }
     if let secondAddress { value["secondAddress"] = Value(secondAddress.description) }
@@ -148,7 +149,9 @@ struct SandboxRecord: Sendable {
     self.crunRoot = crunRoot
     layersDirectory = layers
     memoryVolumes = value["memoryVolumes"].elements.compactMap { entry in
-      entry["path"].string.map { .init(path: $0, sizeBytes: entry["size"].integer) }
+      entry["path"].string.map {
+        .init(path: $0, sizeBytes: entry["size"].integer, hugePageBytes: entry["pageSize"].integer)
+      }
     }
     hostPorts = value["hostPorts"].elements.compactMap { HostPort(json: $0) }
     graceSeconds = value["graceSeconds"].integer

@@ -178,6 +178,12 @@ public struct Shim: ~Copyable {
       let options =
         "mode=\(String(info.st_mode & 0o7777 | 0o1000, radix: 8)),gid=\(info.st_gid)"
         + (volume.sizeBytes.map { ",size=\($0)" } ?? "")
+      if let size = volume.hugePageBytes {
+        let flags = CLINUX_MOUNT_NOSUID | CLINUX_MOUNT_NODEV
+        try SystemError.check(
+          clinux_mount("nodev", volume.path, "hugetlbfs", flags, options + ",pagesize=\(size)"), "mount", volume.path)
+        continue
+      }
       try mountMemory(at: volume.path, options)
     }
   }

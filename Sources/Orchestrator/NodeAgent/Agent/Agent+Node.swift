@@ -1,4 +1,5 @@
 import Containers
+import Devices
 import HTTP1Client
 import KubeAPI
 import KubeClient
@@ -25,7 +26,8 @@ extension Agent {
       events.record(node, .normal, reason: state, message: "Node \(settings.nodeName) status is now: \(state)")
     }
     while !Task.isCancelled {
-      let facts = MachineFacts.read(directory: settings.directory, addresses: settings.addresses)
+      var facts = MachineFacts.read(directory: settings.directory, addresses: settings.addresses)
+      facts.hugePages = .read()
       let images = (try? await runtime.listImages()) ?? []
       var node = NodeObject(
         name: settings.nodeName, port: port, runtimeVersion: runtime.version,
@@ -61,7 +63,7 @@ extension Agent {
           wasUnschedulable.toggle()
           tell(of: known, wasUnschedulable ? "NodeNotSchedulable" : "NodeSchedulable")
         }
-        let status = node.status(facts, previous: known["status"], now: .wallClock())
+        let status = await devices.advertising(in: node.status(facts, previous: known["status"], now: .wallClock()))
         let comparable = Self.withoutHeartbeats(status)
         let isDue = lastReport.map { ContinuousClock.now - $0 >= Limits.statusReport } ?? true
         if isDue || comparable != lastStatus || !NodeView(known).isReady {

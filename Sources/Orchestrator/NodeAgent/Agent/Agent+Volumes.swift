@@ -1,3 +1,4 @@
+import Devices
 import Linux
 import Logging
 import PluginRPC
@@ -21,7 +22,7 @@ extension Agent {
   }
 
   func followPlugins() async {
-    let handlers: [String: any PluginHandler] = ["CSIPlugin": volumeManager]
+    let handlers: [String: any PluginHandler] = ["CSIPlugin": volumeManager, "DevicePlugin": devices]
     let directory = settings.kubeletDirectory + "/plugins_registry"
     await PluginRegistry(directory: directory, handlers: handlers, logger: logger).run()
   }

@@ -1,5 +1,6 @@
 import ClusterDNS
 import Containers
+import Devices
 import HTTPServer
 import Images
 import KubeAPI
@@ -116,6 +117,7 @@ public final class Agent: Sendable {
   let mirrors: MirrorPods
   let staticPods = Mutex<StaticPods?>(nil)
   let pressure: PressureState
+  let devices: DeviceManager
   /// What events about the node name; its name stands for the uid until that is known, as in kubelet's.
   let nodeReference: Mutex<Value>
   /// What the port shows, in PEM.
@@ -140,6 +142,10 @@ public final class Agent: Sendable {
     self.logger = logger
     let pressure = PressureState()
     self.pressure = pressure
+    let devices = DeviceManager(
+      directory: settings.kubeletDirectory, checkpointPath: settings.directory + "/devices.json",
+      resolve: settings.rootDirectory.resolve, logger: logger)
+    self.devices = devices
     let name = Value(settings.nodeName)
     nodeReference = Mutex(["apiVersion": "v1", "kind": "Node", "metadata": ["name": name, "uid": name]])
     servedCertificate = Mutex(settings.tls.certificateChain)
@@ -179,8 +185,11 @@ public final class Agent: Sendable {
       names: nameServer.map { .init(server: $0, domain: settings.clusterDomain) },
       admission: PodAdmission(
         sysctls: settings.sysctls,
-        node: { try await client.get(.nodes, name: settings.nodeName, resourceVersion: $0) },
+        node: {
+          await devices.hidingResources(of: try await client.get(.nodes, name: settings.nodeName, resourceVersion: $0))
+        },
         pods: { pods.list() }, pressure: pressure),
+      devices: devices,
       reservation: settings.registration.reservation, logger: logger)
   }
 
@@ -226,6 +235,7 @@ public final class Agent: Sendable {
     }
     try await runtime.recover()
     publishLogs()
+    await devices.recover(host: self)
     await recoverVolumes()
     try await prepareNetwork()
     let pods = pods
@@ -235,6 +245,7 @@ public final class Agent: Sendable {
       detail: StatsDetail(paths: environment.paths, runtime: runtime, mounts: volumeManager) {
         pods.get(namespace: $0, name: $1)
       }, workers: { [weak self] in self?.podWorkers ?? [] })
+    CertificateMetrics.follow(client: client) { [weak self] in self?.servedCertificate.withLock { $0 } }
     let server = AgentServer(
       runtime: runtime, metrics: metrics, logger: logger, pods: pods, configuration: settings.document,
       access: PortAccess(nodeName: settings.nodeName, client: client, logger: logger))
@@ -268,6 +279,7 @@ public final class Agent: Sendable {
       group.addTask { await self.volumeManager.run() }
       group.addTask { await self.followPlugins() }
       group.addTask { await self.passEvents() }
+      group.addTask { await self.devices.run() }
       if let staticPods { group.addTask { await staticPods.run() } }
       group.addTask { await sampler.run(every: self.settings.samplingInterval) }
       if runtime.network != nil {

@@ -1,3 +1,4 @@
+import Devices
 import Glibc
 import Images
 import KubeAPI
@@ -20,6 +21,7 @@ public struct MachineFacts: Sendable, Equatable {
   public var machineID: String
   public var bootID: String
   public var architecture: String
+  var hugePages: HugePages = HugePages()
 
   public init(
     processors: Int, memoryBytes: Int64, availableMemoryBytes: Int64, storageBytes: Int64,
@@ -115,6 +117,7 @@ struct NodeObject: Sendable {
   func status(_ facts: MachineFacts, previous: Value, now: Timestamp) -> Value {
     var capacity = resources(facts) { $1 }
     var allocatable = resources(facts, share: registration.reservation.allocatable(_:of:))
+    facts.hugePages.advertise(capacity: &capacity, allocatable: &allocatable)
     // Extended resources are advertised by whoever writes them into the capacity; all of them can be had.
     // Source: Kubernetes, "Advertise Extended Resources for a Node".
     for resource in previous["capacity"].members where resource.key.contains("/") {

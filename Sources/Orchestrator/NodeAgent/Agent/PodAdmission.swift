@@ -56,6 +56,8 @@ final class PodAdmission: Sendable {
     self.pods = pods
   }
 
+  var isForStaticPods: Bool { node == nil }
+
   /// Why the node doesn't take the pod; nil if it does.
   ///
   /// - Throws: if the API can't be asked now.
@@ -170,7 +172,8 @@ final class PodAdmission: Sendable {
     var used = ResourceAmounts()
     for other in others { used.add(other.requests) }
     for (name, amount) in pod.requests.amounts where !amount.isZero {
-      guard let capacity = allocatable.find(name), used[name] + amount > capacity else { continue }
+      let listed = allocatable.find(name) ?? (name.hasPrefix("hugepages-") ? .zero : nil)
+      guard let capacity = listed, used[name] + amount > capacity else { continue }
       return name == "cpu"
         ? lack(name, amount.milliValue, used[name].milliValue, capacity.milliValue)
         : lack(name, amount.value, used[name].value, capacity.value)

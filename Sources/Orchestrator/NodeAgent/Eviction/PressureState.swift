@@ -5,6 +5,7 @@ final class PressureState: Sendable {
   private struct State {
     var conditions: Set<Pressure>?
     var sleeper: Task<Void, any Error>?
+    var isWoken: Bool = false
   }
   private let state = Mutex(State())
 
@@ -19,13 +20,21 @@ final class PressureState: Sendable {
     sleeper?.cancel()
   }
 
-  func wake() { state.withLock { $0.sleeper }?.cancel() }
+  /// Ends the present or the next sleep, because another part of the status has changed.
+  func wake() {
+    let sleeper = state.withLock { state in
+      state.isWoken = true
+      return state.sleeper
+    }
+    sleeper?.cancel()
+  }
 
   /// Sleeps until the time is over or the conditions are no longer `known`. For one task at a time.
   func sleep(for duration: Duration, while known: Set<Pressure>?) async {
     let sleeper = Task { try await Task.sleep(for: duration) }
     state.withLock { $0.sleeper = sleeper }
-    if conditions != known { sleeper.cancel() }
+    if conditions != known || state.withLock({ $0.isWoken }) { sleeper.cancel() }
+    defer { state.withLock { $0.isWoken = false } }
     await withTaskCancellationHandler {
       _ = await sleeper.result
     } onCancel: {

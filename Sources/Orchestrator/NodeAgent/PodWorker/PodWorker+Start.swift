@@ -25,6 +25,7 @@ extension PodWorker {
         addresses: environment.addresses,
         podAddresses: pod.usesHostNetwork ? environment.addresses : sandbox.addresses)
       configuration.mounts = logs.showingOwnLogs(in: configuration.mounts)
+      configuration = try await addingDevices(to: configuration)
       if let target = container.target {
         configuration.processNamespace = sandbox.containers.last {
           if case .running = $0.state { $0.name == target } else { false }

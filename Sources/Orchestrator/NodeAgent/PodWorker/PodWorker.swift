@@ -1,5 +1,6 @@
 import ClusterDNS
 import Containers
+import Devices
 import HTTP1Client
 import Images
 import KubeAPI
@@ -34,6 +35,7 @@ actor PodWorker {
     var names: ResolverConfiguration.Cluster?
     /// Whom to ask whether the node takes a pod; nil for a node that takes all.
     var admission: PodAdmission?
+    var devices: DeviceManager?
     var reservation: ResourceReservation = ResourceReservation()
     let logger: Logger
   }
@@ -63,6 +65,8 @@ actor PodWorker {
   private(set) var hasShutDown: Bool = false
   /// The node has said whether it takes the pod.
   private var hasBeenJudged = false
+  /// Why the pod has waited for devices; each reason makes one event.
+  var deviceWaits: Set<String> = []
   let volumes: PodVolumes
   let preparation: ContainerPreparation
   let handlers: HandlerRunner
@@ -277,7 +281,9 @@ actor PodWorker {
       environment.runtime.pods(uid: pod.uid).isEmpty
     {
       do {
-        if let rejection = try await admission.rejection(of: pod) {
+        var rejection = try await admission.rejection(of: pod)
+        if rejection == nil { rejection = try await deviceRejection() }
+        if let rejection {
           guard await publish(rejection.status(of: pod, now: .wallClock())) else { return false }
           announce(rejection.reason, rejection.message, isWarning: true)
         }

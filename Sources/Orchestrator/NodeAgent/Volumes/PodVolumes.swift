@@ -1,4 +1,5 @@
 import Containers
+import Devices
 import Glibc
 import Images
 import KubeAPI
@@ -52,6 +53,9 @@ struct PodVolumes: Sendable {
     let isLimited = view.containers.allSatisfy { $0["resources"]["limits"].has("memory") }
     let memory = isLimited ? view.limits.find("memory")?.value : nil
     return pod.object["spec"]["volumes"].elements.compactMap { volume in
+      if let name = volume["name"].string, let huge = try? HugePages.volume(volume["emptyDir"], of: view) {
+        return .init(path: paths.volume(pod.uid, name), sizeBytes: huge.bytes, hugePageBytes: huge.pageBytes)
+      }
       guard let name = volume["name"].string, volume["emptyDir"]["medium"].string == "Memory"
       else { return nil }
       let sizes = [volume["emptyDir"]["sizeLimit"].quantity?.value, memory].compactMap { $0 }
@@ -133,7 +137,7 @@ struct PodVolumes: Sendable {
     switch kind {
     case "emptyDir":
       let medium = source["medium"].string ?? ""
-      guard medium.isEmpty || medium == "Memory" else {
+      guard try medium.isEmpty || medium == "Memory" || HugePages.volume(source, of: PodView(pod.object)) != nil else {
         throw PreparationError("emptyDir medium \"\(medium)\" is not supported")
       }
       try emptyDirectory(pod, name)

@@ -1,0 +1,34 @@
+import Containers
+import Devices
+import KubeAPI
+import KubeClient
+import Synchronization
+
+extension Agent: DeviceHost {
+  public func activePods() async -> [Value] {
+    var active: [Value] = []
+    for worker in podWorkers {
+      let object = await worker.pod.object
+      if !PodView(object).isFinished { active.append(object) }
+    }
+    return active
+  }
+
+  public func hold(ofPod uid: String) async -> DeviceHold {
+    let isSynced = pods.isSynced
+    let onceStopped: DeviceHold = runtime.pods(uid: uid).contains(where: \.hasRunningContainers) ? .ending : .ended
+    // The informer before the worker: it has seen whatever the scheduler saw when it bound the next pod.
+    if let pod = pods.list().lazy.map({ PodView($0) }).first(where: { $0.uid == uid }) {
+      return pod.isFinished ? onceStopped : .lasting
+    }
+    // A static pod, or one that was deleted by force.
+    guard let worker = workers.withLock({ $0[uid]?.worker }) else { return isSynced ? onceStopped : .ending }
+    return await PodView(worker.pod.object).isFinished ? onceStopped : .ending
+  }
+
+  public func devicesChanged() { pressure.wake() }
+
+  public func warnOfDevices(reason: String, message: String) {
+    events.record(nodeReference.withLock { $0 }, .warning, reason: reason, message: message)
+  }
+}
