@@ -1,0 +1,85 @@
+import CLinux
+import Foundation
+import KubeAPI
+import Linux
+import Logging
+import Testing
+
+@testable import NodeAgent
+@testable import VolumeMounts
+
+@Suite("CSI and nfs volumes") struct VolumeMountTests {
+  private func request(_ mode: String, fsType: String = "ext4", isReadOnly: Bool = false) throws -> MountRequest {
+    let source: Value = ["driver": "d", "volumeHandle": "h", "fsType": Value(fsType)]
+    let request = MountRequest(
+      pod: ["metadata": ["uid": "u"], "spec": ["securityContext": ["fsGroup": 5]]],
+      volume: ["persistentVolumeClaim": ["readOnly": Value(isReadOnly)]],
+      persistentVolume: ["metadata": ["name": "pv"], "spec": ["accessModes": [Value(mode)], "csi": source]])
+    return try #require(request)
+  }
+
+  private func withFolder(_ body: (String) throws -> Void) throws {
+    let folder = NSTemporaryDirectory() + "/mounts-\(UUID())"
+    try Disk.makeDirectories(folder)
+    defer { try? Disk.removeTree(folder) }
+    try body(folder)
+  }
+
+  @Test func `fsGroup follows the driver's policy`() throws {
+    #expect(try request("ReadWriteOncePod").changesOwner(.null))
+    #expect(try !request("ReadWriteOnce", fsType: "").changesOwner(.null))
+    #expect(try !request("ReadWriteMany").changesOwner(.null))
+    #expect(try request("ReadWriteMany", fsType: "").changesOwner(["fsGroupPolicy": "File"]))
+    #expect(try !request("ReadWriteOnce").changesOwner(["fsGroupPolicy": "None"]))
+    #expect(try !request("ReadWriteOnce", isReadOnly: true).changesOwner(["fsGroupPolicy": "File"]))
+  }
+
+  @Test func `only a driver that counts writers gets the newer access modes`() throws {
+    let requests = try ["ReadWriteOnce", "ReadWriteOncePod", "ReadOnlyMany", "ReadWriteMany"].map { try request($0) }
+    #expect(requests.map { $0.capability([]).accessMode.value } == [1, 1, 3, 5])
+    #expect(requests.map { $0.capability([.singleNodeMultiWriter]).accessMode.value } == [7, 6, 3, 5])
+  }
+
+  @Test func `a changed entry of the CSINode is removed, then added`() {
+    var info = Csi_NodeInfo()
+    info.nodeID = "new"
+    let wanted = NodeAdvertisement(drivers: ["a": info], withdrawn: ["a", "gone"])
+    let (other, new): (Value, Value) = (["name": "other", "nodeID": "1"], ["name": "a", "nodeID": "new"])
+    #expect(wanted.entries(after: [["name": "a", "nodeID": "old"], ["name": "gone"], other]) == [other])
+    #expect(wanted.entries(after: [other]) == [other, new])
+    #expect(wanted.entries(after: [other, new]) == nil)
+    info.topology.segments = ["zone": "b"]
+    #expect(throws: MountError.self) {
+      try NodeAdvertisement.checkTopology(info, on: ["metadata": ["labels": ["zone": "a"]]])
+    }
+  }
+
+  @Test func `a kubelet directory has one owner`() throws {
+    try withFolder { folder in
+      func claim(by node: String) throws {
+        try Disk.makeDirectories(folder + node)
+        _ = try KubeletDirectory(claiming: folder + "/root", dataDirectory: folder + node, logger: Logger(label: ""))
+      }
+      try claim(by: "/a")
+      try claim(by: "/a")
+      #expect(throws: (any Error).self) { try claim(by: "/b") }
+      try Disk.removeTree(folder + "/a")
+      try claim(by: "/b")
+    }
+    #expect(KubeletDirectory(in: "/none").resolve("/var/lib/kubelet/pods") == "/none/kubelet/pods")
+    #expect(KubeletDirectory(in: "/none").resolve("/var/lib/kubelet2") == "/var/lib/kubelet2")
+  }
+
+  @Test(.enabled(if: geteuid() == 0)) func `a bind mount is neither emptied nor counted`() throws {
+    try withFolder { folder in
+      let (data, target) = (folder + "/data", folder + "/pod/volume")
+      for path in [data, target] { try Disk.makeDirectories(path) }
+      try Disk.write([1], to: data + "/file")
+      try #require(clinux_mount(data, target, nil, CLINUX_MOUNT_BIND, nil) == 0)
+      defer { _ = clinux_unmount_lazily(target) }
+      for path in [folder + "/pod", target] { #expect(throws: SystemError.self) { try Disk.removeTree(path) } }
+      #expect(Disk.exists(data + "/file"))
+      #expect(Disk.size(of: folder + "/pod").files == 1)
+    }
+  }
+}
