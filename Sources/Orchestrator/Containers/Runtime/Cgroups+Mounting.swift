@@ -65,7 +65,10 @@ extension Cgroups {
   /// Makes the cgroups look as crun wants them. For a process with a mount namespace of its own.
   func prepareForCrun() {
     switch self {
-    case .hybrid: _ = clinux_unmount_lazily(Self.root + "/unified")
+    case .hybrid:
+      // A pod may share `/sys/fs` with the node, as Calico's does. The node keeps its mount.
+      _ = clinux_mount("none", Self.root, nil, CLINUX_MOUNT_PRIVATE, nil)
+      _ = clinux_unmount_lazily(Self.root + "/unified")
     // crun looks there even if it isn't to use cgroups, and gives up at anything but cgroups or a tmpfs.
     case .none where Disk.names(in: Self.root).isEmpty: _ = clinux_mount("tmpfs", Self.root, "tmpfs", 0, "mode=755")
     case .none, .version1, .version2: break
