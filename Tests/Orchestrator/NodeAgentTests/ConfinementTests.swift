@@ -37,6 +37,15 @@ import Testing
     #expect(try profile(pod(usual, ["appArmorProfile": ["type": "Unconfined"]]), hasAppArmor: false) == "unconfined")
   }
 
+  @Test func `a user namespace gets ids that nobody else has`() {
+    #expect(UserNamespaceRanges.firstFree(taken: [], subordinateIDs: "") == 65_536)
+    #expect(UserNamespaceRanges.firstFree(taken: [196_608], subordinateIDs: "user:100000:65536\nbroken") == 262_144)
+    let pool = "kubelet:655360:131072"
+    #expect(UserNamespaceRanges.firstFree(taken: [655_360], subordinateIDs: pool) == 720_896)
+    #expect(UserNamespaceRanges.firstFree(taken: [655_360, 720_896], subordinateIDs: pool) == nil)
+    #expect(UserNamespaceRanges.firstFree(taken: [], subordinateIDs: "kubelet:0:65536") == nil)
+  }
+
   @Test func `an SELinux label is refused where it would confine, and reported elsewhere`() throws {
     let labelled = pod([:], ["seLinuxOptions": ["level": "s0:c1"]])
     let machine = Confinement(hasAppArmor: false, hasSELinux: true)

@@ -1,6 +1,6 @@
 """The steps of stock_machines.py. Each raises where it fails. Any selection works, in this order."""
 
-from . import firewalls, nfs, resources, starts
+from . import confinement, firewalls, nfs, resources, starts
 from .bench import Bench
 from .lan import serve_lan
 from .paths import check_paths
@@ -11,6 +11,7 @@ STEPS_ALONE = {"up": starts.up, "doctor": starts.doctor, "clock": starts.clock}
 STEPS = {
     "paths": check_paths, "limits": resources.limits, "scores": resources.scores, "reservations": resources.reservations,
     "terminals": resources.terminals, "nfs": nfs.volumes, "reboot": starts.reboot, "power-cut": starts.power_cut,
+    "apparmor": confinement.apparmor, "userns": confinement.user_namespaces,
     "docker": firewalls.docker, "ufw": firewalls.ufw, "firewalld": firewalls.firewalld,
 } | STEPS_ALONE
 
