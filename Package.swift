@@ -267,8 +267,8 @@ let package = Package(
       dependencies: [
         "Primitives", "KubeAPI", "KubeYAML", "PKI", "HTTP1Client", "EtcdTransport", "HTTPServer", "Compression",
         "Prometheus", "IngressRules", "CWebPage", "EtcdWire", "Scheduler", "SPDY", "EventLoops", "CLZ4", "TextFiles",
-        "KubeKinds", "Linux", "Reachability", "ZoneInfo", "CEL", certificates, asn1, crypto, cryptoExtras, nioCore,
-        nioPosix, nioHTTP1, nioSSL, nioTLS, logging,
+        "KubeKinds", "Linux", "Reachability", "ZoneInfo", "CEL", "KubeClient", certificates, asn1, crypto, cryptoExtras,
+        nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS, logging,
       ],
       path: "Sources/Orchestrator/APIServer", swiftSettings: fastInside + staysOnExecutor),
     .target(

@@ -1,3 +1,4 @@
+import KubeAPI
 import KubeClient
 
 /// What the scheduler counts, under the names of Kubernetes' one.
@@ -14,6 +15,31 @@ enum SchedulerMetrics {
   private static let pending = ComponentMetrics.Family(
     "scheduler_pending_pods",
     "Pending pods: active, unschedulable or gated.")
+
+  /// Kept under the scheduling loop's own lock.
+  struct Durations {
+    private var firstAttempts: [ObjectKey: ContinuousClock.Instant] = [:]
+    fileprivate var decisions: MetricHistogram = MetricHistogram()
+    fileprivate var pods: MetricHistogram = MetricHistogram()
+
+    mutating func decided(_ pod: ObjectKey, since start: ContinuousClock.Instant) {
+      decisions.add(ContinuousClock.now - start)
+      if let earlier = firstAttempts.updateValue(start, forKey: pod) { firstAttempts[pod] = earlier }
+    }
+
+    mutating func finished(_ pod: ObjectKey, isBound: Bool) {
+      if let start = firstAttempts.removeValue(forKey: pod), isBound { pods.add(ContinuousClock.now - start) }
+    }
+  }
+
+  static func followDurations(_ read: @escaping @Sendable () -> Durations) {
+    metrics.followHistogram(.init("scheduler_scheduling_algorithm_duration_seconds", "Filtering and scoring.")) {
+      read().decisions
+    }
+    metrics.followHistogram(.init("scheduler_pod_scheduling_sli_duration_seconds", "First attempt to binding.")) {
+      read().pods
+    }
+  }
 
   static func attempted(_ decision: ScheduleResult, _ time: Duration) {
     let isPlaced = if case .bind = decision.outcome { true } else { false }

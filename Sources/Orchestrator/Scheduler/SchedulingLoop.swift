@@ -6,6 +6,7 @@ import Synchronization
 /// One term of leadership.
 final class SchedulingLoop: Sendable {
   private struct State {
+    var durations: SchedulerMetrics.Durations = SchedulerMetrics.Durations()
     var snapshot = ClusterSnapshot()
     var unschedulable = UnschedulablePods()
     /// Pods that somebody holds back.
@@ -70,6 +71,7 @@ final class SchedulingLoop: Sendable {
       active: { [queue] in queue.counts.waiting },
       unschedulable: { [weak self] in self?.state.withLock { $0.unschedulable.count } ?? 0 },
       gated: { [weak self] in self?.state.withLock { $0.gated.count } ?? 0 })
+    SchedulerMetrics.followDurations { [weak self] in self?.state.withLock { $0.durations } ?? .init() }
     let reconciler = Reconciler(name: "scheduler", queue: queue, workers: 1, log: log) {
       [self] in try await schedule($0)
     }
@@ -122,6 +124,7 @@ final class SchedulingLoop: Sendable {
     if isGone {
       let freed = state.withLock { state in
         state.unschedulable.remove(key)
+        state.durations.finished(key, isBound: false)
         defer { state.snapshot.remove(pod: pod.uid) }
         return state.snapshot.place(of: pod.uid) != nil
       }
@@ -129,6 +132,7 @@ final class SchedulingLoop: Sendable {
     } else if !pod.nodeName.isEmpty {
       state.withLock { state in
         state.unschedulable.remove(key)
+        state.durations.finished(key, isBound: true)
         state.snapshot.place(pod, on: pod.nodeName)
       }
       // Others may have waited for its company.
@@ -165,6 +169,7 @@ final class SchedulingLoop: Sendable {
       // Decided already; the binding is on its way.
       if state.snapshot.place(of: pod.uid) != nil { return nil }
       let decision = ScheduleResult.decide(pod, state.snapshot, sampling: &state.sampling)
+      state.durations.decided(key, since: start)
       switch decision.outcome {
       case .bind(let node):
         state.unschedulable.remove(key)

@@ -2,6 +2,7 @@ import Crypto
 import Foundation
 import HTTPServer
 import KubeAPI
+import Prometheus
 import SwiftASN1
 import Synchronization
 import X509
@@ -56,7 +57,7 @@ final class Authenticator: Sendable {
   private let anonymous: UserInfo?
   /// The ``Administrator``'s current generation, which is that of the administrator's token.
   private let generation: Int64
-  private let certificates = Mutex<[Data: UserInfo]>([:])
+  private let certificates: Mutex<KnownCertificates> = Mutex(KnownCertificates())
   /// The API's audiences.
   private let audiences: @Sendable () -> [String]
   private let now: @Sendable () -> Timestamp
@@ -122,19 +123,21 @@ final class Authenticator: Sendable {
 
   private func user(of certificate: [UInt8]) -> UserInfo? {
     let key = Data(certificate)
-    if let user = certificates.withLock({ $0[key] }) { return user }
-    guard var user = Self.subject(of: certificate) else { return nil }
+    if let user = certificates.withLock({ $0.use(key) }) { return user }
+    guard let parsed = try? Certificate(derEncoded: certificate), var user = Self.subject(of: parsed) else { return nil }
     user.groups.append("system:authenticated")
-    certificates.withLock { certificates in
-      if certificates.count >= Limits.rememberedCertificates { certificates.removeAll() }
-      certificates[key] = user
-    }
+    certificates.withLock { $0.add(key, of: user, expiry: parsed.notValidAfter) }
     return user
   }
 
+  func addMetrics(to page: inout PrometheusText) { certificates.withLock { $0.addMetrics(to: &page) } }
+
   /// The user and the groups that a certificate's subject names; nil where it names no user.
   static func subject(of certificate: [UInt8]) -> UserInfo? {
-    guard let parsed = try? Certificate(derEncoded: certificate) else { return nil }
+    (try? Certificate(derEncoded: certificate)).flatMap { subject(of: $0) }
+  }
+
+  private static func subject(of parsed: Certificate) -> UserInfo? {
     var user = UserInfo(name: "")
     for attribute in parsed.subject.flatMap({ $0 }) {
       guard let text = String(attribute.value) else { continue }

@@ -97,9 +97,11 @@ struct APIServiceKeeper: Sendable {
   func judge() async throws(StatusError) -> Bool {
     let resource = try resource()
     var areAllThere = true
+    aggregation.metrics.forgetAll(but: aggregation.extensions.keys.map { "\($0.version).\($0.group)" })
     for (version, address) in aggregation.extensions {
       let found = await availability(of: version, at: address)
       if !found.isAvailable { areAllThere = false }
+      aggregation.metrics.note(found, of: "\(version.version).\(version.group)")
       let key = resource.storageKey(
         namespace: "", name: "\(version.version).\(version.group)")
       guard let old = reader.cache.get(key: key, prefix: Aggregation.prefix) else { continue }

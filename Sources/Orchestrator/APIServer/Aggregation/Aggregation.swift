@@ -28,6 +28,7 @@ final class Aggregation: Sendable {
 
   private let cache: WatchCache
   let connections: ExtensionConnections
+  let metrics: AvailabilityMetrics = AvailabilityMetrics()
   private let known = Mutex(Known())
 
   /// The other servers' OpenAPI documents, and until when they count.

@@ -116,8 +116,8 @@ final class APIDocuments: Sendable {
     let groupVersions = scheme.groupVersions.map { "/" + OpenAPIDocument.name(of: $0) }
     return
       ([
-        "/.well-known/openid-configuration", "/api", "/apis", "/healthz", "/livez", "/metrics", "/openapi/v2",
-        "/openapi/v3", ServiceAccountTokens.keysPath, "/readyz", "/version",
+        "/.well-known/openid-configuration", "/api", "/apis", "/healthz", "/livez", "/metrics", "/metrics/slis",
+        "/openapi/v2", "/openapi/v3", ServiceAccountTokens.keysPath, "/readyz", "/version",
       ]
       + groupVersions).sorted()
   }

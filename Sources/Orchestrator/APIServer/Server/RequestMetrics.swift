@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import KubeClient
 import KubeKinds
 import Prometheus
 import Synchronization
@@ -15,8 +16,8 @@ final class RequestMetrics: Sendable {
     static let series = 2_000
   }
 
-  /// Upper bounds in seconds, a part of Kubernetes' own.
-  static let bounds = [0.005, 0.025, 0.1, 0.25, 0.5, 1, 2, 5, 15, 60]
+  /// Upper bounds in seconds, a part of Kubernetes' own. The usual objectives are 1, 5 and 30.
+  static let bounds = [0.005, 0.025, 0.1, 0.25, 0.5, 1, 2, 5, 15, 30, 60]
 
   struct Key: Hashable, Sendable {
     /// As Kubernetes writes them: GET, LIST, WATCH, POST.
@@ -145,6 +146,22 @@ final class RequestMetrics: Sendable {
       page.histogram(
         duration, key.labels, bounds: Self.bounds, counts: series.durations.counts, sum: series.durations.sum)
     }
+    let indicator = "apiserver_request_sli_duration_seconds"
+    page.family(indicator, "histogram", "Request duration, for service level objectives.")
+    for (key, series) in all where series.durations.counts.contains(where: { $0 > 0 }) {
+      page.histogram(
+        indicator, key.labels, bounds: Self.bounds, counts: series.durations.counts, sum: series.durations.sum,
+        spell: MetricHistogram.spell)
+    }
+    let terminations = "apiserver_request_terminations_total"
+    page.family(terminations, "counter", "Requests that were turned away under load, or timed out.")
+    // A disruption budget refuses an eviction with 429, too.
+    for (key, series) in all where key.subresource != "eviction" {
+      for code in [429, 504] {
+        guard let count = series.totalsByCode[code] else { continue }
+        page.sample(terminations, "\(key.labels),code=\"\(code)\"", "\(count)")
+      }
+    }
     let inFlight = "apiserver_current_inflight_requests"
     page.family(inFlight, "gauge", "Requests in flight.")
     page.sample(inFlight, "request_kind=\"mutating\"", "\(state.inFlight.mutating)")
@@ -159,6 +176,7 @@ final class RequestMetrics: Sendable {
         "apiserver_storage_objects", PrometheusText.labels([("resource", resource)]), "\(count)")
     }
     others(&page)
+    page.buildInfo()
     page.process()
     return HTTPResponse(
       status: 200, fields: ["Content-Type": PrometheusText.contentType],

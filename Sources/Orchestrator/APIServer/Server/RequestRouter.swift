@@ -199,7 +199,14 @@ final class RequestRouter: Sendable {
     if let answer = try await aggregation.answer(request, of: user) { return answer }
     guard info.isResource else {
       guard info.verb == "get" || info.verb == "head" else { throw .methodNotAllowed }
-      if info.path == "/metrics" { return metrics.page(objects: cache.counts, adding: addMetrics) }
+      if info.path == "/metrics/slis" { return health.indicators }
+      if info.path == "/metrics" {
+        return metrics.page(objects: cache.counts) { page in
+          addMetrics(&page)
+          authenticator.addMetrics(to: &page)
+          aggregation.metrics.add(to: &page, cache: cache)
+        }
+      }
       let foreign = APIDocuments.isOpenAPI(request.target) ? await aggregation.openAPI() : nil
       guard let answer = try documents.answer(request, foreign: foreign) else { throw .unknownPath }
       return answer
