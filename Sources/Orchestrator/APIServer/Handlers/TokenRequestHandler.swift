@@ -12,6 +12,7 @@ struct TokenRequestHandler: Sendable {
 
   let reader: ObjectReader
   let tokens: ServiceAccountTokens
+  let restriction: TokenAudienceRestriction
   let dynamicAdmission: DynamicAdmission
   let environment: ServerEnvironment
 
@@ -42,6 +43,9 @@ struct TokenRequestHandler: Sendable {
       audiences: request["spec"]["audiences"].strings, issued: now.secondsSinceEpoch,
       expires: now.secondsSinceEpoch + seconds, identifier: environment.uid())
     try await bind(&claims, request["spec"]["boundObjectRef"], call)
+    try await restriction.check(
+      claims.audiences.filter { !tokens.audiences.contains($0) },
+      pod: request["spec"]["boundObjectRef"]["name"].string ?? "", call)
     // The answer tells the time that was asked for: the kubelet renews the token by it.
     let expires = Timestamp(secondsSinceEpoch: claims.expires)
     tokens.extend(&claims)

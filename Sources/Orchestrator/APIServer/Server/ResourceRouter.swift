@@ -53,7 +53,8 @@ final class ResourceRouter: Sendable {
       reader: reader, lister: lister, pipeline: pipeline, deleter: deleter, dynamicAdmission: dynamicAdmission,
       environment: environment)
     tokenRequests = TokenRequestHandler(
-      reader: reader, tokens: tokens, dynamicAdmission: dynamicAdmission, environment: environment)
+      reader: reader, tokens: tokens, restriction: TokenAudienceRestriction(authorizer: authorizer),
+      dynamicAdmission: dynamicAdmission, environment: environment)
     logs = PodLogHandler(reader: reader, nodes: nodes)
     streams = PodStreamHandler(reader: reader, dynamicAdmission: dynamicAdmission, nodes: nodes)
     proxy = ProxyHandler(reader: reader, dynamicAdmission: dynamicAdmission, environment: environment)
