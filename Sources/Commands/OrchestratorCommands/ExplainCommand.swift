@@ -90,11 +90,17 @@ struct ExplainCommand: AsyncParsableCommand {
     func all(_ type: ResourceType, in namespace: String? = nil) async throws -> [Value] {
       try await client.list(type, namespace: namespace)["items"].elements
     }
+    var (storage, note): ([ResourceType: [Value]], String) = ([:], "")
+    do {
+      for type in StorageCatalog.types where !wanted.claims.isEmpty { storage[type] = try await all(type) }
+    } catch let error as StatusError where error.code == 403 {
+      (storage, note) = ([:], "\nVolume limits and storage capacity were not checked: \(error.message)")
+    }
     let explanation = try await Explanation(
       anew: wanted, nodes: all(.nodes), pods: all(.pods), namespaces: all(.namespaces),
       budgets: all(.disruptionBudgets), claims: all(.volumeClaims, in: namespace), volumes: all(.volumes),
-      classes: all(.storageClasses))
-    var text = explanation.text
+      classes: all(.storageClasses), catalog: StorageCatalog(storage))
+    var text = explanation.text + note
     if !wanted.nodeName.isEmpty { text += "\nThe pod is on \(wanted.nodeName)." }
     if wanted.isFinished { text += "\nThe pod has ended (\(wanted.phase.rawValue))." }
     if wanted.schedulerName != "default-scheduler" {

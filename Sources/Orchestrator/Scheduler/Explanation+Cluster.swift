@@ -6,13 +6,14 @@ extension Explanation {
   /// - Parameter claims: those of the pod's namespace.
   public init(
     anew pod: PodView, nodes: [Value], pods: [Value], namespaces: [Value], budgets: [Value], claims: [Value],
-    volumes: [Value], classes: [Value]
+    volumes: [Value], classes: [Value], catalog: StorageCatalog = StorageCatalog()
   ) {
     func named(_ name: String) -> (Value) -> Bool { { AnyObjectView($0).name == name } }
-    let storage = PodStorage(
+    var storage = PodStorage(
       of: pod, claim: { claims.first(where: named($0)) }, volume: { volumes.first(where: named($0)) },
       volumesOfClass: { name in volumes.filter { VolumeView($0).className == name } },
       storageClass: { classes.first(where: named($0)) })
+    storage.catalog = catalog
     var unbound = pod.object
     unbound["spec"]["nodeName"] = .null
     let others = pods.filter { AnyObjectView($0).uid != pod.uid }

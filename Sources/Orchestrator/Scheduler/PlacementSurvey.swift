@@ -3,8 +3,8 @@ import KubeAPI
 /// Explains one pod's placement from objects that pass by one at a time, without keeping the cluster's pods.
 ///
 /// Nearly all pods matter only as a part of their node's sums and of an equivalence class. A pod is kept only if it
-/// holds one of the host ports or claims, or is nominated. Preemption needs whole pods, so where no node fits,
-/// `victimNodes` names the nodes whose pods must pass a second time.
+/// holds one of the host ports or claims, counts against a volume limit, or is nominated. Preemption needs whole pods,
+/// so where no node fits, `victimNodes` names the nodes whose pods must pass a second time.
 public struct PlacementSurvey: Sendable {
   public enum Limits {
     /// Pods that preemption may choose from. The scheduler compares a tenth of the nodes.
@@ -16,6 +16,7 @@ public struct PlacementSurvey: Sendable {
   private let hostPorts: [(protocol: String, address: String, port: Int64)]
   private let hasTerms: Bool
   private let owner: String?
+  private let volumeLimits: NodeVolumeLimits
   private var snapshot: ClusterSnapshot
   /// The pod's claims for which no other user was seen yet.
   private var unsharedClaims: Set<String>
@@ -30,6 +31,7 @@ public struct PlacementSurvey: Sendable {
     hostPorts = pod.hostPorts
     hasTerms = Self.hasPodAffinity(pod) || !unbound["spec"]["topologySpreadConstraints"].isEmpty
     owner = pod.controllerUID
+    volumeLimits = NodeVolumeLimits(pod, storage.catalog)
     unsharedClaims = Set(pod.claims.map(\.claim))
     snapshot = ClusterSnapshot(nodes: [], pods: [], namespaces: [], storage: storage)
     snapshot.namespaceLabels = namespaces
@@ -56,7 +58,7 @@ public struct PlacementSurvey: Sendable {
     }
     let before = unsharedClaims.count
     if before > 0, other.namespace == pod.namespace { unsharedClaims.subtract(other.claims.map(\.claim)) }
-    if unsharedClaims.count < before
+    if unsharedClaims.count < before || volumeLimits.competes(with: other)
       || !hostPorts.isEmpty && PodView.isConflict(between: hostPorts, and: other.hostPorts)
     {
       snapshot.place(PodView(CachedPod.trim(object)), on: node)

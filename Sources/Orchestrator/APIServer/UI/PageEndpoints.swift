@@ -250,7 +250,8 @@ struct PageEndpoints: Sendable {
         budgets: try list("poddisruptionbudgets.policy", by: user).objects,
         claims: try list("persistentvolumeclaims", in: namespace, by: user).objects,
         volumes: try list("persistentvolumes", by: user).objects,
-        classes: try list("storageclasses.storage.k8s.io", by: user).objects))
+        classes: try list("storageclasses.storage.k8s.io", by: user).objects,
+        list: { try await self.list($0, by: user).objects }))
   }
 }
 

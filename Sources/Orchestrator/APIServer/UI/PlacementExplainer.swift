@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeClient
 import Scheduler
 import Synchronization
 
@@ -11,6 +12,8 @@ final class PlacementExplainer: Sendable {
 
   struct Objects: Sendable {
     let nodes, pods, namespaces, budgets, claims, volumes, classes: ArraySlice<StoredObject>
+    /// Lists a resource, as `csinodes.storage.k8s.io`, in all namespaces; throws if the user may not.
+    let list: @Sendable (String) async throws -> ArraySlice<StoredObject>
   }
 
   /// An explanation reads every pod and node once, so there is one at a time.
@@ -23,7 +26,9 @@ final class PlacementExplainer: Sendable {
     defer { isBusy.store(false, ordering: .releasing) }
     let pod = PodView(stored.value)
     let namespaces = Dictionary(objects.namespaces.map { ($0.name, $0.labels) }) { first, _ in first }
-    var survey = PlacementSurvey(anew: pod, namespaces: namespaces, storage: Self.storage(of: pod, objects))
+    var storage = Self.storage(of: pod, objects)
+    if !pod.claims.isEmpty, let catalog = try? await Self.catalog(objects) { storage.catalog = catalog }
+    var survey = PlacementSurvey(anew: pod, namespaces: namespaces, storage: storage)
     await objects.nodes.parse { survey.add(node: $0) }
     await objects.pods.parse { survey.add(pod: $0) }
     let victimNodes = survey.victimNodes()
@@ -54,6 +59,15 @@ final class PlacementExplainer: Sendable {
       answer["preemption"] = ["node": Value(preemption.node), "victims": Value(preemption.victims.map(\.key))]
     }
     return answer
+  }
+
+  private static func catalog(_ objects: Objects) async throws -> StorageCatalog {
+    var lists: [ResourceType: [StoredObject]] = [:]
+    for type in StorageCatalog.types {
+      let group = type.kind.group
+      lists[type] = Array(try await objects.list(group.isEmpty ? type.plural : "\(type.plural).\(group)"))
+    }
+    return StorageCatalog(lists, key: { ObjectKey(namespace: $0.namespace, name: $0.name) }, value: { $0.value })
   }
 
   private static func storage(of pod: PodView, _ objects: Objects) -> PodStorage {

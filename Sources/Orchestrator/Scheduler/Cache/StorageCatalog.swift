@@ -24,9 +24,15 @@ public struct StorageCatalog: Sendable {
 
 extension StorageCatalog {
   /// A catalog of lists.
-  public init(_ objects: [ResourceType: [Value]] = [:]) {
-    let byKey = objects.mapValues { Dictionary($0.map { (ObjectKey($0), $0) }) { first, _ in first } }
-    let byGroup = objects.mapValues { Dictionary(grouping: $0, by: Self.group) }
-    self.init(find: { byKey[$0]?[$1] }, list: { byGroup[$0]?[$1] ?? [] })
+  public init(_ objects: [ResourceType: [Value]] = [:]) { self.init(objects, key: ObjectKey.init) { $0 } }
+
+  /// A catalog of lists whose items are parsed when they are asked for.
+  public init<Item: Sendable>(
+    _ items: [ResourceType: [Item]], key: (Item) -> ObjectKey, value: @escaping @Sendable (Item) -> Value
+  ) {
+    let byKey = items.mapValues { Dictionary($0.map { (key($0), $0) }) { first, _ in first } }
+    let byGroup = items.filter { $0.key == .storageCapacities || $0.key == .volumeAttachments }
+      .mapValues { Dictionary(grouping: $0) { Self.group(of: value($0)) } }
+    self.init(find: { byKey[$0]?[$1].map(value) }, list: { byGroup[$0]?[$1]?.map(value) ?? [] })
   }
 }

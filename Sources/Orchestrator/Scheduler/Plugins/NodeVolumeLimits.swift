@@ -22,6 +22,16 @@ struct NodeVolumeLimits {
 
   var filters: Bool { !wanted.isEmpty }
 
+  /// Whether another pod has a volume that counts against the same limit.
+  func competes(with other: PodView) -> Bool {
+    guard filters, !other.claims.isEmpty else { return false }
+    return catalog.object(.csiNodes, other.nodeName)["spec"]["drivers"].elements.contains { entry in
+      func isOfDriver(_ volume: Volume) -> Bool { volume.driver == entry["name"].string }
+      return entry.has("allocatable") && wanted.contains(where: isOfDriver)
+        && volumes(of: other).contains(where: isOfDriver)
+    }
+  }
+
   /// O(pods of the node) where the node limits one of the pod's drivers.
   func isExceeded(on node: NodeInfo) -> Bool {
     guard filters else { return false }
