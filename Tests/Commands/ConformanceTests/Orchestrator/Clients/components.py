@@ -1,4 +1,8 @@
-"""Martlet's parts beside Kubernetes' own: components.py MARTLET KUBEADM CASE, in namespaces of its own."""
+"""Martlet's parts beside Kubernetes' own: components.py MARTLET KUBEADM CASE, in namespaces of its own.
+
+CI runs the cases their_parts and our_parts. `mixed SERVER PARTS CHECK...` runs checks on any mix: SERVER and PARTS are
+ours or theirs; a CHECK is storage, autoscalers, exchange, or the path of an earlier martlet to upgrade from.
+"""
 
 import base64
 import json
@@ -8,7 +12,10 @@ import sys
 import tempfile
 
 
+from components_autoscaler import check_autoscalers
 from components_cluster import ADDRESS, NODE, Client, Cluster, until
+from components_exchange import MANAGER, check_exchange
+from components_storage import Storage, check_storage
 from ingress_cluster import run
 
 CORE, APPS, BATCH = (f"{root}/namespaces/shop" for root in ("/api/v1", "/apis/apps/v1", "/apis/batch/v1"))
@@ -186,6 +193,8 @@ def their_parts(cluster):
     check_legacy_token(cluster.admin)
     check_kubelet(cluster.admin, kubelet)
     remove_workloads(cluster)
+    check_exchange(cluster, [None, cluster.martlet, f"{cluster.programs}/{MANAGER}"])
+    Storage(cluster).check_node_rights()
 
 
 def standard_roles(client):
@@ -243,14 +252,32 @@ def our_parts(cluster):
         assert f"_{cluster.processes[name].pid}_" in lease["spec"]["holderIdentity"], lease
     check_metrics_port(cluster.admin)
     remove_workloads(cluster)
+    check_autoscalers(cluster)
+    check_storage(cluster)
+    assert not cluster.refusals(), cluster.refusals()
+
+
+def mixed(cluster, server, parts, *checks):
+    cluster.start_server(is_ours=server == "ours")
+    cluster.run_node()
+    start_parts(cluster, is_ours=parts == "ours")
+    turns = [cluster.martlet, f"{cluster.programs}/{MANAGER}", cluster.martlet]
+    for check in checks:
+        if check == "exchange":
+            check_exchange(cluster, turns)
+        elif os.path.isabs(check):
+            check_exchange(cluster, [check, *turns], has_old_revisions=True)
+        else:
+            {"storage": check_storage, "autoscalers": check_autoscalers}[check](cluster)
+        print(f"{check}: passed", flush=True)
 
 
 def main():
-    martlet, kubeadm, case = sys.argv[1:]
+    martlet, kubeadm, case, *arguments = sys.argv[1:]
     with tempfile.TemporaryDirectory() as folder:
         cluster = Cluster(folder, os.path.abspath(martlet), kubeadm)
         try:
-            {"their_parts": their_parts, "our_parts": our_parts}[case](cluster)
+            {"their_parts": their_parts, "our_parts": our_parts, "mixed": mixed}[case](cluster, *arguments)
         except BaseException:
             for name in cluster.processes:
                 print(f"--- {name}", *cluster.read(f"{name}.log").splitlines()[-30:], sep="\n")
