@@ -574,8 +574,8 @@ let package = Package(
     .testTarget(
       name: "ControllersTests",
       dependencies: [
-        "KubeAPI", "KubeClient", "PKI", "Controllers", "IngressRules", "TestKit", "KubeKinds", "Primitives", logging,
-        nioCore,
+        "KubeAPI", "KubeClient", "PKI", "Controllers", "IngressRules", "TestKit", "KubeKinds", "Primitives", "ZoneInfo",
+        logging, nioCore,
       ],
       path: "Tests/Orchestrator/ControllersTests", exclude: ["Golden"], swiftSettings: strict),
     // The pods' shim alone, which the tests of the runtime start.
