@@ -243,6 +243,9 @@ let package = Package(
       ],
       path: "Sources/Orchestrator/Devices", exclude: ["Protos"],
       swiftSettings: strictBesideFoundation + seldom),
+    .target(
+      name: "CRIProto", dependencies: [protobuf], path: "Sources/Orchestrator/CRIProto", exclude: ["cri.proto"],
+      swiftSettings: strictBesideFoundation + seldom),
     .target(name: "Patterns", dependencies: [], path: "Sources/Orchestrator/Patterns", swiftSettings: fastInside),
     .target(
       name: "CEL", dependencies: ["Primitives", "Patterns"], path: "Sources/Orchestrator/CEL", swiftSettings: fast),
@@ -292,7 +295,7 @@ let package = Package(
       name: "Containers",
       dependencies: [
         "CLinux", "HTTP1Client", "HTTPServer", "Images", "KubeAPI", "KubeClient", "Linux", "Netfilter", "Primitives",
-        "KubeYAML", logging, nioCore, nioPosix,
+        "KubeYAML", "CRIProto", "HTTP2", "PluginRPC", "SPDY", logging, nioCore, nioPosix, protobuf,
       ],
       path: "Sources/Orchestrator/Containers", swiftSettings: strictBesideFoundation + small),
     .target(
@@ -405,7 +408,7 @@ let package = Package(
         "HTTPServer", "Images", "Ingress", "KubeAPI", "KubeClient", "Linux", "Machines", "Manifests", "Netfilter",
         "NodeAgent", "PKI", "Primitives", "Prometheus", "ReverseProxy", "Scheduler", "ServiceProxy", "StoreMember",
         "Supervisor", "TextFiles", "TransportSecurity", "NodeNetwork", "IngressRules", "Reachability", arguments,
-        crypto, logging, nioCore, nioPosix,
+        crypto, logging, nioCore,
       ],
       path: "Sources/Commands/OrchestratorCommands", swiftSettings: strict + seldom),
     .target(

@@ -12,7 +12,9 @@ extension Preflight {
     // A machine that has run must start on a full disk, too: its node then makes room.
     if access("\(options.directory)/\(MachineState.fileName)", F_OK) != 0 { try checkSpace(options.directory) }
     guard options.nodeCount > 0 else { return }
-    try checkTool("crun", package: "crun")
+    if options.extra["node"]?.contains(where: { $0.hasPrefix("--container-runtime-endpoint") }) != true {
+      try checkTool("crun", package: "crun")
+    }
     try checkTool("nft", package: "nftables")
     guard geteuid() == 0 else {
       throw StartFailure(

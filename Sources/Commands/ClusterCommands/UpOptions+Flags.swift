@@ -32,6 +32,10 @@ extension UpOptions {
       throw UsageFailure("--node-name may contain only letters, digits, '-' and '.', not '\(nodeName)'")
     }
     isolatesNetwork = flags.isolateNetwork
+    if try flags.node.runtimeSocket() != nil, nodeCount > 1 || isolatesNetwork {
+      throw UsageFailure(
+        "--container-runtime-endpoint needs one node in the machine's own network: omit --nodes and --isolate-network")
+    }
     keepsPods = flags.keepPods
     runsIngress = !flags.noIngress
     snapshotFlags = flags.snapshots.scheduleFlags

@@ -5,7 +5,6 @@ import HTTPServer
 import Images
 import Linux
 import Machines
-import NIOPosix
 import NodeAgent
 import Primitives
 import Supervisor
@@ -181,6 +180,11 @@ struct NodeCommand: AsyncParsableCommand {
     if shutdown.cleanup { return try await cleanUp(directory) }
     let (registration, resolver) = (try node.registration(eviction: evictionPolicy), try upstream.resolver())
     let limits = try registration.reservation.limits(directory: directory)
+    let runtimeSocket = try node.runtimeSocket()
+    if runtimeSocket != nil, network.cniConfDir ?? network.cniBinDir ?? network.cniTimeout != nil {
+      throw UsageFailure(
+        "--cni-conf-dir, --cni-bin-dir and --cni-timeout are for the embedded runtime: containerd has its own settings")
+    }
     OOMScore.agent.apply()
     let (pathOptions, externalAddresses) = (try network.options(), try network.externalAddresses())
     let cni = try network.cni()
@@ -252,8 +256,8 @@ struct NodeCommand: AsyncParsableCommand {
       housekeepingInterval, "--housekeeping-interval")
     let agent: Agent
     do {
-      let runtime = try CrunRuntime(
-        runtimeSettings, group: MultiThreadedEventLoopGroup.singleton, logger: log)
+      let runtime = try await RuntimeChoice.make(
+        socket: runtimeSocket, runtimeSettings, agent: settings, client: client, logger: log)
       agent = Agent(settings, client: client, runtime: runtime, logger: log)
     } catch {
       throw StartFailure(cause: error)
@@ -388,10 +392,14 @@ struct ShimCommand: ParsableCommand {
   @Flag(help: "Clean up after a dead shim.")
   var cleanUp = false
 
+  @Flag(help: "Act as containerd's CNI plug-in; the argument is a network namespace.")
+  var connect = false
+
   @Argument(help: "The sandbox's directory.")
   var directory: String
 
   func run() throws {
+    if connect { throw ExitCode(BridgePlugin.run(namespace: directory)) }
     let code = cleanUp ? Shim.cleanUp(directory: directory) : Shim.run(directory: directory)
     throw ExitCode(code)
   }

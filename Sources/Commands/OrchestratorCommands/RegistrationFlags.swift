@@ -36,7 +36,22 @@ public struct RegistrationFlags: ParsableArguments, Sendable {
         + "(default: $MARTLET_ROOT_DIR, or /var/lib/kubelet if no other node uses it).", valueName: "path"))
   var rootDir: String?
 
+  @Option(
+    help: ArgumentHelp(
+      "Run pods by this CRI runtime, such as unix:///run/containerd/containerd.sock (default: the embedded runtime).",
+      valueName: "socket"))
+  var containerRuntimeEndpoint: String?
+
   public init() {}
+
+  public func runtimeSocket() throws -> String? {
+    guard let given = containerRuntimeEndpoint, !given.isEmpty else { return nil }
+    guard case let path = given.trimmingPrefix("unix://"), path.hasPrefix("/"), !path.hasSuffix("/") else {
+      throw UsageFailure(
+        "--container-runtime-endpoint must be a socket such as unix:///run/containerd/containerd.sock, not '\(given)'")
+    }
+    return String(path)
+  }
 
   func rootDirectory() throws -> String? {
     guard let given = rootDir ?? getenv("MARTLET_ROOT_DIR").map({ String(cString: $0) }), !given.isEmpty else {
@@ -63,7 +78,8 @@ public struct RegistrationFlags: ParsableArguments, Sendable {
     let numbers: [String?] = [maxPods.map { "--max-pods=\($0)" }, podMaxPids.map { "--pod-max-pids=\($0)" }]
     _ = try rootDirectory()
     let root: [String] = rootDir.map { ["--root-dir=\($0)"] } ?? []
-    return lists + reserved + numbers.compactMap { $0 } + root
+    let runtime: [String] = try runtimeSocket().map { ["--container-runtime-endpoint=\($0)"] } ?? []
+    return runtime + lists + reserved + numbers.compactMap { $0 } + root
   }
 
   func registration(eviction: EvictionPolicy = EvictionPolicy()) throws -> NodeRegistration {

@@ -1,6 +1,7 @@
 import Foundation
 import HTTPServer
 import KubeAPI
+import Linux
 import Logging
 import NIOPosix
 import TestKit
@@ -232,14 +233,16 @@ struct NoRuntime: ContainerRuntime {
   func stopContainer(_: ContainerID, timeout: Duration) async throws { throw Unused() }
   func updateContainer(_: ContainerID, _: ContainerConfiguration.Resources) async throws { throw Unused() }
   func removeContainer(_: ContainerID) async throws { throw Unused() }
-  func execute(_: ContainerID, _: ExecRequest) async throws -> ExecSession { throw Unused() }
-  func attach(_: ContainerID, input: Bool) async throws -> AttachSession { throw Unused() }
+  func streams(of _: ContainerID, _: ExecRequest) async throws -> any RunningCommand { throw Unused() }
+  func run(
+    _: [String], in _: ContainerID, timeout _: Duration, outputLimit _: Int
+  ) async throws -> (end: ExecEnd, output: [UInt8]) { throw Unused() }
   func connect(to _: SandboxID, port: UInt16) async throws -> ByteStream { try await connection() }
   func pods() -> [SandboxStatus] { [] }
   func pods(uid: String) -> [SandboxStatus] { [] }
   func usage(of _: [SandboxStatus], now _: Timestamp) async -> RuntimeUsage { RuntimeUsage() }
   func logPath(_: ContainerID) -> String? { nil }
-  func writtenPath(_: ContainerID) -> String? { nil }
+  func writtenSize(_: ContainerID) -> Disk.Size? { nil }
   func path(_: String, in _: SandboxID) -> String? { nil }
   func imageStatus(_: String) async throws -> Image? { nil }
   func listImages() async throws -> [Image] { [] }

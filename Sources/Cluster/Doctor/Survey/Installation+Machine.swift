@@ -8,6 +8,9 @@ extension Installation {
   func kernel() async throws -> KernelFacts {
     var facts = KernelFacts(release: Disk.readLine("/proc/sys/kernel/osrelease") ?? "", isRoot: geteuid() == 0)
     facts.missingPrograms = KernelFacts.programs.keys.sorted().filter { Executable.find($0) == nil }
+    if (try? nodes.get())?.contains(where: { Disk.exists($0.directory + "/runtime/cri.json") }) == true {
+      facts.missingPrograms.removeAll { $0 == "crun" }
+    }
     func has(_ word: String, in path: String) -> Bool { NodeFiles.text(path)?.contains(word) == true }
     if !has("\toverlay\n", in: "/proc/filesystems"),
       !has("/overlay.ko", in: "/lib/modules/\(facts.release)/modules.dep")

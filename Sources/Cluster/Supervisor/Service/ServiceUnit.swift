@@ -24,7 +24,7 @@ public enum ServiceUnit {
       Documentation=man:martlet(1)
       Wants=network-online.target
       # At a shutdown the order is reversed: pods stop while the network and its file systems are there.
-      After=network.target network-online.target remote-fs.target time-sync.target nftables.service
+      After=network.target network-online.target remote-fs.target time-sync.target nftables.service containerd.service
       StartLimitIntervalSec=0
 
       [Service]

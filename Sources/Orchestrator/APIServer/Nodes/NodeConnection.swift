@@ -95,7 +95,7 @@ final class NodeConnector: Sendable {
       let parsed = hosts.prefix(Limits.addresses).map { try? SocketAddress(ipAddress: $0, port: port) }
       candidates = parsed[0] == nil ? [] : parsed.compactMap { $0 }
       let runtime = node["status"]["nodeInfo"]["containerRuntimeVersion"].string ?? ""
-      isKubelet = !runtime.isEmpty && !runtime.hasPrefix("crun://")
+      isKubelet = !runtime.isEmpty && !runtime.hasPrefix("crun://") && !runtime.hasSuffix("+martlet")
       servingKey = node["metadata"]["annotations"][CertificateText.servingKeyAnnotation].string
     }
   }

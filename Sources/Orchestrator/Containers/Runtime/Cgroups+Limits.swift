@@ -48,10 +48,8 @@ extension Cgroups {
     return settings
   }
 
-  /// Gives a running container other limits.
-  ///
-  /// - Throws: ``RuntimeError`` where it uses more memory than it may have, because the kernel would kill it.
-  func limit(_ name: String, to resources: ContainerConfiguration.Resources, _ path: String) throws {
+  /// - Throws: ``RuntimeError`` where a container uses more memory than it may have, because the kernel would kill it.
+  func checkUsage(_ name: String, fits resources: ContainerConfiguration.Resources, _ path: String) throws {
     if let limit = resources.memoryLimitBytes, let used = usage(path, now: .wallClock())?.memoryBytes,
       used >= UInt64(clamping: limit)
     {
@@ -60,6 +58,11 @@ extension Cgroups {
         "cannot decrease memory limits: attempting to set container \"\(name)\" memory limit (\(limit)) "
           + "below current usage (\(used))")
     }
+  }
+
+  /// Gives a running container other limits.
+  func limit(_ name: String, to resources: ContainerConfiguration.Resources, _ path: String) throws {
+    try checkUsage(name, fits: resources, path)
     // It may never be below the limit of memory alone.
     func limitSwap(_ bytes: Int64?) {
       guard let bytes, resources.memoryLimitBytes != nil, let file = swapLimitFile(path) else { return }

@@ -1,6 +1,7 @@
 import HTTPServer
 import Images
 import KubeAPI
+import Linux
 import Primitives
 
 /// What runs pods' containers: the part of Kubernetes' Container Runtime Interface that the agent uses.
@@ -40,12 +41,16 @@ public protocol ContainerRuntime: Sendable {
   /// Removes an ended container and its files.
   func removeContainer(_ id: ContainerID) async throws
 
-  /// Runs a program in a container beside its own.
+  /// Runs a program in a container beside its own. Without a command, joins the container's own streams.
   ///
   /// - Throws: ``RuntimeError`` with code `notFound` if the container doesn't run.
-  func execute(_ id: ContainerID, _ request: ExecRequest) async throws -> ExecSession
-  /// Joins a running container's own streams.
-  func attach(_ id: ContainerID, input: Bool) async throws -> AttachSession
+  func streams(of id: ContainerID, _ request: ExecRequest) async throws -> any RunningCommand
+  /// Runs a program in a container and collects the first `outputLimit` bytes that it prints.
+  ///
+  /// - Throws: ``ExecTimeout``, and what ``streams(of:_:)`` throws.
+  func run(
+    _ command: [String], in id: ContainerID, timeout: Duration, outputLimit: Int
+  ) async throws -> (end: ExecEnd, output: [UInt8])
   /// Connects to a TCP port on the loopback inside of a sandbox.
   func connect(to sandbox: SandboxID, port: UInt16) async throws -> ByteStream
 
@@ -59,8 +64,8 @@ public protocol ContainerRuntime: Sendable {
 
   /// Where a container's log is written.
   func logPath(_ id: ContainerID) -> String?
-  /// Where that lies what a container writes outside of volumes.
-  func writtenPath(_ id: ContainerID) -> String?
+  /// How much a container has written outside of volumes. Blocks on the disk.
+  func writtenSize(_ id: ContainerID) -> Disk.Size?
   /// The path by which the agent reaches a directory as a sandbox sees it, with the sandbox's memory volumes. Nil if
   /// the sandbox doesn't run. Blocks on the disk.
   func path(_ directory: String, in sandbox: SandboxID) -> String?
@@ -160,6 +165,10 @@ public struct SandboxConfiguration: Sendable, Equatable {
   public var sharesProcesses = false
   /// Which of the runtime's ways to run containers is meant; empty for the usual one.
   public var runtimeHandler = ""
+  /// Whether one of its containers is privileged.
+  public var isPrivileged: Bool = false
+  /// Its containers' logs lie below this.
+  public var logDirectory: String = ""
   /// The content of the containers' `/etc/resolv.conf`.
   public var resolverConfiguration = ""
   public var hostAliases: [HostAlias] = []
@@ -417,6 +426,9 @@ public struct ContainerStatus: Sendable, Equatable {
   public var isInterrupted: Bool = false
   /// The `resources` of the manifest that it has; nil if that was never noted.
   public var resources: Value?
+  public var runtimeName: String = "crun"
+  /// For the pod's status, where log shippers and security agents read it.
+  public var qualifiedID: String { "\(runtimeName)://\(id)" }
 
   public init(
     id: ContainerID, name: String, attempt: Int, backOffStep: Int, imageReference: String,

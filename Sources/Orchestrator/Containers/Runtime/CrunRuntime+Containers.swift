@@ -119,8 +119,7 @@ extension CrunRuntime {
     let configuration = bundle.configuration
     (bundle.usesHostIPC, bundle.limitsSwap) = (sandbox.usesHostIPC, cgroups.swapLimitFile("") != nil)
     // They tell of other containers' activity.
-    let processors = "/sys/devices/system/cpu"
-    bundle.maskedPaths = Disk.names(in: processors).map { "\(processors)/\($0)/thermal_throttle" }.filter(Disk.exists)
+    bundle.maskedPaths = RuntimeBundle.thermalPaths
     // Hooks and tracers find the pod by containerd's annotations.
     for (key, value) in [
       ("container-type", "container"), ("container-name", configuration.name), ("sandbox-id", sandbox.id.rawValue),
@@ -264,5 +263,13 @@ extension CrunRuntime {
       throw RuntimeError(.invalidConfiguration, "unknown stop signal \"\(text)\"")
     }
     return number
+  }
+}
+
+extension RuntimeBundle {
+  /// This machine's throttling counters, a side channel that kubelet masks.
+  static var thermalPaths: [String] {
+    let processors = "/sys/devices/system/cpu"
+    return Disk.names(in: processors).map { "\(processors)/\($0)/thermal_throttle" }.filter(Disk.exists)
   }
 }

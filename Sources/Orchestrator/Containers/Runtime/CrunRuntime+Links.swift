@@ -26,10 +26,7 @@ extension CrunRuntime {
       let link = PodNetwork.linkName(sandbox.record.id)
       guard let shim = sandbox.shim, let current = Machine.mtu(of: link), current != mtu, shim.isAlive else { continue }
       do {
-        try await blocking {
-          try Self.inNetwork(of: shim.pid) { try Self.setMTU(mtu, of: "eth0") }
-          try Self.setMTU(mtu, of: link)
-        }
+        try await blocking { try PodNetwork.setMTU(mtu, of: link, namespace: "/proc/\(shim.pid)/ns/net") }
       } catch {
         logger.warning(
           "cannot change the MTU of pod {namespace}/{pod}: {error}",
@@ -43,22 +40,6 @@ extension CrunRuntime {
     var socket = try RouteSocket()
     try? socket.setUp(link, master: bridge)
     try? socket.allowHairpin(link)
-  }
-
-  private static func setMTU(_ mtu: UInt32, of link: String) throws {
-    var socket = try RouteSocket()
-    try socket.setMTU(mtu, of: link)
-  }
-
-  /// Runs `body` in a pod's network namespace. Its shim can't be asked: it may be of an earlier release.
-  private static func inNetwork(of pid: pid_t, _ body: () throws -> Void) throws {
-    let own = try Descriptor(opening: "/proc/thread-self/ns/net", O_RDONLY).release()
-    defer { close(own) }
-    let other = try Descriptor(opening: "/proc/\(pid)/ns/net", O_RDONLY).release()
-    defer { close(other) }
-    try SystemError.check(clinux_setns(other, 0), "enter the pod's network namespace")
-    defer { if clinux_setns(own, 0) != 0 { fatalError("a thread is stuck in a pod's network namespace") } }
-    try body()
   }
 
   /// Connects pods again whose bridge or link went while no agent ran, for instance with the node's network namespace.

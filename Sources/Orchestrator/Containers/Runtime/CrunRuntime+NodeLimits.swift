@@ -6,7 +6,7 @@ import Primitives
 import Synchronization
 
 /// Writes ``NodeLimits`` to the cgroups. The pods' parent goes with the last pod, so each container's start does it.
-extension CrunRuntime {
+extension CrunRuntime: CgroupOwner {
   /// Gives the pods that outlived the last agent this agent's limits.
   ///
   /// - Throws: on cgroup v1 also while the pods use more memory than they may.
@@ -18,16 +18,29 @@ extension CrunRuntime {
     }
   }
 
+  public var memoryLeftForPods: Int64? { memoryLeft(in: settings.cgroupParent) }
+}
+
+/// A runtime that keeps the cgroups above its containers'.
+protocol CgroupOwner {
+  var settings: RuntimeSettings { get }
+  var cgroups: Cgroups { get }
+}
+
+extension CgroupOwner {
   /// How far the pods' working set is below their common limit; nil without a limit or without pods. Blocks.
-  public var memoryLeftForPods: Int64? {
-    guard let limit = settings.limits.memoryBytes, let usage = cgroups.usage(settings.cgroupParent, now: .wallClock())
+  func memoryLeft(in parent: String) -> Int64? {
+    guard let limit = settings.limits.memoryBytes, let usage = cgroups.usage(parent, now: .wallClock())
     else { return nil }
     return max(0, limit - Int64(clamping: usage.workingSetBytes))
   }
 
   func enforceNodeLimits(onPod path: String) throws {
     let limits = settings.limits
-    let all = limits.settings(ofPod: path, cgroups) + limits.settings(ofParent: settings.cgroupParent, cgroups)
+    try write(limits.settings(ofPod: path, cgroups) + limits.settings(ofParent: settings.cgroupParent, cgroups))
+  }
+
+  func write(_ all: [NodeLimits.Setting]) throws {
     for (file, value) in all {
       do {
         if !Disk.exists(Cgroups.root + file) { try createCgroup(for: file) }
@@ -39,7 +52,7 @@ extension CrunRuntime {
   }
 
   /// Resets only what an agent has set: the parent may have limits that the operator wrote there.
-  private func liftEarlierLimits() throws {
+  func liftEarlierLimits() throws {
     let record = settings.root + "/limited-files"
     let files: [String] = settings.limits.settings(ofParent: settings.cgroupParent, cgroups).map(\.file)
     let earlier: [String] = ((try? Disk.read(record)) ?? []).split(separator: 0).map {

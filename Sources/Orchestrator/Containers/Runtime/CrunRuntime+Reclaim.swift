@@ -41,6 +41,21 @@ extension CrunRuntime {
     }
   }
 
+  public func writtenSize(_ id: ContainerID) -> Disk.Size? { writtenPath(id).map { Disk.size(of: $0) } }
+
+  public func diskUsage(of id: ContainerID) -> Disk.Size { files(of: id).reduce(into: Disk.Size()) { _ = $0.add($1) } }
+
+  /// Where a container occupies the disk: what it has written, its image's volumes, its logs.
+  public func files(of id: ContainerID) -> [String] {
+    guard let sandbox = state.withLock({ $0.owners[id] }), let log = logPath(id), let written = writtenPath(id) else {
+      return []
+    }
+    let volumes = SandboxFiles.imageVolumes(SandboxFiles.container(directory(sandbox), id))
+    return [written, volumes, log] + ContainerLog.oldFiles(of: log)
+  }
+}
+
+extension NodeRuntime {
   /// Removes all log files but the one that each container writes now.
   public func removeRotatedLogs() async throws -> Int {
     let logs = pods().flatMap(\.containers).compactMap { logPath($0.id) }
@@ -54,14 +69,5 @@ extension CrunRuntime {
       let paths = ended.flatMap { files(of: $0.id) }.filter { Disk.kind($0) != nil }
       return paths.count { (try? Disk.removeTree($0)) != nil }
     }
-  }
-
-  /// Where a container occupies the disk: what it has written, its image's volumes, its logs.
-  public func files(of id: ContainerID) -> [String] {
-    guard let sandbox = state.withLock({ $0.owners[id] }), let log = logPath(id), let written = writtenPath(id) else {
-      return []
-    }
-    let volumes = SandboxFiles.imageVolumes(SandboxFiles.container(directory(sandbox), id))
-    return [written, volumes, log] + ContainerLog.oldFiles(of: log)
   }
 }

@@ -72,11 +72,11 @@ public final class ExecSession: Sendable {
 /// A program took longer than it may.
 public struct ExecTimeout: Error {}
 
-extension ContainerRuntime {
-  /// Runs a program in a container and collects what it prints.
-  ///
-  /// - Parameter outputLimit: bytes that are kept; the rest is read and dropped.
-  /// - Throws: ``ExecTimeout``, and what ``execute(_:_:)`` throws.
+extension CrunRuntime {
+  public func streams(of id: ContainerID, _ request: ExecRequest) async throws -> any RunningCommand {
+    request.command.isEmpty ? try await attach(id, input: request.hasInput) : try await execute(id, request)
+  }
+
   public func run(
     _ command: [String], in id: ContainerID, timeout: Duration, outputLimit: Int
   ) async throws -> (end: ExecEnd, output: [UInt8]) {

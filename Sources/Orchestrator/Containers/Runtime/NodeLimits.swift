@@ -17,11 +17,15 @@ public struct NodeLimits: Sendable, Equatable {
   /// A file below ``Cgroups/root``, and its content.
   typealias Setting = (file: String, value: String)
 
-  func settings(ofParent path: String, _ cgroups: Cgroups) -> [Setting] {
+  var resources: ContainerConfiguration.Resources {
     var resources = ContainerConfiguration.Resources()
     resources.cpuShares = milliCPU.map { max(2, min($0, 256_000) * 1_024 / 1_000) }
     resources.memoryLimitBytes = memoryBytes
-    return Self.settings(pids: pids, path, cgroups) + cgroups.settings(resources, path)
+    return resources
+  }
+
+  func settings(ofParent path: String, _ cgroups: Cgroups) -> [Setting] {
+    Self.settings(pids: pids, path, cgroups) + cgroups.settings(resources, path)
   }
 
   func settings(ofPod path: String, _ cgroups: Cgroups) -> [Setting] { Self.settings(pids: pidsPerPod, path, cgroups) }

@@ -1,4 +1,5 @@
 import Images
+import Linux
 import Primitives
 
 /// What the agent needs of a runtime beyond single pods: its start and end, the node's network, limits and disks.
@@ -34,9 +35,10 @@ public protocol NodeRuntime: ContainerRuntime {
   var imageDirectory: String { get }
   func garbageCollectImages(_ rules: ImageGarbageCollection) async throws -> Int
   func removeUnusedImages(bytes: Int64, minimumAge: Duration) async throws -> Int
-  func removeRotatedLogs() async throws -> Int
-  func removeFilesOfEndedContainers() async throws -> Int
+  /// The files of a container that the agent may remove once it has ended.
   func files(of id: ContainerID) -> [String]
+  /// What a container occupies, with its logs. Blocks.
+  func diskUsage(of id: ContainerID) -> Disk.Size
 }
 
 /// Both runtimes take the same settings.

@@ -38,6 +38,13 @@ struct RuntimeBundle {
 
   static let defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
+  static let usualMaskedPaths: [String] = [
+    "/proc/acpi", "/proc/asound", "/proc/kcore", "/proc/keys", "/proc/latency_stats",
+    "/proc/timer_list", "/proc/timer_stats", "/proc/sched_debug", "/proc/scsi", "/sys/firmware",
+    "/sys/devices/virtual/powercap", "/proc/interrupts",
+  ]
+  static let readOnlyPaths: [String] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"]
+
   static let defaultCapabilities = [
     "CAP_AUDIT_WRITE", "CAP_CHOWN", "CAP_DAC_OVERRIDE", "CAP_FOWNER", "CAP_FSETID", "CAP_KILL",
     "CAP_MKNOD", "CAP_NET_BIND_SERVICE", "CAP_NET_RAW", "CAP_SETFCAP", "CAP_SETGID", "CAP_SETPCAP",
@@ -178,15 +185,8 @@ struct RuntimeBundle {
       }
     }
     if !security.isPrivileged, !security.hasUnmaskedProc {
-      linux["maskedPaths"] = [
-        "/proc/acpi", "/proc/asound", "/proc/kcore", "/proc/keys", "/proc/latency_stats",
-        "/proc/timer_list", "/proc/timer_stats", "/proc/sched_debug", "/proc/scsi", "/sys/firmware",
-        "/sys/devices/virtual/powercap", "/proc/interrupts",
-      ]
-      for path in maskedPaths { linux["maskedPaths"].append(Value(path)) }
-      linux["readonlyPaths"] = [
-        "/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger",
-      ]
+      linux["maskedPaths"] = Value(Self.usualMaskedPaths + maskedPaths)
+      linux["readonlyPaths"] = Value(Self.readOnlyPaths)
     }
     var document: Value = [
       "ociVersion": "1.0.2",

@@ -161,21 +161,7 @@ extension Shim {
 
   private mutating func perform(_ request: ShimRequest, _ descriptor: Int32) throws -> Value {
     switch request {
-    case .network(let address, _, let gateway):
-      guard let index = RouteSocket.index(of: "eth0") else {
-        throw SystemError("find link", "eth0", number: ENODEV)
-      }
-      var socket = try RouteSocket()
-      // A neighbour must not make itself the pod's router, and the node knows that the addresses are unique.
-      for name in ["accept_ra", "accept_redirects", "accept_dad"] {
-        try? Forwarding.set("ipv6/conf/eth0/\(name)", to: 0)
-      }
-      // Not its neighbours' block: all that a pod sends goes through the node, and so do the answers, in
-      // which a service's address must be put back.
-      try socket.addAddress(address, prefixLength: address.bitWidth, to: index)
-      try socket.setUp(index)
-      try socket.addRoute(to: CIDR(host: gateway), out: index)
-      try socket.addDefaultRoute(via: gateway)
+    case .network(let address, _, let gateway): try PodNetwork.configureInterface(address, gateway: gateway)
     case .start(let id): try start(id)
     case .stop(let id, let milliseconds): stop(id, milliseconds: milliseconds)
     case .forget(let id): try forget(id)

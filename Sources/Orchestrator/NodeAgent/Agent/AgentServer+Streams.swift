@@ -33,6 +33,7 @@ extension AgentServer {
     guard !isExec || !wish.command.isEmpty else {
       return .text(400, "you must specify a command")
     }
+    if !isExec { wish.command = [] }
     let upgrade: StreamUpgrade
     do {
       upgrade = try StreamUpgrade(
@@ -58,10 +59,7 @@ extension AgentServer {
         channel = spdy
       }
       do {
-        let command: any RunningCommand =
-          isExec
-          ? try await runtime.execute(id, options)
-          : try await runtime.attach(id, input: options.hasInput)
+        let command = try await runtime.streams(of: id, options)
         await CommandBridge.run(command, channel)
       } catch {
         await channel.finish(CommandBridge.status(.failed("\(error)")))

@@ -126,7 +126,7 @@ struct AgentServer: Sendable {
     if options.previous {
       // The one that the status calls the last: in a back-off that is the newest attempt.
       let last = status["lastState"]["terminated"]["containerID"].string
-      wanted = attempts.first { "crun://\($0.id)" == last }
+      wanted = attempts.first { last?.hasSuffix("://\($0.id)") == true }
     } else {
       wanted = attempts.first
     }

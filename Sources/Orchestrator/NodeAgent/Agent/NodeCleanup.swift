@@ -3,7 +3,6 @@ import Containers
 import Glibc
 import Linux
 import Logging
-import NIOPosix
 import Netfilter
 import NodeNetwork
 import Primitives
@@ -29,7 +28,7 @@ public enum NodeCleanup {
     var lock: AgentLock?
     var sandboxes: [SandboxID] = []
     if geteuid() != 0 || Disk.exists(settings.root) {
-      let runtime = try CrunRuntime(settings, group: MultiThreadedEventLoopGroup.singleton, logger: logger)
+      let runtime = try RuntimeChoice.recorded(settings, logger: logger)
       do {
         lock = try await AgentLock(directory: directory)
         try await runtime.recover()

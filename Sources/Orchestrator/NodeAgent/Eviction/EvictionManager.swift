@@ -214,7 +214,8 @@ struct EvictionManager: Sendable {
       return sizes.reduce(0) { $0 + (signal.resource == "inodes" ? $1.files : $1.bytes) }
     }
     for container in sandbox.containers {
-      candidate.containers[container.name, default: 0] += await amount(runtime.files(of: container.id))
+      guard let size = try? await Disk.onThread({ runtime.diskUsage(of: container.id) }) else { continue }
+      candidate.containers[container.name, default: 0] += signal.resource == "inodes" ? size.files : size.bytes
     }
     let volumes = LocalStorage.volumes(of: PodManifest(pod.object)).map { agent.environment.paths.volume(pod.uid, $0) }
     candidate.usage = await amount(volumes) + candidate.containers.values.reduce(0, +)

@@ -55,8 +55,11 @@ struct StatsDetail: Sendable {
       zip(value["containers"].elements, pod.containers).map { told, container in
         var told = told
         let id = ContainerID(rawValue: container.id)
-        for (key, path) in [("rootfs", runtime.writtenPath(id)), ("logs", runtime.logPath(id))] {
-          guard let path, let files = Self.files(paths.root, own.add(path), now) else { continue }
+        let log = runtime.logPath(id).map { Disk.size(of: $0) }
+        for (key, size) in [("rootfs", runtime.writtenSize(id)), ("logs", log)] {
+          guard let size, let files = Self.files(paths.root, size, now) else { continue }
+          own.bytes += size.bytes
+          own.files += size.files
           told[key] = files
         }
         let most = (spec["containers"].elements + spec["initContainers"].elements)
@@ -146,7 +149,7 @@ struct StatsDetail: Sendable {
       var bytes: [String: Int64] = [:]
       for id in snapshot.pods.flatMap(\.containers).map(\.id) {
         let known = isFresh ? last.bytes[id] : nil
-        bytes[id] = known ?? runtime.writtenPath(ContainerID(rawValue: id)).map { Disk.usage(of: $0) }
+        bytes[id] = known ?? runtime.writtenSize(ContainerID(rawValue: id))?.bytes
       }
       Self.counted.withLock { [bytes] in $0 = (isFresh ? last.at : .now, bytes) }
       // The two halves of a device's number: makedev(3).

@@ -45,6 +45,9 @@ extension PodLifecycle {
           // It has begun, and must not run twice.
           attempts[container.name] = [pod.unknownEnd(of: container, now: now)]
         }
+        if let name = pod.recordedStatus(container.name)["containerID"].string?.split(separator: ":").first {
+          attempts[container.name]?[0].runtimeName = String(name)
+        }
       }
       self.attempts = attempts.mapValues { containers in
         containers.sorted { ($0.attempt, $0.createdAt) > ($1.attempt, $1.createdAt) }

@@ -97,7 +97,7 @@ extension PodLifecycle {
     // Where the node's records are gone, the last one that the API knows tells that there was one.
     let recorded = plan.pod.recordedStatus(container.name)["containerID"].string ?? ""
     if let latest {
-      status["containerID"] = Value("crun://\(latest.id)")
+      status["containerID"] = Value(latest.qualifiedID)
     } else if !recorded.isEmpty {
       status["containerID"] = Value(recorded)
     }
@@ -133,7 +133,7 @@ extension PodLifecycle {
     if !exit.message.isEmpty { value["message"] = Value(exit.message) }
     value["startedAt"] = Value(exit.startedAt ?? Timestamp(secondsSinceEpoch: 0))
     value["finishedAt"] = Value(exit.finishedAt)
-    value["containerID"] = Value("crun://\(container.id)")
+    value["containerID"] = Value(container.qualifiedID)
     return value
   }
 
@@ -162,7 +162,7 @@ extension PodLifecycle {
         running += 1
       } else if !state["terminated"].isNull {
         stopped += 1
-        let name = state["terminated"]["containerID"].string?.dropFirst("crun://".count) ?? ""
+        let name = state["terminated"]["containerID"].string?.split(separator: "/").last ?? ""
         let id = ContainerID(rawValue: String(name))
         let startsAgain = probes.failedProbe(id) != nil || resizeRestarts.contains(id)
         if state["terminated"]["exitCode"].integer == 0, policy == .never || !startsAgain {

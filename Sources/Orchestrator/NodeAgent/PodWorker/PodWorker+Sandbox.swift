@@ -16,6 +16,10 @@ extension PodWorker {
     var configuration = SandboxConfiguration(
       name: pod.name, namespace: pod.namespace, uid: pod.uid)
     configuration.attempt = attempt
+    configuration.logDirectory = environment.paths.logs(pod)
+    configuration.isPrivileged = ["initContainers", "containers", "ephemeralContainers"].contains { kind in
+      spec[kind].elements.contains { $0["securityContext"]["privileged"] == true }
+    }
     let metadata = pod.object["metadata"]
     for member in metadata["labels"].members { configuration.labels[member.key] = member.value.string }
     for member in metadata["annotations"].members { configuration.annotations[member.key] = member.value.string }

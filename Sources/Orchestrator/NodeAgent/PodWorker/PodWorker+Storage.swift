@@ -16,15 +16,15 @@ extension PodWorker {
     let runtime = environment.runtime
     var volumes: [String: [String]] = [:]
     for name in LocalStorage.volumes(of: pod) { volumes[name] = [environment.paths.volume(pod.uid, name)] }
-    var containers: [String: [String]] = [:]
-    for container in runtime.pods(uid: pod.uid).last(where: \.isReady)?.containers ?? [] {
-      containers[container.name, default: []] +=
-        [runtime.logPath(container.id), runtime.writtenPath(container.id)].compactMap { $0 }
-    }
-    let usage = try? await Disk.onThread { [volumes, containers] in
+    let containers = runtime.pods(uid: pod.uid).last(where: \.isReady)?.containers ?? []
+    let usage = try? await Disk.onThread { [volumes] in
       func bytes(_ paths: [String]) -> Int64 { paths.reduce(0) { $0 + Disk.usage(of: $1) } }
-      return LocalStorage.Usage(
-        volumes: volumes.mapValues(bytes), containers: containers.mapValues(bytes))
+      var used: [String: Int64] = [:]
+      for container in containers {
+        let log = runtime.logPath(container.id).map { Disk.usage(of: $0) } ?? 0
+        used[container.name, default: 0] += log + (runtime.writtenSize(container.id)?.bytes ?? 0)
+      }
+      return LocalStorage.Usage(volumes: volumes.mapValues(bytes), containers: used)
     }
     if let usage, let objection = LocalStorage.objection(to: pod, usage) {
       evict(objection, graceSeconds: PodLifecycle.Limits.evictionGraceSeconds)

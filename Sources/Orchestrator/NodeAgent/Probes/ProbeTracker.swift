@@ -36,7 +36,7 @@ struct ProbeTracker: Sendable {
   /// - Parameter recorded: its status in the API, for one that ran before the agent did.
   mutating func follow(_ id: ContainerID, _ probes: [ProbeKind: ProbeSettings], recorded: Value) {
     if entries[id] != nil { return }
-    let isKnown = recorded["containerID"].string == "crun://\(id)"
+    let isKnown = recorded["containerID"].string?.hasSuffix("://\(id)") == true
     entries[id] = Entry(
       probes: probes,
       isStarted: probes[.startup] == nil || isKnown && recorded["started"].bool == true,

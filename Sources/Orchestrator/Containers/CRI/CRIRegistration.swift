@@ -1,0 +1,57 @@
+import Glibc
+import Images
+import KubeAPI
+import Linux
+
+/// `cri.json` in the runtime's directory: the daemon that has the node's pods. Without it the embedded runtime has them.
+///
+/// A cleanup and a change of runtime go by this file, and not by flags.
+public struct CRIRegistration: Sendable, Equatable {
+  public var socket: String
+  /// As the daemon last told them.
+  var name: String = "cri"
+  var version: String = "unknown"
+  /// What ``BridgePlugin`` has written into the daemon's directories.
+  var networkFiles: [String] = []
+
+  init(socket: String) { self.socket = socket }
+
+  public init?(in root: String) throws {
+    let path = Self.path(root)
+    guard Disk.exists(path) else { return nil }
+    guard let value = try? Disk.readJSON(path), let socket = value["socket"].string else {
+      throw RuntimeError(.system, "cannot read the container runtime's socket from \(path)")
+    }
+    self.socket = socket
+    name = value["name"].string ?? name
+    version = value["version"].string ?? version
+    networkFiles = value["networkFiles"].strings
+  }
+
+  private static func path(_ root: String) -> String { root + "/cri.json" }
+
+  func write(in root: String) throws {
+    guard try CRIRegistration(in: root) != self else { return }
+    let value: Value = [
+      "socket": Value(socket), "name": Value(name), "version": Value(version), "networkFiles": Value(networkFiles),
+    ]
+    try Disk.write(value, to: Self.path(root))
+  }
+
+  public static func remove(in root: String) { unlink(path(root)) }
+}
+
+extension RuntimeSettings {
+  /// The sandboxes that either runtime has not cleaned up yet. Needs neither of them.
+  public func unfinishedSandboxes() -> [(podUID: String, isRunning: Bool)] {
+    Disk.names(in: root + "/sandboxes").compactMap { name in
+      let directory = "\(root)/sandboxes/\(name)"
+      guard [SandboxFiles.shim(directory), SandboxFiles.request(directory)].contains(where: Disk.exists),
+        let uid = (try? Disk.readJSON(SandboxFiles.record(directory)))?["uid"].string
+      else { return nil }
+      let files = [SandboxFiles.shim(directory), SandboxFiles.holder(directory), SandboxFiles.process(directory)]
+        .filter(Disk.exists)
+      return (uid, files.isEmpty || files.contains { ProcessIdentity(file: $0)?.isAlive == true })
+    }
+  }
+}

@@ -1,0 +1,109 @@
+import CRIProto
+import KubeAPI
+import KubeClient
+import Linux
+import Synchronization
+
+/// Limits and usage. The daemon makes the containers' cgroups; those above them are the agent's.
+extension CRIRuntime {
+  var usesSystemd: Bool { state.withLock { $0.daemon?.usesSystemd == true } }
+
+  public var memoryLeftForPods: Int64? {
+    memoryLeft(in: usesSystemd ? SystemdSlice(for: settings.cgroupParent).path : settings.cgroupParent)
+  }
+
+  public func updateNodeLimits() async throws {
+    try await Disk.onThread { [self] in
+      try liftEarlierLimits()
+      for sandbox in sandboxes where sandbox.isReady {
+        guard let slice = SystemdSlice(path: sandbox.record.cgroupPath) else {
+          try enforceNodeLimits(onPod: sandbox.record.cgroupPath)
+          continue
+        }
+        try limitParentSlice()
+        try slice.limit(to: nil, pids: settings.limits.pidsPerPod, cgroups)
+      }
+    }
+  }
+
+  /// Sets the node's limits, and gives a pod its own and the weight of its containers. Blocks.
+  func limitPod(_ id: SandboxID, adding new: ContainerConfiguration.Resources? = nil) throws {
+    guard let pod = sandbox(id), cgroups != .none || settings.limits != NodeLimits() else { return }
+    var resources = pod.resources
+    let shares = pod.containers.values.filter { $0.phase != .exited }
+      .map { ContainerConfiguration.Resources.cpuShares($0.record.resources ?? .null) }
+    resources.cpuShares = resources.cpuShares ?? max(2, min(shares.reduce(new?.cpuShares ?? 0, +), 262_144))
+    if let slice = SystemdSlice(path: pod.record.cgroupPath) {
+      try limitParentSlice()
+      try slice.limit(to: resources, pids: settings.limits.pidsPerPod, cgroups)
+    } else {
+      try enforceNodeLimits(onPod: pod.record.cgroupPath)
+      try write(cgroups.settings(resources, pod.record.cgroupPath))
+    }
+  }
+
+  private func limitParentSlice() throws {
+    let (slice, limits) = (SystemdSlice(for: settings.cgroupParent), settings.limits)
+    guard limits != NodeLimits() || Disk.exists(slice.settingsDirectory) else { return }
+    try slice.limit(to: limits.resources, pids: limits.pids, cgroups)
+  }
+
+  /// The parent stays: the daemon may be making another pod's cgroup in it.
+  func removeCgroup(_ path: String) {
+    SystemdSlice(path: path)?.remove()
+    cgroups.remove(path)
+  }
+
+  func readStatistics() async {
+    guard sandboxes.contains(where: \.isReady), let list: CRIStatsList = try? await query("ListContainerStats") else {
+      return
+    }
+    let stats = Dictionary(list.items.map { (ContainerID(rawValue: $0.id.value), $0) }) { first, _ in first }
+    state.withLock { $0.stats = stats }
+  }
+
+  public func usage(of wanted: [SandboxStatus], now: Timestamp) async -> RuntimeUsage {
+    let usage = try? await Disk.onThread { [self] in
+      var usage = RuntimeUsage()
+      for sandbox in wanted.compactMap({ self.sandbox($0.id) }) {
+        let pod = sandbox.record
+        usage.sandboxes[pod.id] = cgroups.usage(pod.cgroupPath, now: now)
+        if !pod.usesHostNetwork, let pid = process(in: pod.id) {
+          usage.interfaces[pod.id] = NetworkUsage.interfaces(ofProcess: "\(pid)")
+        }
+        for (id, container) in sandbox.containers where container.phase == .running {
+          var own = cgroups.usage(container.record.cgroupPath, now: now)
+          own?.detail = cgroups.detail(container.record.cgroupPath)
+          usage.containers[id] = (own?.cpuNanoseconds ?? 0) > 0 ? own : reportedUsage(id)
+        }
+      }
+      return usage
+    }
+    return usage ?? RuntimeUsage()
+  }
+
+  /// For containers in gVisor or a virtual machine, which have no processes in a cgroup of the node.
+  private func reportedUsage(_ id: ContainerID) -> ResourceUsage? {
+    guard let stats = state.withLock({ $0.stats[id] }), stats.hasCpu else { return nil }
+    let bytes = UInt64(clamping: stats.memory.used.value)
+    return ResourceUsage(
+      time: Timestamp(nanoseconds: stats.cpu.time), cpuNanoseconds: UInt64(clamping: stats.cpu.used.value),
+      memoryBytes: bytes, workingSetBytes: bytes, residentBytes: 0, pageFaults: 0, majorPageFaults: 0)
+  }
+
+  public func writtenSize(_ id: ContainerID) -> Disk.Size? {
+    let written = state.withLock { $0.stats[id]?.written } ?? CRIFileSystem()
+    var size = Disk.Size()
+    (size.bytes, size.files) = (written.bytes.value, written.inodes.value)
+    return size
+  }
+
+  /// Only the logs: the daemon has the rest, and removes it soon after the container's end.
+  public func files(of id: ContainerID) -> [String] { logPath(id).map { [$0] + ContainerLog.oldFiles(of: $0) } ?? [] }
+
+  public func diskUsage(of id: ContainerID) -> Disk.Size {
+    var size = writtenSize(id) ?? Disk.Size()
+    for path in files(of: id) { _ = size.add(path) }
+    return size
+  }
+}
