@@ -18,6 +18,7 @@ public struct UpOptions: Sendable {
   public var foreignStore: String?
   /// Whether the store trusts everybody who reaches the loopback.
   public var opensStore: Bool = false
+  public var exposesMetrics: Bool = false
   /// The user who ran `sudo martlet up`.
   public var sudoUser: UInt32?
   /// One for each API server.

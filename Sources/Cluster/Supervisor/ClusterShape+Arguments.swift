@@ -42,7 +42,12 @@ extension ClusterShape {
       "store", "--name", member.name, "--data-dir", storeDirectory(member.name),
       "--listen-client-urls", clients.joined(separator: ","), "--advertise-client-urls", advertisedClient,
       "--listen-peer-urls", peers.joined(separator: ","), "--initial-advertise-peer-urls", advertisedPeer,
-    ] + origin + security + storeProtection + storeBudget
+    ] + origin + security + storeProtection + storeBudget + storeMetrics(member)
+  }
+
+  private func storeMetrics(_ member: Member) -> [String] {
+    guard options.exposesMetrics, member.name == members.first?.name else { return [] }
+    return ["--listen-metrics-urls", "http://\(address.urlHost):2381"]
   }
 
   /// Each member would count on the whole machine. One share is left to the other parts and the pods.
@@ -120,7 +125,8 @@ extension ClusterShape {
   func proxyArguments(_ node: Node) -> [String] {
     // A node in a namespace has none of the machine's ports.
     let reserved = node.slot == nil ? ownPorts : [options.nodePort]
-    return ["proxy"] + clientFlags(node)
+    let metrics = options.exposesMetrics ? ["--metrics-bind-address", "\(node.address):10249"] : []
+    return ["proxy"] + clientFlags(node) + metrics
       + ["--cluster-cidr", network.pods.flagValue, "--reserved-ports", Self.list(reserved)]
   }
 
@@ -139,7 +145,8 @@ extension ClusterShape {
 
   private func controlPlaneFlags(_ index: Int) -> [String] {
     // The first ones have the ports that are known.
-    serverFlags(host: "127.0.0.1", first: index) + (index > 0 ? ["--metrics-bind-address", ""] : [])
+    let exposed = options.exposesMetrics ? ["--bind-address", "\(address)"] : []
+    return serverFlags(host: "127.0.0.1", first: index) + (index > 0 ? ["--metrics-bind-address", ""] : exposed)
   }
 
   private func clientFlags(_ node: Node) -> [String] {

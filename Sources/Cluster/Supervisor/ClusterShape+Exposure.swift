@@ -11,7 +11,16 @@ extension ClusterShape {
   }
 
   /// The ports that hold the cluster's data or are open to other machines, with `--extra-config` taken into account.
-  var exposures: [Exposure] { apiExposures + storeExposures + nodeExposures }
+  var exposures: [Exposure] { apiExposures + storeExposures + nodeExposures + metricsExposures }
+
+  private var metricsExposures: [Exposure] {
+    guard options.exposesMetrics else { return [] }
+    let open: [Int] = (members.isEmpty ? [] : [2_381]) + (nodes.contains { $0.slot == nil } ? [10_249] : [])
+    let guarded: [Int] = apiPorts.isEmpty ? [] : [10_257, 10_259]
+    return [(open, "anyone"), (guarded, "tokens")].filter { !$0.0.isEmpty }.map { ports, admitted in
+      Exposure(part: "metrics", place: Self.place("\(address)", ports), admitted: admitted)
+    }
+  }
 
   private var apiExposures: [Exposure] {
     guard !apiPorts.isEmpty else { return [] }

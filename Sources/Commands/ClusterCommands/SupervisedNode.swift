@@ -29,7 +29,7 @@ enum SupervisedNode {
       if let own = valued[name] {
         arguments.append(own + word.dropFirst(name.count))
         if name == word, let value = rest.popFirst() { arguments.append(value) }
-      } else if ["--service", "--no-ingress", "--no-proxy", "--no-network-policy"].contains(word) {
+      } else if ["--service", "--no-ingress", "--no-proxy", "--no-network-policy", "--expose-metrics"].contains(word) {
         arguments.append(word)
       } else if !["--keep-pods", "--stop-pods-on-exit"].contains(word) {
         arguments += ["--node-argument", word]

@@ -88,6 +88,9 @@ struct UpCommand: AsyncParsableCommand {
   @Flag(help: "Enforce no network policies on this machine: a CNI plugin does.")
   var noNetworkPolicy: Bool = false
 
+  @Flag(help: "Serve the metrics of store, scheduler, controllers and proxy on the advertised address.")
+  var exposeMetrics: Bool = false
+
   @Flag(help: "Give the first node a network namespace too, so that it uses none of this machine's ports.")
   var isolateNetwork = false
 

@@ -16,6 +16,7 @@ extension UpOptions {
     foreignStore = try flags.storeEndpoints.map(Self.checkedEndpoints)
     storePorts = foreignStore != nil ? [] : try Self.ports(flags.storePorts, "--store-ports", most: 65_534)
     opensStore = flags.openStore
+    exposesMetrics = flags.exposeMetrics
     sudoUser = geteuid() == 0 ? getenv("SUDO_UID").flatMap { UInt32(String(cString: $0)) } : nil
     apiPorts = try Self.ports(flags.apiPort, "--api-port", most: 65_535)
     nodePort = try Self.ports("\(flags.nodePort)", "--node-port", most: 65_535)[0]
