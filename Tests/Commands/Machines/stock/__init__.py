@@ -1,6 +1,6 @@
 """The steps of stock_machines.py. Each raises where it fails. Any selection works, in this order."""
 
-from . import confinement, firewalls, nfs, resources, starts
+from . import confinement, firewalls, huge_pages, nfs, resources, starts
 from .bench import Bench
 from .lan import serve_lan
 from .paths import check_paths
@@ -12,6 +12,7 @@ STEPS = {
     "paths": check_paths, "limits": resources.limits, "scores": resources.scores, "reservations": resources.reservations,
     "terminals": resources.terminals, "nfs": nfs.volumes, "reboot": starts.reboot, "power-cut": starts.power_cut,
     "apparmor": confinement.apparmor, "userns": confinement.user_namespaces,
+    "hugepages": huge_pages.limits,
     "docker": firewalls.docker, "ufw": firewalls.ufw, "firewalld": firewalls.firewalld,
 } | STEPS_ALONE
 

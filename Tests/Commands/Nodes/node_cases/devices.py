@@ -9,7 +9,7 @@ import json
 import signal
 from pathlib import Path
 
-from api import is_ready
+from api import is_ready, manifest
 from harness import wait_until
 from node_case import IDLE, NodeCase, container, only, quick
 from nodes import PYTHON
@@ -157,6 +157,9 @@ class DevicePlugins(DeviceCase):
             self.create_pod(name, node, plugin.user())
             self.assertIn(cause, self.rejection(name))
             self.wait_for_event(name, "UnexpectedAdmissionError", *named)
+        if self.kind == "kubelet":
+            # After an empty response, it doesn't release the device.
+            plugin = Plugin(self, node, "a")
         plugin.change(faults={"PreStartContainer": "fail"})
         self.create_pod("user", node, plugin.user())
         self.wait_for_event("user", "the firmware is broken", *named)
@@ -164,6 +167,27 @@ class DevicePlugins(DeviceCase):
                           == "CreateContainerConfigError")
         plugin.change(faults={})
         self.assertEqual(self.devices("user"), "a")
+
+    def test_the_plugin_runs_as_a_daemon_set(self):
+        node, resource = self.node(), f"example.com/{self.namespace}"
+        node.write("/run/settings.json", json.dumps({"resource": resource, "devices": healthy("a")}))
+        # Vendors' manifests have the last two volumes. The machine's root stands for an image with Python.
+        paths = {"root": "/", "dev": "/dev", "plugins": "/var/lib/kubelet/device-plugins"}
+        server = container(
+            f"exec chroot /image {PYTHON} -Bu {PROGRAM} serve /run/settings.json", securityContext={"privileged": True},
+            volumeMounts=[{"name": name, "mountPath": f"/image{path}"} for name, path in paths.items()])
+        self.api.apply(manifest("DaemonSet", "plugin", self.namespace, spec={
+            "selector": {"matchLabels": {"app": "plugin"}},
+            "template": {"metadata": {"labels": {"app": "plugin"}}, "spec": {
+                "nodeSelector": {"kubernetes.io/hostname": node.name}, "priorityClassName": "system-node-critical",
+                "terminationGracePeriodSeconds": 1, "containers": [server],
+                "volumes": [{"name": name, "hostPath": {"path": path}} for name, path in paths.items()]}}}))
+        user = container(SHOW, resources={"limits": {resource: 1}})
+        self.assertEqual(self.run_pod("before", node, user), "a\n")
+        node.restart_agent()
+        wait_until("the plug-in registers again", lambda: self.kubectl(
+            "logs", "daemonset/plugin", check=False).count("GetDevicePluginOptions") > 1)
+        self.assertEqual(self.run_pod("after", node, user), "a\n")
 
     def test_wrong_registrations_are_refused(self):
         Plugin(self, self.node(), "a", resource="cpu").process.wait_for_text('the ResourceName "cpu" is invalid')

@@ -37,7 +37,9 @@ def encode(message):
 
 
 def call(directory, method, request, response_type):
-    with grpc.insecure_channel(f"unix://{ROOT}/{directory}/kubelet.sock") as channel:
+    socket = f"{ROOT}/{directory}/kubelet.sock"
+    # Go clients with a dialer of their own send the path as the authority.
+    with grpc.insecure_channel(f"unix://{socket}", [("grpc.default_authority", socket)]) as channel:
         return channel.unary_unary(method, encode, response_type.FromString)(request, timeout=60, wait_for_ready=True)
 
 
