@@ -610,7 +610,7 @@ let package = Package(
       dependencies: [
         "KubeAPI", "NodeAgent", "Netfilter", "CLinux", "HTTP1Client", "HTTPServer", "TestKit", "martlet-shim-fixture",
         "DNS", "SPDY", "ClusterDNS", "Containers", "Images", "KubeClient", "Linux", "Primitives", "HTTP2", "PluginRPC",
-        "VolumeMounts", "Devices", logging, nioCore, nioPosix, protobuf,
+        "VolumeMounts", "Devices", "CRIProto", logging, nioCore, nioPosix, protobuf,
       ],
       path: "Tests/Orchestrator/NodeAgentTests", exclude: ["Golden"], swiftSettings: strictBesideFoundation),
     .testTarget(

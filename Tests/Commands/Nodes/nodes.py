@@ -53,6 +53,9 @@ def _image(name: str, *arguments: str) -> Path:
 class Lab:
     """A control plane without a node of its own, and the nodes that cases have asked for."""
 
+    # A folder whose programs replace those of each node.
+    programs: Path | None = None
+
     def __init__(self, site: Site, build: Build, control_build: Build) -> None:
         self.site, self.build = site, build
         self.control = Host(site.add("control"), control_build)
@@ -87,6 +90,8 @@ class Node(Host):
         self.containerd: Process | None = None
         self._proxy: Process | None = None
         self._mount_disk()
+        if lab.programs:
+            self.machine.run(["ln", "-sf", *lab.programs.resolve().iterdir(), "/usr/bin"])
 
     def sh(self, script: str, check: bool = True) -> str:
         return self.machine.run(["sh", "-ec", script], check=check).output

@@ -40,6 +40,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--binary", type=Path, help="default: $MARTLET_BINARY, or .build/debug/martlet",
                         default=os.environ.get("MARTLET_BINARY", REPOSITORY / ".build/debug/martlet"))
     parser.add_argument("--control-binary", type=Path, help="another program for the control plane")
+    parser.add_argument("--programs", type=Path, metavar="DIRECTORY", help="another containerd, or gVisor")
     parser.add_argument("--logs", type=Path, metavar="DIRECTORY", help="where to keep the machines' logs")
     arguments = parser.parse_args()
     if unknown := set(arguments.kinds) - set(KINDS):
@@ -71,6 +72,7 @@ def main() -> None:
         sys.exit("no case matches")
     if "kubelet" in chosen and not (KUBERNETES / "kubelet").exists():
         sys.exit("there is no kubelet: run Scripts/prepare/fetch-peers, or give --kinds embedded,containerd")
+    Lab.programs = arguments.programs
     harness.go_outside()
     runner = unittest.TextTestRunner(sys.stdout, descriptions=False, verbosity=2, resultclass=TimedResult)
     passed = True

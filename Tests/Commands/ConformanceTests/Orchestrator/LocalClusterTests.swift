@@ -121,6 +121,7 @@ final class LocalClusterFixture {
   let storePorts: [Int]
   /// The store, where it isn't the cluster's own.
   private let etcd: StoreCluster?
+  private let containerd: PrivateContainerd?
   let up: RunningProgram
   var directory: String { folder.path + "/data" }
   /// The API server that kubectl talks to.
@@ -146,12 +147,14 @@ final class LocalClusterFixture {
       : ["--store-endpoints", storePorts.map { "http://127.0.0.1:\($0)" }.joined(separator: ",")]
     let apiPorts = try (0..<apiServers).map { _ in try Loopback.freePort() }
     let nodePort = try Loopback.freePort()
+    containerd = PrivateContainerd.isWanted && nodes == 1 ? try PrivateContainerd() : nil
+    let flags: [String] = store + (containerd?.flags ?? [])
     up = try Peers.martlet!.start([
       "up", "--data-dir", folder.path + "/data",
       "--api-port", apiPorts.map(String.init).joined(separator: ","),
       "--node-port", "\(nodePort)", "--node-name", "test-node", "--nodes", "\(nodes)",
       "--preload-image", Peers.repository + "/.build/images/busybox",
-    ] + store + extra.flatMap { ["--extra-config", $0] })
+    ] + flags + extra.flatMap { ["--extra-config", $0] })
     let isReady = waitUntil(seconds: 90) {
       up.output.contains("The cluster is ready") || !up.isRunning
     }

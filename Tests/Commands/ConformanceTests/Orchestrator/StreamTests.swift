@@ -40,7 +40,7 @@ struct StreamTests {
 
       let missing = try cluster.outcome(["exec", "web", "--", "nosuch"], variables)
       #expect(missing.status == 1)
-      #expect(missing.errors.contains("executable file `nosuch` not found in $PATH"))
+      #expect(missing.errors.contains("nosuch") && missing.errors.contains("not found in $PATH"))
       let wrong = try cluster.outcome(["exec", "web", "-c", "other", "--", "true"], variables)
       #expect(wrong.status == 1)
       #expect(wrong.errors.contains("container other is not valid for pod web"))
