@@ -6,8 +6,8 @@ import { h } from './dom.js';
 import { drain, setCordon } from './drain.js';
 import { age, count } from './format.js';
 import {
-  collectionPath, ControllerRevision, controllerOf, DaemonSet, Deployment, knownKind, Namespace, Node, objectPath, Pod,
-  ReplicaSet, selectorText, StatefulSet,
+  collectionPath, ControllerRevision, controllerOf, CronJob, DaemonSet, Deployment, Job, knownKind, Namespace, Node,
+  objectPath, Pod, ReplicaSet, selectorText, StatefulSet,
 } from './kinds.js';
 import { may } from './rights.js';
 import { button, hidden } from './widgets.js';
@@ -42,6 +42,25 @@ function restart(kind, { metadata }) {
       const body = { spec: { template: { metadata: { annotations } } } };
       await call(objectPath(kind, metadata), { method: 'PATCH', type: MERGE, body });
       return `${metadata.name} restarts.`;
+    },
+  });
+}
+
+/** As `kubectl create job --from`. */
+function runNow(_, { apiVersion, kind, metadata: { name, namespace, uid }, spec: { jobTemplate } }) {
+  ask({
+    title: `Run ${name} now?`,
+    verb: 'Run now',
+    content: () => h('p', null, 'A Job starts from its template, even if it is suspended or another run is active.'),
+    act: async () => {
+      const metadata = {
+        generateName: `${name}-manual-`, labels: jobTemplate.metadata?.labels,
+        annotations: { 'cronjob.kubernetes.io/instantiate': 'manual', ...jobTemplate.metadata?.annotations },
+        ownerReferences: [{ apiVersion, kind, name, uid, controller: true }],
+      };
+      const body = { apiVersion, kind: Job.kind, metadata, spec: jobTemplate.spec };
+      const job = await call(collectionPath(Job, namespace), { method: 'POST', body, creates: true });
+      return `The Job ${job.metadata.name} is created.`;
     },
   });
 }
@@ -124,6 +143,7 @@ export function actions(kind, object, { isRow = false } = {}) {
   };
   return [
     scales && may('patch', kind, target, 'scale') && offer('Scale', scale),
+    known === CronJob && may('create', Job, { namespace }) && offer('Run now', runNow),
     rolls && offer('Restart', restart),
     rolls && !isRow && may('list', revisionKind(kind), { namespace }) && offer('Roll back', rollBack),
     cordons && offer(isCordoned ? 'Uncordon' : 'Cordon', cordon),

@@ -41,6 +41,7 @@ export function queryText(query = {}) {
 /**
  * Browsers drop their connections when the machine's network changes, as it does with each pod of a local cluster.
  * Trying again is safe: each write of the page sets a value, or names the uid or version that it is meant for.
+ * A request that `creates` an object is sent only once.
  */
 async function fetchPatiently(address, options) {
   for (const pause of [100, 400]) {
@@ -54,15 +55,15 @@ async function fetchPatiently(address, options) {
 }
 
 /** Sends a request to `/ui` + `path`. Resolves to the response where it is a success. */
-export async function send(path, { method = 'GET', query, body, type, accept, signal } = {}) {
+export async function send(path, { method = 'GET', query, body, type, accept, signal, creates } = {}) {
   const headers = { 'Martlet-Key': sessionKey() ?? 'none', Accept: accept ?? 'application/json, */*' };
   if (body !== undefined) headers['Content-Type'] = type ?? 'application/json';
-  const own = { pretty: 'false', fieldManager: ['PUT', 'PATCH'].includes(method) && 'martlet-ui' };
+  const own = { pretty: 'false', fieldManager: (creates || ['PUT', 'PATCH'].includes(method)) && 'martlet-ui' };
   const text = typeof body === 'object' ? JSON.stringify(body) : body;
   const address = `/ui${path}${queryText({ ...query, ...own })}`;
   let error;
   try {
-    const response = await fetchPatiently(address, { method, headers, body: text, signal });
+    const response = await (creates ? fetch : fetchPatiently)(address, { method, headers, body: text, signal });
     if (response.ok) return response;
     const status = await response.json().catch(() => null);
     error = new ApiError(response.status, status?.message ?? `The server answered ${response.status}.`);

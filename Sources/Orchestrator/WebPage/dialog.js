@@ -10,6 +10,13 @@ export function toast(text, tone = 'good') {
   setTimeout(() => node.remove(), 6000);
 }
 
+/** Hands texts, bytes or blobs to the browser as one file. */
+export function download(name, parts) {
+  const href = URL.createObjectURL(new Blob(parts, { type: 'application/octet-stream' }));
+  element(h('a', { href, download: name })).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60000);
+}
+
 /** Opens an empty dialog. `signal` aborts when it closes. */
 export function openDialog(label, className) {
   const controller = new AbortController();

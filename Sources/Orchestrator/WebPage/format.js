@@ -1,7 +1,7 @@
 // Numbers and times for people.
 
 // Made once: `toLocaleString` makes one at each call, which costs more than drawing.
-const FORMATS = [0, 1, 2].map((maximumFractionDigits) => new Intl.NumberFormat('en-US', { maximumFractionDigits }));
+const FORMATS = [0, 1, 2, 3].map((maximumFractionDigits) => new Intl.NumberFormat('en-US', { maximumFractionDigits }));
 
 export const number = (value) => FORMATS[value < 1 ? 2 : value < 10 ? 1 : 0].format(value);
 
@@ -31,6 +31,14 @@ const SUFFIXES = {
 /** The number that a Kubernetes quantity stands for. */
 export function quantity(text = '0') {
   return (parseFloat(text) || 0) * (SUFFIXES[/[a-zA-Z]i?$/.exec(text)?.[0]] ?? 1);
+}
+
+/** An amount of `cpu`, `memory` or another resource, with enough digits to compare a request with what is free. */
+export function resourceAmount(name, value) {
+  if (name === 'cpu' && value < 1) return `${Math.round(value * 1000)}m`;
+  if (name === 'cpu') return value === 1 ? '1 core' : `${FORMATS[3].format(value)} cores`;
+  const unit = /memory|storage|^hugepages-/.test(name) && byteUnit(value);
+  return unit ? `${FORMATS[2].format(value / unit.size)} ${unit.name}` : number(value);
 }
 
 export function age(time) {

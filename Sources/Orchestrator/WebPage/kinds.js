@@ -20,8 +20,17 @@ export const DaemonSet = builtIn('apps', 'DaemonSet');
 export const ControllerRevision = builtIn('apps', 'ControllerRevision');
 export const CronJob = builtIn('batch', 'CronJob');
 export const Job = builtIn('batch', 'Job');
+export const Service = builtIn('', 'Service');
+export const Secret = builtIn('', 'Secret');
+export const Claim = builtIn('', 'PersistentVolumeClaim');
+export const Volume = builtIn('', 'PersistentVolume', false);
+export const EndpointSlice = builtIn('discovery.k8s.io', 'EndpointSlice');
+export const Ingress = { ...builtIn('networking.k8s.io', 'Ingress'), plural: 'ingresses' };
 
-const KNOWN = [Pod, Node, Namespace, Deployment, ReplicaSet, StatefulSet, DaemonSet, CronJob, Job];
+const KNOWN = [
+  Pod, Node, Namespace, Deployment, ReplicaSet, StatefulSet, DaemonSet, CronJob, Job, Service, Secret, Claim, Volume,
+  Ingress,
+];
 
 export const groupOf = (apiVersion = '') => (apiVersion.includes('/') ? apiVersion.split('/')[0] : '');
 
@@ -53,6 +62,17 @@ export function selectorText({ matchLabels = {}, matchExpressions = [] } = {}) {
 }
 
 export const controllerOf = (object) => object.metadata.ownerReferences?.find((owner) => owner.controller);
+
+/** The kind of an object, in the object's own version. Undefined where the server doesn't serve it. */
+export async function findKind({ apiVersion, kind }) {
+  const [group, version] = [groupOf(apiVersion), apiVersion.split('/').at(-1)];
+  const list = await call(root(group, version)).catch((error) => {
+    if (error.status !== 404) throw error;
+  });
+  const found = list?.groupVersion === apiVersion
+    && list.resources.find((each) => each.kind === kind && !each.name.includes('/'));
+  return found ? { group, version, kind, plural: found.name, namespaced: found.namespaced } : undefined;
+}
 
 /** The kinds that the server serves and lists: of one group, or of all where `only` is undefined. */
 export function discover(only) {

@@ -7,11 +7,12 @@ import { route } from './routes.js';
 import { openSearch } from './search.js';
 import { checkSession, keepSession, session, signIn } from './session.js';
 import { applyTheme, shell } from './shell.js';
+import { createView } from './views/create.js';
 import { eventsView } from './views/events.js';
 import { nodesView } from './views/nodes.js';
 import { objectView } from './views/object.js';
 import { overview } from './views/overview.js';
-import { resourcesView } from './views/resources.js';
+import { resourcesView, SECTIONS } from './views/resources.js';
 import { signInView } from './views/signin.js';
 import { storeView } from './views/store.js';
 import { workloadsView } from './views/workloads.js';
@@ -19,8 +20,9 @@ import { heading, note } from './widgets.js';
 
 const VIEWS = new Map(Object.entries({
   overview, workloads: workloadsView, nodes: nodesView, store: storeView, events: eventsView,
-  resources: resourcesView, object: objectView,
+  resources: resourcesView, object: objectView, create: createView,
 }));
+for (const section of SECTIONS) VIEWS.set(section.name, (parts, query) => resourcesView(parts, query, section));
 
 const page = document.getElementById('page');
 

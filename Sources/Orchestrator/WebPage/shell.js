@@ -5,9 +5,10 @@ import { h } from './dom.js';
 import { clock } from './format.js';
 import { Node } from './kinds.js';
 import { may, maySeeStore } from './rights.js';
-import { address } from './routes.js';
+import { address, route } from './routes.js';
 import { openSearch } from './search.js';
 import { session, signOut } from './session.js';
+import { sectionOf, SECTIONS } from './views/resources.js';
 import { badge, button, hidden, icon, note } from './widgets.js';
 
 const THEME = 'martlet.theme';
@@ -29,9 +30,14 @@ function switchTheme() {
 
 export const brand = () => [h('img', { src: 'icon.svg', alt: '', width: 28, height: 28 }), 'Martlet'];
 
-export function shell(section, content) {
+export function shell(view, content) {
+  const { parts: [, group, kind, space], query } = route();
+  const section = view !== 'object' ? view : ['apps', 'batch'].includes(group) ? 'workloads' : sectionOf(group, kind);
+  // The namespace that is looked at goes along to the next view.
+  const namespace = view === 'object' ? space !== '-' && space : view === 'workloads' ? group : query.namespace;
+  const places = { overview: '#/', nodes: '#/nodes', store: '#/store', workloads: address(['workloads', namespace]) };
   const entry = (name, label) => h('a', {
-    href: address([name === 'overview' ? '' : name]), 'aria-current': name === section && 'page',
+    href: places[name] ?? address([name], { namespace }), 'aria-current': name === section && 'page',
   }, icon(name), label);
   const tool = (name, label, run) => button([icon(name), hidden(label)], run, { class: 'plain', title: label });
   const { user, end, lost } = session;
@@ -42,8 +48,10 @@ export function shell(section, content) {
       button([icon('search'), h('span', null, 'Find'), h('kbd', { 'aria-hidden': true }, '/')], openSearch,
         { class: 'find' }),
       h('nav', { 'aria-label': 'Views' },
-        entry('overview', 'Overview'), entry('workloads', 'Workloads'), may('list', Node) && entry('nodes', 'Nodes'),
-        maySeeStore() && entry('store', 'Store'), entry('events', 'Events'), entry('resources', 'Resources')),
+        entry('overview', 'Overview'), entry('workloads', 'Workloads'),
+        SECTIONS.map(({ name, title }) => entry(name, title)), h('hr'), may('list', Node) && entry('nodes', 'Nodes'),
+        maySeeStore() && entry('store', 'Store'), entry('events', 'Events'), entry('resources', 'Resources'),
+        h('hr'), entry('create', 'Create')),
       h('div.account', null,
         h('p', null, h('strong', { title: user.username }, user.username.replace(/^system:serviceaccount:/, '')),
           h('small', null, `Signed in until ${clock(end).slice(0, 5)}`)),

@@ -1,8 +1,10 @@
 // How things are, in plain words. A state is `{ tone, word, why }`; each tone has a shape and a colour:
 // good, busy, bad, warn, done, off. `PodEntry` on the server counts pods by the same rules.
 
-import { age, count, short } from './format.js';
-import { CronJob, DaemonSet, Deployment, Job, knownKind, Node, Pod, ReplicaSet, StatefulSet } from './kinds.js';
+import { age, count, quantity, resourceAmount, short } from './format.js';
+import {
+  Claim, CronJob, DaemonSet, Deployment, Job, knownKind, Node, Pod, ReplicaSet, StatefulSet, Volume,
+} from './kinds.js';
 
 const state = (tone, word, why = '') => ({ tone, word, why: short(why) });
 
@@ -57,6 +59,18 @@ export function containersOf({ spec, status = {} }) {
 
 export const restartsOf = (pod) => containersOf(pod).reduce((sum, { status }) => sum + (status?.restartCount ?? 0), 0);
 
+/** What a pod requests of a resource, as `PodView.requests` on the server adds it up. */
+function requestOf({ spec }, name) {
+  const own = (holder) => quantity(holder.resources?.requests?.[name]);
+  let [running, peak] = [0, 0];
+  for (const container of spec.initContainers ?? []) {
+    peak = Math.max(peak, running + own(container));
+    if (container.restartPolicy === 'Always') running += own(container);
+  }
+  for (const container of spec.containers) running += own(container);
+  return (own(spec) || Math.max(peak, running)) + quantity(spec.overhead?.[name]);
+}
+
 export function podState(pod) {
   const { phase, reason, message } = pod.status ?? {};
   const containers = containersOf(pod).filter(({ role }) => role !== 'Debug container');
@@ -68,7 +82,8 @@ export function podState(pod) {
   if (phase === 'Failed') return state('bad', reason === 'Evicted' ? 'Evicted' : 'Failed', message ?? blame);
   const scheduled = conditionOf(pod, 'PodScheduled');
   if (scheduled?.reason === 'Unschedulable') {
-    return state('bad', 'No node fits', scheduled.message?.split(' preemption:')[0]);
+    return state('bad', 'No node fits', scheduled.message?.split(' preemption:')[0].replace(
+      /Insufficient ([\w./-]*\w)/g, (text, name) => `${text} (needs ${resourceAmount(name, requestOf(pod, name))})`));
   }
   if (failing) return state('bad', failing.word, blame);
   if (conditionOf(pod, 'Ready')?.status === 'True') return state('good', 'Running');
@@ -125,6 +140,13 @@ function nodeState(node) {
   return nodeRowState({ ready: conditionOf(node, 'Ready')?.status, cordoned: node.spec?.unschedulable, pressures });
 }
 
+const STORAGE_PHASES = new Map([
+  ['Bound', state('good', 'Bound')], ['Available', state('info', 'Available')], ['Failed', state('bad', 'Failed')],
+  ['Pending', state('busy', 'Pending', 'Its events say what it waits for.')],
+  ['Released', state('off', 'Released', 'Its claim was deleted.')],
+  ['Lost', state('bad', 'Lost', 'Its volume is gone.')],
+]);
+
 export const REPLICATED = [Deployment, ReplicaSet, StatefulSet, DaemonSet];
 
 /** Null for kinds that have no state to tell. */
@@ -133,6 +155,7 @@ export function stateOf(object) {
   if (kind === Pod) return podState(object);
   if (object.metadata.deletionTimestamp) return state('busy', 'Being deleted');
   if (kind === Node) return nodeState(object);
+  if (kind === Claim || kind === Volume) return STORAGE_PHASES.get(object.status?.phase) ?? null;
   if (kind === Job) return jobState(object);
   if (kind === CronJob) return object.spec.suspend ? state('off', 'Suspended') : state('good', 'Scheduled');
   return REPLICATED.includes(kind) ? replicatedState(object) : null;

@@ -20,6 +20,12 @@ const ICONS = {
   store: 'M2.5 4c0-2.9 11-2.9 11 0s-11 2.9-11 0v8c0 2.9 11 2.9 11 0V4M2.5 8c0 2.9 11 2.9 11 0',
   events: 'M1.5 8h3l2-5 3 10 2-5h3',
   resources: 'M5.5 4H14M5.5 8H14M5.5 12H14M2.3 4h.1M2.3 8h.1M2.3 12h.1',
+  pods: 'M3 3h10v10H3zM6.2 6.2h3.6v3.6H6.2z',
+  services: 'M6 1.8h4v3.7H6zM1.8 10.5h4v3.7h-4zM10.2 10.5h4v3.7h-4zM8 5.5V8M3.8 10.5V8h8.4v2.5',
+  ingresses: `${CIRCLE}M1.8 8h12.4M8 1.8c-3.4 3.4-3.4 9 0 12.4 3.4-3.4 3.4-9 0-12.4`,
+  volumes: 'M2 9l2-6h8l2 6v4H2zM2 9h12M11.5 11h.1',
+  configuration: 'M2 4.5h12M2 11.5h12M5.5 2.5v4M10.5 9.5v4',
+  create: 'M8 3v10M3 8h10',
   search: 'M7 2.5a4.5 4.5 0 1 0 0 9 4.5 4.5 0 0 0 0-9zM10.3 10.3L14 14',
   theme: `${CIRCLE}M8 1.8v12.4M8 5l3.5-2M8 8.5l5.6-3M8 12l6-3.3`,
   leave: 'M6.5 2.5h-4v11h4M6.5 8H14M11 5l3 3-3 3',
@@ -67,10 +73,21 @@ export function loaded({ value, error }, draw) {
   return [refusal, value !== undefined ? draw(value) : !error && h('p.empty.loading', null, 'Loading…')];
 }
 
-/** `rows` are `{ key, cells }`. On a narrow screen each row becomes a block whose cells name their columns. */
-export function table(columns, rows) {
+function columnHead(name, sorting) {
+  if (!name || !sorting) return h('th', { scope: 'col' }, name || hidden('Actions'));
+  const direction = sorting.sort === name ? 'ascending' : sorting.sort === `-${name}` ? 'descending' : null;
+  const next = { ascending: `-${name}`, descending: null, null: name }[direction];
+  return h('th', { scope: 'col', 'aria-sort': direction },
+    button([name, icon('chevron')], () => sorting.change(next), { class: 'sort' }));
+}
+
+/**
+ * `rows` are `{ key, cells }`. On a narrow screen each row becomes a block whose cells name their columns.
+ * With `sorting`, which is `{ sort, change }`, the heads are buttons. The caller sorts: it may have further pages.
+ */
+export function table(columns, rows, sorting) {
   return h('div.scroller', null, h('table', null,
-    h('thead', null, h('tr', null, columns.map((name) => h('th', { scope: 'col' }, name || hidden('Actions'))))),
+    h('thead', null, h('tr', null, columns.map((name) => columnHead(name, sorting)))),
     h('tbody', null, rows.map(({ key, cells }) => h('tr', { key },
       cells.map((cell, index) => h('td', { 'data-column': index > 0 && columns[index] }, cell)))))));
 }

@@ -72,11 +72,32 @@ const uint8_t *web_page_file(const char *name, long *size) {
   FILE_NAMED("shell.js")
 #embed "../../Orchestrator/WebPage/shell.js"
   END
+  FILE_NAMED("sorting.js")
+#embed "../../Orchestrator/WebPage/sorting.js"
+  END
   FILE_NAMED("states.js")
 #embed "../../Orchestrator/WebPage/states.js"
   END
+  FILE_NAMED("summaries/cluster.js")
+#embed "../../Orchestrator/WebPage/summaries/cluster.js"
+  END
+  FILE_NAMED("summaries/data.js")
+#embed "../../Orchestrator/WebPage/summaries/data.js"
+  END
+  FILE_NAMED("summaries/network.js")
+#embed "../../Orchestrator/WebPage/summaries/network.js"
+  END
+  FILE_NAMED("summaries/parts.js")
+#embed "../../Orchestrator/WebPage/summaries/parts.js"
+  END
+  FILE_NAMED("summaries/workloads.js")
+#embed "../../Orchestrator/WebPage/summaries/workloads.js"
+  END
   FILE_NAMED("views.css")
 #embed "../../Orchestrator/WebPage/views.css"
+  END
+  FILE_NAMED("views/create.js")
+#embed "../../Orchestrator/WebPage/views/create.js"
   END
   FILE_NAMED("views/doctor.js")
 #embed "../../Orchestrator/WebPage/views/doctor.js"
@@ -104,6 +125,9 @@ const uint8_t *web_page_file(const char *name, long *size) {
   END
   FILE_NAMED("views/overview.js")
 #embed "../../Orchestrator/WebPage/views/overview.js"
+  END
+  FILE_NAMED("views/reach.js")
+#embed "../../Orchestrator/WebPage/views/reach.js"
   END
   FILE_NAMED("views/resources.js")
 #embed "../../Orchestrator/WebPage/views/resources.js"

@@ -43,13 +43,7 @@ class Cluster:
     def __init__(self, martlet, *flags):
         self.martlet, self.flags = str(martlet), [str(flag) for flag in flags]
         if "--no-node" not in flags:
-            self.flags += [
-                "--preload-image",
-                str(ROOT / ".build/images/busybox"),
-                "--node-name",
-                "node",
-                "--no-ingress",
-            ]
+            self.flags += ["--preload-image", str(ROOT / ".build/images/busybox"), "--node-name", "node"]
         self.temporary = tempfile.TemporaryDirectory(prefix="martlet-page-")
         self.folder = pathlib.Path(self.temporary.name)
         self.data = self.folder / "data"

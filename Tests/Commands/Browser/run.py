@@ -2,6 +2,8 @@
 """Tests the web page in Chromium, and its sign-in by plain HTTP, against a real cluster. Needs root.
 
 Tests/Commands/Browser/run.py .build/debug/martlet
+
+With SCREENSHOTS=FOLDER it saves pictures of the views there.
 """
 
 import concurrent.futures
@@ -11,6 +13,7 @@ import sys
 import time
 
 sys.dont_write_bytecode = True
+import application_cases  # noqa: E402
 import page_cases  # noqa: E402
 import sign_in_cases  # noqa: E402
 from chromium import Chromium  # noqa: E402
@@ -54,6 +57,7 @@ def main():
         killing = page_cases.CASES.index(page_cases.says_when_the_server_is_gone_and_comes_back)
         try:
             run_cases(page_cases.CASES[:killing], cluster, page)
+            run_cases(application_cases.CASES, cluster, page)
             signing_in.result()
             run_cases(page_cases.CASES[killing:], cluster, page)
             assert not page.faults

@@ -25,7 +25,7 @@ export function nodeMeters({ name, ready, allocatable, requested }) {
   return [meter(amounts('cpu', CORES.size), CORES), meter(amounts('memory', 1)), pods];
 }
 
-export function nodeTable(nodes, { isBrief = false } = {}) {
+export function nodeTable(nodes, { isBrief = false, sorting } = {}) {
   if (!nodes.length) return empty('No nodes.');
   const row = (node) => {
     const [reference, state, meters] = [nodeReference(node.name), nodeRowState(node), nodeMeters(node)];
@@ -34,13 +34,15 @@ export function nodeTable(nodes, { isBrief = false } = {}) {
     return [link(reference), badge(state), ...meters, h('div.tools', null, actions(Node, object, { isRow: true }))];
   };
   return table(isBrief ? ['Node', 'CPU', 'Memory'] : ['Node', 'State', 'CPU', 'Memory', 'Pods', ''],
-    nodes.map((node) => ({ key: node.name, cells: row(node) })));
+    nodes.map((node) => ({ key: node.name, cells: row(node) })), sorting);
 }
 
 export function nodesView(_, query) {
   const offset = Math.max(0, parseInt(query.from) || 0);
-  const nodes = poll('/data/nodes', { offset, limit: PAGE, name: query.name?.toLowerCase(), trouble: query.trouble });
-  // The pager stays, and keeps the focus, while the next page loads.
+  const nodes = poll('/data/nodes',
+    { offset, limit: PAGE, name: query.name?.toLowerCase(), trouble: query.trouble, sort: query.sort });
+  const sorting = { sort: query.sort, change: (sort) => setQuery({ sort, from: null }) };
+  // The pager and the table stay, and keep the focus, while the next page loads.
   const last = keep('node sums', () => ({}));
   const sums = (last.sums = nodes.value ?? last.sums);
   const turn = (label, from, isPossible) =>
@@ -51,7 +53,8 @@ export function nodesView(_, query) {
       sums ? `${number(sums.ready)} of ${count(sums.total, 'node')} ready, ${number(sums.cordoned)} cordoned.` : '…',
       checkbox('Only with problems', query.trouble, (trouble) => setQuery({ trouble, from: null })),
       filter('Filter by name', query.name, (name) => setQuery({ name, from: null }))),
-    h('section.card', null, loaded(nodes, ({ items }) => nodeTable(items))),
+    h('section.card', null,
+      loaded(nodes.error ? nodes : { value: sums }, ({ items }) => nodeTable(items, { sorting }))),
     (matches > PAGE || offset > 0) && h('nav.pager', { 'aria-label': 'Pages' },
       h('span', { role: 'status' },
         sums && `${number(offset + 1)} to ${number(Math.min(offset + PAGE, matches))} of ${number(matches)}`),

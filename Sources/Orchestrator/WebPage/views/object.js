@@ -3,18 +3,22 @@
 import { actions } from '../actions.js';
 import { h } from '../dom.js';
 import { short } from '../format.js';
-import { discover, Event, fieldIs, knownKind, Node, objectPath, Pod, watchKind } from '../kinds.js';
-import { poll } from '../live.js';
+import {
+  discover, Event, fieldIs, Ingress, Job, knownKind, Node, objectPath, Pod, Secret, Service, watchKind,
+} from '../kinds.js';
+import { drawNow, keep, poll } from '../live.js';
 import { may } from '../rights.js';
 import { address, objectAddress } from '../routes.js';
-import { stateOf } from '../states.js';
-import { badge, heading, loaded, note } from '../widgets.js';
+import { REPLICATED, stateOf } from '../states.js';
+import { badge, button, heading, loaded, note } from '../widgets.js';
 import { doctorTab } from './doctor.js';
 import { yamlTab } from './editor.js';
 import { objectEvents } from './events.js';
-import { explainTab } from './explain.js';
+import { explainTab, mayExplain } from './explain.js';
 import { historyTab } from './history.js';
-import { logsTab } from './logs.js';
+import { logsTab, workloadLogsTab } from './logs.js';
+import { REACH_TITLE, reachTab } from './reach.js';
+import { sectionOf } from './resources.js';
 import { summaryTab } from './summary.js';
 import { terminalTab } from './terminal.js';
 
@@ -27,19 +31,34 @@ function follow(kind, target) {
   return got.error?.status === 404 ? { value: null } : got;
 }
 
+/** A tab that would show a Secret's values waits to be asked. */
+const concealed = (draw) => (given) => {
+  const state = keep(['concealed', given.object.metadata.uid, draw.name], () => ({ isRevealed: false }));
+  if (state.isRevealed || knownKind(given.object) !== Secret) return draw(given);
+  return h('section.card', null, h('div.toolbar', null, h('p', null, 'This tab shows the Secret’s values.'),
+    button('Reveal', () => {
+      state.isRevealed = true;
+      drawNow();
+    })));
+};
+
 /** `[name, label, draw]` of those that the viewer has the rights for. */
 function tabsOf(kind, object) {
   const target = { namespace: object.metadata.namespace, name: object.metadata.name };
   const isPod = knownKind(object) === Pod;
+  const space = { namespace: target.namespace };
   return [
     ['', 'Summary', summaryTab],
+    [Service, Ingress].includes(knownKind(object)) && ['reach', REACH_TITLE, reachTab],
+    [...REPLICATED, Job].includes(knownKind(object)) && may('list', Pod, space) && may('get', Pod, space, 'log')
+      && ['logs', 'Logs', workloadLogsTab],
     isPod && may('get', Pod, target, 'log') && ['logs', 'Logs', logsTab],
     isPod && may('get', Pod, target, 'exec') && may('create', Pod, target, 'exec')
       && ['terminal', 'Terminal', terminalTab],
-    may('list', Event, { namespace: target.namespace }) && ['events', 'Events', objectEvents],
-    ['yaml', 'YAML', yamlTab],
-    may('list', kind, target) && ['history', 'History', historyTab],
-    isPod && may('list', Pod) && may('list', Node) && ['scheduling', 'Scheduling', explainTab],
+    may('list', Event, space) && ['events', 'Events', objectEvents],
+    ['yaml', 'YAML', concealed(yamlTab)],
+    may('list', kind, target) && ['history', 'History', concealed(historyTab)],
+    isPod && mayExplain() && ['scheduling', 'Scheduling', explainTab],
     knownKind(object) === Node && may('get', Node, target, 'proxy') && ['doctor', 'Doctor', doctorTab],
   ].filter(Boolean);
 }
@@ -66,8 +85,7 @@ export function objectView([group = '', kindName = '', space = '-', name = '', t
   return [
     h('nav.crumbs', { 'aria-label': 'Place' },
       namespace && [h('a', { href: address(['workloads', namespace]) }, namespace), ' / '],
-      h('a', { href: kindName === 'Node' ? '#/nodes' : address(['resources', group, kindName], { namespace }) },
-        kindName)),
+      h('a', { href: address([sectionOf(group, kindName), group, kindName], { namespace }) }, kindName)),
     heading(short(name, 260), state && h('span.verdict', null, badge(state), state.why),
       object && actions(kind, object)),
     loaded(source, () => (object ? body(kind, object, tab, query)

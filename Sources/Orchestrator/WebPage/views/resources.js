@@ -2,25 +2,67 @@
 
 import { call } from '../api.js';
 import { h } from '../dom.js';
-import { short } from '../format.js';
+import { number, short } from '../format.js';
 import { collectionPath, discover } from '../kinds.js';
 import { drawNow, keep, repeat } from '../live.js';
 import { homeNamespace, namespacePicker, widestScope } from '../namespaces.js';
 import { listable, may } from '../rights.js';
 import { address, setQuery } from '../routes.js';
-import { button, choice, empty, filter, heading, link, loaded, table } from '../widgets.js';
+import { sorted } from '../sorting.js';
+import { button, choice, empty, filter, heading, link, loaded, note, table } from '../widgets.js';
 
 const PAGE = 50;
+/** The API lists by name only, so another order needs all rows in the browser. */
+const SORTED = 2000;
 const accept = 'application/json;as=Table;g=meta.k8s.io;v=v1';
 
-function listing(kind, namespace, labelSelector) {
+/** The kinds that have a place in the navigation. Each section has a tab for each `[group/Kind, label]`. */
+export const SECTIONS = [
+  ['Pods', ['core/Pod', 'Pods']],
+  ['Services', ['core/Service', 'Services'], ['discovery.k8s.io/EndpointSlice', 'Endpoint slices'],
+    ['networking.k8s.io/NetworkPolicy', 'Network policies']],
+  ['Ingresses', ['networking.k8s.io/Ingress', 'Ingresses'], ['networking.k8s.io/IngressClass', 'Classes']],
+  ['Volumes', ['core/PersistentVolumeClaim', 'Claims'], ['core/PersistentVolume', 'Persistent volumes'],
+    ['storage.k8s.io/StorageClass', 'Classes']],
+  ['Configuration', ['core/ConfigMap', 'ConfigMaps'], ['core/Secret', 'Secrets'],
+    ['core/ServiceAccount', 'Service accounts'], ['core/ResourceQuota', 'Quotas']],
+].map(([title, ...tabs]) => ({ name: title.toLowerCase(), title, tabs }));
+
+/** The name of the view that lists a kind. */
+export function sectionOf(group, kind) {
+  if (group === 'core' && kind === 'Node') return 'nodes';
+  return SECTIONS.find(({ tabs }) => tabs.some(([id]) => id === `${group}/${kind}`))?.name ?? 'resources';
+}
+
+/** A page of the table: `{ columnDefinitions, rows, next, isCut }`. A sorted table's tokens are page numbers. */
+function tablePage(path, labelSelector, sort, token) {
+  const query = sort ? { limit: SORTED, labelSelector } : { limit: PAGE, labelSelector, continue: token };
+  const { value, error } = repeat(['table', path, query], sort ? 10000 : 3000,
+    (signal) => call(path, { query, accept, signal }));
+  // The heads stay, and keep the focus, while another order loads.
+  const last = keep(['shown', path, labelSelector], () => ({}));
+  if (!value) return { value: error ? undefined : last.page && { ...last.page, next: null }, error };
+  last.page = { ...value, next: value.metadata.continue };
+  if (sort) {
+    const cellOf = ({ cells, object: { metadata } }, column) => (column === 'Namespace' ? metadata.namespace
+      : column === 'Age' ? -new Date(metadata.creationTimestamp)
+        : cells[value.columnDefinitions.findIndex(({ name }) => name === column)]
+          ?? (column === 'Name' && metadata.name));
+    const [rows, end] = [sorted(value.rows ?? [], sort, cellOf), (token ?? 1) * PAGE];
+    Object.assign(last.page,
+      { rows: rows.slice(end - PAGE, end), next: end < rows.length && (token ?? 1) + 1,
+        isCut: value.metadata.continue });
+  }
+  return { value: last.page, error };
+}
+
+function listing(kind, namespace, { labels, sort }) {
   if (namespace === undefined) return loaded({});
   const path = collectionPath(kind, namespace);
   /** The tokens of the pages behind the first, up to the one that is shown. */
-  const tokens = keep(['pages', path, labelSelector], () => []);
-  const query = { limit: PAGE, labelSelector, continue: tokens.at(-1) };
-  const source = repeat(['table', path, query], 3000, (signal) => call(path, { query, accept, signal }));
-  const next = source.value?.metadata.continue;
+  const tokens = keep(['pages', path, labels, sort], () => []);
+  const source = tablePage(path, labels, sort, tokens.at(-1));
+  const next = source.value?.next;
   const turn = (label, isPossible, change) => button(label, () => {
     if (isPossible) change();
     drawNow();
@@ -28,27 +70,32 @@ function listing(kind, namespace, labelSelector) {
   const draw = ({ columnDefinitions, rows }) => {
     if (!rows?.length) return empty(`No ${kind.plural} here.`);
     const columns = columnDefinitions.map((column, index) => ({ ...column, index }))
-      .filter(({ priority, name }) => !priority && name !== 'Name');
+      .filter(({ priority, name }) => (!priority || name === 'Node') && name !== 'Name');
     const names = columns.map(({ name }) => short(name, 40));
-    return table(['Name', ...names], rows.map(({ cells, object: { metadata } }) => ({
+    const spaces = kind.namespaced && !namespace ? ['Namespace'] : [];
+    return table(['Name', ...spaces, ...names], rows.map(({ cells, object: { metadata } }) => ({
       key: metadata.uid ?? metadata.name,
       cells: [
-        [link({ apiVersion: `${kind.group}/${kind.version}`, kind: kind.kind, metadata }),
-          !namespace && h('small.line', null, metadata.namespace)],
-        ...columns.map(({ index }) => short(cells[index] ?? '', 200)),
+        link({ apiVersion: `${kind.group}/${kind.version}`, kind: kind.kind, metadata }),
+        ...spaces.map(() => metadata.namespace),
+        ...columns.map(({ index }) => short(cells[index] ?? '', 200).replace(/^<(none|unset)>$/, '')),
       ],
-    })));
+    })), { sort, change: (chosen) => setQuery({ sort: chosen }) });
   };
   return [
+    source.value?.isCut && note('warn',
+      `Only the first ${number(SORTED)} ${kind.plural} by name are sorted. Choose a namespace or labels to sort all.`),
     h('section.card', null, loaded(source, draw)),
     (next || tokens.length > 0) && h('nav.pager', { 'aria-label': 'Pages' },
       h('span', { role: 'status' }, `Page ${tokens.length + 1}`,
-        tokens.length > 0 && ', from a snapshot taken when you left page 1'),
+        !sort && tokens.length > 0 && ', from a snapshot taken when you left page 1'),
       turn('Previous', tokens.length > 0, () => tokens.pop()), turn('Next', next, () => tokens.push(next))),
   ];
 }
 
-export function resourcesView([group = 'core', name = 'Service'], query) {
+/** Without a section it offers all kinds in a menu. */
+export function resourcesView(parts, query, section) {
+  const [group, name] = parts.length > 1 ? parts : (section?.tabs[0][0] ?? 'apps/Deployment').split('/');
   const kinds = discover();
   const id = (kind) => `${kind.group || 'core'}/${kind.kind}`;
   const kind = kinds.value?.find((each) => id(each) === `${group}/${name}`);
@@ -58,12 +105,17 @@ export function resourcesView([group = 'core', name = 'Service'], query) {
   const options = [...offered].sort((a, b) => a.kind.localeCompare(b.kind))
     .map((each) => [id(each), each.group.includes('.') ? `${each.kind} (${each.group})` : each.kind]);
   return [
-    heading('Resources', null,
-      choice('Kind', options, `${group}/${name}`, (chosen) => {
+    heading(section?.title ?? 'Resources', null,
+      !section && choice('Kind', options, `${group}/${name}`, (chosen) => {
         location.hash = address(['resources', ...chosen.split('/')], { namespace: query.namespace });
       }),
       kind?.namespaced && namespacePicker(namespace ?? '', (chosen) => setQuery({ namespace: chosen }), { offersAll }),
       filter('Labels, as in app=web', query.labels, (labels) => setQuery({ labels }))),
-    loaded(kinds, () => (kind ? listing(kind, namespace, query.labels) : empty('The server has no such resource.'))),
+    section?.tabs.length > 1 && h('nav.tabs', { 'aria-label': 'Kinds' },
+      section.tabs.filter(([each]) => options.some(([offer]) => offer === each)).map(([each, label]) => h('a', {
+        key: each, href: address([section.name, ...each.split('/')], { namespace: query.namespace }),
+        'aria-current': each === `${group}/${name}` && 'page',
+      }, label))),
+    loaded(kinds, () => (kind ? listing(kind, namespace, query) : empty('The server has no such resource.'))),
   ];
 }

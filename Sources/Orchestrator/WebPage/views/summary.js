@@ -2,63 +2,25 @@
 
 import { h } from '../dom.js';
 import { short } from '../format.js';
-import { fieldIs, knownKind, Namespace, Node, Pod, watchKind } from '../kinds.js';
-import { poll } from '../live.js';
-import { may } from '../rights.js';
-import { address, nodeReference } from '../routes.js';
-import { REPLICATED, replicasOf } from '../states.js';
-import { card, empty, facts, link, loaded, pips, table, when } from '../widgets.js';
-import { nodeMeters } from './nodes.js';
-import { branch, CHILD_KINDS, childRows, containerRows, growing } from './tree.js';
+import { groupOf, knownKind, Secret } from '../kinds.js';
+import cluster from '../summaries/cluster.js';
+import data from '../summaries/data.js';
+import network from '../summaries/network.js';
+import { chips, MOST, pairs } from '../summaries/parts.js';
+import workloads from '../summaries/workloads.js';
+import { card, facts, link, table, when } from '../widgets.js';
+import { CHILD_KINDS, childRows } from './tree.js';
 
-/** Of labels, annotations, conditions and fields. The YAML has all. */
-const MOST = 30;
+/** By `Kind`, or `group/Kind`. */
+const SUMMARIES = new Map(Object.entries({ ...cluster, ...data, ...network, ...workloads }));
 
-function chips(texts) {
-  return texts.length > 0 && h('ul.chips', null, texts.slice(0, MOST).map((text) => h('li', null, short(text, 140))),
-    texts.length > MOST && h('li', null, `and ${texts.length - MOST} more`));
-}
-
-const pairs = (map) => chips(Object.entries(map ?? {}).map(([key, value]) => `${key}=${value}`));
-
-function ownFacts(object, kind) {
-  const { metadata, spec, status } = object;
-  if (kind === Pod) {
-    return [['Node', spec.nodeName && link(nodeReference(spec.nodeName))], ['Address', status?.podIP],
-      ['Service account', spec.serviceAccountName], ['QoS class', status?.qosClass]];
-  }
-  if (kind === Node) {
-    return [['Addresses', status?.addresses?.map((each) => each.address).join(', ')], ['Pod CIDR', spec?.podCIDR],
-      ['Kubelet', status?.nodeInfo?.kubeletVersion], ['System', status?.nodeInfo?.osImage],
-      ['Taints', chips((spec?.taints ?? [])
-        .map(({ key, value, effect }) => `${key}${value ? `=${value}` : ''}:${effect}`))]];
-  }
-  if (kind === Namespace) return [['Contents', h('a', { href: address(['workloads', metadata.name]) }, 'Workloads')]];
-  if (REPLICATED.includes(kind)) {
-    return [['Pods', pips(replicasOf(object))],
-      ['Images', chips(spec.template.spec.containers.map(({ image }) => image))],
-      ['Strategy', (spec.strategy ?? spec.updateStrategy)?.type]];
-  }
-  // Of other kinds: the simple fields of the spec, and the keys of the data, never its values.
-  const simple = Object.entries(typeof spec === 'object' ? spec ?? {} : {})
-    .filter(([, value]) => typeof value !== 'object');
-  return [
-    ...simple.slice(0, MOST).map(([name, value]) => [`spec.${short(name, 40)}`, short(value)]),
-    ['Keys', typeof object.data === 'object' && chips(Object.keys(object.data ?? {}))],
-  ];
-}
-
-function nodeParts({ metadata: { name } }) {
-  const row = may('list', Node) && poll('/data/nodes', { name, limit: 1, exact: true }).value?.items[0];
-  const { limit, more } = growing(name);
-  const pods = may('list', Pod) && watchKind(Pod, '', { fieldSelector: fieldIs('spec.nodeName', name), limit });
-  return [
-    row && h('div.tiles', null, nodeMeters(row).map((meter, index) =>
-      h('section.card.tile', null, h('h2', null, ['CPU', 'Memory', 'Pods'][index]), meter))),
-    pods && card('Pods on this node', loaded(pods, ({ items, hasMore }) => (items.length
-      ? h('ul.tree', null, items.map((pod) => branch(pod, { namesNamespaces: true })), hasMore && more('pods'))
-      : empty('None.')))),
-  ];
+/** Of other kinds: the simple fields of spec and status, and the keys of the data, never its values. */
+function anyKind(object) {
+  const simple = (part) => Object.entries(typeof object[part] === 'object' ? object[part] ?? {} : {})
+    .filter(([, value]) => typeof value !== 'object').slice(0, MOST)
+    .map(([name, value]) => [`${part}.${short(name, 40)}`, short(value)]);
+  const keys = typeof object.data === 'object' && chips(Object.keys(object.data ?? {}));
+  return { facts: [...simple('spec'), ...simple('status'), ['Keys', keys]] };
 }
 
 function conditions(all) {
@@ -77,15 +39,18 @@ export function summaryTab({ object }) {
   const owners = metadata.ownerReferences?.slice(0, MOST).map((owner) =>
     h('span.line', null, link({ ...owner, namespace: metadata.namespace }, `${owner.kind} ${owner.name}`)));
   const { 'kubectl.kubernetes.io/last-applied-configuration': _, ...annotations } = metadata.annotations ?? {};
+  const type = [groupOf(object.apiVersion), object.kind].filter(Boolean).join('/');
+  const { lead, cards, facts: own = [] } = (SUMMARIES.get(type) ?? anyKind)(object);
+  const details = card('Details', facts([
+    ...own, ['Age', when(metadata.creationTimestamp)], ['Belongs to', owners], ['Labels', pairs(metadata.labels)],
+    // Some tools keep a copy of the whole Secret in an annotation.
+    ['Annotations', kind === Secret ? chips(Object.keys(annotations)) : pairs(annotations)],
+    ['Finalizers', chips(metadata.finalizers ?? [])],
+  ]));
   return [
-    kind === Pod && card('Containers', h('ul.tree', null, containerRows(object))),
-    kind === Node && nodeParts(object),
+    lead,
     CHILD_KINDS.has(kind) && card('What it runs', h('ul.tree', null, childRows(object, { startsOpen: true }))),
-    card('Details', facts([
-      ...ownFacts(object, kind), ['Age', when(metadata.creationTimestamp)], ['Belongs to', owners],
-      ['Labels', pairs(metadata.labels)], ['Annotations', pairs(annotations)],
-      ['Finalizers', chips(metadata.finalizers ?? [])],
-    ])),
+    [cards].flat().some(Boolean) ? h('div.columns.summary', null, h('div', null, cards), details) : details,
     conditions(object.status?.conditions),
   ];
 }

@@ -8,7 +8,8 @@ import {
 import { poll } from '../live.js';
 import { homeNamespace, namespacePicker, rememberNamespace } from '../namespaces.js';
 import { address, setQuery } from '../routes.js';
-import { empty, filter, heading, loaded, podBar, podTotal } from '../widgets.js';
+import { stateOf } from '../states.js';
+import { choice, empty, filter, heading, loaded, podBar, podTotal } from '../widgets.js';
 import { branch, CHILD_KINDS, growing } from './tree.js';
 
 const TOP_KINDS = [Deployment, StatefulSet, DaemonSet, CronJob];
@@ -17,6 +18,13 @@ const OWNED_KINDS = [Job, ReplicaSet, Pod];
 const WHOLE = 200;
 /** With more pods than this, workloads start closed. */
 const OPEN_PODS = 40;
+const TONES = ['bad', 'warn', 'busy', 'good', 'off', 'done'];
+const ORDERS = new Map([
+  ['Kind', () => 0],
+  ['Name', (a, b) => a.metadata.name.localeCompare(b.metadata.name)],
+  ['State', (a, b) => TONES.indexOf(stateOf(a).tone) - TONES.indexOf(stateOf(b).tone)],
+  ['Age', (a, b) => b.metadata.creationTimestamp.localeCompare(a.metadata.creationTimestamp)],
+]);
 
 export function workloadsView([given], query) {
   const namespace = given || homeNamespace();
@@ -45,11 +53,15 @@ export function workloadsView([given], query) {
     if (CHILD_KINDS.get(ownerKind) !== kind) return true;
     return !present.has(owner.uid) && !lists.get(ownerKind).source.value?.hasMore;
   };
-  const rows = () => [...lists].flatMap(([kind, { source, limit, more }]) => {
-    const roots = source.value?.items.filter((each) => isRoot(each, kind)) ?? [];
-    const hasMore = roots.length > limit || (source.value?.hasMore && roots.length > 0);
-    return [...roots.slice(0, limit).map((each) => branch(each, tree)), hasMore && more(`${kind.kind}s`)];
-  }).filter(Boolean);
+  const rows = () => {
+    const [shown, rest] = [[], []];
+    for (const [kind, { source, limit, more }] of lists) {
+      const roots = source.value?.items.filter((each) => isRoot(each, kind)) ?? [];
+      shown.push(...roots.slice(0, limit));
+      if (roots.length > limit || (source.value?.hasMore && roots.length > 0)) rest.push(more(`${kind.kind}s`));
+    }
+    return [...shown.sort(ORDERS.get(query.sort) ?? ORDERS.get('Kind')).map((each) => branch(each, tree)), ...rest];
+  };
   const isRefused = ({ error }) => error?.status === 403;
   const all = {
     error: sources.every(isRefused) ? sources[0].error : sources.find((each) => each.error && !isRefused(each))?.error,
@@ -61,6 +73,7 @@ export function workloadsView([given], query) {
   return [
     heading('Workloads', null,
       namespacePicker(namespace, (name) => { location.hash = address(['workloads', name], query); }),
+      choice('Sort by', [...ORDERS.keys()].map((name) => [name, name]), query.sort, (sort) => setQuery({ sort })),
       filter('Labels, as in app=web', query.labels, (labels) => setQuery({ labels }))),
     counts && podTotal(counts) > 0 && podBar(counts),
     h('section.card', null, loaded(all, (shown) => (shown.length ? h('ul.tree', null, shown)

@@ -1,0 +1,242 @@
+"""A person creates an application in the page, looks at its parts, and finds out why it can't be reached. In order."""
+
+import json
+import os
+import pathlib
+import subprocess
+
+from chromium import eventually
+
+CORE = "/api/v1/namespaces/blog"
+POSTS = "/apis/blog.test/v1/namespaces/blog/posts"
+
+
+def picture(page, name):
+    if folder := os.environ.get("SCREENSHOTS"):
+        page.screenshot(f"{folder}/{name}.png")
+
+
+def pods(cluster, selector):
+    return [each["metadata"]["name"] for each in cluster.call("GET", f"{CORE}/pods?labelSelector={selector}")["items"]]
+
+
+def downloaded(cluster, page, button, name):
+    page.call("Page.setDownloadBehavior", behavior="allow", downloadPath=str(cluster.folder))
+    page.click(button)
+    file = cluster.folder / name
+    return eventually(f"{name} is saved", lambda: file.exists() and file.read_bytes())
+
+
+def explain(cluster, *arguments, kubeconfig=None):
+    command = [cluster.martlet, "explain", "-n", "blog", "--kubeconfig", kubeconfig or cluster.data / "kubeconfig"]
+    return subprocess.run([*command, *arguments], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).stdout
+
+
+def see_verdict(page, *texts):
+    # As when the tab is shown again: the page asks now, not at its next turn.
+    page.run("document.dispatchEvent(new Event('visibilitychange'))")
+    page.see(*texts, within="main .note")
+
+
+def creates_from_yaml(cluster, page):
+    page.click("Create", ".side a")
+    good = "{apiVersion: v1, kind: ConfigMap, metadata: {name: early, namespace: shop}}\n---\n"
+    aliases = f"[&a {'x' * 2000}{', *a' * 1000}]\n---\n"
+    for rest, complaint in [
+        ("a: [", "line 3: "),
+        (aliases * 2, "the documents exceed"),
+        ("kind: Pod", "line 3: an object needs an apiVersion"),
+        ("{apiVersion: v9, kind: Pod}", "no kind Pod in v9"),
+        ("{apiVersion: v1, kind: Secret, metadata: {name: a}, dada: {}}", 'unknown field "dada"'),
+    ]:
+        page.fill(".editor", good + rest)
+        page.click("Create", "main button")
+        page.see(complaint)
+        page.until("!document.querySelector('.editor').readOnly")
+    picture(page, "create-refused")
+    assert cluster.send("GET", "/api/v1/namespaces/shop/configmaps/early").status == 404
+    page.go("#/create?namespace=blog")
+    page.fill(".editor", pathlib.Path(__file__).with_name("application.yaml").read_text())
+    page.click("Create", "main button")
+    page.see("Created 20 objects")
+    picture(page, "create")
+    assert cluster.call("GET", f"{POSTS}/zebra")["spec"]["id"] == 2**53 + 1
+
+
+def runs_a_cron_job_now(cluster, page):
+    page.go("#/object/batch/CronJob/blog/visit")
+    page.click("Run now")
+    page.click("Run now", "dialog button")
+    page.see("Job visit-manual-", "0 3 * * *", within="main")
+    picture(page, "CronJob")
+    (job,) = cluster.call("GET", "/apis/batch/v1/namespaces/blog/jobs")["items"]
+    assert job["metadata"]["annotations"]["cronjob.kubernetes.io/instantiate"] == "manual"
+    page.click("visit-manual-")
+    page.see("Retry limit", "Container visitor")
+
+
+def sorts_across_pages(cluster, page):
+    for number in range(1, 52):
+        post = {"metadata": {"name": f"post-{number}"}, "spec": {"size": f"{number}Mi"}}
+        cluster.call("POST", POSTS, {"apiVersion": "blog.test/v1", "kind": "Post", **post})
+    page.go("#/resources/blog.test/Post")
+    page.click("Size", "th button")
+    page.see("\t2Mi", within="tbody tr:nth-child(2)")
+    page.click("Size", "th button")
+    page.see("zebra", within="tbody tr")
+    picture(page, "sorted")
+    page.click("Next")
+    page.see("\t2Mi", within="tbody tr")
+    page.go("#/workloads/shop?sort=State")
+    page.see("loud", within=".tree > li")
+    cluster.call("POST", "/api/v1/nodes", {"metadata": {"name": "spare"}})
+    page.go("#/nodes")
+    for first in "spare", "node":
+        page.click("CPU", "th button")
+        page.see(first, within="tbody td")
+    cluster.call("DELETE", "/api/v1/nodes/spare")
+
+
+def reveals_a_secret_on_request(cluster, page):
+    page.go("#/workloads/blog")
+    page.see("Deployment site")
+    page.click("Configuration")
+    page.click("Secrets")
+    page.click("login")
+    for tab, button, value in ("YAML", "Reveal", "c8Opc2FtZQ"), ("Summary", "Reveal password", "sésame"):
+        page.click(tab)
+        page.see("shows the Secret" if tab == "YAML" else "••••")
+        assert not page.run("/sésame|c8Opc2FtZQ/.test(document.body.outerHTML)")
+        page.click(button)
+        page.see(value)
+    picture(page, "Secret")
+    page.click("Hide password")
+    page.lose("sésame")
+    page.click("Reveal seed")
+    assert downloaded(cluster, page, "Download seed", "seed") == b"\xff\x00\x01"
+
+
+def merges_and_downloads_a_deployments_logs(cluster, page):
+    page.go("#/object/apps/Deployment/blog/site")
+    page.see("2 of 2 ready", "Container server", "app=site")
+    picture(page, "Deployment")
+    page.click("Logs", ".tabs a")
+    names = pods(cluster, "app")
+    page.see(*(f"{name.removeprefix('site-')} {name} is up" for name in names), within=".log")
+    times = page.run("[...document.querySelectorAll('.log div')].map((line) => line.time)")
+    assert times == sorted(times)
+    picture(page, "logs")
+    text = downloaded(cluster, page, "Download", "site.log").decode()
+    assert [f"==> {name}/server <==\n1\n2\n" in text for name in names] == [True, True]
+
+
+def finds_the_first_broken_hop(cluster, page):
+    page.click("Ingresses")
+    page.click("site", "td a")
+    see_verdict(page, "Broken at Certificate (blog.test/)", '"site-tls" not found')
+    page.see("blog.test\t/\tPrefix\tsite\t80")
+    picture(page, "Ingress")
+    page.click("Show each hop")
+    for host, verdict in ("other.test", "its DNS names are other.test"), ("*.test", "No fault found."):
+        command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=blog -keyout tls.key"
+        options = ["-out", "tls.crt", "-addext", f"subjectAltName=DNS:{host}"]
+        subprocess.run([*command.split(), *options], cwd=cluster.folder, check=True, capture_output=True)
+        files = {name: (cluster.folder / name).read_text() for name in ("tls.crt", "tls.key")}
+        cluster.send("DELETE", f"{CORE}/secrets/site-tls")
+        cluster.call("POST", f"{CORE}/secrets", {"metadata": {"name": "site-tls"}, "stringData": files})
+        see_verdict(page, verdict)
+        picture(page, f"reach-{host.strip('*.')}")
+    shown = page.run("[...document.querySelectorAll('.hops p')].map((each) => each.textContent)")
+    printed = [line[27:] for line in explain(cluster, "ingress/site").splitlines() if line.startswith("  ")]
+    assert len(shown) == 11 and shown == printed, printed
+
+
+def names_the_policy_that_drops(cluster, page):
+    (visitor,) = eventually("the Job has a pod", lambda: pods(cluster, "job-name"))
+    page.click("Service site")
+    page.click("Why can")
+    see_verdict(page, "Check Network policy", "pods with role=friend in blog")
+    page.fill("[name=from]", visitor)
+    page.press("Enter")
+    verdict = f"NetworkPolicy friends drops connections from blog/{visitor} to port 8080/TCP"
+    see_verdict(page, verdict)
+    picture(page, "reach-policy")
+    assert verdict in explain(cluster, "service/site", "--from", visitor)
+    log = f"{CORE}/pods/{visitor}/log?tailLines=2"
+    eventually("its requests are dropped", lambda: b"no answer" in cluster.send("GET", log).body)
+    cluster.call("PATCH", f"{CORE}/pods/{visitor}", {"metadata": {"labels": {"role": "friend"}}})
+    see_verdict(page, "No fault found.")
+    eventually("its requests arrive", lambda: b"hello" in cluster.send("GET", log).body)
+    page.look(375, 900, "dark")
+    picture(page, "reach-narrow")
+    assert page.run("document.documentElement.scrollWidth") <= 375
+    page.look()
+
+
+def traces_only_what_the_caller_may_read(cluster, _):
+    token = cluster.call("POST", f"{CORE}/serviceaccounts/writer/token", {"spec": {}})["status"]["token"]
+    server = {"server": "https://127.0.0.1:6443", "certificate-authority": str(cluster.data / "pki/ca.crt")}
+    entries = {"cluster": server, "user": {"token": token}, "context": {"cluster": "a", "user": "a"}}
+    lists = {f"{key}s": [{"name": "a", key: value}] for key, value in entries.items()}
+    kubeconfig = cluster.folder / "writer.json"
+    kubeconfig.write_text(json.dumps({"apiVersion": "v1", "kind": "Config", "current-context": "a", **lists}))
+
+    def ask(query):
+        return cluster.send("GET", f"/ui/data/reach?{query}", headers={"Authorization": f"Bearer {token}"})
+
+    answer = ask("kind=ingress&namespace=blog&name=site").body.decode()
+    for text in answer, explain(cluster, "ing/site", kubeconfig=kubeconfig):
+        assert "you may not get secrets" in text and "you may not list pods" in text, text
+        assert not any(word in text for word in ("valid until", "friends", "8080", *pods(cluster, "app"))), text
+    for query, status in [
+        ("kind=service&namespace=default&name=kubernetes", 403),
+        ("kind=service&namespace=blog&name=site&from=absent", 403),
+        ("kind=service&namespace=blog&name=absent", 404),
+        ("kind=service&name=site", 400),
+        ("kind=secret&namespace=blog&name=login", 400),
+    ]:
+        assert ask(query).status == status, query
+
+
+def summarizes_every_common_kind(cluster, page):
+    pod = pods(cluster, "app")[0]
+    for path, *texts in [
+        ("core/Service/blog/site", "80/TCP\thttp", "app=site", f"8080\t{pod}", "Ingresses\nsite"),
+        ("core/ConfigMap/blog/pages", "<h1>hello</h1>", pod),
+        ("core/ServiceAccount/blog/writer", "system:serviceaccount:blog:writer", pod),
+        ("core/PersistentVolumeClaim/blog/uploads", "Bound", "Requested\n1Gi", "Capacity\n2Gi"),
+        ("core/PersistentVolume/-/uploads", "/srv/uploads", "Claim\nuploads"),
+        ("core/ResourceQuota/blog/share", "replicationcontrollers\t0\t7"),
+        ("core/LimitRange/blog/sizes", "storage=5Gi"),
+        ("core/Namespace/-/blog", "3 running"),
+        ("storage.k8s.io/StorageClass/-/slow", "disks.test"),
+        ("networking.k8s.io/NetworkPolicy/blog/friends", "pods with role=friend in blog", "http/TCP", pod),
+        ("autoscaling/HorizontalPodAutoscaler/blog/site", "Deployment site", "80% of requests"),
+        ("policy/PodDisruptionBudget/blog/site", "Evictions allowed\n2", pod),
+        ("rbac.authorization.k8s.io/Role/blog/writer", "services\ningresses"),
+        ("rbac.authorization.k8s.io/RoleBinding/blog/writer", "Role writer", "ServiceAccount"),
+        ("apiextensions.k8s.io/CustomResourceDefinition/-/posts.blog.test", "Namespaced"),
+        ("blog.test/Post/blog/zebra", "spec.size\n1Gi"),
+        (
+            f"core/Pod/blog/{pod}",
+            *("used, 25m requested", "used, 16 MiB requested, limit 64 MiB", "8080/TCP (http)", "MODE=live"),
+            *("PASSWORD from Secret login", "/pages from ConfigMap pages", "GET / on port http"),
+        ),
+    ]:
+        page.go(f"#/object/{path}")
+        page.see(*texts, within="main")
+        picture(page, path.split("/")[1])
+    cluster.call("DELETE", CORE)
+
+
+CASES = [
+    creates_from_yaml,
+    runs_a_cron_job_now,
+    sorts_across_pages,
+    reveals_a_secret_on_request,
+    merges_and_downloads_a_deployments_logs,
+    finds_the_first_broken_hop,
+    names_the_policy_that_drops,
+    traces_only_what_the_caller_may_read,
+    summarizes_every_common_kind,
+]
