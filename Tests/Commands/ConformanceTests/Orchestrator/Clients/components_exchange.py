@@ -38,6 +38,7 @@ POD = {
                 "volumeClaimTemplate": {
                     "spec": {
                         "accessModes": ["ReadWriteOnce"],
+                        "storageClassName": "none",
                         "resources": {"requests": {"storage": "1Gi"}},
                         "dataSource": {"kind": "PersistentVolumeClaim", "name": "original"},
                     }
