@@ -11,7 +11,8 @@ PICKED_TEXT = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|\d{4}-\d\d-
 # A kind, and the paths that are of it. A path begins with the kind of the answer.
 PATHS = [
     ("list items", r"\w+List\.items\.\d+\.(kind|apiVersion)"),
-    ("new CRDs", r"CustomResourceDefinition\.status\.(acceptedNames\.\w+|conditions)"),
+    ("early status", r"ValidatingAdmissionPolicy\.status\.(observedGeneration|typeChecking)"),
+    ("early status", r"CustomResourceDefinition\.status\.(acceptedNames\.\w+|conditions)"),
     ("the server itself", r"\.(compiler|git\w+|goVersion|buildDate)"),
     ("the server itself", r"\.\[\+\](watch-cache|poststarthook/(start-system-namespaces|start-kube-apiserver-identity-lease-\S+)) ok"),
     ("wording", r"Table\.columnDefinitions\.\d+\.description"),

@@ -35,7 +35,11 @@ struct TokenRequestHandler: Sendable {
       request["spec"]["audiences"] = Value(tokens.audiences)
     }
     try validate(request, account)
-    try call.checkUID(of: request, against: account)
+    if let uid = request["metadata"]["uid"].string, uid != account.uid {
+      throw .conflict(
+        GroupResource(group: Self.tokenKind.group, resource: Self.tokenKind.kind), name: account.name,
+        why: "the request names the UID \(uid), but the service account has \(account.uid)")
+    }
     let seconds = request["spec"]["expirationSeconds"].integer ?? 3600
     let now = environment.now()
     var claims = ServiceAccountTokens.Claims(

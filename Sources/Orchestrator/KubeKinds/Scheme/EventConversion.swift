@@ -19,7 +19,10 @@ enum EventConversion {
   }
 
   @Sendable static func fromCore(_ event: Value) -> Value {
-    convert(event, apiVersion: "events.k8s.io/v1", names: renamed.map { ($1, $0) })
+    var event = event
+    // Only v1 keeps these where they are empty.
+    for name in ["reportingComponent", "reportingInstance"] where event[name] == "" { event.remove(name) }
+    return convert(event, apiVersion: "events.k8s.io/v1", names: renamed.map { ($1, $0) })
   }
 
   private static func convert(

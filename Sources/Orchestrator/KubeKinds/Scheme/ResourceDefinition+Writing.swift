@@ -140,8 +140,9 @@ extension ResourceDefinition {
   ) {
     let before = old["metadata"]
     object["metadata"]["generation"] = before["generation"]
+    if object["metadata"]["uid"].isEmpty { object["metadata"]["uid"] = before["uid"] }
     object["metadata"]["creationTimestamp"] = before["creationTimestamp"]
-    for key in ["uid", "name", "namespace"] where object["metadata"][key].isEmpty {
+    for key in ["name", "namespace"] where object["metadata"][key].isEmpty {
       object["metadata"][key] = before[key]
     }
     // Deletion can't be undone; only a deletion sets these.
