@@ -67,6 +67,7 @@ extension ClusterShape {
     var arguments = [
       "apiserver", "--etcd-servers", endpoints, "--data-dir", apiServerDirectory(index),
       "--secure-port", "\(apiPorts[index])", "--service-cluster-ip-range", network.services.flagValue,
+      "--follow-cluster-access",
     ]
     if !options.opensStore, options.foreignStore == nil { arguments.append("--etcd-verify-listener") }
     if isReachable {

@@ -29,6 +29,8 @@ final class OpenIDProvider: Sendable {
     var keys: [WebKey] = []
     /// Of the last fetch.
     var failure: AccessFailure?
+    /// When the fetch of `keys` began.
+    var lastFetch: ContinuousClock.Instant = .now
     var nextFetch: ContinuousClock.Instant = .now
     /// The fetch under way, which all callers share.
     var fetch: Task<Void, Never>?
@@ -61,7 +63,12 @@ final class OpenIDProvider: Sendable {
 
   func checkSignature(of token: WebToken) async throws(AccessFailure) {
     if state.withLock({ $0.keys }).contains(where: { $0.hasSigned(token) }) { return }
-    let found = await fetched()
+    let asked = ContinuousClock.now
+    var found = await fetched()
+    // A fetch that was under way already may have missed the token's key.
+    if found.failure == nil, found.lastFetch < asked, !found.keys.contains(where: { $0.hasSigned(token) }) {
+      found = await fetched()
+    }
     if found.keys.contains(where: { $0.hasSigned(token) }) { return }
     throw AccessFailure(
       found.failure.map { "cannot fetch the issuer's keys: \($0)" } ?? "the signature matches no key of the issuer")
@@ -93,6 +100,7 @@ final class OpenIDProvider: Sendable {
 
   private func fetch(at start: ContinuousClock.Instant) async {
     try? await Task.sleep(until: start)
+    let began = ContinuousClock.now
     var failure: AccessFailure?
     do throws(AccessFailure) {
       let discovery = try await server.call(address.discovery, timeout: Limits.timeout)
@@ -105,7 +113,7 @@ final class OpenIDProvider: Sendable {
         throw AccessFailure("\(url) is not a JSON Web Key Set")
       }
       let keys = listed.prefix(Limits.keys).compactMap { WebKey($0) }
-      state.withLock { ($0.discovery, $0.keys) = (discovery, keys) }
+      state.withLock { ($0.discovery, $0.keys, $0.lastFetch) = (discovery, keys, began) }
       if keys.isEmpty { throw AccessFailure("\(url) has no EC key, and no RSA key of at least 2048 bits") }
     } catch {
       failure = error

@@ -63,6 +63,7 @@ struct WebhookEndpoint: Sendable {
         let key = try? NIOSSLPrivateKey(bytes: Array(key.utf8), format: .pem)
       else { throw user.error("client-certificate and client-key must both be given, in PEM") }
       (tls.certificateChain, tls.privateKey) = (chain.map { .certificate($0) }, .privateKey(key))
+      if (try? NIOSSLContext(configuration: tls)) == nil { throw user.error("client-key is not the certificate's key") }
     }
     let name = try cluster["tls-server-name"].text()
     server = RemoteServer(tls: tls, serverName: name.isEmpty ? nil : name, proxy: proxy)

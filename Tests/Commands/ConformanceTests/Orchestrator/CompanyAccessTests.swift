@@ -1,0 +1,17 @@
+import Foundation
+import TestKit
+import Testing
+
+/// OpenID providers and webhooks, with real processes and a browser. The cases are in `Tests/Commands/Access`.
+@Suite struct CompanyAccessTests {
+  @Test(
+    "people sign in at their provider, and webhooks decide and record",
+    .enabled(if: localClusterObstacle == nil, Comment(rawValue: localClusterObstacle ?? "")),
+    .enabled(if: Peers.python != nil, "Scripts/prepare/fetch-peers fetches oidc-provider-mock"),
+    .enabled(if: FileManager.default.fileExists(atPath: "/usr/lib/chromium/chromium"), "Debian's chromium is missing"))
+  func everything() throws {
+    let (python, martlet) = (try #require(Peers.python), try #require(Peers.martlet))
+    let outcome = try python.run([Peers.repository + "/Tests/Commands/Access/access.py", martlet.path], seconds: 600)
+    #expect(outcome.status == 0, "\(outcome.output)\(outcome.errors)")
+  }
+}
