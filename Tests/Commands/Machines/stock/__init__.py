@@ -1,6 +1,6 @@
 """The steps of stock_machines.py. Each raises where it fails. Any selection works, in this order."""
 
-from . import confinement, firewalls, huge_pages, nfs, resources, starts
+from . import confinement, containerd, firewalls, huge_pages, nfs, resources, starts
 from .bench import Bench
 from .lan import serve_lan
 from .paths import check_paths
@@ -14,6 +14,7 @@ STEPS = {
     "apparmor": confinement.apparmor, "userns": confinement.user_namespaces,
     "hugepages": huge_pages.limits,
     "docker": firewalls.docker, "ufw": firewalls.ufw, "firewalld": firewalls.firewalld,
+    "containerd": containerd.systemd_driver,
 } | STEPS_ALONE
 
 __all__ = ["STEPS", "STEPS_ALONE", "Bench", "VirtualMachine", "serve_lan"]

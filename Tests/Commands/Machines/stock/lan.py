@@ -3,11 +3,13 @@
 import http.server
 import socket
 import socketserver
+import subprocess
 import threading
 from pathlib import Path
 
-from harness import Site
+from harness import Site, scratch
 from harness.machine import ip
+from images import REPOSITORY
 
 from .virtual_machine import VirtualMachine
 
@@ -15,15 +17,20 @@ NAME = "www.office.example"
 
 
 def serve_lan(site: Site, package: Path) -> None:
-    """Serves the package as /martlet.deb, and at other paths the client's address. Also makes the virtual machine's port."""
+    """Serves files to install, and at other paths the client's address. Also makes the virtual machine's port."""
     gateway = site.network.gateway
-    content = package.read_bytes()
+    pause = scratch() / "pause"
+    script = REPOSITORY / "Scripts/prepare/make-busybox-image"
+    subprocess.check_output([script, pause, "localhost/pause:1", '["sleep","2147483647"]'])
+    subprocess.check_output(["tar", "-cf", f"{pause}.tar", "-C", pause, "."])
+    files = {"/martlet.deb": package, "/pause.tar": Path(f"{pause}.tar"), "/loopback": Path("/usr/lib/cni/loopback")}
+    contents = {path: file.read_bytes() for path, file in files.items()}
 
     class Web(http.server.BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             self.send_response_only(200)
             self.end_headers()
-            self.wfile.write(content if self.path == "/martlet.deb" else self.client_address[0].encode())
+            self.wfile.write(contents.get(self.path, self.client_address[0].encode()))
 
     class Names(socketserver.DatagramRequestHandler):
         def handle(self) -> None:

@@ -12,7 +12,7 @@ from node_case import IDLE, NodeCase, container, only, quick
 from node_cases.pod_features import SERVER, first
 from nodes import CONTAINERD_SOCKET
 
-RUNTIMES = '[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.{}]\nruntime_type = "io.containerd.{}"\n'
+RUNTIMES = '[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.{}]\nruntime_type = "io.containerd.runc.v2"\n'
 REGISTRY = "127.0.0.1:5000"
 
 
@@ -156,9 +156,9 @@ class Containerd(NodeCase):
         for flags, words in [(["tcp://127.0.0.1:1"], "must be a socket"), ([CONTAINERD_SOCKET, "--nodes", "2"], "one node")]:
             self.assertIn(words, self.lab.control.martlet("up", "--container-runtime-endpoint", *flags, check=False).errors)
 
-    def start_with_handler(self, node, program):
-        node.write("/usr/bin/other-runtime", f'#!/bin/sh\n>/run/other-ran\nexec {program} "$@"\n', "755")
-        node.containerd_configuration += RUNTIMES.format("runc", "runc.v2") + RUNTIMES.format("other", "runc.v2")
+    def start_with_handler(self, node, command):
+        node.write("/usr/bin/other-runtime", f'#!/bin/sh\n>/run/other-ran\n{command} "$@"\n', "755")
+        node.containerd_configuration += RUNTIMES.format("runc") + RUNTIMES.format("other")
         node.containerd_configuration += 'options.BinaryName = "/usr/bin/other-runtime"\n'
         node.start()
         self.api.apply(manifest("RuntimeClass", "other", handler="other"))
@@ -166,7 +166,7 @@ class Containerd(NodeCase):
     @only("containerd", "kubelet")
     def test_a_runtime_class_picks_its_handler(self):
         node = self.own_node()
-        self.start_with_handler(node, "runc")
+        self.start_with_handler(node, "exec runc")
         self.run_pod("usual", node, container("true"))
         node.sh("[ ! -e /run/other-ran ]")
         self.run_pod("other", node, container("true"), runtimeClassName="other")
@@ -175,13 +175,12 @@ class Containerd(NodeCase):
     @only("containerd")
     def test_gvisor(self):
         node = self.own_node()
-        if not node.sh("command -v containerd-shim-runsc-v1", check=False):
+        if not node.sh("command -v runsc", check=False):
             self.skipTest("gVisor is not installed")
-        node.containerd_configuration += RUNTIMES.format("runc", "runc.v2") + RUNTIMES.format("runsc", "runsc.v1")
-        node.start()
-        self.api.apply(manifest("RuntimeClass", "gvisor", handler="runsc"))
+        # Debian's package lacks gVisor's shim. runc's waits for the end of a sandbox's output.
+        self.start_with_handler(node, 'case "$*" in *" --bundle $PWD "*) exec >/dev/null 2>&1; esac; exec runsc')
         probe = {"httpGet": {"port": 8080}, "periodSeconds": 1}
-        self.create_pod("web", node, container(SERVER, readinessProbe=probe), runtimeClassName="gvisor")
+        self.create_pod("web", node, container(SERVER, readinessProbe=probe), runtimeClassName="other")
         self.wait_for_pod("web")
         self.assertIn("gVisor", self.exec("web", "dmesg; nslookup kubernetes.default.svc.cluster.local"))
         wait_until("it is measured", lambda: 'container="main"' in self.api.text(
