@@ -27,9 +27,9 @@ public enum AppArmorProfile {
       signal (send) peer=\(name),
       ptrace (readby,tracedby),
       ptrace (read,trace) peer=\(name),
-      # Where crun has a profile, as on Ubuntu, it stacks the two.
-      signal (send) peer=\(name)//&crun,
-      ptrace (read,trace) peer=\(name)//&crun,
+      # Where crun has a profile, as on Debian 13, it stacks the two. The kernel sorts their names.
+      signal (send) peer=crun//&\(name),
+      ptrace (read,trace) peer=crun//&\(name),
 
       deny /proc/{kcore,sysrq-trigger} rwlk,
       deny /proc/* w,

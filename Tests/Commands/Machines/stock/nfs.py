@@ -44,4 +44,4 @@ def volumes(bench: Bench) -> None:
 
     _delete(bench, "writer", "late")
     eventually("nothing is mounted", lambda: "io~nfs" not in bench.vm.run("cat /proc/mounts"))
-    expect("the data", bench.vm.run("cat /srv/share/file; systemctl stop nfs-server"), "kept")
+    expect("the data", bench.vm.run("cat /srv/share/file; systemctl stop nfs-server nfsdcld"), "kept")
