@@ -34,6 +34,26 @@ spec:
         readinessProbe: {httpGet: {port: http}, periodSeconds: 1, timeoutSeconds: 30}
 ---
 apiVersion: v1
+kind: List
+items:
+- apiVersion: apps/v1
+  kind: DaemonSet
+  metadata: {name: idle}
+  spec: &idle
+    selector: {matchLabels: {tier: idle}}
+    template:
+      metadata: {labels: {tier: idle}}
+      spec: {nodeSelector: {disk: fast}, containers: [{name: idle, image: busybox}]}
+- apiVersion: apps/v1
+  kind: StatefulSet
+  metadata: {name: idle}
+  spec:
+    <<: *idle
+    replicas: 0
+    volumeClaimTemplates:
+    - {metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 3Gi}}}}
+---
+apiVersion: v1
 kind: Service
 metadata: {name: site}
 spec: {selector: {app: site}, ports: [{port: 80, targetPort: http}]}

@@ -1,7 +1,6 @@
 """A person creates an application in the page, looks at its parts, and finds out why it can't be reached. In order."""
 
 import json
-import os
 import pathlib
 import subprocess
 
@@ -11,13 +10,10 @@ CORE = "/api/v1/namespaces/blog"
 POSTS = "/apis/blog.test/v1/namespaces/blog/posts"
 
 
-def picture(page, name):
-    if folder := os.environ.get("SCREENSHOTS"):
-        page.screenshot(f"{folder}/{name}.png")
-
-
 def pods(cluster, selector):
-    return [each["metadata"]["name"] for each in cluster.call("GET", f"{CORE}/pods?labelSelector={selector}")["items"]]
+    """Their names, the oldest first."""
+    found = [each["metadata"] for each in cluster.call("GET", f"{CORE}/pods?labelSelector={selector}")["items"]]
+    return [each["name"] for each in sorted(found, key=lambda each: each["creationTimestamp"])]
 
 
 def downloaded(cluster, page, button, name):
@@ -53,13 +49,13 @@ def creates_from_yaml(cluster, page):
         page.click("Create", "main button")
         page.see(complaint)
         page.until("!document.querySelector('.editor').readOnly")
-    picture(page, "create-refused")
+    page.picture("create-refused")
     assert cluster.send("GET", "/api/v1/namespaces/shop/configmaps/early").status == 404
     page.go("#/create?namespace=blog")
     page.fill(".editor", pathlib.Path(__file__).with_name("application.yaml").read_text())
     page.click("Create", "main button")
-    page.see("Created 20 objects")
-    picture(page, "create")
+    page.see("Created 22 objects")
+    page.picture("create")
     assert cluster.call("GET", f"{POSTS}/zebra")["spec"]["id"] == 2**53 + 1
 
 
@@ -68,7 +64,7 @@ def runs_a_cron_job_now(cluster, page):
     page.click("Run now")
     page.click("Run now", "dialog button")
     page.see("Job visit-manual-", "0 3 * * *", within="main")
-    picture(page, "CronJob")
+    page.picture("CronJob")
     (job,) = cluster.call("GET", "/apis/batch/v1/namespaces/blog/jobs")["items"]
     assert job["metadata"]["annotations"]["cronjob.kubernetes.io/instantiate"] == "manual"
     page.click("visit-manual-")
@@ -84,7 +80,7 @@ def sorts_across_pages(cluster, page):
     page.see("\t2Mi", within="tbody tr:nth-child(2)")
     page.click("Size", "th button")
     page.see("zebra", within="tbody tr")
-    picture(page, "sorted")
+    page.picture("sorted")
     page.click("Next")
     page.see("\t2Mi", within="tbody tr")
     page.go("#/workloads/shop?sort=State")
@@ -109,7 +105,7 @@ def reveals_a_secret_on_request(cluster, page):
         assert not page.run("/sésame|c8Opc2FtZQ/.test(document.body.outerHTML)")
         page.click(button)
         page.see(value)
-    picture(page, "Secret")
+    page.picture("Secret")
     page.click("Hide password")
     page.lose("sésame")
     page.click("Reveal seed")
@@ -119,15 +115,18 @@ def reveals_a_secret_on_request(cluster, page):
 def merges_and_downloads_a_deployments_logs(cluster, page):
     page.go("#/object/apps/Deployment/blog/site")
     page.see("2 of 2 ready", "Container server", "app=site")
-    picture(page, "Deployment")
+    page.picture("Deployment")
     page.click("Logs", ".tabs a")
     names = pods(cluster, "app")
     page.see(*(f"{name.removeprefix('site-')} {name} is up" for name in names), within=".log")
     times = page.run("[...document.querySelectorAll('.log div')].map((line) => line.time)")
     assert times == sorted(times)
-    picture(page, "logs")
+    page.picture("logs")
     text = downloaded(cluster, page, "Download", "site.log").decode()
     assert [f"==> {name}/server <==\n1\n2\n" in text for name in names] == [True, True]
+    cluster.call("DELETE", f"{CORE}/pods/{names[0]}")
+    (new,) = eventually("a new pod", lambda: set(pods(cluster, "app")) - set(names))
+    page.see(f"{new} is up", within=".log")
 
 
 def finds_the_first_broken_hop(cluster, page):
@@ -135,7 +134,7 @@ def finds_the_first_broken_hop(cluster, page):
     page.click("site", "td a")
     see_verdict(page, "Broken at Certificate (blog.test/)", '"site-tls" not found')
     page.see("blog.test\t/\tPrefix\tsite\t80")
-    picture(page, "Ingress")
+    page.picture("Ingress")
     page.click("Show each hop")
     for host, verdict in ("other.test", "its DNS names are other.test"), ("*.test", "No fault found."):
         command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=blog -keyout tls.key"
@@ -145,10 +144,14 @@ def finds_the_first_broken_hop(cluster, page):
         cluster.send("DELETE", f"{CORE}/secrets/site-tls")
         cluster.call("POST", f"{CORE}/secrets", {"metadata": {"name": "site-tls"}, "stringData": files})
         see_verdict(page, verdict)
-        picture(page, f"reach-{host.strip('*.')}")
-    shown = page.run("[...document.querySelectorAll('.hops p')].map((each) => each.textContent)")
-    printed = [line[27:] for line in explain(cluster, "ingress/site").splitlines() if line.startswith("  ")]
-    assert len(shown) == 11 and shown == printed, printed
+        page.picture(f"reach-{host.strip('*.')}")
+
+    def both_agree():
+        shown = page.run("[...document.querySelectorAll('.hops p')].map((each) => each.textContent)")
+        printed = [line[27:] for line in explain(cluster, "ingress/site").splitlines() if line.startswith("  ")]
+        return len(shown) == 11 and shown == printed
+
+    eventually("the command prints the page's hops", both_agree)
 
 
 def names_the_policy_that_drops(cluster, page):
@@ -160,7 +163,7 @@ def names_the_policy_that_drops(cluster, page):
     page.press("Enter")
     verdict = f"NetworkPolicy friends drops connections from blog/{visitor} to port 8080/TCP"
     see_verdict(page, verdict)
-    picture(page, "reach-policy")
+    page.picture("reach-policy")
     assert verdict in explain(cluster, "service/site", "--from", visitor)
     log = f"{CORE}/pods/{visitor}/log?tailLines=2"
     eventually("its requests are dropped", lambda: b"no answer" in cluster.send("GET", log).body)
@@ -168,7 +171,7 @@ def names_the_policy_that_drops(cluster, page):
     see_verdict(page, "No fault found.")
     eventually("its requests arrive", lambda: b"hello" in cluster.send("GET", log).body)
     page.look(375, 900, "dark")
-    picture(page, "reach-narrow")
+    page.picture("reach-narrow")
     assert page.run("document.documentElement.scrollWidth") <= 375
     page.look()
 
@@ -199,7 +202,11 @@ def traces_only_what_the_caller_may_read(cluster, _):
 
 
 def summarizes_every_common_kind(cluster, page):
-    pod = pods(cluster, "app")[0]
+    pod = eventually("the deleted pod is gone", lambda: len(names := pods(cluster, "app")) == 2 and names[0])
+    for section, text in ("Pods", pod), ("Services", "80/TCP"), ("Volumes", "uploads"):
+        page.click(section, ".side a")
+        page.see(text, within="tbody")
+        page.picture(section)
     for path, *texts in [
         ("core/Service/blog/site", "80/TCP\thttp", "app=site", f"8080\t{pod}", "Ingresses\nsite"),
         ("core/ConfigMap/blog/pages", "<h1>hello</h1>", pod),
@@ -209,6 +216,8 @@ def summarizes_every_common_kind(cluster, page):
         ("core/ResourceQuota/blog/share", "replicationcontrollers\t0\t7"),
         ("core/LimitRange/blog/sizes", "storage=5Gi"),
         ("core/Namespace/-/blog", "3 running"),
+        ("apps/DaemonSet/blog/idle", "disk=fast", "Container idle"),
+        ("apps/StatefulSet/blog/idle", "data: 3Gi"),
         ("storage.k8s.io/StorageClass/-/slow", "disks.test"),
         ("networking.k8s.io/NetworkPolicy/blog/friends", "pods with role=friend in blog", "http/TCP", pod),
         ("autoscaling/HorizontalPodAutoscaler/blog/site", "Deployment site", "80% of requests"),
@@ -225,8 +234,11 @@ def summarizes_every_common_kind(cluster, page):
     ]:
         page.go(f"#/object/{path}")
         page.see(*texts, within="main")
-        picture(page, path.split("/")[1])
-    cluster.call("DELETE", CORE)
+        page.picture(path.split("/")[1])
+    # A later case drains the node.
+    for owner in "apps/v1/namespaces/blog/deployments/site", "batch/v1/namespaces/blog/cronjobs/visit":
+        cluster.call("DELETE", f"/apis/{owner}")
+    cluster.call("DELETE", "/apis/policy/v1/namespaces/blog/poddisruptionbudgets/site")
 
 
 CASES = [

@@ -182,3 +182,9 @@ class Chromium:
 
     def screenshot(self, path):
         pathlib.Path(path).write_bytes(base64.b64decode(self.call("Page.captureScreenshot")["data"]))
+
+    def picture(self, name):
+        """A screenshot for a person to look at, if the environment names a folder for them."""
+        if folder := os.environ.get("SCREENSHOTS"):
+            self.until("!document.querySelector('.loading')")
+            self.screenshot(f"{folder}/{name}.png")

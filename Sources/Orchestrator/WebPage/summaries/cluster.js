@@ -70,7 +70,7 @@ const account = ({ metadata: { name, namespace }, imagePullSecrets, automountSer
 });
 
 const role = ({ rules }) => ({
-  cards: tableCard('Permissions', ['Resources', 'API groups', 'Names', 'Verbs'], rules?.map((rule) => [
+  lead: tableCard('Permissions', ['Resources', 'API groups', 'Names', 'Verbs'], rules?.map((rule) => [
     rule.resources ?? rule.nonResourceURLs, rule.apiGroups?.map((group) => group || 'core'),
     rule.resourceNames, rule.verbs,
   ].map((texts) => chips(texts))), 'None.'),

@@ -28,7 +28,7 @@ const readers = (field, { name, namespace }) => users(Pod, namespace, (spec) => 
 
 const configMap = ({ metadata, data = {}, binaryData = {}, immutable }) => ({
   facts: [['Immutable', immutable && 'Yes'], ['Used by pods', readers('configMap', metadata)]],
-  cards: tableCard('Data', ['Key', 'Value'], [
+  lead: tableCard('Data', ['Key', 'Value'], [
     ...Object.entries(data).map(([key, value]) => [code(key), valueBlock(value)]),
     ...Object.entries(binaryData).map(([key, value]) => [code(key), `Binary, ${sizeOf(value)}`]),
   ], 'No keys.'),
@@ -66,7 +66,7 @@ function secret({ metadata, data = {}, type, immutable }) {
   };
   return {
     facts: [['Type', code(type)], ['Immutable', immutable && 'Yes'], ['Used by pods', readers('secret', metadata)]],
-    cards: tableCard('Data', ['Key', 'Value', ''], Object.entries(data).map(row), 'No keys.'),
+    lead: tableCard('Data', ['Key', 'Value', ''], Object.entries(data).map(row), 'No keys.'),
   };
 }
 

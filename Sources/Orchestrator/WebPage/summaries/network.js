@@ -83,7 +83,7 @@ function policy({ metadata, spec }) {
     facts: [['Applies to', selection(spec.podSelector, 'All pods')], ['Restricts', spec.policyTypes.join(', ')]],
     cards: [side('Ingress', 'Allowed incoming connections', 'From'),
       side('Egress', 'Allowed outgoing connections', 'To')],
-    lead: selectedPods(metadata, selectorText(spec.podSelector)),
+    last: selectedPods(metadata, selectorText(spec.podSelector)),
   };
 }
 

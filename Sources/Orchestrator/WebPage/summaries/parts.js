@@ -1,5 +1,5 @@
 // What the summaries of several kinds are made of. A summary is a function from an object to
-// `{ lead, cards, facts }`: what comes first, its own cards, and its rows of the card "Details".
+// `{ lead, cards, facts, last }`: wide cards at the top, cards beside "Details", its rows there, and wide cards below.
 
 import { h } from '../dom.js';
 import { number, short } from '../format.js';

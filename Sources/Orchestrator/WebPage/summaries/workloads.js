@@ -38,9 +38,12 @@ function volumeSource({ name, ...source }, namespace) {
   return `${Object.keys(source)[0] ?? 'claim template'} ${name}`;
 }
 
+const commandLine = (words = []) =>
+  code(words.map((word) => (/^\S+$/.test(word) ? word : JSON.stringify(word))).join(' '));
+
 function probe({ httpGet, tcpSocket, grpc, exec, periodSeconds }) {
   const protocol = httpGet ? `GET ${short(httpGet.path)}` : grpc ? 'gRPC' : 'TCP';
-  return [exec ? code(exec.command?.join(' ')) : `${protocol} on port ${(httpGet ?? tcpSocket ?? grpc)?.port}`,
+  return [exec ? commandLine(exec.command) : `${protocol} on port ${(httpGet ?? tcpSocket ?? grpc)?.port}`,
     `, every ${periodSeconds} s`];
 }
 
@@ -61,7 +64,7 @@ function containerCards(pod, namespace, metrics) {
     volumeSource(pod.spec.volumes?.find((each) => each.name === name) ?? { name }, namespace),
     isReadOnly && h('small', null, ' read-only')];
   return containersOf(pod).slice(0, MOST).map(({ spec, role }) => card(`${role} ${spec.name}`, facts([
-    ['Image', code(spec.image)], ['Command', code([...spec.command ?? [], ...spec.args ?? []].join(' '))],
+    ['Image', code(spec.image)], ['Command', commandLine([...spec.command ?? [], ...spec.args ?? []])],
     ...resourceFacts(spec.resources, metrics?.containers?.find(({ name }) => name === spec.name)?.usage),
     ['Ports', chips(spec.ports?.map(({ name, containerPort, protocol, hostPort }) =>
       `${containerPort}/${protocol}${name ? ` (${name})` : ''}${hostPort ? `, host port ${hostPort}` : ''}`))],
@@ -156,7 +159,7 @@ const budget = ({ metadata, spec = {}, status = {} }) => ({
     ['Healthy pods', `${status.currentHealthy ?? 0}, and ${status.desiredHealthy ?? 0} needed`],
     ['Evictions allowed', status.disruptionsAllowed],
   ],
-  lead: spec.selector && selectedPods(metadata, selectorText(spec.selector)),
+  last: spec.selector && selectedPods(metadata, selectorText(spec.selector)),
 });
 
 export default {

@@ -121,7 +121,8 @@ export function createView(_, query) {
     heading('Create from YAML', 'Objects that name no namespace go into the chosen one.',
       namespacePicker(namespace, (name) => setQuery({ namespace: name }))),
     draft.outcome,
-    draft.rows.length > 0 && h('section.card', null, table(['Object', 'Line', 'Result'], draft.rows.map(result))),
+    draft.rows.length > 0
+      && h('section.card.results', null, table(['Object', 'Line', 'Result'], draft.rows.map(result))),
     h('section.card', null,
       h('div.toolbar', null, h('p', null, 'YAML or JSON. Separate objects by a line of three dashes.'),
         button('Dry run', () => submit(draft, namespace, true), { 'aria-disabled': draft.isBusy }),

@@ -40,7 +40,7 @@ export function summaryTab({ object }) {
     h('span.line', null, link({ ...owner, namespace: metadata.namespace }, `${owner.kind} ${owner.name}`)));
   const { 'kubectl.kubernetes.io/last-applied-configuration': _, ...annotations } = metadata.annotations ?? {};
   const type = [groupOf(object.apiVersion), object.kind].filter(Boolean).join('/');
-  const { lead, cards, facts: own = [] } = (SUMMARIES.get(type) ?? anyKind)(object);
+  const { lead, cards, facts: own = [], last } = (SUMMARIES.get(type) ?? anyKind)(object);
   const details = card('Details', facts([
     ...own, ['Age', when(metadata.creationTimestamp)], ['Belongs to', owners], ['Labels', pairs(metadata.labels)],
     // Some tools keep a copy of the whole Secret in an annotation.
@@ -51,6 +51,7 @@ export function summaryTab({ object }) {
     lead,
     CHILD_KINDS.has(kind) && card('What it runs', h('ul.tree', null, childRows(object, { startsOpen: true }))),
     [cards].flat().some(Boolean) ? h('div.columns.summary', null, h('div', null, cards), details) : details,
+    last,
     conditions(object.status?.conditions),
   ];
 }
