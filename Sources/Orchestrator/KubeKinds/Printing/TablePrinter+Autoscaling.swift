@@ -40,7 +40,14 @@ extension TablePrinter {
   /// `cpu: 35%/80%, memory: 120Mi/200Mi`, the first two of them.
   private static func targets(_ metrics: [Value], _ current: [Value]) -> String {
     guard !metrics.isEmpty else { return "<none>" }
-    let shown = metrics.prefix(2).map { metric in
+    let shown = metrics.prefix(2).enumerated().map { index, metric in
+      if let member = ["pods", "object", "external"].first(where: metric.has) {
+        let target = metric[member]["target"]
+        let field = target.has("averageValue") ? "averageValue" : "value"
+        let value = index < current.count ? current[index][member]["current"][field].string : nil
+        let suffix = field == "value" || member == "pods" ? "" : " (avg)"
+        return "\(value ?? "<unknown>")/\(target[field].quantity?.description ?? "<nil>")\(suffix)"
+      }
       let member = metric["type"] == "ContainerResource" ? "containerResource" : "resource"
       guard let name = metric[member]["name"].string else { return "<unknown>" }
       let value = current.first { $0[member]["name"].string == name }?[member]["current"] ?? .null
