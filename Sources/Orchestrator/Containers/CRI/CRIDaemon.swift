@@ -43,6 +43,16 @@ struct CRIDaemon: Sendable {
     return condition.status ? nil : condition.message.isEmpty ? "\(type)=false" : condition.message
   }
 
+  /// Members of the Node's status.
+  var features: Value {
+    let handlers: [Value] = status.handlers.sorted { $0.name < $1.name }.map {
+      let users = Value($0.features.userNamespaces)
+      return ["name": Value($0.name), "features": ["recursiveReadOnlyMounts": true, "userNamespaces": users]]
+    }
+    let hasGroupsPolicy = Value(status.supplementalGroupsPolicy.value != 0)
+    return ["features": ["supplementalGroupsPolicy": hasGroupsPolicy], "runtimeHandlers": .array(handlers)]
+  }
+
   // A daemon skips fields that are newer than itself. The pod would then run with less confinement than it asks for.
 
   func check(_ sandbox: SandboxConfiguration) throws {

@@ -55,6 +55,7 @@ extension CRIRuntime {
       }
       try? await Disk.onThread { [self, created] in
         removeCgroup(request.config.linux.cgroupParent)
+        for volume in pod.memoryVolumes { _ = clinux_unmount_lazily(volume.path) }
         if let created { try removeFiles(of: created) }
       }
       if let address { network?.release(address) }
@@ -143,7 +144,14 @@ extension CRIRuntime {
       network?.detach(record.id)
       network?.release(address)
     }
-    state.withLock { $0.sandboxes[record.id]?.request = nil }
+    state.withLock { state in
+      state.sandboxes[record.id]?.request = nil
+      // No poll looks at these again.
+      for (id, container) in state.sandboxes[record.id]?.containers ?? [:] {
+        if let last = container.unknownEnd { state[id]?.state.state = last }
+      }
+    }
+    notify(record.uid)
   }
 
   public func removePodSandbox(_ id: SandboxID) async throws {

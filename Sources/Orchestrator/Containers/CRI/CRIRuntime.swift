@@ -147,6 +147,8 @@ public final class CRIRuntime: NodeRuntime, CgroupOwner {
 
   /// The suffix tells the control plane that no kubelet runs here.
   public var version: String { state.withLock { "\($0.registration.name)://\($0.registration.version)+martlet" } }
+  public var features: Value { state.withLock { $0.daemon }?.features ?? [:] }
+  public var writesBesideImages: Bool { true }
   public var outage: String? { state.withLock { $0.outage } }
 
   var sandboxes: [Sandbox] { state.withLock { Array($0.sandboxes.values) } }

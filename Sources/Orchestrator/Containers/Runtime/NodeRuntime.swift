@@ -1,4 +1,5 @@
 import Images
+import KubeAPI
 import Linux
 import Primitives
 
@@ -10,6 +11,8 @@ public protocol NodeRuntime: ContainerRuntime {
   var hostPorts: HostPortTable { get }
   /// Why no pod can start now, for the node's Ready condition; nil if all is well. Costs no I/O.
   var outage: String? { get }
+  /// Members of the Node's status that say what the runtime supports. Costs no I/O.
+  var features: Value { get }
   /// Why the CNI plug-ins can connect no pod now; nil if they can. Called every second on a node that uses them.
   func networkProblem(podCIDRs: [CIDR]) async -> String?
 
@@ -33,6 +36,8 @@ public protocol NodeRuntime: ContainerRuntime {
 
   /// A directory on the file system that holds the images.
   var imageDirectory: String { get }
+  /// Whether what containers write lies there, too.
+  var writesBesideImages: Bool { get }
   func garbageCollectImages(_ rules: ImageGarbageCollection) async throws -> Int
   func removeUnusedImages(bytes: Int64, minimumAge: Duration) async throws -> Int
   /// The files of a container that the agent may remove once it has ended.
@@ -46,5 +51,7 @@ public typealias RuntimeSettings = CrunRuntime.Settings
 
 extension CrunRuntime: NodeRuntime {
   public var outage: String? { nil }
+  public var features: Value { [:] }
+  public var writesBesideImages: Bool { false }
   public var imageDirectory: String { settings.images.root }
 }

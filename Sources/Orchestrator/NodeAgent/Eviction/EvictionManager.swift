@@ -166,7 +166,7 @@ struct EvictionManager: Sendable {
     record("EvictionThresholdMet", "Attempting to reclaim \(shortage.signal.resource)")
     var workers: [String: PodWorker] = [:]
     var candidates: [EvictionRanking.Candidate] = []
-    let isOnOtherDisk = await !hasOneDisk() && shortage.signal.isOfImages
+    let isOnOtherDisk = await !hasOneDisk() && shortage.signal.isOfImages && !runtime.writesBesideImages
     // Static pods are not among these, only their mirrors, which have no worker.
     for object in agent.pods.list() {
       let pod = PodView(object)

@@ -33,7 +33,9 @@ struct StatsDetail: Sendable {
     var node = document["node"]
     if let disk = Self.files(paths.root, nil, now) {
       node["fs"] = disk
-      node["runtime"] = ["imageFs": disk, "containerFs": disk]
+      let own = runtime as? any NodeRuntime
+      let images = own.flatMap { Self.files($0.imageDirectory, nil, now) } ?? disk
+      node["runtime"] = ["imageFs": images, "containerFs": own?.writesBesideImages == true ? images : disk]
     }
     node["network"] = Self.network(NetworkUsage.interfaces(ofProcess: "self"), now)
     if let tasks = Machine.tasks {

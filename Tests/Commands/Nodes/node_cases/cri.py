@@ -52,7 +52,8 @@ class Containerd(NodeCase):
             node.machine.kill(pid)
         self.wait_until_not_ready(node, "container runtime is down")
         node.start()
-        self.wait_for_pod("ends", lambda pod: first(pod)["state"]["terminated"]["exitCode"] == 137)
+        # containerd 2 loses the code.
+        self.wait_for_pod("ends", lambda pod: first(pod)["state"]["terminated"]["exitCode"] in (137, 255))
         self.assertEqual(self.wait_for_pod("stays")["status"]["containerStatuses"], before["containerStatuses"])
         self.assertEqual(self.exec("stays", "hostname -i").strip(), before["podIP"])
 
@@ -157,7 +158,7 @@ class Containerd(NodeCase):
             self.assertIn(words, self.lab.control.martlet("up", "--container-runtime-endpoint", *flags, check=False).errors)
 
     def start_with_handler(self, node, command):
-        node.write("/usr/bin/other-runtime", f'#!/bin/sh\n>/run/other-ran\n{command} "$@"\n', "755")
+        node.write("/usr/bin/other-runtime", f'#!/bin/sh\necho "$@" >>/run/calls\n{command} "$@"\n', "755")
         node.containerd_configuration += RUNTIMES.format("runc") + RUNTIMES.format("other")
         node.containerd_configuration += 'options.BinaryName = "/usr/bin/other-runtime"\n'
         node.start()
@@ -168,9 +169,9 @@ class Containerd(NodeCase):
         node = self.own_node()
         self.start_with_handler(node, "exec runc")
         self.run_pod("usual", node, container("true"))
-        node.sh("[ ! -e /run/other-ran ]")
+        node.sh("! grep -w create /run/calls")
         self.run_pod("other", node, container("true"), runtimeClassName="other")
-        node.sh("[ -e /run/other-ran ]")
+        node.sh("grep -w create /run/calls")
 
     @only("containerd")
     def test_gvisor(self):
@@ -186,6 +187,23 @@ class Containerd(NodeCase):
         wait_until("it is measured", lambda: 'container="main"' in self.api.text(
             f"/api/v1/nodes/{node.name}/proxy/metrics/resource"), tolerate=(APIError,))
         self.delete_pod("web")
+
+    @only("containerd")
+    def test_newer_features_work_or_are_refused_as_the_node_says(self):
+        node = self.node()
+        status = node.get()["status"]
+        has_users = any(one["features"]["userNamespaces"] for one in status.get("runtimeHandlers", []))
+        for name, is_there, spec, script in [
+            ("users", has_users, {"hostUsers": False}, "grep -w 65536 /proc/1/uid_map && cat /var/run/secrets/*/*/token"),
+            ("groups", status["features"]["supplementalGroupsPolicy"],
+             {"securityContext": {"supplementalGroupsPolicy": "Strict", "supplementalGroups": [7]}}, "id -G | grep -x '0 7'"),
+        ]:
+            print(f"{name}: {'supported' if is_there else 'refused'}", end=" ")
+            if is_there:
+                self.run_pod(name, node, container(script), **spec)
+            else:
+                self.create_pod(name, node, **spec)
+                self.wait_for_event(name, "the container runtime does not support")
 
     def start_registry(self, node, *repositories):
         """Each repository gets another image. The password is "secret"."""

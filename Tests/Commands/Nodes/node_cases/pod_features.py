@@ -1,9 +1,11 @@
 """What a pod gets from its node, whichever runtime that has."""
 
 import json
+import signal
 
 from api import is_ready, manifest
 from harness import Failure, wait_until
+from images import REPOSITORY
 from node_case import IDLE, NodeCase, container, only, quick
 
 SERVER = f"mkdir -p /www; echo served >/www/index.html; httpd -p 8080 -h /www; {IDLE}"
@@ -101,6 +103,27 @@ class PodFeatures(NodeCase):
         pod = self.wait_for_pod("noisy", lambda pod: first(pod)["resources"]["limits"] == size)
         self.wait_for_output("noisy", "cd /sys/fs/cgroup; cat memory.max memory/memory.limit_in_bytes", str(128 << 20))
         self.assertEqual(first(pod)["restartCount"], 0)
+
+    def test_terminals_attach_port_forward_and_debug(self):
+        self.create_pod("web", self.node(), container(SERVER), container("read l; echo got $l", "reader", stdin=True,
+                                                                        stdinOnce=True), restartPolicy="Never")
+        self.wait_for_pod("web")
+        control = self.lab.control
+        kubectl = f"{REPOSITORY}/.cache/peers/kubectl --kubeconfig {control.kubeconfig} -n {self.namespace}"
+
+        def output(script):
+            return control.machine.run(["sh", "-c", script], check=False).output
+
+        self.assertEqual(output(f"head -c 3000000 /dev/zero | {kubectl} exec -i web -- cat | wc -c"), "3000000\n")
+        sized = "until stty size | grep 33.99; do sleep 0.1; done"
+        self.assertIn("33 99", output(f"""script -qc "stty rows 33 cols 99; {kubectl} exec -it web -- sh -c '{sized}'" """))
+        output(f"echo line | {kubectl} attach -i web -c reader")
+        wait_until("the reader has its line", lambda: self.log("web", "reader") == "got line\n")
+        forward = control.machine.start([*kubectl.split(), "port-forward", "web", "18080:8080"], "forward")
+        self.addCleanup(forward.send, signal.SIGTERM)
+        wait_until("the port is forwarded", lambda: output("curl -sm 5 127.0.0.1:18080") == "served\n")
+        self.kubectl("debug", "web", "--image=busybox", "--image-pull-policy=Never", "--target=main", "-c=look", "--", "ps")
+        wait_until("it sees the server", lambda: "httpd" in self.log("web", "look"), tolerate=(Failure,))
 
     def test_a_pod_that_writes_too_much_is_evicted(self):
         self.create_pod("writer", self.node(), container(f"head -c 3000000 /dev/zero >/file; {IDLE}",
