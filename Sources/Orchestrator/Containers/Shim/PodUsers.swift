@@ -93,6 +93,13 @@ struct PodUsers {
       document["linux"]["namespaces"].append(["type": "user", "path": Value(namespace)])
       try bind(bundle + "/rootfs", at: staging + "/rootfs", isMapped: false)
       document["root"]["path"] = Value(staging + "/rootfs")
+      // A user namespace may mount these only beside a mount of which nothing is covered, and the machine may cover
+      // files, as lxcfs does. They leave the container with its old root.
+      for type in ["proc", "sysfs"] {
+        let place = "\(staging)/whole/\(type)"
+        try Disk.makeDirectories(place, mode: 0o700)
+        _ = clinux_mount(type, place, type, 0, nil)
+      }
       var mounts = document["mounts"].elements
       for (index, mount) in mounts.enumerated() {
         let options = mount["options"].strings

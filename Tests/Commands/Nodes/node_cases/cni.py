@@ -18,7 +18,8 @@ def eventually(what, condition):
 
 
 def calls(node, command):
-    return [call for call in map(json.loads, node.sh("cat /opt/calls").splitlines()) if call["CNI_COMMAND"] == command]
+    return [call | {"CNI_ARGS": dict(word.split("=") for word in call["CNI_ARGS"].split(";"))}
+            for call in map(json.loads, node.sh("cat /opt/calls").splitlines()) if call["CNI_COMMAND"] == command]
 
 
 def leases(node):
@@ -51,7 +52,7 @@ class CNI(NodeCase):
             "selector": {"app": name}, "ports": [{"port": 80, "targetPort": 8080}]}))
 
     def reaches(self, client, server):
-        return self.exec(client, f"timeout 3 wget -qO- http://{server}", check=False) == f"{server}\n"
+        return self.exec(client, f"timeout 3 wget -qO- {server}.{self.namespace}", check=False) == f"{server}\n"
 
     def isolate_egress(self):
         dns = {"namespaceSelector": {}, "podSelector": {"matchLabels": {"k8s-app": "kube-dns"}}}
@@ -84,7 +85,7 @@ class CNI(NodeCase):
 
         (added,) = calls(node, "ADD")
         self.assertRegex(added["CNI_NETNS"], "^/var/run/netns/cni-")
-        self.assertEqual(dict(word.split("=") for word in added["CNI_ARGS"].split(";")), {
+        self.assertEqual(added["CNI_ARGS"], {
             "IgnoreUnknown": "1", "K8S_POD_NAMESPACE": self.namespace, "K8S_POD_NAME": "web",
             "K8S_POD_UID": pod["metadata"]["uid"], "K8S_POD_INFRA_CONTAINER_ID": added["CNI_CONTAINERID"]})
         # Go reads JSON's keys in any case, and containerd writes them with capitals.
@@ -148,7 +149,7 @@ class CNI(NodeCase):
         self.wait_for_event("missing", 'failed to find plugin "absent"')
         node.write(CONFIGURATION, "{")
         eventually("the node names the file", lambda: CONFIGURATION in ready_message(node))
-        self.assertIn(CONFIGURATION, node.martlet("doctor", check=False).output)
+        self.assertIn(CONFIGURATION, node.martlet("doctor", "--data-dir", node.data, check=False).output)
         self.delete_pod("good")
         self.assertEqual(leases(node), [])
 
@@ -178,7 +179,7 @@ class CNI(NodeCase):
             self.create_server(name, node)
             self.wait_for_pod(name)
         eventually("both answer", lambda: self.reaches("client", "near") and self.reaches("client", "far"))
-        self.assertIn("resolves and answers", one.martlet("doctor", check=False).output)
+        self.assertIn("resolves and answers", one.martlet("doctor", "--data-dir", one.data, check=False).output)
         self.isolate_egress()
         eventually("neither answers", lambda: not self.reaches("client", "near") and not self.reaches("client", "far"))
         address = self.api.get("Service", "far", self.namespace)["spec"]["clusterIP"]

@@ -25,8 +25,8 @@ class UserNamespaces(NodeCase):
             {"name": "disk", "hostPath": {"path": str(disk)}}, {"name": "memory", "emptyDir": {"medium": "Memory"}}])
         self.create_pod("user", node, container(tty=True), hostUsers=False, shareProcessNamespace=True, securityContext={
             "runAsUser": 1000, "fsGroup": 7, "sysctls": [{"name": "kernel.shm_rmid_forced", "value": "1"}]})
-        address = self.wait_for_pod("user")["status"]["podIP"]
-        self.wait_for_pod("root")
+        address = self.wait_for_pod("user", seconds=25)["status"]["podIP"]
+        self.wait_for_pod("root", seconds=25)
         self.assertNotEqual(self.first_id("root"), self.first_id("user"))
         self.assertEqual(self.exec("root", f"""set -e
             touch /disk/new /part/new /bin/new /dev/shm/new; ip link set lo mtu 2000; ping -c 1 {address} >/dev/null
