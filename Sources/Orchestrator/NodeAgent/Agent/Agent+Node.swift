@@ -63,7 +63,10 @@ extension Agent {
           wasUnschedulable.toggle()
           tell(of: known, wasUnschedulable ? "NodeNotSchedulable" : "NodeSchedulable")
         }
-        let status = await devices.advertising(in: node.status(facts, previous: known["status"], now: .wallClock()))
+        var status = await devices.advertising(in: node.status(facts, previous: known["status"], now: .wallClock()))
+        // Those of an earlier runtime go.
+        if known["status"].has("runtimeHandlers") { status.set("runtimeHandlers", to: .null) }
+        for member in runtime.features.members where !member.value.isEmpty { status[member.key] = member.value }
         let comparable = Self.withoutHeartbeats(status)
         let isDue = lastReport.map { ContinuousClock.now - $0 >= Limits.statusReport } ?? true
         if isDue || comparable != lastStatus || !NodeView(known).isReady {

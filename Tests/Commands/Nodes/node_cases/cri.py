@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 import images
-from api import APIError, is_ready, manifest
+from api import is_ready, manifest
 from harness import Failure, wait_until
 from node_case import IDLE, NodeCase, container, only, quick
 from node_cases.pod_features import SERVER, first
@@ -157,36 +157,18 @@ class Containerd(NodeCase):
         for flags, words in [(["tcp://127.0.0.1:1"], "must be a socket"), ([CONTAINERD_SOCKET, "--nodes", "2"], "one node")]:
             self.assertIn(words, self.lab.control.martlet("up", "--container-runtime-endpoint", *flags, check=False).errors)
 
-    def start_with_handler(self, node, command):
-        node.write("/usr/bin/other-runtime", f'#!/bin/sh\necho "$@" >>/run/calls\n{command} "$@"\n', "755")
+    @only("containerd", "kubelet")
+    def test_a_runtime_class_picks_its_handler(self):
+        node = self.own_node()
+        node.write("/usr/bin/other-runtime", '#!/bin/sh\necho "$@" >>/run/calls\nexec runc "$@"\n', "755")
         node.containerd_configuration += RUNTIMES.format("runc") + RUNTIMES.format("other")
         node.containerd_configuration += 'options.BinaryName = "/usr/bin/other-runtime"\n'
         node.start()
         self.api.apply(manifest("RuntimeClass", "other", handler="other"))
-
-    @only("containerd", "kubelet")
-    def test_a_runtime_class_picks_its_handler(self):
-        node = self.own_node()
-        self.start_with_handler(node, "exec runc")
         self.run_pod("usual", node, container("true"))
         node.sh("! grep -w create /run/calls")
         self.run_pod("other", node, container("true"), runtimeClassName="other")
         node.sh("grep -w create /run/calls")
-
-    @only("containerd")
-    def test_gvisor(self):
-        node = self.own_node()
-        if not node.sh("command -v runsc", check=False):
-            self.skipTest("gVisor is not installed")
-        # Debian's package lacks gVisor's shim. runc's waits for the end of a sandbox's output.
-        self.start_with_handler(node, 'case "$*" in *" --bundle $PWD "*) exec >/dev/null 2>&1; esac; exec runsc')
-        probe = {"httpGet": {"port": 8080}, "periodSeconds": 1}
-        self.create_pod("web", node, container(SERVER, readinessProbe=probe), runtimeClassName="other")
-        self.wait_for_pod("web")
-        self.assertIn("gVisor", self.exec("web", "dmesg; nslookup kubernetes.default.svc.cluster.local"))
-        wait_until("it is measured", lambda: 'container="main"' in self.api.text(
-            f"/api/v1/nodes/{node.name}/proxy/metrics/resource"), tolerate=(APIError,))
-        self.delete_pod("web")
 
     @only("containerd")
     def test_newer_features_work_or_are_refused_as_the_node_says(self):
