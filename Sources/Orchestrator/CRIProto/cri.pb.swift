@@ -721,6 +721,15 @@ public nonisolated struct CRISandboxList: Sendable {
 
     public var id: String = String()
 
+    public var metadata: CRISandboxConfig.Metadata {
+      get {_metadata ?? CRISandboxConfig.Metadata()}
+      set {_metadata = newValue}
+    }
+    /// Returns true if `metadata` has been explicitly set.
+    public var hasMetadata: Bool {self._metadata != nil}
+    /// Clears the value of `metadata`. Subsequent reads from it will return its default value.
+    public mutating func clearMetadata() {self._metadata = nil}
+
     public var isStopped: Bool = false
 
     public var labels: Dictionary<String,String> = [:]
@@ -728,6 +737,8 @@ public nonisolated struct CRISandboxList: Sendable {
     public var unknownFields = SwiftProtobuf.UnknownStorage()
 
     public init() {}
+
+    fileprivate var _metadata: CRISandboxConfig.Metadata? = nil
   }
 
   public init() {}
@@ -2694,7 +2705,7 @@ nonisolated extension CRISandboxList: SwiftProtobuf.Message, SwiftProtobuf._Mess
 
 nonisolated extension CRISandboxList.Item: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = CRISandboxList.protoMessageName + ".Item"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{4}\u{2}is_stopped\0\u{2}\u{2}labels\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}metadata\0\u{3}is_stopped\0\u{2}\u{2}labels\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2703,6 +2714,7 @@ nonisolated extension CRISandboxList.Item: SwiftProtobuf.Message, SwiftProtobuf.
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularStringField(value: &self.id) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._metadata) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.isStopped) }()
       case 5: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.labels) }()
       default: break
@@ -2711,9 +2723,16 @@ nonisolated extension CRISandboxList.Item: SwiftProtobuf.Message, SwiftProtobuf.
   }
 
   public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.id.isEmpty {
       try visitor.visitSingularStringField(value: self.id, fieldNumber: 1)
     }
+    try { if let v = self._metadata {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
     if self.isStopped != false {
       try visitor.visitSingularBoolField(value: self.isStopped, fieldNumber: 3)
     }
@@ -2725,6 +2744,7 @@ nonisolated extension CRISandboxList.Item: SwiftProtobuf.Message, SwiftProtobuf.
 
   public static func ==(lhs: CRISandboxList.Item, rhs: CRISandboxList.Item) -> Bool {
     if lhs.id != rhs.id {return false}
+    if lhs._metadata != rhs._metadata {return false}
     if lhs.isStopped != rhs.isStopped {return false}
     if lhs.labels != rhs.labels {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}

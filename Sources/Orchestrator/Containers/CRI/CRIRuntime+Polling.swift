@@ -196,11 +196,17 @@ extension CRIRuntime {
     }
   }
 
-  /// Removes from the daemon what has ended, or what a call made whose answer was lost. The next poll tries again.
+  /// Removes from the daemon what has ended, or what a call made whose answer was lost. A later poll tries again.
   private func discard(_ id: String, by methods: [String], if isUnwanted: (State) -> Bool) {
     guard state.withLock({ isUnwanted($0) && $0.discarding.insert(id).inserted }) else { return }
     Task {
-      for method in methods { try? await end(method, id) }
+      // A sandbox's address is free again, whatever the daemon does.
+      network?.detach(SandboxID(rawValue: id))
+      do { for method in methods { try await end(method, id) } } catch {
+        logger.warning(
+          "cannot remove {id} from the container runtime: {error}", metadata: ["id": "\(id)", "error": "\(error)"])
+        try? await Task.sleep(for: Limits.removalInterval)
+      }
       state.withLock { _ = $0.discarding.remove(id) }
     }
   }

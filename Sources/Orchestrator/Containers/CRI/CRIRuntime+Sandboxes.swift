@@ -20,6 +20,11 @@ extension CRIRuntime {
     // It has the same cgroup and memory volumes.
     for earlier in pods(uid: pod.uid) where !earlier.isReady { try await stopPodSandbox(earlier.id) }
     try await provideSandboxImage(of: daemon)
+    // A failed start may leave a sandbox that the daemon can't remove, and whose name stays taken.
+    let left = (try await query("ListPodSandbox") as CRISandboxList).items.map(\.metadata).filter { $0.uid == pod.uid }
+    guard left.count < Limits.leftSandboxes else {
+      throw RuntimeError(.system, "the container runtime cannot remove \(left.count) failed sandboxes of this pod")
+    }
     state.withLock { _ = $0.creating.insert(pod.uid) }
     defer { state.withLock { _ = $0.creating.remove(pod.uid) } }
     let address = pod.network == .pod ? try network?.allocate(for: pod.uid) : nil
@@ -30,6 +35,7 @@ extension CRIRuntime {
       $0.config = CRISandboxConfig(
         pod, owner: settings.root, cgroupPath: daemon.usesSystemd ? SystemdSlice(for: path).path : path,
         link: address == nil ? nil : network.map { BridgePlugin.link(addresses, on: $0) })
+      for other in left { $0.config.metadata.attempt = max($0.config.metadata.attempt, other.attempt &+ 1) }
     }
     var created: SandboxID?
     do {

@@ -36,6 +36,10 @@ public final class CRIRuntime: NodeRuntime, CgroupOwner {
     static let absence: Duration = .seconds(10)
     /// How long the daemon keeps an exited container: attached clients still get its last output.
     static let exitedAge: Duration = .seconds(10)
+    /// Between two tries to remove what the daemon should no longer have.
+    static let removalInterval: Duration = .seconds(15)
+    /// A pod with so many sandboxes that can't be removed gets no further one.
+    static let leftSandboxes: Int = 3
     /// Go's durations overflow at 292 years.
     static let longestSeconds: Int64 = 1 << 31
   }

@@ -98,6 +98,21 @@ class Containerd(NodeCase):
         self.assertEqual(self.run_pod("late", node, container("echo hello")), "hello\n")
 
     @only("containerd")
+    def test_a_sandbox_that_cannot_be_removed_does_not_block_its_pod(self):
+        node = self.own_node()
+        node.sh("mv /usr/lib/cni/loopback /usr/lib/cni/real")
+        node.write("/usr/lib/cni/loopback", """#!/bin/sh
+            [ -e /run/broken ] || echo $CNI_CONTAINERID >/run/broken
+            ! grep -q $CNI_CONTAINERID /run/broken && exec /usr/lib/cni/real""", "755")
+        node.start()
+        self.run_pod("second", node, container("true"))
+        self.wait_for_event("second", "FailedCreatePodSandBox", "loopback")
+        broken = node.sh("cat /run/broken").strip()
+        self.assertIn(broken, node.sh("ctr -n k8s.io containers list -q; ctr -n k8s.io sandboxes list", check=False))
+        node.sh(">/run/broken")
+        wait_until("its namespace is gone", lambda: not node.sh("ls /run/netns"))
+
+    @only("containerd")
     def test_down_ends_pods_with_and_without_containerd(self):
         node = self.own_node("--pod-max-pids", "77")
         node.start()

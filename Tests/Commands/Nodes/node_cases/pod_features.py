@@ -158,12 +158,12 @@ class PodFeatures(NodeCase):
         node, other = self.node(), self.lab.shared_node("embedded", 1)
         self.create_pod("web", node, container(SERVER, ports=[{"containerPort": 8080, "hostPort": 18080}]))
         self.api.patch("Pod", "web", {"metadata": {"labels": {"app": "web"}}}, self.namespace)
-        self.api.apply(manifest("Service", "web", self.namespace,
+        self.api.apply(manifest("Service", "site", self.namespace,
                                 spec={"selector": {"app": "web"}, "ports": [{"port": 80, "targetPort": 8080}]}))
         self.create_pod("near", node)
         self.create_pod("far", other)
-        for pod, host in [("web", "web"), ("near", "web"), ("far", "web"), ("far", f"{node.address}:18080")]:
+        for pod, host in [("web", "site"), ("near", "site"), ("far", "site"), ("far", f"{node.address}:18080")]:
             self.wait_for_output(pod, f"timeout 3 wget -qO- {host}", "served")
         self.api.apply(manifest("NetworkPolicy", "closed", self.namespace, spec={"podSelector": {}}))
         for pod in ("near", "far"):
-            self.wait_for_output(pod, "timeout 3 wget -qO- web || echo closed", "closed")
+            self.wait_for_output(pod, "timeout 3 wget -qO- site || echo closed", "closed")
