@@ -102,7 +102,8 @@ public struct NftScript {
         add("add rule \(table) \(chain) ct state new \(nodePort) @closedPorts goto refuse")
       } else {
         add("add rule \(table) \(chain) ct state new \(ip) daddr @served goto refuse")
-        add("add rule \(table) \(chain) ct state new \(ip) daddr @networks drop")
+        // With CNI plug-ins, cluster DNS has a local address there.
+        add("add rule \(table) \(chain) ct state new \(ip) daddr @networks fib daddr type != local drop")
       }
     }
     // IPv6 has no `send_redirects`. A redirected pod would answer its neighbour directly, past the address translation.

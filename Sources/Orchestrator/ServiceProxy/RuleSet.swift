@@ -1,5 +1,6 @@
 import KubeAPI
 import Netfilter
+import NodeNetwork
 import Primitives
 
 /// What a node does with packets to services: every service port, and where its packets go.
@@ -135,7 +136,7 @@ public struct NodePlace: Equatable, Sendable {
     self.init(name: name, zone: node["metadata"]["labels"]["topology.kubernetes.io/zone"].string)
     self.reservedPorts = reservedPorts
     // A service on port 53 must take neither the pods' name server nor the machine's resolver.
-    let gateways = CIDR.allAssigned(to: node).map(\.gateway)
+    let gateways = CIDR.allAssigned(to: node).map(\.gateway) + [NameServerLink.address(of: node)].compactMap { $0 }
     addresses = Set(machine.filter { !$0.isLoopback && !gateways.contains($0) }).sorted().map(\.description)
     if servesLoopback { addresses.append(Self.loopback) }
   }

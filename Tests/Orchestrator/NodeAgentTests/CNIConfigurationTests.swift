@@ -22,7 +22,9 @@ import Testing
     pod.resolverConfiguration = "search a b\n"
     let given = try network.capabilities(of: pod, cgroupPath: "/p", podCIDRs: [])
     let inputs = network.plugins.map { network.input(of: $0, capabilities: given, previous: .null) }
-    let (first, second): (Value, Value) = (["type": "a", "name": "n", "cniVersion": "1.0.0"], ["searches": ["a", "b"]])
+    let (first, second): (Value, Value) = (
+      ["type": "a", "name": "n", "cniVersion": "1.0.0"], ["searches": ["a", "b"]]
+    )
     #expect(inputs[0] == first)
     #expect(inputs[1]["runtimeConfig"] == ["dns": second])
     pod.annotations["kubernetes.io/egress-bandwidth"] = "fast"

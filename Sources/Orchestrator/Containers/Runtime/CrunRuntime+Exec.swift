@@ -113,6 +113,8 @@ extension CrunRuntime {
       var ends: [Int32] = [-1, -1]
       try SystemError.check(
         forInput ? clinux_pipe_for_input(&ends) : clinux_pipe(&ends), "create a pipe")
+      // Any user of the container may open it again, as /dev/stdout.
+      fchmod(ends[0], 0o666)
       theirs.append(ends[forInput ? 0 : 1])
       return forInput ? (ends[1], ends[0]) : (ends[0], ends[1])
     }

@@ -68,7 +68,7 @@ struct PodUsers {
     return try body(Self.staging)
   }
 
-  /// - Parameter options: of an OCI mount. Read-only is set here, since the pod's root could undo what crun sets.
+  /// - Parameter options: of an OCI mount; `ro` and `rro` apply.
   func bind(_ source: String, at place: String, isMapped: Bool = true, options: [String] = []) throws {
     guard let type = Disk.type(source) else { throw SystemError("stat", source) }
     if type == S_IFDIR { try Disk.makeDirectories(place) } else { try Disk.write([], to: place, isDurable: false) }

@@ -1,10 +1,13 @@
 """Pods that Debian's CNI plug-ins connect."""
 
 import json
+import signal
 from pathlib import Path
 
 from api import is_ready, manifest
+from cluster import Host
 from harness import Failure, wait_until
+from images import REPOSITORY
 from node_case import IDLE, NodeCase, container, only, quick
 
 CONFIGURATION = "/etc/cni/net.d/pods.conflist"
@@ -216,3 +219,32 @@ class CNI(NodeCase):
         eventually("the pod is on the bridge again", lambda: self.reaches("web", "web"))
         self.assertEqual(leases(node), [])
         self.assertNotIn("dummy-martlet", node.sh("ip link"))
+
+    @only("embedded")
+    def test_a_dual_stack_cluster_begins_restarts_and_ends(self):
+        host = Host(self.lab.site.add("founder"), self.lab.build, ["--store-ports", "2379", "--keep-pods"])
+        self.addCleanup(host.machine.lose_power)
+
+        def sh(script):
+            return host.machine.run(["sh", "-ec", script]).output
+
+        image = host.machine.disk / "busybox"
+        host.machine.run([REPOSITORY / "Scripts/prepare/make-busybox-image", image])
+        host.up("--pod-network", "cni", "--preload-image", image,
+                "--cluster-cidr", "10.244.0.0/16,fd00:1::/56", "--service-cidr", "10.96.0.0/12,fd00:2::/112")
+        host.service.wait_for_text("stays NotReady")
+        network = json.dumps({"cniVersion": "1.0.0", "name": "pods", "type": "bridge", "isDefaultGateway": True,
+                              "capabilities": {"ipRanges": True}, "ipam": {"type": "host-local"}})
+        sh(f"mkdir -p /etc/cni/net.d; echo '{network}' >/etc/cni/net.d/pods.conf")
+        script = f"hostname >/tmp/index.html; httpd -h /tmp; {IDLE}"
+        host.kubectl("run", "web", "--image=busybox", "--image-pull-policy=Never", "--expose", "--port=80",
+                     "--", "sh", "-c", script)
+        host.kubectl("create", "ingress", "web", "--rule=/*=web:80")
+        eventually("the Ingress answers", lambda: sh(f"busybox wget -qO- {host.address}") == "web\n")
+        host.stop(signal.SIGTERM)
+        host.up()
+        self.assertEqual(host.api.get("Pod", "web", "default")["status"]["podIPs"],
+                         [{"ip": "10.244.0.2"}, {"ip": "fd00:1::2"}])
+        host.martlet("doctor", "--data-dir", host.data)
+        host.martlet("down", "--data-dir", host.data)
+        self.assertNotRegex(sh("ip link; ls /run/netns /var/lib/cni/networks/pods"), "martlet|cni-|10.244|fd00")

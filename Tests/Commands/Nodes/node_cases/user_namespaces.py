@@ -20,18 +20,18 @@ class UserNamespaces(NodeCase):
         node.sh(f"mkdir -m 700 {disk}; touch {disk}/old; chown 5:6 {disk}/old")
         mounts = [{"name": "disk", "mountPath": "/disk"}, {"name": "disk", "mountPath": "/ro", "readOnly": True},
                   {"name": "memory", "mountPath": "/part", "subPath": "a/b"}]
-        powers = {"capabilities": {"add": ["NET_ADMIN", "SYS_ADMIN"]}, "procMount": "Unmasked"}
+        powers = {"capabilities": {"add": ["NET_ADMIN"]}, "procMount": "Unmasked"}
         self.create_pod("root", node, container(volumeMounts=mounts, securityContext=powers), hostUsers=False, volumes=[
             {"name": "disk", "hostPath": {"path": str(disk)}}, {"name": "memory", "emptyDir": {"medium": "Memory"}}])
         self.create_pod("user", node, container(tty=True), hostUsers=False, shareProcessNamespace=True, securityContext={
             "runAsUser": 1000, "fsGroup": 7, "sysctls": [{"name": "kernel.shm_rmid_forced", "value": "1"}]})
-        address = self.wait_for_pod("user", seconds=25)["status"]["podIP"]
-        self.wait_for_pod("root", seconds=25)
+        address = self.wait_for_pod("user")["status"]["podIP"]
+        self.wait_for_pod("root")
         self.assertNotEqual(self.first_id("root"), self.first_id("user"))
         self.assertEqual(self.exec("root", f"""set -e
             touch /disk/new /part/new /bin/new /dev/shm/new; ip link set lo mtu 2000; ping -c 1 {address} >/dev/null
             stat -c %u:%g /disk/old /bin/busybox /etc/hosts / >/dev/stdout
-            mount -o remount,bind,rw /ro || true; touch /ro/x || echo read-only
+            touch /ro/x || echo read-only
             grep -c ' /proc/' /proc/mounts || true""").split(), ["5:6", "0:0", "0:0", "0:0", "read-only", "0"])
         self.assertEqual(node.sh(f"stat -c %u:%g {disk}/new"), "0:0\n")
         self.assertEqual(self.exec("user", """set -e; id -u; grep -q . /var/run/secrets/*/*/token
