@@ -22,12 +22,6 @@ public struct HugePages: Sendable, Equatable {
     return pages
   }
 
-  /// Whether the containers' cgroups have the hugetlb controller.
-  public static var canBeLimited: Bool {
-    Disk.readLine("/sys/fs/cgroup/cgroup.controllers")?.split(separator: " ").contains("hugetlb")
-      ?? Disk.exists("/sys/fs/cgroup/hugetlb/cgroup.procs")
-  }
-
   /// Adds the pools to a Node's resources. Pods can't have their memory as ordinary memory.
   public func advertise(capacity: inout Value, allocatable: inout Value) {
     var memory = allocatable["memory"].quantity?.value ?? 0

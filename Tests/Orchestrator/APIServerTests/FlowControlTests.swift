@@ -172,6 +172,8 @@ struct FlowControlTests {
       #expect(
         try refused.field("x-kubernetes-pf-prioritylevel-uid") == Value(json: level.body)["metadata"]["uid"].string)
       try await wait(for: "rejected_requests_total", 1, ",reason=\"queue-full\"")
+      let metrics = try await server.ask("/metrics").text
+      #expect(metrics.contains(/apiserver_request_terminations_total\{verb="LIST".*code="429"\} 1\n/))
       kill(hanging.process.processIdentifier, SIGKILL)
       #expect(try await queued.status == 200)
     }

@@ -124,7 +124,9 @@ final class Authenticator: Sendable {
   private func user(of certificate: [UInt8]) -> UserInfo? {
     let key = Data(certificate)
     if let user = certificates.withLock({ $0.use(key) }) { return user }
-    guard let parsed = try? Certificate(derEncoded: certificate), var user = Self.subject(of: parsed) else { return nil }
+    guard let parsed = try? Certificate(derEncoded: certificate), var user = Self.subject(of: parsed) else {
+      return nil
+    }
     user.groups.append("system:authenticated")
     certificates.withLock { $0.add(key, of: user, expiry: parsed.notValidAfter) }
     return user

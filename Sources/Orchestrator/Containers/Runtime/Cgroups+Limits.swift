@@ -6,7 +6,7 @@ import Primitives
 /// Limits of containers that run. New containers get theirs from crun.
 extension Cgroups {
   /// Whether the controller for huge pages is there.
-  var limitsHugePages: Bool {
+  public var limitsHugePages: Bool {
     Disk.exists(Self.root + "/hugetlb") || Disk.readLine(Self.root + "/cgroup.controllers")?.contains("hugetlb") == true
   }
 

@@ -19,7 +19,7 @@ extension Agent: DeviceHost {
     let onceStopped: DeviceHold = runtime.pods(uid: uid).contains(where: \.hasRunningContainers) ? .ending : .ended
     // The informer before the worker: it has seen whatever the scheduler saw when it bound the next pod.
     if let pod = pods.list().lazy.map({ PodView($0) }).first(where: { $0.uid == uid }) {
-      return pod.isFinished ? onceStopped : .lasting
+      return pod.isFinished ? onceStopped : pod.isBeingDeleted ? .ending : .lasting
     }
     // A static pod, or one that was deleted by force.
     guard let worker = workers.withLock({ $0[uid]?.worker }) else { return isSynced ? onceStopped : .ending }

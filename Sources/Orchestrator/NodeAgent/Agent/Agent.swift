@@ -143,7 +143,7 @@ public final class Agent: Sendable {
     let pressure = PressureState()
     self.pressure = pressure
     let devices = DeviceManager(
-      directory: settings.kubeletDirectory, checkpointPath: settings.directory + "/devices.json",
+      directory: settings.kubeletDirectory, checkpointPath: settings.directory + "/runtime/devices.json",
       resolve: settings.rootDirectory.resolve, logger: logger)
     self.devices = devices
     let name = Value(settings.nodeName)

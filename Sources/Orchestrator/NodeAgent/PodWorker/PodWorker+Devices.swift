@@ -26,7 +26,7 @@ extension PodWorker {
     guard let devices = environment.devices else { return configuration }
     var configuration = configuration
     let limits = HugePages.read().limits(of: pod.specification(of: configuration.name), in: PodView(pod.object))
-    if !limits.isEmpty, HugePages.canBeLimited {
+    if !limits.isEmpty, Cgroups.detect().limitsHugePages {
       configuration.resources.hugePageLimits = limits
     } else if limits.values.contains(where: { $0 > 0 }) {
       announce(
