@@ -164,6 +164,14 @@ def reads(session):
     session.ask("GET", MAPS + "?resourceVersion=0&limit=1")
     events = itertools.islice(session.watch(MAPS + "?resourceVersion=0"), len(listed))
     session.note("a watch's first events", Answer(200, {event["object"]["metadata"]["name"]: event for event in events}))
+    for bookmarks, following in ("true", "BOOKMARK"), ("false", "MODIFIED"):
+        watch = session.watch(f"{MAPS}?sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks={bookmarks}")
+        types = [next(watch)["type"] for _ in listed]
+        if following == "MODIFIED":
+            session.send("PATCH", MAPS + "/a", "{data: {k: changed}}", MERGE)
+        event = next(watch)
+        assert types + [event["type"]] == ["ADDED"] * len(listed) + [following], event
+        session.note("the event after the initial ones", Answer(200, event))
     forms = [f"application/json;g=meta.k8s.io;v=v1;as={form}" for form in ["Table", "PartialObjectMetadata", "PartialObjectMetadataList"]]
     for path, accept in itertools.product([MAPS, MAPS + "/a"], forms + ["application/yaml", "text/html"]):
         is_misfit = accept == forms[1 if path == MAPS else 2]

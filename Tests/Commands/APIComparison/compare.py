@@ -36,7 +36,7 @@ def answers(is_real):
 def real_answers():
     try:
         return answers(True)
-    except (AssertionError, KeyError):
+    except (AssertionError, KeyError, StopIteration):
         # On a busy machine, kube-apiserver ends a watch whose cache takes 3 s to catch up.
         return answers(True)
 

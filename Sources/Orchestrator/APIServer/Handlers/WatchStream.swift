@@ -34,7 +34,8 @@ final class WatchStream: Sendable {
 
   init(_ watcher: Watcher, of reader: ObjectReader, events: WatchEvents, _ options: ListOptions, duration: Duration) {
     (cache, converter, prefix) = (reader.cache, reader.converter, events.resource.storageKeyPrefix())
-    (sendsInitialEventsEnd, allowsBookmarks) = (options.sendsInitialEvents == true, options.allowsBookmarks)
+    allowsBookmarks = options.allowsBookmarks
+    sendsInitialEventsEnd = options.sendsInitialEvents == true && options.allowsBookmarks
     self.watcher = watcher
     self.events = events
     self.duration = duration
