@@ -31,7 +31,7 @@ def accepts(host: Host, token: str) -> bool:
 
 
 def denies(host: Host, user: str) -> bool:
-    return "authorization webhook" in host.kubectl("get", "--raw", "/api", "--as", user, check=False).output
+    return "authorization webhook" in host.kubectl("get", "--raw", "/api", "--as", user, check=False).errors
 
 
 def deny(host: Host, user: str) -> str:
