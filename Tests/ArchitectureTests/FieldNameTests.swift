@@ -30,6 +30,9 @@ import Testing
     "process.env", "linux.devices", "linux.resources", "resources.devices",
     "rootfs.diff_ids", "platform.os", "platform.architecture", "user.additionalGids", "memory.limit", "cpu.shares",
     "cpu.quota", "cpu.period", "config.Volumes", "process.user",
+    // User namespaces, CNI, and containerd's verbose statuses
+    "Config.Name", "cni.confDir", "cni.useInternalLoopback", "imageSpec.config", "ip4.ip", "ip6.ip",
+    "linux.gidMappings", "linux.namespaces", "linux.uidMappings", "memory.swap", "root.path",
   ]
 
   /// Which fields the schema has within which, as `spec.replicas`, and the fields whose keys are the users' own.
