@@ -115,6 +115,11 @@ public actor VolumeManager {
     return pods
   }
 
+  /// The uids of the pods that have mounts, while no agent runs.
+  public static func pods(records: String) -> Set<String> {
+    Set(MountRecord.files(in: records).compactMap { try? MountRecord(file: $0).podUID })
+  }
+
   /// Unmounts without the drivers, as a reboot does. The records stay for the next agent.
   public static func detachAll(records: String) async {
     let found = MountRecord.files(in: records).compactMap { try? MountRecord(file: $0) }

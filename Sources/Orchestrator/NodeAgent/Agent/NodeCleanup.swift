@@ -36,12 +36,31 @@ public enum NodeCleanup {
         await runtime.shutDown()
         throw error
       }
+      await stopVolumeUsers(runtime, records: PodPaths(root: directory).mountRecords, grace: grace)
       await runtime.stopAllPods(grace: grace)
       sandboxes = runtime.pods().map(\.id)
       await runtime.shutDown()
     }
     defer { withExtendedLifetime(lock) {} }
     try await removeSharedParts(directory: directory, settings, sandboxes: sandboxes)
+  }
+
+  /// Other pods may serve the `csi` and `nfs` volumes. Those must run until the last writes are flushed.
+  private static func stopVolumeUsers(_ runtime: any NodeRuntime, records: String, grace: Duration) async {
+    let uids = VolumeManager.pods(records: records)
+    func users() -> [SandboxStatus] { runtime.pods().filter { uids.contains($0.podUID) && $0.isReady } }
+    func wait(_ longest: Duration, while condition: () -> Bool) async {
+      let deadline = ContinuousClock.now + longest
+      while condition(), .now < deadline, (try? await Task.sleep(for: .milliseconds(20))) != nil {}
+    }
+    guard !users().isEmpty else { return }
+    await runtime.beginShutdown()
+    // In tasks: a sandbox that waits for a dead server doesn't answer.
+    for id in users().flatMap(\.containers).map(\.id) { Task { try? await runtime.stopContainer(id, timeout: grace) } }
+    await wait(grace) { users().contains(where: \.hasRunningContainers) }
+    for id in users().map(\.id) { Task { try? await runtime.stopPodSandbox(id) } }
+    await wait(grace) { !users().isEmpty }
+    await VolumeManager.detachAll(records: records)
   }
 
   /// Removes mounts, routes, the bridge, the host ports and the common cgroup, after the pods have ended. What the
