@@ -41,12 +41,13 @@ class CSIVolumes(NodeCase):
         """The mounts are those of common drivers' manifests, and the machine's Python."""
         self.api.apply(manifest("CSIDriver", self.driver, spec=policy))
         # The machine's /dev is the host's, in which the runtime would create files.
-        node.sh("mkdir -p /run/dev/pts /run/dev/shm; cd /dev; cp -an null zero full tty random urandom ptmx /run/dev || :")
+        node.sh("[ -d dev ] || { mkdir -p dev/pts dev/shm; cd /dev; cp -a null zero full tty *random ptmx $OLDPWD/dev; }")
         python = PYTHON.parent.resolve() / PYTHON.name
         same = [*shared, "/sys", "/lib", "/usr/lib", *Path("/").glob("lib64"), python.parents[1], python.resolve().parents[1]]
         paths = {str(path): path for path in same} | {
-            "/csi": f"{ROOT}/plugins/{self.driver}", "/registration": f"{ROOT}/plugins_registry", "/dev": "/run/dev",
-            "/array": self.array.path, "/plugins": PLUGINS} | ({"/host": "/"} if "/host" in shared else {})
+            "/csi": f"{ROOT}/plugins/{self.driver}", "/registration": f"{ROOT}/plugins_registry",
+            "/dev": node.machine.disk / "dev", "/array": self.array.path, "/plugins": PLUGINS,
+        } | ({"/host": "/"} if "/host" in shared else {})
         mounts = [{"name": f"v{index}", "mountPath": path, "mountPropagation": "Bidirectional" if path in shared else "None"}
                   for index, path in enumerate(paths)]
         volumes = [{"name": f"v{index}",
@@ -182,6 +183,16 @@ class CSIVolumes(NodeCase):
         self.wait_until_released(node)
         node.sh(f"test ! -e {call['path']}")
 
+        here = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node.name]}
+        self.api.apply(manifest("PersistentVolume", self.namespace, spec={
+            "local": {"path": loop}, "volumeMode": "Block", "storageClassName": self.namespace,
+            "capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"],
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}}}))
+        local = self.claim("local", volumeMode="Block", storageClassName=self.namespace)
+        reader = container("head -c 4 /dev/disk", volumeDevices=writer["volumeDevices"], securityContext={"privileged": True})
+        self.assertEqual(self.run_pod("local", node, reader, volumes=local), "raw\n")
+        self.delete_pod("local")
+
     def test_expansion_and_statistics_of_a_generic_ephemeral_volume(self):
         node = self.install(self.node(), attachRequired=False)
         self.array.source["nodeExpandSecretRef"] = self.secret("expand")
@@ -219,7 +230,8 @@ class CSIVolumes(NodeCase):
             self.assertFalse(is_ready(self.pod("slow")))
         self.wait_for_data("slow", "slow\n")
         self.delete_pod("slow")
-        with self.array.fault("NodeUnpublishVolume", "good", "lie"):
+        # kubelet believes a driver that reports success and leaves the mount.
+        with self.array.fault("NodeUnpublishVolume", "good", "INTERNAL" if self.kind == "kubelet" else "lie"):
             self.kubectl("delete", "pod", "good", "--force", "--grace-period=0")
             wait_until("the node tries again",
                        lambda: sum(call["id"] == "good" for call in self.array.calls("NodeUnpublishVolume")) > 2)
@@ -303,24 +315,30 @@ class CSIVolumes(NodeCase):
     def test_a_node_beside_a_kubelet_is_purged_with_a_volume_mounted(self):
         node = self.own_node()
         node.write(f"{ROOT}/cpu_manager_state", "{}")
+        node.sh("mount --make-rprivate /")
         node.start()
         self.install(node)
         self.start_writer("app", node, self.claim("disk"))
         self.wait_for_data("disk", "app\n")
         self.assertEqual(node.sh(f"ls {ROOT}"), "cpu_manager_state\n")
         node.stop_agent()
-        node.martlet("down", "--purge")
+        node.martlet("down", "--purge", "--data-dir", node.data)
+        self.assertEqual(self.array.calls("exit"), [{"mounts": []}])
         self.assertNotIn(self.driver, node.sh("cat /proc/self/mountinfo"))
         self.wait_for_data("disk", "app\n")
 
     @only("embedded")
     def test_a_node_that_shuts_down_releases_its_volumes(self):
-        node = self.own_node("--extra-config", "node.stop-pods-on-exit=true")
+        node = self.own_node()
+        node.sh("mount --make-rprivate /")
         node.start()
         self.install(node)
         self.start_writer("app", node, self.claim("disk"))
         self.wait_for_data("disk", "app\n")
+        node.write("/usr/local/bin/systemctl", "#!/bin/sh\necho stopping", mode="755")
+        node.sh("mkdir -p /run/systemd/system")
         node.stop_agent()
+        node.lose_power()
         self.assertEqual((len(self.array.calls("NodeUnstageVolume")), self.in_use(node)), (1, []))
         node.start()
         self.wait_for_data("disk", "app\napp\n")

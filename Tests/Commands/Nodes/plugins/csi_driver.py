@@ -5,7 +5,7 @@ All nodes see the storage array at /array:
     volumes/ID/         a volume's files, which are bind-mounted
     attached/ID@NODE    written by the attacher
     faults/METHOD@ID    "hang" while the file exists, "lie" to report success and do nothing, or a gRPC code's name
-    calls               a line of JSON for each call
+    calls               a line of JSON for each call, and for the exit
     violations          a line for each call that the specification forbids
 """
 
@@ -135,6 +135,7 @@ def main():
               NotifyRegistrationStatus=(messages.RegistrationStatus, lambda _: None)),
     ]
     signal.sigwait([signal.SIGTERM])
+    append("calls", json.dumps([NODE, "exit", {"mounts": [place for place in mounts() if place.endswith("mount")]}]))
     Path(f"/registration/{NAME}-reg.sock").unlink()
     for server in servers:
         server.stop(0)
