@@ -36,7 +36,8 @@ public struct KubeletDirectory: Sendable {
       self = try KubeletDirectory(taking: given ?? Self.standard, for: Disk.realPath(dataDirectory) ?? dataDirectory)
     } catch {
       guard given == nil else { throw StartFailure("--root-dir", cause: error) }
-      logger.notice("plug-ins of this node use {path}: {error}", metadata: ["path": "\(own.path)", "error": "\(error)"])
+      logger.notice(
+        "plug-ins of this node use {path}: {error}", metadata: ["path": "\(own.path)", "error": "\(error)"])
       self = own
     }
   }
