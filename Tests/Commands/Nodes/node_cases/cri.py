@@ -45,7 +45,7 @@ class Containerd(NodeCase):
         before = self.wait_for_pod("stays")["status"]
         self.wait_for_pod("ends")
         self.stop_containerd(node)
-        for pid in wait_until("it sleeps", lambda: [pid for pid, words in node.machine.processes().items()
+        for pid in wait_until("it sleeps", lambda: [one for one, words in node.machine.processes().items()
                                                     if words == ["sleep", "54321"]]):
             node.machine.kill(pid)
         for pid in node.part("node"):
