@@ -57,16 +57,10 @@ struct CNIConfiguration: Sendable, Equatable {
   /// What a pod has to say for each capability that a plug-in of this network declares.
   func capabilities(of pod: SandboxConfiguration, cgroupPath: String, podCIDRs: [CIDR]) throws -> Value {
     var all: Value = ["cgroupPath": Value(cgroupPath)]
-    for port in pod.hostPorts {
-      // One mapping without an address stands for both families.
-      var twin = port
-      twin.address = port.address == nil ? IPAddress("::") : nil
-      let isForBoth = port.singleAddress == nil && pod.hostPorts.contains(twin)
-      if isForBoth, port.address != nil { continue }
+    for (port, hostIP) in pod.portMappings {
       all["portMappings"].append([
         "hostPort": Value(port.port), "containerPort": Value(port.containerPort),
-        "protocol": Value(port.transport.rawValue),
-        "hostIP": Value(isForBoth ? "" : port.address?.description ?? "0.0.0.0"),
+        "protocol": Value(port.transport.rawValue), "hostIP": Value(hostIP),
       ])
     }
     for direction in ["ingress", "egress"] {
@@ -98,5 +92,17 @@ struct CNIConfiguration: Sendable, Equatable {
     let texts = own.map { $0["address"] } + [result["ip4"]["ip"], result["ip6"]["ip"]]
     let all = texts.compactMap { $0.string.flatMap { IPAddress($0.prefix { $0 != "/" }) } }
     return [isV6Primary, !isV6Primary].compactMap { isV6 in all.first { $0.isV6 == isV6 } }
+  }
+}
+
+extension SandboxConfiguration {
+  /// The host ports as plug-ins take them: one mapping without an address stands for both families.
+  var portMappings: [(port: HostPort, hostIP: String)] {
+    hostPorts.compactMap { port in
+      var twin = port
+      twin.address = port.address == nil ? IPAddress("::") : nil
+      if port.singleAddress == nil, hostPorts.contains(twin) { return port.address == nil ? (port, "") : nil }
+      return (port, port.address?.description ?? "0.0.0.0")
+    }
   }
 }

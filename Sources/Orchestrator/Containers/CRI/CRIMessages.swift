@@ -29,11 +29,11 @@ extension CRISandboxConfig {
       default: break
       }
     }
-    for port in pod.hostPorts where link == nil && pod.network == .pod {
+    for (port, hostIP) in pod.portMappings where link == nil && pod.network == .pod {
       var mapping = Port()
       mapping.transport = port.transport == .tcp ? 0 : port.transport == .udp ? 1 : 2
       (mapping.hostPort, mapping.containerPort) = (Int32(port.port), Int32(port.containerPort))
-      mapping.hostIp = port.address?.description ?? ""
+      mapping.hostIp = hostIP
       ports.append(mapping)
     }
     labels = pod.labels.merging(podLabels) { $1 }
