@@ -53,7 +53,8 @@ struct ImagePullTests {
     defer { cluster.stop() }
     try cluster.apply(Self.pod("stranger", "\(place)/team/tool:v1"))
     try cluster.eventually("the registry's refusal is told") {
-      try cluster.kubectl("describe", "pod", "stranger").contains("pull access denied")
+      try cluster.kubectl("describe", "pod", "stranger")
+        .contains(PrivateContainerd.isWanted ? "authoriz" : "pull access denied")
     }
     try cluster.kubectl(
       "create", "secret", "docker-registry", "pull", "--docker-server=\(place)", "--docker-username=ann",

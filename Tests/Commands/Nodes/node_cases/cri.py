@@ -237,7 +237,7 @@ class Containerd(NodeCase):
             self.kubectl("create", "secret", "docker-registry", word, f"--docker-server={REGISTRY}",
                          "--docker-username=user", f"--docker-password={word}")
         self.create_pod("stranger", node, container(image=f"{REGISTRY}/private:1", imagePullPolicy="Always"))
-        self.wait_for_event("stranger", "Failed to pull image", "authorization")
+        self.wait_for_event("stranger", "Failed to pull image", "authoriz")
         repositories = [f"{REGISTRY}/private", f"{REGISTRY}/provided", "shop.example/mirrored"]
         for repository, digest in zip(repositories, digests):
             name = repository.partition("/")[2]
