@@ -149,12 +149,13 @@ final class LocalClusterFixture {
     let nodePort = try Loopback.freePort()
     containerd = PrivateContainerd.isWanted && nodes == 1 ? try PrivateContainerd() : nil
     let flags: [String] = store + (containerd?.flags ?? [])
-    up = try Peers.martlet!.start([
-      "up", "--data-dir", folder.path + "/data",
-      "--api-port", apiPorts.map(String.init).joined(separator: ","),
-      "--node-port", "\(nodePort)", "--node-name", "test-node", "--nodes", "\(nodes)",
-      "--preload-image", Peers.repository + "/.build/images/busybox",
-    ] + flags + extra.flatMap { ["--extra-config", $0] })
+    up = try Peers.martlet!.start(
+      [
+        "up", "--data-dir", folder.path + "/data",
+        "--api-port", apiPorts.map(String.init).joined(separator: ","),
+        "--node-port", "\(nodePort)", "--node-name", "test-node", "--nodes", "\(nodes)",
+        "--preload-image", Peers.repository + "/.build/images/busybox",
+      ] + flags + extra.flatMap { ["--extra-config", $0] })
     let isReady = waitUntil(seconds: 90) {
       up.output.contains("The cluster is ready") || !up.isRunning
     }
