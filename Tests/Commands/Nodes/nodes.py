@@ -91,7 +91,7 @@ class Node(Host):
         self._proxy: Process | None = None
         self._mount_disk()
         if lab.programs:
-            self.machine.run(["ln", "-sf", *lab.programs.resolve().iterdir(), "/usr/bin"])
+            self.machine.run(["ln", "-sf", *lab.programs.resolve().iterdir(), "/usr/sbin"])
 
     def sh(self, script: str, check: bool = True) -> str:
         return self.machine.run(["sh", "-ec", script], check=check).output

@@ -67,7 +67,7 @@ struct ImagePullTests {
     try cluster.apply(
       Self.pod("lost", "\(place)/team/tool:v2", "  imagePullSecrets: [{name: pull}]"))
     try cluster.eventually("a tag that isn't there is told") {
-      try cluster.kubectl("describe", "pod", "lost").contains("/team/tool:v2\": not found")
+      try cluster.kubectl("describe", "pod", "lost").replacing("\"", with: "").contains("/team/tool:v2: not found")
     }
   }
 }

@@ -187,7 +187,10 @@ class Containerd(NodeCase):
 
     @only("containerd")
     def test_newer_features_work_or_are_refused_as_the_node_says(self):
-        node = self.node()
+        node = self.own_node()
+        # With the test machine's own boot id over /proc, runc can't mount another one in a user namespace.
+        node.sh("umount /proc/sys/kernel/random/boot_id")
+        node.start()
         status = node.get()["status"]
         has_users = any(one["features"]["userNamespaces"] for one in status.get("runtimeHandlers", []))
         for name, is_there, spec, script in [

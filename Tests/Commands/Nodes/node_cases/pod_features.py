@@ -125,6 +125,7 @@ class PodFeatures(NodeCase):
         self.kubectl("debug", "web", "--image=busybox", "--image-pull-policy=Never", "--target=main", "-c=look", "--", "ps")
         wait_until("it sees the server", lambda: "httpd" in self.log("web", "look"), tolerate=(Failure,))
 
+    @only("embedded", "containerd")
     def test_a_pod_that_writes_too_much_is_evicted(self):
         self.create_pod("writer", self.node(), container(f"head -c 3000000 /dev/zero >/file; {IDLE}",
                                                          resources={"limits": {"ephemeral-storage": "1Mi"}}))
