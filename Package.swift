@@ -602,7 +602,7 @@ let package = Package(
       name: "IngressTests",
       dependencies: [
         "HTTP2", "KubeAPI", "KubeClient", "Ingress", "IngressRules", "ReverseProxy", "Primitives", "Reachability",
-        nioCore,
+        "PKI", nioCore, asn1, certificates, crypto,
       ],
       path: "Tests/Orchestrator/IngressTests", swiftSettings: strict),
     .testTarget(

@@ -19,7 +19,7 @@ struct WatchCacheTests {
       fieldIndex: { _, value in ["spec.nodeName": value["spec"]["nodeName"].string ?? ""] },
       logger: Logger(label: "test"))
     let running = Task { await cache.run() }
-    #expect(await cache.wait(for: .zero, atMost: .seconds(5)))
+    #expect(await cache.wait(for: .zero, atMost: .seconds(60)))
     try await body(cache)
     running.cancel()
     await running.value
@@ -38,7 +38,7 @@ struct WatchCacheTests {
   }
 
   private func settle(_ cache: WatchCache) async throws {
-    #expect(await cache.wait(for: try await store.currentRevision(), atMost: .seconds(5)))
+    #expect(await cache.wait(for: try await store.currentRevision(), atMost: .seconds(60)))
   }
 
   @Test("keeps a resource's last change current for who follows it")

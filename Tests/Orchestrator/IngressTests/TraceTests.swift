@@ -1,10 +1,14 @@
+import Crypto
+import Foundation
 import KubeAPI
+import PKI
+import SwiftASN1
 import Testing
+import X509
 
 @testable import Reachability
 
-/// Each test breaks one thing of a working shop. Certificates, and real packets beside the verdicts, are among the
-/// browser's cases.
+/// Each test breaks one thing of a working shop. Real packets beside the verdicts are among the browser's cases.
 @Suite struct TraceTests {
   private struct Shop {
     var objects: [ObjectRead.Resource: [Value]] = [:]
@@ -155,6 +159,20 @@ import Testing
   @Test(arguments: [ObjectRead.Resource.ingressclasses, .services, .pods, .endpointslices, .networkpolicies])
   func aForbiddenHopIsUnknown(resource: ObjectRead.Resource) async throws {
     try await expect("No fault found up to", " \(resource)") { $0.forbidden = resource }
+  }
+
+  @Test(arguments: [
+    (-9e5, "shop.test", "expired at"), (9e5, "shop.test", "not valid before"), (0, "a.test", "not for"),
+  ])
+  func certificates(issued: Double, host: String, words: String) async throws {
+    let start = Date(timeIntervalSince1970: issued)
+    let (leaf, key) = try CertificateAuthority(commonName: "ca", now: start, validity: 3_600)
+      .issue(.init(commonName: host, hosts: [host], isServer: true), now: start, validity: 3_600)
+    let texts = [try leaf.serializeAsPEM().pemString, key.pemRepresentation].map { Base64.encode($0.utf8) }
+    try await expect("Broken at Certificate", words) {
+      $0[.ingresses]["spec"]["tls"] = [["secretName": "tls", "hosts": ["shop.test"]]]
+      try $0.add(.secrets, "tls", #"{"data": {"tls.crt": "\#(texts[0])", "tls.key": "\#(texts[1])"}}"#)
+    }
   }
 
   @Test func limitsAreReported() async throws {

@@ -4,7 +4,7 @@ import collections
 import json
 import re
 
-from node_case import NodeCase, container, only
+from node_case import NodeCase, container, only, quick
 
 VOLUMES = [{"name": "disk", "emptyDir": {}}, {"name": "memory", "emptyDir": {"medium": "Memory"}},
            {"name": "host", "hostPath": {"path": "/opt"}}, {"name": "file", "hostPath": {"path": "/etc/hostname"}}]
@@ -109,6 +109,7 @@ class OCIConfiguration(NodeCase):
             self.api.remove("Pod", name, self.namespace)
         return found
 
+    @quick("kubelet")
     @only("kubelet")
     def test_the_same_pods_get_the_same_configuration(self):
         embedded = self.own_node(kind="embedded")
