@@ -68,7 +68,12 @@ public struct KubeletDirectory: Sendable {
       Disk.names(in: standard + "/pods").isEmpty
     else { return }
     unlink(standard + ownerLink)
-    for name in folders + [""] { rmdir("\(standard)/\(name)") }
+    for folder in (folders + ["device-plugins", "pod-resources"]).map({ "\(standard)/\($0)" }) {
+      // An agent that was killed leaves its socket.
+      unlink(folder + "/kubelet.sock")
+      rmdir(folder)
+    }
+    rmdir(standard)
   }
 
   /// Where a path that a pod or a plug-in names is on this node.
