@@ -155,6 +155,17 @@ class PodFeatures(NodeCase):
         node.sh(f"mountpoint {path}/below; touch {path}/below/x; ls {path}/new/x")
 
     @only("embedded", "containerd")
+    def test_memory_pressure_evicts(self):
+        node = self.own_node()
+        node.start()
+        self.create_pod("victim", node)
+        self.wait_for_pod("victim")
+        node.stop_agent()
+        node.flags += ["--node-argument=--eviction-hard=memory.available<1Pi"]
+        node.start()
+        self.wait_for_pod("victim", lambda pod: pod["status"]["reason"] == "Evicted" and first(pod)["state"]["terminated"])
+
+    @only("embedded", "containerd")
     def test_names_services_host_ports_and_policies(self):
         node, other = self.node(), self.lab.shared_node("embedded", 1)
         self.create_pod("web", node, container(SERVER, ports=[{"containerPort": 8080, "hostPort": 18080}]))
