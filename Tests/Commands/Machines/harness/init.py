@@ -72,6 +72,8 @@ def boot(name: str, disk: Path, cgroup: str) -> None:
     socket.sethostname(name)
     _mount_sys(cgroup)
     _mount("tmpfs", "/run", "tmpfs", options="mode=755")
+    # Programs such as faketime name their files there by pid, and pids repeat from machine to machine.
+    _mount("tmpfs", "/dev/shm", "tmpfs")
     Path("/run/boot_id").write_text(f"{uuid.uuid4()}\n")
     _mount("/run/boot_id", "/proc/sys/kernel/random/boot_id", flags=_MS_BIND)
     for directory in OVERLAID:
