@@ -20,6 +20,7 @@ public struct Teardown {
     try run.checkNodes()
     try end(run.nodes)
     RunDirectory.end(run.processes(), patience: Self.patience)
+    RunDirectory.end(run.lastingProcesses(), patience: Self.patience)
     if geteuid() == 0, !run.nodes.isEmpty {
       let bridge = ClusterShape.bridgeName(directory: directory)
       ClusterBridge.remove(name: bridge)
@@ -61,6 +62,7 @@ public struct Teardown {
 enum PartName {
   /// The parts that applications' traffic needs. They outlive `martlet up`.
   static let lasting: [String] = ["network", "dns", "ingress"]
+  static let lastingSubcommands: [String] = ["node-space", "dns", "ingress"]
 
   static func of(_ part: String, node: String) -> String { "\(part)-\(node)" }
   static func isLasting(_ name: String) -> Bool { lasting.contains { name.hasPrefix($0 + "-") } }

@@ -127,8 +127,12 @@ class OwnResolver(Case):
     @quick
     def test_down_leaves_nothing(self):
         # A server that is killed can't remove its rules.
-        for pid in self.host.part("up") | self.host.part("node") | self.host.part("dns"):
-            self.machine.run(["sh", "-c", f"kill -9 {pid}"], check=False)
+        for part in "up", "node", "dns":
+            for pid in self.host.part(part):
+                self.machine.run(["sh", "-c", f"kill -9 {pid}"], check=False)
+        # As if `up` had been killed between starting a part and recording it.
+        (record,) = Path(self.host.data).glob("run/ingress-*.pid")
+        record.unlink()
         self.host.martlet("down", "--data-dir", self.host.data)
         self.stop_dnsmasq()
         self.assert_no_traces(self.machine, self.fresh)
