@@ -283,37 +283,3 @@ actor CtlWatch {
     }
   }
 }
-
-/// Programs that commands run.
-enum CtlProcess {
-  /// - Returns: the exit status.
-  /// - Throws: ``CtlFailure`` if it can't be started, in Go's words.
-  static func run(_ command: [String], environment: [String: String]) throws(CtlFailure) -> Int32 {
-    let process = Process()
-    process.executableURL = URL(fileURLWithPath: try executable(command[0]))
-    process.arguments = Array(command.dropFirst())
-    process.environment = ProcessInfo.processInfo.environment.merging(environment) { $1 }
-    do { try process.run() } catch { throw CtlFailure(.error, "exec: \(command[0]): \(error)").caused(by: error) }
-    process.waitUntilExit()
-    return process.terminationStatus
-  }
-
-  private static func executable(_ name: String) throws(CtlFailure) -> String {
-    if name.contains("/") {
-      guard access(name, X_OK) == 0 else {
-        throw CtlFailure(.error, "fork/exec \(name): \(GoText.systemError())")
-      }
-      return name
-    }
-    let folders = (ProcessInfo.processInfo.environment["PATH"] ?? "").split(separator: ":")
-    for path in folders.map({ "\($0)/\(name)" }) {
-      var isFolder: ObjCBool = false
-      if FileManager.default.fileExists(atPath: path, isDirectory: &isFolder), !isFolder.boolValue,
-        FileManager.default.isExecutableFile(atPath: path)
-      {
-        return path
-      }
-    }
-    throw CtlFailure(.error, "exec: \(GoText.quoted(name)): executable file not found in $PATH")
-  }
-}

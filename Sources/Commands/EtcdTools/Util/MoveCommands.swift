@@ -62,14 +62,10 @@ struct MoveCommands: ParsableCommand {
       let revision = try waitForCommit(connection)
       let start = ContinuousClock.now
       CtlOutput.line("etcd is fenced, and Martlet is equal to it at revision \(revision); stopping etcd")
-      let process = Process()
-      process.executableURL = URL(fileURLWithPath: program)
-      process.arguments = Array(stopCommand.dropFirst())
-      try process.run()
-      process.waitUntilExit()
-      guard process.terminationStatus == 0 else {
+      let status = try CtlProcess.run([program] + stopCommand.dropFirst())
+      guard status == 0 else {
         throw StartFailure(
-          "\(name) exited with status \(process.terminationStatus). etcd stays fenced: stop it now, and the "
+          "\(name) exited with status \(status). etcd stays fenced: stop it now, and the "
             + "member takes over")
       }
       while let status = try connection.nextStatus() {

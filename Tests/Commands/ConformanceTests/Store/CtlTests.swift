@@ -118,6 +118,17 @@ extension StoreConformance {
       #expect(mine.output.hasPrefix("l/"))
     }
 
+    @Test("A lock's command shares the terminal's process group, and its background jobs don't keep the lock")
+    func lockedCommand() throws {
+      let cluster = try StoreCluster(.martlet)
+      let locker = try Peers.martlet!.start([
+        "ctl", "--endpoints", cluster.endpoints, "lock", "l", "--", "sh", "-c", "sleep 100 & cut -d' ' -f5 /proc/$!/stat",
+      ])
+      defer { kill(-locker.processID, SIGKILL) }
+      #expect(locker.waitUntilExit(seconds: 10) && locker.status == 0, "\(locker.errors)")
+      #expect(locker.output == "\(locker.processID)\n")
+    }
+
     @Test(
       "An election goes from etcdctl's candidate to ours, and the observer sees both",
       .enabled(if: Peers.etcdctl != nil, Missing.etcdctl))
