@@ -454,7 +454,7 @@ let package = Package(
         "Primitives", "EtcdWire", "Raft", "MVCC", "Persistence", "Replica", "SimulatedStorage", "Verification",
       ],
       path: "Sources/Testing/Simulator", swiftSettings: core),
-    .target(name: "TestKit", path: "Tests/Testing/TestKit", swiftSettings: strict),
+    .target(name: "TestKit", dependencies: ["CLinux"], path: "Tests/Testing/TestKit", swiftSettings: strict),
     .testTarget(
       name: "VerificationTests", dependencies: ["Verification"], path: "Tests/Testing/VerificationTests",
       swiftSettings: strict),

@@ -132,6 +132,13 @@ import Testing
     }
   }
 
+  /// `RunningProgram` says why. The two exceptions start their children from a program's only thread.
+  @Test func nothingUsesFoundationsProcess() throws {
+    let files = try Self.targets.filter { $0.name != "ArchitectureTests" }.flatMap { try $0.files() }
+    let users = files.filter { strstr($0.text, " Process()") != nil || strstr($0.text, " Process.run(") != nil }
+    #expect(users.map(\.name).sorted() == ["LoadGenerator/Probe.swift", "martlet-faults/Isolation.swift"])
+  }
+
   /// Inside of such a module, `Module.Type` would mean a member of the type.
   @Test func noTypeSharesItsTargetsName() throws {
     for target in Self.targets {

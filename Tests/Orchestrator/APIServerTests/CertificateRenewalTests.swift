@@ -1,4 +1,5 @@
 import Foundation
+import TestKit
 import Testing
 
 @testable import APIServer
@@ -34,8 +35,8 @@ struct CertificateRenewalTests {
       try await Task.sleep(for: .milliseconds(50))
     }
     #expect(try String(contentsOfFile: path, encoding: .utf8) != old)
-    #expect(watch.process.isRunning)
-    watch.process.terminate()
+    #expect(watch.isRunning)
+    watch.kill()
     await server.stop()
   }
 

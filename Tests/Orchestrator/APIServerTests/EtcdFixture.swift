@@ -12,7 +12,7 @@ import TestKit
 /// The program is the one that `Scripts/prepare/fetch-peers` fetched.
 final class EtcdFixture: @unchecked Sendable {
   // Used by one test at a time; the processes are the only state.
-  private var processes: [Process] = []
+  private var processes: [RunningProgram] = []
   private let directory = TemporaryDirectory()
   private(set) var endpoints: [StoreClient.Endpoint] = []
 
@@ -27,18 +27,13 @@ final class EtcdFixture: @unchecked Sendable {
     for member in 0..<members {
       let client = "http://127.0.0.1:\(ports[2 * member])"
       let peer = "http://127.0.0.1:\(ports[2 * member + 1])"
-      let process = Process()
-      process.executableURL = URL(fileURLWithPath: binary)
-      process.arguments = [
+      let arguments = [
         "--name", "m\(member)", "--data-dir", "\(directory.path)/m\(member)",
         "--listen-client-urls", client, "--advertise-client-urls", client,
         "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
         "--initial-cluster", cluster, "--log-level", "error",
       ]
-      process.standardOutput = FileHandle.nullDevice
-      process.standardError = FileHandle.nullDevice
-      try process.run()
-      processes.append(process)
+      processes.append(try Program(path: binary).start(arguments))
       endpoints.append(StoreClient.Endpoint(host: "127.0.0.1", port: ports[2 * member]))
     }
     for endpoint in endpoints {
@@ -47,16 +42,11 @@ final class EtcdFixture: @unchecked Sendable {
   }
 
   /// Stops a member without letting it go: its port stays open and nothing answers.
-  func freeze(_ member: Int) { kill(processes[member].processIdentifier, SIGSTOP) }
-  func thaw(_ member: Int) { kill(processes[member].processIdentifier, SIGCONT) }
-  func killMember(_ member: Int) { kill(processes[member].processIdentifier, SIGKILL) }
+  func freeze(_ member: Int) { processes[member].signal(SIGSTOP) }
+  func thaw(_ member: Int) { processes[member].signal(SIGCONT) }
+  func killMember(_ member: Int) { processes[member].signal(SIGKILL) }
 
-  deinit {
-    for process in processes where process.isRunning {
-      kill(process.processIdentifier, SIGKILL)
-      process.waitUntilExit()
-    }
-  }
+  deinit { for process in processes { process.kill() } }
 }
 
 struct FixtureError: Error, CustomStringConvertible {
@@ -93,37 +83,15 @@ enum Shell {
   static func run(
     _ command: String, input: String = "", environment: [String: String] = [:]
   ) throws -> Outcome {
-    let process = try start(
-      command, input: input, environment: environment,
-      launcher: ["/usr/bin/timeout", "\(patience)", "/bin/sh", "-c"])
-    let data = process.output.readDataToEndOfFile()
-    process.process.waitUntilExit()
-    return Outcome(
-      output: String(decoding: data, as: UTF8.self), code: process.process.terminationStatus)
+    // A pipe, and not a file: the output is whole only when the command's background jobs have ended.
+    let outcome = try Program(path: "/usr/bin/timeout").run(
+      ["\(patience)", "/bin/bash", "-o", "pipefail", "-c", #"/bin/sh -c "$0" 2>&1 | cat"#, command], input: input,
+      environment: inherited.merging(environment) { $1 }, seconds: Double(patience))
+    return Outcome(output: outcome.output, code: outcome.status)
   }
 
-  struct Running {
-    var process: Process
-    var output: FileHandle
-  }
-
-  static func start(
-    _ command: String, input: String = "", environment: [String: String] = [:],
-    launcher: [String] = ["/bin/sh", "-c"]
-  ) throws -> Running {
-    let process = Process()
-    process.executableURL = URL(fileURLWithPath: launcher[0])
-    process.arguments = launcher.dropFirst() + [command]
-    process.environment = inherited.merging(environment) { $1 }
-    let output = Pipe()
-    let standardInput = Pipe()
-    process.standardOutput = output
-    process.standardError = output
-    process.standardInput = standardInput
-    try process.run()
-    standardInput.fileHandleForWriting.write(Data(input.utf8))
-    try standardInput.fileHandleForWriting.close()
-    return Running(process: process, output: output.fileHandleForReading)
+  static func start(_ command: String, environment: [String: String] = [:]) throws -> RunningProgram {
+    try Program(path: "/bin/sh").start(["-c", command], environment: inherited.merging(environment) { $1 })
   }
 
   /// As `run`, away from the threads that Swift's tasks run on: a server in this process needs them to

@@ -2,6 +2,7 @@ import Foundation
 import HTTPServer
 import KubeAPI
 import KubeKinds
+import TestKit
 import Testing
 
 @testable import APIServer
@@ -151,13 +152,13 @@ struct FlowControlTests {
         try await waitFor(line) { try await server.ask("/metrics").text.contains(line) }
       }
       try await wait(for: "dispatched_requests_total", 0)
-      func start(_ target: String) throws -> Shell.Running {
+      func start(_ target: String) throws -> RunningProgram {
         try Shell.start(
           "exec curl -sk \(ann) -H 'Authorization: Bearer \(server.adminToken)' 'https://127.0.0.1:\(server.port)\(target)'"
         )
       }
       let watch = try start(pods + "?watch=1&resourceVersion=0")
-      defer { kill(watch.process.processIdentifier, SIGKILL) }
+      defer { watch.kill() }
       try await wait(for: "dispatched_requests_total", 1)
       try await wait(for: "current_executing_requests", 0)
       store.hang()
@@ -174,7 +175,7 @@ struct FlowControlTests {
       try await wait(for: "rejected_requests_total", 1, ",reason=\"queue-full\"")
       let metrics = try await server.ask("/metrics").text
       #expect(metrics.contains(/apiserver_request_terminations_total\{verb="LIST".*code="429"\} 1\n/))
-      kill(hanging.process.processIdentifier, SIGKILL)
+      hanging.kill()
       #expect(try await queued.status == 200)
     }
   }

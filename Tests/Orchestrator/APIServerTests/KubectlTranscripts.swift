@@ -37,7 +37,7 @@ struct KubectlTranscripts {
 
   private final class Session {
     private let server: ServerFixture
-    private var background: [String: Shell.Running] = [:]
+    private var background: [String: RunningProgram] = [:]
 
     init(server: ServerFixture) { self.server = server }
 
@@ -55,8 +55,7 @@ struct KubectlTranscripts {
         let name = command.arguments[0]
         guard let running = background.removeValue(forKey: name) else { return "no such command" }
         _ = waitUntil(seconds: 60) { said(name).split(separator: "\n").count >= command.integer("lines") ?? 0 }
-        running.process.terminate()
-        running.process.waitUntilExit()
+        running.kill()
         return normalise(said(name))
       default:
         let outcome = try Shell.run(line, input: command.input, environment: server.environment)

@@ -3,6 +3,7 @@ import NIOCore
 import NIOPosix
 import NIOSSL
 import Synchronization
+import TestKit
 
 /// Answers `GET /N` with N bytes and `GET /never` not at all; `/drop` closes the connection, `/busy` answers 503,
 /// `/refused` 401, and `/begin` begins an answer that doesn't end.
@@ -91,15 +92,11 @@ struct Certificate: Sendable {
     let folder = FileManager.default.temporaryDirectory.path + "/martlet-\(UUID().uuidString)"
     try? FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
     defer { try? FileManager.default.removeItem(atPath: folder) }
-    let process = Process()
-    process.executableURL = URL(fileURLWithPath: "/usr/bin/openssl")
-    process.arguments =
+    let arguments =
       ["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=test"]
       + ["-addext", "subjectAltName=IP:127.0.0.1", "-days", "2"]
       + ["-keyout", folder + "/key", "-out", folder + "/certificate"]
-    process.standardError = FileHandle.nullDevice
-    guard (try? process.run()) != nil else { return nil }
-    process.waitUntilExit()
+    try? Program(path: "/usr/bin/openssl").setUp(arguments)
     guard let pem = FileManager.default.contents(atPath: folder + "/certificate"),
       let key = FileManager.default.contents(atPath: folder + "/key")
     else { return nil }

@@ -1,6 +1,7 @@
 import CLinux
 import Foundation
 import KubeAPI
+import TestKit
 import Testing
 
 @testable import Images
@@ -352,11 +353,7 @@ struct ImageStoreTests {
   @Test func `an archive imports as its directory does`() throws {
     try withStore { store, layout in
       let archive = layout + ".tar.gz"
-      let tar = Process()
-      tar.executableURL = URL(fileURLWithPath: "/bin/tar")
-      tar.arguments = ["czf", archive, "-C", layout, "."]
-      try tar.run()
-      tar.waitUntilExit()
+      try Program(path: "/bin/tar").setUp(["czf", archive, "-C", layout, "."])
       #expect(try store.importLayout(archive).count == 1)
     }
   }

@@ -1,5 +1,6 @@
 import Foundation
 import Primitives
+import TestKit
 import Testing
 
 @testable import Containers
@@ -13,16 +14,10 @@ import Testing
     let root = NSTemporaryDirectory() + "martlet-network-\(UUID().uuidString)"
     _ = try ImageStore(root: root + "/images").importLayout(RuntimeFixture.busyboxLayout)
     defer { try? Disk.removeTree(root) }
-    let process = Process()
-    process.executableURL = URL(fileURLWithPath: "/usr/bin/unshare")
-    process.arguments = [
-      "--net", "--mount", "--propagation", "private", RuntimeFixture.shimPath, "--network", root,
-    ]
-    let output = Pipe()
-    process.standardOutput = output
-    try process.run()
-    let text = String(decoding: output.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
-    process.waitUntilExit()
+    let outcome = try Program(path: "/usr/bin/unshare").run(
+      ["--net", "--mount", "--propagation", "private", RuntimeFixture.shimPath, "--network", root], seconds: 60)
+    #expect(outcome.status == 0, "\(outcome.errors)")
+    let text = outcome.output
     #expect(
       text == """
         server 10.99.0.2

@@ -2,6 +2,7 @@ import Foundation
 import KubeAPI
 import Logging
 import Synchronization
+import TestKit
 import Testing
 import VolumeMounts
 
@@ -141,9 +142,7 @@ struct PodWorkerTests {
   }
 
   private func shell(_ command: String) throws {
-    let process = try Process.run(URL(fileURLWithPath: "/bin/sh"), arguments: ["-c", command])
-    process.waitUntilExit()
-    #expect(process.terminationStatus == 0, "\(command)")
+    try Program(path: "/bin/sh").setUp(["-c", command])
   }
 
   @Test func `the node sees what a privileged container mounts, where that says so`() async throws {

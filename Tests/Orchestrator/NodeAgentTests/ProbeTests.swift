@@ -191,29 +191,16 @@ private final class PythonHealthServer {
     """
 
   let port: Int
-  private let process = Process()
-  private let input = Pipe()
+  private let process: RunningProgram
 
   init() throws {
-    process.executableURL = URL(fileURLWithPath: Self.python!)
-    process.arguments = ["-c", Self.script]
-    let output = Pipe()
-    process.standardInput = input
-    process.standardOutput = output
-    try process.run()
-    var line = Data()
-    while !line.contains(10) {
-      let piece = output.fileHandleForReading.availableData
-      if piece.isEmpty { break }
-      line += piece
-    }
-    port = Int(String(decoding: line, as: UTF8.self).prefix { $0 != "\n" }) ?? 0
+    let process = try Program(path: Self.python!).start(["-c", Self.script], input: nil)
+    _ = waitUntil(seconds: 30) { process.output.hasSuffix("\n") || !process.isRunning }
+    port = try #require(Int(process.output.dropLast()), "\(process.errors)")
+    self.process = process
   }
 
-  func stop() {
-    try? input.fileHandleForWriting.close()
-    process.waitUntilExit()
-  }
+  func stop() { process.kill() }
 }
 
 /// For what needs no container.

@@ -34,12 +34,7 @@ final class RuntimeFixture {
   static let busyboxLayout: String = {
     let directory = NSTemporaryDirectory() + "martlet-busybox-\(getpid())"
     let script = Peers.repository + "/Scripts/prepare/make-busybox-image"
-    let process = Process()
-    process.executableURL = URL(fileURLWithPath: "/bin/bash")
-    process.arguments = [script, directory]
-    process.standardOutput = FileHandle.nullDevice
-    try? process.run()
-    process.waitUntilExit()
+    try? Program(path: "/bin/bash").setUp([script, directory])
     return directory
   }()
 

@@ -217,16 +217,10 @@ import Testing
 // MARK: - Fixtures
 
 private func run(_ program: String, _ arguments: [String]) -> (status: Int32, output: String) {
-  let process = Process()
-  process.executableURL = URL(fileURLWithPath: "/usr/bin/env")
-  process.arguments = [program] + arguments
-  let pipe = Pipe()
-  process.standardOutput = pipe
-  process.standardError = pipe
-  do { try process.run() } catch { return (127, "\(error)") }
-  let output = pipe.fileHandleForReading.readDataToEndOfFile()
-  process.waitUntilExit()
-  return (process.terminationStatus, String(decoding: output, as: UTF8.self))
+  do {
+    let outcome = try Program(path: "/usr/bin/env").run([program] + arguments, seconds: 60)
+    return (outcome.status, outcome.errors + outcome.output)
+  } catch { return (127, "\(error)") }
 }
 
 private func runAside(_ program: String, _ arguments: [String]) async -> (

@@ -8,6 +8,7 @@ import Primitives
 import Replica
 import SwiftProtobuf
 import Synchronization
+import TestKit
 import Testing
 
 /// Leases, members, status, and what is not there yet.
@@ -278,13 +279,5 @@ import Testing
 }
 
 private func run(_ program: String, _ arguments: [String]) -> String {
-  let process = Process()
-  process.executableURL = URL(fileURLWithPath: "/usr/bin/env")
-  process.arguments = [program] + arguments
-  let pipe = Pipe()
-  process.standardOutput = pipe
-  do { try process.run() } catch { return "\(error)" }
-  let output = pipe.fileHandleForReading.readDataToEndOfFile()
-  process.waitUntilExit()
-  return String(decoding: output, as: UTF8.self)
+  do { return try Program(path: "/usr/bin/env").run([program] + arguments).output } catch { return "\(error)" }
 }

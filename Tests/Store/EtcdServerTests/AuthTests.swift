@@ -4,6 +4,7 @@ import Foundation
 import HTTP2
 import MVCC
 import SwiftProtobuf
+import TestKit
 import Testing
 
 @testable import EtcdServer
@@ -434,15 +435,10 @@ import Testing
     let folder = FileManager.default.temporaryDirectory.appending(path: "jwt-\(UUID())")
     try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
     defer { try? FileManager.default.removeItem(at: folder) }
-    let process = Process()
-    process.executableURL = URL(filePath: "/bin/sh")
-    process.arguments = [
-      "-c", "openssl \(key) -out private 2>/dev/null && openssl pkey -in private -pubout -out public"
-        + " && openssl req -x509 -key private -subj /CN=tokens -out certificate",
-    ]
-    process.currentDirectoryURL = folder
-    try process.run()
-    process.waitUntilExit()
+    let script =
+      "cd \"$0\" && openssl \(key) -out private && openssl pkey -in private -pubout -out public"
+      + " && openssl req -x509 -key private -subj /CN=tokens -out certificate"
+    try Program(path: "/bin/sh").setUp(["-c", script, folder.path])
     let (secret, open) = (folder.appending(path: "private").path, folder.appending(path: "public").path)
     let certificate = folder.appending(path: "certificate").path
     guard

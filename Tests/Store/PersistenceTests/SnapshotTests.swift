@@ -2,6 +2,7 @@ import Foundation
 import Persistence
 import Primitives
 import SimulatedStorage
+import TestKit
 import Testing
 
 /// A snapshot's content as a test writes it.
@@ -355,22 +356,10 @@ struct SampleSnapshot {
       let path = folder.path + "/sample.lz4"
       let bytes = try #require(disk.contents(of: file.path))
       try Data(bytes).write(to: URL(fileURLWithPath: path))
-      func run(_ arguments: [String]) throws -> Data {
-        let process = Process()
-        process.executableURL = URL(fileURLWithPath: Self.lz4)
-        process.arguments = arguments
-        let pipe = Pipe()
-        process.standardOutput = pipe
-        try process.run()
-        let output = try pipe.fileHandleForReading.readToEnd() ?? Data()
-        process.waitUntilExit()
-        #expect(process.terminationStatus == 0)
-        return output
-      }
-      _ = try run(["-t", "-q", path])
+      try Program(path: Self.lz4).setUp(["-d", "-q", path, path + ".plain"])
       let contents = sample.contents
       let plain = contents.keys.sorted().flatMap { contents[$0] ?? [] }
-      #expect(try run(["-d", "-c", "-q", path]) == Data(plain))
+      #expect(FileManager.default.contents(atPath: path + ".plain") == Data(plain))
     }
   }
 }

@@ -43,9 +43,11 @@ public struct Program: Sendable {
 
   /// Starts the program and leaves it running.
   ///
-  /// - Parameter directory: its working directory; nil for the test's own.
+  /// - Parameters:
+  ///   - input: nil for a pipe that stays open; see ``RunningProgram/input``.
+  ///   - directory: its working directory; nil for the test's own.
   public func start(
-    _ arguments: [String], input: String = "", environment: [String: String] = [:],
+    _ arguments: [String], input: String? = "", environment: [String: String] = [:],
     directory: String? = nil
   ) throws -> RunningProgram {
     try RunningProgram(
@@ -61,77 +63,6 @@ public struct Program: Sendable {
     public var errors: String
     /// The exit status, or the signal's number if one ended it.
     public var status: Int32
-  }
-}
-
-/// A program that was started.
-///
-/// It is killed when the last reference goes away.
-public final class RunningProgram {
-  private let process = Process()
-  private let folder = TestFolder()
-
-  fileprivate init(
-    path: String, arguments: [String], input: String, environment: [String: String],
-    directory: String?
-  ) throws {
-    func file(_ name: String, _ text: String = "") throws -> FileHandle {
-      let path = "\(folder.path)/\(name)"
-      try text.write(toFile: path, atomically: false, encoding: .utf8)
-      guard let handle = FileHandle(forUpdatingAtPath: path) else {
-        throw ProgramError("cannot open \(path)")
-      }
-      return handle
-    }
-    process.executableURL = URL(fileURLWithPath: path)
-    process.arguments = arguments
-    process.environment = ProcessInfo.processInfo.environment.merging(environment) { $1 }
-    if let directory { process.currentDirectoryURL = URL(fileURLWithPath: directory) }
-    let files = [try file("in", input), try file("out"), try file("err")]
-    process.standardInput = files[0]
-    process.standardOutput = files[1]
-    process.standardError = files[2]
-    defer { for file in files { try? file.close() } }
-    // A child inherits the mask of the thread that starts it, and the threads that run tests block all
-    // signals: without this, SIGTERM would never reach it.
-    var none = sigset_t()
-    var mask = sigset_t()
-    sigemptyset(&none)
-    pthread_sigmask(SIG_SETMASK, &none, &mask)
-    defer { pthread_sigmask(SIG_SETMASK, &mask, nil) }
-    try process.run()
-  }
-
-  deinit { kill() }
-
-  public var processID: Int32 { process.processIdentifier }
-  public var isRunning: Bool { process.isRunning }
-  /// The exit status, or the signal's number if one ended it; nil while it runs.
-  public var status: Int32? { process.isRunning ? nil : process.terminationStatus }
-  /// Standard output so far.
-  public var output: String { read("out") }
-  /// Standard error so far.
-  public var errors: String { read("err") }
-
-  private func read(_ name: String) -> String {
-    let data = FileManager.default.contents(atPath: "\(folder.path)/\(name)") ?? Data()
-    return String(decoding: data, as: UTF8.self)
-  }
-
-  /// Waits for the end; false if it did not come in time.
-  public func waitUntilExit(seconds: Double) -> Bool {
-    waitUntil(seconds: seconds, every: 0.002) { !process.isRunning }
-  }
-
-  /// Sends a signal to this process alone.
-  public func signal(_ signal: Int32) {
-    if process.isRunning { _ = Glibc.kill(process.processIdentifier, signal) }
-  }
-
-  /// Ends it with SIGKILL and waits until it is gone.
-  public func kill() {
-    signal(SIGKILL)
-    _ = waitUntilExit(seconds: 10)
   }
 }
 

@@ -50,8 +50,7 @@ public final class StoreCluster {
   private let environment: [String: String]
   private let isSynced: Bool
   private let folder = TestFolder()
-  private let guardian = Process()
-  private let guardianInput = Pipe()
+  private let guardian: RunningProgram
 
   /// Starts all members and waits until every one answers that it is healthy.
   ///
@@ -84,24 +83,23 @@ public final class StoreCluster {
     if secured == .someClients {
       for index in members.indices { members[index].plainPort = members[index].clientPort }
     }
-    try startGuardian()
+    guardian = try Self.startGuardian(of: folder)
     for index in members.indices { try start(index) }
     try waitUntilHealthy()
   }
 
   deinit {
     for member in members { member.process?.kill() }
-    try? guardianInput.fileHandleForWriting.close()
-    guardian.waitUntilExit()
+    try? guardian.input?.close()
+    _ = guardian.waitUntilExit(seconds: 30)
   }
 
   /// Starts the process that cleans up when its input ends, which is when the test ends in whatever way.
   ///
   /// It reads the ids of members. One is killed only if it works in this cluster's folder: its id may have
   /// become another process's.
-  private func startGuardian() throws {
-    guardian.executableURL = URL(fileURLWithPath: "/bin/sh")
-    guardian.arguments = [
+  private static func startGuardian(of folder: TestFolder) throws -> RunningProgram {
+    let arguments = [
       "-c",
       """
       trap '' INT TERM HUP
@@ -112,8 +110,7 @@ public final class StoreCluster {
       rm -rf "$0"
       """, folder.path,
     ]
-    guardian.standardInput = guardianInput
-    try guardian.run()
+    return try Program(path: "/bin/sh").start(arguments, input: nil)
   }
 
   /// The client addresses of all members, as clients take them: separated by commas.
@@ -155,7 +152,7 @@ public final class StoreCluster {
     let process = try (other ?? program).start(
       arguments(of: index) + flags, environment: environment ?? self.environment, directory: folder.path)
     members[index].process = process
-    try guardianInput.fileHandleForWriting.write(contentsOf: Data("\(process.processID)\n".utf8))
+    try guardian.input?.write(contentsOf: Data("\(process.processID)\n".utf8))
   }
 
   /// `kill -9`.

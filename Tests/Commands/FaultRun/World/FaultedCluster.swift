@@ -12,7 +12,7 @@ final class FaultedCluster {
     let name: String
     /// Where its data lies.
     var data: String
-    var process: Child?
+    var process: RunningProgram?
     var isPaused = false
     /// It joined a cluster that ran: what it is started with says so.
     var joined = false
@@ -22,14 +22,12 @@ final class FaultedCluster {
   private(set) var members: [Member]
   let network: MemberNetwork
   private let program: Program
-  private let folder: String
   private var random: RandomSource
   /// Whether each start of a member can get a monotonic clock that began elsewhere (time namespaces).
   let hasClockOffsets: Bool
 
   init(_ options: FaultRunOptions, random: RandomSource) throws {
     program = options.program
-    folder = options.folder
     self.random = random
     network = try MemberNetwork(members: options.members)
     hasClockOffsets =
@@ -61,7 +59,7 @@ final class FaultedCluster {
       "--initial-cluster-state", members[member].joined ? "existing" : "new",
       "--snapshot-count", "2000", "--watch-progress-notify-interval", "1s", "--log-level", "info",
     ]
-    members[member].process = try Child(command, folder: folder, name: members[member].name)
+    members[member].process = try Program(path: command[0]).start(Array(command.dropFirst()))
     members[member].starts += 1
     members[member].isPaused = false
   }

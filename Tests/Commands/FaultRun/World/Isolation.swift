@@ -29,6 +29,7 @@ enum Isolation {
       [
         "--net", "--mount", "--propagation", "private", "--pid", "--fork", "--kill-child", "--mount-proc", own,
       ] + arguments + ["--folder", folder.path]
+    child.environment = ProcessInfo.processInfo.environment.merging(["TMPDIR": folder.path]) { $1 }
     // Its input never says anything: it ends when this process does, in whatever way.
     let lifeline = Pipe()
     child.standardInput = lifeline
@@ -71,11 +72,8 @@ enum Tool {
   /// - Throws: `ProgramError` with what it printed to standard error, if its status isn't zero.
   @discardableResult
   static func run(_ name: String, _ arguments: [String], input: String = "") throws -> String {
-    let child = try Child(
-      [try required(name)] + arguments, input: input, folder: NSTemporaryDirectory(), name: "martlet-faults")
-    let line = "\(name) \(arguments.joined(separator: " "))"
-    guard child.waitUntilExit(seconds: 60) else { throw ProgramError("\(line) does not end") }
-    guard child.status == 0 else { throw ProgramError("\(line): \(child.errors)") }
-    return child.output
+    let outcome = try Program(path: required(name)).run(arguments, input: input, seconds: 60)
+    guard outcome.status == 0 else { throw ProgramError("\(name) \(arguments.joined(separator: " ")): \(outcome.errors)") }
+    return outcome.output
   }
 }
