@@ -1,8 +1,10 @@
 """Requests about built-in kinds. No answer may depend on timing: wait for what a server learns from its caches."""
 
 import copy
+import datetime
 import itertools
 import pathlib
+import time
 
 import api_servers
 import yaml
@@ -13,9 +15,6 @@ MAPS, PODS = url("v1/*/configmaps"), url("v1/*/pods")
 POD = "{metadata: {name: %s}, spec: {containers: [{name: a, image: a}]}}"
 DRY = "?dryRun=All"
 BAD_REQUEST = ("status of a malformed request", 400)
-# The variants of samples whose status is meant to differ.
-STRICTER = ["v1/*/persistentvolumeclaims .spec.dataSource.kind left out", "v1/*/persistentvolumeclaims .spec.dataSource.kind spoilt",
-            "v1/*/limitranges .metadata.name left out"]
 
 
 def sample(collection, **spec):
@@ -60,10 +59,13 @@ def fields(session):
         for change, value in variants(sample(collection)):
             label = f"{collection} {change}"
             if change != ".metadata left out":
-                session.ask("POST", url(collection) + DRY, value, label=label, differs=("less is accepted", 422) if label in STRICTER else ())
+                session.ask("POST", url(collection) + DRY, value, label=label)
     for collection, spec in [("batch/v1/*/cronjobs", {"schedule": "0 3 * * 7"}),
                              ("coordination.k8s.io/v1/*/leases", {"renewTime": "2026-01-01T00:00:00Z"})]:
         session.ask("POST", url(collection) + DRY, sample(collection, **spec), differs=("more is accepted", 201))
+    claims = "v1/*/persistentvolumeclaims"
+    for spec in {"dataSource": {}}, {"dataSource": None, "dataSourceRef": {"kind": "Other", "name": "a"}}:
+        session.ask("POST", url(claims) + DRY, sample(claims, **spec))
     session.ask("POST", url("v1/*/services") + DRY, sample("v1/*/services", ports=[{"port": 80, "nodePort": 80}]),
                 differs=("dry runs", 422))
 
@@ -139,6 +141,32 @@ def pods(session):
         session.ask("DELETE", one + query)
 
 
+def removed_pods(session):
+    for name, node, queries in [("unbound", "", [DRY, ""]), ("forced", "none", ["?gracePeriodSeconds=0"]),
+                                ("graceful", "none", ["", "?gracePeriodSeconds=0"])]:
+        pod = yaml.safe_load(POD % name)
+        pod["spec"]["nodeName"] = node
+        version = session.send("POST", PODS, pod).body["metadata"]["resourceVersion"]
+        events = session.watch(f"{PODS}?resourceVersion={version}")
+        for query in queries:
+            session.ask("DELETE", f"{PODS}/{name}{query}")
+        seen = [next(events)]
+        while seen[-1]["type"] != "DELETED":
+            seen.append(next(events))
+        session.note(f"the last event of pod {name}", Answer(200, seen[-1]["object"]))
+        session.note(f"the events of pod {name}", Answer(200, {"kind": "Pod", "events": len(seen)}))
+
+    # A shorter grace period counts from the first deletion.
+    session.send("POST", PODS, pod)
+    first = session.send("DELETE", PODS + "/graceful?gracePeriodSeconds=900").body
+    time.sleep(2)
+    second = session.send("DELETE", PODS + "/graceful?gracePeriodSeconds=899").body
+    ends = [datetime.datetime.fromisoformat(answer["metadata"]["deletionTimestamp"]) for answer in (first, second)]
+    session.note("a shortened grace period", Answer(200, (ends[0] - ends[1]).total_seconds()))
+    session.ask("DELETE", PODS + "/graceful?gracePeriodSeconds=2")
+    session.ask("DELETE", PODS + "?gracePeriodSeconds=0")
+
+
 def deletes(session):
     one = MAPS + "/held"
     session.ask("POST", MAPS, "{metadata: {name: held, finalizers: [example.com/a]}}")
@@ -200,4 +228,4 @@ def health(session):
         session.ask("GET", f"/{endpoint}/poststarthook/rbac/bootstrap-roles")
 
 
-SECTIONS = [fields, creates, updates, pods, deletes, reads, access, health]
+SECTIONS = [fields, creates, updates, pods, removed_pods, deletes, reads, access, health]

@@ -23,7 +23,8 @@ PATHS = [
 # Kinds of which only these values are: the path, kube-apiserver's value, Martlet's.
 VALUES = [
     ("the server itself", ("PersistentVolumeClaim.spec.storageClassName", ABSENT, "local")),
-    ("removed pods", ("Pod.metadata.deletionGracePeriodSeconds", 0, 30)),
+    ("removed pods", ("Pod.events", 2, 1)),
+    ("removed pods", ("Pod.events", 3, 2)),
     ("wording", ("Status.group", ABSENT, "events.k8s.io")),
 ]
 

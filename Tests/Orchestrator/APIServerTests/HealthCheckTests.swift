@@ -1,5 +1,6 @@
 import Glibc
 import HTTPServer
+import KubeAPI
 import KubeKinds
 import Logging
 import Primitives
@@ -11,7 +12,7 @@ import Testing
 @Suite(.timeLimit(.minutes(1))) struct HealthCheckTests {
   private let cache: WatchCache = WatchCache(
     store: MemoryStore(), layout: { StorageLayout(prefixes: []) }, fieldIndex: { _, _ in [:] },
-    logger: Logger(label: "test"))
+    now: { Timestamp(secondsSinceEpoch: 0) }, logger: Logger(label: "test"))
 
   private func status(_ health: HealthChecks, _ path: String) -> Int? {
     RequestTarget(path).flatMap(health.answer)?.status

@@ -37,7 +37,7 @@ struct RoleTests {
     let prefixes = ["clusterroles", "clusterrolebindings", "roles", "rolebindings"].map { "/registry/\($0)/" }
     let cache = WatchCache(
       store: store, layout: { StorageLayout(prefixes: prefixes) }, fieldIndex: { _, _ in [:] },
-      logger: Logger(label: "test"))
+      now: { Timestamp(secondsSinceEpoch: 0) }, logger: Logger(label: "test"))
     let running = Task { await cache.run() }
     let roles = RoleAuthorizer(cache: cache)
     func verbs(of user: String) async throws -> [String] {

@@ -17,7 +17,7 @@ struct WatchCacheTests {
       store: store,
       layout: { StorageLayout(prefixes: ["/registry/pods/", "/registry/leases/"]) },
       fieldIndex: { _, value in ["spec.nodeName": value["spec"]["nodeName"].string ?? ""] },
-      logger: Logger(label: "test"))
+      now: { Timestamp(secondsSinceEpoch: 0) }, logger: Logger(label: "test"))
     let running = Task { await cache.run() }
     #expect(await cache.wait(for: .zero, atMost: .seconds(60)))
     try await body(cache)

@@ -44,7 +44,8 @@ struct DeleteHandler: Sendable {
       try plugins.admitDelete(name: object.name, of: call.resource, isAlone: false)
       let written = try await deleter.delete(
         key: object.key, name: object.name, of: call.resource, deletion, options)
-      if let written { deleted.append(written.object) }
+      // Kubernetes returns the objects as they were listed.
+      if written != nil { deleted.append(object) }
     }
     let objects = try await reader.converter.served(deleted, as: call.resource)
     return ListStream.response(objects, call, metadata: page.metadata, answers)

@@ -30,7 +30,9 @@ struct ObjectDeleter: Sendable {
       try await dynamicAdmission.admitDelete(of: old, from: resource, deletion, options)
       if isComplete {
         if let removed = try await pipeline.remove(old, of: resource, options) {
-          return .deleted(removed)
+          guard resource.isPod else { return .deleted(removed) }
+          object["metadata"]["resourceVersion"] = Value(String(removed.revision.rawValue))
+          return .deleted(StoredObject(removed, as: object))
         }
         continue
       }
@@ -50,8 +52,7 @@ struct ObjectDeleter: Sendable {
     _ object: inout Value, of resource: ResourceDefinition, _ deletion: DeleteOptions
   ) {
     let now = self.now()
-    let isPod = resource.groupResource == GroupResource(group: "", resource: "pods")
-    let grace = isPod ? Self.podGrace(object, deletion.gracePeriodSeconds) : 0
+    let grace = resource.isPod ? Self.podGrace(object, deletion.gracePeriodSeconds) : 0
     var finalizers = object["metadata"]["finalizers"].strings
     let own = ["orphan", "foregroundDeletion"]
     // Nobody collects what Events own: a finalizer for that would stay for ever.
@@ -65,20 +66,8 @@ struct ObjectDeleter: Sendable {
       object["metadata"]["finalizers"] = finalizers.isEmpty ? .null : Value(finalizers)
     }
     let isMarked = !object["metadata"]["deletionTimestamp"].isNull
-    if isMarked {
-      // A second deletion may only shorten the grace period.
-      let left = object["metadata"]["deletionGracePeriodSeconds"].integer ?? 0
-      if deletion.gracePeriodSeconds != nil && grace < left {
-        object["metadata"]["deletionTimestamp"] = Value(
-          now.adding(.seconds(grace)).description)
-        object["metadata"]["deletionGracePeriodSeconds"] = .integer(grace)
-      }
-    } else {
-      object["metadata"]["deletionTimestamp"] = Value(now.adding(.seconds(grace)).description)
-      object["metadata"]["deletionGracePeriodSeconds"] = .integer(grace)
-      if let generation = object["metadata"]["generation"].integer, generation > 0 {
-        object["metadata"]["generation"] = .integer(generation &+ 1)
-      }
+    if !isMarked || deletion.gracePeriodSeconds != nil { object.scheduleDeletion(graceSeconds: grace, now: now) }
+    if !isMarked {
       if resource.groupResource == GroupResource(group: "", resource: "namespaces") {
         object["status"]["phase"] = "Terminating"
         object["metadata"].remove("deletionGracePeriodSeconds")

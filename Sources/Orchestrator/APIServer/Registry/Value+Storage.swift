@@ -43,4 +43,21 @@ extension Value {
       && self["metadata"]["deletionGracePeriodSeconds"].integer ?? 0 == 0
       && (self["spec"]["finalizers"].isEmpty || self["kind"] != "Namespace" || self["apiVersion"] != "v1")
   }
+
+  /// Sets the deletionTimestamp and the grace period. A second deletion may only shorten the period, which still counts
+  /// from the first.
+  mutating func scheduleDeletion(graceSeconds: Int64, now: Timestamp) {
+    var (grace, end) = (graceSeconds, now.adding(.seconds(graceSeconds)))
+    if let formerEnd = self["metadata"]["deletionTimestamp"].timestamp {
+      let formerGrace = self["metadata"]["deletionGracePeriodSeconds"].integer ?? 0
+      guard grace < formerGrace else { return }
+      end = formerEnd.adding(.seconds(grace - Swift.min(formerGrace, Int64(Int32.max))))
+      // Zero would remove the object before its node has seen the change.
+      if end < now { (grace, end) = (Swift.min(grace, 1), now) }
+    } else if let generation = self["metadata"]["generation"].integer, generation > 0 {
+      self["metadata"]["generation"] = .integer(generation &+ 1)
+    }
+    self["metadata"]["deletionTimestamp"] = Value(end)
+    self["metadata"]["deletionGracePeriodSeconds"] = .integer(grace)
+  }
 }

@@ -187,7 +187,7 @@ public final class KubeAPIServer: Sendable {
       store: store,
       layout: { scheme().storage },
       fieldIndex: { prefix, value in scheme().storage.fields(of: value, prefix: prefix) },
-      executor: EventLoopExecutor(storeLoop), logger: logger)
+      executor: EventLoopExecutor(storeLoop), now: environment.now, logger: logger)
     source.follow(cache)
     let roles = RoleAuthorizer(cache: cache, authorizesNodes: access.authorizesNodes)
     let accountTokens = try credentials.accountTokens(configuration)

@@ -1,3 +1,4 @@
+import KubeAPI
 import Primitives
 
 /// What the cache holds of one resource: its objects, its last events, and who waits for the next ones.
@@ -76,12 +77,12 @@ struct CachedResource {
   ///
   /// - Parameter ended: gets the watchers whose queue is full; they are out of the buckets already.
   mutating func apply(
-    key: String, object: StoredObject?, revision: Revision, ended: inout [Watcher]
+    key: String, object: StoredObject?, revision: Revision, now: () -> Timestamp, ended: inout [Watcher]
   ) {
     let previous = replace(key, by: object)
+    guard let told = object ?? previous?.removed(at: revision, now: now) else { return }
     // No write begins with that version any more, and its value is still in the processor's cache.
     previous?.forgetValue()
-    guard let told = object ?? previous.map({ StoredObject($0, revision: revision) }) else { return }
     let event = WatchCache.Event(revision: revision, object: told, previous: previous, isDeletion: object == nil)
     record(event)
     var places: [WatchCache.Bucket] = [

@@ -65,7 +65,7 @@ public final class StoredObject: Sendable {
   }
 
   /// A copy of an object at another revision: what a deletion's event carries.
-  init(_ other: StoredObject, revision: Revision) {
+  init(_ other: StoredObject, revision: Revision, changedTo changed: Value? = .none) {
     key = other.key
     name = other.name
     namespace = other.namespace
@@ -73,13 +73,15 @@ public final class StoredObject: Sendable {
     self.revision = revision
     labels = other.labels
     fields = other.fields
-    if let json = Self.respliced(other.json, from: other.revision, to: revision) {
-      packed = other.packed.isPacked ? PackedJSON(json, like: other.packed) : PackedJSON(plain: json)
-      return
+    let json: [UInt8]
+    if case .none = changed, let respliced = Self.respliced(other.json, from: other.revision, to: revision) {
+      json = respliced
+    } else {
+      var value: Value = changed ?? other.value
+      value["metadata"]["resourceVersion"] = Value(String(revision.rawValue))
+      json = value.json
     }
-    var value = other.value
-    value["metadata"]["resourceVersion"] = Value(String(revision.rawValue))
-    packed = PackedJSON(plain: value.json)
+    packed = other.packed.isPacked ? PackedJSON(json, like: other.packed) : PackedJSON(plain: json)
   }
 
   /// A copy of an object with other fields for selectors.
@@ -106,6 +108,17 @@ public final class StoredObject: Sendable {
     labels = value["metadata"]["labels"]
     self.fields = fields ?? other.fields
     packed = PackedJSON(plain: value.json)
+  }
+
+  /// The object of the DELETED event.
+  ///
+  /// Kubernetes stores a pod's last deletionTimestamp before it removes the pod, and watchers use the field to tell a
+  /// deletion from a pod that has left their selector. Setting it here saves that write.
+  func removed(at revision: Revision, now: () -> Timestamp) -> StoredObject {
+    guard key.hasPrefix("/registry/pods/") else { return StoredObject(self, revision: revision) }
+    var pod = value
+    pod.scheduleDeletion(graceSeconds: 0, now: now())
+    return StoredObject(self, revision: revision, changedTo: pod)
   }
 
   /// O(n) where it is packed.

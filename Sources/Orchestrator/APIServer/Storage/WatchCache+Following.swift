@@ -217,7 +217,7 @@ extension WatchCache {
           state.resources[prefix, default: CachedResource()].interrupt(key: key, revision: revision, ended: &ended)
         }
         state.resources[prefix, default: CachedResource(oldest: beginning)].apply(
-          key: key, object: object, revision: revision, ended: &ended)
+          key: key, object: object, revision: revision, now: now, ended: &ended)
         state.followed[prefix]?.note(state.lastChange(below: prefix))
       }
       if let last = changes.last, last.record.modRevision > state.revision {

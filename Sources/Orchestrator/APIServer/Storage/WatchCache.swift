@@ -135,18 +135,21 @@ final class WatchCache: Sendable {
   let root: String
   let layout: @Sendable () -> StorageLayout
   let fieldIndex: FieldIndex
+  let now: @Sendable () -> Timestamp
   let logger: Logger
 
   init(
     store: any ObjectStore, root: String = "/registry/",
     layout: @escaping @Sendable () -> StorageLayout,
-    fieldIndex: @escaping FieldIndex, executor: (any TaskExecutor)? = nil, logger: Logger
+    fieldIndex: @escaping FieldIndex, executor: (any TaskExecutor)? = nil,
+    now: @escaping @Sendable () -> Timestamp, logger: Logger
   ) {
     self.executor = executor
     self.store = store
     self.root = root
     self.layout = layout
     self.fieldIndex = fieldIndex
+    self.now = now
     self.logger = logger
   }
 

@@ -30,6 +30,10 @@ struct LimitRangeStrategy: ResourceStrategy {
     }
   }
 
+  func prepareForCreate(_ range: inout Value) {
+    if range["metadata"]["name"].isEmpty { range["metadata"]["name"] = range["metadata"]["uid"] }
+  }
+
   func validate(_ range: Value) -> [FieldError] {
     var errors = FieldErrors()
     var types: Set<String> = []

@@ -44,7 +44,9 @@ struct PersistentVolumeClaimStrategy: ResourceStrategy {
   private static func alignSources(_ spec: inout Value) {
     let (old, new) = (spec["dataSource"], spec["dataSourceRef"])
     if new.isNull, !old.isNull {
-      spec["dataSourceRef"] = old
+      // Kubernetes ignores an invalid `dataSource`, and charts send an empty one.
+      let isInvalid = old["apiGroup"].isEmpty && old["kind"] != "PersistentVolumeClaim"
+      if isInvalid { spec.remove("dataSource") } else { spec["dataSourceRef"] = old }
     } else if old.isNull, !new.isNull, new["namespace"].isEmpty {
       spec["dataSource"] = new
     }
