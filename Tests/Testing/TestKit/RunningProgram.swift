@@ -14,7 +14,8 @@ public final class RunningProgram: Sendable {
   private let folder: TestFolder
   private let reaped: Mutex<Int32?> = Mutex(nil)
 
-  init(path: String, arguments: [String], input text: String?, environment: [String: String], directory: String?) throws {
+  init(path: String, arguments: [String], input text: String?, environment: [String: String], directory: String?) throws
+  {
     let folder = TestFolder()
     func file(_ name: String, _ text: String = "") throws -> FileHandle {
       let url = URL(filePath: "\(folder.path)/\(name)")

@@ -50,14 +50,11 @@ struct RunDirectory: Sendable {
   /// The lasting parts, found by their working directory. One has no file if the disk was full at its start, or if
   /// `martlet up` was killed just then.
   func lastingProcesses() -> [Process] {
-    var own = stat()
-    guard stat(path, &own) == 0 else { return [] }
-    return Disk.names(in: "/proc").compactMap { entry in
-      var other = stat()
-      guard let pid = pid_t(entry), stat("/proc/\(pid)/cwd", &other) == 0,
-        (other.st_dev, other.st_ino) == (own.st_dev, own.st_ino), let birth = Self.birth(of: pid),
+    Disk.names(in: "/proc").compactMap { entry in
+      guard let pid = pid_t(entry), let birth = Self.birth(of: pid),
         let command = try? Disk.read("/proc/\(pid)/cmdline"),
-        let part = PartName.lastingSubcommands.first(where: { command.starts(with: "martlet\0\($0)\0".utf8) })
+        let part = PartName.lastingSubcommands.first(where: { command.starts(with: "martlet\0\($0)\0".utf8) }),
+        Disk.isSameFile("/proc/\(pid)/cwd", path)
       else { return nil }
       return Process(name: part, pid: pid, birth: birth)
     }

@@ -15,9 +15,7 @@ enum CtlProcess {
     child.environment = ProcessInfo.processInfo.environment.merging(environment) { $1 }.map { "\($0)=\($1)" }
     (child.input, child.output, child.error) = (STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO)
     // A child starts with no signal ignored. Under nohup, it must stay out of reach of the shell's SIGHUP.
-    let onHangup = signal(SIGHUP, SIG_IGN)
-    signal(SIGHUP, onHangup)
-    child.hasOwnProcessGroup = onHangup != nil
+    child.hasOwnProcessGroup = TerminationSignal.isHangupIgnored
     do {
       let status = ChildProcess.wait(for: try child.spawn())
       return status & 0x7F == 0 ? status >> 8 : status & 0x7F

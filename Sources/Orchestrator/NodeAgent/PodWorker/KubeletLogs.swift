@@ -30,7 +30,7 @@ struct KubeletLogs: Sendable {
     let lock = try Descriptor(opening: Self.root, O_RDONLY | O_DIRECTORY)
     guard flock(lock.number, LOCK_EX | LOCK_NB) == 0 else { throw SystemError("lock", Self.root) }
     defer { flock(lock.number, LOCK_UN) }
-    for (own, place) in directories where !Self.isSame(own, place) {
+    for (own, place) in directories where !Disk.isSameFile(own, place) {
       // The mount of a data directory that was deleted without a cleanup.
       var info = stat()
       if stat(place, &info) == 0, info.st_nlink == 0 { _ = clinux_unmount_lazily(place) }
@@ -43,7 +43,7 @@ struct KubeletLogs: Sendable {
   }
 
   func unmount() {
-    for (own, place) in directories where Self.isSame(own, place) {
+    for (own, place) in directories where Disk.isSameFile(own, place) {
       if clinux_unmount_lazily(place) == 0 { rmdir(place) }
     }
   }
@@ -53,9 +53,9 @@ struct KubeletLogs: Sendable {
     var result = mounts
     for (index, mount) in mounts.enumerated()
     where mount.source.hasPrefix(Self.root) && mount.part.isEmpty && mount.propagation != .both {
-      for (own, place) in directories where Disk.exists(own) && !Self.isSame(own, place) {
-        if Self.isSame(mount.source, place) { result[index].source = own }
-        guard Self.isSame(mount.source, Self.root), Disk.kind(place) == .directory else { continue }
+      for (own, place) in directories where Disk.exists(own) && !Disk.isSameFile(own, place) {
+        if Disk.isSameFile(mount.source, place) { result[index].source = own }
+        guard Disk.isSameFile(mount.source, Self.root), Disk.kind(place) == .directory else { continue }
         var inner = mount
         (inner.source, inner.target) = (own, mount.target + place.dropFirst(Self.root.count))
         if !mounts.contains(where: { $0.target == inner.target }) { result.append(inner) }
@@ -78,10 +78,5 @@ struct KubeletLogs: Sendable {
       guard let target = Disk.target(ofLink: link) else { continue }
       if !Disk.exists(paths.logs + target.dropFirst(Self.pods.count)) { unlink(link) }
     }
-  }
-
-  private static func isSame(_ first: String, _ second: String) -> Bool {
-    var (a, b) = (stat(), stat())
-    return stat(first, &a) == 0 && stat(second, &b) == 0 && (a.st_dev, a.st_ino) == (b.st_dev, b.st_ino)
   }
 }

@@ -9,6 +9,11 @@ public enum Disk {
 
   public static func exists(_ path: String) -> Bool { access(path, F_OK) == 0 }
 
+  public static func isSameFile(_ first: String, _ second: String) -> Bool {
+    var (a, b) = (stat(), stat())
+    return stat(first, &a) == 0 && stat(second, &b) == 0 && (a.st_dev, a.st_ino) == (b.st_dev, b.st_ino)
+  }
+
   /// The path that a path leads to, without links; nil if there is none.
   public static func realPath(_ path: String) -> String? {
     guard let pointer = realpath(path, nil) else { return nil }

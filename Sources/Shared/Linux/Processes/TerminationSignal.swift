@@ -30,10 +30,13 @@ public enum TerminationSignal {
   /// Catches SIGHUP as well, unless it is ignored, as under nohup.
   public static func installWithHangup() {
     install()
+    if !isHangupIgnored { handle(SIGHUP) }
+  }
+
+  public static var isHangupIgnored: Bool {
     var current = sigaction()
     sigaction(SIGHUP, nil, &current)
-    let handler = unsafeBitCast(current.__sigaction_handler.sa_handler, to: Int.self)
-    if handler != unsafeBitCast(SIG_IGN, to: Int.self) { handle(SIGHUP) }
+    return unsafeBitCast(current.__sigaction_handler.sa_handler, to: Int.self) == unsafeBitCast(SIG_IGN, to: Int.self)
   }
 
   /// Returns when a signal has come, or when the task is cancelled.

@@ -122,7 +122,8 @@ extension StoreConformance {
     func lockedCommand() throws {
       let cluster = try StoreCluster(.martlet)
       let locker = try Peers.martlet!.start([
-        "ctl", "--endpoints", cluster.endpoints, "lock", "l", "--", "sh", "-c", "sleep 100 & cut -d' ' -f5 /proc/$!/stat",
+        "ctl", "--endpoints", cluster.endpoints, "lock", "l", "--", "sh", "-c",
+        "sleep 100 & cut -d' ' -f5 /proc/$!/stat",
       ])
       defer { kill(-locker.processID, SIGKILL) }
       #expect(locker.waitUntilExit(seconds: 10) && locker.status == 0, "\(locker.errors)")

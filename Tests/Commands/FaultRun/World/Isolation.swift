@@ -73,7 +73,9 @@ enum Tool {
   @discardableResult
   static func run(_ name: String, _ arguments: [String], input: String = "") throws -> String {
     let outcome = try Program(path: required(name)).run(arguments, input: input, seconds: 60)
-    guard outcome.status == 0 else { throw ProgramError("\(name) \(arguments.joined(separator: " ")): \(outcome.errors)") }
+    guard outcome.status == 0 else {
+      throw ProgramError("\(name) \(arguments.joined(separator: " ")): \(outcome.errors)")
+    }
     return outcome.output
   }
 }
