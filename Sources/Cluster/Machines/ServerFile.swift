@@ -66,8 +66,6 @@ public struct ServerFile: Sendable {
       do {
         var configuration = try Kubeconfig(path: kubeconfig)
         configuration.servers = found
-        // Watches move over: a later failure of their server would not be seen by the new connections.
-        client.reconnect()
         try client.replaceConfiguration(by: configuration)
         known = configuration
         log.info(

@@ -111,6 +111,14 @@ public final class HTTPConnectionPool: Sendable {
     for channel in open.withLock({ Array($0.values) }) { channel.close(promise: nil) }
   }
 
+  /// Closes the idle connections now, and those in use after `delay`.
+  public func cut(after delay: TimeAmount) {
+    close()
+    for channel in open.withLock({ Array($0.values) }) {
+      channel.eventLoop.scheduleTask(in: delay) { channel.close(promise: nil) }
+    }
+  }
+
   private func takeIdle() -> Connection? {
     idle.withLock { connections in
       while !connections.isEmpty {

@@ -6,7 +6,7 @@ import Synchronization
 import TestKit
 
 /// Answers `GET /N` with N bytes and `GET /never` not at all; `/drop` closes the connection, `/busy` answers 503,
-/// `/refused` 401, and `/begin` begins an answer that doesn't end.
+/// `/refused` 401, `/slow` takes half a second, and `/begin` begins an answer that doesn't end.
 final class ScriptedServer: Sendable {
   private let count = Mutex(0)
   private let seen = Mutex<[(path: String, token: String, head: String)]>([])
@@ -59,6 +59,11 @@ final class ScriptedServer: Sendable {
       text = ""
       switch path {
       case "drop": context.close(promise: nil)
+      case "slow":
+        let channel = context.channel
+        channel.eventLoop.scheduleTask(in: .milliseconds(500)) {
+          channel.writeAndFlush(ByteBuffer(string: "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"), promise: nil)
+        }
       case "busy":
         context.writeAndFlush(
           wrapOutboundOut(

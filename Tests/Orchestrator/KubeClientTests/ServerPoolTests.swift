@@ -80,6 +80,23 @@ struct ServerPoolTests {
     }
   }
 
+  @Test("a healthy one that is left finishes its writes, and then loses its watches", arguments: [false, true])
+  func leaving(forOtherServers: Bool) async throws {
+    try await withServers(2) { (pool, servers) async throws in
+      #expect(try await get(pool, "/busy") == 503)
+      let watch = try await pool.send(OutgoingRequest(method: "GET", target: "/begin"), isRepeatable: true)
+      let write = Task { try await post(pool, "/slow") }
+      while !servers[1].requests.contains("slow") { try await Task.sleep(for: .milliseconds(5)) }
+      if forOtherServers {
+        try pool.replace(by: configuration([Kubeconfig.Server(host: "127.0.0.1", port: 1)]))
+      } else {
+        await pool.returnToFirst()
+      }
+      #expect(try await write.value == 200)
+      await #expect(throws: HTTPClientError.self) { try await watch.body.collect(limit: 100) }
+    }
+  }
+
   @Test("all are asked before a request fails, each once")
   func none() async throws {
     try await withServers(3) { (pool, servers) async throws in
@@ -105,6 +122,19 @@ struct ServerPoolTests {
     return response.status
   }
 
+  private func configuration(_ addresses: [Kubeconfig.Server]) throws -> Kubeconfig {
+    var configuration = try Kubeconfig(
+      text: """
+        current-context: x
+        contexts: [{name: x, context: {cluster: c, user: u}}]
+        clusters: [{name: c, cluster: {server: 'https://127.0.0.1'}}]
+        users: [{name: u, user: {token: secret}}]
+        """, directory: "")
+    configuration.authorityPEM = try #require(Certificate.shared).pem
+    configuration.servers = addresses
+    return configuration
+  }
+
   private func withServers(
     _ count: Int, patience: TimeAmount? = nil,
     _ body: (ServerPool, [ScriptedServer]) async throws -> Void
@@ -117,17 +147,8 @@ struct ServerPoolTests {
       addresses.append(Kubeconfig.Server(host: "127.0.0.1", port: try await server.start()))
       servers.append(server)
     }
-    var configuration = try Kubeconfig(
-      text: """
-        current-context: x
-        contexts: [{name: x, context: {cluster: c, user: u}}]
-        clusters: [{name: c, cluster: {server: 'https://127.0.0.1'}}]
-        users: [{name: u, user: {token: secret}}]
-        """, directory: "")
-    configuration.authorityPEM = certificate.pem
-    configuration.servers = addresses
     do {
-      try await body(try ServerPool(configuration, patience: patience), servers)
+      try await body(try ServerPool(configuration(addresses), patience: patience), servers)
     } catch {
       for server in servers { try? await server.stop() }
       throw error

@@ -55,7 +55,7 @@ public final class APIClient: Sendable {
     }
   }
 
-  /// Goes on with other servers or credentials; requests under way end as they began.
+  /// Goes on with other servers or credentials; requests under way end as they began. Watches follow to other servers.
   ///
   /// - Throws: as `init`; then nothing changes.
   public func replaceConfiguration(by configuration: Kubeconfig) throws {
@@ -68,7 +68,7 @@ public final class APIClient: Sendable {
   /// Closes all connections to the server in use: behind one address there may be others than the one that hangs.
   public func reconnect() { servers.cut() }
 
-  /// Goes back to the first server, if another is in use and the first is ready again. Requests under way fail.
+  /// Goes back to the first server, if another is in use and the first is ready again. Watches follow.
   public func returnToFirstServer() async { await servers.returnToFirst() }
 
   // MARK: Reading

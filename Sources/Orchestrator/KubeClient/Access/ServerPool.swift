@@ -17,6 +17,8 @@ final class ServerPool: Sendable {
     /// How long a server has to say that it is ready again, and in how many bytes.
     static let probe = TimeAmount.seconds(2)
     static let probeBytes = 64 << 10
+    /// How long requests may go on at a healthy server that is left. Then its watches are cut.
+    static let drain = TimeAmount.seconds(3)
     /// More than all workers of the controller manager use at once: a handshake costs as much as several requests.
     static let idleConnections = 256
   }
@@ -81,7 +83,8 @@ final class ServerPool: Sendable {
     return nil
   }
 
-  /// Goes on with other servers or other credentials. What is under way ends as it began.
+  /// Goes on with other servers or other credentials. What is under way ends as it began, but with other servers
+  /// watches move over: a later failure of their server would not be seen by the new connections.
   ///
   /// - Throws: if the certificates or keys can't be used; then nothing changes.
   func replace(by configuration: Kubeconfig) throws {
@@ -90,7 +93,9 @@ final class ServerPool: Sendable {
       defer { state = new }
       return state
     }
-    for pool in old.pools { pool.close() }
+    for pool in old.pools {
+      if old.configuration.servers == configuration.servers { pool.close() } else { pool.cut(after: Limits.drain) }
+    }
   }
 
   var certificatePEM: [UInt8]? { state.withLock { $0.configuration.certificatePEM } }
@@ -110,7 +115,7 @@ final class ServerPool: Sendable {
       defer { state.current = 0 }
       return state.pools[state.current]
     }
-    other?.cut()
+    other?.cut(after: Limits.drain)
   }
 
   /// Sends a request, at most once to each server.
