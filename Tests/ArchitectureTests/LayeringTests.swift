@@ -134,7 +134,7 @@ import Testing
 
   /// `RunningProgram` says why. The two exceptions start their children from a program's only thread.
   @Test func nothingUsesFoundationsProcess() throws {
-    let files = try Self.targets.filter { $0.name != "ArchitectureTests" }.flatMap { try $0.files() }
+    let files = try Manifest.ours.targets.values.filter { $0.name != "ArchitectureTests" }.flatMap { try $0.files() }
     let users = files.filter { strstr($0.text, " Process()") != nil || strstr($0.text, " Process.run(") != nil }
     #expect(users.map(\.name).sorted() == ["LoadGenerator/Probe.swift", "martlet-faults/Isolation.swift"])
   }

@@ -356,7 +356,7 @@ struct SampleSnapshot {
       let path = folder.path + "/sample.lz4"
       let bytes = try #require(disk.contents(of: file.path))
       try Data(bytes).write(to: URL(fileURLWithPath: path))
-      try Program(path: Self.lz4).setUp(["-d", "-q", path, path + ".plain"])
+      try Program(path: Self.lz4).setUp(["-d", "-f", "-q", path, path + ".plain"])
       let contents = sample.contents
       let plain = contents.keys.sorted().flatMap { contents[$0] ?? [] }
       #expect(FileManager.default.contents(atPath: path + ".plain") == Data(plain))
