@@ -87,12 +87,10 @@ final class AddOnController: Sendable {
   /// A node's name server. The hint keeps queries on their node. `internalTrafficPolicy` would do that too, but would
   /// stay in the Service when a user applies CoreDNS's over it.
   private static func endpoint(_ object: Value) -> Value? {
-    let runtime = object["status"]["nodeInfo"]["containerRuntimeVersion"].string ?? ""
-    let gateway = CIDR.assigned(to: object).flatMap { $0.size > 2 ? $0[1] : nil }
-    guard runtime.hasPrefix("crun:") || runtime.hasSuffix("+martlet"),
-      let address = NameServerLink.address(of: object) ?? gateway
-    else { return nil }
     let node = NodeView(object)
+    let gateway = CIDR.assigned(to: object).flatMap { $0.size > 2 ? $0[1] : nil }
+    guard node.hasMartletAgent == true, let address = NameServerLink.address(of: object) ?? gateway
+    else { return nil }
     return [
       "addresses": [Value("\(address)")], "conditions": ["ready": Value(node.isReady)],
       "nodeName": Value(node.name), "hints": ["forNodes": [["name": Value(node.name)]]],

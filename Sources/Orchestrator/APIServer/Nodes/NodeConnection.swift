@@ -94,8 +94,7 @@ final class NodeConnector: Sendable {
       self.port = port
       let parsed = hosts.prefix(Limits.addresses).map { try? SocketAddress(ipAddress: $0, port: port) }
       candidates = parsed[0] == nil ? [] : parsed.compactMap { $0 }
-      let runtime = node["status"]["nodeInfo"]["containerRuntimeVersion"].string ?? ""
-      isKubelet = !runtime.isEmpty && !runtime.hasPrefix("crun://") && !runtime.hasSuffix("+martlet")
+      isKubelet = NodeView(node).hasMartletAgent == false
       servingKey = node["metadata"]["annotations"][CertificateText.servingKeyAnnotation].string
     }
   }

@@ -15,6 +15,12 @@ public struct NodeView: ObjectView {
   public func address(_ type: String) -> String? {
     object["status"]["addresses"].elements.first { $0["type"].string == type }?["address"].string
   }
+
+  /// Whether Martlet's agent runs the node, and not a kubelet; nil until the node has reported its runtime.
+  public var hasMartletAgent: Bool? {
+    let runtime = object["status"]["nodeInfo"]["containerRuntimeVersion"].string ?? ""
+    return runtime.isEmpty ? nil : runtime.hasPrefix("crun://") || runtime.hasSuffix("+martlet")
+  }
 }
 
 public struct DeploymentView: ObjectView {
