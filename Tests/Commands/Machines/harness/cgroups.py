@@ -1,5 +1,6 @@
 """A cgroup of one name in every hierarchy, of version 1 or 2."""
 
+import contextlib
 import errno
 import os
 import time
@@ -56,6 +57,16 @@ def set_cpu_weight(name: str, processes: int) -> None:
                 (hierarchy.base / name / file).write_text(str(one * processes))
 
 
+def thaw(name: str) -> None:
+    """Runtimes freeze a container for a moment, and under version 1 a frozen process outlives SIGKILL."""
+    for hierarchy in hierarchies():
+        if (hierarchy.base / name / "freezer.state").exists():
+            for group, _, _ in os.walk(hierarchy.base / name):
+                # A runtime that is still dying may remove the group.
+                with contextlib.suppress(OSError):
+                    Path(group, "freezer.state").write_text("THAWED")
+
+
 def remove(name: str) -> None:
     """Removes the cgroup and all below it. Their processes must have been killed."""
     deadline = time.monotonic() + 30
@@ -68,4 +79,5 @@ def remove(name: str) -> None:
                 except OSError as error:
                     if error.errno != errno.EBUSY or time.monotonic() > deadline:
                         raise
+                    thaw(name)
                     time.sleep(0.05)

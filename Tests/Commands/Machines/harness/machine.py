@@ -11,6 +11,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import time
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Mapping, Sequence
@@ -267,7 +268,9 @@ class Machine:
         self._holder.kill()
         self._holder.wait()
         # The script inherits the init, which ends when all its processes have.
-        os.waitpid(self._init_pid, 0)
+        while os.waitpid(self._init_pid, os.WNOHANG)[0] == 0:
+            cgroups.thaw(self._cgroup)
+            time.sleep(0.01)
         self._holder = None
         cgroups.remove(self._cgroup)
         if self._has_interface:
