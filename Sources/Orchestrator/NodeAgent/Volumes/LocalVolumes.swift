@@ -8,8 +8,7 @@ import Logging
 ///
 /// A claim of a class with the provisioner `martlet.io/local` gets a directory on the node that the scheduler has
 /// chosen for its first pod, and pods that use the claim go to that node from then on. When the claim is gone, so is the
-/// directory, unless the class says `Retain`. Nothing but a released volume is ever removed: a directory whose volume
-/// isn't in the API stays.
+/// directory, unless the class says `Retain`. See ``LocalVolumeRemoval``.
 public final class LocalVolumes: Sendable {
   private let nodeName: String
   private let directory: String
@@ -18,9 +17,10 @@ public final class LocalVolumes: Sendable {
   private let log: Logger
   private let claims: Informer
   private let volumes: Informer
+  private let removal: LocalVolumeRemoval
 
   private static let hostKey = "kubernetes.io/hostname"
-  private static let provisionedKey = "pv.kubernetes.io/provisioned-by"
+  static let provisionedKey: String = "pv.kubernetes.io/provisioned-by"
 
   /// - Parameter directory: holds a directory for each volume.
   init(nodeName: String, directory: String, client: APIClient, events: EventRecorder, log: Logger) {
@@ -32,6 +32,12 @@ public final class LocalVolumes: Sendable {
     claims = Informer(.volumeClaims, client: client, log: log)
     volumes = Informer(
       .volumes, client: client, labelSelector: "\(Self.hostKey)=\(nodeName)", log: log)
+    removal = LocalVolumeRemoval(
+      directory: directory,
+      fetchClaim: {
+        try await client.get(.volumeClaims, namespace: $0["namespace"].string, name: $0["name"].string ?? "")
+      },
+      delete: { try await client.delete(.volumes, name: $0, uid: $1, resourceVersion: $2) })
   }
 
   /// Runs until the task is cancelled.
@@ -53,14 +59,20 @@ public final class LocalVolumes: Sendable {
     let maker = Reconciler(name: "local-volumes", queue: wanted, workers: 1, log: log) { [self] in
       try await provide($0)
     }
+    // Apart from the remover: a large directory takes minutes.
+    let sweeper = Reconciler<String>(name: "deleted-local-volumes", workers: 1, log: log) { [removal] _ in
+      try await removal.emptyTrash()
+    }
+    sweeper.queue.add(directory)
     let remover = Reconciler(name: "released-local-volumes", queue: released, workers: 1, log: log) { [self] in
-      try await remove($0)
+      if try await remove($0) { sweeper.queue.add(directory) }
     }
     await withTaskGroup(of: Void.self) { group in
       group.addTask { await self.claims.run() }
       group.addTask { await self.volumes.run() }
       group.addTask { await maker.run() }
       group.addTask { await remover.run() }
+      group.addTask { await sweeper.run() }
     }
   }
 
@@ -68,13 +80,18 @@ public final class LocalVolumes: Sendable {
 
   // MARK: Making
 
+  private func waitsForNode(_ claim: VolumeClaimView) -> Bool {
+    !claim.isBeingDeleted && claim.volumeName.isEmpty && claim.selectedNode == nodeName
+      && claim.annotations[VolumeClaimView.provisionerKey].string == StorageClassView.localProvisioner
+  }
+
   private func provide(_ key: ObjectKey) async throws {
-    guard let claim = claims.get(key).map(VolumeClaimView.init), !claim.isBeingDeleted,
-      claim.volumeName.isEmpty, claim.selectedNode == nodeName,
-      claim.annotations[VolumeClaimView.provisionerKey].string == StorageClassView.localProvisioner
-    else { return }
+    guard let cached = claims.get(key), waitsForNode(VolumeClaimView(cached)) else { return }
+    // For a claim that is gone, a new PersistentVolume would be released at once and take a retained directory along.
+    let claim = VolumeClaimView(try await client.get(.volumeClaims, namespace: key.namespace, name: key.name))
+    guard waitsForNode(claim) else { return }
     let kind = try await client.get(.storageClasses, name: claim.className)
-    if let problem = Self.problem(with: claim) {
+    if let problem = Self.problem(with: claim) ?? Self.problem(with: StorageClassView(kind)) {
       return events.record(
         claim.object, .warning, reason: "ProvisioningFailed",
         message: "failed to provision volume with StorageClass \"\(claim.className)\": \(problem)")
@@ -112,9 +129,26 @@ public final class LocalVolumes: Sendable {
     let spec = claim.object["spec"]
     if spec["volumeMode"] == "Block" { return "local volumes are directories: volumeMode Block is not supported" }
     if !spec["selector"].isNull { return "claim Selector is not supported" }
+    for field in ["dataSource", "dataSourceRef"] where !spec[field].isEmpty {
+      return "local volumes start empty: \(field) is not supported"
+    }
+    if !spec["volumeAttributesClassName"].isEmpty { return "volumeAttributesClassName is not supported" }
     let modes = spec["accessModes"].strings.filter { !["ReadWriteOnce", "ReadWriteOncePod"].contains($0) }
     return modes.isEmpty
       ? nil : "local volumes belong to one node: access mode \(modes[0]) is not supported"
+  }
+
+  static func problem(with kind: StorageClassView) -> String? {
+    if let parameter = kind.object["parameters"].members.first {
+      return "local volumes have no parameters: \"\(parameter.key)\" is not supported"
+    }
+    let options = kind.object["mountOptions"].strings.flatMap { $0.split { $0 == "," || $0 == " " }.map(String.init) }
+    // Defaults, and hints that only save writes.
+    let harmless = ["defaults", "rw", "exec", "suid", "dev", "async", "noatime", "nodiratime", "relatime", "discard"]
+    let known = harmless + PodVolumes.restrictions(among: options)
+    return options.first { !known.contains($0) }.map {
+      "local volumes are directories: mount option \"\($0)\" is not supported"
+    }
   }
 
   static func volume(
@@ -170,7 +204,7 @@ public final class LocalVolumes: Sendable {
       // The store must not name a path that a power loss takes back.
       try Disk.syncName(of: new)
       let patch: Value = [
-        "metadata": ["labels": [hostKey: Value(heir)]],
+        "metadata": ["uid": volume["metadata"]["uid"], "labels": [hostKey: Value(heir)]],
         "spec": ["local": ["path": Value(new)], "nodeAffinity": affinity(to: heir)],
       ]
       try await client.patch(.volumes, name: name, .merge, patch)
@@ -181,17 +215,18 @@ public final class LocalVolumes: Sendable {
 
   // MARK: Removing
 
-  private func remove(_ key: ObjectKey) async throws {
-    guard let volume = volumes.get(key), volume["status"]["phase"] == "Released",
-      volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete",
-      volume["metadata"]["annotations"][Self.provisionedKey].string == StorageClassView.localProvisioner,
-      // Only what was made here, whatever the object says now.
-      volume["spec"]["local"]["path"].string == path(of: key.name), !key.name.contains("/")
-    else { return }
-    try Disk.removeTree(path(of: key.name))
-    do {
-      try await client.delete(.volumes, name: key.name, uid: volume["metadata"]["uid"].string)
-    } catch let error as StatusError where error.code == 404 {}
+  /// Returns whether there are new files in the trash.
+  private func remove(_ key: ObjectKey) async throws -> Bool {
+    guard let volume = volumes.get(key).map(VolumeView.init) else {
+      if Disk.exists(path(of: key.name)) {
+        log.warning(
+          "keeping {path}: its PersistentVolume is gone, and may have been retained",
+          metadata: ["path": "\(path(of: key.name))"])
+      }
+      return false
+    }
+    guard try await removal.discard(volume) else { return false }
     log.info("removed volume {volume}, whose claim is gone", metadata: ["volume": "\(key.name)"])
+    return true
   }
 }
