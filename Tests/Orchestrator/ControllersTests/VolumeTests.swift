@@ -81,6 +81,43 @@ struct VolumeTests {
     #expect(decide(Self.claim(), [Self.volume("old", "2Gi", claim: old)], Self.kind("x")) == "ask x")
   }
 
+  @Test("A claim that names a free volume gets it only if it fits")
+  func named() {
+    func outcome(_ spec: Value, size: String = "2Gi", phase: String = "Pending") -> Substring {
+      decide(Self.claim(size: size, volume: "v", phase: phase, spec), [Self.volume("v", "2Gi")])
+        .trimmingPrefix("Cannot bind to requested volume \"v\": ")
+    }
+    #expect(outcome([:]) == "bind v")
+    #expect(outcome([:], size: "3Gi") == "requested PV is too small")
+    #expect(outcome(["storageClassName": ""]) == "storageClassName does not match")
+    #expect(outcome(["volumeAttributesClassName": "gold"]) == "volumeAttributesClassName does not match")
+    #expect(outcome(["volumeMode": "Block"]) == "incompatible volumeMode")
+    #expect(outcome(["accessModes": ["ReadWriteMany"]]) == "incompatible accessMode")
+    for phase in ["Bound", "Lost"] { #expect(outcome(["storageClassName": ""], phase: phase) == "bind v") }
+    var deleted = Self.volume("v", "2Gi").object
+    deleted["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+    #expect(decide(Self.claim(volume: "v"), [VolumeView(deleted)]).contains("marked for deletion"))
+  }
+
+  @Test("A deleted claim waits for a finished pod, unless that waits for the claim")
+  func protection() {
+    var pod: Value = ["apiVersion": "v1", "kind": "Pod", "metadata": ["name": "job", "uid": "8"]]
+    var claim: Value = ["metadata": ["name": "job-v"]]
+    func isHeld() -> Bool { ClaimPlan.isHeld(VolumeClaimView(claim), by: PodView(pod)) }
+    pod["spec"]["volumes"] = [["name": "v", "persistentVolumeClaim": ["claimName": "job-v"]]]
+    #expect(!isHeld())
+    pod["spec"]["nodeName"] = "a"
+    pod["status"]["phase"] = "Succeeded"
+    #expect(isHeld())
+    pod["spec"]["volumes"] = [["name": "v", "ephemeral": [:]]]
+    #expect(!isHeld())
+    claim["metadata"]["ownerReferences"] = [OwnerReference(controller: pod).value]
+    pod["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+    #expect(isHeld())
+    pod["metadata"]["deletionGracePeriodSeconds"] = 0
+    #expect(!isHeld())
+  }
+
   @Test("A class that waits for the pod gets a volume where the pod goes")
   func waiting() {
     let volumes = [Self.volume("here", "2Gi", node: "a"), Self.volume("there", "3Gi", node: "b")]
@@ -103,6 +140,7 @@ struct VolumeTests {
     #expect(
       decide(Self.claim(volume: "mine"), [other])
         == "volume \"mine\" already bound to a different claim.")
+    #expect(decide(Self.claim(), [], Self.kind(StorageClassView.localProvisioner)).hasSuffix("WaitForFirstConsumer"))
     let asked = ClaimPlan.provision(by: "example.com/disks").notice
     #expect(asked?.reason == "ExternalProvisioning" && asked?.message.contains("'example.com/disks'") == true)
     #expect(ClaimPlan.bind(volume: "mine").notice == nil)

@@ -150,7 +150,7 @@ final class AttachDetachController: Sendable {
           memory.requested.insert(node)
           try await attach(id, volume: volume, to: node)
         case .report: try await report(id, on: node, place)
-        case .detach(let isForced): try await detach(id, from: node, isForced: isForced)
+        case .detach(let isForced): try await detach(id, from: node, place, isForced: isForced)
         case nil: break
         }
       } catch {
@@ -185,17 +185,24 @@ final class AttachDetachController: Sendable {
     }
   }
 
-  private func detach(_ id: CSIVolumeID, from name: String, isForced: Bool) async throws {
-    if let node = try await fetch(.nodes, name).map({ NodeView($0.object) }) {
-      guard isForced || !node.hasInUse(id) else { return }
-      if node.hasAttached(id) { try await setAttached(false, id, on: node) }
-    }
+  private func detach(
+    _ id: CSIVolumeID, from name: String, _ place: AttachmentPlan.Placement, isForced: Bool
+  ) async throws {
+    // The node may be back, or have mounted the volume, without the cache showing it.
+    var current = place
+    current.node = try await fetch(.nodes, name).map { NodeView($0.object) }
+    let confirmed = AttachmentPlan(
+      id, placements: [name: current], isShared: false, forcesOnTimeout: context.monitoring.forcesDetachOnTimeout,
+      now: .now)
+    guard confirmed.steps[name] == .detach(isForced: isForced) else { return queue.add(id, after: .seconds(1)) }
+    if let node = current.node, node.hasAttached(id) { try await setAttached(false, id, on: node) }
     if isForced {
       context.log.warning(
         "detaching a volume that its node has not unmounted", metadata: ["volume": "\(id)", "node": "\(name)"])
     }
+    guard let attachment = place.attachment else { return }
     do {
-      try await context.client.delete(.volumeAttachments, name: AttachmentPlan.name(of: id, on: name))
+      try await context.client.delete(.volumeAttachments, name: attachment.name, uid: attachment.uid)
     } catch let error as StatusError where error.code == 404 {}
   }
 

@@ -21,9 +21,13 @@ struct AttributesClassController: Sendable {
       guard let own = classes.get(key).map(AnyObjectView.init), own.isBeingDeleted,
         own.finalizers.contains(Self.protection)
       else { return }
-      if users.contains(where: { $0.unordered().contains { Self.classNames(in: $0).contains(Value(key.name)) } }) {
-        return queue.add(key, after: Self.interval)
+      func namesClass(_ object: Value) -> Bool { Self.classNames(in: object).contains(Value(key.name)) }
+      var isUsed = users.contains { $0.unordered().contains(where: namesClass) }
+      // The caches may lack a new claim or volume.
+      for informer in users where !isUsed {
+        isUsed = try await context.client.list(informer.type)["items"].elements.contains(where: namesClass)
       }
+      if isUsed { return queue.add(key, after: Self.interval) }
       try await context.remove(finalizer: Self.protection, from: own, .volumeAttributesClasses)
     }
   }

@@ -72,14 +72,37 @@ public enum ClaimPlan: Sendable, Equatable {
         ? .wait(.normal("FailedBinding", "volume \"\(claim.volumeName)\" that the claim names does not exist"))
         : .lost(.warning("ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!"))
     }
-    if volume.claim.isNull, !claim.isBound, !hasMode(volume, of: claim) {
-      return .wait(
-        .warning("VolumeMismatch", "Cannot bind to requested volume \"\(volume.name)\": incompatible volumeMode"))
+    if volume.claim.isNull, !claim.isBound, let why = mismatch(volume, for: claim) {
+      return .wait(.warning("VolumeMismatch", "Cannot bind to requested volume \"\(volume.name)\": \(why)"))
     }
     if volume.claim.isNull || claim.isNamed(by: volume.claim) { return .bind(volume: volume.name) }
     return claim.isBound
       ? .lost(.warning("ClaimMisbound", "Two claims are bound to the same volume, this one is bound incorrectly"))
       : .wait(.warning("FailedBinding", "volume \"\(volume.name)\" already bound to a different claim."))
+  }
+
+  /// Why a claim can't have the free volume that it names, in Kubernetes' words. Quotas go by the claim's class.
+  private static func mismatch(_ volume: VolumeView, for claim: VolumeClaimView) -> String? {
+    if volume.isBeingDeleted { return "the volume is marked for deletion \"\(volume.name)\"" }
+    let otherMode = hasMode(volume, of: claim) ? nil : "incompatible volumeMode"
+    // An operator has recreated the volume that it had.
+    if claim.object["status"]["phase"] == "Lost" { return otherMode }
+    if volume.capacity < claim.size { return "requested PV is too small" }
+    let (own, wanted) = (volume.object["spec"], claim.object["spec"])
+    for field in ["storageClassName", "volumeAttributesClassName"]
+    where (own[field].string ?? "") != (wanted[field].string ?? "") {
+      return "\(field) does not match"
+    }
+    let hasAccess = Set(own["accessModes"].strings).isSuperset(of: wanted["accessModes"].strings)
+    return otherMode ?? (hasAccess ? nil : "incompatible accessMode")
+  }
+
+  /// Whether a deleted claim has to wait for a pod. A pod that has finished counts until it is gone.
+  static func isHeld(_ claim: VolumeClaimView, by pod: PodView) -> Bool {
+    let isOwner = claim.controllerUID == pod.uid
+    // A pod that is deleted in the foreground waits for the claims that it owns.
+    if pod.nodeName.isEmpty || isOwner && pod.waitsOnlyForFinalizers { return false }
+    return pod.claims.contains { $0.claim == claim.name && (isOwner || !$0.isOwn) }
   }
 
   /// A block device that is taken for a file system would be formatted.
@@ -107,6 +130,13 @@ public enum ClaimPlan: Sendable, Equatable {
     guard storageClass.provisioner != StorageClassView.noProvisioner else {
       return .wait(.warning("ProvisioningFailed", "no volume plugin matched name: \(storageClass.provisioner)"))
     }
+    if storageClass.provisioner == StorageClassView.localProvisioner, claim.selectedNode == nil {
+      return .wait(
+        .warning(
+          "ProvisioningFailed",
+          "local volumes are made on their pod's node: StorageClass \"\(storageClass.name)\" needs "
+            + "volumeBindingMode WaitForFirstConsumer"))
+    }
     return .provision(by: storageClass.provisioner)
   }
 
@@ -126,6 +156,11 @@ public enum ClaimPlan: Sendable, Equatable {
     status["phase"] = Value(phase)
     return status
   }
+}
+
+extension PodView {
+  /// Whether its node has finished deleting it, or was passed over by force.
+  var waitsOnlyForFinalizers: Bool { isBeingDeleted && object["metadata"]["deletionGracePeriodSeconds"].integer == 0 }
 }
 
 /// The phase of a volume. Source: Kubernetes, "Persistent Volumes", phase.

@@ -12,6 +12,9 @@ struct VolumeController: Sendable {
 
   /// How often it is said again what a claim waits for: events are gone after an hour, and nobody may ever answer.
   private static let reminder = Duration.seconds(900)
+  /// How long a local volume stays after its release, even if deleted. Its node removes the directory only after a
+  /// deletion of its own has succeeded, and needs time to send or repeat that.
+  private static let reclaimTime: Duration = .seconds(3)
   /// Provisioners that are built on older libraries read only this.
   private static let betaProvisionerKey: String = "volume.beta.kubernetes.io/storage-provisioner"
   private static let boundKey = "pv.kubernetes.io/bind-completed"
@@ -25,7 +28,7 @@ struct VolumeController: Sendable {
       try await Self.reconcile(claim: $0, context)
     }
     self.volumes = Reconciler(name: "persistentvolume", queue: volumes, workers: 2, log: context.log) {
-      try await Self.reconcile(volume: $0, context)
+      try await Self.reconcile(volume: $0, context, queue: volumes)
     }
     @Sendable func addWaiting(of className: String) {
       for claim in context.informer(.volumeClaims).list(index: ControllerContext.byClass, className)
@@ -39,7 +42,11 @@ struct VolumeController: Sendable {
         volumes.add(ObjectKey(volume))
       }
       if case .updated(let old, _) = change, claim.size > VolumeClaimView(old).size {
-        Self.tell(.normal("ExternalExpanding", "waiting for an external controller to expand this PVC"), claim, context)
+        let notice: ClaimPlan.Notice =
+          context.informer(.volumes).get(name: claim.volumeName).map(VolumeView.init)?.isLocalDirectory == true
+          ? .warning("VolumeResizeFailed", "local volumes can't be expanded: their size is not enforced")
+          : .normal("ExternalExpanding", "waiting for an external controller to expand this PVC")
+        Self.tell(notice, claim, context)
       }
     }
     context.informer(.volumes).addHandler { change in
@@ -58,7 +65,7 @@ struct VolumeController: Sendable {
     }
     context.informer(.pods).addHandler { change in
       let pod = PodView(change.object)
-      var isGone = pod.isFinished
+      var isGone = pod.waitsOnlyForFinalizers
       if case .deleted = change { isGone = true }
       guard isGone else { return }
       for (_, claim, _) in pod.claims { claims.add(ObjectKey(namespace: pod.namespace, name: claim)) }
@@ -97,6 +104,11 @@ struct VolumeController: Sendable {
       try await context.client.update(.volumeClaims, updated)
     case .lost(let notice):
       guard claim.object["status"]["phase"] != "Lost" else { return }
+      // The cache of volumes may be behind that of claims.
+      do {
+        let volume = VolumeView(try await context.client.get(.volumes, name: claim.volumeName))
+        guard case .lost = ClaimPlan.decide(claim, volumes: [volume], storageClass: nil, node: nil) else { return }
+      } catch let error as StatusError where error.code == 404 {}
       try await write("Lost", nil, of: claim, context)
       tell(notice, claim, context)
     }
@@ -161,11 +173,7 @@ struct VolumeController: Sendable {
   /// Lets a deleted claim go once no pod uses it.
   private static func release(_ claim: VolumeClaimView, _ context: ControllerContext) async throws {
     guard claim.finalizers.contains(VolumeClaimView.protection) else { return }
-    func isUsed(by pods: [Value]) -> Bool {
-      pods.map(PodView.init).contains { pod in
-        !pod.nodeName.isEmpty && !pod.isFinished && pod.claims.contains { $0.claim == claim.name }
-      }
-    }
+    func isUsed(by pods: [Value]) -> Bool { pods.contains { ClaimPlan.isHeld(claim, by: PodView($0)) } }
     if isUsed(by: context.informer(.pods).list(index: ControllerContext.byClaim, claim.key)) { return }
     // The cache may lag, and what a volume holds can't be had again.
     if isUsed(by: try await context.client.list(.pods, namespace: claim.namespace)["items"].elements) {
@@ -176,7 +184,9 @@ struct VolumeController: Sendable {
 
   // MARK: Volumes
 
-  private static func reconcile(volume key: ObjectKey, _ context: ControllerContext) async throws {
+  private static func reconcile(
+    volume key: ObjectKey, _ context: ControllerContext, queue: WorkQueue<ObjectKey>
+  ) async throws {
     guard let volume = context.informer(.volumes).get(key).map(VolumeView.init) else { return }
     let claim = try await holder(of: volume, context)
     let phase = VolumePhase.decide(volume, claim: claim)
@@ -194,6 +204,12 @@ struct VolumeController: Sendable {
       updated["status"]["lastPhaseTransitionTime"] = Value(Timestamp.now)
       try await context.client.update(.volumes, updated, subresource: "status")
     } else if volume.isBeingDeleted, phase != .bound, volume.finalizers.contains(VolumeView.protection) {
+      if phase == .released, volume.isLocalDirectory,
+        let since = volume.object["status"]["lastPhaseTransitionTime"].timestamp,
+        case let age = Timestamp.now.since(since), age >= .zero, age < reclaimTime
+      {
+        return queue.add(key, after: reclaimTime - age)
+      }
       try await context.remove(finalizer: VolumeView.protection, from: volume, .volumes)
     }
   }
@@ -218,6 +234,11 @@ struct VolumeController: Sendable {
 }
 
 extension VolumeView {
+  /// Whether a node's own provisioner has made it.
+  fileprivate var isLocalDirectory: Bool {
+    annotations["pv.kubernetes.io/provisioned-by"].string == StorageClassView.localProvisioner
+  }
+
   /// The claim that `claimRef` names; empty for none.
   var claimKey: ObjectKey { ObjectKey(namespace: claim["namespace"].string ?? "", name: claim["name"].string ?? "") }
 }
