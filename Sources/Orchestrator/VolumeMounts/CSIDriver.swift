@@ -53,13 +53,6 @@ struct CSIDriver: Sendable {
     return Set(answer.entries.compactMap { Feature(rawValue: $0.rpc.value) })
   }
 
-  /// Unpublishes or unstages. A volume that no longer exists needs neither.
-  func undo(_ method: String, handle: String, path: String) async throws {
-    do {
-      try await call(method, Csi_PathRequest.with { ($0.volumeID, $0.path) = (handle, path) })
-    } catch let error as RPCError where error.code == .notFound {}
-  }
-
   func usage(handle: String, path: String) async throws -> VolumeUsage? {
     guard try await features().contains(.statistics) else { return nil }
     let request = Csi_PathRequest.with { ($0.volumeID, $0.path) = (handle, path) }

@@ -83,6 +83,18 @@ struct MountRecord: Sendable, Equatable {
     try Disk.write(note.json, to: targetNote, mode: 0o644, isDurable: false)
   }
 
+  /// Throws if the staged file system is mounted elsewhere: the detach would pull the disk from under that mount.
+  ///
+  /// - Parameter records: all of the node. Two volumes may be one share, and must not wait for each other.
+  func checkUnused(aliases: [String], beside records: [MountRecord]) throws {
+    let others = records.filter { $0.uniqueName != uniqueName }
+    // Without the root: the kubelet directory may be mounted at several places, each with copies of its mounts.
+    let known = ([staging] + others.flatMap { [$0.staging, $0.target] }).map { $0.dropFirst(root.count) }
+    let foreign = aliases.filter { alias in !known.contains { alias.hasSuffix($0) } }
+    if foreign.isEmpty { return }
+    throw MountError("the device mount path \"\(staging)\" is still mounted by other references \(foreign)")
+  }
+
   func removeTarget() throws { try remove(target, note: targetNote) }
   func removeStaging() throws { try remove(staging, note: stagingNote) }
 

@@ -50,7 +50,11 @@ extension VolumeManager {
     let conditions = claim["status"]["conditions"].elements.filter { $0["type"] != "NodeResizeError" }
     do { try await driver.call("NodeExpandVolume", call) } catch let error as RPCError where error.isFinal {
       let failure: Value = ["type": "NodeResizeError", "status": "True", "message": Value("\(error)")]
-      let isInfeasible = [.invalidArgument, .outOfRange, .notFound].contains(error.code)
+      // The resizer takes up a changed request only once the node has given up the old size.
+      let isSuperseded =
+        claim["status"]["allocatedResourceStatuses"].has("storage")
+        && Self.bytes(claim["spec"]["resources"]["requests"]) != wanted
+      let isInfeasible = isSuperseded || [.invalidArgument, .outOfRange, .notFound].contains(error.code)
       let state: Value = isInfeasible ? "NodeResizeInfeasible" : claim["status"]["allocatedResourceStatuses"]["storage"]
       _ = try await write(state: state, ["conditions": .array(conditions + [failure])], to: claim)
       throw error

@@ -89,7 +89,7 @@ extension VolumeManager: PluginHandler {
     let owner: Value = ["apiVersion": "v1", "kind": "Node", "name": Value(nodeName), "uid": node["metadata"]["uid"]]
     var object = try await find(.csiNodes, nodeName)
     if !object.isNull, object["metadata"]["ownerReferences"][0]["uid"] != owner["uid"] {
-      try await client.delete(.csiNodes, name: nodeName)
+      try await client.delete(.csiNodes, name: nodeName, uid: object["metadata"]["uid"].string)
       object = .null
     }
     if object.isNull {

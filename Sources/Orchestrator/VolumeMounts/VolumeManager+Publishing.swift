@@ -1,3 +1,4 @@
+import HTTP2
 import KubeAPI
 import KubeClient
 import Linux
@@ -7,6 +8,10 @@ import SwiftProtobuf
 
 /// From the attachment to the pod's directory, and back.
 extension VolumeManager {
+  /// kubelet's words, which clients match.
+  public static let takenMessage: String =
+    "volume uses the ReadWriteOncePod access mode and is already in use by another pod"
+
   func policy(of mount: Mount) async throws -> Value { try await find(.csiDrivers, mount.record.driver)["spec"] }
 
   func republish(_ mount: Mount, _ request: MountRequest) async throws {
@@ -30,8 +35,7 @@ extension VolumeManager {
     await takeTurn(record.uniqueName)
     defer { endTurn(record.uniqueName) }
     if request.accessModes.contains("ReadWriteOncePod"), others(mount).contains(where: \.mayBePublished) {
-      throw MountError(
-        "volume \"\(record.name)\" uses the ReadWriteOncePod access mode and is already in use by another pod")
+      try await step(setUp, mount) { throw MountError(Self.takenMessage) }
     }
     if !request.isInline, features.contains(.staging) {
       call.stagingPath = record.staging
@@ -113,7 +117,7 @@ extension VolumeManager {
     defer { endTurn(record.uniqueName) }
     try await step("UnmountVolume.TearDown", mount) {
       if !record.isNFS, record.mayBePublished || MountTable.isMountPoint(record.target) {
-        try await driver(of: mount).undo("NodeUnpublishVolume", handle: record.handle, path: record.target)
+        try await undo("NodeUnpublishVolume", mount, at: record.target)
       }
       try record.removeTarget()
     }
@@ -123,12 +127,25 @@ extension VolumeManager {
       staged.remove(record.staging)
       try await step("UnmountVolume.UnmountDevice", mount) {
         if record.mayBeStaged || MountTable.isMountPoint(record.staging) {
-          try await driver(of: mount).undo("NodeUnstageVolume", handle: record.handle, path: record.staging)
+          try record.checkUnused(aliases: MountTable.aliases(of: record.staging), beside: mounts.values.map(\.record))
+          try await undo("NodeUnstageVolume", mount, at: record.staging)
         }
         try record.removeStaging()
       }
     }
     mount.record.mayBeStaged = false
+  }
+
+  /// Unpublishes or unstages. A driver that can't find the volume has released nothing, so NOT_FOUND is a failure while
+  /// a detach would follow. Once detached, the volume may really be gone: then the mount table decides.
+  private func undo(_ method: String, _ mount: Mount, at path: String) async throws {
+    let record = mount.record
+    do {
+      try await driver(of: mount).call(method, Csi_PathRequest.with { ($0.volumeID, $0.path) = (record.handle, path) })
+    } catch let error as RPCError where error.code == .notFound {
+      let attached = try await client.get(.nodes, name: nodeName)["status"]["volumesAttached"].elements
+      if attached.contains(where: { $0["name"].string == record.uniqueName }) { throw error }
+    }
   }
 
   /// The other mounts of the same volume.

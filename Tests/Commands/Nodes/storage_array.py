@@ -72,6 +72,9 @@ class StorageArray:
         size, status = claim["spec"]["resources"]["requests"], claim["status"]
         if size in (status["capacity"], status.get("allocatedResources")):
             return
+        # As external-resizer: the node has to finish the size before, or give it up.
+        if status.get("allocatedResourceStatuses", {}).get("storage") in ("NodeResizePending", "NodeResizeInProgress"):
+            return
         self.api.patch("PersistentVolume", claim["spec"]["volumeName"], {"spec": {"capacity": size}})
         self.api.patch("PersistentVolumeClaim", f"{claim['metadata']['name']}/status", {"status": {
             "allocatedResources": size, "allocatedResourceStatuses": {"storage": "NodeResizePending"},

@@ -25,6 +25,14 @@ import Testing
     try body(folder)
   }
 
+  @Test func `unstaging waits for foreign mounts, but not for copies or other volumes`() throws {
+    let record = MountRecord(try request("ReadWriteOnce"), root: "/kubelet")
+    let inline = try #require(MountRequest(pod: [:], volume: ["name": "n", "csi": ["driver": "d"]]))
+    let other = MountRecord(inline, root: "/kubelet")
+    try record.checkUnused(aliases: ["/mnt" + record.staging, other.staging, other.target], beside: [record, other])
+    #expect(throws: MountError.self) { try record.checkUnused(aliases: ["/mnt/backup"], beside: [record, other]) }
+  }
+
   @Test func `fsGroup follows the driver's policy`() throws {
     #expect(try request("ReadWriteOncePod").changesOwner(.null))
     #expect(try !request("ReadWriteOnce", fsType: "").changesOwner(.null))

@@ -15,6 +15,21 @@ public enum MountTable {
     return places(below: parent).contains(parent + path[slash...])
   }
 
+  /// The other places that show what is mounted at a path: the same directory, or any part if it is a whole disk.
+  public static func aliases(of path: String) throws(SystemError) -> [String] {
+    guard let slash = path.lastIndex(of: "/"), let parent = Disk.realPath(String(path[..<slash])) else { return [] }
+    let table = String(decoding: try Disk.read("/proc/self/mountinfo"), as: UTF8.self)
+    return aliases(of: parent + path[slash...], in: table)
+  }
+
+  static func aliases(of path: String, in table: String) -> [String] {
+    let mounts = table.split(separator: "\n").map { $0.split(separator: " ") }.filter { $0.count > 4 }
+      .map { (device: $0[2], root: $0[3], place: unescaped($0[4])) }
+    guard let own = mounts.last(where: { $0.place == path }) else { return [] }
+    let isDisk = own.root == "/" && !own.device.hasPrefix("0:")
+    return mounts.filter { $0.place != path && $0.device == own.device && (isDisk || $0.root == own.root) }.map(\.place)
+  }
+
   /// Lets mounts below a directory propagate to and from other namespaces. Under systemd they do already.
   public static func makeShared(_ directory: String) throws(SystemError) {
     guard let real = Disk.realPath(directory) else { throw SystemError("resolve", directory) }

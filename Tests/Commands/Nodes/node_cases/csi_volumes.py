@@ -219,6 +219,45 @@ class CSIVolumes(NodeCase):
         self.delete_pod("grow")
         self.wait_until_released(node)
 
+    def test_a_failed_expansion_recovers_with_a_lower_request(self):
+        def request(size):
+            change = {"spec": {"resources": {"requests": {"storage": size}}}}
+            self.api.patch("PersistentVolumeClaim", "disk", change, self.namespace)
+
+        node = self.install(self.node())
+        self.start_writer("app", node, self.claim("disk"))
+        self.wait_for_pod("app")
+        with self.array.fault("NodeExpandVolume", "disk", "PERMISSION_DENIED"):
+            request("9Gi")
+            wait_until("the expansion has failed", lambda: "NodeResizeError" in str(self.claim_status("disk")))
+            self.assertEqual(self.claim_status("disk")["allocatedResourceStatuses"], {"storage": "NodeResizeInProgress"})
+            request("5Gi")
+            wait_until("the resizer starts over", lambda: self.claim_status("disk")["allocatedResources"] == {"storage": "5Gi"})
+        wait_until("the claim has grown", lambda: self.claim_status("disk")["capacity"] == {"storage": "5Gi"})
+        self.assertNotIn("conditions", self.claim_status("disk"))
+        self.delete_pod("app")
+        self.wait_until_released(node)
+
+    def test_a_volume_is_held_by_its_one_pod_and_then_by_a_foreign_mount(self):
+        node = self.install(self.node())
+        self.start_writer("app", node, self.claim("disk", accessModes=["ReadWriteOncePod"]))
+        self.wait_for_pod("app")
+        self.start_writer("rival", node, claimed("disk"), nodeName=node.name)
+        self.wait_for_event("rival", "FailedMount",
+                            "volume uses the ReadWriteOncePod access mode and is already in use by another pod")
+        self.delete_pod("rival")
+        staging = self.array.calls("NodeStageVolume")[0]["path"]
+        node.sh(f"mkdir -p /run/backup; mount --bind {staging} /run/backup")
+        self.delete_pod("app")
+        if self.kind in MARTLET:
+            self.wait_for_event("app", "FailedUnMount", "still mounted by other references", "/run/backup")
+        self.assertEqual(self.array.calls("NodeUnstageVolume"), [])
+        with self.array.fault("NodeUnstageVolume", "disk", "NOT_FOUND"):
+            node.sh(f"umount {staging} /run/backup")
+            wait_until("the node tries again", lambda: len(self.array.calls("NodeUnstageVolume")) > 1)
+            self.assertEqual(self.in_use(node), ["disk"])
+        self.wait_until_released(node)
+
     def test_a_failing_driver_costs_only_its_pods(self):
         node = self.install(self.node())
         with self.array.fault("NodeStageVolume", "slow", "hang"), self.array.fault("NodePublishVolume", "bad", "INTERNAL"):
