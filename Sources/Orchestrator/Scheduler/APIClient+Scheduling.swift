@@ -22,6 +22,7 @@ extension APIClient {
     guard
       known?["status"] != "False" || known?["message"].string != message
         || pod.object["status"]["nominatedNodeName"].string != nominated
+        || known?["observedGeneration"] != pod.object["metadata"]["generation"]
     else { return }
     let condition: Value = [
       "type": "PodScheduled", "status": "False", "reason": Value(reason), "message": Value(message),

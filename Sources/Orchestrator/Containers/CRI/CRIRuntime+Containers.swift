@@ -42,8 +42,11 @@ extension CRIRuntime {
     let answer: CRIText = try await runtimeService.call("CreateContainer", request, timeout: Limits.request)
     let id = ContainerID(rawValue: try Self.checked(answer))
     let leaf = SystemdSlice(path: pod.cgroupPath) == nil ? id.rawValue : "cri-containerd-\(id).scope"
-    let record = ContainerRecord(
+    var record = ContainerRecord(
       container, id: id, createdAt: .wallClock(), cgroupPath: "\(pod.cgroupPath)/\(leaf)", stopSignal: signal)
+    // The daemon has looked the user up in the image. Before containerd 2.0 only the verbose status has the result.
+    let status: CRIContainerStatus? = try? await query("ContainerStatus", CRIIDRequest(verbose: id.rawValue))
+    record.user = status?.info.json("info")["runtimeSpec"]["process"].find("user")
     try await save(record, in: owner)
     state.withLock { state in
       state.owners[id] = owner

@@ -426,6 +426,8 @@ public struct ContainerStatus: Sendable, Equatable {
   public var isInterrupted: Bool = false
   /// The `resources` of the manifest that it has; nil if that was never noted.
   public var resources: Value?
+  /// Who its first process runs as, in the form of a container status; nil if that was never noted.
+  public var user: Value?
   public var runtimeName: String = "crun"
   /// For the pod's status, where log shippers and security agents read it.
   public var qualifiedID: String { "\(runtimeName)://\(id)" }

@@ -22,15 +22,16 @@ extension CrunRuntime {
     let container = ContainerRecord(
       configuration, id: id, createdAt: .wallClock(), cgroupPath: "\(record.cgroupPath)/\(id)",
       stopSignal: try Self.signal(configuration.image.configuration.stopSignal))
-    try await blocking { [self] in
+    let written = try await blocking { [self] in
       try enforceNodeLimits(onPod: record.cgroupPath)
-      try prepare(configuration, container, record, shim)
+      let written = try prepare(configuration, container, record, shim)
       settings.images.noteUse(of: configuration.image)
+      return written
     }
     state.withLock { state in
       state.owners[id] = sandbox
       state.sandboxes[sandbox]?.resources = configuration.podResources
-      state.sandboxes[sandbox]?.containers[id] = (container, .created)
+      state.sandboxes[sandbox]?.containers[id] = (written, .created)
     }
     return id
   }
@@ -39,7 +40,7 @@ extension CrunRuntime {
   private func prepare(
     _ configuration: ContainerConfiguration, _ container: ContainerRecord,
     _ sandbox: SandboxRecord, _ shim: ProcessIdentity
-  ) throws {
+  ) throws -> ContainerRecord {
     let directory = SandboxFiles.container(directory(sandbox.id), container.id)
     let images = settings.images
     let layers = configuration.image.layers.map { images.layerPath($0) }
@@ -107,7 +108,9 @@ extension CrunRuntime {
       var record = container
       record.imageVolumes = bundle.imageVolumes
       record.parts = Array(RuntimeBundle.parts(of: configuration, in: directory).values)
+      record.user = json["process"].find("user")
       try Disk.write(record.json, to: directory + "/container.json")
+      return record
     } catch {
       try? Disk.removeTree(directory)
       throw error

@@ -221,6 +221,8 @@ struct ContainerRecord: Sendable {
   var imageVolumes: [String] = []
   /// The `resources` of the manifest that it has; nil in records of older versions.
   var resources: Value?
+  /// `process.user` of its OCI configuration; nil in records of older versions.
+  var user: Value?
 
   var json: Value {
     var value: Value = [
@@ -232,6 +234,7 @@ struct ContainerRecord: Sendable {
       "speaksByLog": Value(speaksByLog), "parts": .array(parts.map(\.json)),
     ]
     if let resources { value["resources"] = resources }
+    if let user { value["user"] = user }
     if !imageVolumes.isEmpty { value["imageVolumes"] = Value(imageVolumes) }
     return value
   }
@@ -261,6 +264,7 @@ struct ContainerRecord: Sendable {
     parts = value["parts"].elements.compactMap { VolumePart($0) }
     imageVolumes = value["imageVolumes"].strings
     resources = value.find("resources")
+    user = value.find("user")
   }
 
   init(
@@ -291,6 +295,11 @@ struct ContainerRecord: Sendable {
       imageReference: imageReference, imageID: imageID, createdAt: createdAt, state: state.state,
       isStopping: state.isStopping, resources: resources)
     status.isInterrupted = state.isInterrupted
+    if let user {
+      var linux: Value = ["uid": user["uid"], "gid": user["gid"]]
+      linux["supplementalGroups"] = user["additionalGids"]
+      status.user = ["linux": linux]
+    }
     return status
   }
 }

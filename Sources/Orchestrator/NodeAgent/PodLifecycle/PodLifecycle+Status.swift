@@ -102,6 +102,7 @@ extension PodLifecycle {
       status["containerID"] = Value(recorded)
     }
     status["started"] = Value(isRunning && (latest.map { probes.isStarted($0.id) } ?? false))
+    if let user = latest?.user { status["user"] = user }
     let mounts = plan.pod.specification(of: container.name)["volumeMounts"].elements
     if latest != nil, !mounts.isEmpty { status["volumeMounts"] = .array(mounts.map(Self.mountStatus)) }
     if let promised = allocation?.containers[container.name], !promised.isEmpty {
@@ -267,10 +268,14 @@ extension PodLifecycle {
       own.append(
         condition("PodResizeInProgress", true, reason: resizeFailure?.reason, message: resizeFailure?.message))
     }
-    // What others set stays; the scheduler's word is only added where it is missing (static pods).
+    // What others set stays. PodScheduled is the node's from the binding on, and keeps its place.
     let types = Set(own.compactMap { $0["type"].string }).union(["PodResizePending", "PodResizeInProgress"])
     var foreign = previous.filter { !types.contains($0["type"].string ?? "") }
-    if known("PodScheduled") == nil { foreign.append(condition("PodScheduled", true)) }
+    if let index = foreign.firstIndex(where: { $0["type"] == "PodScheduled" }) {
+      foreign[index] = condition("PodScheduled", true)
+    } else {
+      foreign.append(condition("PodScheduled", true))
+    }
     return .array(own + foreign)
   }
 }

@@ -40,6 +40,9 @@ class PodFeatures(NodeCase):
                                  {"name": "memory", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}}])
         pod = self.wait_for_pod("user")
         self.assertRegex(first(pod)["containerID"], "^crun://" if self.kind == "embedded" else "^containerd://")
+        # kubelet needs containerd 2.0 for it.
+        if self.kind != "kubelet":
+            self.assertEqual(first(pod)["user"], {"linux": {"uid": 1000, "gid": 2000, "supplementalGroups": [2000, 3000]}})
         printed = self.exec("user", """
             id -u; id -G; cat /secret/word /word; echo; stat -fc '%T' /secret; stat -fc '%T %b' /memory; hostname -i
             grep alias /etc/hosts; grep -E '^(CapBnd|NoNewPrivs|Seccomp):' /proc/self/status | cut -f2
