@@ -449,6 +449,35 @@ struct PodWorkerTests {
     }
   }
 
+  @Test func `a volume is set up only once a container mounts it, and the status follows the pod`() async throws {
+    let fixture = try RuntimeFixture()
+    var container: Value = ["name": "c", "image": "busybox", "imagePullPolicy": "Never", "command": ["sleep", "1000"]]
+    let spec: Value = [
+      "terminationGracePeriodSeconds": 0, "containers": [container],
+      "securityContext": ["runAsUser": 700, "runAsGroup": 800, "fsGroup": 900],
+      "volumes": [["name": "s", "secret": ["secretName": "late"]], ["name": "m", "emptyDir": ["medium": "Memory"]]],
+    ]
+    let api = ScriptedAPI(manifest("unused", spec))
+    container["name"] = "debug"
+    container["command"] = ["cp", "/s/k", "/m/k"]
+    container["volumeMounts"] = [["name": "s", "mountPath": "/s"], ["name": "m", "mountPath": "/m"]]
+    try await run(api, fixture) { worker in
+      try await wait("running") { api.pod["status"]["phase"] == "Running" }
+      let user: Value = ["linux": ["uid": 700, "gid": 800, "supplementalGroups": [800, 900]]]
+      #expect(api.pod["status"]["containerStatuses"][0]["user"] == user)
+      api.state.withLock { $0.secrets["late"] = ["kind": "Secret", "data": ["k": "dg=="]] }
+      await worker.update(
+        api.change {
+          $0["spec"]["ephemeralContainers"] = [container]
+          $0["metadata"]["generation"] = 2
+        })
+      func end() -> Value { api.pod["status"]["ephemeralContainerStatuses"][0]["state"]["terminated"] }
+      try await wait("the debugger's end") { !end().isNull }
+      #expect(end()["exitCode"] == 0)
+      #expect(PodView(api.pod).condition("PodScheduled")?["observedGeneration"] == 2)
+    }
+  }
+
   @Test func `a runtime that isn't there`() async throws {
     let fixture = try RuntimeFixture()
     let api = ScriptedAPI(

@@ -77,7 +77,8 @@ struct StatsDetail: Sendable {
 
     let claims = PodView(object).claims
     var volumes: [Value] = []
-    for volume in spec["volumes"].elements where !volume.has("hostPath") && volume["emptyDir"]["medium"] != "Memory" {
+    for volume in PodManifest(object).usedVolumes
+    where !volume.has("hostPath") && volume["emptyDir"]["medium"] != "Memory" {
       let name = volume["name"].string ?? ""
       let path = paths.volume(pod.uid, name)
       let claim = claims.first { $0.volume == name }?.claim

@@ -99,6 +99,15 @@ public struct PodManifest: Sendable {
 
   public var isDeleted: Bool { deletionGraceSeconds != nil }
 
+  /// The volumes that some container mounts, or has as a device. The node sets up no others.
+  var usedVolumes: [Value] {
+    let spec = object["spec"]
+    let containers = ["initContainers", "containers", "ephemeralContainers"].flatMap { spec[$0].elements }
+    let uses = containers.flatMap { $0["volumeMounts"].elements + $0["volumeDevices"].elements }
+    let names = Set(uses.map { $0["name"].string })
+    return spec["volumes"].elements.filter { names.contains($0["name"].string) }
+  }
+
   /// A container by name, of whatever kind.
   func container(_ name: String) -> Container? {
     (containers + initContainers + ephemeralContainers).first { $0.name == name }

@@ -96,6 +96,12 @@ final class KubePodAPI: PodAPI {
     if view.claims.contains(where: { $0.claim == name && $0.isOwn }), let why = view.objection(toOwn: claim) {
       throw PreparationError(why)
     }
+    // The controllers may have let the claim go before they saw this pod. One that has started holds it.
+    if claim.isBeingDeleted, pod.recordedPhase == "Pending",
+      (pod.initContainers + pod.containers).allSatisfy({ pod.recordedStatus($0.name)["containerID"].isEmpty })
+    {
+      throw PreparationError("error processing PVC \(pod.namespace)/\(name): PVC is being deleted")
+    }
     guard claim.isBound else { throw PreparationError("PVC \(pod.namespace)/\(name) is not bound") }
     guard let volume = try await find(.volumes, nil, claim.volumeName, kind: "PersistentVolume"),
       claim.isNamed(by: volume["spec"]["claimRef"])

@@ -151,7 +151,9 @@ extension PodWorker {
       environment.api.follow(PodVolumes.references(pod), for: pod) { [weak self] in
         Task { await self?.volumesChanged() }
       }
+      let used = pod.usedVolumes
       try await volumes.prepare(pod, mounted: mountsChanged)
+      guard pod.usedVolumes == used else { throw PodVolumes.MountPending() }
       lifecycle.volumesPrepared()
       // What changed in between, and tokens' ends, are seen at the first look.
       hasStaleVolumes = true

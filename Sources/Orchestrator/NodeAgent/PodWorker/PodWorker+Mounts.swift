@@ -18,6 +18,9 @@ extension PodWorker {
 
   /// A pod that has ended, or whose node shuts down, stays in the API. Its volumes may be needed elsewhere.
   func releaseMountsIfEnded() async {
+    if PodView(pod.object).isFinished, !environment.runtime.pods(uid: pod.uid).contains(where: \.hasRunningContainers) {
+      try? volumes.releaseReservations(of: pod)
+    }
     guard hasShutDown || PodView(pod.object).isFinished, await environment.mounts?.pods.contains(pod.uid) == true
     else { return }
     let runtime = environment.runtime

@@ -134,7 +134,10 @@ actor PodWorker {
     let told = max(Self.version(object), revision.flatMap { UInt64(exactly: $0) } ?? 0)
     guard told >= Self.version(pod.object) else { return }
     let before = pod.object
+    let used = pod.usedVolumes
     pod = PodManifest(object)
+    // An ephemeral container may mount a volume that no other does.
+    if pod.usedVolumes != used { lifecycle.hasVolumes = false }
     // The downward API shows them, in volumes and in variables.
     let isShown = ["labels", "annotations"].contains { before["metadata"][$0] != object["metadata"][$0] }
     if isShown || PodResize.isResize(object, from: before) {

@@ -66,7 +66,7 @@ struct PodVolumes: Sendable {
   /// What the pod asks for and does not get, in words.
   static func omissions(_ pod: PodManifest) -> [String] {
     var found: [String] = []
-    for volume in pod.object["spec"]["volumes"].elements {
+    for volume in pod.usedVolumes {
       for source in volume["projected"]["sources"].elements where source.has("clusterTrustBundle") {
         let kind = source.members.first?.key ?? ""
         found.append("volume \"\(volume["name"].string ?? "")\": source \(kind)")
@@ -81,7 +81,7 @@ struct PodVolumes: Sendable {
 
   /// The config maps and secrets whose content the pod's volumes show.
   static func references(_ pod: PodManifest) -> Set<ObjectReference> {
-    let names = PodReferences(volumes: pod.object["spec"]["volumes"])
+    let names = PodReferences(volumes: .array(pod.usedVolumes))
     return Set(
       names.configMaps.map { ObjectReference(.configMap, namespace: pod.namespace, name: $0) }
         + names.secrets.map { ObjectReference(.secret, namespace: pod.namespace, name: $0) })
@@ -93,7 +93,7 @@ struct PodVolumes: Sendable {
   /// - Returns: after how long to do so again, for the sake of a token or of what failed; nil for no such time.
   func refresh(_ pod: PodManifest) async -> Duration? {
     var retry: Duration?
-    for volume in pod.object["spec"]["volumes"].elements {
+    for volume in pod.usedVolumes {
       guard let name = volume["name"].string,
         let source = volume.members.first(where: { Self.kindsWithContent.contains($0.key) })
       else { continue }
@@ -106,16 +106,18 @@ struct PodVolumes: Sendable {
     return [tokens.timeToRenewal, retry].compactMap(\.self).min()
   }
 
-  /// Prepares all volumes of a pod; directories that are there already stay.
+  /// Prepares the volumes that a pod's containers use; directories that are there already stay.
   ///
   /// - Parameter mounted: called when it is worth trying again after ``MountPending``.
   func prepare(_ pod: PodManifest, mounted: @escaping @Sendable () -> Void = {}) async throws {
     var isPending = false
     try Disk.makeDirectories(paths.volumes(pod.uid), mode: 0o750)
-    for volume in pod.object["spec"]["volumes"].elements {
+    // The sandbox mounts these at its start, used or not: an ephemeral container may come for one later.
+    for volume in memoryVolumes(pod) { try emptyDirectory(at: volume.path, pod) }
+    for volume in pod.usedVolumes {
       let name = volume["name"].string ?? ""
       guard let source = volume.members.first(where: { $0.key != "name" }) else {
-        try emptyDirectory(pod, name)
+        try emptyDirectory(at: paths.volume(pod.uid, name), pod)
         continue
       }
       do {
@@ -140,7 +142,7 @@ struct PodVolumes: Sendable {
       guard try medium.isEmpty || medium == "Memory" || HugePages.volume(source, of: PodView(pod.object)) != nil else {
         throw PreparationError("emptyDir medium \"\(medium)\" is not supported")
       }
-      try emptyDirectory(pod, name)
+      try emptyDirectory(at: paths.volume(pod.uid, name), pod)
     case "hostPath": try await hostPath(source)
     case "persistentVolumeClaim", "ephemeral":
       let claim = PodView(pod.object).claims.first { $0.volume == name }?.claim ?? ""
@@ -189,8 +191,7 @@ struct PodVolumes: Sendable {
     pod.object["spec"]["securityContext"]["fsGroup"].integer.flatMap { UInt32(exactly: $0) }
   }
 
-  private func emptyDirectory(_ pod: PodManifest, _ name: String) throws(SystemError) {
-    let path = paths.volume(pod.uid, name)
+  private func emptyDirectory(at path: String, _ pod: PodManifest) throws(SystemError) {
     if Disk.exists(path) { return }
     try Disk.makeDirectories(path, mode: 0o777)
     if let group = fsGroup(pod) {
@@ -205,6 +206,9 @@ struct PodVolumes: Sendable {
   /// Leads a pod's volume to what its claim has.
   private func claimed(_ name: String, _ pod: PodManifest, _ source: Value) async throws {
     let link = paths.volume(pod.uid, name)
+    if source["accessModes"].strings.contains("ReadWriteOncePod") {
+      try reserve(claimUID: source["claimRef"]["uid"].string ?? "", for: pod, isInUse: Disk.kind(link) != nil)
+    }
     let path: String
     if let host = source["hostPath"]["path"].string {
       try await hostPath(source["hostPath"])

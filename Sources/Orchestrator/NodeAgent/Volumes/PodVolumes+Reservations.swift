@@ -1,0 +1,26 @@
+import Containers
+import Linux
+import Synchronization
+import VolumeMounts
+
+/// Gives a `local` or `hostPath` volume with ReadWriteOncePod to one pod at a time: a pod with a `nodeName` has passed
+/// no scheduler. The holder has a directory `reserved/CLAIM-UID` among its files, which outlives the agent.
+extension PodVolumes {
+  private static let reserving: Mutex<Void> = Mutex(())
+
+  private func reservations(_ uid: String) -> String { paths.pod(uid) + "/reserved" }
+
+  /// - Parameter isInUse: the pod has the volume already, perhaps from a release that made no reservations.
+  func reserve(claimUID: String, for pod: PodManifest, isInUse: Bool) throws {
+    try Self.reserving.withLock { _ in
+      let others = Disk.names(in: paths.pods).filter { $0 != pod.uid }
+      if !isInUse, others.contains(where: { Disk.exists("\(reservations($0))/\(claimUID)") }) {
+        throw PreparationError(VolumeManager.takenMessage)
+      }
+      try Disk.makeDirectories("\(reservations(pod.uid))/\(claimUID)", mode: 0o700)
+    }
+  }
+
+  /// For a pod that has finished. A deleted pod's reservations go with its files.
+  func releaseReservations(of pod: PodManifest) throws { try Disk.removeTree(reservations(pod.uid)) }
+}
