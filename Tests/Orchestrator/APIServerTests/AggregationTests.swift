@@ -3,6 +3,7 @@ import HTTPServer
 import KubeAPI
 import KubeClient
 import KubeKinds
+import Synchronization
 import Testing
 
 @testable import APIServer
@@ -50,12 +51,51 @@ struct AggregationTests {
   @Test(
     "answer through this one, which tells them who asks",
     .enabled(if: KubectlTranscripts.hasKubectl, "there is no kubectl on the PATH"))
-  func requests() async throws {
+  func requests() async throws { try await withServers(check) }
+
+  @Test("get requests only while their APIService is available, which follows their endpoints")
+  func availability() async throws {
+    let hasDiscovery = Mutex(false)
+    let isUp: @Sendable () -> Bool = { hasDiscovery.withLock { $0 } }
+    try await withServers(hasDiscovery: isUp) { server, store, other in
+      let client = try APIClient(Kubeconfig(path: server.directory.path + "/kubeconfig"), userAgent: "test")
+      let (name, bird) = ("v1.birds.example.com", Self.path + "/namespaces/default/swifts/common")
+      let status = { try await client.text(bird).status }
+      let conditions = { try await client.get(Self.services, name: name)["status"]["conditions"] }
+      func place(_ endpoints: Value) async throws {
+        try await store.place(endpoints, at: ["name": "tls", "port": Value(other.port)], of: ExtensionFixture.service)
+      }
+      try await register(other, client, store)
+      try await until { try await status() != 404 }
+      #expect(try await status() == 503)
+      #expect(other.requests.allSatisfy { $0.target.path == Self.path })
+      hasDiscovery.withLock { $0 = true }
+      try await until { try await status() == 200 }
+      #expect(try await conditions()[0]["message"] == "all checks passed")
+
+      // Somebody else's verdict is checked, and other conditions stay.
+      let written: Value = [["type": "Available", "status": "False"], ["type": "Other", "status": "True"]]
+      try await client.patch(
+        Self.services, name: name, .merge, ["status": ["conditions": written]], subresource: "status")
+      try await until { try await conditions().elements.map { $0["status"] } == ["True", "True"] }
+      // Past the check that follows each change of the condition: only the watch is left to notice.
+      try await Task.sleep(for: APIServiceKeeper.Limits.retry * 1.5)
+      try await place([])
+      try await until { try await conditions()[0]["reason"] == "MissingEndpoints" }
+      try await place([["addresses": ["127.0.0.1"]]])
+      try await until { try await conditions()[0]["reason"] == "Passed" }
+    }
+  }
+
+  private func withServers(
+    hasDiscovery: @escaping @Sendable () -> Bool = { true },
+    _ check: (ServerFixture, MemoryStore, ExtensionFixture) async throws -> Void
+  ) async throws {
     let store = MemoryStore()
     let server = try await ServerFixture(store: store, isTimeless: false)
     let proxy = try ClusterPKI(directory: server.directory.path).frontProxy()
     let other = try await ExtensionFixture(clientAuthority: proxy.authorityPEM) { request in
-      Self.answers[request.target.path]
+      request.target.path != Self.path || hasDiscovery() ? Self.answers[request.target.path] : nil
     }
     let result: Result<Void, any Error>
     do {
@@ -67,17 +107,14 @@ struct AggregationTests {
     try result.get()
   }
 
-  private func check(
-    _ server: ServerFixture, _ store: MemoryStore, _ other: ExtensionFixture
-  ) async throws {
-    let client = try APIClient(
-      Kubeconfig(path: server.directory.path + "/kubeconfig"), userAgent: "test")
-    let services = ResourceType(
-      GroupVersionKind(group: APIServiceView.group, version: "v1", kind: "APIService"),
-      plural: "apiservices", isNamespaced: false)
+  private static let services = ResourceType(
+    GroupVersionKind(group: APIServiceView.group, version: "v1", kind: "APIService"),
+    plural: "apiservices", isNamespaced: false)
+
+  private func register(_ other: ExtensionFixture, _ client: APIClient, _ store: MemoryStore) async throws {
     let service = try await other.makeService(client, store)
     try await client.create(
-      services,
+      Self.services,
       [
         "metadata": ["name": "v1.birds.example.com"],
         "spec": [
@@ -85,10 +122,15 @@ struct AggregationTests {
           "versionPriority": 10, "caBundle": Value(other.authority), "service": service,
         ],
       ])
-    try await until {
-      let found = try await client.get(services, name: "v1.birds.example.com")
-      return found["status"]["conditions"][0]["message"] == "all checks passed"
-    }
+  }
+
+  private func check(
+    _ server: ServerFixture, _ store: MemoryStore, _ other: ExtensionFixture
+  ) async throws {
+    let client = try APIClient(
+      Kubeconfig(path: server.directory.path + "/kubeconfig"), userAgent: "test")
+    try await register(other, client, store)
+    try await until { try await client.text(Self.path).status == 200 }
     try await checkDocuments(client)
     let greeting = try await Shell.runApart(
       "curl -sk -i --http1.1 --max-time 20 -H 'Connection: Upgrade' -H 'Upgrade: greeting' "
@@ -115,9 +157,7 @@ struct AggregationTests {
     #expect(Authenticator.subject(of: certificate)?.name == ClusterPKI.frontProxyName)
     // One whose Service is gone is told to be unavailable, and isn't asked.
     try await client.delete(.services, namespace: "default", name: ExtensionFixture.service)
-    let late = try await Shell.runApart(
-      "kubectl get --raw \(Self.path)/swifts", environment: server.environment)
-    #expect(late.output.contains("service \"extension\" not found"), "\(late.output)")
+    try await until { try await client.text("\(Self.path)/swifts").text.contains("ServiceNotFound") }
   }
 
   /// The other server's OpenAPI documents stand among this one's.

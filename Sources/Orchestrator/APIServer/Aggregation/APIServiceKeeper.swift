@@ -9,8 +9,10 @@ import Primitives
 /// Every API server does it. Two that do the same at the same time do no harm.
 struct APIServiceKeeper: Sendable {
   enum Limits {
-    /// How often it is looked whether anything has changed; that compares two numbers.
-    static let interval: Duration = .seconds(1)
+    /// After a failed check or write.
+    static let retry: Duration = .seconds(1)
+    /// How often in a row an available server must fail before its clients are refused.
+    static let attempts: Int = 3
     /// How often a server that answered is asked again.
     static let checkInterval: Duration = .seconds(30)
     /// How long it may take to answer.
@@ -34,27 +36,14 @@ struct APIServiceKeeper: Sendable {
 
   /// Runs until the task is cancelled.
   func run() async {
-    /// The definitions' last change that was dealt with, and the APIServices'.
-    var seen = (definitions: Revision.zero, services: Revision.zero)
-    var next = ContinuousClock.now
-    while !Task.isCancelled {
-      try? await Task.sleep(for: Limits.interval)
-      guard reader.cache.isReady else { continue }
-      let now = (
-        definitions: reader.cache.lastChange(below: SchemeSource.definitions),
-        services: reader.cache.lastChange(below: Aggregation.prefix)
-      )
-      do throws(StatusError) {
-        if makesStandardObjects, now != seen { try await keepCustom() }
-        if now.services != seen.services || next <= .now {
-          let areAllThere = try await judge()
-          next = .now + (areAllThere ? Limits.checkInterval : Limits.interval)
-        }
-        seen = now
-      } catch {
-        logger.warning("cannot sync APIServices", metadata: ["error": "\(error.message)"])
-      }
+    await withDiscardingTaskGroup { group in
+      if makesStandardObjects { group.addTask { await followDefinitions() } }
+      await followServers()
     }
+  }
+
+  private func report(_ error: StatusError) {
+    if !Task.isCancelled { logger.warning("cannot sync APIServices", metadata: ["error": "\(error.message)"]) }
   }
 
   private func resource() throws(StatusError) -> ResourceDefinition {
@@ -66,6 +55,20 @@ struct APIServiceKeeper: Sendable {
   }
 
   // MARK: Custom kinds
+
+  private func followDefinitions() async {
+    let prefixes = [SchemeSource.definitions, Aggregation.prefix]
+    for await _ in reader.cache.changes(of: prefixes.map { ($0, .everything) }) {
+      // The pause comes first, since a chart brings its definitions by the dozen.
+      while (try? await Task.sleep(for: Limits.retry)) != nil {
+        guard reader.cache.isReady else { continue }
+        do throws(StatusError) {
+          try await keepCustom()
+          break
+        } catch { report(error) }
+      }
+    }
+  }
 
   /// Makes the APIServices of definitions that have come, and deletes those of definitions that have gone.
   func keepCustom() async throws(StatusError) {
@@ -84,38 +87,90 @@ struct APIServiceKeeper: Sendable {
     }
     for object in found where object.labels[APIServiceView.managedKey] == "true" {
       if wanted.contains(APIServiceView(object.value).groupVersion) { continue }
-      _ = try await deleter.delete(
-        key: object.key, name: object.name, of: resource, DeleteOptions(), Self.options)
+      // Somebody may have taken it over for another server since the cache saw it.
+      var options = DeleteOptions()
+      (options.uid, options.revision) = (object.uid, object.revision)
+      do throws(StatusError) {
+        _ = try await deleter.delete(key: object.key, name: object.name, of: resource, options, Self.options)
+      } catch  where error.reason == .conflict { continue }
     }
   }
 
   // MARK: Other servers
 
-  /// Asks the other servers for what they serve, and writes down whether they answered.
-  ///
-  /// - Returns: whether all did.
-  func judge() async throws(StatusError) -> Bool {
-    let resource = try resource()
-    var areAllThere = true
-    aggregation.metrics.forgetAll(but: aggregation.extensions.keys.map { "\($0.version).\($0.group)" })
-    for (version, address) in aggregation.extensions {
-      let found = await availability(of: version, at: address)
-      if !found.isAvailable { areAllThere = false }
-      aggregation.metrics.note(found, of: "\(version.version).\(version.group)")
-      let key = resource.storageKey(
-        namespace: "", name: "\(version.version).\(version.group)")
-      guard let old = reader.cache.get(key: key, prefix: Aggregation.prefix) else { continue }
-      var object = old.value
-      let hasChanged = object.setCondition(
-        "Available", status: found.isAvailable ? "True" : "False", reason: found.reason,
-        message: found.message, now: now())
-      // Where somebody else was faster, the next look finds out.
-      if hasChanged {
-        _ = try await pipeline.update(
-          old, to: object, of: resource, subresource: "status", Self.options)
+  /// Each has a task of its own, so one that hangs delays no other.
+  private func followServers() async {
+    var followed: [String: (spec: Value, task: Task<Void, Never>)] = [:]
+    for await _ in reader.cache.changes(of: [(Aggregation.prefix, .everything)]) {
+      let remote = reader.cache.list(prefix: Aggregation.prefix, namespace: nil).objects
+        .filter { !APIServiceView($0.value).isLocal }
+      for (uid, known) in followed where remote.first(where: { $0.uid == uid })?.value["spec"] != known.spec {
+        followed.removeValue(forKey: uid)?.task.cancel()
       }
+      for object in remote where followed[object.uid] == nil {
+        followed[object.uid] = (object.value["spec"], Task { await follow(object) })
+      }
+      aggregation.metrics.forgetAll(but: remote.map(\.name))
     }
-    return areAllThere
+    for known in followed.values { known.task.cancel() }
+  }
+
+  /// Restarts the checks of one server whenever its endpoints or its condition change.
+  private func follow(_ object: StoredObject) async {
+    let address = ExtensionAddress(object.value["spec"])
+    guard let (namespace, name) = address.service, let port = address.target?.port else { return }
+    let changes = reader.cache.changes(of: [
+      (Aggregation.prefix, .everything), (ServiceEndpoints.services, .namespace(namespace)),
+      (ServiceEndpoints.slices, .namespace(namespace)),
+    ])
+    var known: (endpoints: [ServiceEndpoints.Address]?, isAvailable: Bool, checks: Task<Void, Never>)?
+    for await _ in changes {
+      let endpoints = try? ServiceEndpoints(cache: reader.cache).addresses(of: name, in: namespace, port: port)
+      let isAvailable = current(object).map { APIServiceView($0.value).isAvailable } == true
+      let hasMoved = known == nil || known?.endpoints != endpoints
+      guard hasMoved || known?.isAvailable != isAvailable else { continue }
+      known?.checks.cancel()
+      let checks = Task {
+        // API servers that disagree must not answer each other's writes at once.
+        var pause = hasMoved ? .zero : Limits.retry
+        while (try? await Task.sleep(for: pause)) != nil {
+          let hasPassed = await check(object, at: address, attempts: isAvailable ? Limits.attempts : 1)
+          pause = hasPassed ? Limits.checkInterval : Limits.retry
+        }
+      }
+      known = (endpoints, isAvailable, checks)
+    }
+    known?.checks.cancel()
+  }
+
+  /// Nil if the APIService is gone, or its `spec` has changed.
+  private func current(_ object: StoredObject) -> StoredObject? {
+    let found = reader.cache.get(key: object.key, prefix: Aggregation.prefix)
+    return found?.uid == object.uid && found?.value["spec"] == object.value["spec"] ? found : nil
+  }
+
+  /// Returns whether the server has answered, and its APIService says so.
+  private func check(_ object: StoredObject, at address: ExtensionAddress, attempts: Int) async -> Bool {
+    guard reader.cache.isReady else { return false }
+    let version = APIServiceView(object.value).groupVersion
+    var found = await availability(of: version, at: address)
+    for _ in 1..<attempts where !found.isAvailable && !Task.isCancelled {
+      found = await availability(of: version, at: address)
+    }
+    guard !Task.isCancelled, let old = current(object) else { return false }
+    aggregation.metrics.note(found, of: object.name)
+    var new = old.value
+    let hasChanged = new.setCondition(
+      "Available", status: found.isAvailable ? "True" : "False", reason: found.reason, message: found.message,
+      now: now())
+    guard hasChanged else { return found.isAvailable }
+    do throws(StatusError) {
+      let written = try await pipeline.update(old, to: new, of: resource(), subresource: "status", Self.options)
+      return found.isAvailable && written != nil
+    } catch {
+      report(error)
+      return false
+    }
   }
 
   private func availability(

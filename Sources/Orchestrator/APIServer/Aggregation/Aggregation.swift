@@ -24,6 +24,8 @@ final class Aggregation: Sendable {
   private struct Known {
     var version = Revision.zero
     var extensions: [GroupVersion: ExtensionAddress] = [:]
+    /// Why, for those whose condition `Available` isn't true.
+    var outages: [GroupVersion: String] = [:]
   }
 
   private let cache: WatchCache
@@ -47,35 +49,40 @@ final class Aggregation: Sendable {
   }
 
   /// Who serves what this server doesn't.
-  var extensions: [GroupVersion: ExtensionAddress] {
+  var extensions: [GroupVersion: ExtensionAddress] { current.extensions }
+
+  private var current: Known {
     let version = change.revision
     return known.withLock { known in
-      if known.version == version { return known.extensions }
-      var extensions: [GroupVersion: ExtensionAddress] = [:]
+      if known.version == version { return known }
+      known = Known(version: version)
       for object in cache.list(prefix: Self.prefix, namespace: nil).objects {
         let view = APIServiceView(object.value)
-        if !view.isLocal { extensions[view.groupVersion] = ExtensionAddress(view.object["spec"]) }
+        if view.isLocal { continue }
+        known.extensions[view.groupVersion] = ExtensionAddress(view.object["spec"])
+        if view.isAvailable { continue }
+        let reason = view.condition("Available")?["reason"].string ?? "not checked yet"
+        known.outages[view.groupVersion] = "APIService \(view.name): \(reason)"
       }
-      known = Known(version: version, extensions: extensions)
-      return extensions
+      return known
     }
   }
 
   // MARK: Requests
 
   /// - Returns: nil for what this server answers itself.
-  /// - Throws: 503 where the other server can't be reached.
+  /// - Throws: 503 where the other server isn't available, or can't be reached.
   func answer(
     _ request: HTTPRequest, of user: UserInfo
   ) async throws(StatusError) -> HTTPResponse? {
-    let extensions = extensions
+    let known = current
     var segments = request.target.segments[...]
     // Each server has the document of its own group.
     if segments.starts(with: ["openapi", "v3"]) { segments = segments.dropFirst(2) }
-    guard !extensions.isEmpty, segments.count >= 3, segments.first == "apis",
-      let address = extensions[
-        GroupVersion(group: segments[segments.startIndex + 1], version: segments[segments.startIndex + 2])]
-    else { return nil }
+    guard !known.extensions.isEmpty, segments.count >= 3, segments.first == "apis" else { return nil }
+    let version = GroupVersion(group: segments[segments.startIndex + 1], version: segments[segments.startIndex + 2])
+    guard let address = known.extensions[version] else { return nil }
+    if let outage = known.outages[version] { throw .serviceUnavailable("service unavailable: \(outage)") }
     do {
       if request.fields.contains("Upgrade") {
         return try await connections.upgrade(Self.upgrade(request, of: user), to: address, timeout: Limits.answer)

@@ -26,8 +26,8 @@ struct ServiceEndpoints: Sendable {
     }
   }
 
-  private static let services = "/registry/services/specs/"
-  private static let slices = "/registry/endpointslices/"
+  static let services = "/registry/services/specs/"
+  static let slices = "/registry/endpointslices/"
   private static let pods = "/registry/pods/"
 
   let cache: WatchCache

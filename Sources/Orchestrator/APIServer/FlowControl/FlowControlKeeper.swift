@@ -26,14 +26,9 @@ struct FlowControlKeeper: Sendable {
     guard let levels = StandardFlowControl.levelResource, let schemas = StandardFlowControl.schemaResource else {
       return
     }
-    let (wakeUps, wakeUp) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+    let wakeUps = reader.cache.changes(
+      of: [levels, schemas].map { ($0.storageKeyPrefix(), .everything) }, andEvery: Limits.lendingInterval)
     await withDiscardingTaskGroup { group in
-      for resource in [levels, schemas] {
-        group.addTask { await watch(resource.storageKeyPrefix()) { wakeUp.yield() } }
-      }
-      group.addTask {
-        while (try? await Task.sleep(for: Limits.lendingInterval)) != nil { wakeUp.yield() }
-      }
       // Apart from the writes, which may hang with the store or a webhook.
       let (changes, change) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
       group.addTask { await write(levels, schemas, after: changes) }
@@ -56,17 +51,6 @@ struct FlowControlKeeper: Sendable {
 
   private func objects(_ resource: ResourceDefinition) -> ArraySlice<StoredObject> {
     reader.cache.list(prefix: resource.storageKeyPrefix(), namespace: nil).objects
-  }
-
-  /// Tells of every change below a prefix, until cancelled.
-  private func watch(_ prefix: String, onChange: () -> Void) async {
-    repeat {
-      // The cache ends its watches when it is filled, the first time too.
-      guard let watcher = reader.cache.watch(prefix: prefix, bucket: .everything, from: .now, matches: { _ in true })
-      else { continue }
-      while await watcher.next() != nil { onChange() }
-      reader.cache.stop(watcher, prefix: prefix)
-    } while (try? await Task.sleep(for: .milliseconds(50))) != nil
   }
 
   /// Keeps the conditions and the standard objects. What fails is tried again at the next wake-up.

@@ -10,8 +10,10 @@ import Primitives
 /// Every API server does it, and each deletion may come twice; that does no harm.
 struct CustomKindCleaner: Sendable {
   enum Limits {
-    /// How often objects are looked at again that finalizers hold.
+    /// The least time between two attempts.
     static let interval: Duration = .milliseconds(500)
+    /// The most, while finalizers hold objects and nothing changes.
+    static let resync: Duration = .seconds(30)
   }
 
   let reader: ObjectReader
@@ -69,9 +71,14 @@ struct CustomKindCleaner: Sendable {
   }
 
   private func clean(_ definition: StoredObject) async {
+    let prefixes = [SchemeSource.definitions, CustomResource.stored(by: definition.value)?.storageKeyPrefix()]
+    let changes = reader.cache.changes(
+      of: prefixes.compactMap { $0 }.map { ($0, .everything) }, andEvery: Limits.resync)
+    var wakeUps = changes.makeAsyncIterator()
     while !Task.isCancelled {
       do throws(StatusError) {
         if try await cleanOnce(definition) { return }
+        await wakeUps.next()
       } catch {
         logger.warning(
           "cannot finish deleting the CRD {definition} yet",
