@@ -248,7 +248,7 @@ public actor DeviceManager: PluginHandler {
   }
 
   private func warn(_ reason: String, _ message: String) {
-    let message = String(message.prefix(1_000))
+    let message = message.keepingEnds(within: 1_000)
     logger.warning("{warning}", metadata: ["msg": "check the devices", "warning": "\(message)"])
     host?.warnOfDevices(reason: reason, message: message)
   }

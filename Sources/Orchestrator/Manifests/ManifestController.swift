@@ -294,7 +294,7 @@ public actor ManifestController {
     files[name]?.told = problems
     files[name]?.toldAt = .now
     for problem in problems.prefix(Limits.problems) {
-      let message = String(problem.prefix(Limits.problemCharacters))
+      let message = problem.keepingEnds(within: Limits.problemCharacters)
       log.warning(
         "{details}", metadata: ["msg": "cannot apply a manifest", "details": "\(message)", "reason": "\(reason)"])
       events.record(

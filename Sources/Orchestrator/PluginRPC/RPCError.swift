@@ -7,10 +7,10 @@ public struct RPCError: Error, Equatable, CustomStringConvertible {
   public let code: Code
   public let message: String
 
-  /// Keeps the first 2,048 characters: the message ends up in events.
+  /// Keeps 2,048 characters, since the message ends up in events. Its end has the cause.
   public init(_ code: Code, _ message: String) {
     self.code = code
-    self.message = String(message.prefix(2_048))
+    self.message = message.count > 2_048 ? "\(message.prefix(1_021))...\(message.suffix(1_024))" : message
   }
 
   /// In the form of kubelet's events, which operators search for.

@@ -9,7 +9,7 @@ struct CNIPlugin: Sendable {
     /// Of standard output, and of what is kept of standard error.
     static let outputBytes: Int = 1 << 20
     /// The part of a complaint that goes into an event.
-    static let messageCharacters: Int = 600
+    static let messageBytes: Int = 800
     static let longestPause: Duration = .milliseconds(100)
   }
 
@@ -33,7 +33,7 @@ struct CNIPlugin: Sendable {
       let words = [answer["msg"].string, answer["details"].string].compactMap { $0 }.joined(separator: "; ")
       let printed = String(decoding: streams.joined(), as: UTF8.self).trimmingSpace
       let message = words.isEmpty ? "\(code == 0 ? "invalid result" : "exit code \(code)"): \(printed)" : words
-      throw RuntimeError(.network, String(message.prefix(Limits.messageCharacters)).escapingControls)
+      throw RuntimeError(.network, message.keepingEnds(within: Limits.messageBytes).escapingControls)
     } catch {
       throw RuntimeError(.network, "plugin type=\"\(type)\" failed (\(command == "DEL" ? "delete" : "add")): \(error)")
     }

@@ -51,7 +51,7 @@ extension AdapterMetric {
       let body = (try? Value(json: text)) ?? .null
       if status == 200, body.object != nil { return .success(body["items"].elements) }
       let message = body["message"].string ?? "the server answered \(status): \(text.trimmed)"
-      return .failure(AutoscalerFailure(message.abbreviated(to: 512)))
+      return .failure(AutoscalerFailure(message.keepingEnds(within: 512)))
     } catch {
       return .failure(error as? AutoscalerFailure ?? AutoscalerFailure("\(error)"))
     }

@@ -56,4 +56,12 @@ extension String {
 
   /// The same for the path of a field.
   public var abbreviatedPath: String { abbreviated(to: FieldErrors.Limits.pathBytes) }
+
+  /// At most `bytes` of an error's message, without its middle: the start says what failed, and the end why.
+  public func keepingEnds(within bytes: Int) -> String {
+    if utf8.count <= bytes { return self }
+    let start = abbreviated(to: bytes / 3)
+    let end = utf8.suffix(Swift.max(0, bytes - start.utf8.count)).drop(while: UTF8.isContinuation)
+    return start + String(decoding: end, as: UTF8.self)
+  }
 }

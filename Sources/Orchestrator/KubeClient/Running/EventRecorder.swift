@@ -128,14 +128,7 @@ public final class EventRecorder: Sendable {
     return String(decoding: name.prefix { $0 != 0 }, as: UTF8.self)
   }()
 
-  /// A text that ends in " ..." where it was too long.
-  static func cut(_ text: String, to bytes: Int) -> Value {
-    guard text.utf8.count > bytes else { return Value(text) }
-    let all = Array(text.utf8)
-    var end = bytes - 4
-    while end > 0, all[end] & 0xC0 == 0x80 { end -= 1 }
-    return Value(String(decoding: all[..<end], as: UTF8.self) + " ...")
-  }
+  static func cut(_ text: String, to bytes: Int) -> Value { Value(text.keepingEnds(within: bytes)) }
 }
 
 extension Timestamp {

@@ -12,7 +12,7 @@ public struct SystemProgram: Sendable {
   let name: String
 
   /// How much is kept of standard error, in bytes.
-  private static let mostErrorBytes = 2_048
+  private static let mostErrorBytes = 16_384
 
   public init(_ name: String) { self.name = name }
 
@@ -47,7 +47,9 @@ public struct SystemProgram: Sendable {
     }
     guard ChildProcess.wait(for: pid) != 0 else { return }
     let lines = String(decoding: complaint, as: UTF8.self).split(separator: "\n")
-    throw Failure(description: lines.first.map(String.init) ?? "\(name) failed")
+    // ctr and iptables print their warnings before the error.
+    let cause = lines.first { line in !["level=warning", "Warning:"].contains { line.contains($0) } } ?? lines.last
+    throw Failure(description: cause.map(String.init) ?? "\(name) failed")
   }
 
   /// Blocks, and returns standard output.
