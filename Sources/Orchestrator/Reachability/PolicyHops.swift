@@ -68,9 +68,10 @@ struct PolicyHops {
       guard let isolation = try isolation(of: client, isEgress: true, target), try !admits(isolation, target.pod) else {
         return Hop(.ok, "No policy keeps \(client.name) from cluster DNS.")
       }
-      // The name server listens at the node's gateway address.
+      // Without plug-ins the name server listens at the node's gateway address.
       if isolation.peers.contains(where: { $0.has("ipBlock") }), let node = try readings.get(.nodes, client.nodeName),
-        Self.gateways(of: node).contains(where: { Self.admits(isolation.peers, $0) })
+        case let servers = Self.pluginNameServer(of: node).map({ [$0] }) ?? Self.gateways(of: node),
+        servers.contains(where: { Self.admits(isolation.peers, $0) })
       {
         return Hop(.ok, "An ipBlock lets \(client.name) reach cluster DNS.")
       }
@@ -130,7 +131,7 @@ struct PolicyHops {
       if others.isEmpty, !isWhole {
         throw Unread(cause: "the first \(nodes.count) nodes are allowed, but there are more")
       }
-      if others.isEmpty { return nil }
+      if others.isEmpty { return doubt(about: nodes, isolation, target) }
       let byGateway = others.allSatisfy(\.byGateway)
       return isolation.hop(
         byGateway ? .warning : .broken, "drop",
@@ -142,8 +143,29 @@ struct PolicyHops {
   private func refusal(of node: Value, by peers: [Value]) -> (name: String, byGateway: Bool)? {
     let own = node["status"]["addresses"].elements.filter { $0["type"] == "InternalIP" }.map { $0["address"] }
     if Self.admits(peers, address(among: own)) { return nil }
-    let gateway = Self.gateways(of: node).first { $0.isV6 == isV6 }
+    let gateway = (NodeView(node).flannelAddresses + Self.gateways(of: node)).first { $0.isV6 == isV6 }
     return (AnyObjectView(node).name, Self.admits(peers, gateway))
+  }
+
+  /// An add-on other than flannel may send from any address of the node's pod CIDR.
+  private func doubt(about nodes: [Value], _ isolation: Isolation, _ target: Target) -> Hop? {
+    let unsure = nodes.lazy.map(NodeView.init).first { node in
+      guard node.name != target.pod.nodeName, Self.pluginNameServer(of: node.object) != nil,
+        node.flannelAddresses.isEmpty
+      else { return false }
+      let range = CIDR.allAssigned(to: node.object).first { $0.isV6 == isV6 }
+      return !Self.admits(isolation.peers, range?.first) || !Self.admits(isolation.peers, range?.last)
+    }
+    return unsure.map {
+      isolation.hop(
+        .warning, "drop", "requests from node \($0.name) to \(target.text), if the network add-on uses a tunnel",
+        advice: " In that case allow the address of each node's tunnel link with an ipBlock.")
+    }
+  }
+
+  /// Nil unless CNI plug-ins connect the node's pods.
+  private static func pluginNameServer(of node: Value) -> IPAddress? {
+    node["metadata"]["annotations"]["martlet.io/cluster-dns"].string.flatMap { IPAddress($0) }
   }
 
   private static func gateways(of node: Value) -> [IPAddress] {

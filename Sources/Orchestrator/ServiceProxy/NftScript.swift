@@ -27,8 +27,6 @@ public struct NftScript {
   static func table(_ family: IPFamily) -> String { "\(family) martlet" }
   /// The bit of the packet mark that asks for masquerading; kube-proxy's own.
   static let mark = "0x4000"
-  /// The bit that forbids it: who asks is to be seen.
-  static let keepMark = "0x8000"
 
   /// What the rules must know of the cluster's network.
   public struct Network: Sendable, Equatable {
@@ -127,9 +125,10 @@ public struct NftScript {
       add("add rule \(table) postrouting ct status dnat ip saddr 127.0.0.0/8 oifname != \"lo\" masquerade")
     }
     if let pods {
-      // What comes from outside was led on here, so its answer must come back here.
+      // What comes from outside to a ClusterIP was led on here, so its answer must come back here. What others have
+      // translated, such as a plug-in's host ports, keeps its source.
       add(
-        "add rule \(table) postrouting ct status dnat meta mark and \(Self.keepMark) == 0 "
+        "add rule \(table) postrouting ct status dnat ct original \(ip) daddr @served "
           + "\(ip) saddr != \(pods) \(ip) daddr \(pods) masquerade")
       // To the world outside, pods' addresses mean nothing.
       add("add rule \(table) postrouting \(ip) saddr \(pods) \(ip) daddr != \(pods) masquerade")
@@ -293,17 +292,18 @@ extension ServicePort {
     if !targets.isEmpty { chains["s-\(id)"] = rules(id, targets) }
     if hasExternal, leadsInsiders || !externalTargets.isEmpty {
       var own: [String] = []
+      let masquerade = "meta mark set meta mark or \(NftScript.mark)"
       if leadsInsiders {
         // Its name sorts between those that it leads to and those that lead to it.
         if let insiderTargets { chains["i-\(id)"] = rules(id, insiderTargets) }
         let chain = insiderTargets == nil ? "s" : "i"
-        own = ["\(family) saddr @pods", "fib saddr type local"].map { "\($0) goto \(chain)-\(id)" }
+        own = ["\(family) saddr @pods", "fib saddr type local \(masquerade)"].map { "\($0) goto \(chain)-\(id)" }
       }
       if externalTargets.isEmpty {
         own.append("drop")
       } else {
         // From outside, the answer must come back this way, unless only this node's pods are asked.
-        own.append("meta mark set meta mark or \(keepsSource ? NftScript.keepMark : NftScript.mark)")
+        if !keepsSource { own.append(masquerade) }
         own += rules(id, externalTargets)
       }
       chains["x-\(id)"] = own

@@ -146,6 +146,19 @@ import X509
   }
 
   @Test(arguments: [
+    (true, "192.0.2.0/24", "ok"), (true, "10.1.2.0/32", "warning"), (true, "10.1.2.1/32", "broken"),
+    (false, "192.0.2.0/24", "warning"), (false, "0.0.0.0/0", "ok"),
+  ])
+  func `a network add-on picks the nodes' source address`(isFlannel: Bool, block: String, state: String) async throws {
+    var shop = try Shop()
+    var annotations: Value = ["martlet.io/cluster-dns": "10.96.0.0"]
+    if isFlannel { annotations["flannel.alpha.coreos.com/backend-type"] = "vxlan" }
+    shop.objects[.nodes]?[1]["metadata"]["annotations"] = annotations
+    try shop.isolate("Ingress", allowing: #"{"from": [{"ipBlock": {"cidr": "\#(block)"}}]}"#)
+    #expect(try await shop.trace().verdict.state.rawValue == state)
+  }
+
+  @Test(arguments: [
     (#"{"to": [{"podSelector": {}}]}"#, "Broken at DNS"),
     (#"{"ports": [{"port": 53, "protocol": "UDP"}]}"#, "Broken at Egress policy (port 80/TCP)"),
     (#"{"to": [{"namespaceSelector": {}}]}"#, "No fault found"),

@@ -53,7 +53,7 @@ public struct HostPort: Sendable, Hashable {
 ///   loopback               keeps others away from 127.0.0.0/8 (``LoopbackRouting``)
 /// ```
 ///
-/// The source address stays the client's: `0x8000` in the packet's mark tells the service proxy so.
+/// The source address stays the client's: `0x8000` in the packet's mark tells the proxy of an earlier release so.
 public actor HostPortTable {
   private static func table(_ family: IPFamily) -> String { "\(family) martlet-hostports" }
 

@@ -210,13 +210,13 @@ struct PolicyCompiler {
     let exceptions = block["except"].strings.compactMap { CIDR($0)?.range }
     var (holes, gateways): ([ClosedRange<IPAddress>], [IPAddress]) = (exceptions, [])
     for node in nodes {
-      guard let address = node.addresses.first(where: { whole.contains($0) }),
-        let gateway = node.gateways.first(where: { IPFamily($0) == family })
-      else { continue }
-      if exceptions.contains(where: { $0.contains(address) }) {
-        holes.append(gateway...gateway)
-      } else if !whole.contains(gateway) || exceptions.contains(where: { $0.contains(gateway) }) {
-        gateways.append(gateway)
+      guard let address = node.addresses.first(where: { whole.contains($0) }) else { continue }
+      for gateway in node.gateways where IPFamily(gateway) == family {
+        if exceptions.contains(where: { $0.contains(address) }) {
+          holes.append(gateway...gateway)
+        } else if !whole.contains(gateway) || exceptions.contains(where: { $0.contains(gateway) }) {
+          gateways.append(gateway)
+        }
       }
     }
     return (whole.subtracting(holes), gateways)

@@ -14,7 +14,7 @@ struct PolicyNode: Equatable, Sendable {
   init(_ node: Value) {
     addresses = node["status"]["addresses"].elements.filter { $0["type"] == "InternalIP" }
       .compactMap { IPAddress($0["address"].string ?? "") }
-    gateways = CIDR.allAssigned(to: node).map(\.gateway)
+    gateways = CIDR.allAssigned(to: node).map(\.gateway) + NodeView(node).flannelAddresses
     nameServer = NameServerLink.address(of: node)
   }
 }
