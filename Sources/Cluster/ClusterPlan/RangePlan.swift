@@ -120,6 +120,7 @@ public struct RangePlan: Sendable {
     }
     let used = used(network)
     guard let collision = collisions(of: network, with: used).first else { return network }
+    if let remedy = used.leftoverRemedy(in: network) { throw StartFailure("cannot join: \(collision); \(remedy)") }
     var confirmed = self
     (confirmed.pods, confirmed.services) = (network.pods, network.services)
     var remedy = "Renumber that network, or create the cluster with another --cluster-cidr or --service-cidr"

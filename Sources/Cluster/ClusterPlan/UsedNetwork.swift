@@ -34,6 +34,19 @@ public struct UsedNetwork: Equatable, Sendable, CustomStringConvertible {
 }
 
 extension [UsedNetwork] {
+  /// The links that a CNI add-on has left in the cluster's ranges. They outlive the add-on until the next boot.
+  public func leftoverLinks(in network: ClusterNetwork) -> [String] {
+    let names = ["cni0", "flannel", "cilium_", "vxlan.calico", "vxlan-v6.calico", "kube-bridge", "weave"]
+    let left = filter { names.contains(where: $0.interface.hasPrefix) && network.ranges.contains(where: $0.collides) }
+    return Set(left.map(\.interface)).sorted()
+  }
+
+  /// How to get rid of those; nil if there are none.
+  public func leftoverRemedy(in network: ClusterNetwork) -> String? {
+    let commands = leftoverLinks(in: network).map { "ip link delete \($0)" }.joined(separator: "; ")
+    return commands.isEmpty ? nil : "unless a CNI add-on still runs here, remove the links that it left: \(commands)"
+  }
+
   /// Without what a node of this cluster has made: its links, and its routes to other nodes' pods.
   public func foreign(to network: ClusterNetwork, isOwnLink: (String) -> Bool) -> [UsedNetwork] {
     let own = filter { $0.kind == .subnet && isOwnLink($0.interface) }.map(\.block)

@@ -158,6 +158,9 @@ public final class MachineSupervisor {
           "warning: {collision}; this machine may not reach those addresses until 'martlet down'",
           metadata: ["collision": "\(collision)"])
       }
+      if options.nodeCount > 0, let remedy = options.networks(foreignTo: network).leftoverRemedy(in: network) {
+        say("warning: {remedy}", metadata: ["msg": "a CNI add-on has left links", "remedy": "\(remedy)"])
+      }
     }
     try options.checkAddresses(for: network)
     if network.ranges != ClusterNetwork.standard.ranges {

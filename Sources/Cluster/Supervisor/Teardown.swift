@@ -34,10 +34,10 @@ public struct Teardown {
   func end(_ nodes: [RunDirectory.Node]) throws {
     let processes = run.processes()
     var cleaners: [ManagedProcess] = []
-    for node in nodes {
-      var commands = [["node", "--cleanup", "--data-dir", node.directory] + node.flags]
-      if node.slot == nil { commands.append(["proxy", "--cleanup"]) }
-      for arguments in commands {
+    // The proxy's rules go last: pods that stop, and a network add-on that releases their addresses, use Services.
+    for part in ["node", "proxy"] {
+      for node in nodes where part == "node" || node.slot == nil {
+        let arguments = [part, "--cleanup"] + (part == "node" ? ["--data-dir", node.directory] + node.flags : [])
         let name = PartName.of(arguments[0], node: node.name)
         let cleaner = ManagedProcess(name: name, arguments: arguments, logPath: "\(directory)/logs/\(name).log")
         if node.slot != nil {
@@ -48,8 +48,8 @@ public struct Teardown {
         try cleaner.start()
         cleaners.append(cleaner)
       }
+      for cleaner in cleaners { cleaner.waitForEnd() }
     }
-    for cleaner in cleaners { cleaner.waitForEnd() }
     let names = Set(nodes.flatMap { node in PartName.lasting.map { PartName.of($0, node: node.name) } })
     RunDirectory.end(processes.filter { names.contains($0.name) }, patience: Self.patience)
     if let failed = cleaners.first(where: { $0.end?.status != .success }) {

@@ -1,4 +1,6 @@
 import KubeAPI
+import KubeClient
+import Primitives
 
 /// A resolv.conf: whom to ask for names, and what to try behind short ones.
 public struct ResolverConfiguration: Equatable {
@@ -10,10 +12,35 @@ public struct ResolverConfiguration: Equatable {
   public struct Cluster: Sendable, Equatable {
     public var server: String
     public var domain: String
+    /// False where `--cluster-dns` names the server.
+    private var isBuiltIn: Bool = true
+    /// The address of the user's own cluster DNS.
+    private var replacement: String?
 
     public init(server: String, domain: String) {
       self.server = server
       self.domain = domain
+    }
+
+    public init?(given: String?, builtIn: String?, domain: String) {
+      guard let server = given ?? builtIn else { return nil }
+      self.init(server: server, domain: domain)
+      isBuiltIn = given == nil
+    }
+
+    /// Whom new pods ask for the cluster's names.
+    public var serverOfPods: String { replacement ?? server }
+
+    /// The Service `kube-dns` replaces the built-in server once it selects pods. Whether those are ready doesn't count,
+    /// or a pod's names would depend on the order of starts after a reboot.
+    public func following(_ services: [Value]) -> Cluster {
+      let key = ObjectKey(namespace: "kube-system", name: "kube-dns")
+      guard isBuiltIn, let spec = services.first(where: { ObjectKey($0) == key })?["spec"], !spec["selector"].isEmpty,
+        spec["ports"].elements.contains(where: { $0["port"] == 53 && $0["protocol"] == "UDP" })
+      else { return self }
+      var result = self
+      result.replacement = spec["clusterIP"].string.flatMap { IPAddress($0) }?.description
+      return result
     }
   }
 
@@ -66,13 +93,13 @@ public struct ResolverConfiguration: Equatable {
     case "None": result = ResolverConfiguration()
     case "ClusterFirst", "ClusterFirstWithHostNet":
       guard let cluster else { break }
-      result.servers = [cluster.server]
+      result.servers = [cluster.serverOfPods]
       let own = ["\(namespace).svc.\(cluster.domain)", "svc.\(cluster.domain)", cluster.domain]
       result.searches = own + node.searches.filter { !own.contains($0) }
       // Names of up to five parts are tried within the cluster first.
       result.options = ["ndots:5"]
     default:
-      // The pod can't reach the node's loopback, but cluster DNS forwards there.
+      // The pod can't reach the node's loopback, but the built-in server forwards there. CoreDNS is such a pod.
       if let cluster, spec["hostNetwork"] != true, !node.servers.isEmpty, node.servers.allSatisfy(isLoopback) {
         result.servers = [cluster.server]
       }

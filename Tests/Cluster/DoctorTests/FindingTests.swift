@@ -101,6 +101,15 @@ import Testing
     expect(FirewallFacts(disabledForwarding: ["net.ipv4.ip_forward"]).findings, "failure ForwardingOff")
   }
 
+  @Test func leftoverLinks() {
+    let used = [("10.244.0.1/24", "cni0"), ("10.244.0.0/32", "flannel.1"), ("10.100.0.0/24", "eth0")]
+      .compactMap { block, link in CIDR(block).map { UsedNetwork(.subnet, $0, on: link) } }
+    let remedies = RangeFacts(network: .standard, used: used).findings.compactMap(\.remedy)
+    #expect(remedies.map { $0.hasSuffix("ip link delete cni0; ip link delete flannel.1") } == [true, false])
+    let refusal = #expect(throws: StartFailure.self) { try RangePlan().join(.standard) { _ in used } }
+    #expect(refusal.map { "\($0)".contains("ip link delete cni0") } == true)
+  }
+
   @Test func ranges() {
     func used(_ kind: UsedNetwork.Kind, _ blocks: String...) -> [UsedNetwork] {
       blocks.compactMap { CIDR($0) }.map { UsedNetwork(kind, $0) }

@@ -13,6 +13,12 @@ import Testing
     #expect(throws: RuntimeError.self) { try CNIConfiguration(Value(json: text)) }
   }
 
+  @Test func `flannel needs the plug-ins that it calls`() throws {
+    let network = try CNIConfiguration(["name": "n", "plugins": [["type": "flannel"], ["type": "sh"]]])
+    #expect(network.missingPlugins(in: ["/absent"])?.hasSuffix("/absent: bridge, flannel, host-local, sh") == true)
+    #expect(try CNIConfiguration(["name": "n", "type": "sh"]).missingPlugins(in: ["/absent", "/bin"]) == nil)
+  }
+
   @Test func `a plug-in gets the newest common version and only its own capabilities`() throws {
     let plugins: Value = [["type": "a"], ["type": "b", "capabilities": ["dns": true, "cgroupPath": false]]]
     let network = try CNIConfiguration([

@@ -224,4 +224,22 @@ import Testing
       cluster: .init(server: "10.244.0.1", domain: "cluster.local"))
     #expect(found.text == expected)
   }
+
+  @Test func `pods ask the Service kube-dns once it selects name servers`() {
+    func server(_ change: Value = [:], pod: Value = [:], flag: String? = nil) -> [String] {
+      var spec: Value = ["clusterIP": "10.96.0.10", "selector": ["a": "b"]]
+      spec["ports"] = [["port": 53, "protocol": "UDP"]]
+      for member in change.members { spec[member.key] = member.value }
+      let cluster = ResolverConfiguration.Cluster(given: flag, builtIn: "10.244.0.1", domain: "cluster.local")?
+        .following([["metadata": ["namespace": "kube-system", "name": "kube-dns"], "spec": spec]])
+      return ResolverConfiguration.ofPod(pod, namespace: "a", node: .init("nameserver ::1"), cluster: cluster).servers
+    }
+    #expect(server() == ["10.96.0.10"])
+    #expect(server(flag: "192.0.2.53") == ["192.0.2.53"])
+    // CoreDNS must not forward to itself.
+    #expect(server(pod: ["dnsPolicy": "Default"]) == ["10.244.0.1"])
+    for change: Value in [["selector": [:]], ["clusterIP": "None"], ["ports": [["port": 9_153, "protocol": "TCP"]]]] {
+      #expect(server(change) == ["10.244.0.1"])
+    }
+  }
 }

@@ -182,7 +182,8 @@ struct ServiceFacts {
       found.append(
         .failure(
           "ClusterDNSFailed", "\(pod), the name server \(nameServer) \(fault)",
-          remedy: "read logs/dns-\(node).log, and look for a rule or another program on port 53: ss -lunp"))
+          remedy: "read logs/dns-\(node).log, or your own CoreDNS's, and look for a rule or another program on "
+            + "port 53: ss -lunp"))
     }
     for peer in peers where peer.contact != .answered {
       found.append(

@@ -66,11 +66,15 @@ struct RangeFacts {
     // A plan that is given the ranges lets a wider route pass, such as 10.0.0.0/8: the operator may have confirmed it.
     let confirmed = try? RangePlan(pods: network.pods.flagValue, services: network.services.flagValue)
     let certain = (confirmed ?? RangePlan()).collisions(of: network, with: used)
+    let links = used.leftoverLinks(in: network)
+    let lasting = RangePlan().collisions(of: network, with: used.filter { !links.contains($0.interface) })
+    let renumber =
+      "if hosts there use these addresses, renumber them, or create the cluster again with another "
+      + "--cluster-cidr and --service-cidr"
     return RangePlan().collisions(of: network, with: used).map {
       Finding(
         status: certain.contains($0) ? .failure : .warning, reason: "RangeCollision", cause: $0,
-        remedy: "if hosts there use these addresses, renumber them, or create the cluster again with another "
-          + "--cluster-cidr and --service-cidr")
+        remedy: lasting.contains($0) ? renumber : used.leftoverRemedy(in: network))
     }.orOK("no network of this machine overlaps \(network.ranges.map(\.description).listed)")
   }
 }

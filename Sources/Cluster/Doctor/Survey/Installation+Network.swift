@@ -88,6 +88,12 @@ extension Installation {
         "PodsCannotStart", "node \(settings.name): \(message)",
         remedy: "start the container runtime, or install the network add-on and read its pods' logs")
     }
+    if let failure = settings.pluginFailures?.first {
+      throw Finding.failure(
+        "PodsCannotStart", "node \(settings.name): \(failure)",
+        remedy: "put the add-on's plugins and containernetworking-plugins where the runtime looks (--cni-bin-dir, or "
+          + "containerd's bin_dir), and read the add-on's logs")
+    }
     guard let address = settings.serviceAddress.flatMap({ IPAddress($0) }), let nameServer = settings.nameServer else {
       throw Finding.skipped("NoAPI", "node \(settings.name) knows no Services yet", remedy: "see the check api")
     }
@@ -98,9 +104,10 @@ extension Installation {
       "kubernetes.default.svc.\(settings.domain)", address.isV6 ? .longAddress : .address)
     let probes = [Probe(host: "\(address)", port: 443), Probe(host: nameServer, port: 53, query: query)]
     let peers = paths.compactMap { path in CIDR(path.podCIDR).map { (node: path.node, gateway: $0[1]) } }
-    // Plug-ins such as Calico's connect only pods that the API knows.
     let hasPod = settings.usesCNI != true
-    let pod = hasPod ? try await blocking { try agent.startPod(timeout: timeout) } : settings.pid
+    // With plug-ins the sandbox has the node's network, and tests only the runtime. Earlier agents can't start that.
+    let startsSandbox = hasPod || settings.pluginFailures != nil
+    let pod = startsSandbox ? try await blocking { try agent.startPod(timeout: timeout) } : settings.pid
     // A node's firewall lets other nodes' pods ping its bridge, but reach none of its ports.
     async let pinging = blocking(inNetworkOf: pod) { try Probe.ping(peers.map(\.gateway)) }
     let ended = try await blocking(inNetworkOf: pod) { Probe.run(probes) }

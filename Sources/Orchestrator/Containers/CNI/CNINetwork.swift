@@ -69,6 +69,10 @@ actor CNINetwork {
     return nil
   }
 
+  func missingPlugins() -> String? {
+    (try? current()).flatMap { $0.network.missingPlugins(in: $0.settings.programDirectories) }
+  }
+
   private func current() throws -> (network: CNIConfiguration, settings: CNISettings) {
     guard let settings else { throw RuntimeError(.network, "this node uses no network plugins") }
     let network = try CNIConfiguration.load(from: settings.configurationDirectory)
@@ -114,8 +118,9 @@ actor CNINetwork {
   /// Runs DEL, if the sandbox has an attachment. A failure is retried in the background.
   func detach(_ id: SandboxID, isShuttingDown: Bool = false) async throws {
     release(id)
+    let began = ContinuousClock.now
     while !deleting.insert(id).inserted {
-      if isShuttingDown { return }
+      if isShuttingDown, .now - began > Limits.lastCall { return }
       try await Task.sleep(for: .milliseconds(50))
     }
     defer { deleting.remove(id) }

@@ -4,6 +4,7 @@ import Primitives
 
 extension CrunRuntime {
   public func networkProblem(podCIDRs: [CIDR]) async -> String? { await plugins.problem(podCIDRs: podCIDRs) }
+  public func missingPlugins() async -> String? { await plugins.missingPlugins() }
 
   /// Has the plug-ins connect a new sandbox. Returns its record with the addresses.
   func attachByPlugins(

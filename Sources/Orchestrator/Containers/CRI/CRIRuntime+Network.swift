@@ -48,6 +48,12 @@ extension CRIRuntime {
       ? "no network configuration in \(daemon.networkDirectory)" : daemon.problem("NetworkReady")
   }
 
+  public func missingPlugins() -> String? {
+    guard let daemon = state.withLock({ $0.daemon }), daemon.networkName != nil else { return nil }
+    return try? CNIConfiguration.load(from: daemon.networkDirectory)
+      .missingPlugins(in: daemon.pluginDirectories, also: daemon.needsLoopbackPlugin ? ["loopback"] : [])
+  }
+
   /// The running sandboxes on Martlet's bridge, with the paths of their network namespaces.
   private var connected: [(record: SandboxRecord, namespace: String)] {
     sandboxes.compactMap { sandbox in

@@ -203,8 +203,16 @@ extension CRIRuntime {
     await stopPolling()
     await beginShutdown()
     let answers = (try? await query("Version") as CRIVersion) != nil
+    for stage in ShutdownStage.allCases { await stopPods(of: stage, grace: grace, daemonAnswers: answers) }
+    try? await Disk.onThread { [self] in
+      if case let parent = SystemdSlice(for: settings.cgroupParent), usesSystemd { parent.removeIfEmpty(cgroups) }
+      try keepNetworkFiles([])
+    }
+  }
+
+  private func stopPods(of stage: ShutdownStage, grace: Duration, daemonAnswers answers: Bool) async {
     await withTaskGroup(of: Void.self) { group in
-      for sandbox in sandboxes where sandbox.request != nil {
+      for sandbox in sandboxes where sandbox.request != nil && ShutdownStage(sandbox.record) == stage {
         let record = sandbox.record
         let grace = min(grace, record.graceSeconds.map { .seconds($0) } ?? grace)
         group.addTask { [self] in
@@ -221,10 +229,6 @@ extension CRIRuntime {
           }
         }
       }
-    }
-    try? await Disk.onThread { [self] in
-      if case let parent = SystemdSlice(for: settings.cgroupParent), usesSystemd { parent.removeIfEmpty(cgroups) }
-      try keepNetworkFiles([])
     }
   }
 

@@ -179,6 +179,8 @@ public struct SandboxConfiguration: Sendable, Equatable {
   public var hostPorts: [HostPort] = []
   /// How long its containers may take to stop where no agent knows the pod; nil for as long as the node allows.
   public var graceSeconds: Int64?
+  /// For its ``ShutdownStage`` where no agent knows the pod.
+  public var isCritical: Bool = false
 
   public init(name: String, namespace: String, uid: String) {
     self.name = name

@@ -31,11 +31,15 @@ extension CrunRuntime {
     }
   }
 
-  /// Stops all pods together. Containers get their stop signal and their pod's grace period, but no more than `grace`.
-  /// Their records stay.
+  /// Stops all pods, stage by stage. Containers get their stop signal and their pod's grace period, but no more than
+  /// `grace`. Their records stay.
   public func stopAllPods(grace: Duration) async {
     await beginShutdown()
-    let sandboxes = state.withLock { Array($0.sandboxes.values) }
+    for stage in ShutdownStage.allCases { await stopPods(of: stage, grace: grace) }
+  }
+
+  private func stopPods(of stage: ShutdownStage, grace: Duration) async {
+    let sandboxes = state.withLock { $0.sandboxes.values.filter { ShutdownStage($0.record) == stage } }
     await withTaskGroup(of: Void.self) { group in
       for sandbox in sandboxes {
         let record = sandbox.record

@@ -15,6 +15,8 @@ public protocol NodeRuntime: ContainerRuntime {
   var features: Value { get }
   /// Why the CNI plug-ins can connect no pod now; nil if they can. Called every second on a node that uses them.
   func networkProblem(podCIDRs: [CIDR]) async -> String?
+  /// Names the CNI plug-ins that the configuration needs and the runtime won't find; nil if there are none.
+  func missingPlugins() async -> String?
 
   /// Finds the pods of an earlier run. Call once, before anything else.
   func recover() async throws

@@ -86,6 +86,8 @@ struct SandboxRecord: Sendable {
   var sysctls: [String: String]
   /// The pod's `terminationGracePeriodSeconds`; nil in records of older versions.
   var graceSeconds: Int64?
+  /// False in records of older versions.
+  var isCritical: Bool
   /// The root of its user namespace; nil with the node's users.
   var firstHostID: UInt32?
 
@@ -113,6 +115,7 @@ struct SandboxRecord: Sendable {
     if let secondAddress { value["secondAddress"] = Value(secondAddress.description) }
     if sharesProcesses { value["sharedPID"] = true }
     if let graceSeconds { value["graceSeconds"] = Value(graceSeconds) }
+    if isCritical { value["critical"] = true }
     if !hostPorts.isEmpty { value["hostPorts"] = .array(hostPorts.map(\.json)) }
     for (name, setting) in sysctls { value["sysctls"][name] = Value(setting) }
     return value
@@ -155,6 +158,7 @@ struct SandboxRecord: Sendable {
     }
     hostPorts = value["hostPorts"].elements.compactMap { HostPort(json: $0) }
     graceSeconds = value["graceSeconds"].integer
+    isCritical = value["critical"] == true
     firstHostID = value["firstHostID"].int.flatMap { UInt32(exactly: $0) }
     sysctls = [:]
     for member in value["sysctls"].members { sysctls[member.key] = member.value.string }
@@ -191,6 +195,7 @@ struct SandboxRecord: Sendable {
     sysctls = configuration.sysctls
     firstHostID = configuration.userNamespace?.firstHostID
     graceSeconds = configuration.graceSeconds
+    isCritical = configuration.isCritical
   }
 }
 

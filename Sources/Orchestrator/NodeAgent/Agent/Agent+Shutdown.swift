@@ -9,6 +9,8 @@ import VolumeMounts
 extension Agent {
   /// How long drivers get to unmount the volumes of the pods that have stopped.
   private static let unmountTimeout: Duration = .seconds(15)
+  /// How long CNI plug-ins get to release their addresses.
+  private static let detachTimeout: Duration = .seconds(10)
 
   /// What containers may still take to stop; nil until the node shuts down.
   var shutdownTimeLeft: Duration? {
@@ -18,30 +20,35 @@ extension Agent {
   /// Stops the pods as a deletion would, with preStop hooks, stop signals and sidecars last; their objects stay. Call
   /// it while ``run()`` runs, and cancel that afterwards: it then ends the sandboxes, and pods that have no worker.
   ///
-  /// Static pods and those of the critical classes may serve the others. They stop last, and the last third of `grace`
-  /// is kept for them. So do privileged pods while CSI or NFS volumes are mounted: they may be needed to unmount these.
+  /// The later ``ShutdownStage``s share the last third of `grace`. Privileged pods count as critical while CSI or NFS
+  /// volumes are mounted: they may be needed to unmount these.
   public func shutDownPods(grace: Duration) async {
     let deadline = ContinuousClock.now + grace
     shutdownDeadline.withLock { $0 = deadline }
     await runtime.beginShutdown()
-    var ordinary: [PodWorker] = []
-    var critical: [PodWorker] = []
+    var stages: [ShutdownStage: [PodWorker]] = [:]
+    var stageOfPod: [String: ShutdownStage] = [:]
     let mounting = await volumeManager.pods
     for worker in podWorkers {
       let pod = await worker.pod
-      let isStatic = worker.environment.api is MirrorPods
-      let mayBeDriver = await worker.mayServeVolumes && !mounting.isEmpty && !mounting.contains(pod.uid)
-      if isStatic || mayBeDriver || EvictionRanking.isCritical(PodView(pod.object)) {
-        critical.append(worker)
-      } else {
-        ordinary.append(worker)
-      }
+      let needsDriver = mounting.contains(pod.uid)
+      let mayBeDriver = await worker.mayServeVolumes && !mounting.isEmpty && !needsDriver
+      let stage = await ShutdownStage(
+        isCritical: worker.isCritical || mayBeDriver, usesHostNetwork: pod.usesHostNetwork && !needsDriver)
+      stages[stage, default: []].append(worker)
+      stageOfPod[pod.uid] = stage
     }
     logger.info(
       "the node is shutting down: stopping {count} pods within {grace}",
-      metadata: ["count": "\(ordinary.count + critical.count)", "grace": "\(grace)"])
-    await shutDown(ordinary, by: critical.isEmpty ? deadline : deadline - grace / 3)
-    await shutDown(critical, by: deadline)
+      metadata: ["count": "\(stageOfPod.count)", "grace": "\(grace)"])
+    for stage in ShutdownStage.allCases {
+      let isLast = !stages.keys.contains { $0 > stage }
+      let end = isLast ? deadline : deadline - grace / (stage == .ordinary ? 3 : 6)
+      await shutDown(stages[stage] ?? [], by: end)
+      guard settings.usesCNI, !isLast else { continue }
+      let connected = runtime.pods().filter { $0.address != nil && stageOfPod[$0.podUID, default: .ordinary] == stage }
+      await runtime.stopEarly(connected, grace: max(.zero, end - .now), timeout: Self.detachTimeout)
+    }
   }
 
   private func shutDown(_ group: [PodWorker], by deadline: ContinuousClock.Instant) async {

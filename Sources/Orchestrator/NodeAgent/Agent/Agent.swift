@@ -168,7 +168,7 @@ public final class Agent: Sendable {
       .pods, client: client, fieldSelector: "spec.nodeName=\(settings.nodeName)", log: logger)
     self.pods = pods
     services = Informer(.services, client: client, log: logger)
-    let nameServer = settings.clusterDNS ?? (runtime.network?.gateway ?? settings.linkAddress(runtime))?.description
+    let nameServer = (runtime.network?.gateway ?? settings.linkAddress(runtime))?.description
     let api = KubePodAPI(
       client: client, recorder: recorder, services: services,
       references: ReferencedObjects(client: client, log: logger))
@@ -182,7 +182,8 @@ public final class Agent: Sendable {
       podCIDRs: runtime.network?.settings.blocks ?? runtime.settings.serviceBlocks,
       pluginNetwork: settings.usesCNI ? PluginNetworkState() : nil, nodeName: settings.nodeName,
       mounts: volumeManager, resolver: settings.resolver,
-      names: nameServer.map { .init(server: $0, domain: settings.clusterDomain) },
+      names: ResolverConfiguration.Cluster(
+        given: settings.clusterDNS, builtIn: nameServer, domain: settings.clusterDomain),
       admission: PodAdmission(
         sysctls: settings.sysctls,
         node: {

@@ -48,18 +48,10 @@ public enum NodeCleanup {
   /// Other pods may serve the `csi` and `nfs` volumes. Those must run until the last writes are flushed.
   private static func stopVolumeUsers(_ runtime: any NodeRuntime, records: String, grace: Duration) async {
     let uids = VolumeManager.pods(records: records)
-    func users() -> [SandboxStatus] { runtime.pods().filter { uids.contains($0.podUID) && $0.isReady } }
-    func wait(_ longest: Duration, while condition: () -> Bool) async {
-      let deadline = ContinuousClock.now + longest
-      while condition(), .now < deadline, (try? await Task.sleep(for: .milliseconds(20))) != nil {}
-    }
-    guard !users().isEmpty else { return }
+    let users = runtime.pods().filter { uids.contains($0.podUID) && $0.isReady }
+    guard !users.isEmpty else { return }
     await runtime.beginShutdown()
-    // In tasks: a sandbox that waits for a dead server doesn't answer.
-    for id in users().flatMap(\.containers).map(\.id) { Task { try? await runtime.stopContainer(id, timeout: grace) } }
-    await wait(grace) { users().contains(where: \.hasRunningContainers) }
-    for id in users().map(\.id) { Task { try? await runtime.stopPodSandbox(id) } }
-    await wait(grace) { !users().isEmpty }
+    await runtime.stopEarly(users, grace: grace, timeout: grace)
     await VolumeManager.detachAll(records: records)
   }
 

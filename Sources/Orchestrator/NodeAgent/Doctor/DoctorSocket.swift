@@ -34,6 +34,8 @@ public struct DoctorSocket: Sendable {
     /// Whether plug-ins connect the pods; nil from an earlier release.
     public var usesCNI: Bool?
     public var notReadyMessage: String?
+    /// Why plug-ins don't connect pods although the node is ready; nil without plug-ins, and from an earlier release.
+    public var pluginFailures: [String]?
   }
 
   public enum Pod: Codable, Sendable {
@@ -87,11 +89,13 @@ public struct DoctorSocket: Sendable {
         try await output.write(ByteBuffer(bytes: JSONEncoder().encode(message) + [UInt8(ascii: "\n")]))
       }
       var requests = input.makeAsyncIterator()
+      var settings = settings
+      if agent.settings.usesCNI { settings.pluginFailures = await pluginFailures() }
       try await send(settings)
       guard try await requests.next() != nil else { return }
       let runtime = agent.runtime
       // In tasks of their own, which cancellation doesn't stop halfway.
-      switch await Task(operation: { try await runtime.runPodSandbox(Self.sandbox) }).result {
+      switch await Task(operation: { try await runtime.runPodSandbox(sandbox) }).result {
       case .failure(let error): try await send(Pod.failed("\(error)"))
       case .success(let id):
         try? await send(runtime.process(in: id).map(Pod.running) ?? .failed("its shim has ended"))
@@ -101,10 +105,19 @@ public struct DoctorSocket: Sendable {
     }
   }
 
-  private static var sandbox: SandboxConfiguration {
+  private func pluginFailures() async -> [String] {
+    if let missing = await agent.runtime.missingPlugins() { return [missing] }
+    // One pod stands for all.
+    for worker in agent.podWorkers { if let failure = await worker.networkFailure { return [failure] } }
+    return []
+  }
+
+  private var sandbox: SandboxConfiguration {
     var sandbox = SandboxConfiguration(
       name: "martlet-doctor", namespace: "kube-system", uid: UUID().uuidString.lowercased())
     sandbox.hostname = sandbox.name
+    // Plug-ins such as Calico's connect only pods that the API knows.
+    if agent.settings.usesCNI { sandbox.network = .host }
     return sandbox
   }
 
@@ -113,7 +126,7 @@ public struct DoctorSocket: Sendable {
       name: agent.settings.nodeName, pid: getpid(), pidNamespace: Disk.target(ofLink: "/proc/self/ns/pid"),
       bridge: agent.runtime.settings.bridge, port: agent.settings.port,
       upstreamServers: ResolverConfiguration(agent.settings.resolver.text).servers,
-      nameServer: agent.environment.names?.server,
+      nameServer: agent.environment.names?.following(agent.services.list()).serverOfPods,
       domain: agent.settings.clusterDomain,
       serviceAddress: agent.services.get(namespace: "default", name: "kubernetes")?["spec"]["clusterIP"].string,
       usesCNI: agent.settings.usesCNI, notReadyMessage: agent.notReadyMessage)

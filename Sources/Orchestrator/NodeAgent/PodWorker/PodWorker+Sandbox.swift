@@ -7,6 +7,18 @@ import Synchronization
 
 /// The pod's environment.
 extension PodWorker {
+  /// Whether it is a static pod, or of a critical priority class.
+  var isCritical: Bool { environment.api is MirrorPods || EvictionRanking.isCritical(PodView(pod.object)) }
+
+  /// Why the CNI plug-ins have refused the pod, while it waits for them.
+  var networkFailure: String? {
+    // CRI has no code for this, so both runtimes use the same words.
+    guard let message = lifecycle.sandboxFailure?.message, message.contains("failed to setup network"),
+      !pod.isDeleted, !PodView(pod.object).isFinished
+    else { return nil }
+    return "pod \(pod.namespace)/\(pod.name): \(message)"
+  }
+
   func createSandbox(_ attempt: Int) async {
     if !pod.usesHostNetwork, let problem = environment.pluginNetwork?.problem.withLock({ $0 }) {
       announce("NetworkNotReady", "network is not ready: \(problem)", isWarning: true)
@@ -24,15 +36,17 @@ extension PodWorker {
     for member in metadata["labels"].members { configuration.labels[member.key] = member.value.string }
     for member in metadata["annotations"].members { configuration.annotations[member.key] = member.value.string }
     configuration.graceSeconds = pod.graceSeconds
+    configuration.isCritical = isCritical
     configuration.network = pod.usesHostNetwork ? .host : .pod
     name(&configuration)
     configuration.usesHostIPC = spec["hostIPC"].bool ?? false
     configuration.usesHostPID = spec["hostPID"].bool ?? false
     configuration.sharesProcesses = spec["shareProcessNamespace"].bool ?? false
+    let names = await environment.names?.following(environment.api.services())
     configuration.resolverConfiguration =
       ResolverConfiguration.ofPod(
         spec, namespace: pod.namespace,
-        node: ResolverConfiguration(environment.resolver.text), cluster: environment.names
+        node: ResolverConfiguration(environment.resolver.text), cluster: names
       ).escapingControls.text
     configuration.hostAliases = spec["hostAliases"].elements.map {
       .init(address: $0["ip"].string ?? "", names: $0["hostnames"].strings)

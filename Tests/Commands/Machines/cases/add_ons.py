@@ -79,6 +79,8 @@ class AddOns(Case):
         file.write_text(json.dumps(manifest("Service", "kube-dns", "kube-system", spec=spec)))
         self.first.kubectl("apply", "-f", str(file))
         wait_until("our slice goes", lambda: "built-in" not in self.first.kubectl("get", "endpointslices", "-A").output)
+        self.start("own-asker", nodeName="first")
+        self.assertEqual(self.shell("own-asker", "grep nameserver /etc/resolv.conf"), "nameserver 10.96.0.10\n")
         self.first.kubectl("delete", "-f", str(file))
         self.first.kubectl("create", "-f", str(file))
 

@@ -119,6 +119,81 @@ class CNI(NodeCase):
         self.delete_pod("waiting")
         self.assertEqual(leases(node), [])
 
+    @quick("embedded")
+    @only("embedded", "containerd")
+    def test_down_ends_the_network_add_on_last(self):
+        node = self.node_with_network()
+        self.check_order_of_stop(node, lambda: node.martlet("down", "--data-dir", node.data))
+
+    @only("embedded", "containerd")
+    def test_a_shutdown_ends_the_network_add_on_last(self):
+        node = self.node_with_network("--extra-config", "node.stop-pods-on-exit")
+        self.check_order_of_stop(node, node.stop_agent)
+
+    def check_order_of_stop(self, node, stop):
+        node.write("/opt/on-DEL", "name=${CNI_ARGS#*K8S_POD_NAME=}; sleep 0.2; echo DEL ${name%%;*} >>/run/order/log")
+        pods = {"web": {}, "dns": {"priorityClassName": "system-cluster-critical"}, "add-on": {"hostNetwork": True}}
+        for name, spec in pods.items():
+            main = container(f"trap 'echo TERM {name} >>/order/log; exit' TERM; touch /order/{name}; sleep 999 & wait",
+                             volumeMounts=[{"name": "order", "mountPath": "/order"}])
+            self.create_pod(name, node, main, terminationGracePeriodSeconds=10, **spec,
+                            volumes=[{"name": "order", "hostPath": {"path": "/run/order", "type": "DirectoryOrCreate"}}])
+        for name in pods:
+            self.wait_for_pod(name)
+        eventually("all handle the signal", lambda: set(node.sh("ls /run/order").split()) == set(pods))
+        stop()
+        # containerd repeats DEL.
+        self.assertEqual(list(dict.fromkeys(node.sh("cat /run/order/log").splitlines())),
+                         ["TERM web", "DEL web", "TERM dns", "DEL dns", "TERM add-on"])
+        self.assertEqual(leases(node), [])
+
+    @only("embedded", "containerd")
+    def test_the_doctor_says_why_no_pod_starts(self):
+        node = self.node_with_network()
+
+        def doctor():
+            return node.martlet("doctor", "service", "--data-dir", node.data, check=False).output
+
+        eventually("all is well", lambda: "resolves and answers" in doctor())
+        node.write_cni_configuration({"type": "absent"})
+        self.assertRegex(doctor(), "(?s)PodsCannotStart.*/usr/lib/cni: absent")
+        node.write_cni_configuration(RECORDER)
+        node.write("/opt/on-ADD", REFUSAL.replace("the daemon", "while calling: " * 300 + "the daemon"))
+        self.create_pod("waiting", node)
+        self.wait_for_event("waiting", "FailedCreatePodSandBox", "recorder", "the daemon is down")
+        self.assertRegex(doctor(), "(?s)PodsCannotStart.*the daemon is down")
+        self.delete_pod("waiting")
+        if self.kind == "containerd":
+            node.sh("ctr -n k8s.io images rm $(ctr -n k8s.io images ls -q)")
+            eventually("the pause image is missed", lambda: "localhost/pause" in doctor())
+
+    @only("embedded")
+    def test_source_addresses(self):
+        node, other = self.node_with_network(), self.node_with_network()
+        node.write_cni_configuration({"type": "portmap", "capabilities": {"portMappings": True}})
+        self.create_server("web", node, ports=[{"containerPort": 8080, "hostPort": 8081}])
+        address = self.wait_for_pod("web")["status"]["podIP"]
+        self.exec("web", r"mkdir /tmp/cgi-bin; cd /tmp/cgi-bin; printf '#!/bin/sh\necho\necho $REMOTE_ADDR' >who; chmod +x who")
+
+        def source(place, client=other):
+            answer = client.machine.run(["timeout", "2", "busybox", "wget", "-qO-", f"{place}/cgi-bin/who"], check=False)
+            return answer.output.strip("[]:f\n")
+
+        self.assertEqual(eventually("the host port answers", lambda: source(f"{node.address}:8081")), other.address)
+        own, tunnel = (one.get()["spec"]["podCIDR"] for one in (node, other))
+        service = self.api.get("Service", "web", self.namespace)["spec"]["clusterIP"]
+        self.assertEqual(eventually("the Service answers", lambda: source(service, node)), own.replace("0/24", "1"))
+
+        # As with flannel, the other node sends from the first address of its range.
+        tunnel = tunnel.removesuffix("/24")
+        other.sh(f"ip address add {tunnel}/32 dev lo; ip route add {own} via {node.address} src {tunnel}")
+        node.sh(f"ip route add {tunnel} via {other.address}")
+        self.api.apply(manifest("NetworkPolicy", "nodes", self.namespace, spec={
+            "podSelector": {}, "ingress": [{"from": [{"ipBlock": {"cidr": f"{other.address}/32"}}]}]}))
+        eventually("an address that might be a pod's is dropped", lambda: not source(f"{address}:8080"))
+        self.kubectl("annotate", "node", other.name, "flannel.alpha.coreos.com/backend-type=vxlan")
+        eventually("flannel's counts as the node's", lambda: source(f"{address}:8080") == tunnel)
+
     def test_the_address_outlives_the_agent_and_is_released_after_a_power_cut(self):
         node = self.node_with_network()
         self.create_pod("kept", node)
