@@ -30,7 +30,7 @@ import Testing
   func nodes(authorizesNodes: Bool) async throws {
     let server = try await ServerFixture(store: MemoryStore()) { $0.authorizesNodes = authorizesNodes }
     let asNode = " -H 'Impersonate-User: system:node:node-1' -H 'Impersonate-Group: system:nodes'"
-    let answer = await curl(server, "/api/v1/pods", asAdministrator(server) + asNode)
+    let answer = await curl(server, "/api/v1/pods?fieldSelector=spec.nodeName=node-1", asAdministrator(server) + asNode)
     await server.stop()
     #expect(answer.contains(authorizesNodes ? "PodList" : "Forbidden"), "\(answer)")
   }

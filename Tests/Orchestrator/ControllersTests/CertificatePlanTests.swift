@@ -74,6 +74,8 @@ struct CertificatePlanTests {
         == .sign)
     for wrong in [
       try request("jane", ["system:masters"], signer: CertificatePlan.clientSigner, by: "jane", conditions: approved),
+      try request(
+        "kube-apiserver-kubelet-client", [], signer: CertificatePlan.clientSigner, by: "jane", conditions: approved),
       try request("jane", by: "x", conditions: approved),
       try request("system:node:n", ["others"], by: "x", conditions: approved),
       try request("system:node:n", by: "x", usages: ["server auth"], conditions: approved),

@@ -32,7 +32,8 @@ extension RequestInfo {
 }
 
 /// The rules that no role can change: administrators do everything, the cluster's own components
-/// what they need, every authenticated user may discover, and nobody else anything.
+/// what they need, every authenticated user may discover, and nobody else anything. They hang only on users and groups
+/// in `system:`: any other name may be a person's.
 struct ComponentAuthorizer: Authorizer {
   /// Allows some verbs on some built-in resources; `*` is all of them, and all custom ones.
   struct Rule: Sendable {
@@ -77,11 +78,8 @@ struct ComponentAuthorizer: Authorizer {
   private static let nodeClientRules = StandardRoles.rules(of: "system:kubelet-api-admin")
 
   private static func standardRules(of user: UserInfo) -> [AccessRule] {
-    switch user.name {
-    case scheduler: schedulerRules
-    case ClusterPKI.nodeClientName: nodeClientRules
-    default: []
-    }
+    if user.name == scheduler { return schedulerRules }
+    return user.groups.contains(KubeletClient.group) ? nodeClientRules : []
   }
 
   private static let reads: Set<String> = ["get", "list", "watch"]
@@ -143,13 +141,12 @@ struct ComponentAuthorizer: Authorizer {
   ]
 
   /// What a node may do; an empty name stands for its own. What it may do with pods, volumes and secrets depends on
-  /// what they are: see `NodeRestriction.swift`.
+  /// what they are: see `NodeAuthorizer` and `NodeRestriction`.
   private static let nodeRules = [
     Rule(
       reads,
       [
-        "nodes", "pods", "services", "endpoints", "endpointslices", "servicecidrs", "namespaces", "leases",
-        "priorityclasses", "persistentvolumeclaims", "persistentvolumes", "storageclasses",
+        "nodes", "services", "endpoints", "endpointslices", "servicecidrs", "namespaces", "storageclasses",
         "csidrivers", "runtimeclasses",
       ]),
     // For the proxy and the ingress of the node.
@@ -165,7 +162,7 @@ struct ComponentAuthorizer: Authorizer {
     Rule(["update", "patch"], ["pods/status"]),
     Rule(["create", "patch", "update"], ["events"]),
     Rule(["create"], ["pods/eviction", "serviceaccounts/token"]),
-    Rule(writes, ["leases"], namespace: "kube-node-lease", name: ""),
+    Rule(writes.union(["get"]), ["leases"], namespace: "kube-node-lease", name: ""),
     Rule(["create", "get", "list", "watch"], ["certificatesigningrequests"]),
   ]
 

@@ -7,6 +7,8 @@ import Primitives
 ///
 /// | resource | verbs | only |
 /// |---|---|---|
+/// | pods | get; list and watch by `spec.nodeName` | its own |
+/// | persistentvolumeclaims, persistentvolumes | get | those of its pods, and those that it provisions |
 /// | secrets, configmaps | get; list and watch by name | those that its pods, or their volumes, refer to |
 /// | serviceaccounts, resourceclaims | get | those of its pods |
 /// | persistentvolumeclaims/status | get, update, patch | those of its pods |
@@ -14,7 +16,7 @@ import Primitives
 /// | resourceslices | get, delete; list, watch and deletecollection by `spec.nodeName` | its own |
 ///
 /// Every node also serves Ingresses. So it may read the TLS Secrets that those of our class name: each by its name, or
-/// all of them through `IngressCertificateHandler`.
+/// all of them through `IngressCertificateHandler`. For network policies and local volumes, see `NodeReadFilter`.
 ///
 /// `NodeRestriction` limits what nodes write. Source: Kubernetes, "Using Node Authorization".
 struct NodeAuthorizer: Sendable {
@@ -39,8 +41,10 @@ struct NodeAuthorizer: Sendable {
     }
     guard let refusal = authorizer.refusal(of: info, by: user) else { return nil }
     guard let node = node(asking: info, as: user) else { return refusal }
-    return await isNeeded(by: node, info)
-      ? nil : refusal + ": no relationship found between node '\(node)' and this object"
+    if await isNeeded(by: node, info) { return nil }
+    return info.resource == "pods" && info.verb != "get"
+      ? refusal + ": can only list/watch pods with spec.nodeName field selector"
+      : refusal + ": no relationship found between node '\(node)' and this object"
   }
 
   /// Whether the user is a node, and may use the object because of its pods.
@@ -52,13 +56,14 @@ struct NodeAuthorizer: Sendable {
   /// Nil unless a node makes a request that a relationship could allow.
   private func node(asking info: RequestInfo, as user: UserInfo) -> String? {
     guard authorizer.authorizesNodes, let node = user.nodeName, info.isResource,
-      Self.verbs["\(info.group)/\(info.resourceText)"]?.contains(info.verb) == true
+      info.filteredForNodes != nil || Self.verbs["\(info.group)/\(info.resourceText)"]?.contains(info.verb) == true
     else { return nil }
     return node
   }
 
   /// What a node may do with related objects, by group and resource.
   private static let verbs: [String: Set<String>] = [
+    "/pods": ["get", "list", "watch"], "/persistentvolumeclaims": ["get"], "/persistentvolumes": ["get"],
     "/secrets": ["get", "list", "watch"], "/configmaps": ["get", "list", "watch"], "/serviceaccounts": ["get"],
     "/persistentvolumeclaims/status": ["get", "update", "patch"], "storage.k8s.io/volumeattachments": ["get"],
     "resource.k8s.io/resourceclaims": ["get"],
@@ -66,15 +71,15 @@ struct NodeAuthorizer: Sendable {
   ]
 
   private func isNeeded(by node: String, _ info: RequestInfo) async -> Bool {
-    if info.selectsIngressCertificates { return true }
-    if info.resource == "resourceslices", info.name.isEmpty { return info.selectedNode == node }
+    if info.selectsIngressCertificates || info.filteredForNodes != nil { return true }
+    if ["pods", "resourceslices"].contains(info.resource), info.name.isEmpty { return info.selectedNode == node }
     let name = info.name.isEmpty ? info.selectedName : info.name
     guard !name.isEmpty else { return false }
     if ["resourceslices", "volumeattachments"].contains(info.resource) {
       let object = try? await reader.find(info.group, info.resource, "", name)
       return object?["spec"]["nodeName"].string == node
     }
-    guard !info.namespace.isEmpty else { return false }
+    guard !info.namespace.isEmpty || info.resource == "persistentvolumes" else { return false }
     if refers(to: name, info, node) { return true }
     // The pod may have been bound a moment ago, through another server.
     guard let revision = try? await reader.revisions.read() else { return false }
@@ -83,6 +88,21 @@ struct NodeAuthorizer: Sendable {
   }
 
   private func refers(to name: String, _ info: RequestInfo, _ node: String) -> Bool {
+    func cached() -> StoredObject? {
+      let prefix: String = "/registry/\(info.resource)/"
+      return reader.cache.get(key: prefix + (info.namespace.isEmpty ? "" : info.namespace + "/") + name, prefix: prefix)
+    }
+    switch info.resourceText {
+    case "pods": return cached()?.nodeName == node
+    case "persistentvolumes":
+      guard let volume = cached()?.value else { return false }
+      return NodeVolume.provisioner(ofVolume: volume) == node || isClaimedByPod(on: node, volume)
+    case "persistentvolumeclaims":
+      if let claim = cached()?.value, NodeVolume.provisioner(ofClaim: claim) == node { return true }
+      return isNamedByPod(on: node, info.resource, info.namespace, name)
+        || isNamedByVolume(of: node, claim: name, in: info.namespace)
+    default: break
+    }
     if isNamedByPod(on: node, info.resource, info.namespace, name) { return true }
     return info.resource == "secrets"
       && (isIngressCertificate(name, in: info.namespace) || isVolumeSecret(name, in: info.namespace, node))
@@ -92,6 +112,21 @@ struct NodeAuthorizer: Sendable {
     reader.cache.list(prefix: "/registry/pods/", namespace: namespace, node: node).objects.contains { pod in
       Self.names(of: resource, in: pod.value).contains(name)
     }
+  }
+
+  /// Before a node wipes a volume, it asks whether the claim is gone.
+  private func isNamedByVolume(of node: String, claim name: String, in namespace: String) -> Bool {
+    reader.cache.list(prefix: "/registry/persistentvolumes/", namespace: nil).objects.contains { object in
+      guard object.labels[NodeVolume.hostKey].string == node else { return false }
+      let volume = VolumeView(object.value)
+      return NodeVolume.provisioner(ofVolume: volume.object) == node && volume.claim["name"].string == name
+        && volume.claim["namespace"].string == namespace
+    }
+  }
+
+  private func isClaimedByPod(on node: String, _ volume: Value) -> Bool {
+    let claim: Value = volume["spec"]["claimRef"]
+    return isNamedByPod(on: node, "persistentvolumeclaims", claim["namespace"].string ?? "", claim["name"].string ?? "")
   }
 
   /// The objects of a resource that a pod refers to.
@@ -120,10 +155,10 @@ struct NodeAuthorizer: Sendable {
   /// Whether a CSI driver needs a Secret to mount a volume of one of the node's pods.
   private func isVolumeSecret(_ name: String, in namespace: String, _ node: String) -> Bool {
     reader.cache.values(prefix: "/registry/persistentvolumes/").contains { volume in
-      let (driver, claim) = (volume["spec"]["csi"], volume["spec"]["claimRef"])
+      let driver: Value = volume["spec"]["csi"]
       return ["nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef"].contains { field in
         driver[field]["name"].string == name && driver[field]["namespace"].string == namespace
-      } && isNamedByPod(on: node, "persistentvolumeclaims", claim["namespace"].string ?? "", claim["name"].string ?? "")
+      } && isClaimedByPod(on: node, volume)
     }
   }
 

@@ -38,7 +38,7 @@ struct Reviews: Sendable {
       review["status"] = await tokenStatus(spec)
     case "SelfSubjectAccessReview":
       try check(spec, [], call)
-      review["status"] = await access(spec, by: call.user)
+      review["status"] = await access(spec, by: call.user, askedIn: call.request)
     case "SelfSubjectRulesReview":
       guard let namespace = spec["namespace"].string, !namespace.isEmpty else {
         throw .badRequest("no namespace on request")
@@ -53,7 +53,7 @@ struct Reviews: Sendable {
       }
       if call.resource.isNamespaced { problems += Self.problems(of: spec, in: call.namespace) }
       try check(spec, problems, call)
-      review["status"] = await access(spec, by: user)
+      review["status"] = await access(spec, by: KubeletClient.completing(user))
     }
     return answers.plain(review, status: 201).warning(warnings)
   }
@@ -127,14 +127,16 @@ struct Reviews: Sendable {
     "[" + audiences.map { quoted($0) }.joined(separator: " ") + "]"
   }
 
-  private func access(_ spec: Value, by user: UserInfo) async -> Value {
+  /// - Parameter request: given where a client asks about itself.
+  private func access(_ spec: Value, by user: UserInfo, askedIn request: HTTPRequest? = nil) async -> Value {
     // Kubelets verify certificates themselves, and ask only this.
     if authenticator.isRevoked(user) {
       return ["allowed": false, "denied": true, "reason": "the administrator's credentials have been replaced"]
     }
-    let info: RequestInfo
+    var info: RequestInfo
     if !spec["resourceAttributes"].isNull {
       info = RequestInfo(attributes: spec["resourceAttributes"])
+      if let request { info.filteredForNodes = NodeReadFilter.Resource(info, in: request) }
     } else {
       let path = spec["nonResourceAttributes"]["path"].string ?? ""
       info = RequestInfo(path: path, verb: spec["nonResourceAttributes"]["verb"].string ?? "get")
@@ -178,6 +180,13 @@ extension RequestInfo {
     resource = attributes["resource"].string ?? ""
     subresource = attributes["subresource"].string ?? ""
     name = attributes["name"].string ?? ""
+    let selector: Value = attributes["fieldSelector"]
+    if let text = selector["rawSelector"].string {
+      selectedNode = (try? FieldSelector(text))?.exactValue(of: "spec.nodeName") ?? ""
+    }
+    for term in selector["requirements"].elements where term["key"] == "spec.nodeName" && term["operator"] == "In" {
+      if case let nodes = term["values"].strings, nodes.count == 1 { selectedNode = nodes[0] }
+    }
   }
 
   init(path: String, verb: String) {

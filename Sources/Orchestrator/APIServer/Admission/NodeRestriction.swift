@@ -9,7 +9,7 @@ import KubeKinds
 /// | pods: create | what shows the node's own static pods, and refers to nothing |
 /// | pods: delete, evict, change the status | its own; no labels, by which others find pods |
 /// | nodes: create, change | itself; no taints, nor labels by which people choose where pods go |
-/// | volumes: create, delete | its own, for claims that were given to it |
+/// | volumes: create, delete | its own, for claims that were given to it: see `NodeVolume` |
 /// | leases, CSINodes: create | its own |
 /// | claims: change the status | what tells of a resize |
 ///
@@ -20,7 +20,7 @@ struct NodeRestriction: Sendable {
 
   /// Checks a write to something that is there.
   ///
-  /// - Throws: 403 where it belongs to another node.
+  /// - Throws: 403 where it belongs to another node. 404 where it is absent: the write might find another node's.
   func checkWrite(by node: String, _ call: ResourceCall) async throws(StatusError) {
     let verb = call.info.verb
     guard call.resource.kind.group.isEmpty,
@@ -29,7 +29,8 @@ struct NodeRestriction: Sendable {
     switch call.resource.plural {
     case "pods":
       let pod = try await reader.find("", "pods", call.namespace, call.info.name)
-      guard let pod, PodView(pod).nodeName != node else { return }
+      guard let pod else { throw call.notFound }
+      guard PodView(pod).nodeName != node else { return }
       let act =
         switch call.info.subresource {
         case "status": "update pod status for"
@@ -40,7 +41,8 @@ struct NodeRestriction: Sendable {
         call, "node \(quoted(node)) can only \(act) pods with spec.nodeName set to itself")
     case "persistentvolumes":
       let volume = try await reader.find("", "persistentvolumes", "", call.info.name)
-      guard let volume, !Self.isVolume(volume, on: node) else { return }
+      guard let volume else { throw call.notFound }
+      guard NodeVolume.provisioner(ofVolume: volume) != node else { return }
       throw refusal(call, "node \(quoted(node)) can only \(verb) its own volumes")
     default: return
     }
@@ -88,8 +90,12 @@ struct NodeRestriction: Sendable {
       let reference = object["spec"]["claimRef"]
       let claim = try await reader.find(
         "", "persistentvolumeclaims", reference["namespace"].string ?? "", reference["name"].string ?? "")
-      if Self.isVolume(object, on: node), let claim, VolumeClaimView(claim).selectedNode == node { return }
-      why = "node \(quoted(node)) can only create its own volumes, for claims that it was selected for"
+      if NodeVolume.provisioner(ofVolume: object) == node, let claim, NodeVolume.provisioner(ofClaim: claim) == node {
+        guard let rule = NodeVolume.unmetRule(of: object, by: node, for: VolumeClaimView(claim)) else { return }
+        why = "node \(quoted(node)) can only create volumes \(rule)"
+      } else {
+        why = "node \(quoted(node)) can only create its own volumes, for claims that it was selected for"
+      }
     default: return
     }
     throw .forbidden(resource.groupResource, name: Admission.nameForRefusals(of: object), why: why)
@@ -107,6 +113,8 @@ struct NodeRestriction: Sendable {
     switch (resource.kind.group, resource.plural) {
     case ("", "pods") where subresource == "status" && !keys.isEmpty:
       why = "node \(quoted(node)) cannot update labels through pod status"
+    case ("", "persistentvolumes") where object["spec"] != old["spec"] || !keys.isEmpty:
+      why = "node \(quoted(node)) is not allowed to modify the spec or the labels of a volume"
     case ("", "persistentvolumeclaims") where withoutResize(object["status"]) != withoutResize(old["status"]):
       why = "node \(quoted(node)) is not allowed to update fields other than status.quantity and status.conditions"
     case ("", "nodes"):
@@ -137,10 +145,6 @@ struct NodeRestriction: Sendable {
     if !PodReferences(spec).configMaps.isEmpty { return "configmaps" }
     let claims = spec["volumes"].elements.contains { $0.has("persistentVolumeClaim") || $0.has("ephemeral") }
     return claims ? "persistentvolumeclaims" : nil
-  }
-
-  private static func isVolume(_ volume: Value, on node: String) -> Bool {
-    volume["spec"].has("local") && volume["metadata"]["labels"]["kubernetes.io/hostname"].string == node
   }
 
   private func refusal(_ call: ResourceCall, _ why: String) -> StatusError {

@@ -43,6 +43,9 @@ struct ReadHandler: Sendable {
     var options = try ListOptions(call.request.target, resource: call.resource, isWatch: false)
     // Informers start so, and get the cache whole: further pages would come from the store.
     if options.revision == .zero, options.continuation == nil { options.limit = nil }
+    let filter: NodeReadFilter? = NodeReadFilter(call)
+    // A continue token would name an object that the filter leaves out.
+    if filter != nil { options.limit = nil }
     let answers = try Answers(call.request, now: environment.now)
     let page: ObjectLister.Page
     do throws(StatusError) {
@@ -55,7 +58,8 @@ struct ReadHandler: Sendable {
       status["metadata"]["continue"] = Value(token.token)
       return answers.plain(status, status: error.code)
     }
-    let objects = try await reader.converter.served(page.objects, as: call.resource)
+    var objects = try await reader.converter.served(page.objects, as: call.resource)
+    if let filter { objects = objects.filter(filter.includes).map(filter.shown) }
     return ListStream.response(objects, call, metadata: page.metadata, answers)
   }
 }

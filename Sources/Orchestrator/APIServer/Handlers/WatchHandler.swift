@@ -45,12 +45,14 @@ struct WatchHandler: Sendable {
     let prefix = call.resource.storageKeyPrefix()
     let namespace = call.namespace
     let stored = options.beforeConversion
+    let filter: NodeReadFilter? = NodeReadFilter(call)
     let watcher = reader.cache.watch(
       prefix: prefix,
       bucket: options.bucket(namespace: namespace, isNamespaced: call.resource.isNamespaced),
       from: start, keepsPrevious: options.selectsConverted
     ) { object in
       (namespace.isEmpty || object.namespace == namespace) && stored.matches(object)
+        && filter?.includes(object) != false
     }
     guard let watcher else {
       // As an event on an open stream: some clients look only there.
@@ -65,7 +67,10 @@ struct WatchHandler: Sendable {
     // Once the watcher is there: an object that becomes undecryptable later ends it.
     try reader.cache.checkDecrypted(
       prefix: prefix, namespace: namespace, name: options.fields.exactValue(of: "metadata.name"))
-    return events.response(lasting: duration) { writer in try await stream.run(writer) }
+    return events.response(lasting: duration) { writer in
+      guard let filter else { return try await stream.run(writer) }
+      try await stream.run(writer) { filter.shown($0) }
+    }
   }
 
   private static func defaultDuration() -> Duration {

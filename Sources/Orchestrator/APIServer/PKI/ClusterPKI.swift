@@ -172,7 +172,8 @@ public struct ClusterPKI: Sendable {
   public func ensureNodeClient() throws -> Credential {
     try ensure(
       "apiserver-kubelet-client",
-      CertificateAuthority.Request(commonName: Self.nodeClientName, isClient: true))
+      CertificateAuthority.Request(
+        commonName: Self.nodeClientName, organizations: [KubeletClient.group], isClient: true))
   }
 
   /// The common name that a node's port accepts.

@@ -29,9 +29,16 @@ struct RequestInfo: Sendable, Equatable {
   var selectedNode = ""
   /// Whether it lists or watches the Secrets that Ingresses name, by its label selector.
   var selectsIngressCertificates: Bool = false
+  /// Set where a node that makes this request gets the answer through `NodeReadFilter`.
+  var filteredForNodes: NodeReadFilter.Resource?
   var subresource = ""
   /// What follows the subresource: `proxy/some/path`.
   var rest: [String] = []
+
+  init(_ request: HTTPRequest) {
+    self.init(method: request.method, target: request.target)
+    filteredForNodes = NodeReadFilter.Resource(self, in: request)
+  }
 
   init(method: String, target: RequestTarget) {
     path = target.path

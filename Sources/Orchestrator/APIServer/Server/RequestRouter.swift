@@ -60,7 +60,7 @@ final class RequestRouter: Sendable {
     let target = request.target
     var request = request
     if request.method == "GET" { request.target = request.target.withoutWatchPath }
-    let info = RequestInfo(method: request.method, target: request.target)
+    let info = RequestInfo(request)
     let key = RequestMetrics.Key(info)
     let start = ContinuousClock.now
     metrics.begin(key)

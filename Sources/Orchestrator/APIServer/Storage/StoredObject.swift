@@ -31,6 +31,8 @@ public final class StoredObject: Sendable {
   private let parsed = Mutex<Value?>(.none)
   /// The object as protobuf, in the forms that clients asked for, while `RecentMessages` keeps them.
   let messages = Mutex<[RecentMessages.Message]>([])
+  /// What `NodeReadFilter` has made of the object, once a node has asked.
+  let nodeExcerpt: Mutex<StoredObject?> = Mutex(nil)
 
   /// Takes in a record.
   ///

@@ -90,6 +90,10 @@ enum CertificatePlan: Equatable {
     }
     guard !wish.commonName.isEmpty else { return "the subject has no common name" }
     if signer == clientSigner {
+      // Nodes let a certificate of this name do everything, and nothing in the name warns its approver.
+      if wish.commonName == "kube-apiserver-kubelet-client" {
+        return "the common name \(wish.commonName) is reserved for the API server"
+      }
       return wish.organizations.contains("system:masters")
         ? "use of \(signer) signer with system:masters group is not allowed" : nil
     }

@@ -3,6 +3,8 @@ import Netfilter
 import Primitives
 
 /// What network policies see of a pod. Most changes of a pod change none of it.
+///
+/// The API server sends a node only these fields: add a new one to its `NodeReadFilter` too.
 struct PolicyPod: Equatable, Sendable {
   struct PortName: Hashable, Sendable {
     var name: String

@@ -1,0 +1,42 @@
+import KubeAPI
+
+/// The PersistentVolumes that nodes provision as directories of their own.
+enum NodeVolume {
+  static let hostKey: String = "kubernetes.io/hostname"
+
+  /// The node that is asked for a claim's volume; nil where none is.
+  static func provisioner(ofClaim object: Value) -> String? {
+    let claim = VolumeClaimView(object)
+    return claim.annotations[VolumeClaimView.provisionerKey].string == StorageClassView.localProvisioner
+      ? claim.selectedNode : nil
+  }
+
+  /// The node that has made a volume; nil for an administrator's, or another provisioner's.
+  static func provisioner(ofVolume volume: Value) -> String? {
+    let metadata: Value = volume["metadata"]
+    guard volume["spec"].has("local"),
+      metadata["annotations"]["pv.kubernetes.io/provisioned-by"].string == StorageClassView.localProvisioner
+    else { return nil }
+    return metadata["labels"][hostKey].string
+  }
+
+  /// What a node's new volume must be and isn't; nil where the node may create it.
+  ///
+  /// The affinity protects the other machines: pods there would mount the path. Only the node knows its data directory,
+  /// so the path is judged by its end.
+  static func unmetRule(of volume: Value, by node: String, for claim: VolumeClaimView) -> String? {
+    let spec: Value = volume["spec"]
+    let name: String = "pvc-\(claim.uid)"
+    let term: Value = ["matchExpressions": [["key": Value(hostKey), "operator": "In", "values": [Value(node)]]]]
+    if spec["nodeAffinity"] != ["required": ["nodeSelectorTerms": [term]]] {
+      return "whose nodeAffinity is \(hostKey) in (\(node))"
+    }
+    if volume["metadata"]["name"].string != name || spec["claimRef"]["uid"].string != claim.uid {
+      return "that have their claim's UID in claimRef and the name pvc-UID"
+    }
+    if spec["local"]["path"].string?.hasSuffix("/volumes/\(name)") != true || spec["volumeMode"] == "Block" {
+      return "that are the directory volumes/\(name) in its data directory"
+    }
+    return VolumeView(volume).className == claim.className ? nil : "of their claim's storage class"
+  }
+}
