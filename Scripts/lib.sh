@@ -17,11 +17,37 @@ need() {
     exit 1
   fi
   say "installing ${missing[*]}"
+  # apt refuses to work after an interrupted installation.
+  [ -z "$(ls /var/lib/dpkg/updates)" ] || DEBIAN_FRONTEND=noninteractive dpkg --configure -a >/dev/null
   apt-get update -qq
   DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
 }
 
 command -v swift >/dev/null || { echo "Swift 6.3 is needed: https://www.swift.org/install" >&2; exit 1; }
+
+# Clang's modules hold their own path, and fail every build after the checkout has moved. SwiftPM's plans name the old one.
+for plan in .build/{,*/}{debug,release}.yaml; do
+  if [ -w "$plan" ] && ! grep -qF "\"$(pwd -P)/" "$plan"; then rm -rf "${plan%/*}"/*/*/ModuleCache "$plan"; fi
+done
+
+# from_conda_forge FOLDER ARGUMENT... : installs packages into a folder, which appears only when it is whole.
+from_conda_forge() {
+  local folder
+  folder=$(realpath -m "$1")
+  rm -rf "$folder" "$folder.part"
+  micromamba create -y -q -p "$folder.part" -c conda-forge "${@:2}" && mv "$folder.part" "$folder"
+}
+
+# python_environment FOLDER REQUIREMENT... : makes a virtual environment, unless it is whole, at this place, and has
+# these packages for this Python.
+python_environment() {
+  local folder=$1 wanted
+  wanted="$root $(python3 -c 'import sys; print(sys.executable, sys.version_info[:2])') $*"
+  [ "$(cat "$folder/made-of" 2>/dev/null)" != "$wanted" ] || return 0
+  python3 -m venv --clear "$folder"
+  "$folder/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile "${@:2}"
+  echo "$wanted" >"$folder/made-of"
+}
 
 store_packages=(liblz4-dev libcrypt-dev zlib1g-dev pkg-config python3)
 build_packages=("${store_packages[@]}" libzstd-dev)
@@ -38,6 +64,13 @@ fetch_clients() {
   Scripts/prepare/fetch-debian-programs .cache/peers etcd-server etcd-client kubectl && touch .cache/peers/from-debian
 }
 
+# header_inputs FOLDER CLANG: all that precompiled headers depend on. Packages install files with old times, so any other
+# time counts as a change, as it does for clang.
+header_inputs() {
+  echo "$root"
+  { grep -ohP '(?<= )[^\s\\]+' "$1"/*.d || true; } 2>/dev/null | sort -u | xargs -d '\n' stat -L -c '%n %s %Y' "$2" 2>&1 || true
+}
+
 # precompile_headers: makes the builds that follow faster. BoringSSL comes twice, for TLS and for certificates, and its 526
 # files spend half of their time on reading the standard library's headers. The C++ compiler gets the options from its
 # environment: what a plain `swift build` has made stays valid, and the other way round.
@@ -46,20 +79,22 @@ precompile_headers() {
   # Options in the environment are parted by spaces.
   [[ $root != *[[:space:]]* ]] || return 0
   clang=$(dirname "$(readlink -f "$(command -v swift)")")/clang
-  if [ ! "$folder/options" -nt "$header" ] || [ ! "$folder/options" -nt "$clang" ]; then
+  if [ "$(cat "$folder/inputs" 2>/dev/null)" != "$(header_inputs "$folder" "$clang")" ]; then
     rm -rf "$folder"
     mkdir -p "$folder/headers"
     # As SwiftPM calls the compiler for either copy, for release and for debugging; clang itself picks what fits.
     for defines in "" "-D_GNU_SOURCE -D_POSIX_C_SOURCE=200112L -D_DARWIN_C_SOURCE"; do
       for configuration in "-O2" "-O0 -DDEBUG=1"; do
+        number=$((number + 1))
         # shellcheck disable=SC2086
         "$clang" -target "$(uname -m)-unknown-linux-gnu" -DSWIFT_PACKAGE=1 -fblocks -fPIC -fno-omit-frame-pointer -w \
           -std=c++17 $defines $configuration -fpch-instantiate-templates -x c++-header "$header" \
-          -o "$folder/headers/$((++number)).pch" || return 0
+          -MD -MF "$folder/$number.d" -o "$folder/headers/$number.pch" || return 0
       done
     done
     # With a section for each function, the linker leaves out those that nobody calls.
     echo "-std=c++17 -include-pch $folder/headers -ffunction-sections -fdata-sections" >"$folder/options"
+    header_inputs "$folder" "$clang" >"$folder/inputs"
   fi
   export CCC_OVERRIDE_OPTIONS="# x-g s/-std=c\\+\\+17/--config=$folder/options/"
 }

@@ -203,13 +203,15 @@ class Patroni:
     folder = cache / "patroni==4.1.5"
 
     def fetch(self):
-        if (self.folder / "fetched").exists():
+        # A virtual environment holds its own path, and that of its Python.
+        made_of = f"{self.folder} {os.path.realpath('/usr/bin/python3')}"
+        if (self.folder / "fetched").exists() and (self.folder / "fetched").read_text() == made_of:
             return
         # The system's Python: PostgreSQL's user must be able to run it.
         subprocess.run(["/usr/bin/python3", "-m", "venv", "--clear", self.folder / "venv"], check=True)
         subprocess.run([self.folder / "venv/bin/pip", "install", "--quiet", "--disable-pip-version-check",
                         "patroni[etcd3]==4.1.5", "psycopg2-binary==2.9.13"], check=True)
-        (self.folder / "fetched").touch()
+        (self.folder / "fetched").write_text(made_of)
 
     def run(self, command, work):
         members = three_members(command, work)
