@@ -25,6 +25,8 @@ public final class HTTPConnectionPool: Sendable {
     /// Those of the server, or of the proxy, where the caller has looked them up.
     public var addresses: [SocketAddress] = []
     public var connectTimeout = TimeAmount.seconds(5)
+    /// How long a response's body may bring nothing; nil for no limit.
+    public var bodyTimeout: TimeAmount?
     /// Idle connections kept for the next requests: more than a component has requests under way, as making one
     /// costs a handshake.
     public var idleConnections = 32
@@ -87,6 +89,10 @@ public final class HTTPConnectionPool: Sendable {
         where error.code == .notSent || error.code == .connectionLost && isRepeatable
       {
         try Task.checkCancellation()
+      } catch let error as HTTPClientError where error.code == .timedOut {
+        // Behind a load balancer the idle connections may lead to the same hung server, and new ones to another.
+        close()
+        throw error
       }
     }
     do {
@@ -94,6 +100,11 @@ public final class HTTPConnectionPool: Sendable {
     } catch let error as HTTPClientError where error.code == .notSent {
       throw HTTPClientError(.cannotConnect, "cannot connect to \(authority): \(error)", cause: error.cause)
     }
+  }
+
+  /// Whether any exchange is under way.
+  public var isBusy: Bool {
+    open.withLock { $0.count } > idle.withLock { $0.count(where: \.channel.isActive) }
   }
 
   /// Closes the idle connections.
@@ -108,7 +119,10 @@ public final class HTTPConnectionPool: Sendable {
   /// Closes all connections: exchanges under way fail as if the server had closed them.
   public func cut() {
     close()
-    for channel in open.withLock({ Array($0.values) }) { channel.close(promise: nil) }
+    for channel in open.withLock({ Array($0.values) }) {
+      // An error ends the exchange at once. A close would wait for TLS's closing alert, which a hung server doesn't send.
+      channel.pipeline.fireErrorCaught(HTTPClientError(.connectionLost, "the client left the server"))
+    }
   }
 
   /// Closes the idle connections now, and those in use after `delay`.
@@ -235,6 +249,7 @@ public final class HTTPConnectionPool: Sendable {
       guard let self, let connection = box.connection else { return channel.close(promise: nil) }
       self.giveBack(connection)
     }
+    if let timeout = settings.bodyTimeout { handler.silence = (timeout, { [weak self] in self?.close() }) }
     let loop = channel.eventLoop
     let connection = Connection(channel: channel, loop: loop, handler: NIOLoopBound(handler, eventLoop: loop))
     try pipeline.addHandler(handler)

@@ -175,7 +175,10 @@ final class HTTPExchangeHandler: ChannelInboundHandler {
   /// The last exchange that was cancelled, perhaps before it started.
   private var cancelled: UInt64 = 0
   private let channel: any Channel
+  /// Runs while the head is awaited, and then while more of the body is.
   private let headTimer: DeadlineTimer
+  /// How long a body may bring nothing, and who learns that it did; nil for no limit.
+  var silence: (timeout: TimeAmount, exceeded: () -> Void)?
   /// What has come of the body in the state `afterHead`.
   private var earlyBody: [UInt8] = []
   /// Called when an exchange ended and the connection can take the next.
@@ -242,7 +245,20 @@ final class HTTPExchangeHandler: ChannelInboundHandler {
   private func bodyWanted(_ number: UInt64) {
     guard case .inBody = state, exchange == number else { return }
     wantsMore = true
+    limitSilence()
     channel.read()
+  }
+
+  /// Restarts the body's timeout. The time that a slow reader takes isn't the server's silence.
+  private func limitSilence() {
+    guard let silence, case .inBody = state else { return }
+    guard wantsMore else { return headTimer.clear() }
+    headTimer.set(in: silence.timeout) {
+      guard case .inBody = self.state else { return }
+      silence.exceeded()
+      self.fail(HTTPClientError(.timedOut, "the response stalled for \(silence.timeout.nanoseconds / 1_000_000_000) s"))
+      self.channel.close(promise: nil)
+    }
   }
 
   private func bodyAbandoned(_ number: UInt64) {
@@ -299,6 +315,7 @@ final class HTTPExchangeHandler: ChannelInboundHandler {
 
   func channelReadComplete(context: ChannelHandlerContext) {
     beginStream()
+    limitSilence()
     switch state {
     case .inBody where !wantsMore, .closed: break
     // An idle connection is read, too, so that its end is noticed.

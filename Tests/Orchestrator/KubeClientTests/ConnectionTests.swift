@@ -121,6 +121,22 @@ struct ConnectionTests {
     }
   }
 
+  @Test("ends a body that stalls, but not one whose reader does")
+  func stalledBody() async throws {
+    try await withServer { other, _ in
+      var settings = other.settings
+      settings.bodyTimeout = .seconds(1)
+      let pool = try HTTPConnectionPool(settings: settings)
+      defer { pool.close() }
+      let unread = try await pool.send(OutgoingRequest(method: "GET", target: "/8000000"), isRepeatable: true)
+      try await Task.sleep(for: .milliseconds(300))
+      let stalled = try await pool.send(OutgoingRequest(method: "GET", target: "/begin"), isRepeatable: true)
+      let error = await #expect(throws: HTTPClientError.self) { try await stalled.body.collect(limit: 100) }
+      #expect(error?.code == .timedOut)
+      #expect(try await unread.body.collect(limit: 8_000_000).count == 8_000_000)
+    }
+  }
+
   private func withServer(
     certificate: Certificate? = nil,
     _ body: (HTTPConnectionPool, ScriptedServer) async throws -> Void

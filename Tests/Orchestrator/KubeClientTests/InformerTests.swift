@@ -1,3 +1,4 @@
+import Glibc
 import KubeAPI
 import Logging
 import Synchronization
@@ -54,6 +55,17 @@ struct InformerTests {
 
   private func names(on node: String) -> [String] {
     informer.list(index: "node", node).map { AnyObjectView($0).name }
+  }
+
+  @Test("lets those who wait for the first list go on only after the handlers have had it")
+  func firstList() async {
+    informer.addHandler { _ in usleep(20_000) }
+    let waiter = Task {
+      await informer.waitUntilSynced()
+      return heard.take().count
+    }
+    informer.replaceAll(by: (1...5).map { pod("p\($0)", uid: "u\($0)", version: $0) })
+    #expect(await waiter.value == 5)
   }
 
   @Test("tells what a new list changed, and nothing of what stayed")

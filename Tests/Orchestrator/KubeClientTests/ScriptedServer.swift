@@ -13,6 +13,9 @@ final class ScriptedServer: Sendable {
   private let listener = Mutex<(any Channel)?>(nil)
   private let tls: NIOSSLContext?
 
+  /// Whether `/livez` goes unanswered.
+  let hangs = Atomic(false)
+
   init(tls: NIOSSLContext?) { self.tls = tls }
 
   var connections: Int { count.withLock { $0 } }
@@ -32,7 +35,11 @@ final class ScriptedServer: Sendable {
             try channel.pipeline.syncOperations.addHandler(NIOSSLServerHandler(context: tls))
           }
           try channel.pipeline.syncOperations.addHandler(
-            Answerer { path, token, head in self.seen.withLock { $0.append((path, token, head)) } })
+            Answerer { path, token, head in
+              guard path == "livez" else { return self.seen.withLock { $0.append((path, token, head)) } }
+              if self.hangs.load(ordering: .relaxed) { return }
+              channel.writeAndFlush(ByteBuffer(string: "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"), promise: nil)
+            })
         }
       }
       .bind(host: "127.0.0.1", port: 0).get()

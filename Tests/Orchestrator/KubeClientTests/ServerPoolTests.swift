@@ -1,5 +1,6 @@
 import HTTP1Client
 import NIOCore
+import Synchronization
 import Testing
 
 @testable import KubeClient
@@ -51,6 +52,30 @@ struct ServerPoolTests {
       await #expect(throws: HTTPClientError.self) { try await watch.body.collect(limit: 100) }
       #expect(try await get(pool, "/5") == 200)
       #expect(servers[1].requests == ["5"])
+    }
+  }
+
+  @Test("one that hangs under a watch is left though nothing else is asked, and a quiet one isn't")
+  func hangingUnderWatch() async throws {
+    try await withServers(2, patience: .seconds(3)) { (pool, servers) async throws in
+      let watch = try await pool.send(OutgoingRequest(method: "GET", target: "/begin"), isRepeatable: true)
+      try await Task.sleep(for: .milliseconds(3_500))
+      #expect(try await get(pool, "/1") == 200)
+      servers[0].hangs.store(true, ordering: .relaxed)
+      await #expect(throws: HTTPClientError.self) { try await watch.body.collect(limit: 100) }
+      #expect(try await get(pool, "/2") == 200)
+      #expect(servers.map(\.requests) == [["begin", "1"], ["2"]])
+    }
+  }
+
+  @Test("one that hangs is left by a standby, whose own deadline is shorter than the timeout")
+  func hangingUnderDeadline() async throws {
+    try await withServers(2, patience: .seconds(2)) { (pool, servers) async throws in
+      servers[0].hangs.store(true, ordering: .relaxed)
+      for _ in 0..<20 where servers[1].requests.isEmpty {
+        _ = try? await within(.milliseconds(700)) { try await get(pool, "/never") }
+      }
+      #expect(!servers[1].requests.isEmpty)
     }
   }
 

@@ -87,7 +87,10 @@ extension Aggregation {
       let response = try await connections.send(
         request, to: address, timeout: OpenAPILimits.answer, isRepeatable: true)
       guard response.status == 200 else { return .null }
-      return try Value(json: await response.body.collect(limit: OpenAPILimits.documentBytes))
+      let bytes: [UInt8]? = try await within(OpenAPILimits.answer) {
+        try await response.body.collect(limit: OpenAPILimits.documentBytes)
+      }
+      return try bytes.map { try Value(json: $0) } ?? .null
     } catch {
       return .null
     }

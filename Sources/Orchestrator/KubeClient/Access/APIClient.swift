@@ -22,6 +22,7 @@ public final class APIClient: Sendable {
     case object = "application/json"
     /// Its kind and metadata.
     case metadata = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
+    case metadataList = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
   }
 
   /// Bounds of what the client takes in.
@@ -99,14 +100,36 @@ public final class APIClient: Sendable {
     }
   }
 
+  /// An object as the store has it now; nil where there is none.
+  public func find(_ type: ResourceType, namespace: String? = nil, name: String) async throws -> Value? {
+    do { return try await get(type, namespace: namespace, name: name) } catch let error as StatusError
+      where error.code == 404
+    {
+      return nil
+    }
+  }
+
+  /// The metadata of the objects that the store has now, as far as they are wanted.
+  public func listMetadata(
+    _ type: ResourceType, namespace: String? = nil, labelSelector: String = "",
+    where isWanted: (AnyObjectView) -> Bool = { _ in true }
+  ) async throws -> [AnyObjectView] {
+    var found: [AnyObjectView] = []
+    _ = try await list(
+      type, namespace: namespace, labelSelector: labelSelector, fieldSelector: "", answer: .metadataList
+    ) { if isWanted(AnyObjectView($0)) { found.append(AnyObjectView($0)) } }
+    return found
+  }
+
   /// Hands out the items of a list while it arrives, so that it may be of any length.
   ///
   /// - Returns: the list without its items.
   func list(
-    _ type: ResourceType, namespace: String?, labelSelector: String, fieldSelector: String, item: (Value) -> Void
+    _ type: ResourceType, namespace: String?, labelSelector: String, fieldSelector: String, answer: Answer = .object,
+    item: (Value) -> Void
   ) async throws -> Value {
     let target = type.path(namespace: namespace) + Self.query(Self.selectors(labelSelector, fieldSelector))
-    let response = try await send("GET", target, isRepeatable: true)
+    let response = try await send("GET", target, accept: answer, isRepeatable: true)
     guard response.status == 200 else { throw try await Self.error(of: response) }
     var reader = ListReader(cache: cache(for: type))
     for try await piece in response.body {
@@ -230,6 +253,18 @@ public final class APIClient: Sendable {
     if !preconditions.isEmpty { options.set("preconditions", to: preconditions) }
     return try await call(
       "DELETE", type.path(namespace: namespace, name: name), body: options.json)
+  }
+
+  /// Deletes an object in the version that the caller has judged. One that is gone already is no error.
+  ///
+  /// - Throws: 409 where the object has changed, or another has its name.
+  public func delete(_ type: ResourceType, unchanged object: Value, propagation: String? = nil) async throws {
+    let view = AnyObjectView(object)
+    do {
+      try await delete(
+        type, namespace: type.isNamespaced ? view.namespace : nil, name: view.name, uid: view.uid,
+        resourceVersion: view.resourceVersion, propagation: propagation)
+    } catch let error as StatusError where error.code == 404 {}
   }
 
   // MARK: The wire

@@ -14,6 +14,8 @@ final class ServerPool: Sendable {
     static let patience = TimeAmount.seconds(60)
     /// The same where there are others to turn to.
     static let patienceAmongSeveral = TimeAmount.seconds(10)
+    /// How long a response may bring nothing. Servers send each watch a bookmark once a minute.
+    static let silence: TimeAmount = .seconds(75)
     /// How long a server has to say that it is ready again, and in how many bytes.
     static let probe = TimeAmount.seconds(2)
     static let probeBytes = 64 << 10
@@ -32,12 +34,14 @@ final class ServerPool: Sendable {
   }
   private let state: Mutex<State>
   private let patience: TimeAmount?
+  private let watchdog: ServerWatchdog
 
   /// - Parameter patience: how long a server has to begin its answer; nil for ``Limits``.
   /// - Throws: if the certificates or keys can't be used.
   init(_ configuration: Kubeconfig, patience: TimeAmount? = nil) throws {
     state = Mutex(try Self.state(configuration))
     self.patience = patience
+    watchdog = ServerWatchdog(timeout: Duration(patience ?? Limits.patienceAmongSeveral))
   }
 
   private static func state(_ configuration: Kubeconfig) throws -> State {
@@ -51,6 +55,7 @@ final class ServerPool: Sendable {
     return try configuration.servers.map {
       var settings = HTTPConnectionPool.Settings(host: $0.host, port: $0.port, tls: tls)
       settings.idleConnections = Limits.idleConnections
+      settings.bodyTimeout = Limits.silence
       settings.serverName = configuration.serverName
       settings.requiresServerName = configuration.serverName != nil
       settings.proxy = configuration.proxy
@@ -138,12 +143,18 @@ final class ServerPool: Sendable {
         ClientMetrics.count(
           request.method, host: pool.settings.host, port: pool.settings.port, status: status, after: .now - start)
       }
+      if count > 1 { watch(pool) }
       do {
         let response = try await pool.send(
           request,
           headTimeout: patience ?? (count > 1 ? Limits.patienceAmongSeveral : Limits.patience),
           isRepeatable: isRepeatable)
         status = response.status
+        if count > 1 {
+          // Again: the watchdog may have seen no open exchange while the connection was made.
+          watch(pool)
+          watchdog.noteAnswer(of: pool)
+        }
         if response.status == 401, let credential { state.withLock { $0.credentials }?.discard(credential) }
         // Perhaps only this server has lost the store.
         if response.status == 503 { turn(from: pool) }
@@ -156,6 +167,13 @@ final class ServerPool: Sendable {
         guard attempts < count, error.code == .cannotConnect || isRepeatable else { throw error }
         try Task.checkCancellation()
       }
+    }
+  }
+
+  private func watch(_ pool: HTTPConnectionPool) {
+    watchdog.watch(pool) { [weak self] in
+      self?.turn(from: pool)
+      pool.cut()
     }
   }
 

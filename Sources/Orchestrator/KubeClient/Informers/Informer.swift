@@ -39,6 +39,9 @@ public final class Informer: Sendable {
     var cache = Indexer()
     var handlers: [Handler] = []
     var isSynced = false
+    /// Whether the handlers, too, have had the first list.
+    var isDelivered: Bool = false
+    var isWatching: Bool = false
     /// The resource version of the newest change that is in the cache.
     var version = "0"
     var waiters: [UInt64: CheckedContinuation<Void, Never>] = [:]
@@ -89,7 +92,10 @@ public final class Informer: Sendable {
   /// Whether the first list is in the cache.
   public var isSynced: Bool { state.withLock { $0.isSynced } }
 
-  /// Returns when the first list is in the cache, or the task is cancelled.
+  /// Whether a watch is open. Without one the cache falls behind.
+  public var isWatching: Bool { state.withLock { $0.isWatching } }
+
+  /// Returns when the first list is in the cache and the handlers have had it, or the task is cancelled.
   public func waitUntilSynced() async {
     let number = state.withLock { state in
       state.nextWaiter += 1
@@ -99,7 +105,7 @@ public final class Informer: Sendable {
       await withCheckedContinuation { continuation in
         let mustWait = state.withLock { state in
           // Cancellation that comes later finds the waiter; one that came before is seen here.
-          guard !state.isSynced, !Task.isCancelled else { return false }
+          guard !state.isDelivered, !Task.isCancelled else { return false }
           state.waiters[number] = continuation
           return true
         }
@@ -200,13 +206,15 @@ public final class Informer: Sendable {
         let stream = try await client.watch(
           type, namespace: namespace, labelSelector: labelSelector, fieldSelector: fieldSelector,
           resourceVersion: version, timeoutSeconds: Int.random(in: 300...600))
+        state.withLock { $0.isWatching = true }
+        defer { state.withLock { $0.isWatching = false } }
         var isQuiet = true
         for try await event in stream {
           isQuiet = false
           switch event {
           case .added(let object), .modified(let object): store(transform(object))
           case .deleted(let object): remove(object)
-          case .bookmark: break
+          case .bookmark(let version): state.withLock { $0.version = version }
           }
           if let seen = event.resourceVersion { version = seen }
           backoff.reset()
@@ -230,7 +238,7 @@ public final class Informer: Sendable {
 
   func replaceAll(by objects: [Value], at version: String = "0") {
     var changes: [Change] = []
-    let (handlers, waiters) = state.withLock { state in
+    let handlers = state.withLock { state in
       state.version = version
       var gone = Set(state.cache.keys)
       for var object in objects {
@@ -243,11 +251,15 @@ public final class Informer: Sendable {
       }
       changes += gone.compactMap { state.cache.remove($0).map(Change.deleted) }
       state.isSynced = true
-      defer { state.waiters = [:] }
-      return (state.handlers, state.waiters)
+      return state.handlers
+    }
+    for change in changes { for handler in handlers { handler(change) } }
+    // Last: waiters decide from what their handlers have built, and half of it would look like a smaller cluster.
+    let waiters = state.withLock { state in
+      state.isDelivered = true
+      return exchange(&state.waiters, with: [:])
     }
     for waiter in waiters.values { waiter.resume() }
-    for change in changes { for handler in handlers { handler(change) } }
   }
 
   func store(_ object: Value) {

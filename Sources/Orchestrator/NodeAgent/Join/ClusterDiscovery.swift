@@ -123,7 +123,9 @@ public struct ClusterDiscovery: Sendable {
       tls.certificateVerification = .none
     }
     do {
-      let pool = try HTTPConnectionPool(settings: .init(host: server.host, port: server.port, tls: tls))
+      var settings = HTTPConnectionPool.Settings(host: server.host, port: server.port, tls: tls)
+      settings.bodyTimeout = Self.patience
+      let pool = try HTTPConnectionPool(settings: settings)
       defer { pool.cut() }
       let request = OutgoingRequest(method: "GET", target: "/api/v1/namespaces/kube-public/configmaps/cluster-info")
       let response = try await pool.send(request, headTimeout: Self.patience, isRepeatable: true)
