@@ -2,9 +2,16 @@ import APIServer
 import EtcdTransport
 import Primitives
 import Synchronization
+import Testing
 
 /// A store in memory with etcd's behaviour, as far as the API server uses it.
 final class MemoryStore: ObjectStore {
+  private struct Loss {
+    var prefix: String
+    var isApplied: Bool
+    var meanwhile: @Sendable (_ key: String) async throws -> Void
+  }
+
   private struct State {
     var revision = Revision(1)
     var compacted = Revision.zero
@@ -19,8 +26,7 @@ final class MemoryStore: ObjectStore {
     var hangs = false
     /// How many records were read, by their keys without the last part.
     var handedOut: [String: Int] = [:]
-    /// Failures to come: each request to change something takes the first one.
-    var failures: [StoreError] = []
+    var loss: Loss?
 
     mutating func publish(_ changes: [StoreChange]) {
       history += changes
@@ -61,8 +67,13 @@ final class MemoryStore: ObjectStore {
   }
   private let state = Mutex(State())
 
-  /// The next changes fail with these errors, after having taken place.
-  func failAfterwards(_ errors: [StoreError]) { state.withLock { $0.failures = errors } }
+  /// The next swap below a prefix gets no answer.
+  func loseAnswer(
+    below prefix: String, isApplied: Bool = true,
+    meanwhile: @escaping @Sendable (_ key: String) async throws -> Void = { _ in }
+  ) {
+    state.withLock { $0.loss = Loss(prefix: prefix, isApplied: isApplied, meanwhile: meanwhile) }
+  }
 
   /// Forgets the changes up to a revision.
   func compact(to revision: Revision) { state.withLock { $0.compacted = revision } }
@@ -106,6 +117,12 @@ final class MemoryStore: ObjectStore {
   }
 
   func swap(_ swap: StoreSwap) async throws(StoreError) -> StoreSwapOutcome {
+    let key = String(decoding: swap.key, as: UTF8.self)
+    if let loss = state.withLock({ $0.loss.map { key.hasPrefix($0.prefix) } == true ? $0.loss.take() : nil }) {
+      if loss.isApplied { _ = try await self.swap(swap) }
+      do { try await loss.meanwhile(key) } catch { Issue.record(error) }
+      throw StoreError(.unknownOutcome, "the connection was lost")
+    }
     let result: Result<StoreSwapOutcome, StoreError> = state.withLock { state in
       let current = state.records[swap.key]
       guard (current?.modRevision ?? .zero) == swap.expected else {
@@ -122,7 +139,6 @@ final class MemoryStore: ObjectStore {
       let own = state.change(swap.key, swap.change)
       let others = swap.companions.compactMap { state.apply($0) }
       state.publish([own].compactMap { $0 } + others)
-      if !state.failures.isEmpty { return .failure(state.failures.removeFirst()) }
       return .success(.done(revision))
     }
     return try result.get()

@@ -6,9 +6,10 @@ import Primitives
 extension WriteHandler {
   /// Applies a patch to the newest object, again if that changed meanwhile.
   func patch(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
-    let options = try WriteOptions(call, kind: "PatchOptions")
+    var options = try WriteOptions(call, kind: "PatchOptions")
     let answers = try Answers(call.request, now: environment.now)
     let patch = try Patch(call.request)
+    options.isIdempotent = patch.kind != .json && patch.value["metadata"]["resourceVersion"].isEmpty
     if patch.kind == .apply { return try await apply(patch, call, options, answers) }
     try options.forbidForce()
     if patch.kind == .strategic, call.resource.structure != nil {

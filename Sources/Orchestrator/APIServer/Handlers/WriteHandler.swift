@@ -53,7 +53,7 @@ final class WriteHandler: Sendable {
   }
 
   func update(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
-    let options = try WriteOptions(call, kind: "UpdateOptions")
+    var options = try WriteOptions(call, kind: "UpdateOptions")
     let answers = try Answers(call.request, now: environment.now)
     let body = try RequestBody(call.request, of: call.resource)
     let warnings = try body.judge(options.fieldValidation) {
@@ -62,6 +62,7 @@ final class WriteHandler: Sendable {
     var object = body.value
     try call.checkIdentity(of: &object)
     let revision = try body.value.givenRevision()
+    options.isIdempotent = revision == nil
     do throws(StatusError) {
       let written = try await pipeline.retryOnConflict(call, options) { old async throws(StatusError) in
         if let revision, revision != old.revision {

@@ -18,6 +18,8 @@ struct ObjectDeleter: Sendable {
     key: String, name: String, of resource: ResourceDefinition, _ deletion: DeleteOptions,
     _ options: WriteOptions
   ) async throws(StatusError) -> WriteResult? {
+    var options = options
+    options.isIdempotent = deletion.revision == nil
     for _ in 0..<WritePipeline.Limits.attempts {
       guard let old = try await reader.stored(at: key, of: resource) else { return nil }
       try await allocator.admitRelease(of: old, from: resource)

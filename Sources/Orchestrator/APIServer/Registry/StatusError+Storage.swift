@@ -20,6 +20,11 @@ extension StatusError {
       }
   }
 
+  /// For a write whose answer was lost. It has no `Retry-After`, on which Kubernetes' clients would send it again.
+  static func unknownOutcome(_ error: StoreError) -> StatusError {
+    .internalError("the write may or may not have been applied: \(error.message)")
+  }
+
   /// The 409 for a request that names a UID, where another object has the name now.
   static func uidPrecondition(
     _ uid: String, failedBy object: StoredObject, of resource: ResourceDefinition

@@ -6,12 +6,21 @@ import Primitives
 /// The end of every write: one compare-and-swap of the object's key, in one transaction with its companion keys
 /// (cluster IPs, node ports, quotas).
 ///
-/// A swap has an unknown outcome when the store's leader changes meanwhile. It is then sent again. If the first attempt
-/// took place, the second one finds its own value.
+/// A swap whose answer is lost is sent again. If it fails then, the first attempt may be the reason, so the failure is
+/// no conflict: callers would run the request a second time. The writer looks for proof instead, and answers 500 without it.
+///
+/// | write | proof that the request has had its effect |
+/// |---|---|
+/// | creation | the new UID in the key's history |
+/// | idempotent update | the same bytes at the key |
+/// | other updates | none: two clients that increment a counter write the same bytes |
+/// | deletion | the object is gone |
 final class StoreWriter: Sendable {
   enum Limits {
     /// Bytes of one object, as stored.
     static let objectBytes = 1_500_000
+    /// How often one swap is sent.
+    static let attempts: Int = 3
   }
 
   enum Outcome {
@@ -77,33 +86,58 @@ final class StoreWriter: Sendable {
     cache.expect(form, as: bytes, at: key)
     defer { cache.conclude(key) }
     let expires = resource.storagePrefix == "events"
+    let start: Revision? = expected == .zero ? cache.revision : nil
+    var lostAnswer: StoreError?
     var attempts = 0
     while true {
       attempts += 1
-      let outcome: StoreSwapOutcome
+      let lease: LeaseID
+      do throws(StoreError) { lease = expires ? try await eventLeases.lease() : .none } catch {
+        throw lostAnswer.map(StatusError.unknownOutcome) ?? StatusError(error)
+      }
+      var outcome: StoreSwapOutcome?
       do throws(StoreError) {
-        let lease = expires ? try await eventLeases.lease() : .none
         outcome = try await store.swap(
           StoreSwap(
             key: Array(key.utf8), expected: expected, change: .put(value: bytes, lease: lease),
             companions: companions))
       } catch {
         if error.code == .leaseNotFound { eventLeases.reset() }
+        if error.code == .unknownOutcome { lostAnswer = error }
         let mayRetry = error.code == .unknownOutcome || error.code == .leaseNotFound
-        guard mayRetry, attempts < 3 else { throw StatusError(error) }
-        continue
+        guard mayRetry, attempts < Limits.attempts else {
+          throw lostAnswer.map(StatusError.unknownOutcome) ?? StatusError(error)
+        }
       }
-      switch outcome {
-      case .done(let revision):
+      switch (outcome, lostAnswer) {
+      case (.done(let revision)?, _):
         anticipate(companions, at: revision)
         return try stored(revision)
-      case .conflict(let current?) where attempts > 1 && current.value == bytes:
-        // An earlier attempt took place after all.
+      case (.conflict?, nil): return .conflict
+      case (.taken(let keys)?, nil): return .taken(keys)
+      case (nil, nil): continue
+      case (.conflict(let current?)?, _?) where options.isIdempotent && current.value == bytes:
         return try stored(current.modRevision)
-      case .conflict: return .conflict
-      case .taken(let keys): return .taken(keys)
+      case (_, let lostAnswer?):
+        // Also before a retry, which would bring back an object that was created and deleted meanwhile.
+        if let start {
+          guard let history = await history(of: resource, after: start) else { throw .unknownOutcome(lostAnswer) }
+          let uid: String = AnyObjectView(form).uid
+          if let event = history.first(where: { $0.object.key == key && $0.object.uid == uid }) {
+            return .done(event.object)
+          }
+        }
+        if outcome != nil { throw .unknownOutcome(lostAnswer) }
       }
     }
+  }
+
+  /// Every change of a resource from a revision until now; nil where the cache doesn't have them all.
+  private func history(of resource: ResourceDefinition, after start: Revision) async -> [WatchCache.Event]? {
+    guard let now = try? await store.currentRevision(),
+      await cache.wait(for: now, atMost: WatchCache.Limits.revisionWait)
+    else { return nil }
+    return cache.events(below: resource.storageKeyPrefix(), after: start)
   }
 
   /// Deletes an object's key if it is still at the object's revision.
@@ -120,13 +154,17 @@ final class StoreWriter: Sendable {
         case .done(let revision):
           anticipate(companions, at: revision)
           return .done(StoredObject(object, revision: revision))
-        // An earlier attempt took place after all; where this is the first, somebody else has deleted it.
+        // Gone, perhaps by an earlier attempt. After a conflict the caller would delete a new object of that name.
         case .conflict(nil) where attempts > 1: return .done(object)
+        case .conflict(let current?) where attempts > 1 && current.createRevision > object.revision:
+          return .done(object)
         case .conflict: return .conflict
         case .taken(let keys): return .taken(keys)
         }
       } catch {
-        guard error.code == .unknownOutcome, attempts < 3 else { throw StatusError(error) }
+        let isLost: Bool = error.code == .unknownOutcome
+        if isLost, attempts < Limits.attempts { continue }
+        throw isLost || attempts > 1 ? .unknownOutcome(error) : StatusError(error)
       }
     }
   }

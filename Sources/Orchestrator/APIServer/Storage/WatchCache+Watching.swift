@@ -49,6 +49,14 @@ extension WatchCache {
     }
   }
 
+  /// A resource's changes behind a revision; nil where some are no longer kept.
+  func events(below prefix: String, after revision: Revision) -> [Event]? {
+    state.withLock { state in
+      guard revision >= state.resources[prefix]?.oldest ?? state.beginning else { return nil }
+      return Array((state.resources[prefix]?.events ?? []).suffix(after: revision))
+    }
+  }
+
   func stop(_ watcher: Watcher, prefix: String) {
     state.withLock { state in
       state.resources[prefix]?.buckets[watcher.bucket]?[ObjectIdentifier(watcher)] = nil

@@ -11,6 +11,8 @@ struct WriteOptions: Sendable {
 
   /// The write goes through everything but the store.
   var isDryRun = false
+  /// Whether the request would succeed, and change nothing, right after an identical one.
+  var isIdempotent: Bool = false
   /// Empty for a write of the server's own that leaves managedFields as they are.
   var fieldManager = ""
   /// Whether the client named its manager, instead of leaving it to its user agent.
