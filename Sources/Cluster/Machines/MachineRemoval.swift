@@ -55,10 +55,11 @@ public struct MachineRemoval {
   /// Removes another machine's store member and Node.
   public func remove(_ name: String, by api: APIClient) async throws {
     var addresses: [String]?
+    var uid: String?
     do {
-      addresses = try await api.get(.nodes, name: name)["status"]["addresses"].elements.compactMap {
-        $0["address"].string
-      }
+      let node: Value = try await api.get(.nodes, name: name)
+      addresses = node["status"]["addresses"].elements.compactMap { $0["address"].string }
+      uid = NodeView(node).uid
     } catch let error as StatusError where error.code == 404 {
       // A control-plane machine may have no node.
     } catch { throw StartFailure("cannot read node \(name)", cause: error) }
@@ -73,16 +74,17 @@ public struct MachineRemoval {
       try await store.converge(to: "remove the member") { $0.members.map(\.id).contains(id) ? .remove(id) : nil }
       say("removed the store member of \(name)")
     }
-    if addresses != nil { try await deleteNode(name, by: api) }
+    if addresses != nil { try await deleteNode(name, uid: uid, by: api) }
   }
 
-  private func deleteNode(_ name: String, by api: APIClient) async throws {
+  /// - Parameter uid: keeps a retry from deleting the Node of a machine that has joined under the same name.
+  private func deleteNode(_ name: String, uid: String? = nil, by api: APIClient) async throws {
     // The store may be choosing a new leader.
     for attemptsLeft in (0..<10).reversed() {
       do {
-        try await api.delete(.nodes, name: name)
+        try await api.delete(.nodes, name: name, uid: uid)
         break
-      } catch let error as StatusError where error.code == 404 {
+      } catch let error as StatusError where error.isObjectOutdated {
         break
       } catch {
         guard attemptsLeft > 0 else { throw StartFailure("cannot delete node \(name)", cause: error) }

@@ -11,6 +11,7 @@ public final class ControllerContext: Sendable {
   public let events: EventRecorder
   public let log: Logger
   let informers: SharedInformers
+  let observed: ObservedClock = ObservedClock()
 
   /// Who speaks of a kind, where it isn't named after it.
   private static let speakers = [
@@ -50,4 +51,17 @@ public final class ControllerContext: Sendable {
 
   /// The shared cache of a kind. Some controller must ask for the kind in its `init`; see ``SharedInformers``.
   func informer(_ type: ResourceType) -> Informer { informers.informer(type) }
+
+  /// The custom resources that are established now. The cache may lack the newest ones.
+  func currentDefinitions() async throws -> [CustomResourceDefinitionView] {
+    var definitions: [CustomResourceDefinitionView] = []
+    for listed in try await client.listMetadata(.customResourceDefinitions) {
+      var definition: Value? = informer(.customResourceDefinitions).get(name: listed.name)
+      if definition.map(AnyObjectView.init)?.resourceVersion != listed.resourceVersion {
+        definition = try await client.find(.customResourceDefinitions, name: listed.name)
+      }
+      if let definition { definitions.append(CustomResourceDefinitionView(definition)) }
+    }
+    return definitions.filter(\.isEstablished)
+  }
 }

@@ -106,6 +106,9 @@ public struct ControllerManager: Sendable {
       group.addTask { await garbage.runInformers() }
       group.addTask { await withTaskGroup(of: Void.self) { await context.informers.start(in: &$0) } }
       await waitForCaches(context)
+      group.addTask {
+        await context.observed.run { context.informer(.nodes).isWatching && context.informer(.leases).isWatching }
+      }
       for (identity, run) in controllers {
         group.addTask { if let accounts { await accounts.run(as: identity, context, run) } else { await run() } }
       }

@@ -9,7 +9,7 @@ import Logging
 /// deletion, the default). An owner that is deleted with the finalizer `foregroundDeletion` waits for its
 /// dependents; one with `orphan` has the references to it removed instead. An owner counts as gone only
 /// after the API server itself has said so, and a dependent goes only in the version that was judged: a
-/// cache that lags would cost living objects.
+/// cache that lags would cost living objects. For the same reason no cache alone says that all dependents are orphaned.
 /// Source: Kubernetes, "Garbage Collection".
 struct GarbageCollector: Sendable {
   /// Which object, of which type.
@@ -19,7 +19,7 @@ struct GarbageCollector: Sendable {
     var description: String { "\(type.plural) \(key)" }
   }
 
-  private static let byOwner = "owner"
+  static let byOwner = "owner"
   /// kube-apiserver and earlier releases lack some of our kinds. This often the collector looks whether they have come.
   private static let discoveryInterval = Duration.seconds(60)
   private let client: APIClient
@@ -110,7 +110,7 @@ struct GarbageCollector: Sendable {
     let events = EventRecorder(
       client: context.client, component: "garbage-collector-controller", log: context.log)
     reconciler = Reconciler(name: "garbage", queue: queue, workers: 4, log: context.log) { item in
-      try await Self.reconcile(item, kinds.informers, departed, queue, context, events)
+      try await Self.reconcile(item, kinds, departed, queue, context, events)
     }
   }
 
@@ -138,18 +138,23 @@ struct GarbageCollector: Sendable {
   }
 
   private static func reconcile(
-    _ item: Reference, _ informers: [Informer], _ departed: DepartedOwners, _ queue: WorkQueue<Reference>,
+    _ item: Reference, _ kinds: WatchedKinds, _ departed: DepartedOwners, _ queue: WorkQueue<Reference>,
     _ context: ControllerContext, _ events: EventRecorder
   ) async throws {
+    let informers: [Informer] = kinds.informers
     guard let informer = informers.first(where: { $0.type == item.type }),
       let object = informer.get(item.key)
     else { return }
     let view = AnyObjectView(object)
     if view.isBeingDeleted {
+      let search = DependentSearch(owner: view, kinds: kinds, context: context)
       if view.finalizers.contains("orphan") {
-        try await orphanDependents(of: view, informers, context)
+        for (type, dependent) in try await search.all() {
+          try await release(dependent, type, from: [view.uid], context)
+        }
         try await context.remove(finalizer: "orphan", from: view, item.type)
       } else if view.finalizers.contains("foregroundDeletion") {
+        guard try await search.uncached().isEmpty else { return queue.add(item, after: .seconds(1)) }
         if releaseBlocks(of: view, informers, queue) {
           try await context.remove(finalizer: "foregroundDeletion", from: view, item.type)
         }
@@ -300,16 +305,6 @@ struct GarbageCollector: Sendable {
     }
     return AnyObjectView(try await replaceOwners(of: view, type, by: references, context))
       .resourceVersion
-  }
-
-  private static func orphanDependents(
-    of owner: AnyObjectView, _ informers: [Informer], _ context: ControllerContext
-  ) async throws {
-    for informer in informers {
-      for dependent in informer.list(index: byOwner, owner.uid).map(AnyObjectView.init) {
-        try await release(dependent, informer.type, from: [owner.uid], context)
-      }
-    }
   }
 
   /// Takes owners' references out of an object, if it is still as it was judged.

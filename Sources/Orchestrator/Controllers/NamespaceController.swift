@@ -46,7 +46,7 @@ final class NamespaceController: Sendable {
     }
     var remains = try await sweep.run(Array(left ?? []))
     // Only a sweep of all kinds shows that the namespace is empty.
-    if remains.types.isEmpty { remains = try await sweep.run(Self.namespacedTypes + customTypes) }
+    if remains.types.isEmpty { remains = try await sweep.run(Self.namespacedTypes + customTypes()) }
     if !remains.types.isEmpty { awaited.withLock { $0[key] = remains.types } }
     if remains.tell(in: &namespace, now: .now) {
       namespace = try await client.update(.namespaces, namespace, subresource: "status")
@@ -58,9 +58,8 @@ final class NamespaceController: Sendable {
     try await client.update(.namespaces, namespace, subresource: "finalize")
   }
 
-  private var customTypes: [ResourceType] {
-    context.informer(.customResourceDefinitions).list().map(CustomResourceDefinitionView.init)
-      .filter { $0.isEstablished && $0.isNamespaced && !$0.isBeingDeleted }.map { ResourceType($0) }
+  private func customTypes() async throws -> [ResourceType] {
+    try await context.currentDefinitions().filter { $0.isNamespaced && !$0.isBeingDeleted }.map { ResourceType($0) }
   }
 
   /// Everything that can live in a namespace, one type a stored kind.

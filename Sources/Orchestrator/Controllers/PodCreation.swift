@@ -17,7 +17,7 @@ enum PodCreation {
     _ expectations: Expectations
   ) async throws {
     @Sendable func make(_ pod: Value) async throws -> Value {
-      try await context.client.create(.pods, namespace: key.namespace, pod, answer: .metadata)
+      try await expectations.create(pod, .pods, for: key, context.client)
     }
     var left = pods[...]
     var batch = 1
@@ -32,7 +32,6 @@ enum PodCreation {
         while let result = await group.nextResult() {
           switch result {
           case .success(let pod):
-            expectations.expect(key, made: pod)
             context.events.record(
               owner, .normal, reason: "SuccessfulCreate", message: "Created pod: \(AnyObjectView(pod).name)")
           case .failure(let error):
@@ -52,20 +51,28 @@ enum PodCreation {
   }
 
   /// Deletes pods, several at a time, and tells of each.
+  ///
+  /// - Parameter pods: those that were judged. A newer pod with one of their names stays.
   static func delete(
-    _ names: [String], of owner: Value, _ key: ObjectKey, _ context: ControllerContext,
+    _ names: [String], among pods: [PodView], of owner: Value, _ key: ObjectKey, _ context: ControllerContext,
     _ expectations: Expectations, message: (String) -> String = { "Deleted pod: \($0)" }
   ) async throws {
+    if names.isEmpty { return }
+    let uids: [String: String] = Dictionary(pods.map { ($0.name, $0.uid) }) { first, _ in first }
     /// - Returns: nil for one that was gone already.
     @Sendable func end(_ name: String) async throws -> String? {
+      guard let uid = uids[name] else { return nil }
       do {
-        try await context.client.delete(.pods, namespace: key.namespace, name: name)
+        try await context.client.delete(.pods, namespace: key.namespace, name: name, uid: uid)
         return name
       } catch let error as StatusError where error.code == 404 {
         return nil
+      } catch let error where error.leavesOutcomeUnknown {
+        // Otherwise the next plan might choose another pod, and two would go for one.
+        expectations.expect(key, deleted: name, isUncertain: true)
+        throw error
       }
     }
-    if names.isEmpty { return }
     try await withThrowingTaskGroup(of: String?.self) { group in
       var waiting = names.dropFirst(Limits.concurrentWrites)
       for name in names.prefix(Limits.concurrentWrites) { group.addTask { try await end(name) } }
@@ -84,15 +91,11 @@ enum PodCreation {
     }
   }
 
-  /// Whether the cache shows what was made and deleted last.
-  ///
-  /// Ask before the pods are read: what came in between would be missing among them, and be made once more.
+  /// Whether the cache shows the pods that were made and deleted last. Ask before the pods are read.
   static func isSettled(
-    _ key: ObjectKey, _ context: ControllerContext, _ expectations: Expectations
-  ) -> Bool {
-    expectations.areMet(key, upTo: context.informer(.pods).revision) { name in
-      guard let pod = context.informer(.pods).get(namespace: key.namespace, name: name) else { return .absent }
-      return PodView(pod).isBeingDeleted ? .ending : .alive
-    }
+    _ owner: Value, _ context: ControllerContext, _ expectations: Expectations
+  ) async throws -> Bool {
+    try await expectations.areMet(
+      ObjectKey(owner), in: context.informer(.pods), selector: "\(LabelSelector.ofWorkload(owner))", context.client)
   }
 }

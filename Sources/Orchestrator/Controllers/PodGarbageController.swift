@@ -26,12 +26,12 @@ struct PodGarbageController: Sendable {
       if Task.isCancelled { return }
       let known = context.informer(.nodes).unordered().map(NodeView.init)
       let nodes = Set(known.map(\.name))
-      let dead = Set(known.filter(Self.isOutOfService).map(\.name))
+      let dead = await confirm(known.filter(Self.isOutOfService).map(\.name)) { $0.map(Self.isOutOfService) == true }
       let pods = context.informer(.pods).unordered().map(PodView.init)
       let absent = Set(pods.map(\.nodeName)).subtracting(nodes).subtracting([""])
       missing = missing.filter { absent.contains($0.key) }
       for node in absent { missing[node, default: 0] += 1 }
-      let gone = Set(missing.filter { $0.value >= Limits.looksWithoutNode }.keys)
+      let gone = await confirm(missing.filter { $0.value >= Limits.looksWithoutNode }.map(\.key)) { $0 == nil }
       for pod in Self.garbage(pods, lostNodes: gone, deadNodes: dead, keeping: Limits.endedPods) {
         do {
           // A finalizer may keep it: whoever looks at it then should see that it runs nowhere.
@@ -43,6 +43,19 @@ struct PodGarbageController: Sendable {
         }
       }
     }
+  }
+
+  /// The nodes of which the API server says the same as the cache. Their pods are deleted without a word from them.
+  private func confirm(_ names: [String], _ holds: (NodeView?) -> Bool) async -> Set<String> {
+    var confirmed: Set<String> = []
+    for name in names {
+      do {
+        if holds(try await context.client.find(.nodes, name: name).map(NodeView.init)) { confirmed.insert(name) }
+      } catch {
+        context.log.debug("cannot read node {node}: {error}", metadata: ["node": "\(name)", "error": "\(error)"])
+      }
+    }
+    return confirmed
   }
 
   /// Says that a pod has ended, and if its node is gone, that this is why.

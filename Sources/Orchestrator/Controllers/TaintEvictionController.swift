@@ -57,7 +57,7 @@ struct TaintEvictionController: Sendable {
 
   /// Whether a pod may stay on a node with these taints, and how long.
   ///
-  /// - Parameter seen: since when it is known to have to leave; `kubectl taint` doesn't say when it was.
+  /// - Parameter seen: since when the controller has watched the pod on its tainted node. Earlier time doesn't count.
   static func verdict(_ pod: PodView, taints: [Value], seen: Timestamp, now: Timestamp) -> Verdict {
     var verdict = Verdict.stays
     // One that came to a tainted node has its whole time, too.
@@ -68,7 +68,7 @@ struct TaintEvictionController: Sendable {
         return .leaves(inSeconds: 0)
       }
       guard let seconds = toleration["tolerationSeconds"].integer else { continue }
-      let since = max(taint["timeAdded"].timestamp ?? seen, arrival)
+      let since = max(taint["timeAdded"].timestamp ?? seen, seen, arrival)
       let left = max(0, max(0, seconds) - now.since(since).components.seconds)
       if case .leaves(let known) = verdict, known <= left { continue }
       verdict = .leaves(inSeconds: left)
@@ -88,13 +88,23 @@ struct TaintEvictionController: Sendable {
     func tell(_ message: String) {
       context.events.record(object, .normal, reason: "TaintManagerEviction", message: message)
     }
-    let (seen, now) = (pending.start(of: pod.uid), Timestamp.now)
-    switch verdict(pod, taints: node.taints, seen: seen ?? now, now: now) {
+    let (start, observed, now) = (pending.start(of: pod.uid), context.observed.elapsed(), Timestamp.now)
+    let seen: Timestamp = now.adding((start ?? observed) - observed)
+    var decision: Verdict = verdict(pod, taints: node.taints, seen: seen, now: now)
+    if decision == .leaves(inSeconds: 0) {
+      // The node may be back, or the pod have a new toleration, while the caches lag.
+      let taints: [Value] = try await context.client.find(.nodes, name: node.name).map { NodeView($0).taints } ?? []
+      guard let current = try await context.client.find(.pods, namespace: key.namespace, name: key.name),
+        PodView(current).uid == pod.uid
+      else { return }
+      decision = verdict(PodView(current), taints: taints, seen: seen, now: now)
+    }
+    switch decision {
     case .stays:
-      if seen != nil { tell("Cancelling deletion of Pod \(key)") }
+      if start != nil { tell("Cancelling deletion of Pod \(key)") }
       return pending.forget(pod.uid)
     case .leaves(let seconds) where seconds > 0:
-      pending.note(pod.uid, seen ?? now)
+      pending.note(pod.uid, start ?? observed)
       return queue.add(key, after: .seconds(seconds))
     case .leaves: tell("Marking for deletion Pod \(key)")
     }
@@ -105,11 +115,11 @@ struct TaintEvictionController: Sendable {
   }
 }
 
-/// Since when pods are to leave that may still stay for a while, by uid.
+/// Since when pods are to leave that may still stay for a while, by uid and on the `ObservedClock`.
 private final class PendingEvictions: Sendable {
-  private let starts = Mutex<[String: Timestamp]>([:])
+  private let starts = Mutex<[String: Duration]>([:])
 
-  func start(of pod: String) -> Timestamp? { starts.withLock { $0[pod] } }
-  func note(_ pod: String, _ start: Timestamp) { starts.withLock { $0[pod] = start } }
+  func start(of pod: String) -> Duration? { starts.withLock { $0[pod] } }
+  func note(_ pod: String, _ start: Duration) { starts.withLock { $0[pod] = start } }
   func forget(_ pod: String) { _ = starts.withLock { $0.removeValue(forKey: pod) } }
 }

@@ -43,8 +43,7 @@ struct TokenSecretController: Sendable {
       guard let account = try await uid(ofAccount: name, in: key.namespace, context),
         known.isEmpty || known == account
       else {
-        try await context.client.delete(
-          .secrets, namespace: key.namespace, name: key.name, uid: view.uid)
+        try await context.client.delete(.secrets, unchanged: secret)
         return
       }
       var filled = secret

@@ -25,7 +25,7 @@ final class SchedulingLoop: Sendable {
   private let volumes: VolumeBinder
   private let state = Mutex(State())
   /// Pods that have been decided and whose binding is to be written.
-  private let bindings = WorkQueue<ObjectKey>()
+  private let bindings = WorkQueue<ObjectKey>(firstRetry: .milliseconds(100), lastRetry: .seconds(10))
   private let queue: WorkQueue<ObjectKey>
 
   /// How often pods that fit nowhere are tried again without a cause.
@@ -77,7 +77,7 @@ final class SchedulingLoop: Sendable {
     }
     let binder = Reconciler(
       name: "binder", queue: bindings, workers: Limits.concurrentBindings, log: log
-    ) { [self] in await bind($0) }
+    ) { [self] in try await bind($0) }
     await withTaskGroup(of: Void.self) { group in
       for informer in informers { group.addTask { await informer.run() } }
       for informer in informers { await informer.waitUntilSynced() }
@@ -168,6 +168,10 @@ final class SchedulingLoop: Sendable {
       state.snapshot.storage = storage
       // Decided already; the binding is on its way.
       if state.snapshot.place(of: pod.uid) != nil { return nil }
+      // A pod that went meanwhile would keep its room for ever. If it goes from here on, its handler waits for this lock.
+      guard let current = pods.get(key).map(PodView.init), current.uid == pod.uid, !current.isFinished else {
+        return nil
+      }
       let decision = ScheduleResult.decide(pod, state.snapshot, sampling: &state.sampling)
       state.durations.decided(key, since: start)
       switch decision.outcome {
@@ -203,7 +207,7 @@ final class SchedulingLoop: Sendable {
 
   // MARK: Binding
 
-  private func bind(_ key: ObjectKey) async {
+  private func bind(_ key: ObjectKey) async throws {
     guard let pod = pods.get(key).map(PodView.init), pod.nodeName.isEmpty,
       let node = state.withLock({ $0.snapshot.place(of: pod.uid) })
     else { return }
@@ -226,7 +230,9 @@ final class SchedulingLoop: Sendable {
         pod.object, .normal, reason: "Scheduled",
         message: "Successfully assigned \(pod.namespace)/\(pod.name) to \(node)")
     } catch {
-      // The binding may have been written all the same; then the cache knows, or will tell.
+      // The pod may be bound, by this attempt or the one before: it keeps its room until that is known.
+      let mayBeBound: Bool = error.leavesOutcomeUnknown || (error as? StatusError)?.code == 409
+      if mayBeBound, !pod.isBeingDeleted, nodes.get(name: node) != nil { throw error }
       state.withLock { state in
         let isBound = pods.get(key).map { PodView($0) }.map {
           $0.uid == pod.uid && !$0.nodeName.isEmpty

@@ -174,7 +174,7 @@ struct DisruptionTests {
       "key": "k", "effect": "NoExecute", "timeAdded": Value(now.adding(.seconds(-100))),
     ]
     func verdict(
-      _ tolerations: Value, _ taint: Value? = nil, scheduled: Int64 = 100
+      _ tolerations: Value, _ taint: Value? = nil, scheduled: Int64 = 100, watched: Int64 = 100
     ) -> TaintEvictionController.Verdict {
       var object = pod("a", tolerations: tolerations).object
       object["status"]["conditions"] = [
@@ -184,7 +184,7 @@ struct DisruptionTests {
         ]
       ]
       return TaintEvictionController.verdict(
-        PodView(object), taints: [taint ?? timed], seen: now.adding(.seconds(-20)), now: now)
+        PodView(object), taints: [taint ?? timed], seen: now.adding(.seconds(-watched)), now: now)
     }
     #expect(verdict([]) == .leaves(inSeconds: 0))
     #expect(verdict([["key": "k", "operator": "Exists"]]) == .stays)
@@ -203,7 +203,8 @@ struct DisruptionTests {
     // One that came later has its whole time; a taint that doesn't say since when counts from when it was seen.
     let brief: Value = [["key": "k", "operator": "Exists", "tolerationSeconds": 60]]
     #expect(verdict(brief, scheduled: 10) == .leaves(inSeconds: 50))
-    #expect(verdict(brief, ["key": "k", "effect": "NoExecute"]) == .leaves(inSeconds: 40))
+    #expect(verdict(brief, ["key": "k", "effect": "NoExecute"], watched: 20) == .leaves(inSeconds: 40))
+    #expect(verdict(brief, watched: 2) == .leaves(inSeconds: 58))
     #expect(verdict([], ["key": "k", "effect": "NoSchedule"]) == .stays)
   }
 

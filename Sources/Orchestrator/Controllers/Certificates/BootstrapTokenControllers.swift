@@ -90,10 +90,7 @@ struct TokenCleaner: Sendable {
       guard let secret = context.informer(.secrets).get(key), let end = BootstrapToken(secret)?.end else { return }
       // Not for longer than an hour: the wall clock may be set meanwhile.
       if end > .now { return queue.add(key, after: min(end.since(.now), .seconds(3_600))) }
-      do {
-        try await context.client.delete(
-          .secrets, namespace: key.namespace, name: key.name, uid: AnyObjectView(secret).uid)
-      } catch let error as StatusError where error.code == 404 {}
+      try await context.client.delete(.secrets, unchanged: secret)
     }
     context.informer(.secrets).addHandler { if BootstrapToken($0.object) != nil { queue.add(ObjectKey($0.object)) } }
   }

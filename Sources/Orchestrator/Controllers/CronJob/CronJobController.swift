@@ -33,17 +33,16 @@ struct CronJobController: Sendable {
   ) async throws {
     guard let object = context.informer(.cronJobs).get(key) else { return expectations.forget(key) }
     let cron = AnyObjectView(object)
-    let isSettled = expectations.areMet(key, upTo: context.informer(.jobs).revision) {
-      context.informer(.jobs).get(namespace: key.namespace, name: $0) == nil ? .absent : .alive
-    }
+    let isSettled = try await expectations.areMet(key, in: context.informer(.jobs), selector: "", context.client)
     guard isSettled else { return queue.add(key, after: .seconds(1)) }
     let jobs = context.informer(.jobs).list(index: ControllerContext.byController, cron.uid).map(JobView.init)
     var plan = CronJobPlan.decide(cron, jobs: jobs, now: .now, offset: offset)
     for event in plan.events { note(object, event, context) }
     for name in plan.delete + plan.replace {
+      guard let uid = jobs.first(where: { $0.name == name })?.uid else { continue }
       do {
         try await context.client.delete(
-          .jobs, namespace: key.namespace, name: name, propagation: "Background")
+          .jobs, namespace: key.namespace, name: name, uid: uid, propagation: "Background")
         note(
           object, JobPlan.Event(reason: "SuccessfulDelete", message: "Deleted job \(name)"),
           context)
@@ -52,8 +51,7 @@ struct CronJobController: Sendable {
     if let job = plan.create {
       let name = AnyObjectView(job).name
       do {
-        let made = try await context.client.create(.jobs, namespace: key.namespace, job)
-        expectations.expect(key, made: made)
+        let made = try await expectations.create(job, .jobs, for: key, context.client)
         note(
           object, JobPlan.Event(reason: "SuccessfulCreate", message: "Created job \(name)"),
           context)

@@ -54,10 +54,11 @@ struct DaemonSetController: Sendable {
       return
     }
     if try await RevisionPlan.adopt(into: object, .daemonSets, context) { return }
-    let mayAct = PodCreation.isSettled(key, context, expectations)
+    let mayAct = try await PodCreation.isSettled(object, context, expectations)
     var pods = context.informer(.pods).list(index: ControllerContext.byController, set.uid).map(PodView.init)
+    let revisions = context.informer(.controllerRevisions).list(index: ControllerContext.byController, set.uid)
     let history = RevisionPlan.decide(
-      set, revisions: context.informer(.controllerRevisions).list(index: ControllerContext.byController, set.uid),
+      set, revisions: revisions,
       used: Set(
         pods.compactMap { $0.labels[RevisionPlan.hashLabel].string }.map { "\(set.name)-\($0)" }))
     if !set.isBeingDeleted, try await !history.carryOut(set, context) {
@@ -80,7 +81,7 @@ struct DaemonSetController: Sendable {
           message: "Found failed daemon pod \(pod.key), will try to kill it")
       }
       do {
-        try await PodCreation.delete(plan.delete, of: object, key, context, expectations)
+        try await PodCreation.delete(plan.delete, among: pods, of: object, key, context, expectations)
         try await PodCreation.create(
           plan.create.map { DaemonSetPlan.pod(of: set, node: $0, hash: hash) }, of: object, key,
           context, expectations)
@@ -96,7 +97,7 @@ struct DaemonSetController: Sendable {
       try await context.client.update(.daemonSets, updated, subresource: "status")
     }
     if let failure { throw failure }
-    try await history.cleanUp(namespace: key.namespace, context)
+    try await history.cleanUp(revisions, context)
     if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
     if history.hasOldBytes { await correctGenerations(of: pods, set, hash: hash, context) }
   }

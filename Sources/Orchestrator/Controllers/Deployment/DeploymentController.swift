@@ -149,7 +149,8 @@ struct DeploymentController: Sendable {
     case .delete(let name, let uid):
       do {
         try await context.client.delete(
-          .replicaSets, namespace: namespace, name: name, uid: uid, propagation: "Background")
+          .replicaSets, namespace: namespace, name: name, uid: uid, resourceVersion: versions[name],
+          propagation: "Background")
       } catch let error as StatusError where error.code == 404 {}
     }
     return true

@@ -71,7 +71,7 @@ struct JobController: Sendable {
     {
       return
     }
-    let mayAct = PodCreation.isSettled(key, context, expectations)
+    let mayAct = try await PodCreation.isSettled(object, context, expectations)
     let (pods, plan) = pace.measure(key) {
       let pods = context.informer(.pods).list(index: ControllerContext.byController, job.uid).map(PodView.init)
       return (pods, JobPlan.decide(job, pods: pods, now: .now))
@@ -94,7 +94,7 @@ struct JobController: Sendable {
     if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
     guard mayAct else { return queue.add(key, after: Expectations.patience) }
     try await PodCreation.delete(
-      plan.delete + plan.drop, of: object, key, context, expectations)
+      plan.delete + plan.drop, among: pods, of: object, key, context, expectations)
     let earlier = JobDecision.byIndex(pods, of: job)
     do {
       try await PodCreation.create(

@@ -14,11 +14,7 @@ struct JobTTLController: Sendable {
         let left = Self.secondsLeft(JobView(object), now: .now)
       else { return }
       if left > 0 { return queue.add(key, after: .seconds(left)) }
-      do {
-        try await context.client.delete(
-          .jobs, namespace: key.namespace, name: key.name, uid: AnyObjectView(object).uid,
-          propagation: "Foreground")
-      } catch let error as StatusError where error.code == 404 {}
+      try await context.client.delete(.jobs, unchanged: object, propagation: "Foreground")
     }
     context.informer(.jobs).addHandler { change in
       if case .deleted = change { return }

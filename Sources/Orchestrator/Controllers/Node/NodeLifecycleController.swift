@@ -17,7 +17,7 @@ struct NodeLifecycleController: Sendable {
     self.context = context
     let queue = WorkQueue<ObjectKey>()
     self.queue = queue
-    let heard = Heartbeats()
+    let heard = Heartbeats(context.observed)
     self.heard = heard
     let pace = EvictionPace()
     reconciler = Reconciler(name: "node", queue: queue, workers: 2, log: context.log) { key in
@@ -89,23 +89,18 @@ struct NodeLifecycleController: Sendable {
     var plan = decide(rate == nil ? .never : .now)
     // One after the other: should they come back, those that waited have lost nothing.
     if plan.startsEviction, !pace.takeTurn(rate: rate ?? 0, now: .now) { plan = decide(.later) }
+    var version: Value = object["metadata"]["resourceVersion"]
     if let status = plan.status {
       var updated = object
       updated["status"] = status
-      try await context.client.update(.nodes, updated, subresource: "status")
+      version = try await context.client.update(.nodes, updated, subresource: "status")["metadata"]["resourceVersion"]
       context.events.record(
         object, .normal, reason: "NodeNotReady",
         message: "Node \(key.name) status is now: NodeNotReady")
     }
     if let taints = plan.taints {
       try await context.client.patch(
-        .nodes, name: key.name, .merge,
-        [
-          "metadata": [
-            "resourceVersion": plan.status == nil ? object["metadata"]["resourceVersion"] : nil
-          ],
-          "spec": ["taints": taints],
-        ])
+        .nodes, name: key.name, .merge, ["metadata": ["resourceVersion": version], "spec": ["taints": taints]])
     }
     if NodeView(object).condition("Ready")?["status"] == "Unknown" {
       try await markPodsUnready(key.name, context)
@@ -121,9 +116,8 @@ struct NodeLifecycleController: Sendable {
       AnyObjectView(lease).ownerReferences.isEmpty
     else { return }
     do {
-      try await context.client.delete(
-        .leases, namespace: leaseNamespace, name: node, uid: AnyObjectView(lease).uid)
-    } catch let error as StatusError where [403, 404, 409].contains(error.code) {}
+      try await context.client.delete(.leases, unchanged: lease)
+    } catch let error as StatusError where error.code == 403 {}
   }
 
   private static func evictionRate(_ context: ControllerContext) -> Double? {
@@ -150,18 +144,21 @@ struct NodeLifecycleController: Sendable {
 
 /// When each node was last heard of.
 private final class Heartbeats: Sendable {
-  private let last = Mutex<[String: ContinuousClock.Instant]>([:])
+  private let clock: ObservedClock
+  private let last = Mutex<[String: Duration]>([:])
 
-  func note(_ node: String) { last.withLock { $0[node] = .now } }
+  init(_ clock: ObservedClock) { self.clock = clock }
+
+  func note(_ node: String) { last.withLock { $0[node] = clock.elapsed() } }
 
   /// A node that was never heard of is given the whole time from now on.
   func silence(of node: String) -> Duration {
     last.withLock { last in
       guard let heard = last[node] else {
-        last[node] = .now
+        last[node] = clock.elapsed()
         return .zero
       }
-      return .now - heard
+      return clock.elapsed() - heard
     }
   }
 

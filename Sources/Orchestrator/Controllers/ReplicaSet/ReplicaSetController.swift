@@ -44,12 +44,13 @@ struct ReplicaSetController: Sendable {
       return expectations.forget(key)
     }
     let set = ReplicaSetView(object)
-    let mayAct = PodCreation.isSettled(key, context, expectations)
+    let mayAct = try await PodCreation.isSettled(object, context, expectations)
+    var pods: [PodView] = []
     var plan = pace.measure(key) {
       let orphans = context.informer(.pods).list(index: ControllerContext.byOrphanage, key.namespace)
       let own = context.informer(.pods).unordered(index: ControllerContext.byController, set.uid)
-      return ReplicaSetPlan.decide(
-        set, pods: (own + orphans).map(PodView.init), siblings: { siblings(of: set, sets, context) }, now: .now)
+      pods = (own + orphans).map(PodView.init)
+      return ReplicaSetPlan.decide(set, pods: pods, siblings: { siblings(of: set, sets, context) }, now: .now)
     }
     if !mayAct { queue.add(key, after: Expectations.patience) }
     var failure: (any Error)?
@@ -79,7 +80,7 @@ struct ReplicaSetController: Sendable {
             "reason": "FailedCreate", "message": Value("\(error)"),
           ])
       }
-      try await PodCreation.delete(plan.delete, of: object, key, context, expectations)
+      try await PodCreation.delete(plan.delete, among: pods, of: object, key, context, expectations)
     }
     if !conditions.isEmpty { plan.status["conditions"] = .array(conditions) }
     if plan.status != object["status"] {

@@ -160,11 +160,10 @@ struct RevisionPlan: Equatable {
     try await context.client.update(type, updated, subresource: "status")
   }
 
-  func cleanUp(namespace: String, _ context: ControllerContext) async throws {
-    for name in delete {
-      do {
-        try await context.client.delete(.controllerRevisions, namespace: namespace, name: name)
-      } catch let error as StatusError where error.code == 404 {}
+  /// - Parameter revisions: those that the plan was made from.
+  func cleanUp(_ revisions: [Value], _ context: ControllerContext) async throws {
+    for revision in revisions where delete.contains(AnyObjectView(revision).name) {
+      try await context.client.delete(.controllerRevisions, unchanged: revision)
     }
   }
 }

@@ -27,7 +27,7 @@ struct EndpointSliceController: Sendable {
     // What belonged to a Service that is gone is collected as its dependents.
     guard let object = context.informer(.services).get(key) else { return expectations.forget(key) }
     // The slices that are missing call again when they show; but nobody tells of one that a new list doesn't have.
-    guard expectations.areMet(key, context.informer(.endpointSlices)) else {
+    guard try await expectations.areMet(forSlicesOf: key, context) else {
       return queue.add(key, after: Expectations.patience)
     }
     let service = ServiceView(object)
@@ -37,7 +37,7 @@ struct EndpointSliceController: Sendable {
     let plan = decide(service, pods: pods, slices: slices) { node in
       context.informer(.nodes).get(name: node).map(NodeView.init)?.labels["topology.kubernetes.io/zone"].string
     }
-    try await plan.carryOut(key, context, expectations)
+    try await plan.carryOut(key, slices, context, expectations)
   }
 
   /// What the slices of `service` should become.
@@ -108,30 +108,28 @@ struct EndpointSliceController: Sendable {
 extension EndpointSlices {
   /// Writes it all. New slices go first: no moment is without the endpoints that move.
   func carryOut(
-    _ key: ObjectKey, _ context: ControllerContext, _ expectations: Expectations
+    _ key: ObjectKey, _ slices: [Value], _ context: ControllerContext, _ expectations: Expectations
   ) async throws {
-    let namespace = key.namespace
     for slice in create {
       do {
-        let made = try await context.client.create(.endpointSlices, namespace: namespace, slice)
-        expectations.expect(key, made: made)
+        try await expectations.create(slice, .endpointSlices, for: key, context.client)
       } catch let error as StatusError where error.code == 404 || error.isTerminating {
         return
       }
     }
     for slice in update { try await context.client.update(.endpointSlices, slice) }
-    for name in delete {
-      do {
-        try await context.client.delete(.endpointSlices, namespace: namespace, name: name)
-      } catch let error as StatusError where error.code == 404 {}
+    for slice in slices where delete.contains(AnyObjectView(slice).name) {
+      try await context.client.delete(.endpointSlices, unchanged: slice)
     }
   }
 }
 
 extension Expectations {
   /// Whether the cache shows the slices that were made last: else a second set would be made.
-  func areMet(_ key: ObjectKey, _ slices: Informer) -> Bool {
-    areMet(key, upTo: slices.revision) { slices.get(namespace: key.namespace, name: $0) == nil ? .absent : .alive }
+  func areMet(forSlicesOf service: ObjectKey, _ context: ControllerContext) async throws -> Bool {
+    try await areMet(
+      service, in: context.informer(.endpointSlices), selector: "kubernetes.io/service-name=\(service.name)",
+      context.client)
   }
 }
 

@@ -33,7 +33,7 @@ struct EndpointSliceMirroringController: Sendable {
   private static func reconcile(
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>, _ expectations: Expectations
   ) async throws {
-    guard expectations.areMet(key, context.informer(.endpointSlices)) else {
+    guard try await expectations.areMet(forSlicesOf: key, context) else {
       return queue.add(key, after: Expectations.patience)
     }
     let slices = context.slices(of: key, manager)
@@ -42,11 +42,11 @@ struct EndpointSliceMirroringController: Sendable {
     guard let service, let endpoints, service.selector.isEmpty else {
       // Nothing to mirror any more; most Services have no such slices at all.
       try await EndpointSlices(delete: slices.map { AnyObjectView($0).name })
-        .carryOut(key, context, expectations)
+        .carryOut(key, slices, context, expectations)
       return
     }
     try await decide(service, endpoints: endpoints, slices: slices)
-      .carryOut(key, context, expectations)
+      .carryOut(key, slices, context, expectations)
   }
 
   /// What the mirroring slices of `endpoints` should become.

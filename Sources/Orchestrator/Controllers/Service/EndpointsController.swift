@@ -34,11 +34,11 @@ struct EndpointsController: Sendable {
     let current = context.informer(.endpoints).get(key)
     guard let object = context.informer(.services).get(key) else {
       // Endpoints have no owner: they go with their Service. Some never had one, and stay.
-      if let current, deleted.contains(key) || AnyObjectView(current).annotations[managedKey] != nil {
-        do {
-          try await context.client.delete(
-            .endpoints, namespace: key.namespace, name: key.name, uid: AnyObjectView(current).uid)
-        } catch let error as StatusError where error.code == 404 {}
+      if let current, deleted.contains(key) || AnyObjectView(current).annotations[managedKey] != nil,
+        // A user may have made both again.
+        try await context.client.find(.services, namespace: key.namespace, name: key.name) == nil
+      {
+        try await context.client.delete(.endpoints, unchanged: current)
       }
       return deleted.forget(key)
     }

@@ -36,7 +36,7 @@ struct StatefulSetController: Sendable {
       return
     }
     if try await RevisionPlan.adopt(into: object, .statefulSets, context) { return }
-    let mayAct = PodCreation.isSettled(key, context, expectations)
+    let mayAct = try await PodCreation.isSettled(object, context, expectations)
     let pods = context.informer(.pods).list(index: ControllerContext.byController, set.uid).map(PodView.init)
     let revisions = context.informer(.controllerRevisions).list(index: ControllerContext.byController, set.uid)
     let current = object["status"]["currentRevision"].string ?? ""
@@ -53,7 +53,7 @@ struct StatefulSetController: Sendable {
     if mayAct {
       do {
         try await keepClaims(of: pods, object, key, context)
-        try await carryOut(plan, object, key, revisions, update: history.currentName, context, expectations)
+        try await carryOut(plan, object, key, pods, revisions, update: history.currentName, context, expectations)
       } catch {
         failure = error
       }
@@ -66,7 +66,7 @@ struct StatefulSetController: Sendable {
       try await context.client.update(.statefulSets, updated, subresource: "status")
     }
     if let failure { throw failure }
-    try await history.cleanUp(namespace: key.namespace, context)
+    try await history.cleanUp(revisions, context)
     if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
   }
 
@@ -74,7 +74,7 @@ struct StatefulSetController: Sendable {
   ///
   /// - Parameter update: the name of the template's revision.
   private static func carryOut(
-    _ plan: StatefulSetPlan, _ object: Value, _ key: ObjectKey, _ revisions: [Value], update: String,
+    _ plan: StatefulSetPlan, _ object: Value, _ key: ObjectKey, _ pods: [PodView], _ revisions: [Value], update: String,
     _ context: ControllerContext, _ expectations: Expectations
   ) async throws {
     for name in plan.recreate {
@@ -82,7 +82,7 @@ struct StatefulSetController: Sendable {
         object, .warning, reason: "RecreatingFailedPod",
         message: "StatefulSet \(key) is recreating failed Pod \(name)")
     }
-    try await PodCreation.delete(plan.delete, of: object, key, context, expectations) {
+    try await PodCreation.delete(plan.delete, among: pods, of: object, key, context, expectations) {
       "delete Pod \($0) in StatefulSet \(key.name) successful"
     }
     let current = object["status"]["currentRevision"].string ?? ""
@@ -113,8 +113,7 @@ struct StatefulSetController: Sendable {
       for claim in StatefulSetPlan.claims(of: AnyObjectView(object), pod: name) {
         try await create(claim: claim, for: name, object, key, context)
       }
-      let made = try await context.client.create(.pods, namespace: key.namespace, pod)
-      expectations.expect(key, made: made)
+      try await expectations.create(pod, .pods, for: key, context.client)
       context.events.record(
         object, .normal, reason: "SuccessfulCreate",
         message: "create Pod \(name) in StatefulSet \(key.name) successful")

@@ -1,0 +1,32 @@
+import Synchronization
+
+/// Counts only the time in which the controllers watched the cluster.
+///
+/// Grace periods and tolerations give a node time to report back. While the control plane is off, paused or without its
+/// store, no node can, so that time must not count.
+final class ObservedClock: Sendable {
+  private static let tickInterval: Duration = .seconds(1)
+  /// A tick that comes later than this means that the process stood still.
+  static let longestStep: Duration = .seconds(2)
+
+  /// The time up to the last tick, and that tick; nil while nothing is observed.
+  private let state: Mutex<(elapsed: Duration, tick: ContinuousClock.Instant?)> = Mutex((.zero, nil))
+
+  /// Since the start of this term of leadership.
+  func elapsed(at now: ContinuousClock.Instant = .now) -> Duration {
+    state.withLock { $0.elapsed + ($0.tick.map { min(now - $0, Self.longestStep) } ?? .zero) }
+  }
+
+  func tick(at now: ContinuousClock.Instant, isObserving: Bool) {
+    let elapsed: Duration = elapsed(at: now)
+    state.withLock { $0 = (elapsed, isObserving ? now : nil) }
+  }
+
+  /// Ticks until the task is cancelled.
+  func run(isObserving: () -> Bool) async {
+    while !Task.isCancelled {
+      tick(at: .now, isObserving: isObserving())
+      try? await Task.sleep(for: Self.tickInterval)
+    }
+  }
+}
