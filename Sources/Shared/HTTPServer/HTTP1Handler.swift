@@ -53,6 +53,10 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
   /// No more than one read brings: the socket isn't read while anything waits here.
   private var backlog: ArraySlice<Input> = []
   private var isReadHeld = false
+  /// The bytes of a request that is being collected, and of responses since the socket filled up.
+  private var buffered: (request: Int, responses: Int) = (0, 0) {
+    didSet { if buffered != oldValue { core.buffers.set(buffered.request + buffered.responses, for: decoder.channel) } }
+  }
 
   init(core: ListenerCore, facts: ConnectionFacts, decoder: ChannelHandlerContext) {
     self.core = core
@@ -66,7 +70,10 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
     restartTimeout(core.limits.idle, context.channel)
   }
 
-  func handlerRemoved(context: ChannelHandlerContext) { timeout.stop() }
+  func handlerRemoved(context: ChannelHandlerContext) {
+    timeout.stop()
+    buffered = (0, 0)
+  }
 
   func channelInactive(context: ChannelHandlerContext) {
     timeout.stop()
@@ -92,6 +99,7 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
 
   func channelWritabilityChanged(context: ChannelHandlerContext) {
     if context.channel.isWritable {
+      buffered.responses = 0
       if let producer = producer.take() {
         timeout.clear()
         producer.resume()
@@ -177,9 +185,11 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
         state = .idle  // Gives up the other reference, so that appending doesn't copy.
         buffer.withUnsafeReadableBytes { body.append(contentsOf: $0) }
         state = .collecting(head, body: body)
+        if body.count > HTTPLimits.countedBodyBytes { buffered.request = body.count }
       }
     case (.end, .collecting(let head, let body)):
       timeout.clear()
+      buffered.request = 0
       respond(context, head, body)
     case (.end, .leaving(let isSent, _)):
       if isSent { context.close(promise: nil) } else { state = .leaving(isSent: false, hasEnded: true) }
@@ -351,7 +361,11 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
 
   /// - Parameter buffer: nil for a head that can't be written; the connection is cut then.
   private func write(_ buffer: ByteBuffer?, promise: EventLoopPromise<Void>? = nil) {
-    if let buffer { return decoder.writeAndFlush(NIOAny(buffer), promise: promise) }
+    if let buffer {
+      decoder.writeAndFlush(NIOAny(buffer), promise: promise)
+      if !decoder.channel.isWritable, decoder.channel.isActive { buffered.responses += buffer.readableBytes }
+      return
+    }
     core.logger.warning("a response has a malformed header field, and its connection is closed")
     state = .leaving(isSent: false, hasEnded: true)
     decoder.close(promise: promise)

@@ -29,6 +29,10 @@ public struct HTTPLimits: Sendable {
   /// Bytes of requests that have yet to end, over all HTTP/2 connections: who sends them may be anybody. Connections
   /// that hold a good part of them are cut when it is more.
   public var unfinishedBytes = 256 << 20
+  /// Bytes of unfinished requests and unread responses, over all HTTP/1.1 connections.
+  public var bufferedBytes: Int = 128 << 20
+  /// A request's body counts from this size on: most never take the lock.
+  static let countedBodyBytes: Int = 16 << 10
   /// HTTP/2 streams at once per connection.
   public var concurrentStreams = 250
 

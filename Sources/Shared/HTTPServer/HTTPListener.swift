@@ -155,6 +155,7 @@ final class ListenerCore: Sendable {
   let handler: HTTPListener.Handler
   /// What HTTP/2 connections hold.
   let held: HeldBytes
+  let buffers: BufferLedger
   /// The protocols offered by ALPN, preferred one first.
   let protocols = ["h2", "http/1.1"]
 
@@ -173,6 +174,7 @@ final class ListenerCore: Sendable {
     self.policy = policy
     self.handler = handler
     held = HeldBytes(bound: limits.unfinishedBytes)
+    buffers = BufferLedger(bound: limits.bufferedBytes)
   }
 
   var isDraining: Bool { state.withLock { $0.isDraining } }

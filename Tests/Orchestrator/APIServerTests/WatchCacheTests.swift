@@ -3,6 +3,7 @@ import KubeAPI
 import KubeKinds
 import Logging
 import Primitives
+import Synchronization
 import Testing
 
 @testable import APIServer
@@ -263,6 +264,27 @@ struct WatchCacheTests {
       while let notices = await slow.next() { told += notices.count }
       #expect(told == WatchCache.Limits.eventsPerWatcher)
       #expect(await take(other, 2).last?.hasPrefix("ADDED last") == true)
+    }
+  }
+
+  @Test("bounds the bytes of all events, and frees those that a stalled watcher holds")
+  func eventBytes() async throws {
+    try await withCache { cache in
+      let start = cache.revision
+      func watch() -> Watcher? { cache.watch(prefix: prefix, bucket: .everything, from: .after(start)) { _ in true } }
+      let (stalled, reading) = (try #require(watch()), try #require(watch()))
+      let json = Array(pod("x", node: String(repeating: "n", count: 1 << 20)).utf8)
+      let large = try #require(StoredObject.unindexed(key: Array("\(prefix)ns/x".utf8), value: json, at: start))
+      for _ in 0..<(2 * WatchCache.Limits.totalEventBytes) >> 20 {
+        // Spares the cache from parsing a megabyte each time.
+        cache.anticipate(StoredObject(large, revision: cache.revision.next))
+        try await write(cache, "x")
+        #expect(await reading.next()?.count == 1)
+        let held = cache.state.withLock { $0.resources[prefix]?.events.count ?? 0 } << 20
+        #expect(held <= WatchCache.Limits.totalEventBytes)
+      }
+      #expect(await stalled.next() == nil)
+      #expect(watch() == nil)
     }
   }
 

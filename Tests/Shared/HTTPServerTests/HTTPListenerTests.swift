@@ -86,6 +86,25 @@ struct HTTPListenerTests {
     }
   }
 
+  @Test("closes the longest stalled connection when all together buffer too much")
+  func bufferedBytes() async throws {
+    var limits = HTTPLimits()
+    limits.bufferedBytes = 150_000
+    try await withListener(limits: limits) { request in
+      .text(200, "got \(request.body.count)")
+    } body: { port in
+      let request =
+        "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 100000\r\n\r\n" + String(repeating: "x", count: 100_000)
+      let (stalled, healthy) = (try await RawClient(port: port), try await RawClient(port: port))
+      try await stalled.send(String(request.dropLast()))
+      try await Task.sleep(for: .milliseconds(500))
+      try await healthy.send(request)
+      _ = try await healthy.receive { $0.contains("got 100000") }
+      #expect(try await stalled.receiveToEnd() == "")
+      try await healthy.close()
+    }
+  }
+
   @Test("refuses a body over its limit, by its length or as it comes, and closes")
   func bodyLimit() async throws {
     var limits = HTTPLimits()

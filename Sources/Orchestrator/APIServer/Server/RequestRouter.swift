@@ -29,6 +29,7 @@ final class RequestRouter: Sendable {
   /// Nil where priority and fairness is off: then `maxInFlight` lets requests in.
   private let flows: FlowController?
   private let maxInFlight: MaxInFlightLimiter
+  private let bodies: BodyLimiter = BodyLimiter()
   let requestTimeout: Duration
 
   init(
@@ -107,6 +108,9 @@ final class RequestRouter: Sendable {
   private func answer(
     _ request: HTTPRequest, _ info: RequestInfo, _ key: RequestMetrics.Key, _ warnings: Warnings, _ audit: RequestAudit?
   ) async -> HTTPResponse {
+    let bodyBytes: Int = request.body.count
+    guard bodies.hold(bodyBytes) else { return MaxInFlightLimiter.refusal }
+    defer { bodies.release(bodyBytes) }
     do throws(StatusError) {
       // A stream's is its own, or the pod's behind a proxied request.
       if !key.isLongRunning { try Self.checkTimeout(request) }
@@ -211,6 +215,8 @@ final class RequestRouter: Sendable {
       guard let answer = try documents.answer(request, foreign: foreign) else { throw .unknownPath }
       return answer
     }
+    guard await bodies.beginDecoding(request.body.count) else { return MaxInFlightLimiter.refusal }
+    defer { bodies.endDecoding(request.body.count) }
     return try await resources.dispatch(request, info, user, warnings)
   }
 }

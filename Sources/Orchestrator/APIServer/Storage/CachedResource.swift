@@ -10,7 +10,7 @@ struct CachedResource {
   /// In the order of their revisions.
   private(set) var events: [WatchCache.Event] = []
   /// The memory of those events' objects.
-  private var eventBytes = 0
+  private(set) var eventBytes = 0
   /// Watches must begin at or after this revision.
   var oldest: Revision
   var buckets: [WatchCache.Bucket: [ObjectIdentifier: Watcher]] = [:]
@@ -57,34 +57,41 @@ struct CachedResource {
     (buckets, events, eventBytes, oldest) = ([:], [], 0, revision)
   }
 
-  private mutating func record(_ event: WatchCache.Event) {
+  private mutating func record(_ event: WatchCache.Event, ended: inout [Watcher]) {
     events.append(event)
-    eventBytes += event.object.packed.heldBytes
+    eventBytes += event.heldBytes
     let bounds = WatchCache.Limits.eventsPerResource
     guard events.count > 2 * bounds.lowerBound,
       events.count > bounds.upperBound || eventBytes > WatchCache.Limits.eventBytes
     else { return }
-    // Half at once, so that dropping is cheap on average.
+    dropOlderEvents(ended: &ended)
+  }
+
+  /// Drops half of the events at once, which is cheap on average, and the queues of watchers that still hold any of them.
+  mutating func dropOlderEvents(ended: inout [Watcher]) {
     let half = events.count / 2
+    if half == 0 { return }
     oldest = events[half - 1].revision
-    eventBytes -= events[..<half].reduce(0) { $0 + $1.object.packed.heldBytes }
+    eventBytes -= events[..<half].reduce(0) { $0 + $1.heldBytes }
     events.removeFirst(half)
+    ended += watchers.filter { [oldest] in $0.dropQueue(ifOlderThan: oldest) }
   }
 
   /// Takes in a change: nil for `object` is a deletion.
   ///
   /// O(log n) and a move of what lies behind; then one look-up for each place where a watcher may wait.
   ///
-  /// - Parameter ended: gets the watchers whose queue is full; they are out of the buckets already.
+  /// - Parameter ended: gets the watchers that are too far behind.
+  /// - Returns: the bytes that the new event holds.
   mutating func apply(
     key: String, object: StoredObject?, revision: Revision, now: () -> Timestamp, ended: inout [Watcher]
-  ) {
+  ) -> Int {
     let previous = replace(key, by: object)
-    guard let told = object ?? previous?.removed(at: revision, now: now) else { return }
+    guard let told = object ?? previous?.removed(at: revision, now: now) else { return 0 }
     // No write begins with that version any more, and its value is still in the processor's cache.
     previous?.forgetValue()
     let event = WatchCache.Event(revision: revision, object: told, previous: previous, isDeletion: object == nil)
-    record(event)
+    record(event, ended: &ended)
     var places: [WatchCache.Bucket] = [
       .everything, .namespace(event.object.namespace),
       .name(namespace: event.object.namespace, name: event.object.name),
@@ -93,10 +100,22 @@ struct CachedResource {
     if let node { places.append(.node(node)) }
     if let former = previous?.nodeName, former != node { places.append(.node(former)) }
     for bucket in places {
-      for (id, watcher) in buckets[bucket] ?? [:] where !watcher.offer(event) {
-        buckets[bucket]?[id] = nil
-        ended.append(watcher)
-      }
+      for (_, watcher) in buckets[bucket] ?? [:] where !watcher.offer(event) { ended.append(watcher) }
+    }
+    return event.heldBytes
+  }
+}
+
+extension WatchCache.State {
+  /// Brings the events of all resources within `Limits.totalEventBytes`, at the cost of the resource that has most.
+  mutating func limitEvents(ended: inout [Watcher]) {
+    while eventBytes > WatchCache.Limits.totalEventBytes {
+      eventBytes = resources.values.reduce(0) { $0 + $1.eventBytes }
+      guard eventBytes > WatchCache.Limits.totalEventBytes,
+        let prefix = resources.filter({ $1.events.count > 1 }).max(by: { $0.value.eventBytes < $1.value.eventBytes })?
+          .key
+      else { return }
+      resources[prefix]?.dropOlderEvents(ended: &ended)
     }
   }
 }

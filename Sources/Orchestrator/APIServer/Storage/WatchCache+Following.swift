@@ -216,8 +216,10 @@ extension WatchCache {
           if state.undecryptable[prefix]?.isEmpty == true { state.undecryptable[prefix] = nil }
           state.resources[prefix, default: CachedResource()].interrupt(key: key, revision: revision, ended: &ended)
         }
-        state.resources[prefix, default: CachedResource(oldest: beginning)].apply(
+        let bytes: Int = state.resources[prefix, default: CachedResource(oldest: beginning)].apply(
           key: key, object: object, revision: revision, now: now, ended: &ended)
+        state.eventBytes += bytes
+        state.limitEvents(ended: &ended)
         state.followed[prefix]?.note(state.lastChange(below: prefix))
       }
       if let last = changes.last, last.record.modRevision > state.revision {

@@ -32,7 +32,7 @@ import Synchronization
 /// the watch's event takes up either.
 ///
 /// Watchers have bounded queues. One that overflows is ended; its client watches again from the last
-/// revision that it saw.
+/// revision that it saw. One that falls behind the events that are kept loses its queue, and its client lists again.
 ///
 /// # Worked example
 ///
@@ -51,8 +51,12 @@ final class WatchCache: Sendable {
     static let eventsPerResource = 2_048...32_768
     /// The memory that a resource's events may take once they are more than twice the least number.
     static let eventBytes = 8 << 20
+    /// The memory of all resources' events, however few they are. Watchers' queues point to these and no others.
+    static let totalEventBytes: Int = 64 << 20
     /// Events waiting for one watcher.
     static let eventsPerWatcher = 4_096
+    /// What a watcher takes out of its queue at once, and keeps for as long as its client doesn't read.
+    static let batchBytes: Int = 256 << 10
     /// How long a request for a revision waits for the cache to reach it.
     static let revisionWait: Duration = .seconds(3)
     /// How long a consistent list waits for the cache before it reads the store.
@@ -78,6 +82,9 @@ final class WatchCache: Sendable {
     let object: StoredObject
     let previous: StoredObject?
     let isDeletion: Bool
+
+    /// The memory that the event keeps in use. Successive events share one of their two objects.
+    var heldBytes: Int { max(object.packed.heldBytes, previous?.packed.heldBytes ?? 0) }
   }
 
   /// A write whose answer isn't here yet.
@@ -105,6 +112,8 @@ final class WatchCache: Sendable {
     /// Where the cache began: nothing older is known of resources that had no objects then.
     var beginning = Revision.zero
     var resources: [String: CachedResource] = [:]
+    /// At least the sum of the resources' `eventBytes`, which is computed only when this exceeds its bound.
+    var eventBytes: Int = 0
     /// By storage prefix.
     var followed: [String: LastChange] = [:]
     /// Why objects can't be decrypted, by storage prefix and key. None of them is in `resources`; no prefix is empty.

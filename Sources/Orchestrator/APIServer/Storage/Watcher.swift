@@ -10,6 +10,13 @@ final class Watcher: Sendable {
     case change(from: StoredObject, to: StoredObject)
     /// Every change up to this revision was told.
     case bookmark(Revision, endsInitialEvents: Bool)
+
+    fileprivate var object: StoredObject? {
+      switch self {
+      case .object(_, let object), .change(_, let object): object
+      case .bookmark: nil
+      }
+    }
   }
 
   let bucket: WatchCache.Bucket
@@ -23,8 +30,22 @@ final class Watcher: Sendable {
     var queue: [Notice] = []
     /// How many of them were queued as the watch began. The cache holds those anyway, so the bound leaves them out.
     var backlog = 0
+    /// The revision at which the initial objects were current; zero for a watch without them.
+    var initialRevision: Revision = .zero
     var hasEnded = false
     var consumer: CheckedContinuation<[Notice]?, Never>?
+
+    mutating func takeBatch() -> [Notice] {
+      var (count, bytes) = (0, 0)
+      while count < queue.count, bytes < WatchCache.Limits.batchBytes {
+        bytes += queue[count].object?.packed.heldBytes ?? 0
+        count += 1
+      }
+      backlog = max(0, backlog - count)
+      if count == queue.count { return exchange(&queue, with: []) }
+      defer { queue.removeFirst(count) }
+      return Array(queue[..<count])
+    }
   }
   private let state = Mutex(State())
 
@@ -66,7 +87,23 @@ final class Watcher: Sendable {
   /// Queues an object that was there when the watch began.
   func enqueueInitial(_ object: StoredObject) { enqueueBacklog(.object(.added, object)) }
 
-  func endInitial(at revision: Revision) { enqueueBacklog(.bookmark(revision, endsInitialEvents: true)) }
+  func endInitial(at revision: Revision) {
+    enqueueBacklog(.bookmark(revision, endsInitialEvents: true))
+    state.withLock { $0.initialRevision = revision }
+  }
+
+  /// Frees a queue that begins before the cache's oldest event. The client's next watch gets 410, so it misses nothing.
+  ///
+  /// - Returns: whether the watcher must be ended.
+  func dropQueue(ifOlderThan oldest: Revision) -> Bool {
+    state.withLock { state in
+      guard let first = state.queue.lazy.compactMap(\.object).first,
+        max(first.revision, state.initialRevision) < oldest
+      else { return false }
+      (state.queue, state.backlog, state.hasEnded) = ([], 0, true)
+      return true
+    }
+  }
 
   /// Queues an event from before the watch began, if it concerns this watcher.
   func replay(_ event: WatchCache.Event) { notice(of: event).map(enqueueBacklog) }
@@ -91,6 +128,8 @@ final class Watcher: Sendable {
         return (true, consumer)
       }
       guard state.queue.count - state.backlog < WatchCache.Limits.eventsPerWatcher else {
+        // No later event may follow the gap.
+        state.hasEnded = true
         return (false, nil)
       }
       state.queue.append(notice)
@@ -112,15 +151,12 @@ final class Watcher: Sendable {
 
   // MARK: The client's side
 
-  /// Everything that is queued, or what comes next; nil at the end.
+  /// A batch of what is queued, or what comes next; nil at the end.
   func next() async -> [Notice]? {
     await withTaskCancellationHandler {
       await withCheckedContinuation { continuation in
         let ready: [Notice]?? = state.withLock { state in
-          if !state.queue.isEmpty {
-            defer { (state.queue, state.backlog) = ([], 0) }
-            return .some(state.queue)
-          }
+          if !state.queue.isEmpty { return .some(state.takeBatch()) }
           if state.hasEnded { return .some(nil) }
           state.consumer = continuation
           return .none
