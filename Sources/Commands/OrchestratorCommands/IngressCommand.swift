@@ -13,8 +13,8 @@ struct IngressCommand: AsyncParsableCommand {
     commandName: "ingress",
     abstract: "Serve Ingresses on this node: HTTP, HTTPS, WebSockets and gRPC.",
     discussion: """
-      Serves the Ingresses of the class 'martlet', which is the default one, and passes requests straight to pods. A \
-      port that is in use is retried every two seconds.
+      Serves the Ingresses of the class 'martlet', which is the default one, and passes requests straight to pods. \
+      The ports are open only while there is such an Ingress. A port that is in use is retried every two seconds.
 
       A second process with the same --handover-socket takes the ports from the first without a failed request.
 
@@ -23,7 +23,7 @@ struct IngressCommand: AsyncParsableCommand {
 
   @OptionGroup var component: ComponentOptions
 
-  @Option(help: "Name of the node, for the log. Ports other than 80 and 443 are recorded on that Node.")
+  @Option(help: "Name of the node, for the log. The ports and their state are recorded on that Node.")
   var nodeName: String?
 
   @Option(help: "Port for HTTP; 0 for none.")
@@ -57,6 +57,9 @@ struct IngressCommand: AsyncParsableCommand {
 
   @Option(help: "Redirect HTTP to HTTPS for every host with TLS, unless its Ingress says otherwise: true or false.")
   var sslRedirect: Bool = false
+
+  @Option(help: "Drop request headers whose names have other characters than letters, digits and '-': true or false.")
+  var ignoreInvalidHeaders: Bool = true
 
   @Option(help: "The cluster's DNS domain, for Services in an auth-url annotation.")
   var clusterDomain: String = "cluster.local"
@@ -107,6 +110,7 @@ struct IngressCommand: AsyncParsableCommand {
     var settings = ProxyServer.Settings()
     settings.trustedProxies = try ranges(trustedProxies, "trusted-proxies")
     settings.proxyProtocolPeers = try ranges(proxyProtocol, "proxy-protocol")
+    settings.dropsAmbiguousHeaders = ignoreInvalidHeaders
     settings.drainSeconds = try seconds(drainTimeout, "drain-timeout")
     settings.responseSeconds = try seconds(responseTimeout, "response-timeout")
     settings.threads = threads ?? min(settings.threads, 8)

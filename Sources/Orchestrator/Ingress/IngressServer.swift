@@ -73,9 +73,7 @@ public struct IngressServer: Sendable {
       // Also while draining: the requests that still come must find endpoints that live.
       group.addTask { await watcher.run(proxy) { sink.yield(.loaded(needsPorts: $0)) } }
       group.addTask { await followLostNodes() }
-      let record = Task { await recordPorts() }
       let isHandedOver = await serve(events, sink, report)
-      record.cancel()
       if isHandedOver {
         log.info("a new process took over the ports; draining client connections")
         await proxy.drain()
@@ -95,14 +93,24 @@ public struct IngressServer: Sendable {
     }
   }
 
-  /// Records the ports on the Node, where the controller looks for Services and pods that take them.
-  private func recordPorts() async {
-    guard let nodeName else { return }
-    let own = IngressPorts(
+  private func record(of sockets: ProxyPorts) -> IngressPorts {
+    var own = IngressPorts(
       http: ports.first { !$0.isTLS }?.number ?? 0, https: ports.first(where: \.isTLS)?.number ?? 0)
+    for port in sockets.openPorts where [nil, "0.0.0.0", "::"].contains(port.address) {
+      own.states[port.number] = .held
+    }
+    for port in sockets.failedPorts { own.states[port.number] = .failed }
+    return own
+  }
+
+  /// Records the ports on the Node, where the controller looks for conflicts with Services and pods.
+  private func keepRecorded(_ own: IngressPorts) async {
+    guard let nodeName else { return }
     var backoff = Backoff(first: .seconds(1), last: Self.recordInterval)
     while !Task.isCancelled {
-      let isRecorded = (try? await client.patch(.nodes, name: nodeName, .merge, own.nodePatch)) != nil
+      // Not cancelled with its caller: an abandoned patch could arrive after the next.
+      let isRecorded = await Task { (try? await client.patch(.nodes, name: nodeName, .merge, own.nodePatch)) != nil }
+        .value
       try? await Task.sleep(for: isRecorded ? Self.recordInterval : backoff.next())
     }
   }
@@ -115,14 +123,13 @@ public struct IngressServer: Sendable {
     var ports = ProxyPorts(self.ports, of: proxy, log: log)
     var successors: (any DispatchSourceRead)?
     var retry: Task<Void, any Error>?
+    var recording: (ports: IngressPorts, task: Task<Void, Never>)?
     var (isStarted, needsPorts, isHandedOver) = (false, false, false)
     for await event in events {
       switch event {
       case .loaded(let needs):
         needsPorts = needs
-        if !needs {
-          log.info("another IngressClass is the default and no Ingress uses Martlet's class: the ports are left free")
-        }
+        if !needs { log.info("there is no Ingress to serve: the ports are left free") }
         if !isStarted { successors = await takeOver(&ports, needsPorts: needs, sink) }
         isStarted = true
       case .successor(let connection):
@@ -136,6 +143,14 @@ public struct IngressServer: Sendable {
       if !needsPorts { await ports.close() }
       let isServing = needsPorts ? await ports.open() : true
       await handover?.keep(ports.descriptors)
+      if case let own = record(of: ports), own != recording?.ports {
+        let task = Task { [previous = recording?.task] in
+          previous?.cancel()
+          await previous?.value
+          await keepRecorded(own)
+        }
+        recording = (own, task)
+      }
       retry = Task {
         try await Task.sleep(for: isServing ? SocketKeeper.renewal : Self.retryInterval)
         sink.yield(.retry)
@@ -144,6 +159,7 @@ public struct IngressServer: Sendable {
       reported = isServing
     }
     retry?.cancel()
+    recording?.task.cancel()
     successors?.cancel()
     await ports.close()
     return isHandedOver

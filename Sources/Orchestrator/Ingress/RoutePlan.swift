@@ -9,7 +9,7 @@ import ReverseProxy
 /// The plan remembers what each Ingress claims, so a change costs as much as the changed Ingress or Service holds.
 /// Where Ingresses claim the same host and path, the oldest wins. A backend that can't be resolved keeps its route and
 /// has no endpoints, and so does an Ingress that is closed (`IngressSettings`): their requests get
-/// 503 and must not fall to another route.
+/// 503 and must not fall to another route. Hosts with an Ingress for ingress-nginx also get `NginxLocations`.
 struct RoutePlan {
   private typealias Route = RouteChange.Route
 
@@ -34,6 +34,7 @@ struct RoutePlan {
   private var claims: Claims<Route, Content> = Claims()
   /// By Service and name, the targets of all claims, and how many claims each has.
   private var targets: [ObjectKey: [String: (target: Target, claims: Int)]] = [:]
+  private var locations: NginxLocations = NginxLocations()
   private var changedRoutes: Set<Route> = []
   /// By name.
   private var changedTargets: [String: Target] = [:]
@@ -45,7 +46,9 @@ struct RoutePlan {
 
   /// - Parameter ingress: nil if it is gone, or not ours.
   mutating func update(_ key: ObjectKey, to ingress: IngressView?) {
-    let new = ingress.map { Self.claims(of: $0, context) } ?? []
+    var share = NginxLocations.Share()
+    let new = ingress.map { Self.claims(of: $0, context, &share) } ?? []
+    locations.update(key, to: share, age: ingress.map(Age.init))
     let old = claims.replace(of: key, by: new, age: ingress.map(Age.init))
     for claim in new { count(claim, by: 1) }
     for claim in old { count(claim, by: -1) }
@@ -59,6 +62,7 @@ struct RoutePlan {
   /// What the proxy must apply after the updates since the last call.
   mutating func takeChange(service: (ObjectKey) -> Value?, slices: (ObjectKey) -> [Value]) -> RouteChange {
     var change = RouteChange()
+    locations.takeChanges(into: &change)
     for route in changedRoutes {
       if let winner = claims[route].first {
         change.routes[route] = winner.value.route
@@ -92,13 +96,13 @@ struct RoutePlan {
     if targets[target.service]?.isEmpty == true { targets[target.service] = nil }
   }
 
-  private static func claims(of ingress: IngressView, _ context: RouteFilter.Context) -> [Claims<Route, Content>.Claim]
-  {
+  private static func claims(
+    of ingress: IngressView, _ context: RouteFilter.Context, _ share: inout NginxLocations.Share
+  ) -> [Claims<Route, Content>.Claim] {
     let settings = IngressSettings(ingress)
     let isClosed = settings.isClosed
-    // An Ingress that has nothing but a default backend is made for all hosts, so it comes first. A canary relies on
-    // the access control of its main Ingress, so it must not take that one's routes.
-    let tier = ingress.hosts.isEmpty ? 0 : settings.isCanary ? 2 : 1
+    // An Ingress that has nothing but a default backend is made for all hosts, so it comes first.
+    let tier = ingress.hosts.isEmpty ? 0 : 1
     var claims: [Claims<Route, Content>.Claim] = []
     func claim(_ route: Route?, _ content: Content) {
       if let route { claims.append(.init(subject: route, value: content, tier: tier)) }
@@ -112,6 +116,11 @@ struct RoutePlan {
       route.policy = target == nil ? closedPolicy : RouteFilter.policy(for: path, of: ingress, settings, context)
       return (target, route)
     }
+    if settings.foreign.closesHosts {
+      for host in Set(ingress.hosts) { claim(Route(host: host, match: .wholeHost), content(nil)) }
+    }
+    // A canary has no access control of its own: it only ever gets requests that its main Ingress has admitted.
+    if settings.isCanary { return claims }
     for path in ingress.paths {
       var own = content(path.backend, at: path)
       let start = isClosed ? literalStart(ofPattern: path.path) : nil
@@ -122,23 +131,24 @@ struct RoutePlan {
         claim(Route(host: path.host, path: source, match: .pattern), own)
       }
       claim(route(path), own)
+      share.rules.append(NginxLocations.Rule(path, target: own.route))
       // The other controller may read the path as a pattern. What that matches must not reach another route.
       if let start { claim(Route(host: path.host, path: start, match: .patternStart), content(nil)) }
     }
     if let own = ingress.defaultBackend.map({ content($0) }) {
       for host in Set(ingress.hosts + [""]) { claim(Route(host: host, match: .fallback), own) }
     }
-    if settings.foreign.closesHosts {
-      for host in Set(ingress.hosts) { claim(Route(host: host, match: .wholeHost), content(nil)) }
+    if settings.isForNginx { share.hosts = Set(ingress.hosts) }
+    if settings.nginx.appRoot != nil {
+      share.appRoot = RouteChange.Target(backend: closed)
+      share.appRoot?.policy = RouteFilter.policy(for: nil, of: ingress, settings, context, isAppRoot: true)
     }
     return claims
   }
 
   private static func route(_ path: IngressView.Path) -> Route? {
     let match: RouteChange.PathMatch = path.type == "Exact" ? .exact : path.type == "Prefix" ? .segments : .characters
-    // Manifests for clouds' load balancers say `/*`.
-    let text = match == .characters && path.path.hasSuffix("/*") ? String(path.path.dropLast()) : path.path
-    return Route(host: path.host, path: text, match: match)
+    return Route(host: path.host, path: path.pathWithoutGlob, match: match)
   }
 
   /// What every path that a regular expression or a glob matches starts with; nil for a path that is neither.

@@ -73,7 +73,7 @@ final class RouteWatcher: Sendable {
 
   /// Applies what is pending.
   ///
-  /// - Returns: false while another controller is the default and we have nothing to serve: it may need the ports.
+  /// - Returns: whether there is an Ingress to serve. Until then the ports are left to others.
   private func update(_ plan: inout RoutePlan, _ certificates: CertificateWatcher, _ proxy: ProxyServer) async -> Bool {
     var changed = pending.withLock { pending in
       defer { pending = Pending() }
@@ -92,7 +92,7 @@ final class RouteWatcher: Sendable {
     for key in changed.services { plan.update(service: key) }
     let change = plan.takeChange(service: { services.get($0) }, slices: { slices.list(index: Self.byService, "\($0)") })
     if change.count > 0 { await proxy.apply(change) }
-    return !plan.isEmpty || !known.hasForeignDefault
+    return !plan.isEmpty
   }
 
   /// What the cluster's DNS answers for `name.namespace`, with or without `.svc` and the cluster's domain.

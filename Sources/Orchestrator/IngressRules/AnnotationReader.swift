@@ -28,6 +28,11 @@ struct AnnotationReader {
     return waived.contains(Self.prefix + name) ? nil : text
   }
 
+  /// Whether the annotation is there without a value, and not waived.
+  func isBlank(_ name: String) -> Bool {
+    annotations[Self.prefix + name].string?.trimmed.isEmpty == true && !waived.contains(Self.prefix + name)
+  }
+
   /// - Parameter closes: whether an invalid value closes the Ingress. Otherwise the default applies.
   mutating func read<Result>(_ name: String, closes: Bool = true, _ parse: (String) throws -> Result) -> Result? {
     guard let text = peek(name) else { return nil }
@@ -39,6 +44,7 @@ struct AnnotationReader {
   }
 
   mutating func reject(_ name: String, _ cause: String, closes: Bool = true) {
+    if isBlank(name) { readKeys.insert(Self.prefix + name) }
     problems.append(.invalidAnnotation(Self.prefix + name, String(cause.prefix(300)), closes: closes))
   }
 

@@ -84,6 +84,11 @@ public struct ForeignAnnotations: Sendable {
     "allow_websockets", "allow_spdy", "browser-xss-filter", "frame-deny", "auth-cache-", "auth-keepalive",
   ]
 
+  /// With one of these, no request reaches the backend.
+  private static let redirects: Set<String> = [
+    "permanent-redirect", "temporal-redirect", "request-redirect", "http-redirect", "redirect-to",
+  ]
+
   private static let hostWide: [String] = ["auth-tls-", "server-snippet"]
 
   /// Directives of nginx and HAProxy that a snippet may consist of without being a protection.
@@ -100,6 +105,7 @@ public struct ForeignAnnotations: Sendable {
     let words = Set(name.split { "-._".contains($0) })
     // Kong's, which names a KongIngress.
     if name == "override" { return true }
+    if redirects.contains(name) { return true }
     // Pods' certificates aren't verified.
     if name == "proxy-ssl-verify" { return true }
     if words.contains("scheme") { return items == ["internal"] }

@@ -5,9 +5,20 @@ public struct IngressPorts: Sendable, Hashable {
   /// On a Node whose ports aren't the standard ones: `8080,8443`.
   private static let annotation: String = "martlet.io/ingress-ports"
   private static let standard: IngressPorts = IngressPorts(http: 80, https: 443)
+  /// On a Node that has Ingresses to serve: `80=held,443=failed`. `martlet up --no-ingress` removes it.
+  private static let stateAnnotation: String = "martlet.io/ingress-port-states"
+
+  public enum State: String, Sendable {
+    /// The Ingress listens at all of the node's addresses, so nothing else can.
+    case held
+    /// The Ingress can't listen there.
+    case failed
+  }
 
   public let http: Int
   public let https: Int
+  /// By port. Empty while there is nothing to serve, and for nodes of earlier releases.
+  public var states: [Int: State] = [:]
 
   public init(http: Int, https: Int) {
     self.http = http
@@ -17,11 +28,17 @@ public struct IngressPorts: Sendable, Hashable {
   public init(node: Value) {
     let numbers = AnyObjectView(node).annotations[Self.annotation].string?.split(separator: ",").compactMap { Int($0) }
     self = numbers.flatMap { $0.count == 2 ? IngressPorts(http: $0[0], https: $0[1]) : nil } ?? Self.standard
+    for entry in AnyObjectView(node).annotations[Self.stateAnnotation].string?.split(separator: ",") ?? [] {
+      let parts = entry.split(separator: "=")
+      if parts.count == 2, let port = Int(parts[0]) { states[port] = State(rawValue: String(parts[1])) }
+    }
   }
 
   /// The merge patch that records them on a Node.
   public var nodePatch: Value {
-    let text: Value = self == Self.standard ? .null : Value("\(http),\(https)")
-    return ["metadata": ["annotations": [Self.annotation: text]]]
+    let text: Value = IngressPorts(http: http, https: https) == Self.standard ? .null : Value("\(http),\(https)")
+    let entries = states.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value.rawValue)" }
+    let state: Value = entries.isEmpty ? .null : Value(entries.joined(separator: ","))
+    return ["metadata": ["annotations": [Self.annotation: text, Self.stateAnnotation: state]]]
   }
 }

@@ -11,6 +11,7 @@ public enum IngressProblem: Error, Hashable, Sendable {
   case badCertificate(secret: String, String)
   case expiredCertificate(secret: String)
   case ignoredAnnotations([String])
+  case canary
   case invalidAnnotation(String, String, closes: Bool)
   case invalidPattern(String, String)
   case badPasswords(secret: String, String)
@@ -19,6 +20,8 @@ public enum IngressProblem: Error, Hashable, Sendable {
   case missingServiceProtection(service: String, [String])
   /// - Parameter holder: as `Service kube-system/traefik`.
   case portTaken(Int, holder: String, addresses: Int, of: Int)
+  /// The Ingress has a port that a `hostNetwork` pod declares.
+  case portWanted(Int, pod: String)
 
   public var reason: String {
     switch self {
@@ -29,12 +32,13 @@ public enum IngressProblem: Error, Hashable, Sendable {
     case .missingSecret: "SecretNotFound"
     case .badCertificate: "InvalidCertificate"
     case .expiredCertificate: "ExpiredCertificate"
-    case .ignoredAnnotations: "UnsupportedAnnotation"
+    case .ignoredAnnotations, .canary: "UnsupportedAnnotation"
     case .invalidAnnotation: "InvalidAnnotation"
     case .invalidPattern: "InvalidPath"
     case .badPasswords: "InvalidAuthSecret"
     case .missingProtection, .missingServiceProtection: "UnsupportedProtection"
     case .portTaken: "IngressPortTaken"
+    case .portWanted: "IngressPortConflict"
     }
   }
 
@@ -52,6 +56,7 @@ public enum IngressProblem: Error, Hashable, Sendable {
     case .badCertificate(let secret, let cause): "Secret \"\(secret)\" can't be used for TLS: \(cause)"
     case .expiredCertificate(let secret): "The certificate in Secret \"\(secret)\" has expired"
     case .ignoredAnnotations(let keys): "These annotations have no effect here: \(keys.joined(separator: ", "))"
+    case .canary: "This Ingress gets no requests: \(AnnotationReader.prefix)canary is not supported"
     case .invalidAnnotation(let key, let cause, let closes):
       (closes ? "This Ingress answers 503 because of \(key)" : "A value of \(key) has no effect") + ": \(cause)"
     case .invalidPattern(let path, let cause):
@@ -65,6 +70,8 @@ public enum IngressProblem: Error, Hashable, Sendable {
     case .portTaken(let port, let holder, let addresses, let all):
       "\(holder) takes port \(port) at \(addresses) of \(all) node addresses: requests to that port don't reach this "
         + "Ingress"
+    case .portWanted(let port, let pod):
+      "\(pod) uses its node's network and can't listen on port \(port), where this Ingress is served"
     }
   }
 

@@ -9,6 +9,8 @@ public struct IngressSettings: Sendable {
   public let nginx: NginxAnnotations
   public let foreign: ForeignAnnotations
   public let isCanary: Bool
+  /// Whether it was written for ingress-nginx, and so may rely on how that reads paths.
+  public let isForNginx: Bool
   /// Those of `spec.tls`, with or without a Secret. The empty one stands for all.
   public let tlsHosts: [String]
   /// By `patternSource`; an invalid one is missing.
@@ -18,23 +20,29 @@ public struct IngressSettings: Sendable {
   public init(_ ingress: IngressView) {
     nginx = NginxAnnotations(ingress)
     foreign = ForeignAnnotations(ingress.annotations, except: nginx.reader.readKeys)
-    isCanary = ingress.annotations[AnnotationReader.prefix + "canary"] == "true"
+    isCanary = nginx.isCanary
+    // cert-manager annotates its challenges for ingress-nginx in any cluster. They must not change a host's routing.
+    isForNginx =
+      (ingress.className == "nginx"
+        || ingress.annotations.members.contains { $0.key.hasPrefix(AnnotationReader.prefix) })
+      && (ingress.paths.isEmpty || !ingress.paths.allSatisfy(\.isACME))
     let tls = ingress.object["spec"]["tls"].elements.map { $0["hosts"].strings }
     tlsHosts = tls.contains([]) ? [""] : tls.flatMap { $0 }
-    problems = nginx.reader.problems + [foreign.problem].compactMap { $0 }
+    problems = nginx.reader.problems + [foreign.problem, nginx.isCanary ? .canary : nil].compactMap { $0 }
     var (budget, invalid): (Int, IngressProblem?) = (Self.patternSteps, nil)
     for path in ingress.paths {
       guard let source = patternSource(of: path), patterns[source] == nil else { continue }
       var cause = "the Ingress's regular expressions are too large together"
       do { if budget > 0 { patterns[source] = try BytePattern(source) } } catch { cause = error.message }
       budget -= patterns[source]?.stepCount ?? BytePattern.Limits.steps
-      guard patterns[source] == nil, invalid == nil, enablesPatterns(path) || nginx.isProtected else { continue }
+      let isNeeded = enablesPatterns(path) || nginx.isProtected || nginx.redirect != nil
+      guard patterns[source] == nil, invalid == nil, isNeeded else { continue }
       invalid = .invalidPattern(String(path.path.prefix(100)), String(cause.prefix(200)))
     }
     if let invalid { problems.append(invalid) }
   }
 
-  /// Whether all its routes answer 503.
+  /// Whether its backends get no request. Its routes answer 503; a canary has none.
   public var isClosed: Bool {
     problems.contains { if case .invalidAnnotation(_, _, closes: false) = $0 { false } else { true } }
   }
@@ -44,8 +52,8 @@ public struct IngressSettings: Sendable {
     nginx.rewrite.map { $0.source != (path.path.isEmpty ? "/" : path.path) } ?? false
   }
 
-  /// Whether a path makes all paths of its host regular expressions. A canary must not outrank its main Ingress so.
-  public func enablesPatterns(_ path: IngressView.Path) -> Bool { !isCanary && (nginx.usesRegex || rewrites(path)) }
+  /// Whether a path makes all paths of its host regular expressions.
+  public func enablesPatterns(_ path: IngressView.Path) -> Bool { nginx.usesRegex || rewrites(path) }
 
   /// A path as a regular expression; nil for one that stays literal on any host.
   public func patternSource(of path: IngressView.Path) -> String? {

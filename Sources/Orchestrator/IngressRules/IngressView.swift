@@ -44,6 +44,8 @@ public struct IngressView: ObjectView {
     public let path: String
     public let type: String
     public let backend: Backend
+
+    public var isACME: Bool { path.hasPrefix("/.well-known/acme-challenge") }
   }
 
   public let object: Value

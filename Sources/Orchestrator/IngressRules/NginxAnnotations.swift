@@ -7,6 +7,11 @@ public struct NginxAnnotations: Sendable {
   public let redirectsToHTTPS: Bool?
   /// Also for a host without a certificate.
   public let forcesHTTPS: Bool
+  /// The answer to every request.
+  public let redirect: (status: Int, url: NginxTemplate)?
+  public let isCanary: Bool
+  /// Request headers that a snippet would replace. It isn't run, so the client's own must not pass.
+  public private(set) var replacedHeaders: [String] = []
   /// Nil for all.
   public let allowed: [CIDR]?
   public let denied: [CIDR]
@@ -39,6 +44,13 @@ public struct NginxAnnotations: Sendable {
       _ = reader.read("whitelist-source-range") { $0 }
     }
     denied = reader.read("denylist-source-range", Self.ranges) ?? []
+    // An empty list usually comes from a template whose value is missing.
+    for name in (allowed == nil ? ["allowlist", "whitelist"] : []) + ["denylist"]
+    where reader.isBlank(name + "-source-range") {
+      reader.reject(name + "-source-range", Self.emptyList)
+    }
+    let permanent = Self.redirect("permanent-redirect", status: 301, &reader)
+    redirect = Self.redirect("temporal-redirect", status: 302, &reader) ?? permanent
     passwords = PasswordSecret(&reader, namespace: ingress.namespace)
     if passwords != nil { realm = reader.read("auth-realm") { $0.filter { !"\"\\".contains($0) && $0 >= " " } } ?? "" }
     externalAuth = ExternalAuth(&reader, hosts: ingress.hosts)
@@ -68,6 +80,9 @@ public struct NginxAnnotations: Sendable {
     {
       reader.reject("configuration-snippet", "snippets aren't run, so a client could forge the headers that it sets")
     }
+    replacedHeaders = ForeignAnnotations.statements(reader.peek("configuration-snippet") ?? "")
+      .compactMap(Self.replacedHeader)
+    isCanary = reader.flag("canary", closes: false) ?? false
     self.reader = reader
   }
 
@@ -77,8 +92,30 @@ public struct NginxAnnotations: Sendable {
   /// An address or a CIDR.
   public static func range(_ text: String) -> CIDR? { CIDR(text) ?? IPAddress(text).map(CIDR.init(host:)) }
 
+  private static let emptyList: String = "it lists no address"
+
+  private static func redirect(
+    _ name: String, status: Int, _ reader: inout AnnotationReader
+  ) -> (status: Int, url: NginxTemplate)? {
+    guard let url = reader.template(name) else { return nil }
+    if !url.isURL, !url.source.hasPrefix("/") { reader.reject(name, "it must be an http(s) URL or a path") }
+    let code = reader.choice(name + "-code", of: ["301", "302", "303", "307", "308"], closes: false)
+    return (code.flatMap { Int($0) } ?? status, url)
+  }
+
+  /// Nil for a header that the proxy writes itself, or that the statement passes on.
+  private static func replacedHeader(_ statement: String) -> String? {
+    let words = statement.lowercased().split { " \"'".contains($0) }.map(String.init)
+    guard words.count >= 2, words[0] == "proxy_set_header", case let name = words[1],
+      !ExternalAuth.hopHeaders.contains(name), !name.hasPrefix("x-forwarded-"), name != "x-real-ip",
+      !words.contains("$http_" + String(name.map { $0 == "-" ? "_" : $0 }))
+    else { return nil }
+    return name
+  }
+
   private static func ranges(_ text: String) throws -> [CIDR] {
-    try AnnotationReader.items(text).map { item in
+    if AnnotationReader.items(text).isEmpty { throw InvalidValue(emptyList) }
+    return try AnnotationReader.items(text).map { item in
       guard let range = range(item) else { throw InvalidValue("\"\(item)\" is not an IP address or a CIDR") }
       return range
     }

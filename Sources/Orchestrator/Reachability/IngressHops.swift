@@ -74,6 +74,7 @@ struct IngressHops {
     let nginx = settings.nginx
     let problems = settings.problems.prefix(Trace.Limits.names).map { $0.message + "." }.joined(separator: " ")
     if settings.isClosed { return Hop(.broken, problems) }
+    if let redirect = nginx.redirect { return Hop(.warning, "Every request is redirected to \(redirect.url.source).") }
     if let passwords = nginx.passwords,
       try readings.get(.secrets, passwords.name, in: ingress.namespace).map(passwords.hashes)?.isEmpty != false
     {

@@ -102,6 +102,7 @@ final class Exchange {
   func start(_ head: MessageHead, hasBody: Bool, from origin: Origin) {
     isHead = head.method.equals("HEAD")
     isRequestComplete = !hasBody
+    if loop.settings.dropsAmbiguousHeaders { head.dropAmbiguousFields() }
     do throws(Refusal) {
       guard !head.method.equals("CONNECT") else { throw .methodNotAllowed }
       let host = try Router.host(in: head.authority ?? .empty)
@@ -174,6 +175,10 @@ final class Exchange {
 
   func requestEnd(trailers: [HeaderField]) {
     isRequestComplete = true
+    // Some servers merge trailers into the headers, where they could pass for those that a filter vouches for.
+    let trailers =
+      trailers.isEmpty || terms?.verdict.droppedNames.isEmpty == false
+      ? [] : trailers.filter { !loop.settings.dropsAmbiguousHeaders || $0.name.allSatisfy(\.isPlainName) }
     self.trailers = trailers
     if isForwarding { backend?.sendEnd(trailers: trailers) }
   }

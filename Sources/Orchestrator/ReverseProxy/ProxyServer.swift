@@ -22,6 +22,8 @@ public final class ProxyServer: Sendable {
     public var trustedProxies: [CIDR] = []
     /// Peers whose connections must begin with a PROXY protocol header.
     public var proxyProtocolPeers: [CIDR] = []
+    /// Whether a request's header is dropped if its name has other characters than letters, digits and `-`.
+    public var dropsAmbiguousHeaders: Bool = true
 
     public init() {}
   }

@@ -36,7 +36,7 @@ import Testing
     }
     let reach = IngressReach(
       nodes: nodes, services: { port in services.filter { IngressReach.outsidePorts(of: $0).contains(port) } },
-      pods: { _ in pods })
+      pods: { _ in pods }, listeners: { socket in pods.filter { IngressReach.sockets(of: $0).contains(socket) } })
     return reach.outcome(for: IngressView(hasTLS ? ["spec": ["tls": [["secretName": "a"]]]] : [:]))
   }
 
@@ -66,6 +66,17 @@ import Testing
     #expect(outcome(services: [balancer], hasTLS: true).status[0] == ["ip": "192.0.2.1", "ports": ports])
     let moved = outcome(services: [balancer], ports: IngressPorts(http: 8_080, https: 8_443))
     #expect(moved.problems.isEmpty && moved.status.elements.count == 2)
+  }
+
+  @Test func `the node says who has the socket that a hostNetwork pod wants`() {
+    var ports = IngressPorts(http: 80, https: 443)
+    ports.states = [80: .held, 443: .held]
+    let won = outcome(pods: [pod(hostNetwork: true)], ports: ports)
+    #expect(won.problems == [.portWanted(80, pod: "Pod edge/agent")] && won.status.elements.count == 2)
+    #expect(won.blocked.map(\.name) == ["Pod edge/agent"] && won.holders.isEmpty)
+    ports.states[80] = .failed
+    let lost = outcome(pods: [pod(hostNetwork: true)], ports: ports)
+    #expect(lost.status == [] && lost.blocked.isEmpty && lost.holders.map(\.name) == ["A program on node n1"])
   }
 
   @Test func `port 443 concerns Ingresses with TLS`() {

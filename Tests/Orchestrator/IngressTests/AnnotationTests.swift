@@ -9,12 +9,12 @@ import Testing
 @testable import ReverseProxy
 
 /// An Ingress for a.test with one path, whose Service has its name.
-private func site(_ name: String, _ path: String = "/", _ values: [String: String] = [:], hasTLS: Bool = false)
-  -> IngressView
-{
+private func site(
+  _ name: String, _ path: String = "/", _ values: [String: String] = [:], hasTLS: Bool = false, type: Value = "Prefix"
+) -> IngressView {
   let backend: Value = ["service": ["name": Value(name), "port": ["number": 80]]]
   let rule: Value = [
-    "host": "a.test", "http": ["paths": [["pathType": "Prefix", "path": Value(path), "backend": backend]]],
+    "host": "a.test", "http": ["paths": [["pathType": type, "path": Value(path), "backend": backend]]],
   ]
   var object: Value = ["metadata": ["name": Value(name), "namespace": "shop"], "spec": ["rules": [rule]]]
   for (key, value) in values { object["metadata"]["annotations"]["nginx.ingress.kubernetes.io/" + key] = Value(value) }
@@ -38,7 +38,7 @@ private func answer(_ sites: [IngressView], _ target: String, from client: Strin
       guard let found = try routes.router.destination(host: Bytes(text: "a.test"), path: path, of: head.target) else {
         return "404"
       }
-      if found.service.name == RoutePlan.closed { return "503" }
+      if found.service.name == RoutePlan.closed, found.policy?.filter == nil { return "503" }
       var request = ForwardedRequest(head, target: head.target, hasBody: false, from: origin)
       let verdict = found.policy?.filter?(InspectedRequest(request, from: origin)) ?? Verdict()
       if let refusal = verdict.refusal {
@@ -78,6 +78,48 @@ private func answer(_ sites: [IngressView], _ target: String, from client: Strin
         "three /foo/bar", "bar /FOO/bar/x", "rest /x",
       ])
     #expect(try answer(all + [site("bad", "/a(?!b)", ["use-regex": "true"])], "/A") == "503")
+  }
+
+  @Test func `where ingress-nginx and Kubernetes read paths differently, the stricter rule gets the request`() throws {
+    let (office, regex) = (["allowlist-source-range": "10.0.0.0/8"], ["use-regex": "true"])
+    let both = office.merging(regex) { first, _ in first }
+    let refused = try [
+      answer([site("admin", "/admin", both), site("open", "/?(.*)", regex)], "/admin/users"),
+      answer([site("admin", "/admin", both, type: "Exact"), site("open")], "/admin/users"),
+      answer([site("admin", "/admin", office), site("open", "/", regex)], "/admin.php"),
+      answer([site("admin", "/", office), site("open", "/pub", type: "ImplementationSpecific")], "/publish"),
+      // ingress-nginx would serve these two.
+      answer([site("admin", "/", office), site("open", "/pub", regex, type: "Exact")], "/publish"),
+      answer([site("admin", "/admin", office, type: "ImplementationSpecific"), site("open")], "/admin.php"),
+    ]
+    #expect(refused == Array(repeating: "403", count: 6))
+    let glob = site("web", "/a/*", ["proxy-body-size": "1m"], type: "ImplementationSpecific")
+    #expect(try answer([glob], "/a/b%2Fc") == "web /a/b%2Fc")
+    let challenge = site("acme", "/.well-known/acme-challenge/a", ["whitelist-source-range": "0.0.0.0/0"])
+    #expect(try answer([challenge, site("web", "/a", type: "ImplementationSpecific")], "/ab") == "web /ab")
+  }
+
+  @Test func `a canary gets no request, and says so`() throws {
+    let canary = site("canary", "/new", ["canary": "true"])
+    #expect(try [answer([canary], "/new"), answer([canary, site("main")], "/new")] == ["404", "main /new"])
+    #expect(IngressSettings(canary).problems == [.canary])
+  }
+
+  @Test func redirects() throws {
+    func redirect(_ values: [String: String], _ target: String = "/old/a?b") throws -> String {
+      try answer([site("open"), site("web", "/old", values)], target)
+    }
+    #expect(try redirect(["permanent-redirect": "https://b.test$request_uri"]) == "301 https://b.test/old/a?b")
+    #expect(try redirect(["permanent-redirect": "/new", "permanent-redirect-code": "308"]) == "308 /new")
+    #expect(try redirect(["permanent-redirect": "/new", "permanent-redirect-code": "200"]) == "301 /new")
+    #expect(try redirect(["permanent-redirect": "/new", "temporal-redirect": "/soon"]) == "302 /soon")
+    #expect(try redirect(["app-root": "/old"], "//") == "302 http://a.test/old")
+  }
+
+  @Test func `a header that a snippet would replace is dropped`() {
+    let snippet = ["X-Role \"\"", "Host a", "X-Forwarded-Proto https", "X-Key $http_x_key"]
+      .map { "proxy_set_header \($0);" }.joined()
+    #expect(NginxAnnotations(site("web", "/", ["configuration-snippet": snippet])).replacedHeaders == ["x-role"])
   }
 
   @Test func `matching is bounded, and never falls through when it gives up`() throws {
@@ -133,6 +175,8 @@ private func answer(_ sites: [IngressView], _ target: String, from client: Strin
     ["auth-url": "http://b.test", "auth-proxy-set-headers": "a"], ["rewrite-target": "/a\r\nB: c"],
     ["auth-url": "http://b.test", "configuration-snippet": "proxy_set_header X-User a;"], ["proxy-ssl-verify": "on"],
     ["auth-url": "http://b.test", "auth-response-headers": "Content-Length"], ["ssl-redirect": "yes"],
+    ["whitelist-source-range": ""], ["allowlist-source-range": " "], ["denylist-source-range": ","],
+    ["permanent-redirect": "b.test"], ["temporal-redirect": "https://b.test/$unknown"],
   ])
   func `a restriction that can't be enforced closes the Ingress and is named`(values: [String: String]) throws {
     let web = site("web", "/", values)

@@ -25,6 +25,7 @@ import Testing
     haproxy.org/allow-list 10.0.0.0/8
     haproxy.org/deny-list 10.0.0.0/8
     haproxy.org/blacklist 10.0.0.0/8
+    haproxy.org/request-redirect b.test
     haproxy.com/client-ca shop/ca
     haproxy.org/backend-config-snippet http-request deny
     haproxy-ingress.github.io/oauth oauth2_proxy

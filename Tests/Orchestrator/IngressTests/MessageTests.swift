@@ -23,6 +23,7 @@ import Testing
     let lines = [
       "POST http://shop.test/a?b HTTP/1.1", "Host: other.test", "X-Forwarded-For: 1.1.1.1", "x_real_ip: 1.1.1.1",
       "Forwarded: for=1.1.1.1", "Connection: close, X-Hop, X-Forwarded-For, Content-Length", "X-Hop: 1", "Proxy: evil",
+      "X-Scheme: https", "X.Forwarded.For: 1.1.1.1", "X-Original-Forwarded-For: 1.1.1.1",
       "Cookie: a=1", "Accept:\t*/* ", "Cookie: b=2", "Content-Length: 3", "Upgrade: websocket", "", "",
     ]
     let expected = [

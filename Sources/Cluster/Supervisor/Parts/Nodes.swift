@@ -68,6 +68,7 @@ final class Nodes: Part {
       }
     }
     if !shape.isWorker, let first = shape.nodes.first { await labelAsControlPlane(first, api) }
+    if !shape.options.runsIngress { await forgetIngressPorts(api) }
     networks.routeToIsolatedNodes(podCIDRs)
     try await waitForNetworkParts(starting)
     starting = []
@@ -77,6 +78,12 @@ final class Nodes: Part {
     // At a shutdown the agents stop their pods, which may need Services and the API until the end.
     if MachineShutdown.isUnderway { processes.stop("node", timeout: MachineShutdown.agentTimeout) }
     processes.stop("node", "proxy")
+  }
+
+  /// An earlier start's record would bring warnings about pods that use these ports now. The next start tries again.
+  private func forgetIngressPorts(_ api: APIClient) async {
+    let patch: Value = ["metadata": ["annotations": ["martlet.io/ingress-port-states": .null]]]
+    for node in shape.nodes { _ = try? await api.patch(.nodes, name: node.name, .merge, patch) }
   }
 
   /// A node may not give itself a role. A value that the operator has set stays.

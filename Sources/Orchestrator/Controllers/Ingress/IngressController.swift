@@ -27,6 +27,8 @@ final class IngressController: Sendable {
   private static let repetition = Duration.seconds(1_800)
   /// Services, by `IngressReach.outsidePorts`.
   private static let byOutsidePort: String = "outside port"
+  /// Pods, by `IngressReach.sockets`.
+  private static let bySocket: String = "socket"
 
   private let context: ControllerContext
   private let ingresses: Informer
@@ -35,7 +37,7 @@ final class IngressController: Sendable {
   private let reports = Mutex<[ObjectKey: Report]>([:])
   /// Nil until it is first needed.
   private let reach: Mutex<IngressReach?> = Mutex(nil)
-  /// When each holder of a port last got an event, by its uid and the port. Entries go after `repetition`.
+  /// When each rival for a port last got an event, by uid, port and reason. Entries go after `repetition`.
   private let warnedHolders: Mutex<[String: ContinuousClock.Instant]> = Mutex([:])
 
   init(_ context: ControllerContext) {
@@ -83,7 +85,11 @@ final class IngressController: Sendable {
       if case .updated(let old, _) = change, !IngressReach.outsidePorts(of: old).isEmpty { return changed() }
       if !IngressReach.outsidePorts(of: change.object).isEmpty { changed() }
     }
-    context.informer(.pods).addHandler { if $0.movesHostPort { changed() } }
+    context.informer(.pods).addIndex(Self.bySocket) { IngressReach.sockets(of: $0) }
+    context.informer(.pods).addHandler { change in
+      let before: [String] = if case .updated(let old, _) = change { IngressReach.sockets(of: old) } else { [] }
+      if change.movesHostPort || before != IngressReach.sockets(of: change.object) { changed() }
+    }
   }
 
   @discardableResult
@@ -91,7 +97,8 @@ final class IngressController: Sendable {
     let new = IngressReach(
       nodes: context.informer(.nodes).list(),
       services: { context.informer(.services).list(index: Self.byOutsidePort, $0) },
-      pods: { context.informer(.pods).list(index: ControllerContext.byHostPort, $0) })
+      pods: { context.informer(.pods).list(index: ControllerContext.byHostPort, $0) },
+      listeners: { context.informer(.pods).list(index: Self.bySocket, $0) })
     let old = reach.withLock { known in
       defer { known = new }
       return known
@@ -135,7 +142,7 @@ final class IngressController: Sendable {
     defer { reports.withLock { $0[key] = report } }
     let outcome = (reach.withLock { $0 } ?? updateReach()).outcome(for: ingress)
     tell(isOurs ? problems(of: ingress) + outcome.problems : classProblems(of: ingress, known), of: ingress, &report)
-    if isOurs { for holder in outcome.holders { warn(holder, about: ingress) } }
+    if isOurs { warnRivals(in: outcome, about: ingress) }
     if isOurs || !report.problems.isEmpty { queue.add(.ingress(key), after: Self.repetition) }
 
     let current = Value.array(ingress.object["status"]["loadBalancer"]["ingress"].elements)
@@ -163,20 +170,32 @@ final class IngressController: Sendable {
     return [.missingClass(name)]
   }
 
-  /// One event for all the Ingresses that it cuts off.
-  private func warn(_ holder: IngressReach.Holder, about ingress: IngressView) {
-    let key = "\(AnyObjectView(holder.object).uid):\(holder.port)"
+  private func warnRivals(in outcome: IngressReach.Outcome, about ingress: IngressView) {
+    for holder in outcome.holders {
+      warn(
+        holder, reason: "IngressPortTaken",
+        "\(holder.object["kind"] == "Node" ? "A program takes" : "Takes") port \(holder.port) from the built-in Ingress: "
+          + "requests to that port no longer reach Ingress \(ingress.key), nor any other that Martlet serves")
+    }
+    for pod in outcome.blocked {
+      warn(
+        pod, reason: "IngressPortConflict",
+        "Can't listen on port \(pod.port): the built-in Ingress holds it on this node to serve Ingress \(ingress.key). "
+          + "Give one of them another port, or start the machine with --no-ingress")
+    }
+  }
+
+  /// One event for all the Ingresses that it concerns.
+  private func warn(_ holder: IngressReach.Holder, reason: String, _ message: @autoclosure () -> String) {
+    let key = "\(AnyObjectView(holder.object).uid):\(holder.port):\(reason)"
     let isDue = warnedHolders.withLock { warned in
+      if let last = warned[key], .now - last < Self.repetition { return false }
       warned = warned.filter { .now - $0.value < Self.repetition }
-      guard warned[key] == nil else { return false }
       warned[key] = .now
       return true
     }
     guard isDue else { return }
-    context.events.record(
-      holder.object, .warning, reason: "IngressPortTaken",
-      message: "Takes port \(holder.port) from the built-in Ingress: requests to that port no longer reach Ingress "
-        + "\(ingress.key), nor any other that Martlet serves")
+    context.events.record(holder.object, .warning, reason: reason, message: message())
   }
 
   private func tell(_ problems: [IngressProblem], of ingress: IngressView, _ report: inout Report) {

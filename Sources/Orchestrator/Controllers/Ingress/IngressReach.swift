@@ -7,8 +7,10 @@ import Primitives
 /// The kernel leads a packet to a host port or a Service before any socket sees it. So the LoadBalancer of a second
 /// ingress controller takes ports 80 and 443, while `martlet ingress` goes on listening there and notices nothing.
 /// An Ingress's status leaves out an address where all its ports are taken, and marks the port where one of two is.
+///
+/// A `hostNetwork` pod, or another program, competes for the socket instead. Each node records who has won.
 struct IngressReach: Equatable {
-  /// A Service or a pod that takes a port.
+  /// A Service or a pod that takes or wants a port; the Node for a program that is unknown.
   struct Holder: Equatable {
     /// Its kind and identity, which is all that an event needs.
     let object: Value
@@ -20,7 +22,10 @@ struct IngressReach: Equatable {
       self.port = port
     }
 
-    var name: String { "\(object["kind"].string ?? "") \(AnyObjectView(object).key)" }
+    var name: String {
+      let view = AnyObjectView(object)
+      return object["kind"] == "Node" ? "A program on node \(view.name)" : "\(object["kind"].string ?? "") \(view.key)"
+    }
   }
 
   /// What holds for one Ingress.
@@ -28,8 +33,10 @@ struct IngressReach: Equatable {
     /// `status.loadBalancer.ingress`.
     var status: Value = []
     var problems: [IngressProblem] = []
-    /// The one that each problem names.
+    /// The one that each `portTaken` names.
     var holders: [Holder] = []
+    /// The `hostNetwork` pods that can't listen because the Ingress does.
+    var blocked: [Holder] = []
   }
 
   /// A ready node's address, and who takes which of its ports.
@@ -45,7 +52,17 @@ struct IngressReach: Equatable {
   /// - Parameters:
   ///   - services: those that have a port among their `outsidePorts`, in a fixed order.
   ///   - pods: those that have a port among their `translatedPorts`, in a fixed order.
-  init(nodes: [Value], services: (String) -> [Value], pods: (String) -> [Value]) {
+  ///   - listeners: the pods that have a socket among their `sockets`, in a fixed order.
+  init(
+    nodes: [Value], services: (String) -> [Value], pods: (String) -> [Value],
+    listeners: (String) -> [Value] = { _ in [] }
+  ) {
+    func listening(on port: Int, of node: Value) -> [Holder] {
+      listeners("\(NodeView(node).name):\(port)").map { Holder(PodView($0), kind: "Pod", port: port) }
+    }
+    let blocked: [Holder] = nodes.flatMap { node in
+      IngressPorts(node: node).states.filter { $0.value == .held }.keys.sorted().flatMap { listening(on: $0, of: node) }
+    }
     var entrances: [String: Entrance] = [:]
     var rivals: [Int: (services: [ServiceView], podsByNode: [String: [PodView]])] = [:]
     for (node, address) in nodes.flatMap({ node in NodeView(node).clientAddresses.map { (node, $0) } }) {
@@ -60,14 +77,18 @@ struct IngressReach: Equatable {
         let service = found.services.first { Self.takes($0, port, at: address) }
         entrance.holders[port] =
           pod.map { Holder($0, kind: "Pod", port: port) } ?? service.map { Holder($0, kind: "Service", port: port) }
+        if entrance.holders[port] == nil, entrance.ports.states[port] == .failed {
+          entrance.holders[port] =
+            listening(on: port, of: node).first ?? Holder(NodeView(node), kind: "Node", port: port)
+        }
       }
       entrances[address] = entrance
     }
     let sorted = entrances.values.sorted {
       (IPAddress.isV4($0.address) ? 0 : 1, $0.address) < (IPAddress.isV4($1.address) ? 0 : 1, $1.address)
     }
-    plain = Self.outcome(sorted) { [$0.http == 0 ? $0.https : $0.http] }
-    secure = Self.outcome(sorted) { [$0.http, $0.https] }
+    plain = Self.outcome(sorted, blocked) { [$0.http == 0 ? $0.https : $0.http] }
+    secure = Self.outcome(sorted, blocked) { [$0.http, $0.https] }
   }
 
   func outcome(for ingress: IngressView) -> Outcome { ingress.object["spec"]["tls"].isEmpty ? plain : secure }
@@ -78,6 +99,12 @@ struct IngressReach: Equatable {
     let isOutside = spec["type"] == "LoadBalancer" || !spec["externalIPs"].isEmpty
     return (isOutside ? LoadBalancerPlan.ports(AnyObjectView(service)) : [])
       + LoadBalancerPlan.ports(AnyObjectView(service), "nodePort")
+  }
+
+  /// The TCP ports, as `node:80`, that a `hostNetwork` pod declares.
+  static func sockets(of object: Value) -> [String] {
+    guard object["spec"]["hostNetwork"] == true, case let pod = PodView(object), !pod.isFinished else { return [] }
+    return pod.hostPorts.filter { $0.protocol == "TCP" }.map { "\(pod.nodeName):\($0.port)" }
   }
 
   /// Follows `RuleSet.compile`, which makes the rules.
@@ -97,8 +124,10 @@ struct IngressReach: Equatable {
   }
 
   /// - Parameter needed: the ports of a node at which the Ingress is meant to be reached.
-  private static func outcome(_ entrances: [Entrance], needed: (IngressPorts) -> [Int]) -> Outcome {
-    var outcome = Outcome()
+  private static func outcome(_ entrances: [Entrance], _ blocked: [Holder], needed: (IngressPorts) -> [Int]) -> Outcome
+  {
+    var outcome = Outcome(blocked: blocked)
+    if let pod = blocked.first { outcome.problems.append(.portWanted(pod.port, pod: pod.name)) }
     var taken: [Int: (first: Holder, count: Int)] = [:]
     for entrance in entrances {
       let ports = needed(entrance.ports).filter { $0 != 0 }

@@ -8,7 +8,7 @@ import ReverseProxy
 
 /// Applies an Ingress's annotations to the requests of one of its paths.
 ///
-/// The order is: redirect to HTTPS, source ranges, CORS preflight, `app-root`, rewrite, password, external service.
+/// The order is: redirects, source ranges, CORS preflight, `app-root`, rewrite, password, external service.
 /// Preflights come before authentication, because browsers send them without credentials.
 final class RouteFilter: Sendable {
   /// What the filters of a node share.
@@ -29,16 +29,20 @@ final class RouteFilter: Sendable {
   /// The hosts of the path, or of all rules for a default backend.
   private let hosts: [String]
   private let tlsHosts: [String]
-  private let pattern: BytePattern?
+  /// The first that matches gives the groups.
+  private let patterns: [BytePattern]
   private let rewrite: NginxTemplate?
   /// A CA must reach cert-manager's path over plain HTTP and without a password.
   private let isACME: Bool
 
   /// Nil if the route needs none.
   ///
-  /// - Parameter path: nil for the default backend.
+  /// - Parameters:
+  ///   - path: nil for the default backend.
+  ///   - isAppRoot: for the route of `/` alone, which `app-root` redirects.
   static func policy(
-    for path: IngressView.Path?, of ingress: IngressView, _ settings: IngressSettings, _ context: Context
+    for path: IngressView.Path?, of ingress: IngressView, _ settings: IngressSettings, _ context: Context,
+    isAppRoot: Bool = false
   ) -> RoutePolicy? {
     let rules = settings.nginx
     var limits = RoutePolicy.Limits()
@@ -46,12 +50,14 @@ final class RouteFilter: Sendable {
     (limits.sendSeconds, limits.readSeconds) = (rules.sendSeconds, rules.readSeconds)
     let filtersHTTPS =
       rules.isProtected || rules.cors != nil || path.map(settings.rewrites) == true || rules.appRoot != nil
-      || rules.forwardedPrefix != nil
+      || rules.forwardedPrefix != nil || rules.redirect != nil || !rules.replacedHeaders.isEmpty
     guard filtersHTTPS || rules.forcesHTTPS || rules.redirectsToHTTPS ?? context.redirectsToHTTPS else {
       return limits == RoutePolicy.Limits() ? nil : RoutePolicy(limits: limits, protection: nil)
     }
     let filter = RouteFilter(path, ingress, settings, context)
-    let protection = rules.isProtected ? "\(ingress.key)" : nil
+    // A redirect is a common way to hide a path.
+    let hides = rules.isProtected || rules.redirect != nil || filter.rewrite?.isURL == true
+    let protection = isAppRoot ? "app-root" : hides ? "\(ingress.key)" : nil
     return RoutePolicy(limits: limits, protection: protection, filtersHTTPS: filtersHTTPS) { filter.judge($0) }
   }
 
@@ -59,15 +65,22 @@ final class RouteFilter: Sendable {
     (rules, namespace, self.context) = (settings.nginx, ingress.namespace, context)
     hosts = path.map { [$0.host] } ?? ingress.hosts
     tlsHosts = settings.tlsHosts
-    pattern = path.flatMap(settings.patternSource).flatMap { settings.patterns[$0] }
+    let own = path.flatMap(settings.patternSource).flatMap { settings.patterns[$0] }
+    // As a location, an `Exact` path also matches longer ones.
+    let open = path.flatMap { own != nil && $0.type == "Exact" ? try? BytePattern($0.path) : nil }
+    patterns = [own, open].compactMap { $0 }
     rewrite = path.map(settings.rewrites) == true ? settings.nginx.rewrite : nil
-    isACME = path?.path.hasPrefix("/.well-known/acme-challenge") ?? false
+    isACME = path?.isACME ?? false
   }
 
   private func judge(_ request: InspectedRequest) -> Verdict {
     var verdict = Verdict()
     let cors = rules.cors?.answer(to: request["origin"])
     verdict.responseFields = cors?.fields ?? []
+    if let redirect = rules.redirect {
+      let url = request.url(redirect.url, groups: groups(in: request))
+      return verdict.refusing(Refusal(rawValue: redirect.status) ?? .found, [("Location", url)])
+    }
     if !request.isSecure, !isACME, needsHTTPS(request.host) {
       return verdict.refusing(.permanentRedirect, [("Location", "https://\(request.host)\(request.target)")])
     }
@@ -76,12 +89,13 @@ final class RouteFilter: Sendable {
     let isDenied = !rules.denied.isEmpty && (request.client == nil || rules.denied.covers(request.client))
     if isDenied || isListed == false && !(rules.isAnyEnough && hasLogin) { return verdict.refusing(.forbidden) }
     if cors?.isAllowed == true, request.method == "OPTIONS" { return verdict.refusing(.noContent) }
-    if let root = rules.appRoot, request.path == "/" {
+    if let root = rules.appRoot, request.path.allSatisfy({ $0 == "/" }) {
       return verdict.refusing(.found, [("Location", request.site + InspectedRequest.escape(root.utf8))])
     }
     // The backend believes these headers, so a client's own never pass, however it gets in.
     verdict.droppedNames =
       (rules.externalAuth?.responseHeaders ?? []) + (rules.passwords == nil ? [] : ["authorization"])
+    verdict.droppedNames += rules.replacedHeaders
     if !isACME { rewrite(request, &verdict) }
     if verdict.refusal != nil || !hasLogin || rules.isAnyEnough && isListed == true { return verdict }
     return checkPassword(of: request, verdict)
@@ -97,9 +111,14 @@ final class RouteFilter: Sendable {
     hosts.contains(host) || hosts.contains("*" + host.drop { $0 != "." })
   }
 
+  private func groups(in request: InspectedRequest) -> [String] {
+    for pattern in patterns { if let groups = request.groups(of: pattern) { return groups } }
+    return []
+  }
+
   private func rewrite(_ request: InspectedRequest, _ verdict: inout Verdict) {
     guard rewrite != nil || rules.forwardedPrefix != nil else { return }
-    let groups = pattern.flatMap(request.groups) ?? []
+    let groups = groups(in: request)
     if let prefix = rules.forwardedPrefix {
       verdict.requestFields.append(("X-Forwarded-Prefix", request.url(prefix, groups: groups)))
     }
@@ -180,9 +199,10 @@ final class RouteFilter: Sendable {
       ("X-Auth-Request-Redirect", request.target),
     ]
     let custom: [TextField] = auth.headers.map { ($0, $1.parts.map { request.value(of: $0) }.joined()) }
-    // Many servers read `_` as `-`, so such a name could pass for one of ours. nginx drops them, too.
+    // Many servers read `_` or `.` as `-`, so such a name could pass for one of ours. nginx drops them, too.
     var headers = request.fields.filter {
-      !ExternalAuth.hopHeaders.contains($0.name.lowercased()) && !$0.name.contains("_")
+      !ExternalAuth.hopHeaders.contains($0.name.lowercased())
+        && $0.name.allSatisfy { $0.isLetter || $0.isNumber || $0 == "-" }
     }
     for field in own + custom + [("X-Sent-From", sender)] {
       let name = field.name.lowercased()

@@ -55,6 +55,10 @@ public struct ProxyPorts {
   /// The sockets that are open.
   public var descriptors: [CInt] { slots.compactMap { $0.open?.descriptor } }
 
+  public var openPorts: [Port] { slots.filter { $0.open != nil }.map(\.port) }
+  /// Those that `open` has failed to open.
+  public var failedPorts: [Port] { slots.filter { !$0.problem.isEmpty }.map(\.port) }
+
   /// Opens the ports that are not open, and returns whether all are now.
   ///
   /// - Parameter inherited: a predecessor's sockets. They stay the caller's.
@@ -90,6 +94,7 @@ public struct ProxyPorts {
   /// Takes no more connections. Those that are open go on.
   public mutating func close() async {
     for index in slots.indices {
+      slots[index].problem = ""
       if let channel = slots[index].open.take()?.channel { await server.stopAccepting(on: channel) }
     }
   }

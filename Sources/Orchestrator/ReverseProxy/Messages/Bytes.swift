@@ -68,6 +68,12 @@ extension UInt8 {
     return mask &>> UInt64(self & 63) & 1 != 0
   }
 
+  /// Whether it is a letter, a digit or `-`. Names of these alone can't pass for other names.
+  @inline(__always) var isPlainName: Bool { (self | 0x20) &- 0x61 < 26 || self == 0x2D || isDigit }
+
+  /// As a backend may read it in a field's name: CGI, WSGI and PHP don't tell `_` or `.` from `-`.
+  @inline(__always) var folded: UInt8 { isPlainName ? lowercased : 0x2D }
+
   /// Whether a field's value may have it: all but control characters.
   @inline(__always) var isFieldText: Bool { self >= 0x20 ? self != 0x7F : self == 0x09 }
 

@@ -53,7 +53,6 @@ struct ForwardedRequest {
         )
       else { throw .badRequest }
     }
-    func folded(_ byte: UInt8) -> UInt8 { byte == UInt8(ascii: "_") ? UInt8(ascii: "-") : byte.lowercased }
     var new = ByteBufferAllocator().buffer(capacity: head.capacity)
     head.withUnsafeReadableBytes { old in
       new.put(old.word(0))
@@ -61,7 +60,7 @@ struct ForwardedRequest {
       if let target = verdict.target { new.writeString(target) } else { new.put(old.word(1)) }
       new.put(text: " HTTP/1.1\r\n")
       old.forEachField { name, value in
-        let isDropped = verdict.droppedNames.contains { name.elementsEqual($0.utf8) { folded($0) == folded($1) } }
+        let isDropped = verdict.droppedNames.contains { name.elementsEqual($0.utf8) { $0.folded == $1.folded } }
         if !isDropped { new.putField(name, value) }
       }
     }

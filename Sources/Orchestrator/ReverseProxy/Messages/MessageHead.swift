@@ -120,6 +120,9 @@ final class MessageHead {
     }
   }
 
+  /// Removes fields such as `Remote.User`, which a backend may take for `Remote-User`.
+  func dropAmbiguousFields() { fields.removeAll { $0.kind == .other && !$0.name.allSatisfy { $0.isPlainName } } }
+
   /// To be called after the last field.
   func finish() throws(Refusal) {
     guard !isChunked || contentLength < 0 else { throw .badRequest }
@@ -160,16 +163,17 @@ enum FieldKind: UInt8 {
       self = name.spells("transfer-encoding") ? .transferEncoding : name.spells("te") ? .te : .other
     case UInt8(ascii: "u"): self = name.spells("upgrade") ? .upgrade : .other
     case UInt8(ascii: "x"):
-      self = Self.reads(name, as: "x-forwarded-") || Self.reads(name, as: "x-real-ip") ? .forwarded : .other
+      let isForwarded =
+        Self.reads(name, as: "x-forwarded-") || Self.reads(name, as: "x-real-ip")
+        || Self.reads(name, as: "x-original-forwarded-") || name.count == 8 && Self.reads(name, as: "x-scheme")
+      self = isForwarded ? .forwarded : .other
     default: self = .other
     }
   }
 
-  /// Whether a backend may read the name's start as `text`: CGI and WSGI don't tell `_` from `-`.
+  /// Whether a backend may read the name's start as `text`.
   private static func reads(_ name: Bytes, as text: StaticString) -> Bool {
     guard name.count >= text.utf8CodeUnitCount else { return false }
-    return (0..<text.utf8CodeUnitCount).allSatisfy { index in
-      (name[index] == UInt8(ascii: "_") ? UInt8(ascii: "-") : name[index].lowercased) == text.utf8Start[index]
-    }
+    return (0..<text.utf8CodeUnitCount).allSatisfy { name[$0].folded == text.utf8Start[$0] }
   }
 }

@@ -1,7 +1,10 @@
 /// A response that the proxy gives by itself. The raw value is its status.
 public enum Refusal: Int, Error {
   case noContent = 204
+  case movedPermanently = 301
   case found = 302
+  case seeOther = 303
+  case temporaryRedirect = 307
   case permanentRedirect = 308
   case badRequest = 400
   case unauthorized = 401
@@ -24,7 +27,10 @@ public enum Refusal: Int, Error {
   var reason: StaticString {
     switch self {
     case .noContent: "No Content"
+    case .movedPermanently: "Moved Permanently"
     case .found: "Found"
+    case .seeOther: "See Other"
+    case .temporaryRedirect: "Temporary Redirect"
     case .permanentRedirect: "Permanent Redirect"
     case .badRequest: "Bad Request"
     case .unauthorized: "Unauthorized"
@@ -49,8 +55,11 @@ public enum Refusal: Int, Error {
   var body: StaticString {
     switch self {
     case .noContent: ""
+    case .movedPermanently: "301 moved permanently\n"
     case .found: "302 found\n"
-    case .permanentRedirect: "308 this site uses HTTPS\n"
+    case .seeOther: "303 see other\n"
+    case .temporaryRedirect: "307 temporary redirect\n"
+    case .permanentRedirect: "308 permanent redirect\n"
     case .badRequest: "400 the request is malformed or ambiguous\n"
     case .unauthorized: "401 authentication is required\n"
     case .forbidden: "403 access is denied\n"

@@ -24,8 +24,8 @@ public struct RouteChange: Sendable {
     /// In lower case. `*.example.com` matches one label; empty matches every host.
     let host: String
     /// As `RequestPath` makes it.
-    let path: [UInt8]
-    let match: PathMatch
+    public let path: [UInt8]
+    public let match: PathMatch
 
     /// Nil if no request can have the path.
     public init?(host: String, path: String = "/", match: PathMatch) {
@@ -49,6 +49,15 @@ public struct RouteChange: Sendable {
     public var enablesPatterns: Bool = false
 
     public init(backend: String) { self.backend = backend }
+  }
+
+  /// An entry of a host's second routing table, in which the first match counts. See `Router`.
+  public struct Location: Sendable {
+    let route: Route
+    let target: Target
+
+    /// A `pattern` route without `Target.pattern` matches by characters in any case, and its dots match any byte.
+    public init(_ route: Route, _ target: Target) { (self.route, self.target) = (route, target) }
   }
 
   public struct Address: Sendable, Hashable {
@@ -80,6 +89,10 @@ public struct RouteChange: Sendable {
   /// New and changed routes.
   public var routes: [Route: Target] = [:]
   public var removedRoutes: [Route] = []
+  /// By host, all its locations.
+  public var locations: [String: [Location]] = [:]
+  /// Hosts that have no second table any more.
+  public var removedLocations: [String] = []
   /// New and changed backends, by name.
   public var backends: [String: Backend] = [:]
   /// No route leads to them any more.
@@ -87,6 +100,9 @@ public struct RouteChange: Sendable {
 
   public init() {}
 
-  /// How many routes and backends it names.
-  public var count: Int { routes.count + removedRoutes.count + backends.count + removedBackends.count }
+  /// How many routes, tables of locations and backends it names.
+  public var count: Int {
+    routes.count + removedRoutes.count + locations.count + removedLocations.count + backends.count
+      + removedBackends.count
+  }
 }

@@ -17,7 +17,7 @@ public final class RoutePolicy: Sendable {
   public typealias Filter = @Sendable (InspectedRequest) -> Verdict
 
   let limits: Limits
-  /// Equal for routes with the same access control; nil for a public route.
+  /// Equal for routes with the same access control; nil for a public route. Without a filter, the route is closed.
   let protection: String?
   let filter: Filter?
   /// False if the filter passes every HTTPS request unchanged.
@@ -42,7 +42,7 @@ public struct Verdict: Sendable {
   public var deferred: (@Sendable () async -> Verdict)?
   /// Another path and query for the backend.
   public var target: String?
-  /// Request headers to drop, in any case and with `_` for `-`.
+  /// Request headers to drop, in any case and with any punctuation for `-`.
   public var droppedNames: [String] = []
   public var requestFields: [TextField] = []
   /// For any response. They replace the backend's headers of these names, except `Set-Cookie` and `Vary`.

@@ -3,13 +3,25 @@ import Primitives
 
 /// One event loop's form of a `RouteChange.Target`.
 final class Destination {
+  /// How much a route refuses.
+  fileprivate enum Strictness: Comparable {
+    case open
+    /// It has a policy, but admits every client.
+    case limited
+    case protected
+    case closed
+  }
+
   let service: Service
   let policy: RoutePolicy?
   fileprivate let pattern: BytePattern?
   fileprivate let enablesPatterns: Bool
+  fileprivate let strictness: Strictness
 
   init(_ target: RouteChange.Target, service: Service) {
     (self.service, policy, pattern, enablesPatterns) = (service, target.policy, target.pattern, target.enablesPatterns)
+    strictness =
+      target.policy.map { $0.protection == nil ? .limited : $0.filter == nil ? .closed : .protected } ?? .open
   }
 }
 
@@ -18,6 +30,10 @@ final class Destination {
 /// The rules of the request's own host come first, then those of its wildcard, then those without a host; only then the
 /// default backends, in the same order. Within a host the longest path wins, and of equal ones the exact.
 /// Source: Kubernetes, "Ingress".
+///
+/// A host may also have **locations**: its rules as another proxy reads them. Where the two readings lead a request to
+/// different rules, the stricter rule gets it, so neither reading leads around a protection. Such a host uses no rules
+/// of other hosts, and a path without a location goes to the default backend.
 struct Router {
   private struct Path {
     var bytes: [UInt8]
@@ -38,6 +54,12 @@ struct Router {
       }
     }
 
+    /// For an expression whose only special character is the dot.
+    func matchesAsPattern(_ path: Bytes) -> Bool {
+      path.count >= bytes.count
+        && bytes.indices.allSatisfy { bytes[$0].lowercased == path[$0].lowercased || bytes[$0] == UInt8(ascii: ".") }
+    }
+
     func precedes(_ route: RouteChange.Route) -> Bool {
       // The root is one character long, however it is matched.
       let own = (match == .wholeHost ? Int.min : -max(bytes.count, 1), match)
@@ -52,6 +74,7 @@ struct Router {
     /// In the order of precedence.
     var paths: [Path] = []
     var fallback: Destination?
+    var locations: [Path]?
     /// How many of the paths enable patterns.
     var patternUsers: Int = 0
 
@@ -64,10 +87,8 @@ struct Router {
 
   /// Adds a route, changes it, or removes it for nil.
   mutating func lead(_ route: RouteChange.Route, to destination: Destination?) {
-    let name = Array(route.host.utf8.drop { $0 == UInt8(ascii: "*") })
-    let (known, hash) = name.withUnsafeBytes { (name.isEmpty ? anyHost : self.site($0), Self.hash($0)) }
-    let site = known ?? Site(name: name)
-    if known == nil { buckets[hash, default: []].append(site) }
+    let site = makeSite(route.host)
+    defer { removeIfEmpty(site) }
     if route.match == .fallback {
       site.fallback = destination
     } else {
@@ -79,7 +100,25 @@ struct Router {
       let path = destination.map { [Path(bytes: route.path, match: route.match, destination: $0)] } ?? []
       site.paths.replaceSubrange(place..<place + (isThere ? 1 : 0), with: path)
     }
-    guard site.paths.isEmpty, site.fallback == nil else { return }
+  }
+
+  mutating func setLocations(_ locations: [(RouteChange.Route, Destination)]?, of host: String) {
+    let site = makeSite(host)
+    site.locations = locations?.map { Path(bytes: $0.path, match: $0.match, destination: $1) }
+    removeIfEmpty(site)
+  }
+
+  private mutating func makeSite(_ host: String) -> Site {
+    let name = Array(host.utf8.drop { $0 == UInt8(ascii: "*") })
+    if let known = name.isEmpty ? anyHost : name.withUnsafeBytes({ self.site($0) }) { return known }
+    let site = Site(name: name)
+    buckets[name.withUnsafeBytes(Self.hash), default: []].append(site)
+    return site
+  }
+
+  private mutating func removeIfEmpty(_ site: Site) {
+    guard site.paths.isEmpty, site.fallback == nil, site.locations == nil else { return }
+    let hash = site.name.withUnsafeBytes(Self.hash)
     buckets[hash]?.removeAll { $0 === site }
     if buckets[hash]?.isEmpty == true { buckets[hash] = nil }
   }
@@ -90,25 +129,31 @@ struct Router {
   func destination(host: Bytes, path: Bytes) throws(Refusal) -> Destination? {
     var budget = ProxyLimits.patternSteps
     let own = site(host)
-    if let own, let found = try find(path, in: own, &budget) { return found }
-    let wildcard = host.firstIndex(of: UInt8(ascii: ".")).flatMap { site(host.part($0, host.count)) }
-    if let wildcard, let found = try find(path, in: wildcard, &budget) { return found }
-    return try find(path, in: anyHost, &budget) ?? own?.fallback ?? wildcard?.fallback ?? anyHost.fallback
+    if let own, own.locations == nil, let found = try find(path, in: own, &budget) { return found }
+    var wildcard: Site? { host.firstIndex(of: UInt8(ascii: ".")).flatMap { site(host.part($0, host.count)) } }
+    var fallback: Destination? { own?.fallback ?? wildcard?.fallback ?? anyHost.fallback }
+    if let own, own.locations != nil { return try findStricter(path, in: own, else: fallback, &budget) }
+    if let wildcard = wildcard {
+      if wildcard.locations != nil { return try findStricter(path, in: wildcard, else: fallback, &budget) }
+      if let found = try find(path, in: wildcard, &budget) { return found }
+    }
+    if anyHost.locations != nil { return try findStricter(path, in: anyHost, else: fallback, &budget) }
+    return try find(path, in: anyHost, &budget) ?? fallback
   }
 
   /// The same for a target that had to be normalized to `path`.
   ///
-  /// Many servers decode `%2F`, so `/admin%2Fusers` must not pass by a public `/` while `/admin` is protected.
+  /// Many servers decode `%2F`, so `/admin%2Fusers` must not pass by a public `/` while `/admin` is protected, nor
+  /// `/files/a%2Fb` by `/files/[^/]+$`.
   func destination(host: Bytes, path: [UInt8], of target: Bytes) throws(Refusal) -> Destination? {
     func find(_ path: [UInt8]) throws(Refusal) -> Destination? {
       try path.withUnsafeBufferPointer { path throws(Refusal) in try destination(host: host, path: Bytes(path)) }
     }
     let found = try find(path)
-    if let other = try RequestPath.withDecodedSlashes(target), let protection = try find(other)?.policy?.protection,
-      protection != found?.policy?.protection
-    {
-      throw .badRequest
-    }
+    guard let decoded = try RequestPath.withDecodedSlashes(target) else { return found }
+    let other = try find(decoded)
+    if let protection = other?.policy?.protection, protection != found?.policy?.protection { throw .badRequest }
+    if found?.pattern != nil, other?.service !== found?.service { throw .badRequest }
     return found
   }
 
@@ -139,17 +184,57 @@ struct Router {
     return nil
   }
 
-  private func findByPattern(_ path: Bytes, in site: Site, _ budget: inout Int) throws(Refusal) -> Destination? {
-    do {
-      return try site.paths.first { candidate in
-        if candidate.match == .pattern {
-          return try candidate.destination.pattern?.groups(in: path, budget: &budget) != nil
-        }
-        return !candidate.destination.enablesPatterns && candidate.matches(path, ignoresCase: true)
-      }?.destination
-    } catch {
-      throw .pathTooLong
+  /// - Parameter matched: the source of a pattern that is known to match.
+  private func findByPattern(
+    _ path: Bytes, in site: Site, matched: [UInt8]? = nil, _ budget: inout Int
+  ) throws(Refusal) -> Destination? {
+    for candidate in site.paths {
+      let destination = candidate.destination
+      if candidate.match == .pattern {
+        guard let pattern = destination.pattern else { continue }
+        if candidate.bytes == matched { return destination }
+        if try Self.matches(path, pattern, &budget) { return destination }
+      } else if !destination.enablesPatterns, candidate.matches(path, ignoresCase: true) {
+        return destination
+      }
     }
+    return nil
+  }
+
+  private func findStricter(
+    _ path: Bytes, in site: Site, else fallback: @autoclosure () -> Destination?, _ budget: inout Int
+  ) throws(Refusal) -> Destination? {
+    let location = try location(of: path, in: site, &budget)
+    let matched = location?.match == .pattern ? location?.bytes : nil
+    let own: Destination? =
+      if site.patternUsers > 0 { try findByPattern(path, in: site, matched: matched, &budget) } else {
+        try find(path, in: site, &budget)
+      }
+    guard let other = location?.destination else {
+      // The default backend may be the application that `own` protects.
+      return own?.strictness == .closed ? own : own?.strictness == .protected ? nil : fallback()
+    }
+    guard let own = own ?? fallback() else { return other.strictness >= .protected ? other : nil }
+    return other.strictness >= max(own.strictness, .limited) ? other : own
+  }
+
+  private func location(of path: Bytes, in site: Site, _ budget: inout Int) throws(Refusal) -> Path? {
+    for candidate in site.locations ?? [] {
+      if candidate.match != .pattern {
+        if candidate.matches(path) { return candidate }
+      } else if let pattern = candidate.destination.pattern {
+        if try Self.matches(path, pattern, &budget) { return candidate }
+      } else if candidate.matchesAsPattern(path) {
+        return candidate
+      }
+    }
+    return nil
+  }
+
+  private static func matches(_ path: Bytes, _ pattern: BytePattern, _ budget: inout Int) throws(Refusal) -> Bool {
+    // For PCRE, and so for many backends, `/admin$` matches `/admin%0A`.
+    guard path.last != .lineFeed else { throw .badRequest }
+    do { return try pattern.groups(in: path, budget: &budget) != nil } catch { throw .pathTooLong }
   }
 
   private func site(_ name: Bytes) -> Site? {

@@ -32,15 +32,20 @@ struct Routes {
       removed.service.use([], lostNodes: [])
       released += removed.keys
     }
-    for (route, target) in change.routes {
-      let service = services[target.backend]?.service ?? Service(name: target.backend)
-      router.lead(route, to: Destination(target, service: service))
+    for (route, target) in change.routes { router.lead(route, to: destination(target)) }
+    for (host, locations) in change.locations {
+      router.setLocations(locations.map { ($0.route, destination($0.target)) }, of: host)
     }
+    for host in change.removedLocations { router.setLocations(nil, of: host) }
     for route in change.removedRoutes { router.lead(route, to: nil) }
     for key in released {
       endpoints[key]?.users -= 1
       if endpoints[key]?.users == 0 { endpoints.removeValue(forKey: key)?.endpoint.retire() }
     }
+  }
+
+  private func destination(_ target: RouteChange.Target) -> Destination {
+    Destination(target, service: services[target.backend]?.service ?? Service(name: target.backend))
   }
 
   /// Nil for an address that is no IP address.

@@ -11,6 +11,15 @@ from .case import Case, quick
 
 
 class IngressSockets(Case):
+    def publish(self, host: Host) -> None:
+        self.assert_ports_are_free(host)
+        host.api.apply(shop.ingress("site", "default", shop.HOST_NAME, "site", "site"))
+        # The record is written after the supervisor has got the sockets.
+        wait_until("the ports are open", lambda: self.holds_ports(host))
+
+    def holds_ports(self, host: Host) -> bool:
+        return "80=held,443=held" in str(host.api.items("Node"))
+
     def assert_connections_wait(self, host: Host) -> None:
         # While the supervisor is suspended, it starts no successor.
         supervisors = host.part("up")
@@ -38,6 +47,7 @@ class IngressSockets(Case):
     def test_connections_wait_after_kill_9(self) -> None:
         host = self.cluster.install("edge")
         host.up("--keep-pods")
+        self.publish(host)
         self.assert_connections_wait(host)
         host.stop(signal.SIGTERM)
         host.martlet("down", "--data-dir", host.data)
@@ -46,10 +56,12 @@ class IngressSockets(Case):
     def test_the_next_supervisor_keeps_the_ports_unless_it_runs_no_ingress(self) -> None:
         host = self.cluster.install("kept")
         host.up("--keep-pods")
+        self.publish(host)
         host.stop(signal.SIGTERM)
         host.up("--keep-pods")
         wait_until("the old Ingress has left", lambda: len(host.part("ingress")) == 1)
         self.assert_connections_wait(host)
         host.stop(signal.SIGTERM)
         host.up("--no-ingress")
+        self.assertFalse(self.holds_ports(host))
         self.assert_ports_are_free(host)

@@ -77,6 +77,9 @@ def check_forwarding():
     request = b"GET /%s HTTP/1.1\r\nHost: web.test\r\n%s\r\n"
     both = raw(request % (b"one", b"") + request % (b"two", b"Connection: close\r\n"))
     assert both.index(b'"/one"') < both.index(b'"/two"')
+    forged = b"Remote.User: forged\r\nX_Team: forged\r\nX-Scheme: forged\r\nX-Team: kept\r\nConnection: close\r\n"
+    answer = raw(request % (b"", forged))
+    assert b"kept" in answer and b"forged" not in answer, answer
     smuggled = raw(
         request % (b"", b"Content-Length: 5\r\nTransfer-Encoding: chunked\r\n") + b"0\r\n\r\n" + request % (b"", b"")
     )
@@ -372,11 +375,14 @@ def check_taken_ports():
     cluster.apply("Pod", "taker", spec={"nodeName": "b", "containers": [container]})
     eventually("a host port wins over both", lambda: "LoadBalancerPortTaken" in warnings("taker"))
     cluster.delete("Service", "rival")
-    moved = cluster.start_ingress("--node-name", "a", "--http-port", 8081, "--https-port", 0)
+    moved = cluster.start_ingress("--node-name", "a", "--http-port", 8081, "--https-port", 0, "--ignore-invalid-headers=false")
     eventually(
         "other ports are recorded",
         lambda: cluster.get("Node", "a")["metadata"].get("annotations", {}).get("martlet.io/ingress-ports") == "8081,0",
     )
+    lenient = http.client.HTTPConnection("127.0.0.1", 8081, timeout=30)
+    lenient.request("GET", "/", headers={"Host": "web.test", "X_Team": "kept"})
+    assert json.load(lenient.getresponse())["headers"]["x_team"] == "kept"
     moved.terminate()
     cluster.call("DELETE", PATHS["Pod"] + "/taker?gracePeriodSeconds=0")
     eventually("the node is listed again", is_listed)
@@ -539,17 +545,34 @@ def check_the_end():
     assert response.read() == b"firstlast" and ingress.wait(30) == 0
 
 
-def start_ingress():
+def start_ingress(*flags):
     proxies = "--trusted-proxies", "192.0.2.48/30,2001:db8:1::1", "--proxy-protocol", "192.0.2.60"
-    return cluster.start_ingress("--handover-socket", cluster.folder / "handover", "--threads", 2, *proxies)
+    return cluster.start_ingress("--handover-socket", cluster.folder / "handover", "--threads", 2, *proxies, *flags)
 
 
 def begin():
-    """A port that is taken, and a controller that is the default."""
+    """The ports are taken only for an Ingress, and a conflict shows on both sides."""
+    address = {"type": "InternalIP", "address": "192.0.2.3"}
+    cluster.apply("Node", "a", status={"addresses": [address], "conditions": [{"type": "Ready", "status": "True"}]})
+    container = {"name": "a", "image": "a", "ports": [{"containerPort": 80}]}
+    process = start_ingress("--node-name", "a")
+    eventually("there is nothing to serve", lambda: "the ports are left free" in process.log.read_text())
     with socket.create_server(("0.0.0.0", 80)):
-        process = start_ingress()
+        cluster.apply("Ingress", "first", spec={"rules": [rule("first.test", "web")]})
         eventually("the taken port is told", lambda: "another program listens there" in process.log.read_text())
         eventually("the other port answers", lambda: Client(tls=True).ask()[0] == 404)
+        eventually("an unknown program has the port", lambda: "IngressPortTaken" in warnings("first") & warnings("a"))
+        cluster.apply("Pod", "listener", spec={"nodeName": "a", "hostNetwork": True, "containers": [container]})
+        eventually("the pod has it", lambda: "IngressPortTaken" in warnings("listener"))
+    eventually("the Ingress has it", lambda: "IngressPortConflict" in warnings("first") & warnings("listener"))
+    cluster.call("DELETE", PATHS["Pod"] + "/listener?gracePeriodSeconds=0")
+    cluster.delete("Ingress", "first")
+    eventually("the ports are free again", lambda: socket.create_server(("0.0.0.0", 443)).close() is None)
+    eventually("the record is gone", lambda: "ingress-port-states" not in str(cluster.get("Node", "a")))
+    # Later checks make their own node.
+    process.terminate()
+    process.wait(30)
+    cluster.delete("Node", "a")
     cluster.apply(
         "IngressClass", "other", {"annotations": {DEFAULT_MARK: "true"}}, spec={"controller": "example.com/other"}
     )
@@ -557,12 +580,11 @@ def begin():
         "our class steps aside",
         lambda: DEFAULT_MARK not in cluster.get("IngressClass", "martlet")["metadata"]["annotations"],
     )
-    eventually("and frees its ports", lambda: socket.create_server(("0.0.0.0", 443)).close() is None)
     cluster.delete("IngressClass", "other")
     eventually(
         "it comes back", lambda: DEFAULT_MARK in cluster.get("IngressClass", "martlet")["metadata"]["annotations"]
     )
-    return process
+    return start_ingress()
 
 
 with Cluster(sys.argv[1]) as cluster:
