@@ -16,6 +16,8 @@ import Testing
     "spec.service", "spec.version", "spec.cidrs", "spec.parentRef",
     // AdmissionReview, ConversionReview
     "requestResource.group", "requestResource.resource", "result.status", "result.message",
+    // containerd's verbose status
+    "runtimeSpec.process",
     // nft's JSON
     "elem.val",
     // ExecCredential

@@ -127,7 +127,7 @@ class CNI(NodeCase):
 
     @only("embedded", "containerd")
     def test_a_shutdown_ends_the_network_add_on_last(self):
-        node = self.node_with_network("--extra-config", "node.stop-pods-on-exit")
+        node = self.node_with_network("--node-argument=--stop-pods-on-exit")
         self.check_order_of_stop(node, node.stop_agent)
 
     def check_order_of_stop(self, node, stop):
