@@ -4,6 +4,7 @@ import Linux
 import Logging
 import MVCC
 import NIOCore
+import NIOPosix
 import Primitives
 import Replica
 
@@ -33,13 +34,28 @@ struct StoreMove: Sendable {
       guard let phase = replica.view.move?.phase, phase != .done else { return }
       throw MoveFailure("this cluster follows an etcd and can't serve clients yet: start the member with --move-from")
     }
+    var host = MoveMember.Host()
+    host.flags = try? ServerFlags(processID: getpid()).values
+    host.isRefused = Self.isRefused
     let member = try MoveMember(
       replica: replica, directory: configuration.dataDirectory,
-      clientURLs: MoveMember.ClientURLs(areTaken: areClientURLsTaken, listen: listen), log: log
+      clientURLs: MoveMember.ClientURLs(areTaken: areClientURLsTaken, listen: listen), host: host, log: log
     ) { try source() }
     // Following may take days, and a unit of Type=notify would time out.
     Readiness.notify("READY=1")
     try await member.run()
+  }
+
+  private static func isRefused(_ url: String) async -> Bool {
+    guard let endpoint = try? Endpoint(url, flag: ""), endpoint.socketPath == nil else { return false }
+    do {
+      try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton).connectTimeout(.milliseconds(500))
+        .connect(host: endpoint.host, port: endpoint.port).get().close()
+      return false
+    } catch {
+      let errors = (error as? NIOConnectionError)?.connectionErrors.map(\.error) ?? [error]
+      return !errors.isEmpty && errors.allSatisfy { ($0 as? IOError)?.errnoCode == ECONNREFUSED }
+    }
   }
 
   /// Binds each address for a moment, without listening: that keeps no etcd from starting.

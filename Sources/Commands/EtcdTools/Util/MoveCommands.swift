@@ -1,15 +1,15 @@
 import ArgumentParser
 import EtcdMove
 import Foundation
-import Linux
 import MVCC
 import Primitives
+import StoreMember
 
 /// `martlet util move`: talks to the member on this machine that follows an etcd.
 struct MoveCommands: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "move", abstract: "Watch and finish a move from a running etcd (martlet store --move-from).",
-    subcommands: [Status.self, CutOver.self])
+    subcommands: [Status.self, Check.self, CutOverCommand.self, Retire.self])
 
   struct Member: ParsableArguments {
     @Option(help: "The data directory of the member on this machine.")
@@ -34,71 +34,67 @@ struct MoveCommands: ParsableCommand {
     }
   }
 
-  struct CutOver: ParsableCommand {
-    static let configuration = CommandConfiguration(
-      abstract: "Replace etcd with Martlet. The cut-over begins once this command runs on every machine.",
-      discussion: """
-        All keys are compared with etcd's. Then etcd is fenced, the last changes are copied, and the command after \
-        '--' stops etcd on this machine, so that the member can take its client URLs. Writes pause until etcd is gone \
-        on all machines, so kill it: a graceful stop waits for watches.
+  struct Checks: ParsableArguments {
+    @Option(help: "Names of checks that only warn, separated by commas.")
+    var ignoreChecks: String = ""
 
-          martlet util move cut-over --data-dir /var/lib/martlet -- \\
-            sh -c 'systemctl kill -s KILL etcd; systemctl disable --now etcd'
+    /// Prints the findings.
+    ///
+    /// - Returns: nil if the member doesn't report what the checks need.
+    /// - Throws: if a check refuses the cut-over. None can once it is committed.
+    func run(_ status: MoveStatus, _ connection: MoveConnection) throws -> CutOverChecks? {
+      guard let flags = status.flags, let clusterID = status.etcdClusterID else {
+        CtlOutput.complain("warning: nothing is checked: the member reports no flags; restart it with this release")
+        return nil
+      }
+      let checks = CutOverChecks(member: ServerFlags(flags, processID: connection.processID), clusterID: clusterID)
+      if status.isCommitted { return checks }
+      let refused = Set(checks.findings.filter(\.isRefusal).map(\.name))
+        .subtracting(ignoreChecks.split(separator: ",").map(String.init))
+      for finding in checks.findings {
+        let level = finding.isRefusal && refused.contains(finding.name) ? "error" : "warning"
+        CtlOutput.complain("\(level): \(finding.name): \(finding.text)")
+      }
+      guard refused.isEmpty else {
+        throw StartFailure(
+          "the cut-over is refused, and etcd keeps serving. Correct the errors above (changed flags need a restart of "
+            + "the member), or accept them with --ignore-checks=\(refused.sorted().joined(separator: ","))")
+      }
+      return checks
+    }
+  }
 
-        If anything fails before etcd is stopped, or this command is interrupted, etcd keeps serving. Run it again.
-        """)
+  struct Check: ParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+      abstract: "Compare the member's flags and certificates with those of the etcd on this machine.")
 
     @OptionGroup var member: Member
-
-    @Argument(parsing: .postTerminator, help: "The command that stops etcd on this machine.")
-    var stopCommand: [String] = []
+    @OptionGroup var checks: Checks
 
     func run() throws {
-      guard let name = stopCommand.first else { throw UsageFailure("give the command that stops etcd after '--'") }
-      guard let program = name.contains("/") ? name : Executable.find(name), access(program, X_OK) == 0 else {
-        throw UsageFailure("cannot run the command that stops etcd: there is no program \(name)")
-      }
       let connection = try member.connect()
-      let revision = try waitForCommit(connection)
-      let start = ContinuousClock.now
-      CtlOutput.line("etcd is fenced, and Martlet is equal to it at revision \(revision); stopping etcd")
-      let status = try CtlProcess.run([program] + stopCommand.dropFirst())
-      guard status == 0 else {
-        throw StartFailure(
-          "\(name) exited with status \(status). etcd stays fenced: stop it now, and the "
-            + "member takes over")
+      guard let status = try connection.nextStatus() else { throw StartFailure("the member has stopped") }
+      guard status.phase == .following else { throw StartFailure("the member is not following etcd: \(status)") }
+      guard let etcd = try checks.run(status, connection)?.process else {
+        throw StartFailure("etcd's flags were not compared, and a cut-over would not retire its data directory")
       }
-      while let status = try connection.nextStatus() {
-        if status.phase == .failed { throw StartFailure("\(status)") }
-        guard status.isServing else { continue }
-        return CtlOutput.line("serving clients, \(Int(start.duration(to: .now) / .milliseconds(1))) ms later")
-      }
-      throw StartFailure("the member stopped after the cut-over was committed: start it again")
+      let directory = try etcd.dataDirectory.get()
+      CtlOutput.line("the checks passed; etcd is process \(etcd.id), with data in \(directory.path)")
     }
+  }
 
-    /// - Returns: etcd's last revision.
-    private func waitForCommit(_ connection: MoveConnection) throws -> Int64 {
-      var attempt: UInt32?
-      var printed = ""
-      while let status = try connection.nextStatus() {
-        if status.isCommitted { return status.revision }
-        if status.phase == .failed { throw StartFailure("\(status)") }
-        if let attempt, status.attempt != attempt {
-          throw StartFailure("the cut-over was aborted, and etcd keeps serving: \(status.reason)")
-        }
-        if attempt == nil, status.phase != nil {
-          attempt = status.attempt
-          connection.requestCutOver(attempt: status.attempt)
-        }
-        let progress =
-          status.phase == nil
-          ? "\(status)"
-          : status.waitingFor.isEmpty || status.phase == .confirming
-            ? "comparing with etcd" : "waiting for this command beside \(status.waitingFor.joined(separator: ", "))"
-        if progress != printed { CtlOutput.line(progress) }
-        printed = progress
-      }
-      throw StartFailure("the member has stopped; start it again, and see 'martlet util move status'")
+  struct Retire: ParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+      abstract: "Keep a stopped etcd from starting again, where the cut-over could not. Deletes nothing.")
+
+    @Option(help: "The data directory of the etcd that Martlet has replaced.")
+    var etcdDataDir: String
+
+    func run() throws {
+      let directory = try EtcdDataDirectory(etcdDataDir)
+      if try directory.isInUse() { throw StartFailure("an etcd is running with \(directory.path): stop it first") }
+      try directory.retire()
+      CtlOutput.line("etcd can no longer start from \(directory.path)")
     }
   }
 }

@@ -20,14 +20,15 @@ import Replica
 //     leader                                  fences etcd with a CORRUPT alarm: writes pause
 //     leader         changes, leases          the rest; revision, leases and users are compared
 //     leader         commit                   the point of no return
-//     operators                               stop etcd
+//     operators                               retire etcd's data directories, and stop etcd
 //     every member   acknowledge committed    it has bound etcd's client URLs
 //     leader         finish                   clients are served, and the leases start to run
 //
 // `commit` and `abort` of one attempt exclude each other by the order of the log. A fence carries its attempt's
 // number, so whoever knows that an attempt was aborted may lift that fence, however late.
 //
-// A fenced etcd still answers reads and renews leases. That is why no client is served before etcd has stopped.
+// A fenced etcd still answers reads and renews leases. That is why no client is served before etcd has stopped,
+// and why `martlet util move cut-over` keeps it from starting again (`EtcdDataDirectory`).
 //
 // What is left out: etcd's members and cluster ID, and its simple tokens (clients log in again).
 

@@ -24,9 +24,13 @@ enum MoveLimits {
   static let lagBeforeFence: Duration = .milliseconds(250)
   /// How long a cut-over waits for that.
   static let catchUpTimeout: Duration = .seconds(60)
-  /// How long a majority waits for the other members before it serves. An etcd that was asked to stop has closed its
-  /// client port, and still votes for up to 7 s.
+  /// How long a majority waits for the other members while etcd's peer ports may be open. An etcd that was asked to
+  /// stop has closed its client port, and still votes for up to 7 s.
   static let majorityDelay: Duration = .seconds(10)
+  /// Election timeouts that it waits once most peer ports are closed. A leader without a quorum renews leases for two.
+  static let stepDownElections: Int = 3
+  /// For a call that goes to all of etcd's members at once, of which some may hang.
+  static let probeTimeout: Duration = .seconds(2)
   /// How long a stream from etcd may be silent while there is something to send.
   static let silence: Duration = .seconds(15)
   /// How often etcd's compactions and leases are copied.

@@ -15,6 +15,10 @@ public struct MoveStatus: Sendable, Equatable, Codable, CustomStringConvertible 
   /// What keeps failing on this member.
   public var problems: [String] = []
   public var hasClientURLs: Bool = false
+  /// The flags that the member was started with. Nil from release 1c59386f.
+  public var flags: [String: String]?
+  /// The cluster that the member follows. Nil from that release too.
+  public var etcdClusterID: UInt64?
 
   public init() {}
 

@@ -43,7 +43,7 @@ struct CutOver: Sendable {
     } catch {
       // Only this task could have committed the attempt. So the fence can go without waiting for the log, even if the
       // task was cancelled. Should this fail, the fence is lifted after the abort.
-      await Task { _ = try? await etcd.alarms(.deactivate, state.fence) }.value
+      _ = await Task { await context.callEverywhere { try await $0.alarms(.deactivate, state.fence) } }.value
       throw error
     }
     try await context.propose(.commit(attempt: state.attempt, revision: revision), in: term)

@@ -14,13 +14,19 @@ final class MoveContext: Sendable {
   /// By the name of the task that fails.
   let problems: Mutex<[String: String]> = Mutex([:])
   let etcdRevision: Mutex<Int64?> = Mutex(nil)
+  /// Of each of etcd's members, as of the last second in which etcd answered.
+  let etcdPeerURLs: Mutex<[[String]]> = Mutex([])
+  /// Nil unless the cut-over's command has read it from etcd's flags.
+  let etcdElectionTimeout: Mutex<Duration?> = Mutex(nil)
+  let host: MoveMember.Host
 
   init(
-    replica: ReplicaService, directory: String, log: Logger,
+    replica: ReplicaService, directory: String, host: MoveMember.Host, log: Logger,
     settings: @escaping @Sendable () throws -> MessageClient.Settings
   ) {
     self.replica = replica
     self.directory = directory
+    self.host = host
     self.log = log
     self.settings = settings
   }
@@ -68,6 +74,28 @@ final class MoveContext: Sendable {
     let first = turn % settings.endpoints.count
     settings.endpoints = Array(settings.endpoints[first...] + settings.endpoints[..<first])
     return EtcdSource(client: MessageClient(settings), clusterID: state?.source)
+  }
+
+  /// Makes a call at all endpoints at once, so that a hung member of etcd doesn't delay it at the others.
+  ///
+  /// - Returns: whether it succeeded at any.
+  @discardableResult
+  func callEverywhere(_ call: @escaping @Sendable (EtcdSource) async throws -> Void) async -> Bool {
+    guard var settings = try? settings() else { return false }
+    (settings.connectTimeout, settings.callTimeout) = (MoveLimits.probeTimeout, MoveLimits.probeTimeout)
+    return await withTaskGroup(of: Bool.self) { group in
+      for endpoint in settings.endpoints {
+        var single = settings
+        single.endpoints = [endpoint]
+        let etcd = EtcdSource(client: MessageClient(single), clusterID: state?.source)
+        group.addTask {
+          defer { etcd.client.close() }
+          return (try? await call(etcd)) != nil
+        }
+      }
+      defer { group.cancelAll() }
+      return await group.contains(true)
+    }
   }
 
   /// Runs `step` again and again until the task is cancelled. After a failure it gets a new client, which begins with the

@@ -23,7 +23,10 @@ struct MoveLeader: Sendable {
       group.addTask { await EtcdFollower(context: context, term: term).run() }
       group.addTask { await liftFences() }
       group.addTask { await coordinate() }
-      group.addTask { await finish() }
+      // Clients are let in at the first of three proofs that etcd answers no more.
+      group.addTask { await finish(when: allHaveTakenOver) }
+      group.addTask { await finish(when: mostOfEtcdHasExited) }
+      group.addTask { await finish(when: etcdStaysWithoutQuorum) }
     }
   }
 
@@ -82,8 +85,10 @@ struct MoveLeader: Sendable {
     try await context.propose(.compact(oldest), in: term)
   }
 
-  /// Lets clients in once etcd answers no more.
-  private func finish() async {
+  // MARK: Letting clients in
+
+  /// - Parameter isEtcdGone: asked again and again once a majority has etcd's client URLs, with the time of that.
+  private func finish(when isEtcdGone: (ContinuousClock.Instant) async throws -> Bool) async {
     var majoritySince: ContinuousClock.Instant?
     while (try? await Task.sleep(for: .milliseconds(context.state?.phase == .following ? 50 : 2))) != nil {
       let members = context.replica.status.members
@@ -92,16 +97,35 @@ struct MoveLeader: Sendable {
       }
       let since = majoritySince ?? .now
       majoritySince = since
-      if !CutOverRules.missing(members, in: state).isEmpty {
-        guard since.duration(to: .now) >= MoveLimits.majorityDelay, await !etcdHasQuorum() else { continue }
-      }
+      // A cancelled probe fails like one that got no answer.
+      guard (try? await isEtcdGone(since)) == true, !Task.isCancelled else { continue }
       try? await context.propose(.finish, in: term)
     }
   }
 
-  private func etcdHasQuorum() async -> Bool {
-    guard let etcd = try? context.connect() else { return false }
-    defer { etcd.client.close() }
-    return (try? await etcd.head()) != nil
+  private func allHaveTakenOver(_: ContinuousClock.Instant) -> Bool {
+    context.state.map { CutOverRules.missing(context.replica.status.members, in: $0).isEmpty } ?? false
+  }
+
+  /// etcd closes its peer port last, so a member whose port refuses connections no longer votes.
+  private func mostOfEtcdHasExited(_: ContinuousClock.Instant) async throws -> Bool {
+    try await Task.sleep(for: .milliseconds(200))
+    guard let electionTimeout = context.etcdElectionTimeout.withLock({ $0 }) else { return false }
+    let members = context.etcdPeerURLs.withLock { $0 }
+    let exited = await withTaskGroup(of: Bool.self) { group in
+      for url in members.compactMap(\.first) { group.addTask { await context.host.isRefused(url) } }
+      return await group.reduce(0) { $0 + ($1 ? 1 : 0) }
+    }
+    guard members.count == context.replica.status.members.count, 2 * exited > members.count else { return false }
+    try await Task.sleep(for: electionTimeout * MoveLimits.stepDownElections)
+    return true
+  }
+
+  private func etcdStaysWithoutQuorum(since start: ContinuousClock.Instant) async throws -> Bool {
+    let end = start + MoveLimits.majorityDelay
+    try await Task.sleep(until: max(end - MoveLimits.probeTimeout, .now + .milliseconds(200)))
+    if await context.callEverywhere({ try await $0.head() }) { return false }
+    try await Task.sleep(until: end)
+    return true
   }
 }

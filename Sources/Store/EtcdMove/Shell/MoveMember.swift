@@ -21,6 +21,16 @@ public final class MoveMember {
     }
   }
 
+  /// What the move needs of the program that it runs in.
+  public struct Host: Sendable {
+    /// For `martlet util move`, which compares them with etcd's.
+    public var flags: [String: String]?
+    /// Whether a URL's machine answers that nothing listens there.
+    public var isRefused: @Sendable (String) async -> Bool = { _ in false }
+
+    public init() {}
+  }
+
   private let context: MoveContext
   private let clientURLs: ClientURLs
   private let socket: MoveSocket
@@ -33,10 +43,10 @@ public final class MoveMember {
   ///   - directory: the member's data directory.
   ///   - etcd: asked for each new client, so that renewed certificates come into use.
   public init(
-    replica: ReplicaService, directory: String, clientURLs: ClientURLs, log: Logger,
+    replica: ReplicaService, directory: String, clientURLs: ClientURLs, host: Host = Host(), log: Logger,
     etcd: @escaping @Sendable () throws -> MessageClient.Settings
   ) throws {
-    context = MoveContext(replica: replica, directory: directory, log: log, settings: etcd)
+    context = MoveContext(replica: replica, directory: directory, host: host, log: log, settings: etcd)
     self.clientURLs = clientURLs
     socket = try MoveSocket(directory: directory)
   }
@@ -51,6 +61,8 @@ public final class MoveMember {
         guard !context.replica.restrictions.contains(.catchingUp), context.state?.phase != .done else { return }
         let revision = try await etcd.head().revision
         context.etcdRevision.withLock { $0 = revision }
+        let members = try await etcd.members()
+        context.etcdPeerURLs.withLock { $0 = members.map(\.peerUrls) }
       }
     }
     defer {
@@ -119,15 +131,19 @@ public final class MoveMember {
     status.etcdRevision = context.etcdRevision.withLock { $0 }
     status.problems = context.problems.withLock { $0.values.sorted() }
     status.hasClientURLs = hasClientURLs
+    status.flags = context.host.flags
+    status.etcdClusterID = state?.source
     if let state {
       (status.phase, status.attempt, status.reason) = (state.phase, state.attempt, state.reason)
       status.waitingFor = CutOverRules.missing(context.replica.status.members, in: state).map(\.name)
     }
     socket.exchange(status)
+    context.etcdElectionTimeout.withLock { [timeout = socket.etcdElectionTimeout] in $0 = timeout }
     let isNews = (status.phase, status.attempt) != (logged.status.phase, logged.status.attempt)
     // Every later start passes through `done`, and has nothing to tell.
     guard isNews && status.phase != .done || logged.time.duration(to: .now) >= .seconds(10) else { return }
-    context.log.log(level: status.phase == .failed ? .error : .info, "move: \(status)")
+    let isKeptWaiting = status.isCommitted && !isNews
+    context.log.log(level: status.phase == .failed ? .error : isKeptWaiting ? .warning : .info, "move: \(status)")
     logged = (status, .now)
   }
 }

@@ -6,7 +6,7 @@ import Linux
 //
 // The member sends its `MoveStatus` as a packet of JSON whenever that changes. A command asks for the cut-over by one
 // packet with the attempt's number (u32, little-endian), and withdraws by closing the connection. So a command that is
-// killed leaves no request behind.
+// killed leaves no request behind. A second u32 may follow: etcd's election timeout in milliseconds, or zero.
 
 /// The member's end. No method blocks.
 final class MoveSocket {
@@ -19,6 +19,8 @@ final class MoveSocket {
   private let listener: CInt
   private let path: String
   private var connections: [Connection] = []
+  /// As the last request gave it.
+  private(set) var etcdElectionTimeout: Duration?
 
   init(directory: String) throws {
     path = "\(directory)/\(socketName)"
@@ -40,13 +42,16 @@ final class MoveSocket {
     }
     connections = connections.compactMap { connection in
       var connection = connection
-      var attempt: UInt32 = 0
-      let count = recv(connection.descriptor, &attempt, 4, CInt(MSG_DONTWAIT))
-      guard count == 4 || count < 0 && (errno == EAGAIN || errno == EINTR) else {
+      var request: [UInt32] = [0, 0]
+      let count = recv(connection.descriptor, &request, 8, CInt(MSG_DONTWAIT))
+      guard count == 4 || count == 8 || count < 0 && (errno == EAGAIN || errno == EINTR) else {
         Glibc.close(connection.descriptor)
         return nil
       }
-      if count == 4 { connection.attempt = UInt32(littleEndian: attempt) }
+      if count > 0 {
+        connection.attempt = UInt32(littleEndian: request[0])
+        etcdElectionTimeout = request[1] == 0 ? nil : .milliseconds(UInt32(littleEndian: request[1]))
+      }
       if connection.sent != status, let packet = try? Array(JSONEncoder().encode(status)),
         send(connection.descriptor, packet, packet.count, CInt(MSG_DONTWAIT | MSG_NOSIGNAL)) > 0
       {
@@ -73,11 +78,20 @@ public final class MoveConnection {
 
   deinit { close(descriptor) }
 
+  /// The member's process ID; zero if it is outside this PID namespace.
+  public var processID: Int32 {
+    // The first field of `struct ucred`.
+    var id: Int32 = 0
+    var size = socklen_t(MemoryLayout<Int32>.size)
+    getsockopt(descriptor, SOL_SOCKET, SO_PEERCRED, &id, &size)
+    return id
+  }
+
   /// Asks for the cut-over, for as long as this connection lives.
-  public func requestCutOver(attempt: UInt32) {
-    var packet = attempt.littleEndian
+  public func requestCutOver(attempt: UInt32, etcdElectionMilliseconds: UInt32 = 0) {
+    let packet = [attempt.littleEndian, etcdElectionMilliseconds.littleEndian]
     // If the member is gone, `nextStatus` says so.
-    _ = send(descriptor, &packet, 4, CInt(MSG_NOSIGNAL))
+    _ = send(descriptor, packet, 8, CInt(MSG_NOSIGNAL))
   }
 
   /// Nil when the member has closed the connection.

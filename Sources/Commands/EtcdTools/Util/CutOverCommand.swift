@@ -1,0 +1,101 @@
+import ArgumentParser
+import EtcdMove
+import Foundation
+import Linux
+import MVCC
+import Primitives
+import StoreMember
+
+/// `martlet util move cut-over`: the part of a cut-over that needs privileges over etcd, which the member lacks.
+struct CutOverCommand: ParsableCommand {
+  static let configuration: CommandConfiguration = CommandConfiguration(
+    commandName: "cut-over",
+    abstract: "Replace etcd with Martlet. The cut-over begins once this command runs on every machine.",
+    discussion: """
+      Flags, certificates and all keys are compared with etcd's. Then etcd is fenced, and the last changes are copied. \
+      etcd's data directory is retired, so that etcd can't start again, and the command after '--' stops etcd on this \
+      machine. Writes pause until etcd is gone, so kill it: a graceful stop waits for watches. Only root and etcd's user \
+      can read etcd's flags and retire it; others get a warning.
+
+        martlet util move cut-over --data-dir /var/lib/martlet-store/data -- \\
+          sh -c 'systemctl kill -s KILL etcd; systemctl disable --now etcd'
+
+      If anything fails before the cut-over commits, or this command is interrupted, etcd keeps serving. Run it again.
+      """)
+
+  @OptionGroup var member: MoveCommands.Member
+  @OptionGroup var checks: MoveCommands.Checks
+
+  @Argument(parsing: .postTerminator, help: "The command that stops etcd on this machine.")
+  var stopCommand: [String] = []
+
+  func run() throws {
+    guard let name = stopCommand.first else { throw UsageFailure("give the command that stops etcd after '--'") }
+    guard let program = name.contains("/") ? name : Executable.find(name), access(program, X_OK) == 0 else {
+      throw UsageFailure("cannot run the command that stops etcd: there is no program \(name)")
+    }
+    let connection = try member.connect()
+    let (revision, etcd) = try waitForCommit(connection)
+    let start = ContinuousClock.now
+    CtlOutput.line("etcd is fenced, and Martlet is equal to it at revision \(revision); stopping etcd")
+    try stop(etcd, by: [program] + stopCommand.dropFirst())
+    while let status = try connection.nextStatus() {
+      if status.phase == .failed { throw StartFailure("\(status)") }
+      guard status.isServing else { continue }
+      return CtlOutput.line("serving clients, \(Int(start.duration(to: .now) / .milliseconds(1))) ms later")
+    }
+    throw StartFailure("the member stopped after the cut-over was committed: start it again")
+  }
+
+  private func stop(_ etcd: EtcdProcess?, by command: [String]) throws {
+    do {
+      guard let directory = try etcd?.dataDirectory.get() else { throw StartFailure("etcd's process was not found") }
+      // Before the stop: a supervisor may restart etcd at once.
+      try directory.retire()
+      CtlOutput.line("etcd can no longer start from \(directory.path)")
+    } catch {
+      CtlOutput.complain(
+        "warning: \(error). If etcd starts again it serves stale data: "
+          + "run 'martlet util move retire --etcd-data-dir DIRECTORY'")
+    }
+    let status = try CtlProcess.run(command)
+    guard status == 0 else {
+      throw StartFailure(
+        "\(stopCommand[0]) exited with status \(status). etcd stays fenced: stop it now, and the member takes over")
+    }
+    // The command may only have asked for the stop, which waits for open watches, and for ever if etcd hangs.
+    etcd?.kill()
+  }
+
+  /// - Returns: etcd's last revision, and its process.
+  private func waitForCommit(_ connection: MoveConnection) throws -> (revision: Int64, etcd: EtcdProcess?) {
+    var attempt: UInt32?
+    var etcd: EtcdProcess?
+    var printed = ""
+    while let status = try connection.nextStatus() {
+      if status.isCommitted {
+        // etcd may have restarted while this command waited.
+        if etcd?.isRunning != true, let found = try checks.run(status, connection)?.process { etcd = found }
+        return (status.revision, etcd)
+      }
+      if status.phase == .failed { throw StartFailure("\(status)") }
+      if let attempt, status.attempt != attempt {
+        throw StartFailure("the cut-over was aborted, and etcd keeps serving: \(status.reason)")
+      }
+      if attempt == nil, status.phase != nil {
+        let checked = try checks.run(status, connection)
+        (etcd, attempt) = (checked?.process, status.attempt)
+        connection.requestCutOver(
+          attempt: status.attempt, etcdElectionMilliseconds: checked?.etcdElectionMilliseconds ?? 0)
+      }
+      let progress =
+        status.phase == nil
+        ? "\(status)"
+        : status.waitingFor.isEmpty || status.phase == .confirming
+          ? "comparing with etcd" : "waiting for this command beside \(status.waitingFor.joined(separator: ", "))"
+      if progress != printed { CtlOutput.line(progress) }
+      printed = progress
+    }
+    throw StartFailure("the member has stopped: start it again, and repeat this command")
+  }
+}
