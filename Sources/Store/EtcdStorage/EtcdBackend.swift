@@ -97,6 +97,7 @@ public struct EtcdBackend {
       summary.olderRecords = count - summary.keys
       return (store, summary)
     } catch {
+      if error.code == .noRoom { throw error }
       throw EtcdBackendError("the records are inconsistent: \(error.message)").caused(by: error)
     }
   }

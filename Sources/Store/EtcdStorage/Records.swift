@@ -115,6 +115,7 @@ struct RecordTransfer {
       }
     }
     if let failure {
+      if failure.code == .noRoom { throw failure }
       throw EtcdBackendError(
         "the record of revision \(position.main) conflicts with earlier records: \(failure.message)"
       ).caused(by: failure)

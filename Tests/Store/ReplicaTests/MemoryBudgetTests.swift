@@ -130,6 +130,41 @@ import Testing
     #expect(cluster.cores[0].restrictions.isEmpty)
   }
 
+  private func fillValueDisk(_ disk: SimulatedDisk) {
+    disk.setFault { operation in
+      guard case .write(let path, _, _) = operation, path.contains("/values/") else { return nil }
+      return PersistenceError(.diskFull, "No space left on device", path: path)
+    }
+  }
+
+  @Test("A start without room for value files stops and says why, unless memory holds them", arguments: [false, true])
+  func startWithoutRoom(fromSnapshot: Bool) throws {
+    let cluster = try member { ($0.startLogBytes, $0.logEntries) = (16 << 10, fromSnapshot ? 3_000 : .max) }
+    for number in 0..<3_000 { put(number, to: cluster) }
+    cluster.tick(100)
+    let (disk, identity) = (cluster.devices[0], cluster.cores[0].identity)
+    var budget = try #require(cluster.cores[0].memory?.budget)
+    func start() throws {
+      disk.killProcess()
+      fillValueDisk(disk)
+      let (recovered, _) = try RecoveredReplica.open(
+        directory: "/data", identity: identity, founders: [], fileSystem: disk,
+        logSettings: LogSettings(segmentBytes: 16 << 10, preparedSegments: 1), budget: budget)
+      #expect((recovered.snapshotIndex > .zero) == fromSnapshot)
+      var core = ReplicaCore(
+        identity: identity, settings: ReplicaSettings(), recovered: recovered, now: .origin, sequenceBase: 1 << 32,
+        random: RandomSource(seed: 1))
+      core.pump()
+      #expect(try #require(core.memoryStatus).residentBytes < 2 * budget.overflowBytes)
+      if let failure = core.failure { throw failure }
+    }
+    try start()
+    budget.overflowBytes = 200_000
+    let error = #expect(throws: (any Error).self) { try start() }
+    #expect(error?.firstCause(PersistenceError.self)?.code == .diskFull)
+    #expect(error.map { "\($0)" }?.contains("value files can't be written") == true)
+  }
+
   @Test("A transaction whose response is too large gets an error, and its writes are applied")
   func largeResponse() throws {
     let cluster = try member { $0.responseBytes = 100_000 }

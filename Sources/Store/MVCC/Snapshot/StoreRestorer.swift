@@ -10,6 +10,8 @@ public struct SnapshotError: CausedError, Sendable, CustomStringConvertible {
     case corrupt
     /// The stream ended too early, or goes on behind its end.
     case wrongLength
+    /// The stream is sound, but its values fit neither on the disk nor into memory.
+    case noRoom
   }
   public var code: Code
   public var message: String
@@ -17,7 +19,7 @@ public struct SnapshotError: CausedError, Sendable, CustomStringConvertible {
   public var offset: Int
   public var cause: (any Error)?
 
-  public var description: String { "\(message), at byte \(offset) of the snapshot" }
+  public var description: String { code == .noRoom ? message : "\(message), at byte \(offset) of the snapshot" }
 }
 
 /// Builds a store from a snapshot's chunks.
@@ -71,6 +73,9 @@ public struct StoreRestorer {
 
   /// Takes the next bytes of the stream, cut anywhere.
   public mutating func restore(_ chunk: UnsafeRawBufferPointer) throws(SnapshotError) {
+    if let cause = store.arena.memory?.values.overflow(storeBytes: store.memoryBytes) {
+      throw SnapshotError(code: .noRoom, message: "\(cause)", offset: consumed, cause: cause)
+    }
     if pending.isEmpty {
       let used = try consume(chunk)
       pending.append(contentsOf: UnsafeRawBufferPointer(rebasing: chunk[used...]))

@@ -40,6 +40,14 @@ public protocol ValueStore: AnyObject, Sendable {
   /// Whether a read has ever failed. The state is of no more use then: its owner must stop, and build it again from
   /// snapshot and log.
   var hasLostValue: Bool { get }
+
+  /// Why no more values may be added: they can't be written, and don't fit into memory beside `storeBytes`. Nil if they may.
+  func overflow(storeBytes: Int) -> (any Error)?
+}
+
+extension ValueStore {
+  /// For value stores without files.
+  public func overflow(storeBytes: Int) -> (any Error)? { nil }
 }
 
 /// How much a store may keep in memory, and where the other values go.

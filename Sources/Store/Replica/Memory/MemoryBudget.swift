@@ -13,6 +13,10 @@ public struct MemoryBudget: Sendable {
   public var inlineBytes: Int
   /// What must stay in memory: keys, versions, leases, and the values that stayed in their records. NOSPACE beyond it.
   public var residentBytes: Int
+  /// The same with values that could not be written to their files. Beyond it the member stops, before it is killed.
+  public var overflowBytes: Int
+  /// Responses that clients have not read, and requests that they have not finished.
+  public var clientBytes: Int
   /// External values that were written or read lately. The kernel's page cache holds more, in memory that it can take back.
   public var cacheBytes: Int
   /// The log that is kept in memory for followers.
@@ -43,6 +47,8 @@ public struct MemoryBudget: Sendable {
     self.bytes = bytes
     inlineBytes = bytes / 4
     residentBytes = bytes / 2
+    overflowBytes = bytes / 8 * 5
+    clientBytes = min(bytes / 4, 1 << 30)
     cacheBytes = bytes / 32
     tailBytes = bytes / 32
     proposalBytes = bytes / 16

@@ -35,6 +35,11 @@ final class MemoryState {
   /// What must stay in memory.
   func residentBytes(_ store: Store) -> Int { store.memoryBytes + values.residentBytes }
 
+  /// Set if values that can't be written have used up the memory.
+  func overflow(_ store: Store) -> ReplicaFailure? {
+    values.overflow(storeBytes: store.memoryBytes).map { ReplicaFailure(cause: $0) }
+  }
+
   /// Whether that has reached its share of the budget.
   func isFull(_ store: Store) -> Bool { residentBytes(store) >= budget.residentBytes }
 
@@ -107,6 +112,7 @@ extension ReplicaCore {
       effects = Effects()
       return fail(failure)
     }
+    if failure == nil, let overflow = memory.overflow(store) { return fail(overflow) }
     guard failure == nil, !memory.isMaintaining, now >= memory.retry ?? .origin else { return }
     memory.isMaintaining = true
     effects.background.append(.maintainValues(memory.values))
@@ -155,6 +161,7 @@ extension ReplicaCore {
         store.evictValues(budget: ReplicaLimits.maintenanceRecordsPerSlice)
         view = store.publish()
       } while store.runMaintenance(budget: ReplicaLimits.maintenanceRecordsPerSlice) || store.wantsEviction
+      if failure == nil, let overflow = memory.overflow(store) { fail(overflow) }
     }
     // No watcher waits for these events.
     watches = WatchTable()

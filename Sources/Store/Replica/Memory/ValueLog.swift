@@ -24,7 +24,7 @@ import Synchronization
 // The files are no part of a member's durable data. A start removes them and builds the state from snapshot and log, so
 // they have no index, no recovery and no format to keep. Sizes and checksums stay in memory. A block that can't be read
 // stops the member, and its next start repairs everything. Blocks that can't be written stay in memory, where they count
-// towards NOSPACE.
+// towards NOSPACE. That holds back neither a start nor a follower that catches up, so they stop at `overflow`.
 //
 // Locks. `state` guards all blocks and files, and is never held during I/O. `writer` is held for a whole step of writing
 // or cleaning, and is taken first.
@@ -71,8 +71,9 @@ public final class ValueLog: ValueStore {
     /// The one of `files` that is appended to.
     var newest: File?
     var nextFile: Int = 1
-    /// The last write failed. Only `maintain` tries again.
-    var isWriteFailing: Bool = false
+    /// Why the last write failed, if it did. Only `maintain` tries again.
+    var writeFailure: PersistenceError?
+    var isWriteFailing: Bool { writeFailure != nil }
     var loss: PersistenceError?
   }
 
@@ -109,6 +110,16 @@ public final class ValueLog: ValueStore {
   var residentBytes: Int { resident.load(ordering: .relaxed) }
   var fileBytes: Int { stored.load(ordering: .relaxed) }
   var fileReads: Int { reads.load(ordering: .relaxed) }
+
+  public func overflow(storeBytes: Int) -> (any Error)? {
+    guard storeBytes + residentBytes > budget.overflowBytes,
+      let failure = state.withLock({ $0.unwrittenBytes > budget.cacheBytes ? $0.writeFailure : nil })
+    else { return nil }
+    let message =
+      "the data exceeds the memory budget of \(budget.bytes) bytes, and its value files can't be written "
+      + "(\(failure.message)): make room on the disk for the size of the data, or give the member more memory"
+    return PersistenceError(failure.code, message, path: failure.path).caused(by: failure)
+  }
 
   // MARK: Values
 
@@ -231,7 +242,7 @@ public final class ValueLog: ValueStore {
   func maintain() throws(PersistenceError) {
     try writer.withLock { _ throws(PersistenceError) in
       defer { state.withLock { publish($0) } }
-      state.withLock { $0.isWriteFailing = false }
+      state.withLock { $0.writeFailure = nil }
       try removeEmptyFiles()
       try writeUnwritten()
       try clean()
@@ -338,7 +349,7 @@ public final class ValueLog: ValueStore {
       try append(output, to: file.number, at: offset)
     } catch {
       // The next attempt overwrites whatever part of this one arrived.
-      state.withLock { $0.isWriteFailing = true }
+      state.withLock { $0.writeFailure = error }
       throw error
     }
     state.withLock { _ in
