@@ -28,6 +28,9 @@ public struct EtcdClientError: Error, Sendable, CustomStringConvertible {
     self.cause = cause
   }
 
+  /// Whether only the response was ``Code/refused``, as too large for the member's memory. Any writes were applied.
+  public var isResponseTooLarge: Bool { code == .refused && message.hasSuffix("any changes were applied") }
+
   /// The same text as ``message``.
   public var description: String { message }
 
@@ -121,6 +124,9 @@ extension EtcdClientError {
       case .compacted: .compacted
       case .futureRevision: .futureRevision
       case .leaseNotFound: .leaseNotFound
+      // The client makes these two statuses itself, in place of a response that it didn't get.
+      case .exhausted where message.contains("reports excessive load") || message.contains("compressed or too large"):
+        .outcomeUnknown
       case .exhausted, .refused: EtcdWire.EtcdError(text: message).map(Code.init) ?? .refused
       }
   }

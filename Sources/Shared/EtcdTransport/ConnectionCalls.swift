@@ -187,6 +187,13 @@ final class ConnectionCalls: GRPCClientDelegate {
     client.flush()
   }
 
+  /// A stream's reader has caught up. More may have arrived since it said so.
+  func resumeReceiving(_ tag: UInt64) {
+    guard let client, case .stream(let id, let stream) = calls[tag], !stream.isFull else { return }
+    client.handler.connection.setReceivePaused(false, on: id)
+    client.flush()
+  }
+
   func cancel(_ tag: UInt64) { end(tag, StoreError(.cancelled, "the call was cancelled")) }
 
   /// Gives up a call from this side.
@@ -216,9 +223,7 @@ final class ConnectionCalls: GRPCClientDelegate {
       call.answer = Array(message)
       calls[tag] = .unary(call)
     case .stream(_, let receiver):
-      if !receiver.deliver(Array(message)) {
-        end(tag, StoreError(.unknownOutcome, "the call's reader is too far behind"))
-      }
+      if !receiver.deliver(Array(message)) { client.handler.connection.setReceivePaused(true, on: stream) }
     case nil: break
     }
   }

@@ -13,9 +13,9 @@ public final class HTTP2Transport: CallTransport {
   public enum Limits {
     /// Bytes of one answer. A page of 500 large objects stays below this.
     public static let messageBytes = 512 << 20
-    /// Bytes of a stream's messages that wait for their reader; more ends the stream, which a watch
-    /// then opens again where it was.
-    public static let queuedStreamBytes = 128 << 20
+    /// Bytes of a stream's messages that wait for their reader; at this many the member is made to wait.
+    /// One HTTP/2 window, 2 MiB, may still arrive.
+    public static let queuedStreamBytes = 1 << 20
   }
 
   /// How connections to `https` endpoints are made.
@@ -207,8 +207,10 @@ final class HTTP2CallStream: CallStream {
   private let calls: NIOLoopBound<ConnectionCalls>
 
   private struct State {
-    var messages: [[UInt8]] = []
+    var messages: CircularBuffer<[UInt8]> = []
     var queuedBytes = 0
+    /// From `Limits.queuedStreamBytes` until the reader has taken half of that.
+    var isFull: Bool = false
     var end: Result<Void, StoreError>?
     var reader: CheckedContinuation<Result<[UInt8]?, StoreError>, Never>?
   }
@@ -232,16 +234,20 @@ final class HTTP2CallStream: CallStream {
   func next() async throws(StoreError) -> [UInt8]? {
     let result: Result<[UInt8]?, StoreError> = await withTaskCancellationHandler {
       await withCheckedContinuation { continuation in
+        var hasRoomAgain = false
         let ready: Result<[UInt8]?, StoreError>? = state.withLock { state in
           if !state.messages.isEmpty {
             let message = state.messages.removeFirst()
             state.queuedBytes -= message.count
+            hasRoomAgain = state.isFull && state.queuedBytes <= HTTP2Transport.Limits.queuedStreamBytes / 2
+            if hasRoomAgain { state.isFull = false }
             return .success(message)
           }
           if let end = state.end { return end.map { nil } }
           state.reader = continuation
           return nil
         }
+        if hasRoomAgain { loop.execute { [calls, tag] in calls.value.resumeReceiving(tag) } }
         if let ready { continuation.resume(returning: ready) }
       }
     } onCancel: {
@@ -259,23 +265,23 @@ final class HTTP2CallStream: CallStream {
     loop.execute { [calls, tag] in calls.value.finishSending(tag) }
   }
 
-  /// - Returns: false where the reader is too far behind.
+  var isFull: Bool { state.withLock { $0.isFull } }
+
+  /// - Returns: whether there is room for more.
   func deliver(_ message: [UInt8]) -> Bool {
-    let (accepted, reader) = state.withLock {
+    let (hasRoom, reader) = state.withLock {
       state -> (Bool, CheckedContinuation<Result<[UInt8]?, StoreError>, Never>?) in
       if let reader = state.reader {
         state.reader = nil
         return (true, reader)
       }
-      guard state.queuedBytes + message.count <= HTTP2Transport.Limits.queuedStreamBytes else {
-        return (false, nil)
-      }
       state.messages.append(message)
       state.queuedBytes += message.count
-      return (true, nil)
+      if state.queuedBytes >= HTTP2Transport.Limits.queuedStreamBytes { state.isFull = true }
+      return (!state.isFull, nil)
     }
     reader?.resume(returning: .success(message))
-    return accepted
+    return hasRoom
   }
 
   func finish(_ end: Result<Void, StoreError>) {

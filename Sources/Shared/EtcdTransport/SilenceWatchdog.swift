@@ -4,6 +4,8 @@ import Synchronization
 /// hold a watch for ever.
 final class SilenceWatchdog: Sendable {
   private let heardAnything = Atomic<Bool>(false)
+  /// A reader that is busy elsewhere hears nothing, however much the member sends.
+  private let isReaderWaiting: Atomic<Bool> = Atomic(true)
   private let cut = Atomic<Bool>(false)
   private let task: Mutex<Task<Void, Never>?> = Mutex(nil)
 
@@ -21,7 +23,7 @@ final class SilenceWatchdog: Sendable {
         var asked = false
         while (try? await Task.sleep(for: limit / 2)) != nil {
           guard let self else { return }
-          if self.heardAnything.exchange(false, ordering: .relaxed) {
+          if self.heardAnything.exchange(false, ordering: .relaxed) || !self.isReaderWaiting.load(ordering: .relaxed) {
             asked = false
           } else if asked {
             self.end(stream)
@@ -44,6 +46,12 @@ final class SilenceWatchdog: Sendable {
   /// cancelled.
   var hasCut: Bool { cut.load(ordering: .acquiring) }
 
-  func heard() { heardAnything.store(true, ordering: .relaxed) }
+  func beginWaiting() { isReaderWaiting.store(true, ordering: .relaxed) }
+
+  func heard() {
+    heardAnything.store(true, ordering: .relaxed)
+    isReaderWaiting.store(false, ordering: .relaxed)
+  }
+
   func stop() { task.withLock { $0?.cancel() } }
 }

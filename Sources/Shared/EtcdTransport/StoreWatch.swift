@@ -110,6 +110,7 @@ public struct StoreWatch: Sendable {
     let open: OpenStream
     if let stream { open = stream } else { open = try await self.open(until: deadline) }
     stream = open
+    open.watchdog.beginWaiting()
     do throws(StoreError) {
       guard let bytes = try await open.calls.next() else {
         throw StoreError(.unavailable, "the member ended the watch")

@@ -16,6 +16,7 @@ import TransportSecurity
 ///                                           │                    └─▶ HTTP2Endpoints ─┐
 ///                                           └─▶ HTTP/1.1 codec ─▶ HTTP1Endpoints ────┴─▶ Endpoints
 ///
+/// A `ClientSocket` takes the detector's place, and counts the connection's buffers.
 /// `Endpoints` are what is asked for without gRPC: health, metrics, and the JSON gateway to the same `ServerLoop`.
 ///
 /// Each event loop has one `ServerLoop`, which knows all connections of that loop and nothing of the
@@ -31,7 +32,7 @@ public final class EtcdListener: Sendable {
   private let logger: Logger
   private let passwords = PasswordWorker()
   private let connectionLog: ConnectionLog
-  private let held = HeldBytes(bound: EtcdServerLimits.heldBytes)
+  let memory: ClientMemory
   let gate: ServingGate
 
   private struct Channels {
@@ -58,11 +59,13 @@ public final class EtcdListener: Sendable {
     channels = Mutex(Channels())
     var loops: [ObjectIdentifier: NIOLoopBound<ServerLoop>] = [:]
     let passwords = passwords
+    let memory = ClientMemory(limit: settings.clientBufferBytes, eventLoops: Array(group.makeIterator()).count)
+    self.memory = memory
     for eventLoop in group.makeIterator() {
       let bound = eventLoop.submit {
         NIOLoopBound(
           ServerLoop(
-            eventLoop: eventLoop, front: front, settings: settings, passwords: passwords),
+            eventLoop: eventLoop, front: front, settings: settings, passwords: passwords, memory: memory),
           eventLoop: eventLoop)
       }
       loops[ObjectIdentifier(eventLoop)] = try await bound.get()
@@ -123,8 +126,9 @@ public final class EtcdListener: Sendable {
           isTrusted?(channel) ?? channel.eventLoop.makeSucceededFuture(true)
         }.flatMapThrowing { isTrusted in
           if !isTrusted { try self.registerGuest(channel) }
+          if configure != nil { try channel.pipeline.syncOperations.addHandler(ClientSocket.BeforeTLS()) }
           try configure?(channel)
-          try self.prepare(channel, service, isGuest: !isTrusted)
+          try self.prepare(channel, service, isGuest: !isTrusted, usesTLS: configure != nil)
         }
       }
     let listener: any Channel
@@ -204,6 +208,7 @@ public final class EtcdListener: Sendable {
     return EventLoopFuture.whenAllSucceed(parts, on: group.any()).map { parts in
       var sum = LoopMetrics()
       for part in parts { sum.add(part) }
+      sum.clientBufferBytes = self.memory.held.count
       return sum
     }
   }
@@ -232,7 +237,10 @@ public final class EtcdListener: Sendable {
     if guests > settings.maximumConnections - reserved { throw ChannelError.ioOnClosedChannel }
   }
 
-  private func prepare(_ channel: any Channel, _ service: Service, isGuest: Bool) throws {
+  private func prepare(_ channel: any Channel, _ service: Service, isGuest: Bool, usesTLS: Bool) throws {
+    // Unix sockets and some sandboxes' kernels lack the option.
+    try? channel.syncOptions?.setOption(
+      .tcpOption(NIOBSDSocket.Option(rawValue: TCP_NOTSENT_LOWAT)), value: .init(clamping: memory.unsentKernelBytes))
     // Whoever connects and says nothing would otherwise hold a descriptor for good.
     let timeout = channel.eventLoop.scheduleTask(
       in: .nanoseconds(Int64(EtcdServerLimits.firstBytesTimeout.wholeNanoseconds))
@@ -247,9 +255,12 @@ public final class EtcdListener: Sendable {
       timeout.cancel()
       return detected == .http2 && service.hasGRPC ? gate.opening : nil
     } install: { channel, detected in
+      let (loop, peer) = (try self.loop(of: channel), channel.remoteAddress)
+      let socket = ClientSocket(pacer: loop.pacer, usesTLS: usesTLS) { self.connectionLog.ended(peer, $0) }
+      try channel.pipeline.syncOperations.addHandler(socket)
       let endpoints = Endpoints(
-        server: self, front: self.front, loop: try self.loop(of: channel), isForMetrics: service == .metrics,
-        isGuest: isGuest)
+        server: self, front: self.front, loop: loop, isForMetrics: service == .metrics, isGuest: isGuest, socket: socket
+      )
       switch detected {
       case .http2: try self.installHTTP2(channel, service, endpoints)
       case .http1 where service.hasHTTP: try self.installHTTP1(channel, endpoints)
@@ -271,7 +282,8 @@ public final class EtcdListener: Sendable {
       service.hasGRPC
       ? makeGRPCHandler(channel, service, endpoints)
       : endpoints.loop.makeHandler(HTTP2Endpoints(endpoints))
-    handler.held = held
+    handler.held = memory.held
+    endpoints.socket?.http2 = handler
     try channel.pipeline.syncOperations.addHandler(handler)
   }
 
@@ -283,6 +295,7 @@ public final class EtcdListener: Sendable {
     let bound = NIOLoopBound(loop, eventLoop: channel.eventLoop)
     channel.closeFuture.whenComplete { _ in bound.value.responder.metrics.connections -= 1 }
     let (connection, handler) = loop.makeConnection(isGuest: endpoints.isGuest)
+    connection.socket = endpoints.socket
     if service.hasHTTP { connection.plainHTTP = HTTP2Endpoints(endpoints) }
     let peer = channel.remoteAddress
     connection.onFailure = { [connectionLog] in connectionLog.ended(peer, "\($0)") }

@@ -22,6 +22,8 @@ public struct EtcdServerSettings: Sendable {
   public var maximumStreams = HTTP2Limits().maxConcurrentStreams
   /// Connections at once, over all ports; more are closed as they are accepted.
   public var maximumConnections = Int.max
+  /// Bytes held for all clients together, of responses that they don't read and requests that they don't finish.
+  public var clientBufferBytes: Int = 1 << 30
   /// `--grpc-keepalive-min-time`: how often a client may PING.
   public var minimumPingInterval = Duration.seconds(5)
   /// `--grpc-keepalive-interval`: silence after which a client is PINGed.
@@ -72,7 +74,7 @@ enum EtcdServerLimits {
   /// their own deadlines exactly; ours only free what they left behind.
   static let housekeepingInterval = Duration.milliseconds(500)
   /// Bytes waiting on a watch stream above which its watchers leave the writer and catch up later, from
-  /// a view, at the client's pace.
+  /// a view, at the client's pace. Like the other streams' queues, only while `ClientMemory` is ample.
   static let watchQueueBytes = 4 << 20
   /// How long steps of long work are done before the sockets are looked at, and how long they then wait: longer than the
   /// event loop takes for what it has to do between.
@@ -118,10 +120,25 @@ enum EtcdServerLimits {
   static let loginAttempts = 3
   /// Messages of a watch stream that wait for the member to learn of the stream's login.
   static let heldMessages = 1_000
-  /// Bytes held for all clients together, of answers that they don't read and requests that they don't finish:
-  /// beyond, the connections that hold most of them end. Some thirty answers of the largest keys there are, and
-  /// room beside the data on the smallest machine that anyone should run a store on.
-  static let heldBytes = 1 << 30
+  /// Streams are cut no finer, and a response of this size never waits for memory: its call costs about as much.
+  static let leastPieceBytes: Int = 4 << 10
+  /// A piece that is sent although `ClientMemory` is full, since a healthy client's socket takes it at once.
+  static let smallPieceBytes: Int = 16 << 10
+  /// One write to a socket: below the channel's high-water mark, and more than `HTTP2Limits.bulkTarget`.
+  static let socketWriteBytes: Int = 256 << 10
+  /// Bytes of small writes after which the channel is asked whether the socket took them. Asking is slow.
+  static let uncheckedWriteBytes: Int = 8 << 10
+  /// Bytes held for a connection with a full socket, above which its requests are not read.
+  static let unreadBytesToPauseReads: Int = 1 << 20
+  /// Housekeeping intervals without progress after which a connection counts as stalled: two seconds.
+  static let stallChecks: Int = 4
+  /// How often calls that wait for memory try again, and how many: most take their memory only in a later step.
+  static let memoryRetryInterval: TimeAmount = .milliseconds(2)
+  static let memoryRetryCalls: Int = 16
+  /// Bytes of the reads that wait for memory on one event loop, each with 512 for its call. More are refused.
+  static let postponedReadBytes: Int = 4 << 20
+  /// Steps of catching up that read value files at once. Their events are not counted until they are sent.
+  static let catchUpFileSteps: Int = 8
   /// Guests leave a quarter of the quota and half of the connections to trusted clients.
   static let reservedQuotaDivisor: UInt64 = 4
   static let reservedConnectionsDivisor: Int = 2

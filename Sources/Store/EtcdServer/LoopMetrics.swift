@@ -20,6 +20,8 @@ struct LoopMetrics: Sendable {
   var receivedBytes: UInt64 = 0
   var sentBytes: UInt64 = 0
   var connections = 0
+  /// Of all loops, and only in their sum.
+  var clientBufferBytes: Int = 0
   var watchStreams = 0
   var watchers = 0
   /// Watchers that are reading the past, or wait until their clients have read.

@@ -70,6 +70,8 @@ enum MetricsPage {
       "etcd_server_quota_backend_bytes", "Storage quota in bytes; -1 for no limit.",
       status.quotaBytes.map(Int64.init(clamping:)) ?? -1)
     if let memory = status.memory { page.add(memory) }
+    page.gauge(
+      "martlet_client_buffer_bytes", "Memory of unread responses and unfinished requests.", sums.clientBufferBytes)
     page.labelled(
       "etcd_debugging_server_alarms", "gauge", "The alarms that are raised.",
       status.alarms.map { ("alarm_type=\"\($0.kind.name)\",server_id=\"\($0.member)\"", 1) })

@@ -29,6 +29,7 @@ final class ServerLoop {
   let settings: EtcdServerSettings
   let sink: LoopSink
   let responder: Responder
+  let pacer: SendPacer
   let backgroundJobs: BackgroundJobs
   // `GuestGate` calls these three, too.
   let watches: WatchService
@@ -57,13 +58,19 @@ final class ServerLoop {
   /// The output buffer that this loop's connections share.
   private let answerSpace = ByteSink.Spare()
 
-  init(eventLoop: any EventLoop, front: any ReplicaFront, settings: EtcdServerSettings, passwords: PasswordWorker) {
-    let context = LoopContext(eventLoop: eventLoop, front: front, settings: settings)
+  /// - Parameter memory: shared with the server's other loops; nil if there are none.
+  init(
+    eventLoop: any EventLoop, front: any ReplicaFront, settings: EtcdServerSettings, passwords: PasswordWorker,
+    memory: ClientMemory? = nil
+  ) {
+    let memory = memory ?? ClientMemory(limit: settings.clientBufferBytes)
+    let context = LoopContext(eventLoop: eventLoop, front: front, settings: settings, memory: memory)
     self.eventLoop = eventLoop
     self.front = front
     self.settings = settings
     sink = context.sink
     responder = context.responder
+    pacer = context.pacer
     backgroundJobs = context.backgroundJobs
     proposals = context.proposals
     replica = context.replica
@@ -82,6 +89,7 @@ final class ServerLoop {
 
     context.tick.onEnd = { [weak self] in self?.endTick() }
     responder.onStreamEnd = { [weak self] in self?.removeStream($0) }
+    pacer.onRoom = { [weak self] in self?.resume($0) }
     sink.attach(NIOLoopBound(self, eventLoop: eventLoop))
   }
 
@@ -229,6 +237,7 @@ final class ServerLoop {
     proposals.expire(at: now)
     coordination.expire(at: now)
     kv.largeReads.expire(at: now)
+    pacer.keepHouse()
     for call in requireLeaderStreams.takeExpired(front.status, electionTimeout: settings.electionTimeout, now: now) {
       responder.fail(call, EtcdError.noLeader)
     }
@@ -343,7 +352,10 @@ extension ServerLoop: GRPCServerDelegate {
   }
 
   func grpc(_ connection: GRPCServerConnection, writable stream: StreamID, method: Int) {
-    guard let call = Call(connection, stream, methodNumber: method) else { return }
+    if let call = Call(connection, stream, methodNumber: method) { resume(call) }
+  }
+
+  private func resume(_ call: Call) {
     switch call.method.service {
     case .kv: kv.largeReads.writable(call)
     case .watch: watches.writable(call)

@@ -123,6 +123,7 @@ public struct MemberServer {
     var settings = EtcdServerSettings()
     // The log, snapshots and other members need files, too, whatever clients do. The reserve is etcd's.
     settings.maximumConnections = max(OpenFiles.raiseLimit() - 150, 16)
+    if let budget = configuration.memory.budget { settings.clientBufferBytes = budget.clientBytes }
     settings.releaseMemory = Allocator.release
     settings.name = configuration.replica.name
     settings.clientURLs = configuration.replica.clientURLs

@@ -55,13 +55,13 @@ final class WireClient: GRPCClientDelegate, @unchecked Sendable {
   private var calls: [UInt64: AsyncThrowingStream<[UInt8], any Error>.Continuation] = [:]
   private var nextTag: UInt64 = 0
 
-  init(port: Int) async throws {
+  init(port: Int, limits: HTTP2Limits = HTTP2Limits()) async throws {
     channel = try await ClientBootstrap(group: group)
       .channelInitializer { channel in
         channel.eventLoop.makeCompletedFuture {
           let connection = GRPCClientConnection(authority: "localhost", delegate: self)
           self.connection = connection
-          try channel.pipeline.syncOperations.addHandler(connection.makeHandler())
+          try channel.pipeline.syncOperations.addHandler(connection.makeHandler(limits: limits))
         }
       }
       .connect(host: "127.0.0.1", port: port).get()

@@ -56,6 +56,14 @@ extension HTTP2Connection {
     giveBackWindow(slot, bytes)
   }
 
+  /// While a stream is paused, its peer can send the rest of its window and no more. Other streams go on.
+  public func setReceivePaused(_ isPaused: Bool, on stream: StreamID) {
+    let slot = streams.find(stream.rawValue)
+    guard slot >= 0, !streams.slots[slot].receiveClosed, phase == .open else { return }
+    streams.slots[slot].isReceivePaused = isPaused
+    giveBackWindow(slot, 0)
+  }
+
   /// The connection's window opens as DATA arrives, whatever becomes of its stream.
   @inline(__always)
   func giveBackConnectionWindow(_ bytes: Int) {
@@ -71,7 +79,7 @@ extension HTTP2Connection {
   func giveBackWindow(_ slot: Int, _ bytes: Int) {
     streams.slots[slot].unannounced &+= bytes
     let unannounced = streams.slots[slot].unannounced
-    if unannounced >= limits.streamReceiveWindow / 2 {
+    if unannounced >= limits.streamReceiveWindow / 2, !streams.slots[slot].isReceivePaused {
       writeWindowUpdate(streams.slots[slot].id, unannounced)
       streams.slots[slot].receiveWindow += unannounced
       streams.slots[slot].unannounced = 0
@@ -90,7 +98,7 @@ extension HTTP2Connection {
   }
 
   /// How full the output gets with what is longer than a frame, in bytes.
-  var bulkTarget: Int { min(limits.bulkTarget, limits.outputTarget) }
+  var bulkTarget: Int { min(limits.bulkTarget, limits.outputTarget, pumpLimit) }
 
   /// Moves queued bytes to the output, a frame of each waiting stream in turn, as far as the windows
   /// and `limits.bulkTarget` allow. The glue calls it after it has sent the output.
@@ -102,7 +110,8 @@ extension HTTP2Connection {
       var progressed = false
       for (turn, id) in ready.enumerated() {
         if output.count >= bulkTarget {
-          next.append(contentsOf: ready[turn...])
+          // Those that had no turn are first in the next round.
+          next.insert(contentsOf: ready[turn...], at: 0)
           break
         }
         let slot = streams.find(id)
@@ -123,7 +132,7 @@ extension HTTP2Connection {
       return false
     }
     if queue.count > 0 {
-      let room = min(sendWindow, streams.slots[slot].sendWindow, peerMaxFrameSize, queue.count)
+      let room = min(sendWindow, streams.slots[slot].sendWindow, peerMaxFrameSize, min(queue.count, pumpLimit))
       if room <= 0 {
         // Out of its own window, it leaves the line until an update; out of the connection's, it stays.
         let waitsForConnection = streams.slots[slot].sendWindow > 0
@@ -136,7 +145,9 @@ extension HTTP2Connection {
         stream: streams.slots[slot].id
       ).write(to: output.reserve(FrameHeader.size))
       output.advance(FrameHeader.size)
+      queueMemory -= queue.ownBytes
       queue.take(room, into: output)
+      queueMemory += queue.ownBytes
       sendWindow -= room
       streams.slots[slot].sendWindow -= room
       queuedBytes -= room

@@ -26,6 +26,8 @@ extension HTTP2Connection {
     }
     invariant(open == streams.count, "\(open) streams, but \(streams.count) are counted")
     invariant(queued == queuedBytes, "\(queued) bytes wait, but \(queuedBytes) are counted")
+    let memory = streams.slots.reduce(0) { $0 + ($1.queue?.ownBytes ?? 0) }
+    invariant(memory == queueMemory, "queues hold \(memory) bytes, but \(queueMemory) are counted")
     invariant(phase == .failed || sendWindow >= 0, "more was sent than the connection's window")
     invariant(
       phase == .failed || receiveWindow >= 0, "more was taken than the connection's window")

@@ -134,6 +134,12 @@ extension HTTP2Connection {
     return true
   }
 
+  /// Queues a piece of the body that other streams send too. It leaves with the next `pump`.
+  public func sendData(_ stream: StreamID, shared: SharedBytes) {
+    guard let (slot, _) = begin(stream, UnsafeRawBufferPointer(start: nil, count: 0), endStream: false) else { return }
+    enqueue(slot, shared.bytes.count) { $0.append(shared) }
+  }
+
   /// Sends what may leave now. Nil if the stream is gone or ended; else how much of a piece was sent of which the rest
   /// must wait, nil if there is no rest.
   private func begin(
@@ -263,6 +269,7 @@ extension HTTP2Connection {
 
   func removeStream(_ slot: Int) {
     queuedBytes -= streams.slots[slot].queue?.count ?? 0
+    queueMemory -= streams.slots[slot].queue?.ownBytes ?? 0
     streams.remove(streams.slots[slot].id)
   }
 
@@ -271,7 +278,9 @@ extension HTTP2Connection {
   private func enqueue(_ slot: Int, _ count: Int, _ append: (SendQueue) -> Void) {
     let queue = streams.slots[slot].queue ?? SendQueue()
     streams.slots[slot].queue = queue
+    queueMemory -= queue.ownBytes
     append(queue)
+    queueMemory += queue.ownBytes
     queuedBytes += count
     markReady(slot)
     if queuedBytes + output.count > limits.maxQueuedBytes {

@@ -137,6 +137,10 @@ public final class HTTP2Connection {
   var ready: [UInt32] = []
   /// Bytes queued on all streams.
   public internal(set) var queuedBytes = 0
+  /// The memory of those queues, without `SharedBytes`.
+  public internal(set) var queueMemory: Int = 0
+  /// About how many queued bytes move to the output at a time, if fewer than `limits.bulkTarget`. Positive.
+  public var pumpLimit: Int = .max
   /// Bytes of header blocks and messages whose end hasn't come. The user of the connection keeps the latter and counts
   /// them here.
   public var unfinishedBytes = 0
@@ -221,6 +225,12 @@ public final class HTTP2Connection {
   public func queuedBytes(on stream: StreamID) -> Int {
     let slot = streams.find(stream.rawValue)
     return slot < 0 ? 0 : streams.slots[slot].queue?.count ?? 0
+  }
+
+  /// Bytes of DATA that the peer's windows allow on the stream now.
+  public func sendWindow(on stream: StreamID) -> Int {
+    let slot = streams.find(stream.rawValue)
+    return slot < 0 ? 0 : max(0, min(sendWindow, streams.slots[slot].sendWindow))
   }
 
   /// Whether the stream is known: neither reset nor ended on both sides.

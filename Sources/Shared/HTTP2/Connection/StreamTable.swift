@@ -133,6 +133,8 @@ struct HTTP2Stream {
   var headReceived = false
   /// In the list of streams that have something to send and a window for it.
   var isReady = false
+  /// The peer gets no window back for now.
+  var isReceivePaused: Bool = false
 
   init(id: UInt32, sendWindow: Int, receiveWindow: Int) {
     self.id = id
@@ -143,10 +145,17 @@ struct HTTP2Stream {
 
 /// What one stream could not send yet: chunks of DATA, then perhaps trailers.
 final class SendQueue {
-  private var chunks: [[UInt8]] = []
+  private struct Chunk {
+    var bytes: [UInt8] = []
+    var shared: SharedBytes?
+  }
+
+  private var chunks: [Chunk] = []
   private var firstChunk = 0
   private var offset = 0
   private(set) var count = 0
+  /// The part of `count` that is in `SharedBytes`.
+  private var sharedCount: Int = 0
   var trailers: HeaderTemplate?
 
   /// Small pieces are collected in chunks of this size.
@@ -155,12 +164,12 @@ final class SendQueue {
   func append(_ bytes: UnsafeRawBufferPointer) {
     if bytes.isEmpty { return }
     count += bytes.count
-    if let last = chunks.indices.last, last >= firstChunk,
-      chunks[last].count + bytes.count <= Self.chunkSize
+    if let last = chunks.indices.last, last >= firstChunk, chunks[last].shared == nil,
+      chunks[last].bytes.count + bytes.count <= Self.chunkSize
     {
-      chunks[last].append(contentsOf: bytes)
+      chunks[last].bytes.append(contentsOf: bytes)
     } else {
-      chunks.append(Array(bytes))
+      chunks.append(Chunk(bytes: Array(bytes)))
     }
   }
 
@@ -173,22 +182,32 @@ final class SendQueue {
     invariant(start == 0 || chunks.isEmpty, "a piece was begun while others waited")
     if start > 0 { offset = start }
     count += bytes.count - start
-    chunks.append(bytes)
+    chunks.append(Chunk(bytes: bytes))
   }
+
+  func append(_ shared: SharedBytes) {
+    count += shared.bytes.count
+    sharedCount += shared.bytes.count
+    chunks.append(Chunk(bytes: shared.bytes, shared: shared))
+  }
+
+  /// Memory that this queue alone holds. A chunk stays whole until its last byte is sent.
+  var ownBytes: Int { count - sharedCount + (offset > 0 && chunks[firstChunk].shared == nil ? offset : 0) }
 
   /// Hands over `wanted` bytes, at most `count`, to `sink`.
   func take(_ wanted: Int, into sink: ByteSink) {
     var left = wanted
     while left > 0, firstChunk < chunks.count {
-      let piece = min(left, chunks[firstChunk].count - offset)
-      chunks[firstChunk].withUnsafeBytes {
+      let piece = min(left, chunks[firstChunk].bytes.count - offset)
+      chunks[firstChunk].bytes.withUnsafeBytes {
         sink.append(UnsafeRawBufferPointer(rebasing: $0[offset..<(offset + piece)]))
       }
       offset += piece
       left -= piece
       count -= piece
-      if offset == chunks[firstChunk].count {
-        chunks[firstChunk] = []
+      if chunks[firstChunk].shared != nil { sharedCount -= piece }
+      if offset == chunks[firstChunk].bytes.count {
+        chunks[firstChunk] = Chunk()
         firstChunk += 1
         offset = 0
       }

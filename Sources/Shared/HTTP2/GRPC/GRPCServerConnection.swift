@@ -67,9 +67,16 @@ public protocol LocalCallSink: AnyObject {
   func isOpen(_ stream: StreamID) -> Bool
   /// Bytes of a call's answers that nobody has taken yet.
   func queuedBytes(on stream: StreamID) -> Int
+  /// Bytes of further answers that the caller's flow control allows.
+  func sendWindow(on stream: StreamID) -> Int
   func received(_ message: [UInt8], on stream: StreamID)
   /// The call is over; nothing more comes of it.
   func finished(_ status: GRPCStatus, on stream: StreamID)
+}
+
+extension LocalCallSink {
+  /// Without flow control.
+  public func sendWindow(on stream: StreamID) -> Int { .max }
 }
 
 extension GRPCServerDelegate {
@@ -98,6 +105,8 @@ public final class GRPCServerConnection: HTTP2Delegate {
   public var isFlushPending = false
   /// For the delegate: the name that the peer's certificate vouches for, if there is one.
   public var peerName: [UInt8]?
+  /// For the delegate: its own state of the socket that carries the calls.
+  public var socket: AnyObject?
   /// For calls made in this process: who takes the answers. Nil for HTTP/2.
   private weak var local: (any LocalCallSink)?
   private let isLocal: Bool
@@ -281,6 +290,9 @@ public final class GRPCServerConnection: HTTP2Delegate {
   /// The same without a copy of what has to wait for the client.
   public func send(_ stream: StreamID, part: [UInt8]) { handler.connection.sendData(stream, part) }
 
+  /// The same for bytes that other calls send too.
+  public func send(_ stream: StreamID, part: SharedBytes) { handler.connection.sendData(stream, shared: part) }
+
   /// Ends a call in the middle of a message.
   public func abort(_ stream: StreamID) {
     if !isLocal { handler.connection.reset(stream, .cancel) }
@@ -328,6 +340,11 @@ public final class GRPCServerConnection: HTTP2Delegate {
   /// Bytes that wait on the stream for the client to read.
   public func queuedBytes(on stream: StreamID) -> Int {
     isLocal ? local?.queuedBytes(on: stream) ?? 0 : handler.connection.queuedBytes(on: stream)
+  }
+
+  /// Bytes that the client's flow control allows on the stream now.
+  public func sendWindow(on stream: StreamID) -> Int {
+    isLocal ? local?.sendWindow(on: stream) ?? 0 : handler.connection.sendWindow(on: stream)
   }
 
   /// When the bytes came that the call at hand was read from, by the clock of `NIODeadline`.

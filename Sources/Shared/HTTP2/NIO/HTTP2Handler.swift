@@ -71,7 +71,9 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
   /// Where this connection accounts for what it holds, with all others of its server; nil to account nowhere.
   public var held: HeldBytes?
   /// What it has accounted for.
-  private var accounted = 0
+  public private(set) var accounted = 0
+  /// Set by a handler nearer to the socket while it takes no more writes. It calls `flush` when it has cleared this.
+  public var isWritePaused: Bool = false
   /// How many answers to `HTTP2Connection.ping` have come.
   public private(set) var pongs = 0
   /// Whether a request has begun in this burst.
@@ -359,7 +361,7 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
   public func flush() {
     guard !isInBurst, let context else { return }
     // A write may complete at once and let waiting streams go on, whose users may write more.
-    while context.channel.isWritable {
+    while context.channel.isWritable, !isWritePaused {
       connection.pump()
       if connection.output.isEmpty {
         guard let event = connection.takePendingEvent() else { break }
@@ -375,11 +377,16 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
     if connection.isFailed { close() } else if connection.isDrained { part() }
   }
 
+  /// Tells `held` of what was sent, ahead of the next `flush`.
+  public func account() {
+    if let context { account(context) }
+  }
+
   /// Tells `held` what this connection holds, and ends it if that is too much.
   private func account(_ context: ChannelHandlerContext) {
     guard let held, self.context != nil else { return }
     var own =
-      connection.queuedBytes &+ connection.output.count &+ connection.unfinishedBytes
+      connection.queueMemory &+ connection.output.count &+ connection.unfinishedBytes
       &+ partial.readableBytes
     if !context.channel.isWritable {
       // What the socket doesn't take.

@@ -16,9 +16,11 @@ public final class HeldBytes: Sendable {
   public let share: Int
   private let total = Atomic<Int>(0)
 
-  public init(bound: Int) {
+  public convenience init(bound: Int) { self.init(bound: bound, share: max(bound / 256, 1)) }
+
+  public init(bound: Int, share: Int) {
     self.bound = bound
-    share = max(bound / 256, 1)
+    self.share = share
   }
 
   /// Bytes that are held now.
@@ -27,7 +29,7 @@ public final class HeldBytes: Sendable {
   /// A connection holds so many bytes more, or less.
   ///
   /// - Returns: whether all together hold more than they may.
-  func change(by difference: Int) -> Bool {
+  public func change(by difference: Int) -> Bool {
     total.wrappingAdd(difference, ordering: .relaxed).newValue > bound
   }
 }

@@ -7,6 +7,8 @@ protocol EndpointExchange: AnyObject {
   var request: HTTPRequestHead { get }
   /// Bytes of the response that the client hasn't taken yet.
   var queuedBytes: Int { get }
+  /// Bytes that the client's flow control allows now.
+  var sendWindow: Int { get }
   /// Called when the client has taken all that was written.
   var caughtUp: (() -> Void)? { get set }
   /// Sends a whole response.
@@ -15,4 +17,9 @@ protocol EndpointExchange: AnyObject {
   func begin(_ headers: HTTPHeaders)
   func write(_ bytes: [UInt8])
   func end()
+}
+
+extension EndpointExchange {
+  /// Only HTTP/2 has windows.
+  var sendWindow: Int { .max }
 }

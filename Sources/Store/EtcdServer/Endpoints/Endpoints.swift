@@ -19,6 +19,7 @@ struct Endpoints {
   let isForMetrics: Bool
   /// Whether the connection is a guest's.
   var isGuest: Bool = false
+  var socket: ClientSocket?
 
   /// Bytes of the largest request body taken: JSON's base 64 takes a third more than the bytes, and names some more.
   var largestBody: Int { 2 * loop.settings.maxRequestBytes + EtcdServerLimits.httpBodyBytes }

@@ -58,7 +58,6 @@ final class HTTP1Endpoints: ChannelInboundHandler, RemovableChannelHandler {
     switch unwrapInboundIn(data) {
     case .head(let head):
       request = head
-      body.removeAll(keepingCapacity: body.capacity <= 64 << 10)
       isTooLarge = false
       // Who has much to send may wait to be told that it is wanted.
       if head.headers.first(name: "expect")?.lowercased() == "100-continue" {
@@ -70,8 +69,10 @@ final class HTTP1Endpoints: ChannelInboundHandler, RemovableChannelHandler {
         isTooLarge = true
         body = []
       }
-      if !isTooLarge { body.append(contentsOf: bytes.readableBytesView) }
+      if isTooLarge { endpoints.socket?.finishRequest() } else { body.append(contentsOf: bytes.readableBytesView) }
     case .end:
+      let body = Swift.exchange(&self.body, with: [])
+      endpoints.socket?.finishRequest()
       awaitRequest(context)
       guard let request else { return }
       self.request = nil

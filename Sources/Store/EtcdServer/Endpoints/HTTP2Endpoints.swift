@@ -107,6 +107,7 @@ private final class HTTP2Exchange: EndpointExchange {
   }
 
   var queuedBytes: Int { handler.connection.queuedBytes(on: stream) }
+  var sendWindow: Int { handler.connection.sendWindow(on: stream) }
 
   func respond(_ status: HTTPResponseStatus, _ headers: HTTPHeaders, _ body: [UInt8]) {
     var headers = headers

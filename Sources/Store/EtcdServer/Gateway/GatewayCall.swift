@@ -45,6 +45,7 @@ final class GatewayCall: LocalCallSink {
     self.route = route
     connection = GRPCServerConnection(
       local: self, router: EtcdMethod.router, delegate: services, maxMessageSize: loop.settings.maxRequestBytes)
+    connection.socket = endpoints.socket
     exchange.caughtUp = { [weak self] in self?.clientCaughtUp() }
   }
 
@@ -134,6 +135,9 @@ final class GatewayCall: LocalCallSink {
   func isOpen(_ stream: StreamID) -> Bool { isBusy }
 
   func queuedBytes(on stream: StreamID) -> Int { exchange.queuedBytes }
+
+  /// JSON takes about twice the bytes.
+  func sendWindow(on stream: StreamID) -> Int { exchange.sendWindow / 2 }
 
   private func clientCaughtUp() {
     if isBusy { services.grpc(connection, writable: stream, method: route.method.rawValue) }

@@ -27,8 +27,6 @@ extension Endpoints {
       upgradePipelineHandler: { channel, request in
         channel.eventLoop.makeCompletedFuture {
           guard let route = Self.stream(for: request) else { throw NIOWebSocketUpgradeError.unsupportedWebSocketTarget }
-          // Who doesn't read answers isn't read either: each ping and request has one.
-          try channel.pipeline.syncOperations.addHandler(BackPressureHandler())
           try channel.pipeline.syncOperations.addHandler(WebSocketStream(request, route, bound.value))
         }
       })
@@ -49,6 +47,7 @@ final class WebSocketStream: ChannelInboundHandler, EndpointExchange {
   let request: HTTPRequestHead
   private(set) var queuedBytes = 0
   var caughtUp: (() -> Void)?
+  private let socket: ClientSocket?
   private var inbox: WebSocketInbox
   private var context: ChannelHandlerContext?
   /// Let go of when the connection ends, since it holds this object.
@@ -60,6 +59,7 @@ final class WebSocketStream: ChannelInboundHandler, EndpointExchange {
 
   init(_ request: HTTPRequestHead, _ route: GatewayRoute, _ endpoints: Endpoints) {
     self.request = request
+    socket = endpoints.socket
     inbox = WebSocketInbox(largestMessage: endpoints.largestBody)
     call = GatewayCall(route, self, endpoints, isOpenEnded: true)
   }
@@ -94,7 +94,9 @@ final class WebSocketStream: ChannelInboundHandler, EndpointExchange {
 
   func channelRead(context: ChannelHandlerContext, data: NIOAny) {
     if isClosing { return }
-    switch inbox.take(unwrapInboundIn(data)) {
+    let frame = unwrapInboundIn(data)
+    if frame.fin { socket?.finishRequest() }
+    switch inbox.take(frame) {
     case .message(let message)?:
       if hasStarted {
         call?.take(message)

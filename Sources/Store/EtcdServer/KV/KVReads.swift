@@ -15,6 +15,7 @@ final class KVReads {
   private let front: any ReplicaFront
   private let sink: LoopSink
   private let responder: Responder
+  private let pacer: SendPacer
   private let tick: EventLoopTick
   private let authenticator: Authenticator
   private let largeReads: LargeReads
@@ -40,6 +41,7 @@ final class KVReads {
     front = context.front
     sink = context.sink
     responder = context.responder
+    pacer = context.pacer
     tick = context.tick
     authenticator = context.authenticator
     self.largeReads = largeReads
@@ -147,7 +149,7 @@ final class KVReads {
       guard try view.range(request, into: &body, byteLimit: EtcdServerLimits.rangePartBytes, readsFiles: false) else {
         return try largeReads.answer(request, for: call, from: view, term)
       }
-      responder.respond(call, view.revision, term, body: body)
+      guard respond(call, view, term) else { return largeReads.postpone(request.encoded(), call, view, term) }
       answered.ranges &+= 1
     } catch {
       if error == .valueUnavailable { return largeReads.answerFromFiles(request, for: call, from: view, term) }
@@ -164,13 +166,23 @@ final class KVReads {
       guard try view.transaction(request, into: &body, byteLimit: limit, readsFiles: false) else {
         return largeReads.answerInBackground(request, for: call, from: view, term)
       }
-      responder.respond(call, view.revision, term, body: body)
+      guard respond(call, view, term) else { return largeReads.postpone(request.encoded(), call, view, term) }
       answered.transactions &+= 1
     } catch {
       if error == .valueUnavailable { return largeReads.answerFromFiles(request, for: call, from: view, term) }
       answered.failedTransactions &+= 1
       responder.fail(call, GRPCStatus(error))
     }
+  }
+
+  /// Sends `body`; false if there is no memory for it now.
+  @inline(__always)
+  private func respond(_ call: Call, _ view: StoreView, _ term: Term) -> Bool {
+    let isPaced = body.count > EtcdServerLimits.leastPieceBytes
+    if isPaced, !pacer.admits(body.count, for: call) { return false }
+    responder.respond(call, view.revision, term, body: body)
+    if isPaced { pacer.didSend(on: call) }
+    return true
   }
 
   // MARK: Metrics

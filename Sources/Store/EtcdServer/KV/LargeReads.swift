@@ -26,6 +26,7 @@ final class LargeReads {
     var lastProgress = Instant.now
     /// The next step waits in `LongWork`, or its piece is being read.
     var isScheduled = false
+    var isSending: Bool = false
     /// The message of a Range has begun.
     var hasBegun = false
     /// The next piece, if `FileReads` has made it.
@@ -39,19 +40,33 @@ final class LargeReads {
     }
   }
 
+  /// A read whose response is one piece, and waits for memory.
+  private struct Postponed {
+    let request: [UInt8]
+    let call: Call
+    let view: StoreView
+    let term: Term
+    let since: Instant = .now
+    var cost: Int { request.count + 512 }
+  }
+
   private let eventLoop: any EventLoop
   private let responder: Responder
+  private let pacer: SendPacer
   private let fileReads: FileReads
   private let longWork: LongWork
   private let backgroundJobs: BackgroundJobs
   /// A transfer goes on only while it is in here.
   private var transfers: [StreamKey: Transfer] = [:]
+  private var postponed: [StreamKey: Postponed] = [:]
+  private var postponedBytes: Int = 0
   /// The buffer that parts of a Range are encoded into.
   private var part: [UInt8] = []
 
   init(_ context: LoopContext) {
     eventLoop = context.eventLoop
     responder = context.responder
+    pacer = context.pacer
     fileReads = FileReads(eventLoop: eventLoop)
     longWork = context.longWork
     backgroundJobs = context.backgroundJobs
@@ -70,6 +85,8 @@ final class LargeReads {
     guard try view.range(request, into: &whole, byteLimit: limit, readsFiles: false) else {
       return answerInBackground(request, for: call, from: view, term)
     }
+    guard pacer.admits(whole.count, for: call) else { return postpone(request.encoded(), call, view, term) }
+    defer { pacer.didSend(on: call) }
     send(piece: whole, isLast: true, call, view, term)
     responder.finish(call)
   }
@@ -89,9 +106,17 @@ final class LargeReads {
 
   private func answerInBackground(_ request: [UInt8], for call: Call, from view: StoreView, _ term: Term) {
     let (method, eventLoop) = (call.method, eventLoop)
+    // Asked again before the job starts and when it is done.
+    let proceeds = { [self] () -> Bool in
+      guard call.isOpen else { return false }
+      guard pacer.memory.isFull else { return true }
+      postpone(request, call, view, term)
+      return false
+    }
+    guard proceeds() else { return }
     backgroundJobs.run(
       BackgroundJob(
-        isWanted: { call.isOpen },
+        isWanted: proceeds,
         // When too many jobs wait, the event loop does the next one itself.
         make: { try view.answer(method, request, byteLimit: .max, readsFiles: !eventLoop.inEventLoop) ?? [] },
         done: { self.send($0, to: call, view.revision, term) }))
@@ -99,18 +124,43 @@ final class LargeReads {
 
   /// Answers a request that needs a value which is not in memory.
   func answerFromFiles(_ request: some WireMessage, for call: Call, from view: StoreView, _ term: Term) {
+    answerFromFiles(request.encoded(), for: call, from: view, term)
+  }
+
+  private func answerFromFiles(_ request: [UInt8], for call: Call, from view: StoreView, _ term: Term) {
     guard !fileReads.isFull else { return responder.fail(call, EtcdError.tooManyRequests) }
-    let (request, method, begun) = (request.encoded(), call.method, Instant.now)
+    let (method, begun) = (call.method, Instant.now)
     fileReads.run {
       try view.answer(method, request, byteLimit: EtcdServerLimits.rangePartBytes, readsFiles: true)
     } done: { [self] result in
       guard call.isOpen else { return }
       if case .success(nil) = result { return answerInBackground(request, for: call, from: view, term) }
+      if case .success(let body?) = result, !pacer.admits(body.count, for: call) {
+        return postpone(request, call, view, term)
+      }
       send(result.map { $0 ?? [] }, to: call, view.revision, term)
       if method != .txn {
         responder.metrics.requestTimes.recordRange(nanoseconds: Instant.now.nanoseconds(since: begun))
       }
     }
+  }
+
+  /// Answers an encoded request once there is memory for its response.
+  func postpone(_ request: [UInt8], _ call: Call, _ view: StoreView, _ term: Term) {
+    guard postponedBytes < EtcdServerLimits.postponedReadBytes else {
+      return responder.fail(call, EtcdError.tooManyRequests)
+    }
+    let read = Postponed(request: request, call: call, view: view, term: term)
+    postponed[call.key] = read
+    postponedBytes += read.cost
+    pacer.waitForMemory(call)
+  }
+
+  @discardableResult
+  private func takePostponed(_ call: Call) -> Postponed? {
+    guard !postponed.isEmpty, let read = postponed.removeValue(forKey: call.key) else { return nil }
+    postponedBytes -= read.cost
+    return read
   }
 
   private func start(_ transfer: Transfer) {
@@ -120,14 +170,16 @@ final class LargeReads {
 
   // MARK: Events
 
-  /// The client has read what was sent to it.
+  /// The client has read what was sent to it, or there is memory again.
   func writable(_ call: Call) {
+    if let read = takePostponed(call) { return answerFromFiles(read.request, for: call, from: read.view, read.term) }
     guard let transfer = transfers[call.key] else { return }
-    if !transfer.isScheduled { sendNext(of: transfer) }
+    if !transfer.isScheduled, !transfer.isSending { sendNext(of: transfer) }
     responder.flush()
   }
 
   func cancelled(_ call: Call) {
+    takePostponed(call)
     if !transfers.isEmpty { transfers[call.key] = nil }
   }
 
@@ -139,8 +191,12 @@ final class LargeReads {
     }
   }
 
-  /// Ends the transfers whose clients have stopped reading.
+  /// Ends the transfers whose clients have stopped reading, and the reads that got no memory.
   func expire(at now: Instant) {
+    for read in postponed.values where read.since.advanced(by: EtcdServerLimits.rangeStallTimeout) <= now {
+      takePostponed(read.call)
+      responder.fail(read.call, EtcdError.tooManyRequests)
+    }
     for (key, transfer) in transfers
     where transfer.lastProgress.advanced(by: EtcdServerLimits.rangeStallTimeout) <= now {
       transfers[key] = nil
@@ -166,9 +222,18 @@ final class LargeReads {
       transfers[call.key] = nil
       return
     }
-    if call.queuedBytes >= EtcdServerLimits.rangeQueueBytes { return }
+    let room = pacer.room(for: call, ahead: EtcdServerLimits.rangeQueueBytes)
+    guard room > 0, !pacer.memory.isFull else {
+      // It would be counted nowhere, so it is read again.
+      transfer.piece = nil
+      return pacer.wait(call)
+    }
+    defer { pacer.didSend(on: call) }
     transfer.lastProgress = .now
-    let isMore = call.method == .range ? sendPart(of: transfer) : sendMessage(of: transfer)
+    // The gateway reports at once that a piece was written, which must not start the next from within this one.
+    transfer.isSending = true
+    let isMore = call.method == .range ? sendPart(of: transfer, room) : sendMessage(of: transfer, room)
+    transfer.isSending = false
     guard isMore else {
       transfers[call.key] = nil
       responder.metrics.requestTimes.recordRange(nanoseconds: Instant.now.nanoseconds(since: transfer.begun))
@@ -208,10 +273,11 @@ final class LargeReads {
   }
 
   /// Counts more keys, or sends the next message of a RangeStream. False after the last.
-  private func sendMessage(of transfer: Transfer) -> Bool {
+  private func sendMessage(of transfer: Transfer, _ room: Int) -> Bool {
     guard transfer.pager.countKeys(lookingAt: EtcdServerLimits.rangeMeasuredKeys) else { return true }
     var piece: [UInt8] = []
-    guard let isMore = takePiece(of: transfer, byteLimit: EtcdServerLimits.rangePieceBytes, into: &piece) else {
+    let limit = min(room, EtcdServerLimits.rangePieceBytes)
+    guard let isMore = takePiece(of: transfer, byteLimit: limit, into: &piece) else {
       return true
     }
     send(piece: piece, isLast: !isMore, transfer.call, transfer.view, transfer.term)
@@ -219,7 +285,7 @@ final class LargeReads {
   }
 
   /// Measures more records, or sends the next part of a Range's message. False after the last.
-  private func sendPart(of transfer: Transfer) -> Bool {
+  private func sendPart(of transfer: Transfer, _ room: Int) -> Bool {
     let call = transfer.call
     if !transfer.hasBegun {
       guard let size = transfer.pager.measure(records: EtcdServerLimits.rangeMeasuredKeys) else { return true }
@@ -230,7 +296,8 @@ final class LargeReads {
       }
       transfer.hasBegun = true
     }
-    guard let isMore = takePiece(of: transfer, byteLimit: EtcdServerLimits.rangePartBytes, into: &part) else {
+    let limit = min(room, EtcdServerLimits.rangePartBytes)
+    guard let isMore = takePiece(of: transfer, byteLimit: limit, into: &part) else {
       return true
     }
     part.withUnsafeBytes { call.connection.send(call.stream, part: $0) }
@@ -259,6 +326,7 @@ final class LargeReads {
       guard responder.beginResponse(call, head: head, bodySize: body.count) else { return }
       call.connection.send(call.stream, part: body)
       responder.finish(call)
+      pacer.didSend(on: call)
     } catch let error as ApplyError {
       responder.fail(call, GRPCStatus(error))
     } catch {

@@ -3,7 +3,7 @@ import NIOPosix
 
 /// A response that another thread builds.
 struct BackgroundJob {
-  /// Whether the client still waits for it.
+  /// Whether it is still to be made and sent. Not asked again after false.
   let isWanted: () -> Bool
   let make: @Sendable () throws -> [UInt8]
   /// Takes the result. Runs on the event loop, like `isWanted`.
@@ -47,7 +47,9 @@ final class BackgroundJobs {
 
   private func startNext() {
     if isRunning { return }
-    waiting.removeAll { !$0.isWanted() }
-    if !waiting.isEmpty { start(waiting.removeFirst()) }
+    // `isWanted` may end a call, whose connection may then bring the next request.
+    let wanted = exchange(&waiting, with: []).filter { $0.isWanted() }
+    waiting.insert(contentsOf: wanted, at: 0)
+    if !isRunning, !waiting.isEmpty { start(waiting.removeFirst()) }
   }
 }

@@ -12,6 +12,8 @@ struct LoopContext {
   let sink: LoopSink
   /// Answers calls, and counts them.
   let responder: Responder
+  /// Keeps responses within the memory for clients.
+  let pacer: SendPacer
   /// Batches the work of one event-loop tick.
   let tick: EventLoopTick
   /// Writes through the Raft log.
@@ -25,13 +27,14 @@ struct LoopContext {
   /// Runs long work that has no steps on another thread.
   let backgroundJobs: BackgroundJobs
 
-  init(eventLoop: any EventLoop, front: any ReplicaFront, settings: EtcdServerSettings) {
+  init(eventLoop: any EventLoop, front: any ReplicaFront, settings: EtcdServerSettings, memory: ClientMemory) {
     self.eventLoop = eventLoop
     self.settings = settings
     self.front = front
     sink = LoopSink(eventLoop: eventLoop)
     responder = Responder(eventLoop: eventLoop, identity: front.identity, timesCalls: settings.timesCalls)
     responder.metrics.requestTimes.slowReads = settings.slowReads
+    pacer = SendPacer(eventLoop: eventLoop, memory: memory)
     tick = EventLoopTick(eventLoop: eventLoop)
     proposals = ProposalBatcher(front: front, sink: sink, responder: responder, tick: tick)
     replica = ReplicaRequests(front: front, sink: sink, responder: responder)

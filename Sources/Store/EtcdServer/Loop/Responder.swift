@@ -145,6 +145,13 @@ final class Responder {
     countMessage(call)
   }
 
+  /// The same with a body that other calls send too. Only if the connection `takesParts`.
+  func send(_ call: Call, head: [UInt8], shared body: SharedBytes) {
+    guard beginResponse(call, head: head, bodySize: body.bytes.count) else { return }
+    call.connection.send(call.stream, part: body)
+    countMessage(call)
+  }
+
   /// Sends a message without keys or values, such as a keep-alive response. `sentBytes` leaves these out.
   @inline(__always)
   func sendControl(_ call: Call, _ message: [UInt8]) {

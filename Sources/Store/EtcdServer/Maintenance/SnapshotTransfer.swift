@@ -14,6 +14,7 @@ import SwiftProtobuf
 final class SnapshotTransfer {
   private let eventLoop: any EventLoop
   private let responder: Responder
+  private let pacer: SendPacer
   private let call: Call
   private let export: SnapshotExport
   private var nextPiece = 0
@@ -26,6 +27,7 @@ final class SnapshotTransfer {
   init(_ context: LoopContext, _ call: Call, _ export: SnapshotExport) {
     eventLoop = context.eventLoop
     responder = context.responder
+    pacer = context.pacer
     self.call = call
     self.export = export
   }
@@ -34,7 +36,7 @@ final class SnapshotTransfer {
   func run() {
     guard call.isOpen else { return }
     let bound = NIOLoopBound(self, eventLoop: eventLoop)
-    guard call.queuedBytes < EtcdServerLimits.snapshotQueueBytes else {
+    guard pacer.room(for: call, ahead: EtcdServerLimits.snapshotQueueBytes) > 0, !pacer.memory.isFull else {
       eventLoop.scheduleTask(in: .milliseconds(5)) { bound.value.run() }
       return
     }
@@ -53,6 +55,7 @@ final class SnapshotTransfer {
     case .success(let piece):
       nextPiece += 1
       send(piece: piece)
+      pacer.didSend(on: call)
       run()
     case .failure(let error): responder.fail(call, GRPCStatus(.internal, "the snapshot could not be read: \(error)"))
     }

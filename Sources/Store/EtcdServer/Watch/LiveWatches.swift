@@ -9,6 +9,7 @@ import Replica
 final class LiveWatches {
   private let front: any ReplicaFront
   private let responder: Responder
+  private let pacer: SendPacer
   private let sender: WatchSender
   /// The most event bytes that go into one response uncut.
   private let responseLimit: Int
@@ -20,6 +21,7 @@ final class LiveWatches {
   init(_ context: LoopContext, sender: WatchSender) {
     front = context.front
     responder = context.responder
+    pacer = context.pacer
     self.sender = sender
     responseLimit = min(EtcdServerLimits.watchResponseBytes, context.settings.maxRequestBytes)
   }
@@ -40,6 +42,15 @@ final class LiveWatches {
       front.cancelWatch(id)
     }
     watch.state = state
+  }
+
+  /// Makes a watcher, live or not, wait at its position until its stream has room.
+  func pause(_ watch: Watch) {
+    if watch.isEnded { return }
+    remove(watch, as: .waitingForClient)
+    watch.stream.paused.append(watch)
+    watch.stream.mayResume = false
+    pacer.wait(watch.stream.call)
   }
 
   /// Removes all watchers, which the writer has dropped already. They have to catch up.
@@ -69,7 +80,7 @@ final class LiveWatches {
       WatchFanOut.takes(header: header.count, events: whole.count)
     else {
       for id in delivery.watchers {
-        if let watch = readyWatch(id, for: first.revision) { sender.send(run, to: watch, run.through) }
+        if let watch = self[id] { send(run, to: watch) }
       }
       return
     }
@@ -90,7 +101,8 @@ final class LiveWatches {
             let connection = stream.call.connection
             // Large output is flushed at once, so that its client reads while the next stream's is written.
             if connection.unflushedBytes >= (isDone ? 8 << 10 : 64 << 10) { connection.flush() }
-            if connection.unflushedBytes > 0 { responder.flushLater(connection) }
+            pacer.didSend(on: stream.call)
+            responder.flushLater(connection)
           }
           var left = delivery.watchers.count
           for id in delivery.watchers {
@@ -100,17 +112,18 @@ final class LiveWatches {
               sendGathered(isDone: watch.stream !== stream)
               stream = nil
               // Sending may have resumed other watchers, or closed a connection.
-              guard readyWatch(id, for: first.revision) != nil else { continue }
-              guard watch.next <= first.revision else {
-                sender.send(run, to: watch, run.through)
+              guard watch.isLive else { continue }
+              let fitting = sender.room(on: watch.stream) / fanOut.messageSize
+              guard watch.next <= first.revision, fitting > 0, !pacer.memory.isFull else {
+                send(run, to: watch)
                 continue
               }
               stream = watch.stream
-              fanOut.begin(watch.stream, min(left, watch.stream.watches.count))
+              fanOut.begin(watch.stream, min(left, fitting, watch.stream.watches.count))
             } else if watch.next > first.revision {
               sendGathered(isDone: false)
               stream = nil
-              sender.send(run, to: watch, run.through)
+              send(run, to: watch)
               continue
             }
             watch.hasSent = true
@@ -124,17 +137,7 @@ final class LiveWatches {
     }
   }
 
-  /// The watcher, if its stream takes more. Otherwise its queue would grow without bound, so the watcher is paused and
-  /// catches up once its client has read.
-  ///
-  /// - Parameter event: the revision of the first event that the watcher is to get.
-  private func readyWatch(_ id: WatcherID, for event: Revision) -> Watch? {
-    guard let watch = self[id] else { return nil }
-    guard watch.stream.isCongested else { return watch }
-    remove(watch, as: .waitingForClient)
-    // No earlier event matched. Without this step a long-idle watcher would resume at a revision that may be compacted,
-    // and be cancelled although it missed nothing.
-    watch.position.advance(to: event)
-    return nil
+  private func send(_ run: EventRun, to watch: Watch) {
+    if !sender.send(run, to: watch, run.through) { pause(watch) }
   }
 }

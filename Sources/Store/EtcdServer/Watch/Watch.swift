@@ -1,6 +1,7 @@
 import EtcdWire
 import HTTP2
 import MVCC
+import NIOCore
 import Primitives
 
 /// One watcher of a watch stream.
@@ -10,7 +11,7 @@ final class Watch {
     case asking
     /// Reading the past from views, a step at a time.
     case catchingUp
-    /// The stream has too much to send; it goes on when that is out.
+    /// In its stream's `paused`, until the client has read or there is memory.
     case waitingForClient
     /// Standing at the writer.
     case live(WatcherID)
@@ -56,6 +57,12 @@ final class Watch {
 final class WatchStream {
   let call: Call
   var watches = WatchList()
+  /// The watchers that wait for room, in the order in which they go on. Some may have ended.
+  var paused: CircularBuffer<Watch> = CircularBuffer(initialCapacity: 1)
+  /// The stream had room again, and no watcher was paused since.
+  var mayResume: Bool = false
+  /// The stream is in `WatchService`'s queue of steps.
+  var isResumeQueued: Bool = false
   private var nextID: Int64 = 0
   /// The client asked how far the stream is, and the answer waits until every watcher has caught up.
   var wantsStreamProgress = false
@@ -98,7 +105,6 @@ final class WatchStream {
     return nextID
   }
 
-  var isCongested: Bool { call.queuedBytes > EtcdServerLimits.watchQueueBytes }
   var isCaughtUp: Bool { watches.allSatisfy(\.isLive) }
   var wantsProgress: Bool { watches.contains(where: \.wantsProgress) }
 }

@@ -40,7 +40,7 @@ struct WatchFanOut {
   }
 
   /// The most that a message takes.
-  private var messageSize: Int { Self.prefixSize + header.count + Self.largestID + events.count }
+  var messageSize: Int { Self.prefixSize + header.count + Self.largestID + events.count }
 
   /// Whether even one message fits.
   static func takes(header: Int, events: Int) -> Bool {
@@ -57,7 +57,7 @@ struct WatchFanOut {
     let size = min(count * messageSize, Self.space / messageSize * messageSize)
     let place = stream.call.connection.reserve(stream.call.stream, size)
     isInPlace = place != nil
-    buffer = place ?? own
+    buffer = place ?? UnsafeMutableRawBufferPointer(rebasing: own[..<size])
   }
 
   /// Adds the message for a watcher; there must be room.

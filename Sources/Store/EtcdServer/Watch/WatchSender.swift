@@ -7,12 +7,14 @@ import Primitives
 final class WatchSender {
   private let front: any ReplicaFront
   private let responder: Responder
+  private let pacer: SendPacer
   /// The most event bytes in a response to a watcher that accepts fragments.
   private let fragmentBytes: Int
 
   init(_ context: LoopContext) {
     front = context.front
     responder = context.responder
+    pacer = context.pacer
     fragmentBytes = context.settings.maxRequestBytes
   }
 
@@ -55,11 +57,23 @@ final class WatchSender {
 
   // MARK: Events
 
+  /// How many bytes of events the stream's next response should have; zero if its client must read first.
+  func room(on stream: WatchStream) -> Int {
+    min(pacer.room(for: stream.call, ahead: EtcdServerLimits.watchQueueBytes), EtcdServerLimits.watchResponseBytes)
+  }
+
   /// Sends the events of `run` from `watch.next` on, in responses cut at revisions' ends.
-  func send(_ run: EventRun, to watch: Watch, _ revision: Revision) {
+  ///
+  /// - Returns: false if the stream has no room for all. The watcher then stands at the first event that is left.
+  func send(_ run: EventRun, to watch: Watch, _ revision: Revision) -> Bool {
     let parts = run.parts
     var first = watch.position.firstPart(in: run)
     while first < parts.count, !watch.isEnded {
+      // No earlier event matched. Otherwise a long-idle watcher would resume at a revision that may be compacted, and
+      // be cancelled although it missed nothing.
+      watch.position.advance(to: parts[first].revision)
+      let room = room(on: watch.stream)
+      if room == 0 { return false }
       var end = first
       var size = 0
       while end < parts.count {
@@ -70,24 +84,29 @@ final class WatchSender {
           revisionSize += parts[next].range.count
           next += 1
         }
-        if end > first, size + revisionSize > EtcdServerLimits.watchResponseBytes { break }
+        if end > first, size + revisionSize > room { break }
         size += revisionSize
         end = next
       }
-      sendParts(run, first..<end, size, to: watch, max(revision, parts[end - 1].revision))
+      let (mayCopy, mayShare) = (pacer.admits(size, for: watch.stream.call), watch.stream.call.connection.takesParts)
+      guard mayCopy || mayShare && pacer.memory.admitsShared(size) else { return false }
+      let isShared = mayShare && (!mayCopy || size > max(room, EtcdServerLimits.leastPieceBytes / 4))
+      sendParts(run, first..<end, size, to: watch, max(revision, parts[end - 1].revision), isShared: isShared)
+      pacer.didSend(on: watch.stream.call)
       first = end
     }
     watch.position.advance(to: run.through.next)
+    return true
   }
 
   private func sendParts(
-    _ run: EventRun, _ range: Range<Int>, _ size: Int, to watch: Watch, _ revision: Revision
+    _ run: EventRun, _ range: Range<Int>, _ size: Int, to watch: Watch, _ revision: Revision, isShared: Bool
   ) {
     watch.hasSent = true
     guard watch.fragments, size > fragmentBytes else {
       let parts = run.parts[range]
       responder.metrics.watchEvents &+= UInt64(parts.reduce(0) { $0 &+ $1.count })
-      sendEvents(run, parts.map(\.range), to: watch, revision, isFragment: false)
+      sendEvents(run, parts.map(\.range), to: watch, revision, isFragment: false, isShared: isShared)
       return
     }
     let events = run.parts[range].flatMap { Self.eventRanges(in: $0, of: run.bytes) }
@@ -101,7 +120,7 @@ final class WatchSender {
         end += 1
       }
       sendEvents(
-        run, events[start..<end], to: watch, revision, isFragment: end < events.count)
+        run, events[start..<end], to: watch, revision, isFragment: end < events.count, isShared: isShared)
       start = end
     }
   }
@@ -125,19 +144,23 @@ final class WatchSender {
 
   private func sendEvents(
     _ run: EventRun, _ ranges: some BidirectionalCollection<Range<Int>>, to watch: Watch,
-    _ revision: Revision, isFragment: Bool
+    _ revision: Revision, isFragment: Bool, isShared: Bool
   ) {
     let head = responder.encodedHeader(revision, front.term) { fields in
       fields.append(field: 2, int64: watch.id)
       fields.append(field: 7, bool: isFragment)
     }
+    func send(_ body: UnsafeRawBufferPointer) {
+      guard isShared else { return responder.send(watch.stream.call, head: head, body: body) }
+      responder.send(watch.stream.call, head: head, shared: pacer.sharedEvents.share(body))
+    }
     run.bytes.withUnsafeBytes { bytes in
       if let whole = Self.joined(ranges) {
-        return responder.send(watch.stream.call, head: head, body: UnsafeRawBufferPointer(rebasing: bytes[whole]))
+        return send(UnsafeRawBufferPointer(rebasing: bytes[whole]))
       }
       var gathered: [UInt8] = []
       for range in ranges { gathered.append(contentsOf: bytes[range]) }
-      gathered.withUnsafeBytes { responder.send(watch.stream.call, head: head, body: $0) }
+      gathered.withUnsafeBytes { send($0) }
     }
   }
 

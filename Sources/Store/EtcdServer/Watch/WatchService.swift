@@ -32,9 +32,16 @@ final class WatchService {
     case periodicProgress
   }
 
+  private enum Step {
+    case catchUp(Watch, StoreView)
+    /// For the first of the stream's paused watchers.
+    case resume(WatchStream)
+  }
+
   private let front: any ReplicaFront
   private let sink: LoopSink
   private let responder: Responder
+  private let pacer: SendPacer
   private let replica: ReplicaRequests
   private let authenticator: Authenticator
   private let longWork: LongWork
@@ -48,7 +55,9 @@ final class WatchService {
   private let live: LiveWatches
   private var pending = PendingReplies<Request>(for: .watches)
   /// Watchers that wait to read a step of history. Together they take one place in `longWork`.
-  private var catchUpQueue = CircularBuffer<(watch: Watch, view: StoreView)>()
+  private var catchUpQueue = CircularBuffer<Step>()
+  /// Steps that are reading value files.
+  private var fileSteps: Int = 0
   private var isCatchUpScheduled = false
   private var nextProgressNotification = Instant.origin
 
@@ -56,6 +65,7 @@ final class WatchService {
     front = context.front
     sink = context.sink
     responder = context.responder
+    pacer = context.pacer
     replica = context.replica
     authenticator = context.authenticator
     longWork = context.longWork
@@ -84,6 +94,7 @@ final class WatchService {
     guard let stream = streams.removeValue(forKey: call.key) else { return }
     for watch in stream.watches { end(watch) }
     stream.watches.removeAll()
+    stream.paused.removeAll()
   }
 
   func failStreams(_ status: GRPCStatus) {
@@ -115,10 +126,24 @@ final class WatchService {
   /// The client has read what was sent to it, so the stream's paused watchers go on.
   func writable(_ call: Call) {
     guard let stream = streams[call.key] else { return }
-    let view = front.view
-    for watch in stream.watches {
-      if case .waitingForClient = watch.state { start(watch, in: view) }
-    }
+    stream.mayResume = true
+    resumeLater(stream)
+  }
+
+  /// One watcher at a time, since there may be room for few of thousands.
+  private func resumeLater(_ stream: WatchStream) {
+    guard stream.mayResume, !stream.isResumeQueued, !stream.paused.isEmpty else { return }
+    stream.isResumeQueued = true
+    catchUpQueue.append(.resume(stream))
+    scheduleCatchUp()
+  }
+
+  private func resume(_ stream: WatchStream) {
+    stream.isResumeQueued = false
+    // Without room the watcher keeps its place at the front.
+    guard sender.room(on: stream) > 0 else { return pacer.wait(stream.call) }
+    if let watch = stream.paused.popFirst(), !watch.isEnded { catchUp(watch, in: front.view) }
+    resumeLater(stream)
   }
 
   /// Holds back a stream's requests if its token is newer than this member's state: see `Authenticator`.
@@ -282,39 +307,37 @@ final class WatchService {
   private func catchUp(_ watch: Watch, in view: StoreView) {
     watch.state = .catchingUp
     guard watch.next <= view.revision else { return register(watch) }
-    if watch.stream.isCongested {
-      watch.state = .waitingForClient
-      return
-    }
+    let room = sender.room(on: watch.stream)
+    if room == 0 { return live.pause(watch) }
+    let step = HistoryStep(watch, in: view, byteLimit: min(room, EtcdServerLimits.catchUpBytes))
     do throws(ApplyError) {
-      sender.send(try HistoryStep(watch, in: view).read(readsFiles: false), to: watch, view.revision)
+      send(try step.read(readsFiles: false), to: watch, in: view)
     } catch {
       switch error {
-      case .valueUnavailable: return catchUpFromFiles(watch, in: view)
+      case .valueUnavailable: return catchUpFromFiles(watch, step)
       case .responseTooLarge: return cancelTooLarge(watch)
       default: return cancelCompacted(watch, view.compactRevision)
       }
     }
-    if !watch.isEnded { start(watch, in: view) }
+  }
+
+  private func send(_ history: EventRun, to watch: Watch, in view: StoreView) {
+    if sender.send(history, to: watch, view.revision) { start(watch, in: view) } else { live.pause(watch) }
   }
 
   /// The same step on another thread. The watcher stays `catchingUp`, so nothing else moves it meanwhile.
-  private func catchUpFromFiles(_ watch: Watch, in view: StoreView) {
-    let step = HistoryStep(watch, in: view)
+  private func catchUpFromFiles(_ watch: Watch, _ step: HistoryStep) {
+    fileSteps += 1
     fileReads.run {
       try step.read(readsFiles: true)
     } done: { [self] result in
+      fileSteps -= 1
+      scheduleCatchUp()
       if watch.isEnded { return }
       if case .failure(ApplyError.responseTooLarge) = result { return cancelTooLarge(watch) }
       // The member is about to stop, or loads a snapshot. Clients go on at another one.
       guard let run = try? result.get() else { return responder.fail(watch.stream.call, GRPCStatus(.valueUnavailable)) }
-      // Many watchers of one stream may have been read for at once.
-      if watch.stream.isCongested {
-        watch.state = .waitingForClient
-        return
-      }
-      sender.send(run, to: watch, view.revision)
-      if !watch.isEnded { start(watch, in: view) }
+      send(run, to: watch, in: step.view)
     }
   }
 
@@ -322,21 +345,24 @@ final class WatchService {
     // Sending the response to a create request may have ended the stream.
     if watch.isEnded { return }
     watch.state = .catchingUp
-    catchUpQueue.append((watch, view))
+    catchUpQueue.append(.catchUp(watch, view))
     scheduleCatchUp()
   }
 
   /// Runs the watchers' steps one by one, alternating with other long work. Thousands of watchers return at once after
   /// a restart, and a large range must not wait for all of them.
   private func scheduleCatchUp() {
-    if isCatchUpScheduled || catchUpQueue.isEmpty { return }
+    if isCatchUpScheduled || catchUpQueue.isEmpty || fileSteps >= EtcdServerLimits.catchUpFileSteps { return }
     isCatchUpScheduled = true
     longWork.enqueue { [self] in
       isCatchUpScheduled = false
-      if let (watch, view) = catchUpQueue.popFirst(), !watch.isEnded {
+      switch catchUpQueue.popFirst() {
+      case .catchUp(let watch, let view) where !watch.isEnded:
         // It may have waited long. The newest view saves it another round, unless its history was compacted meanwhile.
         let newest = front.view
         catchUp(watch, in: newest.compactRevision < watch.next ? newest : view)
+      case .resume(let stream): resume(stream)
+      default: break
       }
       scheduleCatchUp()
     }
@@ -393,8 +419,10 @@ private struct HistoryStep: Sendable {
   let range: WatchRange
   let filter: WatchFilter
   let wantsPrevious: Bool
+  let byteLimit: Int
 
-  init(_ watch: Watch, in view: StoreView) {
+  init(_ watch: Watch, in view: StoreView, byteLimit: Int) {
+    self.byteLimit = byteLimit
     self.view = view
     (start, range, filter, wantsPrevious) = (watch.next, watch.range, watch.filter, watch.wantsPrevious)
   }
@@ -402,7 +430,7 @@ private struct HistoryStep: Sendable {
   func read(readsFiles: Bool) throws(ApplyError) -> EventRun {
     try view.events(
       from: start, through: view.revision, in: range, filter: filter, wantsPrevious: wantsPrevious,
-      byteLimit: EtcdServerLimits.catchUpBytes, eventLimit: EtcdServerLimits.catchUpEvents, readsFiles: readsFiles)
+      byteLimit: byteLimit, eventLimit: EtcdServerLimits.catchUpEvents, readsFiles: readsFiles)
   }
 }
 

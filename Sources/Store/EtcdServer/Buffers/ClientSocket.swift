@@ -1,0 +1,231 @@
+import HTTP2
+import NIOCore
+
+/// Stands between a client's protocol and its socket or TLS, and counts what waits there in `ClientMemory`.
+///
+/// One write is under way at a time. NIO would queue any number unseen, and under TLS each takes 16 KiB or more, however
+/// short it is. Following a write takes a promise, so HTTP/2's writes pass straight through until the socket is found full.
+final class ClientSocket: ChannelDuplexHandler {
+  typealias InboundIn = ByteBuffer
+  typealias OutboundIn = ByteBuffer
+  typealias OutboundOut = ByteBuffer
+
+  /// Marks the place in the pipeline between the socket and TLS.
+  final class BeforeTLS: ChannelInboundHandler {
+    typealias InboundIn = ByteBuffer
+  }
+
+  private struct Write {
+    /// What has not been passed on.
+    var rest: ByteBuffer
+    let promise: EventLoopPromise<Void>?
+    /// Its memory, with that of the promise and its callbacks.
+    let cost: Int
+  }
+
+  /// Nil for HTTP/1.1 and WebSocket. It counts its own queues and requests.
+  var http2: HTTP2Handler?
+  /// Calls that go on when the socket has caught up.
+  var waiting: [StreamKey: Call] = [:]
+  /// The socket has not taken the last write.
+  private(set) var isBehind: Bool = false
+
+  private let pacer: SendPacer
+  private let usesTLS: Bool
+  private let log: (String) -> Void
+  private var context: ChannelHandlerContext?
+  private var writes: CircularBuffer<Write> = CircularBuffer(initialCapacity: 4)
+  /// How many of `writes` end with the write under way.
+  private var passedWrites: Int = 0
+  private var isWriting: Bool = false
+  private var isReadDeferred: Bool = false
+  private var writeBytes: Int = 0
+  /// The memory of the writes that passed straight through since the socket was last seen to have taken all.
+  private var uncheckedBytes: Int = 0
+  private var requestBytes: Int = 0
+  private var accountedBytes: Int = 0
+  /// Bytes in either direction, and calls of `checkStall`, since that last saw progress.
+  private var movedBytes: Int = 0
+  private var idleChecks: Int = 0
+
+  /// - Parameter log: told why the connection is closed, if for its memory.
+  init(pacer: SendPacer, usesTLS: Bool, log: @escaping (String) -> Void) {
+    self.pacer = pacer
+    self.usesTLS = usesTLS
+    self.log = log
+  }
+
+  func handlerAdded(context: ChannelHandlerContext) {
+    self.context = context
+    pacer.add(self)
+  }
+
+  func channelInactive(context: ChannelHandlerContext) {
+    end()
+    context.fireChannelInactive()
+  }
+
+  func handlerRemoved(context: ChannelHandlerContext) { end() }
+
+  private func end() {
+    guard context.take() != nil else { return }
+    pacer.remove(self)
+    _ = pacer.memory.held.change(by: -accountedBytes)
+    (http2, waiting, accountedBytes, passedWrites) = (nil, [:], 0, 0)
+    while let write = writes.popFirst() { write.promise?.fail(ChannelError.ioOnClosedChannel) }
+  }
+
+  // MARK: Memory
+
+  /// Memory that this connection alone holds.
+  var ownBytes: Int { accountedBytes + (http2?.accounted ?? 0) }
+  /// Unsent bytes that other connections may hold too.
+  var sharedBytes: Int { http2.map { max($0.connection.queuedBytes - $0.connection.queueMemory, 0) } ?? 0 }
+
+  /// Whether the client has moved less than an eighth of what is held for it, over several calls of this.
+  func checkStall() -> Bool {
+    if movedBytes >= (ownBytes + sharedBytes) / 8 { (movedBytes, idleChecks) = (0, 0) } else { idleChecks += 1 }
+    return idleChecks >= EtcdServerLimits.stallChecks
+  }
+
+  private func account() {
+    let (bytes, held) = (writeBytes + requestBytes, pacer.memory.held)
+    guard bytes != accountedBytes, context != nil else { return }
+    let isTooMuch = held.change(by: bytes - accountedBytes) && bytes > max(accountedBytes, held.share)
+    accountedBytes = bytes
+    if isTooMuch { evict() }
+  }
+
+  /// Closes the connection to free its memory.
+  func evict() {
+    log("\(ownBytes + sharedBytes) bytes are buffered for the client, and the memory for clients is used up")
+    closeSocket()
+  }
+
+  func close(context: ChannelHandlerContext, mode: CloseMode, promise: EventLoopPromise<Void>?) {
+    context.close(mode: mode, promise: promise)
+    if mode == .all, ownBytes > pacer.memory.held.share { closeSocket() }
+  }
+
+  /// TLS would wait seconds for the client to confirm, and the memory would stay for as long.
+  private func closeSocket() {
+    guard let context else { return }
+    ((try? context.pipeline.syncOperations.context(handlerType: BeforeTLS.self)) ?? context).close(promise: nil)
+  }
+
+  // MARK: Reading
+
+  func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+    let count = unwrapInboundIn(data).readableBytes
+    movedBytes &+= count
+    if http2 == nil { requestBytes += count }
+    context.fireChannelRead(data)
+    account()
+  }
+
+  /// A request of HTTP/1.1 or WebSocket has come whole.
+  func finishRequest() { requestBytes = 0 }
+
+  /// A client that doesn't read its responses can't ask for more.
+  func read(context: ChannelHandlerContext) {
+    isReadDeferred = isBehind && ownBytes > EtcdServerLimits.unreadBytesToPauseReads
+    if !isReadDeferred { context.read() }
+  }
+
+  // MARK: Writing
+
+  func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
+    guard self.context != nil else { return promise?.fail(ChannelError.ioOnClosedChannel) ?? () }
+    let buffer = unwrapOutboundIn(data)
+    // The unused end of a large buffer is never touched.
+    let cost = min(buffer.capacity, buffer.readableBytes + 1 << 20) + 256
+    guard http2 != nil, promise == nil, writeBytes == 0, !isWriting, buffer.readableBytes <= largestWrite else {
+      return enqueue(Write(rest: buffer, promise: promise, cost: cost))
+    }
+    uncheckedBytes += cost
+    movedBytes &+= buffer.readableBytes
+    context.writeAndFlush(data, promise: nil)
+    guard usesTLS || uncheckedBytes >= EtcdServerLimits.uncheckedWriteBytes, self.context != nil else { return }
+    if (try? context.channel.syncOptions?.getOption(.bufferedWritableBytes)) != 0 {
+      // An empty write ends when those before it have.
+      enqueue(Write(rest: ByteBuffer(), promise: nil, cost: uncheckedBytes))
+    }
+    uncheckedBytes = 0
+  }
+
+  private var largestWrite: Int { usesTLS ? pacer.memory.tlsWriteBytes : EtcdServerLimits.socketWriteBytes }
+
+  private func enqueue(_ write: Write) {
+    writes.append(write)
+    writeBytes += write.cost
+  }
+
+  func flush(context: ChannelHandlerContext) {
+    if isWriting { return }
+    isWriting = true
+    while writeBytes > 0, !isBehind, !writes.isEmpty {
+      startWrite(context)
+      if !isBehind { finishWrite() }
+    }
+    isWriting = false
+    http2?.isWritePaused = isBehind
+    account()
+    limitPump()
+  }
+
+  /// What HTTP/2 takes from its queues is copied, and no longer shared.
+  func limitPump() { http2?.connection.pumpLimit = pacer.memory.level == .ample ? .max : pacer.memory.pieceBytes }
+
+  private func startWrite(_ context: ChannelHandlerContext) {
+    var room = largestWrite
+    let written = context.eventLoop.makePromise(of: Void.self)
+    written.futureResult.assumeIsolatedUnsafeUnchecked().whenComplete { [self] result in
+      guard case .success = result else { return closeSocket() }
+      // A write that ends later does so in the middle of NIO's flush.
+      if isWriting { isBehind = false } else { context.eventLoop.assumeIsolated().execute { self.caughtUp() } }
+    }
+    isBehind = true
+    var isLast = false
+    while !isLast {
+      guard passedWrites < writes.count else { return written.fail(ChannelError.ioOnClosedChannel) }
+      let count = min(room, writes[offset: passedWrites].rest.readableBytes)
+      let piece = writes[offset: passedWrites].rest.readSlice(length: count) ?? ByteBuffer()
+      if writes[offset: passedWrites].rest.readableBytes == 0 { passedWrites += 1 }
+      movedBytes &+= count
+      // Under TLS each piece has a record's header.
+      room -= count + 32
+      isLast = room <= 0 || passedWrites == writes.count
+      context.write(wrapOutboundOut(piece), promise: isLast ? written : nil)
+    }
+    context.flush()
+  }
+
+  /// The promises' callbacks may write, flush or close.
+  private func finishWrite() {
+    while passedWrites > 0, let write = writes.popFirst() {
+      passedWrites -= 1
+      writeBytes -= write.cost
+      if accountedBytes > writeBytes + requestBytes { account() }
+      write.promise?.succeed()
+    }
+  }
+
+  private func caughtUp() {
+    guard let context else { return }
+    (isBehind, isWriting) = (false, true)
+    finishWrite()
+    isWriting = false
+    flush(context: context)
+    if isBehind { return }
+    if writes.capacity > 64 { writes = CircularBuffer(initialCapacity: 4) }
+    if isReadDeferred { read(context: context) }
+    http2?.flush()
+    if isBehind { return }
+    for call in exchange(&waiting, with: [:]).values where call.isOpen { pacer.onRoom(call) }
+  }
+}
+
+extension Call {
+  /// Nil for calls that the server makes itself.
+  var socket: ClientSocket? { connection.socket.map { unsafeDowncast($0, to: ClientSocket.self) } }
+}
