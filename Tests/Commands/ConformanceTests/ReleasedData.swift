@@ -6,13 +6,18 @@ import Testing
 ///
 /// Each format version has one. `Scripts/prepare/make-released-data` makes the next.
 struct ReleasedData: CustomTestStringConvertible, Sendable {
-  let path: String
+  let folder: String
+  var path: String { "\(Peers.repository)/Tests/Released/\(folder)" }
 
   /// The folder is named after the commit that wrote it.
-  var testDescription: String { URL(fileURLWithPath: path).lastPathComponent }
+  var testDescription: String { folder }
 
   /// Listed here, so that a folder that is missing fails its tests.
-  static let all = ["b8cd417", "60a92ad"].map { ReleasedData(path: "\(Peers.repository)/Tests/Released/\($0)") }
+  static let all = ["b8cd417", "60a92ad", "1c59386"].map(ReleasedData.init)
+  /// Those with `backup.tar.gz`.
+  static let withBackup = all.dropFirst()
+  /// Stores that moved in from a running etcd. They have no control plane.
+  static let moved = all.dropFirst(2).map { ReleasedData(folder: "\($0.folder)/moved") }
 
   /// Unpacks an archive to a new folder.
   func unpack(_ archive: String) throws -> TestFolder {

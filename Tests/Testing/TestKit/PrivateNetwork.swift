@@ -9,8 +9,10 @@ public final class PrivateNetwork {
   private let holder: RunningProgram?
 
   public init() throws {
+    // Released data names these ports. They are in the ephemeral range, where any outgoing connection could take one.
+    let reserve = "echo 38000-38999 >/proc/sys/net/ipv4/ip_local_reserved_ports"
     let holder = try Program(path: "/usr/bin/unshare").start([
-      "--net", "sh", "-c", "ip link set lo up && echo up && exec sleep infinity",
+      "--net", "sh", "-c", "\(reserve); ip link set lo up && echo up && exec sleep infinity",
     ])
     _ = waitUntil(seconds: 10) { holder.output == "up\n" || !holder.isRunning }
     self.holder = holder.isRunning ? holder : nil

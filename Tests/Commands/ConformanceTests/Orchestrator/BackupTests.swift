@@ -128,10 +128,10 @@ struct BackupTests {
     #expect(try FileManager.default.contentsOfDirectory(atPath: world.path("used/store")) == ["m1"])
   }
 
-  @Test("A backup of a released build is restored, with its encrypted Secret")
-  func releasedBackup() throws {
+  @Test("A backup of a released build is restored, with its encrypted Secret", arguments: ReleasedData.withBackup)
+  func releasedBackup(_ data: ReleasedData) throws {
     let world = try BackupWorld()
-    let file = Peers.repository + "/Tests/Released/60a92ad/backup.tar.gz"
+    let file = data.path + "/backup.tar.gz"
     try world.succeeds("snapshot", "restore", file, "--data-dir", world.path("old"), "--store-ports", "38201")
     let up = try world.up("old", storePorts: "38201", until: "API server")
     let password = try world.kubectl("get", "secret", "kept", "-o", "jsonpath={.data.password}")

@@ -14,7 +14,7 @@ extension StoreConformance {
     .enabled(if: Peers.etcdctl != nil, Missing.etcdctl))
   struct ReleasedStores {
     /// One test, since the archive takes longer to unpack than the members to start.
-    @Test("The members go on together, each alone, and from a backup", arguments: ReleasedData.all)
+    @Test("The members go on together, each alone, and from a backup", arguments: ReleasedData.all + ReleasedData.moved)
     func opened(_ data: ReleasedData) throws {
       let store = try ReleasedStore(data)
       // As after the loss of the others. One after the other: who is alone tells the others that they are removed.
@@ -40,7 +40,11 @@ extension StoreConformance {
       try store.use([ReleasedStore.endpoint("m1")], "backup")
       stop(member)
 
-      let members = try ReleasedStore.names.map { try store.start($0) }
+      // After a move, a unit may still name the etcd whose URL is now the member's own.
+      let hasMoved = ReleasedData.moved.contains { $0.folder == data.folder }
+      let members = try ReleasedStore.names.map { name in
+        try store.start(name, hasMoved && name != "m3" ? ["--move-from=http://\(ReleasedStore.endpoint(name))"] : [])
+      }
       let endpoints = ReleasedStore.names.map(ReleasedStore.endpoint)
       try store.compare(at: endpoints, "together")
       try store.use(endpoints, "together")
