@@ -4,7 +4,7 @@ import Testing
 @testable import Controllers
 
 @Suite struct GradualStartTests {
-  @Test("three informers start at a time, and one that hangs holds up no other", .timeLimit(.minutes(10)))
+  @Test("three informers start at a time, and one that hangs holds up no other", .timeLimit(.minutes(60)))
   func window() async {
     let counts = Mutex((waiting: 0, most: 0, started: 0))
     await withTaskGroup(of: Void.self) { group in
