@@ -39,6 +39,9 @@ let small: [SwiftSetting] = [.unsafeFlags(["-Osize"], .when(configuration: .rele
 let strictBesideFoundation: [SwiftSetting] = [
   .swiftLanguageMode(.v6), .treatAllWarnings(as: .error), .enableUpcomingFeature("ExistentialAny"),
 ]
+let fastBesideFoundation: [SwiftSetting] =
+  strictBesideFoundation
+  + [.unsafeFlags(["-enforce-exclusivity=unchecked", "-cross-module-optimization"], .when(configuration: .release))]
 
 // The product runs where no Swift is installed: the runtime and Foundation are in it. `--static-swift-stdlib` would do the
 // same, but only for who remembers to say it.
@@ -261,7 +264,7 @@ let package = Package(
         "KubeAPI", "KubeYAML", "EventLoops", "HTTP1Client", "Prometheus", "TextFiles", "Linux", "Primitives", nioCore,
         nioPosix, nioSSL, logging,
       ],
-      path: "Sources/Orchestrator/KubeClient", swiftSettings: fast),
+      path: "Sources/Orchestrator/KubeClient", swiftSettings: fastBesideFoundation),
     .target(
       name: "KubeYAML", dependencies: ["KubeAPI", "TextFiles", yams], path: "Sources/Orchestrator/KubeYAML",
       swiftSettings: strict),
