@@ -9,6 +9,7 @@ import shop
 from api import API, APIError, is_ready, manifest
 from cluster import SHORT_TIMEOUTS, Build, Cluster
 from harness import Machine, Site, wait_until
+from harness.init import HIDDEN
 
 Method = TypeVar("Method", bound=Callable[..., None])
 NAMESPACE = "cases"
@@ -61,7 +62,10 @@ def traces(machine: Machine) -> dict[str, set[str]]:
 
 def files(machine: Machine) -> set[str]:
     """The files that were written on the machine, outside its disk's top folder; and its cgroups."""
-    written = {str(path) for path in (machine.disk / "changes").rglob("*")}
+    changes = machine.disk / "changes"
+    # The overlay marks a hidden folder by a device file. A real folder in its place is a trace.
+    hidden = {changes / name for name in HIDDEN if (changes / name).is_char_device()}
+    written = {str(path) for path in changes.rglob("*") if path not in hidden}
     return written | set(machine.run(["sh", "-c", "find /run; find /sys/fs/cgroup -type d"]).output.splitlines())
 
 

@@ -16,6 +16,7 @@ import os
 import select
 import signal
 import socket
+import stat
 import sys
 import uuid
 from pathlib import Path
@@ -25,6 +26,10 @@ from . import cgroups
 LARGEST_MESSAGE = 1 << 16
 # The machine sees the host's files there, and keeps its changes to itself.
 OVERLAID = ("/etc", "/usr", "/var/lib", "/var/log")
+# A cluster on the host may have these. A new machine has none of them.
+HIDDEN: tuple[str, ...] = (
+    "etc/cni", "etc/martlet", "var/lib/cni", "var/lib/kubelet", "var/lib/martlet", "var/log/containers", "var/log/pods",
+)
 
 _CLONE_NEWCGROUP = 0x02000000
 _MS_BIND, _MS_REC, _MS_SHARED = 0x1000, 0x4000, 0x100000
@@ -76,6 +81,11 @@ def boot(name: str, disk: Path, cgroup: str) -> None:
     _mount("tmpfs", "/dev/shm", "tmpfs")
     Path("/run/boot_id").write_text(f"{uuid.uuid4()}\n")
     _mount("/run/boot_id", "/proc/sys/kernel/random/boot_id", flags=_MS_BIND)
+    for hidden in HIDDEN:
+        whiteout = disk / "changes" / hidden
+        if Path("/", hidden).exists() and not os.path.lexists(whiteout):
+            whiteout.parent.mkdir(parents=True, exist_ok=True)
+            os.mknod(whiteout, stat.S_IFCHR)
     for directory in OVERLAID:
         upper, work = disk / "changes" / directory[1:], disk / "overlay" / directory[1:]
         upper.mkdir(parents=True, exist_ok=True)
