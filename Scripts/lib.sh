@@ -27,7 +27,10 @@ command -v swift >/dev/null || { echo "Swift 6.3 is needed: https://www.swift.or
 
 # Clang's modules hold their own path, and fail every build after the checkout has moved. SwiftPM's plans name the old one.
 for plan in .build/{,*/}{debug,release}.yaml; do
-  if [ -w "$plan" ] && ! grep -qF "\"$(pwd -P)/" "$plan"; then rm -rf "${plan%/*}"/*/*/ModuleCache "$plan"; fi
+  # A plan without any path is being written.
+  if [ -w "$plan" ] && grep -qF '"/' "$plan" && ! grep -qF "\"$(pwd -P)/" "$plan"; then
+    rm -rf "${plan%/*}"/*/*/ModuleCache "$plan"
+  fi
 done
 
 # from_conda_forge FOLDER ARGUMENT... : installs packages into a folder, which appears only when it is whole.
