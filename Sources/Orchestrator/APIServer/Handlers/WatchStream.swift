@@ -68,19 +68,22 @@ final class WatchStream: Sendable {
       }
       var bytes: [UInt8] = []
       bytes.reserveCapacity(min(notices.reduce(0) { $0 + $1.estimatedBytes }, 2 * ListStream.Limits.pieceBytes))
-      for notice in notices {
-        append(notice, isFirst: &isFirst, to: &bytes)
-        if events.areMessages || bytes.count >= ListStream.Limits.pieceBytes {
-          try await writer.write(bytes)
-          bytes.removeAll(keepingCapacity: true)
+      let count: Int = notices.count
+      // Each notice is freed before its event waits for the client.
+      notices.reverse()
+      while !notices.isEmpty {
+        append(notices.removeLast(), isFirst: &isFirst, to: &bytes)
+        // A large event goes alone, so that its bytes equal those of other watchers.
+        let isNextLarge: Bool = notices.last?.estimatedBytes ?? 0 > cache.largeEvents.limits.smallBytes
+        if events.areMessages || bytes.count >= ListStream.Limits.pieceBytes || notices.isEmpty || isNextLarge {
+          try await cache.largeEvents.send(&bytes, asMessage: events.areMessages, to: writer)
         }
       }
-      try await writer.write(bytes)
       // A busy watch is written to in batches: each piece costs both sides a wake-up.
       let isBusy = ContinuousClock.now - written < Limits.gathering.lowerBound
       if isBusy { await loop.pause(for: gathering) }
       gathering =
-        isBusy && notices.count > 1 ? min(gathering * 2, Limits.gathering.upperBound) : Limits.gathering.lowerBound
+        isBusy && count > 1 ? min(gathering * 2, Limits.gathering.upperBound) : Limits.gathering.lowerBound
       // Counted from the end of the pause: what has come in it doesn't follow a quiet time.
       written = .now
     }

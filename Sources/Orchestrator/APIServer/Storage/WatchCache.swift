@@ -138,6 +138,7 @@ final class WatchCache: Sendable {
   /// For the pods that other servers write.
   let subtrees = SubtreeCache()
   let packer = ObjectPacker()
+  let largeEvents: LargeEvents = LargeEvents()
   /// Where the store's events are taken in; nil for any thread.
   let executor: (any TaskExecutor)?
   let store: any ObjectStore
