@@ -64,12 +64,8 @@ struct TokenSecretController: Sendable {
   private static func uid(
     ofAccount name: String, in namespace: String, _ context: ControllerContext
   ) async throws -> String? {
-    do {
-      // The cache may not have heard yet of one that was made together with the Secret.
-      let account = try await context.client.get(
-        .serviceAccounts, namespace: namespace, name: name)
-      return AnyObjectView(account).uid
-    } catch let error as StatusError where error.code == 404 { return nil }
+    // The cache may not have heard yet of one that was made together with the Secret.
+    try await context.client.find(.serviceAccounts, namespace: namespace, name: name).map { AnyObjectView($0).uid }
   }
 
   private static func token(

@@ -105,12 +105,7 @@ struct ManifestSync: Sendable {
   private static func find(
     _ type: ResourceType, namespace: String, name: String, _ client: APIClient
   ) async throws -> Value? {
-    do {
-      return try await client.get(
-        type, namespace: PercentEncoding.encode(namespace), name: PercentEncoding.encode(name))
-    } catch let error as StatusError where error.code == 404 {
-      return nil
-    }
+    try await client.find(type, namespace: PercentEncoding.encode(namespace), name: PercentEncoding.encode(name))
   }
 
   // MARK: Applying

@@ -333,8 +333,6 @@ public actor VolumeManager {
 
   /// Null if there is no such object.
   func find(_ type: ResourceType, _ name: String) async throws -> Value {
-    do { return try await client.get(type, name: name) } catch let error as StatusError where error.code == 404 {
-      return .null
-    }
+    try await client.find(type, name: name) ?? .null
   }
 }

@@ -134,13 +134,9 @@ final class KubePodAPI: PodAPI {
   private func find(
     _ type: ResourceType, _ namespace: String?, _ name: String, kind: String
   ) async throws -> Value? {
-    do {
-      var object = try await client.get(type, namespace: namespace, name: name)
-      object.setDefault("kind", to: Value(kind))
-      return object
-    } catch let error as StatusError where error.code == 404 {
-      return nil
-    }
+    var object: Value? = try await client.find(type, namespace: namespace, name: name)
+    object?.setDefault("kind", to: Value(kind))
+    return object
   }
 
   func publish(_ status: Value, of pod: PodManifest) async throws -> Value? {
