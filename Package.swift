@@ -217,19 +217,20 @@ let package = Package(
 
     // MARK: Orchestrator
     .target(
-      name: "Netfilter", dependencies: ["CLinux", "Linux", "Primitives"], path: "Sources/Orchestrator/Netfilter",
+      name: "Netfilter", dependencies: ["CLinux", "Linux", "Primitives"],
+      path: "Sources/Orchestrator/Network/Netfilter",
       swiftSettings: strict + small),
     .target(
       name: "NodeNetwork",
       dependencies: ["Linux", "KubeAPI", "KubeClient", "Netfilter", "Primitives", "CLinux", logging],
-      path: "Sources/Orchestrator/NodeNetwork",
+      path: "Sources/Orchestrator/Network/NodeNetwork",
       swiftSettings: strictBesideFoundation + small),
     .target(
       name: "PluginRPC", dependencies: ["HTTP2", "HTTP1Client", "Linux", logging, nioCore, nioPosix, protobuf],
-      path: "Sources/Orchestrator/PluginRPC", exclude: ["Protos"],
+      path: "Sources/Orchestrator/Node/PluginRPC", exclude: ["Protos"],
       swiftSettings: strictBesideFoundation + seldom),
     .target(
-      name: "ZoneInfo", dependencies: ["Primitives"], path: "Sources/Orchestrator/ZoneInfo",
+      name: "ZoneInfo", dependencies: ["Primitives"], path: "Sources/Orchestrator/API/ZoneInfo",
       swiftSettings: strictBesideFoundation + small),
     .target(
       name: "VolumeMounts",
@@ -237,26 +238,26 @@ let package = Package(
         "CLinux", "HTTP1Client", "HTTP2", "KubeAPI", "KubeClient", "Linux", "PluginRPC", "Primitives", crypto, logging,
         protobuf,
       ],
-      path: "Sources/Orchestrator/VolumeMounts", exclude: ["Protos"],
+      path: "Sources/Orchestrator/Node/VolumeMounts", exclude: ["Protos"],
       swiftSettings: strictBesideFoundation + seldom),
     .target(
       name: "Devices",
       dependencies: [
         "Containers", "HTTP2", "Images", "KubeAPI", "Linux", "PluginRPC", "Primitives", logging, protobuf,
       ],
-      path: "Sources/Orchestrator/Devices", exclude: ["Protos"],
+      path: "Sources/Orchestrator/Node/Devices", exclude: ["Protos"],
       swiftSettings: strictBesideFoundation + seldom),
     .target(
-      name: "CRIProto", dependencies: [protobuf], path: "Sources/Orchestrator/CRIProto", exclude: ["cri.proto"],
+      name: "CRIProto", dependencies: [protobuf], path: "Sources/Orchestrator/Node/CRIProto", exclude: ["cri.proto"],
       swiftSettings: strictBesideFoundation + seldom),
-    .target(name: "Patterns", dependencies: [], path: "Sources/Orchestrator/Patterns", swiftSettings: fastInside),
+    .target(name: "Patterns", dependencies: [], path: "Sources/Orchestrator/API/Patterns", swiftSettings: fastInside),
     .target(
-      name: "CEL", dependencies: ["Primitives", "Patterns"], path: "Sources/Orchestrator/CEL", swiftSettings: fast),
+      name: "CEL", dependencies: ["Primitives", "Patterns"], path: "Sources/Orchestrator/API/CEL", swiftSettings: fast),
     .target(
-      name: "KubeAPI", dependencies: ["Primitives"], path: "Sources/Orchestrator/KubeAPI", swiftSettings: fast),
+      name: "KubeAPI", dependencies: ["Primitives"], path: "Sources/Orchestrator/API/KubeAPI", swiftSettings: fast),
     .target(
       name: "KubeKinds", dependencies: ["CEL", "KubeAPI", "Primitives", "Patterns"],
-      path: "Sources/Orchestrator/KubeKinds",
+      path: "Sources/Orchestrator/API/KubeKinds",
       swiftSettings: fast),
     .target(
       name: "KubeClient",
@@ -264,9 +265,9 @@ let package = Package(
         "KubeAPI", "KubeYAML", "EventLoops", "HTTP1Client", "Prometheus", "TextFiles", "Linux", "Primitives", nioCore,
         nioPosix, nioSSL, logging,
       ],
-      path: "Sources/Orchestrator/KubeClient", swiftSettings: fastBesideFoundation),
+      path: "Sources/Orchestrator/API/KubeClient", swiftSettings: fastBesideFoundation),
     .target(
-      name: "KubeYAML", dependencies: ["KubeAPI", "TextFiles", yams], path: "Sources/Orchestrator/KubeYAML",
+      name: "KubeYAML", dependencies: ["KubeAPI", "TextFiles", yams], path: "Sources/Orchestrator/API/KubeYAML",
       swiftSettings: strict),
     .target(
       name: "APIServer",
@@ -276,38 +277,38 @@ let package = Package(
         "KubeKinds", "Linux", "Reachability", "ZoneInfo", "CEL", "KubeClient", certificates, asn1, crypto, cryptoExtras,
         nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS, logging,
       ],
-      path: "Sources/Orchestrator/APIServer", swiftSettings: fastInside + staysOnExecutor),
+      path: "Sources/Orchestrator/ControlPlane/APIServer", swiftSettings: fastInside + staysOnExecutor),
     .target(
       name: "Controllers",
       dependencies: [
         "Primitives", "KubeAPI", "KubeClient", "IngressRules", "PKI", "KubeKinds", "HTTP1Client", "ZoneInfo",
         "NodeNetwork", crypto, logging, asn1, certificates, nioCore, nioPosix, nioSSL, nioTLS,
       ],
-      path: "Sources/Orchestrator/Controllers", swiftSettings: fastInside),
+      path: "Sources/Orchestrator/ControlPlane/Controllers", swiftSettings: fastInside),
     .target(
       name: "Manifests", dependencies: ["KubeAPI", "KubeYAML", "KubeClient", "TextFiles", crypto, logging],
-      path: "Sources/Orchestrator/Manifests", swiftSettings: strictBesideFoundation + small),
+      path: "Sources/Orchestrator/ControlPlane/Manifests", swiftSettings: strictBesideFoundation + small),
     .target(
       name: "Images",
       dependencies: [
         "CLinux", "CZstd", "Compression", "HTTP1Client", "KubeAPI", "KubeYAML", "Linux", "Primitives", "TextFiles",
         "CResolve", crypto, logging, nioCore, nioPosix, nioSSL,
       ],
-      path: "Sources/Orchestrator/Images", swiftSettings: strictBesideFoundation + small),
+      path: "Sources/Orchestrator/Node/Images", swiftSettings: strictBesideFoundation + small),
     .target(
       name: "Containers",
       dependencies: [
         "CLinux", "HTTP1Client", "HTTPServer", "Images", "KubeAPI", "KubeClient", "Linux", "Netfilter", "Primitives",
         "KubeYAML", "CRIProto", "HTTP2", "PluginRPC", "SPDY", logging, nioCore, nioPosix, protobuf,
       ],
-      path: "Sources/Orchestrator/Containers", swiftSettings: strictBesideFoundation + small),
+      path: "Sources/Orchestrator/Node/Containers", swiftSettings: strictBesideFoundation + small),
     .target(
       name: "ClusterDNS",
       dependencies: [
         "CLinux", "DNS", "HTTP1Client", "KubeAPI", "KubeClient", "Linux", "Primitives", "TextFiles", "Netfilter",
         "Prometheus", logging, nioCore, nioPosix,
       ],
-      path: "Sources/Orchestrator/ClusterDNS", swiftSettings: strictBesideFoundation + small),
+      path: "Sources/Orchestrator/Network/ClusterDNS", swiftSettings: strictBesideFoundation + small),
     .target(
       name: "NodeAgent",
       dependencies: [
@@ -316,37 +317,37 @@ let package = Package(
         "NodeNetwork", "PluginRPC", "VolumeMounts", "Devices", certificates, crypto, nioCore, nioPosix, nioSSL, logging,
         asn1,
       ],
-      path: "Sources/Orchestrator/NodeAgent", swiftSettings: strictBesideFoundation + small),
+      path: "Sources/Orchestrator/Node/NodeAgent", swiftSettings: strictBesideFoundation + small),
     .target(
       name: "Scheduler", dependencies: ["Primitives", "KubeAPI", "KubeClient", logging],
-      path: "Sources/Orchestrator/Scheduler", swiftSettings: fastInside),
+      path: "Sources/Orchestrator/ControlPlane/Scheduler", swiftSettings: fastInside),
     .target(
       name: "ServiceProxy",
       dependencies: [
         "KubeAPI", "KubeClient", "Netfilter", "Linux", "Primitives", "NodeNetwork", nioCore, nioPosix, logging,
       ],
-      path: "Sources/Orchestrator/ServiceProxy", swiftSettings: strict),
+      path: "Sources/Orchestrator/Network/ServiceProxy", swiftSettings: strict),
     .target(
       name: "ReverseProxy",
       dependencies: [
         "CLinux", "Primitives", "HTTP2", "Linux", "Patterns", nioCore, nioPosix, nioHTTP1, nioTLS, nioSSL, logging,
       ],
-      path: "Sources/Orchestrator/ReverseProxy", swiftSettings: fastInside + optimized),
+      path: "Sources/Orchestrator/Network/ReverseProxy", swiftSettings: fastInside + optimized),
     .target(
       name: "IngressRules",
       dependencies: ["KubeAPI", "TextFiles", "HTTP1Client", "Patterns", "Primitives", nioSSL],
-      path: "Sources/Orchestrator/IngressRules",
+      path: "Sources/Orchestrator/Network/IngressRules",
       swiftSettings: strict),
     .target(
       name: "Reachability", dependencies: ["IngressRules", "KubeAPI", "Primitives", nioSSL],
-      path: "Sources/Orchestrator/Reachability", swiftSettings: strict + small),
+      path: "Sources/Orchestrator/Network/Reachability", swiftSettings: strict + small),
     .target(
       name: "Ingress",
       dependencies: [
         "KubeAPI", "KubeClient", "IngressRules", "ReverseProxy", "PKI", "Primitives", "CCrypt", "HTTP1Client",
         "NodeNetwork", "Patterns", certificates, asn1, crypto, nioSSL, logging, nioCore,
       ],
-      path: "Sources/Orchestrator/Ingress", swiftSettings: strict + small),
+      path: "Sources/Orchestrator/Network/Ingress", swiftSettings: strict + small),
 
     // MARK: Cluster
     .target(

@@ -61,7 +61,7 @@ import Testing
     guard let text = try? String(contentsOfFile: path, encoding: .utf8) else { return [] }
     var folder = ""
     return text.split(separator: "\n").compactMap { line in
-      if let heading = line.firstMatch(of: /^### `Sources\/(\w+)`/) { folder = String(heading.1) }
+      if let heading = line.firstMatch(of: /^### `Sources\/([\w\/]+)`/) { folder = String(heading.1) }
       if line.hasPrefix("## ") { folder = "" }
       guard !folder.isEmpty, let row = line.firstMatch(of: /^\| `([\w-]+)` \|.*\| (?:`([^`]*)`)? ?\|$/) else {
         return nil
@@ -75,7 +75,7 @@ import Testing
     #expect(Self.rows.map(\.module).sorted() == Self.targets.map(\.name).sorted())
     for row in Self.rows {
       let target = Manifest.ours.targets[row.module]
-      #expect(target?.folder == row.folder, "\(row.module) isn't in Sources/\(row.folder)")
+      #expect(target?.path == "Sources/\(row.folder)/\(row.module)")
       let start = "\(Peers.repository)/\(target?.path ?? "")/\(row.start)"
       #expect(!row.start.isEmpty && FileManager.default.fileExists(atPath: start), "\(row.module): \(row.start)?")
     }

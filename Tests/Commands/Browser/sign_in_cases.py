@@ -26,7 +26,7 @@ def without(headers, name):
 
 
 def the_program_has_the_files_as_they_are(cluster):
-    folder = ROOT / "Sources/Orchestrator/WebPage"
+    folder = ROOT / "Sources/Orchestrator/ControlPlane/WebPage"
     files = [file for file in folder.rglob("*") if file.is_file()]
     for file in files:
         response = cluster.send("GET", f"/ui/{file.relative_to(folder)}", headers={})

@@ -4,7 +4,7 @@ import Foundation
 import HTTPServer
 import PKI
 
-/// The files of `Sources/Orchestrator/WebPage`, as `CWebPage` has put them into the program.
+/// The files of `Sources/Orchestrator/ControlPlane/WebPage`, as `CWebPage` has put them into the program.
 enum PageFiles {
   /// The page loads its own files and nothing else, and can't turn text into markup even by mistake.
   private static let policy =
