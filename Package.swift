@@ -5,14 +5,16 @@ import PackageDescription
 // `Docs/Architecture.md` lists the modules in layers. `Tests/ArchitectureTests` checks that list against what stands here,
 // and the imports of every source file against the dependencies that its target declares.
 
-let strict: [SwiftSetting] = [
+// `struct stat` belongs to the module that the compiler happens to load first; beside Foundation that may be
+// CoreFoundation, which nobody can import.
+let strictBesideFoundation: [SwiftSetting] = [
   .swiftLanguageMode(.v6),
   .treatAllWarnings(as: .error),
   .enableUpcomingFeature("ExistentialAny"),
-  .enableUpcomingFeature("MemberImportVisibility"),
   // Planted bugs prove that the checkers can fail; they exist in debug builds only.
   .define("PLANTED_BUGS", .when(configuration: .debug)),
 ]
+let strict: [SwiftSetting] = strictBesideFoundation + [.enableUpcomingFeature("MemberImportVisibility")]
 
 // On the write path a quarter of a request went to exclusivity checks and to unspecialised generics
 // across module borders (`Docs/Decisions/0001-compiler-flags.md`). What only executables import is not
@@ -34,11 +36,6 @@ let staysOnExecutor: [SwiftSetting] = [.enableUpcomingFeature("NonisolatedNonsen
 let seldom: [SwiftSetting] = [.unsafeFlags(["-Onone"], .when(configuration: .release))]
 let small: [SwiftSetting] = [.unsafeFlags(["-Osize"], .when(configuration: .release))]
 
-// `struct stat` belongs to the module that the compiler happens to load first; beside Foundation that may be
-// CoreFoundation, which nobody can import.
-let strictBesideFoundation: [SwiftSetting] = [
-  .swiftLanguageMode(.v6), .treatAllWarnings(as: .error), .enableUpcomingFeature("ExistentialAny"),
-]
 let fastBesideFoundation: [SwiftSetting] =
   strictBesideFoundation
   + [.unsafeFlags(["-enforce-exclusivity=unchecked", "-cross-module-optimization"], .when(configuration: .release))]
@@ -124,10 +121,15 @@ let package = Package(
     .target(
       name: "EtcdProto", dependencies: [protobuf], path: "Sources/Shared/EtcdProto", exclude: ["Protos"],
       swiftSettings: small),
-    .target(name: "EventLoops", dependencies: [nioCore], path: "Sources/Shared/EventLoops", swiftSettings: fastInside),
     .target(
-      name: "HTTP1Client", dependencies: ["EventLoops", "Primitives", nioCore, nioPosix, nioHTTP1, nioSSL],
+      name: "EventLoops", dependencies: ["HostEnvironment", nioCore], path: "Sources/Shared/EventLoops",
+      swiftSettings: fastInside),
+    .target(
+      name: "HTTP1Client",
+      dependencies: ["HostEnvironment", "EventLoops", "Primitives", nioCore, nioPosix, nioHTTP1, nioSSL],
       path: "Sources/Shared/HTTP1Client", swiftSettings: fast),
+    .target(
+      name: "HostEnvironment", path: "Sources/Shared/HostEnvironment", swiftSettings: fastBesideFoundation + optimized),
     .target(name: "TextFiles", path: "Sources/Shared/TextFiles", swiftSettings: strict),
     .target(
       name: "PKI", dependencies: ["TextFiles", "Primitives", certificates, asn1, crypto], path: "Sources/Shared/PKI",
@@ -150,7 +152,7 @@ let package = Package(
         "Compression", "EventLoops", "HTTP2", "Primitives", nioCore, nioPosix, nioHTTP1, nioWebSocket, nioTLS, nioSSL,
         crypto, logging,
       ],
-      path: "Sources/Shared/HTTPServer", swiftSettings: fast),
+      path: "Sources/Shared/HTTPServer", swiftSettings: core),
     .target(
       name: "SPDY", dependencies: ["Compression", "HTTPServer"], path: "Sources/Shared/SPDY", swiftSettings: strict),
     // A product: other packages build this target and what it needs.
@@ -161,7 +163,8 @@ let package = Package(
       name: "EtcdMessages", dependencies: ["Primitives", "EtcdProto", "EtcdTransport", "HTTP2", nioPosix, protobuf],
       path: "Sources/Shared/EtcdMessages", swiftSettings: fast),
     .target(
-      name: "Linux", dependencies: ["CLinux", "Primitives", "TextFiles", nioPosix], path: "Sources/Shared/Linux",
+      name: "Linux", dependencies: ["HostEnvironment", "CLinux", "Primitives", "TextFiles", nioPosix],
+      path: "Sources/Shared/Linux",
       swiftSettings: strictBesideFoundation + small),
     .target(
       name: "Diagnostics", dependencies: ["Compression", "Linux", "Primitives", arguments, logging, nioCore],
@@ -226,7 +229,8 @@ let package = Package(
       path: "Sources/Orchestrator/Network/NodeNetwork",
       swiftSettings: strictBesideFoundation + small),
     .target(
-      name: "PluginRPC", dependencies: ["HTTP2", "HTTP1Client", "Linux", logging, nioCore, nioPosix, protobuf],
+      name: "PluginRPC",
+      dependencies: ["Primitives", "HTTP2", "HTTP1Client", "Linux", logging, nioCore, nioPosix, protobuf],
       path: "Sources/Orchestrator/Node/PluginRPC", exclude: ["Protos"],
       swiftSettings: strictBesideFoundation + seldom),
     .target(
@@ -235,7 +239,8 @@ let package = Package(
     .target(
       name: "VolumeMounts",
       dependencies: [
-        "CLinux", "HTTP1Client", "HTTP2", "KubeAPI", "KubeClient", "Linux", "PluginRPC", "Primitives", crypto, logging,
+        "HostEnvironment", "CLinux", "HTTP1Client", "HTTP2", "KubeAPI", "KubeClient", "Linux", "PluginRPC",
+        "Primitives", crypto, logging,
         protobuf,
       ],
       path: "Sources/Orchestrator/Node/VolumeMounts", exclude: ["Protos"],
@@ -254,39 +259,44 @@ let package = Package(
     .target(
       name: "CEL", dependencies: ["Primitives", "Patterns"], path: "Sources/Orchestrator/API/CEL", swiftSettings: fast),
     .target(
-      name: "KubeAPI", dependencies: ["Primitives"], path: "Sources/Orchestrator/API/KubeAPI", swiftSettings: fast),
+      name: "KubeAPI", dependencies: ["Primitives"], path: "Sources/Orchestrator/API/KubeAPI",
+      swiftSettings: fast + optimized),
     .target(
       name: "KubeKinds", dependencies: ["CEL", "KubeAPI", "Primitives", "Patterns"],
       path: "Sources/Orchestrator/API/KubeKinds",
-      swiftSettings: fast),
+      swiftSettings: fast + optimized),
     .target(
       name: "KubeClient",
       dependencies: [
-        "KubeAPI", "KubeYAML", "EventLoops", "HTTP1Client", "Prometheus", "TextFiles", "Linux", "Primitives", nioCore,
+        "HostEnvironment", "KubeAPI", "KubeYAML", "EventLoops", "HTTP1Client", "Prometheus", "TextFiles", "Linux",
+        "Primitives", nioCore,
         nioPosix, nioSSL, logging,
       ],
-      path: "Sources/Orchestrator/API/KubeClient", swiftSettings: fastBesideFoundation),
+      path: "Sources/Orchestrator/API/KubeClient", swiftSettings: fastBesideFoundation + optimized),
     .target(
       name: "KubeYAML", dependencies: ["KubeAPI", "TextFiles", yams], path: "Sources/Orchestrator/API/KubeYAML",
       swiftSettings: strict),
     .target(
       name: "APIServer",
       dependencies: [
-        "Primitives", "KubeAPI", "KubeYAML", "PKI", "HTTP1Client", "EtcdTransport", "HTTPServer", "Compression",
+        "HostEnvironment", "Primitives", "KubeAPI", "KubeYAML", "PKI", "HTTP1Client", "EtcdTransport", "HTTPServer",
+        "Compression",
         "Prometheus", "IngressRules", "CWebPage", "EtcdWire", "Scheduler", "SPDY", "EventLoops", "CLZ4", "TextFiles",
         "KubeKinds", "Linux", "Reachability", "ZoneInfo", "CEL", "KubeClient", certificates, asn1, crypto, cryptoExtras,
         nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS, logging,
       ],
-      path: "Sources/Orchestrator/ControlPlane/APIServer", swiftSettings: fastInside + staysOnExecutor),
+      path: "Sources/Orchestrator/ControlPlane/APIServer", swiftSettings: fastInside + staysOnExecutor + optimized),
     .target(
       name: "Controllers",
       dependencies: [
-        "Primitives", "KubeAPI", "KubeClient", "IngressRules", "PKI", "KubeKinds", "HTTP1Client", "ZoneInfo",
+        "HostEnvironment", "Primitives", "KubeAPI", "KubeClient", "IngressRules", "PKI", "KubeKinds", "HTTP1Client",
+        "ZoneInfo",
         "NodeNetwork", crypto, logging, asn1, certificates, nioCore, nioPosix, nioSSL, nioTLS,
       ],
       path: "Sources/Orchestrator/ControlPlane/Controllers", swiftSettings: fastInside),
     .target(
-      name: "Manifests", dependencies: ["KubeAPI", "KubeYAML", "KubeClient", "TextFiles", crypto, logging],
+      name: "Manifests",
+      dependencies: ["Primitives", "KubeAPI", "KubeYAML", "KubeClient", "TextFiles", crypto, logging],
       path: "Sources/Orchestrator/ControlPlane/Manifests", swiftSettings: strictBesideFoundation + small),
     .target(
       name: "Images",
@@ -312,19 +322,21 @@ let package = Package(
     .target(
       name: "NodeAgent",
       dependencies: [
-        "Primitives", "KubeAPI", "KubeYAML", "KubeClient", "HTTP1Client", "HTTP2", "HTTPServer", "CLinux", "Prometheus",
+        "HostEnvironment", "Primitives", "KubeAPI", "KubeYAML", "KubeClient", "HTTP1Client", "HTTP2", "HTTPServer",
+        "CLinux", "Prometheus",
         "Netfilter", "PKI", "SPDY", "TextFiles", "ClusterDNS", "Containers", "Images", "KubeKinds", "Linux",
         "NodeNetwork", "PluginRPC", "VolumeMounts", "Devices", certificates, crypto, nioCore, nioPosix, nioSSL, logging,
         asn1,
       ],
       path: "Sources/Orchestrator/Node/NodeAgent", swiftSettings: strictBesideFoundation + small),
     .target(
-      name: "Scheduler", dependencies: ["Primitives", "KubeAPI", "KubeClient", logging],
+      name: "Scheduler", dependencies: ["HostEnvironment", "Primitives", "KubeAPI", "KubeClient", logging],
       path: "Sources/Orchestrator/ControlPlane/Scheduler", swiftSettings: fastInside),
     .target(
       name: "ServiceProxy",
       dependencies: [
-        "KubeAPI", "KubeClient", "Netfilter", "Linux", "Primitives", "NodeNetwork", nioCore, nioPosix, logging,
+        "HostEnvironment", "KubeAPI", "KubeClient", "Netfilter", "Linux", "Primitives", "NodeNetwork", nioCore,
+        nioPosix, logging,
       ],
       path: "Sources/Orchestrator/Network/ServiceProxy", swiftSettings: strict),
     .target(
@@ -566,14 +578,16 @@ let package = Package(
     .testTarget(
       name: "KubeClientTests",
       dependencies: [
-        "KubeAPI", "HTTP1Client", "HTTPServer", "KubeClient", "TestKit", logging, nioCore, nioEmbedded, nioPosix,
+        "HostEnvironment", "KubeAPI", "HTTP1Client", "HTTPServer", "KubeClient", "TestKit", logging, nioCore,
+        nioEmbedded, nioPosix,
         nioSSL,
       ],
       path: "Tests/Orchestrator/KubeClientTests", swiftSettings: strict),
     .testTarget(
       name: "APIServerTests",
       dependencies: [
-        "Primitives", "KubeAPI", "APIServer", "EtcdTransport", "HTTP1Client", "HTTPServer", "KubeClient", "Controllers",
+        "HostEnvironment", "Primitives", "KubeAPI", "APIServer", "EtcdTransport", "HTTP1Client", "HTTPServer",
+        "KubeClient", "Controllers",
         "Manifests", "Prometheus", "Scheduler", "TestKit", "PKI", "KubeKinds", crypto, nioHTTP1, nioPosix, logging,
         nioCore,
       ],
@@ -581,7 +595,8 @@ let package = Package(
     .testTarget(
       name: "ControllersTests",
       dependencies: [
-        "KubeAPI", "KubeClient", "PKI", "Controllers", "IngressRules", "TestKit", "KubeKinds", "Primitives", "ZoneInfo",
+        "HostEnvironment", "KubeAPI", "KubeClient", "PKI", "Controllers", "IngressRules", "TestKit", "KubeKinds",
+        "Primitives", "ZoneInfo",
         logging, nioCore,
       ],
       path: "Tests/Orchestrator/ControllersTests", exclude: ["Golden"], swiftSettings: strict),
@@ -590,7 +605,7 @@ let package = Package(
       name: "martlet-shim-fixture", dependencies: ["Containers", "Images", "Linux", "Primitives", logging, nioPosix],
       path: "Tests/Orchestrator/ShimFixture", swiftSettings: strict),
     .testTarget(
-      name: "SchedulerTests", dependencies: ["KubeAPI", "Scheduler", "TestKit", "KubeClient"],
+      name: "SchedulerTests", dependencies: ["HostEnvironment", "KubeAPI", "Scheduler", "TestKit", "KubeClient"],
       path: "Tests/Orchestrator/SchedulerTests", exclude: ["Golden"], swiftSettings: strict),
     .testTarget(
       name: "NodeNetworkTests", dependencies: ["NodeNetwork", "Primitives"],
@@ -612,7 +627,8 @@ let package = Package(
     .testTarget(
       name: "NodeAgentTests",
       dependencies: [
-        "KubeAPI", "NodeAgent", "Netfilter", "CLinux", "HTTP1Client", "HTTPServer", "TestKit", "martlet-shim-fixture",
+        "HostEnvironment", "KubeAPI", "NodeAgent", "Netfilter", "CLinux", "HTTP1Client", "HTTPServer", "TestKit",
+        "martlet-shim-fixture",
         "DNS", "SPDY", "ClusterDNS", "Containers", "Images", "KubeClient", "Linux", "Primitives", "HTTP2", "PluginRPC",
         "VolumeMounts", "Devices", "CRIProto", logging, nioCore, nioPosix, protobuf,
       ],

@@ -1,3 +1,4 @@
+import HostEnvironment
 import NIOCore
 
 /// Runs tasks on event loops.
@@ -13,7 +14,8 @@ public final class EventLoopExecutor: TaskExecutor {
 
   public func enqueue(_ job: consuming ExecutorJob) {
     let job = UnownedJob(job)
-    loops.any().execute { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
+    let run: @Sendable () -> Void = { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
+    if let simulatedHost { simulatedHost.schedule(after: .zero, run) } else { loops.any().execute(run) }
   }
 }
 
@@ -21,8 +23,14 @@ extension EventLoopGroup {
   /// Waits a moment, and can't be cancelled. `Task.sleep` would wake two other threads on its way back to the caller's loop.
   public func pause(for duration: Duration) async {
     await withCheckedContinuation { continuation in
-      self.any().scheduleTask(in: TimeAmount(duration)) { continuation.resume() }
+      run(after: duration) { continuation.resume() }
     }
+  }
+
+  /// A timer on the host's clock, which can't be cancelled.
+  public func run(after delay: Duration, _ work: @escaping @Sendable () -> Void) {
+    if let simulatedHost { return simulatedHost.schedule(after: delay, work) }
+    self.any().scheduleTask(in: TimeAmount(delay), work)
   }
 }
 

@@ -59,15 +59,18 @@ public struct ResponseBody: AsyncSequence, Sendable {
     /// All of it came with the head, as most answers do.
     case whole([UInt8])
     case stream(Producer)
+    case pieces(StreamedBody)
   }
   let source: Source
 
   public struct AsyncIterator: AsyncIteratorProtocol {
     var whole: [UInt8]?
     var stream: Producer.AsyncIterator?
+    var pieces: StreamedBody?
 
     public mutating func next() async throws -> [UInt8]? {
       if let bytes = whole.take() { return bytes }
+      if let pieces { return try await pieces.next() }
       return try await stream?.next().map { Array(buffer: $0) }
     }
   }
@@ -76,6 +79,7 @@ public struct ResponseBody: AsyncSequence, Sendable {
     switch source {
     case .whole(let bytes): AsyncIterator(whole: bytes.isEmpty ? nil : bytes)
     case .stream(let producer): AsyncIterator(stream: producer.makeAsyncIterator())
+    case .pieces(let pieces): AsyncIterator(pieces: pieces)
     }
   }
 

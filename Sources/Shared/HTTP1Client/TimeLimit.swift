@@ -1,3 +1,5 @@
+import HostEnvironment
+
 /// What `work` returns, or nil where that takes longer than `limit` or the calling task is cancelled.
 ///
 /// Work whose time is over is cancelled and waited for, so it must end when it is cancelled.
@@ -13,7 +15,7 @@ public func within<Answer: Sendable, Failure: Error>(
       }
     }
     group.addTask {
-      try? await Task.sleep(for: limit)
+      try? await Task.pause(for: limit)
       return nil
     }
     defer { group.cancelAll() }

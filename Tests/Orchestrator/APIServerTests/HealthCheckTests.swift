@@ -1,5 +1,6 @@
 import Glibc
 import HTTPServer
+import HostEnvironment
 import KubeAPI
 import KubeKinds
 import Logging

@@ -1,3 +1,4 @@
+import HostEnvironment
 import NIOCore
 import NIOPosix
 import Testing
@@ -6,12 +7,12 @@ import Testing
 
 @Suite("Renewals of nodes' leases", .timeLimit(.minutes(1)))
 struct HeartbeatTests {
-  private let start = ContinuousClock.now
+  private let start = MonotonicTime.now
 
   /// What becomes of renewals that come at these milliseconds. Windows close on time.
   private func decisions(at times: some Sequence<Int>) -> [HeartbeatWindow.Decision] {
     var window = HeartbeatWindow()
-    var end: ContinuousClock.Instant?
+    var end: MonotonicTime?
     return times.map { time in
       let now = start + .milliseconds(time)
       if let due = end, due <= now {

@@ -1,5 +1,6 @@
 import Foundation
 import HTTPServer
+import HostEnvironment
 import KubeAPI
 import Testing
 
@@ -13,7 +14,7 @@ struct RequestLimitTests {
     let store = MemoryStore()
     try await withServer(store) { (server) async throws in
       store.hang()
-      let start = ContinuousClock.now
+      let start = MonotonicTime.now
       for path in ["/api/v1/namespaces/default/pods", "/api/v1/namespaces/default/pods/web"] {
         let status = try await call(server, "\(path)?timeout=300ms")
         #expect(status["code"] == 504)
@@ -22,7 +23,7 @@ struct RequestLimitTests {
           status["message"] == "Timeout: request did not complete within the allotted timeout")
       }
       // The client's time, not the server's, which is a minute.
-      #expect(ContinuousClock.now - start < .seconds(20))
+      #expect(MonotonicTime.now - start < .seconds(20))
     }
   }
 

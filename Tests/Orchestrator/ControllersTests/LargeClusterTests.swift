@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Testing
@@ -11,7 +12,7 @@ struct LargeClusterTests {
     let pace = Pace()
     let keys = (0..<100).map { ObjectKey(namespace: "ns", name: "set-\($0)") }
     // Ahead of the clock, so that no pause has begun to pass.
-    let now = ContinuousClock.now + .seconds(3_600)
+    let now = MonotonicTime.now + .seconds(3_600)
     for key in keys { pace.note(key, cost: .milliseconds(3), at: now) }
     // 4 x 300 ms to 4 x 3 ms.
     let difference = pace.pause(of: keys[99]) - pace.pause(of: keys[0])

@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import Testing
 
@@ -20,7 +21,7 @@ struct NodeMonitoringTests {
   @Test("nodes take turns at the rate")
   func pace() {
     let pace = EvictionPace()
-    let start = ContinuousClock.now
+    let start = MonotonicTime.now
     #expect(pace.takeTurn(rate: 0.1, now: start))
     #expect(!pace.takeTurn(rate: 0.1, now: start + .seconds(9)))
     #expect(pace.takeTurn(rate: 0.1, now: start + .seconds(10)))

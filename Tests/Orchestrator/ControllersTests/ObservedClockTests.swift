@@ -1,3 +1,4 @@
+import HostEnvironment
 import Testing
 
 @testable import Controllers
@@ -5,7 +6,7 @@ import Testing
 @Suite struct ObservedClockTests {
   @Test("Neither a pause of the process nor time without a watch counts")
   func gaps() {
-    let (clock, start) = (ObservedClock(), ContinuousClock.now)
+    let (clock, start) = (ObservedClock(), MonotonicTime.now)
     for second in 0...10 { clock.tick(at: start + .seconds(second), isObserving: second < 10) }
     #expect(clock.elapsed(at: start + .seconds(500)) == .seconds(10))
     clock.tick(at: start + .seconds(500), isObserving: true)

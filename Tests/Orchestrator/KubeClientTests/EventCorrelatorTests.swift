@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import Testing
 
@@ -13,7 +14,7 @@ struct EventCorrelatorTests {
   /// Judges as the recorder does, which notes what it has written.
   private func tell(
     _ subject: EventCorrelator.Subject, to correlator: inout EventCorrelator,
-    at now: ContinuousClock.Instant
+    at now: MonotonicTime
   ) -> EventCorrelator.Outcome {
     let (outcome, told) = correlator.judge(subject, now: now)
     switch outcome {
@@ -27,7 +28,7 @@ struct EventCorrelatorTests {
   @Test("The same thing said again raises the count")
   func repetition() {
     var correlator = EventCorrelator()
-    let now = ContinuousClock.now
+    let now = MonotonicTime.now
     #expect(tell(subject("a"), to: &correlator, at: now) == .create(message: "a"))
     #expect(
       tell(subject("a"), to: &correlator, at: now)
@@ -39,7 +40,7 @@ struct EventCorrelatorTests {
   @Test("From the tenth message on, similar events are told as one")
   func aggregation() {
     var correlator = EventCorrelator()
-    let now = ContinuousClock.now
+    let now = MonotonicTime.now
     for number in 1...9 {
       #expect(
         tell(subject("pod \(number)"), to: &correlator, at: now)
@@ -60,7 +61,7 @@ struct EventCorrelatorTests {
   @Test("One source writes 25 events about one object, and another one every five minutes")
   func spam() {
     var correlator = EventCorrelator()
-    let now = ContinuousClock.now
+    let now = MonotonicTime.now
     let written = (1...100).count { number in
       tell(subject("\(number)"), to: &correlator, at: now) != .drop
     }

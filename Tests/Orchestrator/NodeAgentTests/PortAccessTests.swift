@@ -1,4 +1,5 @@
 import HTTPServer
+import HostEnvironment
 import KubeAPI
 import Logging
 import Synchronization
@@ -12,7 +13,7 @@ import Testing
   private final class Reviewer: Sendable {
     struct State {
       var asked: [Value] = []
-      var now = ContinuousClock.now
+      var now = MonotonicTime.now
       var isAway = false
     }
     let state = Mutex(State())

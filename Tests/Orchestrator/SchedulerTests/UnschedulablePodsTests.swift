@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeClient
 import Testing
 
@@ -6,7 +7,7 @@ import Testing
 @Suite("A pod that fits nowhere")
 struct UnschedulablePodsTests {
   private let pod = ObjectKey(namespace: "default", name: "a")
-  private let start = ContinuousClock.now
+  private let start = MonotonicTime.now
 
   /// After what time it is tried again, if something may help it `later` than its attempt.
   private func delay(_ pods: inout UnschedulablePods, _ later: Duration = .zero) -> Duration? {

@@ -1,13 +1,19 @@
-import Glibc
+import Foundation
+import HostEnvironment
 import KubeAPI
 
 extension Timestamp {
   /// The machine's clock, to the nanosecond.
   public static func wallClock() -> Timestamp {
-    var time = timespec()
-    clock_gettime(CLOCK_REALTIME, &time)
-    return Timestamp(secondsSinceEpoch: Int64(time.tv_sec), nanoseconds: Int64(time.tv_nsec))
+    let time = WallClock.now
+    return Timestamp(secondsSinceEpoch: time.seconds, nanoseconds: time.nanoseconds)
   }
+
+  /// The wall clock.
+  public static var now: Timestamp { wallClock() }
+
+  /// For certificates.
+  public var date: Date { Date(timeIntervalSince1970: Double(secondsSinceEpoch) + Double(nanoseconds) / 1e9) }
 
   /// RFC 3339 in UTC with nine digits of a second, as in the CRI's logs.
   public var nanosecondText: String {

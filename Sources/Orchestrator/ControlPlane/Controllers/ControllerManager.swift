@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Logging
@@ -121,7 +122,7 @@ public struct ControllerManager: Sendable {
     let secrets = context.informer(.secrets)
     await withTaskGroup(of: Void.self) { group in
       group.addTask { await secrets.waitUntilSynced() }
-      group.addTask { try? await Task.sleep(for: secretsWait) }
+      group.addTask { try? await Task.pause(for: secretsWait) }
       await group.next()
       group.cancelAll()
     }

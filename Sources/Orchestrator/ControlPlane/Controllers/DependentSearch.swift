@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import Primitives
 
 /// Finds the dependents of an owner that is being deleted, where the garbage collector's caches may lack some.
 struct DependentSearch: Sendable {
@@ -35,6 +36,11 @@ struct DependentSearch: Sendable {
   }
 
   private func list(_ type: ResourceType) async throws -> [Dependent] {
+    #if PLANTED_BUGS
+      if PlantedClusterBug.orphanFromCache.isPlanted, let cache = kinds.informers.first(where: { $0.type == type }) {
+        return cache.list(index: GarbageCollector.byOwner, owner.uid).map { (type, AnyObjectView($0)) }
+      }
+    #endif
     // An owner in a namespace has no dependents outside it.
     guard type.isNamespaced || owner.namespace.isEmpty else { return [] }
     do {

@@ -1,7 +1,9 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import KubeKinds
 import Logging
+import Primitives
 
 /// Deletes what has lost its owners.
 ///
@@ -121,7 +123,7 @@ struct GarbageCollector: Sendable {
       await group.startGradually(ownInformers) { [client] informer, answered in
         while await !client.serves(informer.type) {
           answered()
-          do { try await Task.sleep(for: Self.discoveryInterval) } catch { return }
+          do { try await Task.pause(for: Self.discoveryInterval) } catch { return }
         }
         await informer.run(answered: answered)
       }
@@ -232,6 +234,9 @@ struct GarbageCollector: Sendable {
     let identity = [owner.apiVersion, owner.kind, namespace, owner.name, owner.uid]
     var found = informer?.get(namespace: namespace, name: owner.name)
     if found.map({ AnyObjectView($0).uid != owner.uid }) ?? true {
+      #if PLANTED_BUGS
+        if PlantedClusterBug.absentOwnerIsGone.isPlanted { return .gone }
+      #endif
       if departed.isAbsent(identity) { return .gone }
       do {
         found = try await context.client.get(

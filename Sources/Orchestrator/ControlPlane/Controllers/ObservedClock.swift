@@ -1,3 +1,4 @@
+import HostEnvironment
 import Synchronization
 
 /// Counts only the time in which the controllers watched the cluster.
@@ -10,14 +11,14 @@ final class ObservedClock: Sendable {
   static let longestStep: Duration = .seconds(2)
 
   /// The time up to the last tick, and that tick; nil while nothing is observed.
-  private let state: Mutex<(elapsed: Duration, tick: ContinuousClock.Instant?)> = Mutex((.zero, nil))
+  private let state: Mutex<(elapsed: Duration, tick: MonotonicTime?)> = Mutex((.zero, nil))
 
   /// Since the start of this term of leadership.
-  func elapsed(at now: ContinuousClock.Instant = .now) -> Duration {
+  func elapsed(at now: MonotonicTime = .now) -> Duration {
     state.withLock { $0.elapsed + ($0.tick.map { min(now - $0, Self.longestStep) } ?? .zero) }
   }
 
-  func tick(at now: ContinuousClock.Instant, isObserving: Bool) {
+  func tick(at now: MonotonicTime, isObserving: Bool) {
     let elapsed: Duration = elapsed(at: now)
     state.withLock { $0 = (elapsed, isObserving ? now : nil) }
   }
@@ -26,7 +27,7 @@ final class ObservedClock: Sendable {
   func run(isObserving: () -> Bool) async {
     while !Task.isCancelled {
       tick(at: .now, isObserving: isObserving())
-      try? await Task.sleep(for: Self.tickInterval)
+      try? await Task.pause(for: Self.tickInterval)
     }
   }
 }

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import Primitives
 
 /// Makes and deletes pods for a controller.
 enum PodCreation {
@@ -63,6 +64,9 @@ enum PodCreation {
     @Sendable func end(_ name: String) async throws -> String? {
       guard let uid = uids[name] else { return nil }
       do {
+        #if PLANTED_BUGS
+          let uid: String? = PlantedClusterBug.deleteWithoutUID.isPlanted ? nil : uid
+        #endif
         try await context.client.delete(.pods, namespace: key.namespace, name: name, uid: uid)
         return name
       } catch let error as StatusError where error.code == 404 {

@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Logging
@@ -22,7 +23,7 @@ struct PodGarbageController: Sendable {
   func run() async {
     var missing: [String: Int] = [:]
     while !Task.isCancelled {
-      try? await Task.sleep(for: Limits.interval)
+      try? await Task.pause(for: Limits.interval)
       if Task.isCancelled { return }
       let known = context.informer(.nodes).unordered().map(NodeView.init)
       let nodes = Set(known.map(\.name))

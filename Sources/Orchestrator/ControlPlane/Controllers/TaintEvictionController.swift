@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import Primitives
 import Synchronization
 
 /// Deletes pods from nodes whose NoExecute taints they don't bear, or don't bear any longer.
@@ -59,6 +60,9 @@ struct TaintEvictionController: Sendable {
   ///
   /// - Parameter seen: since when the controller has watched the pod on its tainted node. Earlier time doesn't count.
   static func verdict(_ pod: PodView, taints: [Value], seen: Timestamp, now: Timestamp) -> Verdict {
+    #if PLANTED_BUGS
+      let seen: Timestamp = PlantedClusterBug.unobservedTimeCounts.isPlanted ? .distantPast : seen
+    #endif
     var verdict = Verdict.stays
     // One that came to a tainted node has its whole time, too.
     let arrival = pod.condition("PodScheduled")?["lastTransitionTime"].timestamp ?? .distantPast

@@ -1,6 +1,7 @@
 import KubeAPI
 import KubeClient
 import Logging
+import Primitives
 
 /// Applies a folder of manifests and keeps it applied, as k3s does with its auto-deploying manifests.
 ///
@@ -281,7 +282,7 @@ public actor ManifestController {
   private func retry(_ name: String, _ problems: [String], record: Value) {
     let before = files[name]?.failedAttempts ?? 0
     files[name]?.failedAttempts = before + 1
-    files[name]?.dueTick = ticks + min(1 << min(before, 16), Limits.longestPauseTicks)
+    files[name]?.dueTick = ticks + backoffDelay(first: 1, doublings: before, last: Limits.longestPauseTicks)
     // A first failure often passes by itself: a new namespace has no service account yet.
     if before > 0 { tell(problems, of: name, reason: "ApplyManifestFailed", record: record) }
   }

@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 
@@ -18,17 +19,17 @@ enum SchedulerMetrics {
 
   /// Kept under the scheduling loop's own lock.
   struct Durations {
-    private var firstAttempts: [ObjectKey: ContinuousClock.Instant] = [:]
+    private var firstAttempts: [ObjectKey: MonotonicTime] = [:]
     fileprivate var decisions: MetricHistogram = MetricHistogram()
     fileprivate var pods: MetricHistogram = MetricHistogram()
 
-    mutating func decided(_ pod: ObjectKey, since start: ContinuousClock.Instant) {
-      decisions.add(ContinuousClock.now - start)
+    mutating func decided(_ pod: ObjectKey, since start: MonotonicTime) {
+      decisions.add(MonotonicTime.now - start)
       if let earlier = firstAttempts.updateValue(start, forKey: pod) { firstAttempts[pod] = earlier }
     }
 
     mutating func finished(_ pod: ObjectKey, isBound: Bool) {
-      if let start = firstAttempts.removeValue(forKey: pod), isBound { pods.add(ContinuousClock.now - start) }
+      if let start = firstAttempts.removeValue(forKey: pod), isBound { pods.add(MonotonicTime.now - start) }
     }
   }
 

@@ -1,6 +1,8 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Logging
+import Primitives
 import Synchronization
 
 /// One term of leadership.
@@ -85,7 +87,7 @@ final class SchedulingLoop: Sendable {
       group.addTask { await binder.run() }
       group.addTask {
         while !Task.isCancelled {
-          try? await Task.sleep(for: Self.retryInterval)
+          try? await Task.pause(for: Self.retryInterval)
           self.retryUnschedulable()
         }
       }
@@ -122,6 +124,9 @@ final class SchedulingLoop: Sendable {
     if isHeld { return }
     if isGone || !pod.nodeName.isEmpty { volumes.forget(pod) }
     if isGone {
+      #if PLANTED_BUGS
+        if PlantedClusterBug.deletedPodKeepsRoom.isPlanted, pod.nodeName.isEmpty { return }
+      #endif
       let freed = state.withLock { state in
         state.unschedulable.remove(key)
         state.durations.finished(key, isBound: false)
@@ -162,7 +167,7 @@ final class SchedulingLoop: Sendable {
     guard let object = pods.get(key) else { return }
     let pod = PodView(object)
     guard pod.nodeName.isEmpty, !pod.isGated, !pod.isBeingDeleted, !pod.isFinished else { return }
-    let start = ContinuousClock.now
+    let start = MonotonicTime.now
     let storage = volumes.storage(of: pod)
     let decision = state.withLock { state -> ScheduleResult? in
       state.snapshot.storage = storage
@@ -230,6 +235,9 @@ final class SchedulingLoop: Sendable {
         pod.object, .normal, reason: "Scheduled",
         message: "Successfully assigned \(pod.namespace)/\(pod.name) to \(node)")
     } catch {
+      #if PLANTED_BUGS
+        if PlantedClusterBug.deletedPodKeepsRoom.isPlanted, (error as? StatusError)?.code == 404 { return }
+      #endif
       // The pod may be bound, by this attempt or the one before: it keeps its room until that is known.
       let mayBeBound: Bool = error.leavesOutcomeUnknown || (error as? StatusError)?.code == 409
       if mayBeBound, !pod.isBeingDeleted, nodes.get(name: node) != nil { throw error }

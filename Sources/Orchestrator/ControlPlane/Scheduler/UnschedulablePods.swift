@@ -1,4 +1,6 @@
+import HostEnvironment
 import KubeClient
+import Primitives
 
 /// The pods that fit nowhere, and how soon each may be tried again.
 ///
@@ -6,7 +8,7 @@ import KubeClient
 /// try its thousands of waiting ones. So each has a pause after an attempt, the longer the more it has had. Where little
 /// happens the pause is over before anything wakes it.
 struct UnschedulablePods {
-  typealias Instant = ContinuousClock.Instant
+  typealias Instant = MonotonicTime
 
   private var pauses: [ObjectKey: (attempts: Int, end: Instant)] = [:]
   /// Those that nothing has woken since their last attempt.
@@ -25,7 +27,7 @@ struct UnschedulablePods {
   /// Notes an attempt that was in vain.
   mutating func add(_ key: ObjectKey, isWaitingForPods: Bool = false, now: Instant) {
     let attempts = (pauses[key]?.attempts ?? 0) + 1
-    let pause = min(Self.firstPause * (1 << min(attempts - 1, 16)), Self.longestPause)
+    let pause = backoffDelay(first: Self.firstPause, doublings: attempts - 1, last: Self.longestPause)
     pauses[key] = (attempts, now + pause)
     asleep.insert(key)
     if isWaitingForPods { waitingForPods.insert(key) }

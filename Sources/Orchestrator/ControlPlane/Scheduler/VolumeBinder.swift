@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Logging
@@ -10,7 +11,7 @@ final class VolumeBinder: Sendable {
 
   private struct State {
     /// By the pod's uid: the free volume for each of its claims, by their names, and when that was decided.
-    var assumed: [String: (volumes: [String: String], at: ContinuousClock.Instant)] = [:]
+    var assumed: [String: (volumes: [String: String], at: MonotonicTime)] = [:]
     /// The claims that were given a node to have their volumes made there, by uid, with the revision of that.
     var sent: [String: Int64] = [:]
   }

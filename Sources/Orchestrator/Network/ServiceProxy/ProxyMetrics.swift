@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 
@@ -6,7 +7,7 @@ enum ProxyMetrics {
   private static let metrics: ComponentMetrics = .shared
 
   /// - Parameter notice: when the first change of this sync came from the API; nil if none did.
-  static func synced(since start: ContinuousClock.Instant, notice: ContinuousClock.Instant?, now: Timestamp) {
+  static func synced(since start: MonotonicTime, notice: MonotonicTime?, now: Timestamp) {
     metrics.observe(
       .init("kubeproxy_sync_proxy_rules_duration_seconds", "Time to compute and write rules."), [], .now - start)
     metrics.set(

@@ -1,3 +1,4 @@
+import HostEnvironment
 import Linux
 import Logging
 import Netfilter
@@ -122,7 +123,7 @@ public struct NftablesRules: RuleKeeper {
     }
     if connections.isEmpty { return }
     Task {
-      try? await Task.sleep(for: secondChallenge)
+      try? await Task.pause(for: secondChallenge)
       try? await Disk.onThread { try ChallengeSegment.send(to: connections) }
     }
   }

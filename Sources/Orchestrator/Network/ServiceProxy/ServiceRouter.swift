@@ -1,8 +1,10 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Linux
 import Logging
 import NodeNetwork
+import Primitives
 import Synchronization
 
 /// Keeps a node's rules what the cluster's services say.
@@ -30,6 +32,9 @@ public final class ServiceRouter: Sendable {
     public var healthChecksChanged: @Sendable ([HealthCheck]) -> Void = { _ in }
     /// Called when all rules have been written: at the start, and after they were lost.
     public var rulesWritten: @Sendable () -> Void = {}
+    package var machineAddresses: @Sendable () -> [IPAddress] = { Machine.addresses() }
+    /// Whether it reads the node agent's list of unreachable nodes.
+    package var followsPaths: Bool = true
     public init(nodeName: String) { self.nodeName = nodeName }
   }
 
@@ -59,7 +64,7 @@ public final class ServiceRouter: Sendable {
   private let isInDoubt = Atomic(false)
   private let changed: Mutex<Set<ObjectKey>> = Mutex([])
   /// When the first of them changed.
-  private let firstChange: Mutex<ContinuousClock.Instant?> = Mutex(nil)
+  private let firstChange: Mutex<MonotonicTime?> = Mutex(nil)
   private let unreachable: Mutex<UnreachableNodes> = Mutex(UnreachableNodes())
   private let signals: AsyncStream<Void>
   private let signal: AsyncStream<Void>.Continuation
@@ -103,9 +108,9 @@ public final class ServiceRouter: Sendable {
         _ = await (slices, blocks)
       }
       group.addTask { await self.nodes.run() }
-      group.addTask { await self.followUnreachableNodes() }
+      if settings.followsPaths { group.addTask { await self.followUnreachableNodes() } }
       group.addTask { await self.keepRules() }
-      group.addTask { while (try? await Task.sleep(for: Limits.check)) != nil { self.doubt() } }
+      group.addTask { while (try? await Task.pause(for: Limits.check)) != nil { self.doubt() } }
       group.addTask { for await _ in self.keeper.removals() { self.doubt() } }
       await group.waitForAll()
     }
@@ -136,8 +141,8 @@ public final class ServiceRouter: Sendable {
 
   private var place: NodePlace {
     var place = NodePlace(
-      name: settings.nodeName, node: node, machine: Machine.addresses(), servesLoopback: settings.servesLoopback,
-      reservedPorts: settings.reservedPorts)
+      name: settings.nodeName, node: node, machine: settings.machineAddresses(),
+      servesLoopback: settings.servesLoopback, reservedPorts: settings.reservedPorts)
     place.unreachable = unreachable.withLock { $0 }
     return place
   }
@@ -182,7 +187,7 @@ public final class ServiceRouter: Sendable {
     signal.yield()
     for await _ in signals {
       if Task.isCancelled { return }
-      let (start, notice) = (ContinuousClock.now, firstChange.withLock { $0.take() })
+      let (start, notice) = (MonotonicTime.now, firstChange.withLock { $0.take() })
       var keys = changed.withLock { keys in
         defer { keys = [] }
         return keys
@@ -215,12 +220,12 @@ public final class ServiceRouter: Sendable {
         written = rules
         ProxyMetrics.synced(since: start, notice: notice, now: .now)
         progress.withLock { $0.noteUpdate(at: .now) }
-        try? await Task.sleep(for: Limits.collect)
+        try? await Task.pause(for: Limits.collect)
       } catch {
         log.warning("cannot apply the nftables rules; rewriting all of them: {error}", metadata: ["error": "\(error)"])
         written = nil
         ProxyMetrics.countFailures(1)
-        try? await Task.sleep(for: Limits.retry)
+        try? await Task.pause(for: Limits.retry)
         signal.yield()
       }
     }

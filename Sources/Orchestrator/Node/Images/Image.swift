@@ -53,3 +53,11 @@ public struct Image: Sendable, Equatable {
     return "\(reference.repository)@\(index ?? manifest)"
   }
 }
+
+extension Image {
+  /// An image without layers.
+  package init(named name: String) {
+    let digest = Digest(of: Array(name.utf8))
+    self.init(id: digest, manifest: digest, names: [name], layers: [], size: 0, configuration: Configuration())
+  }
+}

@@ -2,6 +2,7 @@ import Glibc
 import HTTP2
 import Linux
 import Logging
+import Primitives
 import SwiftProtobuf
 
 /// What a plug-in says about itself.
@@ -97,12 +98,13 @@ public struct PluginRegistry: Sendable {
   private func follow(_ socket: String) async {
     guard let original = identity(ofSocket: socket) else { return }
     var registered: (handler: any PluginHandler, plugin: PluginInfo)?
-    var (nextAttempt, backoff) = (ContinuousClock.now, period)
+    var (nextAttempt, failures) = (ContinuousClock.now, 0)
     while identity(ofSocket: socket) == original {
       if registered == nil, nextAttempt <= .now {
         do { registered = try await register(socket) } catch {
           logger.warning("plug-in not registered", metadata: ["socket": "\(socket)", "error": "\(error)"])
-          (nextAttempt, backoff) = (.now + backoff, min(backoff * 2, Limits.longestBackoff))
+          nextAttempt = .now + backoffDelay(first: period, doublings: failures, last: Limits.longestBackoff)
+          failures += 1
         }
       }
       guard (try? await Task.sleep(for: period)) != nil else { return }

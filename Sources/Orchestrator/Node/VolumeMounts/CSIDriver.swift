@@ -1,4 +1,5 @@
 import HTTP2
+import KubeAPI
 import Linux
 import PluginRPC
 import SwiftProtobuf
@@ -23,9 +24,11 @@ struct CSIDriver: Sendable {
 
   let plugin: PluginInfo
   private let client: RPCClient
+  private let inProcess: VolumeManager.DriverCall?
   private(set) var info: Csi_NodeInfo = Csi_NodeInfo()
 
-  init(_ plugin: PluginInfo, socket: String) async throws {
+  init(_ plugin: PluginInfo, socket: String, inProcess: VolumeManager.DriverCall? = nil) async throws {
+    self.inProcess = inProcess
     self.plugin = plugin
     client = RPCClient(socket: socket, service: "csi.v1.Node")
     // It becomes the name of a directory.
@@ -40,7 +43,8 @@ struct CSIDriver: Sendable {
   }
 
   private func ask<Response: Message>(_ method: String, _ request: some Message) async throws -> Response {
-    try await client.call(method, request, timeout: VolumeManager.Limits.call)
+    guard let inProcess else { return try await client.call(method, request, timeout: VolumeManager.Limits.call) }
+    return try Response(jsonUTF8Bytes: await inProcess(method, Value(json: request.jsonUTF8Bytes() as [UInt8])).json)
   }
 
   func call(_ method: String, _ request: some Message) async throws {

@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Logging
@@ -5,8 +6,14 @@ import PluginRPC
 
 /// The drivers, and what the Node and the CSINode say about them and their volumes.
 extension VolumeManager: PluginHandler {
-  public func register(_ plugin: PluginInfo) async throws {
-    let driver = try await CSIDriver(plugin, socket: resolve(String(plugin.endpoint.trimmingPrefix("unix://"))))
+  /// A driver's node service without a socket. The messages are in protobuf's JSON form.
+  package typealias DriverCall = @Sendable (_ method: String, _ request: Value) async throws -> Value
+
+  public func register(_ plugin: PluginInfo) async throws { try await register(plugin, inProcess: nil) }
+
+  package func register(_ plugin: PluginInfo, inProcess: DriverCall?) async throws {
+    let socket: String = resolve(String(plugin.endpoint.trimmingPrefix("unix://")))
+    let driver = try await CSIDriver(plugin, socket: socket, inProcess: inProcess)
     if let node = try? await find(.nodes, nodeName) { try NodeAdvertisement.checkTopology(driver.info, on: node) }
     drivers.append(driver)
     do { try await advertise() } catch let error as StatusError where [403, 422].contains(error.code) {
@@ -35,7 +42,7 @@ extension VolumeManager: PluginHandler {
   /// Keeps both objects true until the task is cancelled. The mounts stay.
   public func run() async {
     var backoff = Backoff(first: .milliseconds(500), last: Limits.check)
-    var repaired = ContinuousClock.now
+    var repaired = MonotonicTime.now
     while !Task.isCancelled {
       var delay = Duration.seconds(1)
       if isNodeStale || !drivers.isEmpty && .now - repaired >= Limits.refresh {
@@ -51,7 +58,7 @@ extension VolumeManager: PluginHandler {
           (isNodeStale, delay) = (true, backoff.next())
         }
       }
-      try? await Task.sleep(for: delay)
+      try? await Task.pause(for: delay)
     }
     for mount in mounts.values {
       mount.task?.cancel()
@@ -73,7 +80,7 @@ extension VolumeManager: PluginHandler {
       do {
         return try await client.patch(.nodes, name: nodeName, .merge, patch, subresource: "status")
       } catch let error as StatusError where error.code == 409 {
-        try await Task.sleep(for: .milliseconds(50))
+        try await Task.pause(for: .milliseconds(50))
       }
     }
   }

@@ -1,4 +1,5 @@
 import HTTP2
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Linux
@@ -64,7 +65,7 @@ extension VolumeManager {
     try await update(mount) { $0.isInUse = true }
     let name = mount.record.attachmentName(node: nodeName)
     var backoff = Backoff(first: .milliseconds(100), last: .seconds(2))
-    var nextEvent = ContinuousClock.now + Limits.quietAttachment
+    var nextEvent = MonotonicTime.now + Limits.quietAttachment
     while !mount.isLeaving, !Task.isCancelled {
       let attached = try await reportVolumesInUse()["status"]["volumesAttached"].elements
       if attached.contains(where: { $0["name"].string == mount.record.uniqueName }) {

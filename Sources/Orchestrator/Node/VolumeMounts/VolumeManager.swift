@@ -1,4 +1,5 @@
 import Glibc
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Linux
@@ -185,7 +186,7 @@ public actor VolumeManager {
 
   private func keep(_ mount: Mount) async {
     var backoff = Backoff(first: .milliseconds(500), last: Limits.longestBackoff)
-    var refreshed: ContinuousClock.Instant?
+    var refreshed: MonotonicTime?
     while !mount.isLeaving, !Task.isCancelled, let request = mount.request {
       var delay = Limits.check
       do {
@@ -293,7 +294,7 @@ public actor VolumeManager {
   }
 
   func pause(_ mount: Mount, for time: Duration) async {
-    mount.wait = Task { try await Task.sleep(for: time) }
+    mount.wait = Task { try await Task.pause(for: time) }
     try? await mount.wait?.value
   }
 

@@ -1,3 +1,4 @@
+import HostEnvironment
 import NIOPosix
 import Synchronization
 
@@ -10,6 +11,10 @@ extension Disk {
   public static func onThread<Result: Sendable>(
     _ work: @escaping @Sendable () throws -> Result
   ) async throws -> Result {
+    if simulatedHost != nil {
+      try await Task.pause(for: .milliseconds(1))
+      return try work()
+    }
     let number = callers.add(1, ordering: .relaxed).newValue
     defer { callers.subtract(1, ordering: .relaxed) }
     guard number > pooledThreads, number <= mostThreads else { return try await threads.runIfActive(work) }

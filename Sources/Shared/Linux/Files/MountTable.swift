@@ -1,11 +1,18 @@
 import CLinux
 import Glibc
+import HostEnvironment
 
 /// What is mounted in the agent's own namespace. Source: proc_pid_mountinfo(5).
 public enum MountTable {
+  /// A simulated machine has only its root, shared, so nothing is mounted or unmounted for it.
+  private static func read() throws(SystemError) -> [UInt8] {
+    if simulatedHost != nil { return Array("1 0 0:1 / / rw shared:1 - tmpfs tmpfs rw".utf8) }
+    return try Disk.read("/proc/self/mountinfo")
+  }
+
   /// Where something is mounted below a directory.
   public static func places(below directory: String) -> [String] {
-    guard let real = Disk.realPath(directory), let bytes = try? Disk.read("/proc/self/mountinfo") else { return [] }
+    guard let real = Disk.realPath(directory), let bytes = try? read() else { return [] }
     return places(below: real, in: String(decoding: bytes, as: UTF8.self))
   }
 
@@ -18,7 +25,7 @@ public enum MountTable {
   /// The other places that show what is mounted at a path: the same directory, or any part if it is a whole disk.
   public static func aliases(of path: String) throws(SystemError) -> [String] {
     guard let slash = path.lastIndex(of: "/"), let parent = Disk.realPath(String(path[..<slash])) else { return [] }
-    let table = String(decoding: try Disk.read("/proc/self/mountinfo"), as: UTF8.self)
+    let table = String(decoding: try read(), as: UTF8.self)
     return aliases(of: parent + path[slash...], in: table)
   }
 
@@ -34,7 +41,7 @@ public enum MountTable {
   public static func makeShared(_ directory: String) throws(SystemError) {
     guard let real = Disk.realPath(directory) else { throw SystemError("resolve", directory) }
     var holder = (place: "", isShared: false)
-    for line in String(decoding: try Disk.read("/proc/self/mountinfo"), as: UTF8.self).split(separator: "\n") {
+    for line in String(decoding: try read(), as: UTF8.self).split(separator: "\n") {
       let fields = line.split(separator: " ")
       guard fields.count > 6, case let place = unescaped(fields[4]), place.count >= holder.place.count,
         place == "/" || (real + "/").hasPrefix(place + "/")

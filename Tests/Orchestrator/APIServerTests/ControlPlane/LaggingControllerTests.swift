@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import Logging
 import Testing

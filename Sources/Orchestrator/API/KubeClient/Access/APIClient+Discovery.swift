@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 
 extension APIClient {
@@ -11,7 +12,7 @@ extension APIClient {
       if let answer, answer.status == 200, let list = try? Value(json: Array(answer.text.utf8)) {
         return list["resources"].elements.contains { $0["name"].string == type.plural }
       }
-      try? await Task.sleep(for: backoff.next())
+      try? await Task.pause(for: backoff.next())
     }
     return false
   }

@@ -1,3 +1,4 @@
+import HostEnvironment
 import Logging
 
 extension APIClient {
@@ -16,7 +17,7 @@ extension APIClient {
   ) async {
     var known = known
     while true {
-      do { try await Task.sleep(for: interval) } catch { return }
+      do { try await Task.pause(for: interval) } catch { return }
       do {
         var found = try Kubeconfig(path: path)
         if !servers.isEmpty { found.servers = servers }

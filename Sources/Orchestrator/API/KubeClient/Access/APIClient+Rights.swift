@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import Logging
 
@@ -31,7 +32,7 @@ extension APIClient {
     var backoff = Backoff(first: .milliseconds(100), last: .seconds(5))
     while !Task.isCancelled {
       if let answer = try? await mayList(type) { return answer }
-      try? await Task.sleep(for: backoff.next())
+      try? await Task.pause(for: backoff.next())
     }
     return false
   }
@@ -49,7 +50,7 @@ extension APIClient {
           metadata: ["resource": "\(type.plural)", "consequence": "\(consequence)"])
       }
       hasTold = true
-      try? await Task.sleep(for: Self.rightsInterval)
+      try? await Task.pause(for: Self.rightsInterval)
     }
     return true
   }

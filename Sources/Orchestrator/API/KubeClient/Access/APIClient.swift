@@ -1,7 +1,10 @@
 import HTTP1Client
+import HostEnvironment
 import KubeAPI
 import Logging
 import NIOCore
+import Primitives
+import Synchronization
 
 /// Talks to an API server: objects in, objects out, errors as `StatusError`.
 ///
@@ -46,14 +49,29 @@ public final class APIClient: Sendable {
   ///   - userAgent: names the component to the server, in `User-Agent`.
   ///   - responseBytes: the longest answer that is taken.
   /// - Throws: if the configuration's certificates or keys can't be used.
-  public init(_ configuration: Kubeconfig, userAgent: String, responseBytes: Int = Limits.responseBytes) throws {
-    servers = try ServerPool(configuration)
-    self.userAgent = userAgent
-    self.responseBytes = responseBytes
+  public convenience init(
+    _ configuration: Kubeconfig, userAgent: String, responseBytes: Int = Limits.responseBytes
+  ) throws {
+    self.init(try ServerPool(configuration), userAgent: userAgent, responseBytes: responseBytes)
     for warning in configuration.warnings {
       Logger(label: "kubeconfig").warning(
         "{warning}", metadata: ["msg": "check the kubeconfig", "warning": "\(warning)"])
     }
+  }
+
+  package typealias Connect = @Sendable (HTTPConnectionPool.Settings) throws -> any HTTPTransport
+
+  /// A client on another network than the machine's.
+  package convenience init(
+    servers: [Kubeconfig.Server], token: String, userAgent: String, connect: @escaping Connect
+  ) throws {
+    self.init(try ServerPool(Kubeconfig(servers: servers, token: token), connect: connect), userAgent: userAgent)
+  }
+
+  private init(_ servers: ServerPool, userAgent: String, responseBytes: Int = Limits.responseBytes) {
+    self.servers = servers
+    self.userAgent = userAgent
+    self.responseBytes = responseBytes
   }
 
   /// Goes on with other servers or credentials; requests under way end as they began. Watches follow to other servers.
@@ -128,7 +146,11 @@ public final class APIClient: Sendable {
     _ type: ResourceType, namespace: String?, labelSelector: String, fieldSelector: String, answer: Answer = .object,
     item: (Value) -> Void
   ) async throws -> Value {
-    let target = type.path(namespace: namespace) + Self.query(Self.selectors(labelSelector, fieldSelector))
+    var target = type.path(namespace: namespace)
+    target += Self.query(Self.selectors(labelSelector, fieldSelector))
+    #if PLANTED_BUGS
+      if PlantedClusterBug.staleList.isPlanted { target += (target.contains("?") ? "&" : "?") + "resourceVersion=0" }
+    #endif
     let response = try await send("GET", target, accept: answer, isRepeatable: true)
     guard response.status == 200 else { throw try await Self.error(of: response) }
     var reader = ListReader(cache: cache(for: type))
@@ -193,6 +215,8 @@ public final class APIClient: Sendable {
     _ type: ResourceType, namespace: String? = nil, _ object: Value, name: String? = nil,
     subresource: String? = nil, answer: Answer = .object
   ) async throws -> Value {
+    // Subresources and reviews store no new object.
+    if name == nil, !object["metadata"].isEmpty { CreationFlag.current?.isSet.store(true, ordering: .relaxed) }
     let path =
       if let name { type.path(namespace: namespace, name: name, subresource: subresource) } else {
         type.path(namespace: namespace)
@@ -290,6 +314,9 @@ public final class APIClient: Sendable {
   ) async throws -> IncomingResponse {
     var headers: [(name: String, value: String)] = [("accept", accept.rawValue), ("user-agent", userAgent)]
     if !body.isEmpty { headers.append(("content-type", contentType)) }
+    if method != "GET", let term = LeaseMemory.current?.term.withLock({ $0 }) {
+      headers.append((LeaderTerm.header, term.description))
+    }
     let request = OutgoingRequest(method: method, target: target, headers: headers, body: body)
     for _ in 0..<Limits.busyAttempts {
       let response = try await servers.send(request, isRepeatable: isRepeatable)
@@ -298,7 +325,7 @@ public final class APIClient: Sendable {
         response.header("content-type")?.hasPrefix("text/plain") == true
       else { return response }
       _ = try await response.body.collect(limit: responseBytes)
-      try await Task.sleep(for: .seconds(pause))
+      try await Task.pause(for: .seconds(pause))
     }
     return try await servers.send(request, isRepeatable: isRepeatable)
   }

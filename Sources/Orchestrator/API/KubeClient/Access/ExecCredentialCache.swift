@@ -1,4 +1,5 @@
 import Foundation
+import HostEnvironment
 import KubeAPI
 import Synchronization
 
@@ -21,7 +22,7 @@ final class ExecCredentialCache: Sendable {
     while true {
       if let result = result(hasWaited: hasWaited) { return try result.get() }
       hasWaited = true
-      try await Task.sleep(for: .milliseconds(ExecPlugin.Limits.pollMilliseconds))
+      try await Task.pause(for: .milliseconds(ExecPlugin.Limits.pollMilliseconds))
     }
   }
 

@@ -1,4 +1,5 @@
 import Foundation
+import HostEnvironment
 import KubeAPI
 import Linux
 import Primitives
@@ -76,7 +77,7 @@ struct ExecPlugin: Sendable, Equatable {
     child.output = ends[1]
     let pid: pid_t
     do { pid = try child.spawn() } catch { throw failure("can't be started: \(error)").caused(by: error) }
-    let deadline = ContinuousClock.now + timeout
+    let deadline = MonotonicTime.now + timeout
     var output: [UInt8] = []
     var piece = [UInt8](repeating: 0, count: 16 << 10)
     var (status, hasEnded): (Int32, Bool) = (0, false)

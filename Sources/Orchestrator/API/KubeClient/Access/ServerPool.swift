@@ -1,5 +1,7 @@
 import HTTP1Client
+import HostEnvironment
 import NIOCore
+import Primitives
 import Synchronization
 
 /// The API servers that a client knows: asks one of them until it fails, then the next.
@@ -26,7 +28,7 @@ final class ServerPool: Sendable {
   }
 
   private struct State {
-    var pools: [HTTPConnectionPool]
+    var pools: [any HTTPTransport]
     var current = 0
     /// With the credentials that the plug-in printed last, if there is one.
     var configuration: Kubeconfig
@@ -34,32 +36,40 @@ final class ServerPool: Sendable {
   }
   private let state: Mutex<State>
   private let patience: TimeAmount?
+  private let connect: APIClient.Connect
   private let watchdog: ServerWatchdog
 
   /// - Parameter patience: how long a server has to begin its answer; nil for ``Limits``.
   /// - Throws: if the certificates or keys can't be used.
-  init(_ configuration: Kubeconfig, patience: TimeAmount? = nil) throws {
-    state = Mutex(try Self.state(configuration))
+  init(
+    _ configuration: Kubeconfig, patience: TimeAmount? = nil,
+    connect: @escaping APIClient.Connect = { try HTTPConnectionPool(settings: $0) }
+  ) throws {
+    self.connect = connect
+    state = Mutex(try Self.state(configuration, connect))
     self.patience = patience
     watchdog = ServerWatchdog(timeout: Duration(patience ?? Limits.patienceAmongSeveral))
   }
 
-  private static func state(_ configuration: Kubeconfig) throws -> State {
+  private static func state(_ configuration: Kubeconfig, _ connect: APIClient.Connect) throws -> State {
     State(
-      pools: try pools(configuration), configuration: configuration,
+      pools: try pools(configuration, connect), configuration: configuration,
       credentials: configuration.plugin.map { ExecCredentialCache($0) })
   }
 
-  private static func pools(_ configuration: Kubeconfig) throws -> [HTTPConnectionPool] {
+  private static func pools(_ configuration: Kubeconfig, _ connect: APIClient.Connect) throws -> [any HTTPTransport] {
     let tls = try configuration.tlsConfiguration()
     return try configuration.servers.map {
       var settings = HTTPConnectionPool.Settings(host: $0.host, port: $0.port, tls: tls)
       settings.idleConnections = Limits.idleConnections
       settings.bodyTimeout = Limits.silence
+      #if PLANTED_BUGS
+        if PlantedClusterBug.unnoticedHang.isPlanted { settings.bodyTimeout = nil }
+      #endif
       settings.serverName = configuration.serverName
       settings.requiresServerName = configuration.serverName != nil
       settings.proxy = configuration.proxy
-      return try HTTPConnectionPool(settings: settings)
+      return try connect(settings)
     }
   }
 
@@ -69,7 +79,7 @@ final class ServerPool: Sendable {
   private func refreshCredential() async throws -> ExecPlugin.Credential? {
     while let cache = state.withLock({ $0.credentials }) {
       let credential = try await cache.credential()
-      let retired = try state.withLock { state -> [HTTPConnectionPool]? in
+      let retired = try state.withLock { state -> [any HTTPTransport]? in
         // The configuration was replaced meanwhile.
         guard state.credentials === cache else { return nil }
         state.configuration.token = credential.token
@@ -77,7 +87,7 @@ final class ServerPool: Sendable {
         var configuration = state.configuration
         (configuration.certificatePEM, configuration.keyPEM) = (credential.certificatePEM, credential.keyPEM)
         let former = state.pools
-        state.pools = try Self.pools(configuration)
+        state.pools = try Self.pools(configuration, connect)
         state.configuration = configuration
         return former
       }
@@ -93,7 +103,7 @@ final class ServerPool: Sendable {
   ///
   /// - Throws: if the certificates or keys can't be used; then nothing changes.
   func replace(by configuration: Kubeconfig) throws {
-    let new = try Self.state(configuration)
+    let new = try Self.state(configuration, connect)
     let old = state.withLock { state in
       defer { state = new }
       return state
@@ -115,7 +125,7 @@ final class ServerPool: Sendable {
         OutgoingRequest(method: "GET", target: "/readyz"), headTimeout: Limits.probe, isRepeatable: true),
       (try? await response.body.collect(limit: Limits.probeBytes)) != nil, response.status == 200
     else { return }
-    let other = state.withLock { state -> HTTPConnectionPool? in
+    let other = state.withLock { state -> (any HTTPTransport)? in
       guard state.pools[0] === first, state.current != 0 else { return nil }
       defer { state.current = 0 }
       return state.pools[state.current]
@@ -137,7 +147,7 @@ final class ServerPool: Sendable {
       if let token { request.headers.append(("authorization", "Bearer \(token)")) }
       for header in impersonation { request.headers.append((header.name, header.value)) }
       attempts += 1
-      let start = ContinuousClock.now
+      let start = MonotonicTime.now
       var status = 0
       defer {
         ClientMetrics.count(
@@ -170,7 +180,10 @@ final class ServerPool: Sendable {
     }
   }
 
-  private func watch(_ pool: HTTPConnectionPool) {
+  private func watch(_ pool: any HTTPTransport) {
+    #if PLANTED_BUGS
+      if PlantedClusterBug.unnoticedHang.isPlanted { return }
+    #endif
     watchdog.watch(pool) { [weak self] in
       self?.turn(from: pool)
       pool.cut()
@@ -181,7 +194,7 @@ final class ServerPool: Sendable {
   ///
   /// - Returns: false where another request has done so already, or there is no other server.
   @discardableResult
-  private func turn(from pool: HTTPConnectionPool) -> Bool {
+  private func turn(from pool: any HTTPTransport) -> Bool {
     state.withLock { state in
       guard state.pools.count > 1, state.pools[state.current] === pool else { return false }
       state.current = (state.current + 1) % state.pools.count

@@ -1,4 +1,5 @@
 import HTTP1Client
+import HostEnvironment
 import NIOCore
 import Synchronization
 
@@ -10,12 +11,12 @@ final class ServerWatchdog: Sendable {
   /// How long a server may be quiet before a probe, and how long it then has to answer.
   private let interval: Duration
   /// When each server answered last. Each entry has a task, which removes it.
-  private let answers: Mutex<[ObjectIdentifier: ContinuousClock.Instant]> = Mutex([:])
+  private let answers: Mutex<[ObjectIdentifier: MonotonicTime]> = Mutex([:])
 
   init(timeout: Duration) { interval = timeout / 2 }
 
   /// Watches a server that is about to get a request, for as long as it has open exchanges.
-  func watch(_ server: HTTPConnectionPool, onHang: @escaping @Sendable () -> Void) {
+  func watch(_ server: any HTTPTransport, onHang: @escaping @Sendable () -> Void) {
     let id = ObjectIdentifier(server)
     let isNew: Bool = answers.withLock { answers in
       guard answers[id] == nil else { return false }
@@ -25,7 +26,7 @@ final class ServerWatchdog: Sendable {
     guard isNew else { return }
     Task {
       while let answered = lastAnswer(of: server) {
-        try? await Task.sleep(until: answered + interval)
+        try? await Task.pause(until: answered + interval)
         guard lastAnswer(of: server) == answered else { continue }
         let isBusy: Bool = answers.withLock { answers in
           if !server.isBusy { answers[id] = nil }
@@ -38,14 +39,14 @@ final class ServerWatchdog: Sendable {
     }
   }
 
-  func noteAnswer(of server: HTTPConnectionPool) { answers.withLock { $0[ObjectIdentifier(server)]? = .now } }
+  func noteAnswer(of server: any HTTPTransport) { answers.withLock { $0[ObjectIdentifier(server)]? = .now } }
 
-  private func lastAnswer(of server: HTTPConnectionPool) -> ContinuousClock.Instant? {
+  private func lastAnswer(of server: any HTTPTransport) -> MonotonicTime? {
     answers.withLock { $0[ObjectIdentifier(server)] }
   }
 
   /// Any status will do.
-  private func responds(_ server: HTTPConnectionPool) async -> Bool {
+  private func responds(_ server: any HTTPTransport) async -> Bool {
     let probe = OutgoingRequest(method: "GET", target: "/livez", headers: [("user-agent", "martlet-probe")])
     do {
       let response = try await server.send(probe, headTimeout: TimeAmount(interval), isRepeatable: true)

@@ -1,6 +1,8 @@
 import HTTP1Client
+import HostEnvironment
 import KubeAPI
 import Logging
+import Primitives
 import Synchronization
 
 /// A local copy of one kind of objects, kept current by one list and one watch.
@@ -160,7 +162,7 @@ public final class Informer: Sendable {
       do {
         let version = try await relist()
         listed()
-        let started = ContinuousClock.now
+        let started = MonotonicTime.now
         defer { if .now - started > Self.steady { backoff.reset() } }
         try await follow(from: version)
       } catch is CancellationError {
@@ -171,7 +173,7 @@ public final class Informer: Sendable {
         log.log(
           level: error is HTTPClientError || (error as? StatusError)?.code == 410 ? .debug : .warning,
           "restarting list and watch", metadata: ["kind": "\(type.plural)", "error": "\(error)"])
-        try? await Task.sleep(for: backoff.next())
+        try? await Task.pause(for: backoff.next())
       }
     }
   }
@@ -205,7 +207,7 @@ public final class Informer: Sendable {
       do {
         let stream = try await client.watch(
           type, namespace: namespace, labelSelector: labelSelector, fieldSelector: fieldSelector,
-          resourceVersion: version, timeoutSeconds: Int.random(in: 300...600))
+          resourceVersion: version, timeoutSeconds: Int.random(in: 300...600, using: &HostRandom.source))
         state.withLock { $0.isWatching = true }
         defer { state.withLock { $0.isWatching = false } }
         var isQuiet = true
@@ -221,7 +223,7 @@ public final class Informer: Sendable {
           refusals = 0
         }
         // A server that ends watches at once isn't asked again at once.
-        if isQuiet { try await Task.sleep(for: backoff.next()) }
+        if isQuiet { try await Task.pause(for: backoff.next()) }
       } catch let error as StatusError where error.code == 410 {
         throw error
       } catch let error as StatusError where error.code == 429 || error.code >= 500 {
@@ -229,9 +231,9 @@ public final class Informer: Sendable {
         // that never happened.
         if error.details?.causes.contains(where: { $0.reason == "ResourceVersionTooLarge" }) == true { refusals += 1 }
         if refusals >= Self.mostRefusals { throw error }
-        try await Task.sleep(for: backoff.next())
+        try await Task.pause(for: backoff.next())
       } catch is HTTPClientError {
-        try await Task.sleep(for: backoff.next())
+        try await Task.pause(for: backoff.next())
       }
     }
   }
@@ -249,6 +251,9 @@ public final class Informer: Sendable {
         gone.remove(key)
         changes += state.put(object, key)
       }
+      #if PLANTED_BUGS
+        if PlantedClusterBug.missedDeletion.isPlanted { gone = [] }
+      #endif
       changes += gone.compactMap { state.cache.remove($0).map(Change.deleted) }
       state.isSynced = true
       return state.handlers

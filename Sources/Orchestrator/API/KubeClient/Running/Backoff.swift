@@ -1,3 +1,6 @@
+import HostEnvironment
+import Primitives
+
 /// Waits between attempts: doubling, with jitter, up to a limit.
 public struct Backoff: Sendable {
   private let first: Duration
@@ -11,8 +14,8 @@ public struct Backoff: Sendable {
   }
 
   public mutating func next() -> Duration {
-    defer { current = min(current * 2, last) }
-    return current * Double.random(in: 0.5...1)
+    defer { current = backoffDelay(first: current, doublings: 1, last: last) }
+    return current * Double.random(in: 0.5...1, using: &HostRandom.source)
   }
 
   public mutating func reset() { current = first }

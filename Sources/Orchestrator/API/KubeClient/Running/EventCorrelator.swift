@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 
 /// Decides what becomes of an event: a new object, a higher count of one that there is, or nothing.
@@ -51,11 +52,11 @@ struct EventCorrelator: Sendable {
   }
   private struct Similar: Sendable {
     var messages: Set<String> = []
-    var last: ContinuousClock.Instant
+    var last: MonotonicTime
   }
   private struct Bucket: Sendable {
     var tokens: Double
-    var at: ContinuousClock.Instant
+    var at: MonotonicTime
   }
 
   private var written = Remembered<Subject, Written>()
@@ -74,7 +75,7 @@ struct EventCorrelator: Sendable {
 
   /// What to do about an event, and the subject under which `note` is told how it was written.
   mutating func judge(
-    _ subject: Subject, now: ContinuousClock.Instant
+    _ subject: Subject, now: MonotonicTime
   ) -> (outcome: Outcome, as: Subject) {
     let told = aggregate(subject, now)
     guard takeToken(subject, now) else { return (.drop, told) }
@@ -93,7 +94,7 @@ struct EventCorrelator: Sendable {
   mutating func forget(_ subject: Subject) { written[subject] = nil }
 
   /// The subject itself, or that of all that are like it. What it says then changes from time to time.
-  private mutating func aggregate(_ subject: Subject, _ now: ContinuousClock.Instant) -> Subject {
+  private mutating func aggregate(_ subject: Subject, _ now: MonotonicTime) -> Subject {
     let group = Group(
       component: subject.component, uid: subject.uid, field: subject.field, kind: subject.kind,
       reason: subject.reason)
@@ -110,7 +111,7 @@ struct EventCorrelator: Sendable {
     return combined
   }
 
-  private mutating func takeToken(_ subject: Subject, _ now: ContinuousClock.Instant) -> Bool {
+  private mutating func takeToken(_ subject: Subject, _ now: MonotonicTime) -> Bool {
     let group = Group(component: subject.component, uid: subject.uid)
     var bucket = buckets[group] ?? Bucket(tokens: Limits.burst, at: now)
     bucket.tokens = min(Limits.burst, bucket.tokens + (now - bucket.at) / Limits.refill)

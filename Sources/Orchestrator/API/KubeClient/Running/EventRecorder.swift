@@ -1,4 +1,5 @@
 import Foundation
+import HostEnvironment
 import KubeAPI
 import Logging
 import Synchronization
@@ -129,14 +130,4 @@ public final class EventRecorder: Sendable {
   }()
 
   static func cut(_ text: String, to bytes: Int) -> Value { Value(text.keepingEnds(within: bytes)) }
-}
-
-extension Timestamp {
-  /// The wall clock.
-  public static var now: Timestamp {
-    let interval = Date().timeIntervalSince1970
-    let seconds = interval.rounded(.down)
-    return Timestamp(
-      secondsSinceEpoch: Int64(seconds), nanoseconds: Int64((interval - seconds) * 1_000_000_000))
-  }
 }

@@ -1,4 +1,5 @@
 import HTTP1Client
+import HostEnvironment
 import KubeAPI
 import Logging
 import Synchronization
@@ -7,7 +8,8 @@ import Synchronization
 ///
 /// The right to work is a Lease object. Its holder renews it; the others watch the clock *of their own*
 /// since they last saw it change, so clocks need not agree. A holder that can't renew in time stops before
-/// anybody else starts. Source: Kubernetes, "Leases", and the defaults of its components.
+/// anybody else starts, and ``LeaderTerm`` stops its late writes.
+/// Source: Kubernetes, "Leases", and the defaults of its components.
 public struct LeaderElection: Sendable {
   /// The lease and its times; the defaults are those of Kubernetes' components.
   public struct Settings: Sendable, Equatable {
@@ -75,32 +77,31 @@ public struct LeaderElection: Sendable {
       .init("leader_election_master_status", "1 if this replica is the leader."),
       [("name", settings.name)]
     ) { isLeading.value.load(ordering: .relaxed) ? 1 : 0 }
-    let clock = ContinuousClock()
-    var seen: (version: String, at: ContinuousClock.Instant)?
+    var seen: (version: String, at: MonotonicTime)?
     // A server that is about to start is asked more often at first.
     var backoff = Backoff(first: .milliseconds(50), last: settings.retryPeriod)
-    var renewed = clock.now
+    var renewed = MonotonicTime.now
     while !Task.isCancelled {
       // The lease runs from the question on, however late the answer comes.
-      renewed = clock.now
+      renewed = MonotonicTime.now
       let known = seen
       let (outcome, found) =
         await within(renewDeadline) {
           var seen = known
-          let outcome = await acquire(&seen, clock)
+          let outcome = await acquire(&seen, beginsTerm: true)
           return (outcome, seen)
         } ?? (.failed, known)
       seen = found
       if outcome == .held { break }
-      try? await Task.sleep(for: outcome == .failed ? backoff.next() : settings.retryPeriod)
+      try? await Task.pause(for: outcome == .failed ? backoff.next() : settings.retryPeriod)
     }
     if Task.isCancelled { return }
     log.info("leading", metadata: ["lease": "\(name)", "identity": "\(identity)"])
     isLeading.value.store(true, ordering: .relaxed)
     defer { isLeading.value.store(false, ordering: .relaxed) }
     await withTaskGroup(of: Void.self) { group in
-      group.addTask { await work() }
-      group.addTask { [renewed] in await self.keepRenewing(clock, since: renewed) }
+      group.addTask { await LeaseMemory.$current.withValue(memory) { await work() } }
+      group.addTask { [renewed] in await self.keepRenewing(since: renewed) }
       await group.next()
       group.cancelAll()
     }
@@ -111,25 +112,25 @@ public struct LeaderElection: Sendable {
   /// Returns when leadership is lost or the task cancelled.
   ///
   /// - Parameter start: when the lease was asked for.
-  private func keepRenewing(_ clock: ContinuousClock, since start: ContinuousClock.Instant) async {
+  private func keepRenewing(since start: MonotonicTime) async {
     var renewed = start
     while !Task.isCancelled {
-      try? await Task.sleep(for: settings.retryPeriod)
-      let asked = clock.now
+      try? await Task.pause(for: settings.retryPeriod)
+      let asked = MonotonicTime.now
       // A server that doesn't answer must not keep this replica working past its deadline.
       let outcome = await within(renewDeadline - (asked - renewed)) {
-        var ignored: (version: String, at: ContinuousClock.Instant)?
-        return await acquire(&ignored, clock)
+        var ignored: (version: String, at: MonotonicTime)?
+        return await acquire(&ignored, beginsTerm: false)
       }
       switch outcome {
       case .held:
         renewed = asked
-        memory.stretch.withLock { $0.renewed(after: clock.now - asked) }
+        memory.stretch.withLock { $0.renewed(after: MonotonicTime.now - asked) }
       case .taken:
         log.error("leadership lost: another replica took the lease", metadata: ["lease": "\(name)"])
         return
       case .failed, nil:
-        guard clock.now - renewed >= renewDeadline else { continue }
+        guard MonotonicTime.now - renewed >= renewDeadline else { continue }
         memory.stretch.withLock { $0.missedDeadline() }
         log.error("leadership lost: the lease could not be renewed", metadata: ["lease": "\(name)"])
         return
@@ -141,7 +142,7 @@ public struct LeaderElection: Sendable {
 
   /// Takes or renews the lease, if no other holds it.
   private func acquire(
-    _ seen: inout (version: String, at: ContinuousClock.Instant)?, _ clock: ContinuousClock
+    _ seen: inout (version: String, at: MonotonicTime)?, beginsTerm: Bool
   ) async -> Outcome {
     // A renewal is one request: the update fails if anybody else has written since.
     let previous = memory.written.withLock { $0.take() }
@@ -154,31 +155,31 @@ public struct LeaderElection: Sendable {
           lease = try await client.get(.leases, namespace: namespace, name: name)
         }
       } catch let error as StatusError where error.code == 404 {
-        try await client.create(.leases, namespace: namespace, newLease())
+        memory.note(try await client.create(.leases, namespace: namespace, newLease()))
         return .held
       }
       let holder = lease["spec"]["holderIdentity"].string ?? ""
       if holder != identity && !holder.isEmpty {
         let version = lease["metadata"]["resourceVersion"].string ?? ""
-        if seen?.version != version { seen = (version, clock.now) }
+        if seen?.version != version { seen = (version, MonotonicTime.now) }
         memory.stretch.withLock { $0.reset() }
         let granted = Duration.seconds(lease["spec"]["leaseDurationSeconds"].int ?? 0)
-        guard clock.now - seen!.at > max(settings.leaseDuration, granted) else { return .taken }
+        guard MonotonicTime.now - seen!.at > max(settings.leaseDuration, granted) else { return .taken }
       }
       var spec = lease["spec"]
+      // Also after this replica's own last term, whose late writes the new one knows nothing of.
+      if beginsTerm || holder != identity { spec.set("acquireTime", to: Value(Timestamp.now.microDescription)) }
       if holder != identity {
-        spec.set("acquireTime", to: Value(Timestamp.now.microDescription))
         spec.set("leaseTransitions", to: Value((spec["leaseTransitions"].int ?? 0) + 1))
       }
       spec.set("holderIdentity", to: Value(identity))
       spec.set("leaseDurationSeconds", to: leaseSeconds)
       spec.set("renewTime", to: Value(Timestamp.now.microDescription))
       lease.set("spec", to: spec)
-      let written = try await client.update(.leases, lease)
-      memory.written.withLock { $0 = written }
+      memory.note(try await client.update(.leases, lease))
       return .held
     } catch let error as StatusError where previous != nil && [404, 409].contains(error.code) {
-      return await acquire(&seen, clock)
+      return await acquire(&seen, beginsTerm: beginsTerm)
     } catch {
       return .failed
     }
@@ -217,8 +218,17 @@ private final class LeadershipFlag: Sendable {
 }
 
 /// What a replica remembers from one request, and one term, to the next.
-private final class LeaseMemory: Sendable {
+final class LeaseMemory: Sendable {
+  /// That of the election for whose winner this task works.
+  @TaskLocal static var current: LeaseMemory?
+
   /// The lease as this replica last wrote it.
   let written: Mutex<Value?> = Mutex(nil)
   let stretch: Mutex<LeaseStretch> = Mutex(LeaseStretch())
+  let term: Mutex<LeaderTerm?> = Mutex(nil)
+
+  func note(_ lease: Value) {
+    written.withLock { $0 = lease }
+    term.withLock { $0 = LeaderTerm(of: lease) }
+  }
 }

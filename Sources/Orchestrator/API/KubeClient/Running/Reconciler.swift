@@ -1,5 +1,8 @@
+import HostEnvironment
 import KubeAPI
 import Logging
+import Primitives
+import Synchronization
 
 /// Works through a queue of keys with a function that brings one object's world in line.
 ///
@@ -14,6 +17,8 @@ public struct Reconciler<Key: Hashable & Sendable>: Sendable {
   private let reconcile: @Sendable (Key) async throws -> Void
 
   private static var keysBetweenPauses: Int { 128 }
+  /// No event ever tells of a new object that is deleted while its informer lists again.
+  private static var creationRecheck: Duration { .seconds(30) }
 
   public init(
     name: String, queue: WorkQueue<Key> = WorkQueue(), workers: Int = 2, log: Logger,
@@ -31,7 +36,9 @@ public struct Reconciler<Key: Hashable & Sendable>: Sendable {
     tellMetrics()
     await withTaskCancellationHandler {
       await withTaskGroup(of: Void.self) { group in
-        for _ in 0..<workers { group.addTask { await work() } }
+        for _ in 0..<workers {
+          group.addTask { await CreationFlag.$current.withValue(CreationFlag()) { await work() } }
+        }
       }
     } onCancel: {
       queue.close()
@@ -57,7 +64,7 @@ public struct Reconciler<Key: Hashable & Sendable>: Sendable {
       "workqueue_work_duration_seconds", "How long the work on a key took.")
     var count = 0
     while let key = await queue.next() {
-      let start = ContinuousClock.now
+      let start = MonotonicTime.now
       do {
         try await reconcile(key)
         queue.succeeded(key)
@@ -70,11 +77,23 @@ public struct Reconciler<Key: Hashable & Sendable>: Sendable {
           queue.retry(key)
         }
       }
+      #if PLANTED_BUGS
+        if PlantedClusterBug.unseenCreation.isPlanted { CreationFlag.current?.isSet.store(false, ordering: .relaxed) }
+      #endif
+      if CreationFlag.current?.isSet.exchange(false, ordering: .relaxed) == true {
+        queue.add(key, after: Self.creationRecheck)
+      }
       queue.done(key)
       ComponentMetrics.shared.observe(duration, [("name", name)], .now - start)
       count += 1
       // Work that never waits would keep its event loop from reading. A yield doesn't help: tasks come before sockets.
-      if count % Self.keysBetweenPauses == 0 { try? await Task.sleep(for: .microseconds(50)) }
+      if count % Self.keysBetweenPauses == 0 { try? await Task.pause(for: .microseconds(50)) }
     }
   }
+}
+
+/// Whether a worker has tried to create an object for its present key.
+final class CreationFlag: Sendable {
+  @TaskLocal static var current: CreationFlag?
+  let isSet: Atomic<Bool> = Atomic(false)
 }

@@ -1,3 +1,5 @@
+import HostEnvironment
+import Primitives
 import Synchronization
 
 /// Keys that wait to be worked on: each at most once, and never by two workers at a time.
@@ -27,14 +29,14 @@ public final class WorkQueue<Key: Hashable & Sendable>: Sendable {
   private struct State {
     /// Those that have keys, the highest priority first; `waiting` has the same keys, with their arrivals.
     var lanes: [Lane] = []
-    var waiting: [Key: ContinuousClock.Instant] = [:]
+    var waiting: [Key: MonotonicTime] = [:]
     var waits: MetricHistogram = MetricHistogram()
     var working: Set<Key> = []
     /// Added while being worked on.
     var again: Set<Key> = []
     var failures: [Key: Int] = [:]
     /// When keys will be added, the earliest wish of each: one timer a key, however often it is asked for.
-    var timers: [Key: (due: ContinuousClock.Instant, task: Task<Void, Never>)] = [:]
+    var timers: [Key: (due: MonotonicTime, task: Task<Void, Never>)] = [:]
     var idleWorkers: [CheckedContinuation<Key?, Never>] = []
     var isClosed = false
     var adds = 0
@@ -86,7 +88,7 @@ public final class WorkQueue<Key: Hashable & Sendable>: Sendable {
   public func add(_ key: Key, after delay: Duration) {
     guard delay > .zero else { return add(key) }
     // Objects ask for any number of seconds, and clocks end.
-    let due = ContinuousClock.now + min(delay, .seconds(365 * 86_400))
+    let due = MonotonicTime.now + min(delay, .seconds(365 * 86_400))
     state.withLock { state in
       guard !state.isClosed else { return }
       if let timer = state.timers[key] {
@@ -94,14 +96,14 @@ public final class WorkQueue<Key: Hashable & Sendable>: Sendable {
         timer.task.cancel()
       }
       let task = Task { [weak self] in
-        guard (try? await Task.sleep(until: due, clock: .continuous)) != nil else { return }
+        guard (try? await Task.pause(until: due)) != nil else { return }
         self?.fire(key, due)
       }
       state.timers[key] = (due, task)
     }
   }
 
-  private func fire(_ key: Key, _ due: ContinuousClock.Instant) {
+  private func fire(_ key: Key, _ due: MonotonicTime) {
     let isCurrent = state.withLock { state in
       guard state.timers[key]?.due == due else { return false }
       state.timers[key] = nil
@@ -117,7 +119,7 @@ public final class WorkQueue<Key: Hashable & Sendable>: Sendable {
       state.retries += 1
       return state.failures[key]!
     }
-    add(key, after: min(firstRetry * (1 << min(failures - 1, 30)), lastRetry))
+    add(key, after: backoffDelay(first: firstRetry, doublings: failures - 1, last: lastRetry))
   }
 
   /// Forgets the key's failures.
@@ -145,7 +147,7 @@ public final class WorkQueue<Key: Hashable & Sendable>: Sendable {
         }
         let key = state.lanes[0].take()
         if state.lanes[0].head == state.lanes[0].keys.count { state.lanes.removeFirst() }
-        if let arrival = state.waiting.removeValue(forKey: key) { state.waits.add(ContinuousClock.now - arrival) }
+        if let arrival = state.waiting.removeValue(forKey: key) { state.waits.add(MonotonicTime.now - arrival) }
         state.working.insert(key)
         return .some(key)
       }
@@ -159,6 +161,9 @@ public final class WorkQueue<Key: Hashable & Sendable>: Sendable {
       state.working.remove(key)
       return state.again.remove(key) != nil
     }
+    #if PLANTED_BUGS
+      if PlantedClusterBug.lostWakeUp.isPlanted { return }
+    #endif
     if isWantedAgain { add(key) }
   }
 

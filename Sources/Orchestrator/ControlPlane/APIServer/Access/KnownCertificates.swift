@@ -1,4 +1,5 @@
 import Foundation
+import KubeAPI
 import KubeClient
 import Prometheus
 
@@ -41,7 +42,7 @@ struct KnownCertificates: Sendable {
   }
 
   private mutating func catchUp() {
-    let now = Date()
+    let now = Timestamp.now.date
     for index in Array(entries.indices) where entries.values[index].uses > 0 {
       lifetimes.add(entries.values[index].expiry.timeIntervalSince(now), times: entries.values[index].uses)
       entries.values[index].uses = 0

@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import KubeKinds
 import Primitives
@@ -55,7 +56,7 @@ struct ServiceAccountAdmission: Sendable {
     let looks = name == Self.defaultAccount ? Limits.defaultAccountLooks : 1
     for look in 1...looks {
       if let account = try await find("", "serviceaccounts", namespace, name) { return account }
-      if look < looks { try? await Task.sleep(for: Limits.pause) }
+      if look < looks { try? await Task.pause(for: Limits.pause) }
     }
     throw refusal(
       pod,

@@ -1,4 +1,5 @@
 import HTTP1Client
+import HostEnvironment
 import KubeAPI
 import KubeKinds
 import Logging
@@ -60,7 +61,7 @@ struct APIServiceKeeper: Sendable {
     let prefixes = [SchemeSource.definitions, Aggregation.prefix]
     for await _ in reader.cache.changes(of: prefixes.map { ($0, .everything) }) {
       // The pause comes first, since a chart brings its definitions by the dozen.
-      while (try? await Task.sleep(for: Limits.retry)) != nil {
+      while (try? await Task.pause(for: Limits.retry)) != nil {
         guard reader.cache.isReady else { continue }
         do throws(StatusError) {
           try await keepCustom()
@@ -133,7 +134,7 @@ struct APIServiceKeeper: Sendable {
       let checks = Task {
         // API servers that disagree must not answer each other's writes at once.
         var pause = hasMoved ? .zero : Limits.retry
-        while (try? await Task.sleep(for: pause)) != nil {
+        while (try? await Task.pause(for: pause)) != nil {
           let hasPassed = await check(object, at: address, attempts: isAvailable ? Limits.attempts : 1)
           pause = hasPassed ? Limits.checkInterval : Limits.retry
         }

@@ -1,5 +1,6 @@
 import HTTP1Client
 import HTTPServer
+import HostEnvironment
 import KubeAPI
 import KubeKinds
 import NIOHTTP1
@@ -37,7 +38,7 @@ final class Aggregation: Sendable {
   struct Published {
     var groupVersions: Set<GroupVersion>
     var openAPI: ForeignOpenAPI
-    var expiry: ContinuousClock.Instant
+    var expiry: MonotonicTime
   }
   let published = Mutex<Published?>(nil)
   private let change: WatchCache.LastChange

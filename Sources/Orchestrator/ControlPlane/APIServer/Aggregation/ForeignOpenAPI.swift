@@ -1,4 +1,5 @@
 import HTTP1Client
+import HostEnvironment
 import KubeAPI
 import KubeKinds
 import Synchronization
@@ -45,8 +46,8 @@ extension Aggregation {
     guard let known = published.withLock({ $0 }), known.groupVersions == groupVersions else {
       return await ask(extensions)
     }
-    if ContinuousClock.now >= known.expiry {
-      published.withLock { $0?.expiry = ContinuousClock.now + OpenAPILimits.life }
+    if MonotonicTime.now >= known.expiry {
+      published.withLock { $0?.expiry = MonotonicTime.now + OpenAPILimits.life }
       Task { _ = await ask(extensions) }
     }
     return known.openAPI
@@ -67,7 +68,7 @@ extension Aggregation {
     }
     let openAPI = ForeignOpenAPI(answers)
     let isWhole = answers.values.allSatisfy { !$0.third.isNull || !$0.second.isNull }
-    let expiry = ContinuousClock.now + (isWhole ? OpenAPILimits.life : OpenAPILimits.retry)
+    let expiry = MonotonicTime.now + (isWhole ? OpenAPILimits.life : OpenAPILimits.retry)
     published.withLock {
       $0 = Published(groupVersions: Set(extensions.keys), openAPI: openAPI, expiry: expiry)
     }

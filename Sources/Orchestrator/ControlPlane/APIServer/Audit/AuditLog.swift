@@ -1,4 +1,5 @@
 import Dispatch
+import HostEnvironment
 import KubeAPI
 import Logging
 import Prometheus
@@ -24,7 +25,7 @@ final class AuditLog: Sendable {
     var events = 0
     var lost = 0
     var lostByWebhook: Int = 0
-    var lastComplaint: ContinuousClock.Instant?
+    var lastComplaint: MonotonicTime?
   }
 
   /// Nil while nothing is recorded.
@@ -76,12 +77,12 @@ final class AuditLog: Sendable {
 
   /// Waits until what was recorded is written, or for `Limits.flushWait`.
   func flush() async {
-    let end = ContinuousClock.now + Limits.flushWait
+    let end = MonotonicTime.now + Limits.flushWait
     webhook.hurry()
     // A task of its own, as the caller's is cancelled when the server stops.
     await Task {
-      while state.withLock({ $0.bytes > 0 }) || !webhook.isIdle, ContinuousClock.now < end {
-        try? await Task.sleep(for: .milliseconds(5))
+      while state.withLock({ $0.bytes > 0 }) || !webhook.isIdle, MonotonicTime.now < end {
+        try? await Task.pause(for: .milliseconds(5))
       }
     }.value
   }
@@ -117,7 +118,7 @@ final class AuditLog: Sendable {
   private func noteLoss(_ why: String, byWebhook: Int = 0) {
     let lost = state.withLock { state -> Int? in
       if byWebhook == 0 { state.lost += 1 } else { state.lostByWebhook += byWebhook }
-      if let last = state.lastComplaint, ContinuousClock.now - last < Limits.complaintInterval { return nil }
+      if let last = state.lastComplaint, MonotonicTime.now - last < Limits.complaintInterval { return nil }
       state.lastComplaint = .now
       return state.lost + state.lostByWebhook
     }

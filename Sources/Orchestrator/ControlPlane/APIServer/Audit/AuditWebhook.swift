@@ -1,3 +1,5 @@
+import HostEnvironment
+import Primitives
 import Synchronization
 
 /// Sends audit events to a webhook as EventLists, in their order, one batch at a time. No request waits for it.
@@ -70,7 +72,9 @@ final class AuditWebhook: Sendable {
         let isKept = (error.status == nil || error.isTemporary) && latest != nil && !isStopping
         report("the audit webhook failed: \(error)", isKept ? 0 : batch.count)
         if isKept {
-          backoff = backoff.map { min($0 * 2, Limits.longestBackoff) } ?? max(settings.initialBackoff, Limits.tick)
+          backoff =
+            backoff.map { backoffDelay(first: $0, doublings: 1, last: Limits.longestBackoff) }
+            ?? max(settings.initialBackoff, Limits.tick)
           continue
         }
       }
@@ -85,12 +89,12 @@ final class AuditWebhook: Sendable {
   }
 
   private func nextBatch(_ settings: Settings, after backoff: Duration?) async -> [String] {
-    let due = ContinuousClock.now + (backoff ?? settings.batchWait)
+    let due = MonotonicTime.now + (backoff ?? settings.batchWait)
     let count = min(settings.batchEvents, settings.bufferEvents)
     func isReady(_ state: State) -> Bool {
       state.isStopping || backoff == nil && (state.events.count >= count || state.bytes >= Limits.batchBytes)
     }
-    while .now < due, !state.withLock({ isReady($0) }) { try? await Task.sleep(for: Limits.tick) }
+    while .now < due, !state.withLock({ isReady($0) }) { try? await Task.pause(for: Limits.tick) }
     var (batch, bytes) = ([String](), 0)
     for event in state.withLock({ Array($0.events.prefix(count)) }) where bytes < Limits.batchBytes {
       batch.append(event)

@@ -1,3 +1,4 @@
+import HostEnvironment
 import Logging
 import Primitives
 import TextFiles
@@ -55,7 +56,7 @@ struct EncryptionFile: Sendable {
     var lastFailure: String?
     var refilledFor = store.configuration.hash
     while true {
-      do { try await Task.sleep(for: Limits.interval) } catch { return }
+      do { try await Task.pause(for: Limits.interval) } catch { return }
       let disk = Result { () throws(ConfigurationError) in try read() }
       let found = Sighting(disk: try? disk.get(), recordRevision: store.keys.current.recordRevision)
       if found == previous, found != handled, TextFile.isOpenForWriting(path) != true {

@@ -1,5 +1,6 @@
 import Crypto
 import Foundation
+import HostEnvironment
 import _CryptoExtras
 
 /// One way to store a value: in the clear, or by one cipher with one key.
@@ -50,7 +51,7 @@ enum EncryptionProvider: Equatable, Sendable {
       stored.append(contentsOf: box.ciphertext)
       stored.append(contentsOf: box.tag)
     case .secretbox:
-      let nonce = (0..<SecretBox.nonceBytes).map { _ in UInt8.random(in: .min ... .max) }
+      let nonce = (0..<SecretBox.nonceBytes).map { _ in UInt8.random(in: .min ... .max, using: &HostRandom.source) }
       stored += nonce
       stored += SecretBox.seal(value, nonce: nonce, key: secret)
     }

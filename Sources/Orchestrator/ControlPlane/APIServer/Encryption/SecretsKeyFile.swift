@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import KubeYAML
 import Primitives
@@ -62,7 +63,7 @@ public struct SecretsKeyFile: Sendable {
       let entry: Value = ["resources": ["secrets"], "providers": [identity]]
       document["resources"].append(entry)
     }
-    let secret = Base64.encode((0..<32).map { _ in UInt8.random(in: .min ... .max) })
+    let secret = Base64.encode((0..<32).map { _ in UInt8.random(in: .min ... .max, using: &HostRandom.source) })
     let key: Value = ["name": Value(name), "secret": Value(secret)]
     try changeProviders { $0.append([cipher: ["keys": [key]]]) }
   }

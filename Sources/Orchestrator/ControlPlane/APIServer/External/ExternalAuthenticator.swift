@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import Logging
 import Synchronization
@@ -21,7 +22,7 @@ final class ExternalAuthenticator: Sendable {
   private let webhook: TokenWebhook?
   private let logger: Logger
   private let users: AnswerCache<UserInfo> = AnswerCache()
-  private let nextLog: Mutex<ContinuousClock.Instant> = Mutex(.now)
+  private let nextLog: Mutex<MonotonicTime> = Mutex(.now)
 
   init(issuers: [TokenIssuer], webhook: TokenWebhook?, logger: Logger) {
     (self.issuers, self.webhook, self.logger) = (issuers, webhook, logger)

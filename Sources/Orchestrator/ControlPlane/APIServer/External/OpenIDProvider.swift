@@ -1,4 +1,5 @@
 import HTTP1Client
+import HostEnvironment
 import KubeAPI
 import Logging
 import Synchronization
@@ -30,8 +31,8 @@ final class OpenIDProvider: Sendable {
     /// Of the last fetch.
     var failure: AccessFailure?
     /// When the fetch of `keys` began.
-    var lastFetch: ContinuousClock.Instant = .now
-    var nextFetch: ContinuousClock.Instant = .now
+    var lastFetch: MonotonicTime = .now
+    var nextFetch: MonotonicTime = .now
     /// The fetch under way, which all callers share.
     var fetch: Task<Void, Never>?
     var refresher: Task<Void, any Error>?
@@ -55,7 +56,7 @@ final class OpenIDProvider: Sendable {
       guard state.refresher == nil else { return }
       state.refresher = Task.detached { [weak self] in
         while let found = await self?.fetched() {
-          try await Task.sleep(for: found.failure == nil ? Limits.refresh : Limits.retry)
+          try await Task.pause(for: found.failure == nil ? Limits.refresh : Limits.retry)
         }
       }
     }
@@ -63,7 +64,7 @@ final class OpenIDProvider: Sendable {
 
   func checkSignature(of token: WebToken) async throws(AccessFailure) {
     if state.withLock({ $0.keys }).contains(where: { $0.hasSigned(token) }) { return }
-    let asked = ContinuousClock.now
+    let asked = MonotonicTime.now
     var found = await fetched()
     // A fetch that was under way already may have missed the token's key.
     if found.failure == nil, found.lastFetch < asked, !found.keys.contains(where: { $0.hasSigned(token) }) {
@@ -98,9 +99,9 @@ final class OpenIDProvider: Sendable {
     return state.withLock { $0 }
   }
 
-  private func fetch(at start: ContinuousClock.Instant) async {
-    try? await Task.sleep(until: start)
-    let began = ContinuousClock.now
+  private func fetch(at start: MonotonicTime) async {
+    try? await Task.pause(until: start)
+    let began = MonotonicTime.now
     var failure: AccessFailure?
     do throws(AccessFailure) {
       let discovery = try await server.call(address.discovery, timeout: Limits.timeout)

@@ -1,5 +1,6 @@
 import Foundation
 import HTTP1Client
+import HostEnvironment
 import KubeAPI
 import KubeYAML
 import NIOSSL
@@ -86,7 +87,7 @@ struct WebhookEndpoint: Sendable {
     _ kind: String, apiVersion: String, spec: Value, timeout: Duration = Limits.timeout
   ) async throws(AccessFailure) -> Value {
     let review: Value = ["kind": Value(kind), "apiVersion": Value(apiVersion), "metadata": [:], "spec": spec]
-    let deadline = ContinuousClock.now + timeout
+    let deadline = MonotonicTime.now + timeout
     var (pauses, left) = (Limits.retries[...], timeout)
     while true {
       do throws(AccessFailure) {
@@ -98,7 +99,7 @@ struct WebhookEndpoint: Sendable {
         return status
       } catch {
         guard error.isTemporary, let pause = pauses.popFirst(), .now + pause < deadline else { throw error }
-        try? await Task.sleep(for: pause)
+        try? await Task.pause(for: pause)
         left = deadline - .now
       }
     }

@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import KubeKinds
 import Logging
@@ -32,7 +33,7 @@ struct FlowControlKeeper: Sendable {
       // Apart from the writes, which may hang with the store or a webhook.
       let (changes, change) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
       group.addTask { await write(levels, schemas, after: changes) }
-      var lent = ContinuousClock.now
+      var lent = MonotonicTime.now
       var seen: [Revision] = []
       for await _ in wakeUps {
         let versions = [levels, schemas].map { reader.cache.lastChange(below: $0.storageKeyPrefix()) }
@@ -57,7 +58,7 @@ struct FlowControlKeeper: Sendable {
   private func write(_ levels: ResourceDefinition, _ schemas: ResourceDefinition, after wakeUps: AsyncStream<Void>)
     async
   {
-    var repaired = ContinuousClock.now
+    var repaired = MonotonicTime.now
     for await _ in wakeUps where reader.cache.isReady {
       do throws(StatusError) {
         try await keepConditions(of: schemas, levels: Set(objects(levels).map(\.name)))

@@ -1,4 +1,5 @@
 import HTTPServer
+import HostEnvironment
 import Prometheus
 import Synchronization
 
@@ -8,7 +9,7 @@ final class FlowRoute: Sendable {
   struct Seat {
     fileprivate let isCounted: Bool
     fileprivate let queue: Int?
-    fileprivate let since: ContinuousClock.Instant
+    fileprivate let since: MonotonicTime
   }
 
   /// What became of a route's requests. It outlives changes of the objects.
@@ -42,7 +43,7 @@ final class FlowRoute: Sendable {
   /// - Parameter isCounted: false for a request that needs none.
   /// - Returns: nil where the request is refused.
   func enter(_ info: RequestInfo, by user: UserInfo, isCounted: Bool, patience: () -> Duration) async -> Seat? {
-    let start = ContinuousClock.now
+    let start = MonotonicTime.now
     if !isCounted || gate.takeSeat() {
       tally.counts.withLock { counts in
         counts.executing += 1
@@ -52,7 +53,7 @@ final class FlowRoute: Sendable {
     }
     tally.counts.withLock { $0.waiting += 1 }
     let outcome = await gate.wait(flow: schema.flow(info, by: user), atMost: patience())
-    let now = ContinuousClock.now
+    let now = MonotonicTime.now
     return tally.counts.withLock { counts in
       counts.waiting -= 1
       switch outcome {
@@ -69,7 +70,7 @@ final class FlowRoute: Sendable {
   }
 
   func leave(_ seat: Seat) {
-    let seconds = (ContinuousClock.now - seat.since) / .seconds(1)
+    let seconds = (MonotonicTime.now - seat.since) / .seconds(1)
     if seat.isCounted { gate.change { $0.finish(from: seat.queue, after: seconds) } }
     tally.counts.withLock { counts in
       counts.executing -= 1

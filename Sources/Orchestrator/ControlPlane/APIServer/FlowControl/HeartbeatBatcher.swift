@@ -1,4 +1,5 @@
 import EventLoops
+import HostEnvironment
 import NIOCore
 import Synchronization
 
@@ -36,7 +37,7 @@ final class HeartbeatBatcher: Sendable {
         return decision
       }
       if decision == .pass { continuation.resume(returning: false) }
-      if decision == .open { loop.scheduleTask(in: TimeAmount(HeartbeatWindow.Limits.length)) { self.closeWindow() } }
+      if decision == .open { loop.run(after: HeartbeatWindow.Limits.length) { self.closeWindow() } }
     }
     guard isBatched else { return await renewal() }
     return await withTaskExecutorPreference(executor) {
@@ -72,12 +73,12 @@ struct HeartbeatWindow {
 
   enum Decision { case pass, open, join }
 
-  private var lastArrival: ContinuousClock.Instant?
+  private var lastArrival: MonotonicTime?
   /// Nil while no window is open.
-  private var opened: ContinuousClock.Instant?
-  private var pausedUntil: ContinuousClock.Instant?
+  private var opened: MonotonicTime?
+  private var pausedUntil: MonotonicTime?
 
-  mutating func arrive(at now: ContinuousClock.Instant) -> Decision {
+  mutating func arrive(at now: MonotonicTime) -> Decision {
     defer { lastArrival = now }
     if opened != nil { return .join }
     guard let lastArrival, now - lastArrival < Limits.gap, now >= pausedUntil ?? now else { return .pass }

@@ -1,3 +1,4 @@
+import HostEnvironment
 import Synchronization
 
 /// Has tasks wait for the seats of a `PriorityLevel`.
@@ -27,9 +28,9 @@ final class LevelGate: Sendable {
       state.lastRequest += 1
       return state.lastRequest
     }
-    let end = ContinuousClock.now + patience
+    let end = MonotonicTime.now + patience
     let timer = Task {
-      do { try await Task.sleep(until: end) } catch { return }
+      do { try await Task.pause(until: end) } catch { return }
       giveUp(request, .timeOut)
     }
     defer { timer.cancel() }
@@ -40,7 +41,7 @@ final class LevelGate: Sendable {
           if state.level.takeSeat() { return .success(nil) }
           // The handler or the timer may have been here already, and don't come again.
           if Task.isCancelled { return .failure(.cancelled) }
-          if ContinuousClock.now >= end { return .failure(.timeOut) }
+          if MonotonicTime.now >= end { return .failure(.timeOut) }
           do throws(PriorityLevel.Refusal) {
             let queue = try state.level.enqueue(request, flow: flow)
             state.waiters[request] = Waiter(queue: queue, continuation: continuation)

@@ -92,6 +92,9 @@ struct EvictionHandler: Sendable {
       }
       if try Self.mayIgnore(budget.value, pod.value) { return }
       let changed = try spent(budget, for: pod)
+      #if PLANTED_BUGS
+        if PlantedClusterBug.unspentBudget.isPlanted { return }
+      #endif
       let written = try await pipeline.update(
         budget, to: changed, of: resource, subresource: "status", options)
       // Another eviction was faster: what is left is looked at anew.

@@ -1,4 +1,5 @@
 import HTTPServer
+import HostEnvironment
 import KubeAPI
 import KubeKinds
 import Primitives
@@ -105,7 +106,7 @@ struct WatchEvents: Sendable {
         group.addTask { try? await produce(ResponseWriter { try await client.write($0) }) }
         // Clients have nothing to say, but that they go.
         group.addTask { while (try? await client.read()) != nil {} }
-        group.addTask { try? await Task.sleep(for: duration + Limits.socketGrace) }
+        group.addTask { try? await Task.pause(for: duration + Limits.socketGrace) }
         await group.next()
         // The cancelled read closes the connection, and that ends a write which waits.
         group.cancelAll()

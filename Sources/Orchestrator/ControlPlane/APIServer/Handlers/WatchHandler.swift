@@ -1,5 +1,6 @@
 import EtcdTransport
 import HTTPServer
+import HostEnvironment
 import KubeAPI
 import KubeKinds
 import Primitives
@@ -75,6 +76,6 @@ struct WatchHandler: Sendable {
 
   private static func defaultDuration() -> Duration {
     // Spread out, so that the watches of one moment don't all come back at another one.
-    .seconds(Limits.watchSeconds + Int64.random(in: 0...Limits.watchSeconds))
+    .seconds(Limits.watchSeconds + Int64.random(in: 0...Limits.watchSeconds, using: &HostRandom.source))
   }
 }

@@ -1,5 +1,6 @@
 import EventLoops
 import HTTPServer
+import HostEnvironment
 import KubeAPI
 import KubeKinds
 import NIOCore
@@ -56,7 +57,7 @@ final class WatchStream: Sendable {
     }
     var isFirst = true
     var gathering = Limits.gathering.lowerBound
-    var written = ContinuousClock.now - gathering
+    var written = MonotonicTime.now - gathering
     while var notices = await watcher.next() {
       if let filter {
         notices = notices.compactMap(filter)
@@ -80,7 +81,7 @@ final class WatchStream: Sendable {
         }
       }
       // A busy watch is written to in batches: each piece costs both sides a wake-up.
-      let isBusy = ContinuousClock.now - written < Limits.gathering.lowerBound
+      let isBusy = MonotonicTime.now - written < Limits.gathering.lowerBound
       if isBusy { await loop.pause(for: gathering) }
       gathering =
         isBusy && count > 1 ? min(gathering * 2, Limits.gathering.upperBound) : Limits.gathering.lowerBound
@@ -100,7 +101,7 @@ final class WatchStream: Sendable {
   ///
   /// - Returns: whether it did so.
   private func giveUpWaiting() async -> Bool {
-    do { try await Task.sleep(for: Limits.futureWait) } catch { return false }
+    do { try await Task.pause(for: Limits.futureWait) } catch { return false }
     guard cache.revision < watcher.start else { return false }
     watcher.end()
     return true
@@ -140,13 +141,13 @@ final class WatchStream: Sendable {
   /// Sends bookmarks from time to time, and ends the watch when its time is over.
   ///
   /// The timer is never cancelled: that would search the timers of all connections.
-  private func keepTime(until end: ContinuousClock.Instant, on loop: any EventLoop, sendsBookmark: Bool) {
+  private func keepTime(until end: MonotonicTime, on loop: any EventLoop, sendsBookmark: Bool) {
     let left = end - .now
     if sendsBookmark, allowsBookmarks { cache.bookmark(watcher) }
     if left <= .zero { return watcher.end() }
     let isLast = left <= Limits.lastBookmark
     let pause = isLast ? left : min(Limits.bookmarkInterval, left - Limits.lastBookmark)
-    loop.scheduleTask(in: TimeAmount(pause)) { [weak self] in
+    loop.run(after: pause) { [weak self] in
       self?.keepTime(until: end, on: loop, sendsBookmark: !isLast)
     }
   }

@@ -1,3 +1,5 @@
+import HostEnvironment
+
 /// The user of the data directory's kubeconfig and of `admin.token`.
 ///
 /// X.509 certificates can't be taken back, so each replacement of the administrator's credentials starts a generation,
@@ -11,7 +13,7 @@ public enum Administrator {
 
   public static func newToken() -> String {
     let alphabet = Array("abcdefghijklmnopqrstuvwxyz0123456789")
-    return String((0..<32).map { _ in alphabet.randomElement() ?? "a" })
+    return String((0..<32).map { _ in alphabet.randomElement(using: &HostRandom.source) ?? "a" })
   }
 
   static func user(generation: Int64) -> UserInfo {

@@ -1,5 +1,7 @@
 import Crypto
 import Foundation
+import KubeAPI
+import KubeClient
 import Linux
 import PKI
 import Primitives
@@ -71,7 +73,7 @@ public struct ClusterPKI: Sendable {
   /// - Throws: `PKIError` that names the file.
   ///   - validity: of the certificates that are made, in seconds.
   public init(
-    directory: String, now: Date = Date(), validity: TimeInterval = ClusterPKI.validity
+    directory: String, now: Date = Timestamp.now.date, validity: TimeInterval = ClusterPKI.validity
   ) throws {
     try self.init(
       directory: directory, folder: directory + "/pki", name: "martlet-ca", now: now,

@@ -1,4 +1,5 @@
 import EtcdTransport
+import HostEnvironment
 import KubeAPI
 import KubeKinds
 import Logging
@@ -40,7 +41,7 @@ struct CustomKindCleaner: Sendable {
           }
         }
         // The cache was filled anew, or isn't there yet.
-        try? await Task.sleep(for: Limits.interval)
+        try? await Task.pause(for: Limits.interval)
       }
     }
   }
@@ -84,7 +85,7 @@ struct CustomKindCleaner: Sendable {
           "cannot finish deleting the CRD {definition} yet",
           metadata: ["definition": "\(definition.name)", "error": "\(error.message)"])
       }
-      try? await Task.sleep(for: Limits.interval)
+      try? await Task.pause(for: Limits.interval)
     }
   }
 

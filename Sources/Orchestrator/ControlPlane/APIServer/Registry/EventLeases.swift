@@ -1,4 +1,5 @@
 import EtcdTransport
+import HostEnvironment
 import Primitives
 import Synchronization
 
@@ -14,7 +15,7 @@ final class EventLeases: Sendable {
 
   private struct Shared {
     var lease: LeaseID
-    var until: ContinuousClock.Instant
+    var until: MonotonicTime
     var keys: Int
   }
   private let shared = Mutex<Shared?>(nil)
@@ -23,7 +24,7 @@ final class EventLeases: Sendable {
   init(store: any ObjectStore) { self.store = store }
 
   func lease() async throws(StoreError) -> LeaseID {
-    let now = ContinuousClock.now
+    let now = MonotonicTime.now
     let current: LeaseID? = shared.withLock { shared in
       guard var lease = shared, lease.until > now, lease.keys < Limits.keysPerLease else {
         return nil

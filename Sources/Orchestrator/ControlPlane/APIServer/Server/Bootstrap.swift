@@ -1,4 +1,5 @@
 import EtcdTransport
+import HostEnvironment
 import KubeAPI
 import KubeKinds
 import Logging
@@ -62,7 +63,7 @@ struct Bootstrap: Sendable {
       } catch {
         logger.warning(
           "can't create the system objects yet", metadata: ["error": "\(error.message)"])
-        try? await Task.sleep(for: .milliseconds(500))
+        try? await Task.pause(for: .milliseconds(500))
       }
     }
     if Task.isCancelled { return }
@@ -77,7 +78,7 @@ struct Bootstrap: Sendable {
         do throws(StatusError) { try await writeEndpoints() } catch {
           if Task.isCancelled { break }
           logger.warning("can't write the API's endpoints", metadata: ["error": "\(error.message)"])
-          try? await Task.sleep(for: Limits.retryInterval)
+          try? await Task.pause(for: Limits.retryInterval)
           request.yield()
         }
       }
@@ -89,7 +90,7 @@ struct Bootstrap: Sendable {
   private func renew(onRenewal: () -> Void) async {
     var pause = Limits.renewInterval
     while true {
-      do { try await Task.sleep(for: pause) } catch { return }
+      do { try await Task.pause(for: pause) } catch { return }
       do throws(StatusError) {
         if publishesAddress { try await publish() }
         onRenewal()
@@ -116,7 +117,7 @@ struct Bootstrap: Sendable {
           if changes.contains(where: { $0.kind == .delete || $0.record.version == 1 }) { onChange() }
         }
       }
-      try? await Task.sleep(for: Limits.retryInterval)
+      try? await Task.pause(for: Limits.retryInterval)
     }
   }
 

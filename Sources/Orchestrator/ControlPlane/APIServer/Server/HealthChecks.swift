@@ -1,5 +1,6 @@
 import Glibc
 import HTTPServer
+import HostEnvironment
 import KubeAPI
 import Primitives
 import Synchronization
@@ -48,10 +49,10 @@ final class HealthChecks: Sendable {
     var finishedStep: Step?
     var running: Set<Controller> = []
     /// Nil while the log takes lines.
-    var logBlockedSince: ContinuousClock.Instant?
+    var logBlockedSince: MonotonicTime?
     var isStopping = false
     /// When the store answered last, and what went wrong since.
-    var storeAnswered: ContinuousClock.Instant?
+    var storeAnswered: MonotonicTime?
     var storeTrouble: String?
   }
   private let state = Mutex(State())
@@ -68,7 +69,7 @@ final class HealthChecks: Sendable {
   }
 
   /// Notes whether a write to the log would block: a pipe that nobody reads stops every task that logs.
-  func probeLog(descriptor: Int32 = STDERR_FILENO, now: ContinuousClock.Instant = .now) {
+  func probeLog(descriptor: Int32 = STDERR_FILENO, now: MonotonicTime = .now) {
     var wanted = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
     let isBlocked = poll(&wanted, 1, 0) == 0
     state.withLock { $0.logBlockedSince = isBlocked ? $0.logBlockedSince ?? now : nil }
@@ -91,7 +92,7 @@ final class HealthChecks: Sendable {
   private static func storeFailure(_ state: State) -> String? {
     if let trouble = state.storeTrouble { return trouble }
     guard let answered = state.storeAnswered else { return "the store has not answered yet" }
-    let silence = ContinuousClock.now - answered
+    let silence = MonotonicTime.now - answered
     return silence > storeSilence
       ? "the store has not answered for \(silence.components.seconds) s" : nil
   }

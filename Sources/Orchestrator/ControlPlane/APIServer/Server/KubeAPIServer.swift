@@ -2,6 +2,7 @@ import EtcdTransport
 import EventLoops
 import Foundation
 import HTTPServer
+import HostEnvironment
 import KubeAPI
 import KubeKinds
 import Logging
@@ -128,6 +129,8 @@ public final class KubeAPIServer: Sendable {
 
   private let configuration: Configuration
   private let listener: HTTPListener
+  /// Answers a request, as on the port.
+  package let handle: HTTPListener.Handler
   private let store: EncryptedStore
   private let encryptionFile: EncryptionFile
   private let auditLog: AuditLog
@@ -172,7 +175,7 @@ public final class KubeAPIServer: Sendable {
       given
       ?? StoreClient(
         endpoints: configuration.storeEndpoints,
-        first: Int.random(in: 0..<configuration.storeEndpoints.count),
+        first: Int.random(in: 0..<configuration.storeEndpoints.count, using: &HostRandom.source),
         connect: configuration.guardStore(HTTP2Transport.connector(group: storeLoop, tls: configuration.storeTLS)))
     encryptionFile = EncryptionFile(configuration, logger: logger)
     let store = EncryptedStore(backend, keys: try encryptionFile.load(sharedIn: backend, pki: credentials.pki))
@@ -251,6 +254,7 @@ public final class KubeAPIServer: Sendable {
       },
       logger: logger)
     let webUI = WebUI(sessions: sessions) { await router.handle($0) }
+    handle = { await webUI.handle($0) }
     var policy = HTTPListener.Policy()
     policy.timeLimit = { router.timeLimit(of: $0) }
     policy.streamsBody = { RequestRouter.streamsBody($0, $1) }
@@ -267,8 +271,7 @@ public final class KubeAPIServer: Sendable {
       onDrain: { [health, cache] in
         health.noteStopping()
         cache.stopWatching()
-      }
-    ) { request in await webUI.handle(request) }
+      }, handler: handle)
   }
 
   private static func addEncryptionMetrics(
@@ -347,7 +350,7 @@ public final class KubeAPIServer: Sendable {
   /// Renews what is about to end, and takes up what was put in its place. Clients follow their kubeconfig files.
   private func keepCertificates() async {
     while true {
-      do { try await Task.sleep(for: configuration.certificateInterval) } catch { return }
+      do { try await Task.pause(for: configuration.certificateInterval) } catch { return }
       do {
         let credentials = try ServerCredentials(configuration, hosts: Self.hosts(configuration))
         let found = credentials.tls
@@ -390,6 +393,13 @@ public final class KubeAPIServer: Sendable {
     await support.value
     await auditLog.flush()
     if let failure { throw failure }
+  }
+
+  /// As `run`, for a caller that brings the requests to `handle` itself.
+  package func runWithoutPort() async {
+    async let support: Void = runSupport()
+    await bootstrap().run()
+    await support
   }
 
   /// What requests need, and what looks after the server, until cancelled.
@@ -459,7 +469,7 @@ public final class KubeAPIServer: Sendable {
       let delay = configuration.shutdownDelay
       guard delay > .zero else { return stop() }
       Task {
-        try? await Task.sleep(for: delay)
+        try? await Task.pause(for: delay)
         stop()
       }
     }
@@ -467,7 +477,7 @@ public final class KubeAPIServer: Sendable {
 
   /// Asks the store for its revision from time to time, for the health checks and the watches.
   private func watchStore() async {
-    var answered = ContinuousClock.now
+    var answered = MonotonicTime.now
     while !Task.isCancelled {
       health.probeLog()
       do throws(StoreError) {
@@ -478,9 +488,9 @@ public final class KubeAPIServer: Sendable {
       } catch {
         health.noteStore(trouble: error.message)
         // An election is over sooner.
-        if ContinuousClock.now - answered > HealthChecks.storeSilence { cache.noteStore(isCutOff: true) }
+        if MonotonicTime.now - answered > HealthChecks.storeSilence { cache.noteStore(isCutOff: true) }
       }
-      try? await Task.sleep(for: .seconds(2))
+      try? await Task.pause(for: .seconds(2))
     }
   }
 }

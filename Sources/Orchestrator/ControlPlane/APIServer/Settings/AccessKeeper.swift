@@ -1,5 +1,6 @@
 import EtcdTransport
 import Foundation
+import HostEnvironment
 import Logging
 import Primitives
 import Synchronization
@@ -77,7 +78,7 @@ final class AccessKeeper: Sendable {
       do { return try take(try await publish(state.withLock { $0.shared }, secret)) } catch {
         report(error, "cannot load the cluster's access settings; the server is not ready: {error}")
       }
-      try? await Task.sleep(for: Limits.interval)
+      try? await Task.pause(for: Limits.interval)
     }
   }
 
@@ -185,7 +186,7 @@ final class AccessKeeper: Sendable {
           }
         }
       }
-      try? await Task.sleep(for: Limits.interval)
+      try? await Task.pause(for: Limits.interval)
     }
   }
 
@@ -193,7 +194,7 @@ final class AccessKeeper: Sendable {
 
   private func followFiles() async {
     var previous: [String: String] = [:]
-    while (try? await Task.sleep(for: Limits.interval)) != nil {
+    while (try? await Task.pause(for: Limits.interval)) != nil {
       let known = state.withLock { $0 }
       let copies = [known.local, known.shared].flatMap(\.values).flatMap(\.files)
       if copies.isEmpty { return }

@@ -1,4 +1,5 @@
 import EtcdTransport
+import HostEnvironment
 import Logging
 import Primitives
 
@@ -27,7 +28,7 @@ struct HistoryCompactor: Sendable {
   static func run(_ cache: WatchCache, every interval: Duration, logger: Logger) async {
     var compactor = HistoryCompactor(store: cache.store)
     while true {
-      do { try await Task.sleep(for: interval) } catch { return }
+      do { try await Task.pause(for: interval) } catch { return }
       do throws(StoreError) {
         if let revision = try await compactor.takeTurn() {
           logger.debug("compacted the store", metadata: ["revision": "\(revision)"])

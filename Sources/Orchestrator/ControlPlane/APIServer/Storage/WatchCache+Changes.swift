@@ -1,3 +1,5 @@
+import HostEnvironment
+
 extension WatchCache {
   /// Wake-ups for a loop that keeps something in line with cached objects: one at the start, and one after every
   /// change. Those that come while the loop works count as one. The watches end with the loop.
@@ -9,7 +11,7 @@ extension WatchCache {
     var tasks: [Task<Void, Never>] = sources.map { source in
       Task { await follow(source.prefix, source.bucket) { wakeUp.yield() } }
     }
-    if let interval { tasks.append(Task { while (try? await Task.sleep(for: interval)) != nil { wakeUp.yield() } }) }
+    if let interval { tasks.append(Task { while (try? await Task.pause(for: interval)) != nil { wakeUp.yield() } }) }
     wakeUp.onTermination = { [tasks] _ in for task in tasks { task.cancel() } }
     return wakeUps
   }
@@ -20,6 +22,6 @@ extension WatchCache {
       guard let watcher = watch(prefix: prefix, bucket: bucket, from: .now, matches: { _ in true }) else { continue }
       while await watcher.next() != nil { onChange() }
       stop(watcher, prefix: prefix)
-    } while (try? await Task.sleep(for: .milliseconds(50))) != nil
+    } while (try? await Task.pause(for: .milliseconds(50))) != nil
   }
 }

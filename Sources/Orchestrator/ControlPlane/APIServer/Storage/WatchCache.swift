@@ -1,4 +1,5 @@
 import EtcdTransport
+import HostEnvironment
 import KubeAPI
 import KubeKinds
 import Logging
@@ -188,9 +189,9 @@ final class WatchCache: Sendable {
       state.nextWaiter += 1
       return state.nextWaiter
     }
-    let end = ContinuousClock.now + duration
+    let end = MonotonicTime.now + duration
     let timer = Task {
-      try? await Task.sleep(for: duration)
+      try? await Task.pause(for: duration)
       giveUp(id)
     }
     defer { timer.cancel() }
@@ -198,7 +199,7 @@ final class WatchCache: Sendable {
       let answer: Bool? = state.withLock { state in
         if state.isReady && state.revision >= revision { return true }
         // The timer may have been here already, and doesn't come again.
-        if ContinuousClock.now >= end { return false }
+        if MonotonicTime.now >= end { return false }
         state.waiters.append((revision, id, continuation))
         return nil
       }

@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import KubeKinds
 
@@ -119,7 +120,7 @@ actor ClusterCensus {
     await running.value
     dropping?.cancel()
     dropping = Task {
-      try await Task.sleep(for: Limits.idle)
+      try await Task.pause(for: Limits.idle)
       try Task.checkCancellation()
       (pods, nodes) = ([], [])
     }

@@ -1,6 +1,7 @@
 import Foundation
 import HTTP1Client
 import HTTPServer
+import HostEnvironment
 import KubeAPI
 import KubeKinds
 import KubeYAML
@@ -211,7 +212,7 @@ struct PageEndpoints: Sendable {
     _ subject: Trace.Subject, _ name: String, in namespace: String, from client: String, by user: UserInfo
   ) async throws(StatusError) -> Value {
     do {
-      let now = Timestamp(secondsSinceEpoch: Int64(Date().timeIntervalSince1970))
+      let now = Timestamp(secondsSinceEpoch: WallClock.now.seconds)
       return try await Trace.follow(subject, name, in: namespace, from: client, now: now) {
         try await objects(for: $0, by: user)
       }.value

@@ -1,7 +1,9 @@
 import EtcdTransport
 import EtcdWire
 import Foundation
+import HostEnvironment
 import KubeAPI
+import KubeClient
 import NIOPosix
 import Primitives
 
@@ -19,7 +21,7 @@ actor StoreSurvey {
   private var clients: [StoreClient.Endpoint: StoreClient] = [:]
   /// The last list that a member gave.
   private var roster: [Fields] = []
-  private var survey: (began: ContinuousClock.Instant, result: Task<Value, Never>)?
+  private var survey: (began: MonotonicTime, result: Task<Value, Never>)?
   private var isSurveying = false
 
   init(_ configuration: KubeAPIServer.Configuration, group: MultiThreadedEventLoopGroup) {
@@ -90,7 +92,7 @@ actor StoreSurvey {
       if let latency = report.latency { value["latency"] = .double(latency / .milliseconds(1)) }
       return value
     }
-    return ["members": .array(members), "time": .double(Date().timeIntervalSince1970 * 1_000)]
+    return ["members": .array(members), "time": .double(Timestamp.now.date.timeIntervalSince1970 * 1_000)]
   }
 
   private func reports(of endpoints: [StoreClient.Endpoint]) async -> [Report] {
@@ -110,9 +112,9 @@ actor StoreSurvey {
         .map(Fields.init)
     }
     guard let list = await call("Cluster/MemberList") else { return nil }
-    let start = ContinuousClock.now
+    let start = MonotonicTime.now
     // Of the key "\0", which nobody has.
-    let latency = await call("KV/Range", [0x0A, 1, 0]).map { _ in ContinuousClock.now - start }
+    let latency = await call("KV/Range", [0x0A, 1, 0]).map { _ in MonotonicTime.now - start }
     return await call("Maintenance/Status").map { Report(status: $0, latency: latency, list: list) }
   }
 }

@@ -1,6 +1,7 @@
 import Crypto
 import EtcdTransport
 import Foundation
+import HostEnvironment
 import KubeAPI
 import PKI
 import Primitives
@@ -103,7 +104,7 @@ struct WebSessions: Sendable {
       } else if renewal.map({ $0.isUnderWay && now() < $0.due }) != true {
         return nil
       }
-      do { try await Task.sleep(for: Limits.renewalPoll) } catch { throw .timeout("the session is being renewed") }
+      do { try await Task.pause(for: Limits.renewalPoll) } catch { throw .timeout("the session is being renewed") }
     }
     return nil
   }
@@ -138,7 +139,7 @@ struct WebSessions: Sendable {
   func end(_ secret: Secret) async throws(StatusError) {
     // A renewal may change the record in between.
     while let record = try await record(at: Self.key(.session, secret.text)), try await !delete(record) {
-      do { try await Task.sleep(for: Limits.renewalPoll) } catch { throw .timeout("the session is being renewed") }
+      do { try await Task.pause(for: Limits.renewalPoll) } catch { throw .timeout("the session is being renewed") }
     }
   }
 

@@ -1,4 +1,5 @@
 import HTTPServer
+import HostEnvironment
 import KubeAPI
 
 /// The door for browsers: everything below `/ui/`. It stands before the router, and turns a session into a user.
@@ -144,7 +145,7 @@ struct WebUI: Sendable {
       group.addTask { try await work() }
       // A session that can't be checked ends its streams too. The page opens them again.
       group.addTask {
-        repeat { try await Task.sleep(for: Limits.streamCheck) } while try await sessions.session(secret) != nil
+        repeat { try await Task.pause(for: Limits.streamCheck) } while try await sessions.session(secret) != nil
       }
       try await group.next()
       group.cancelAll()

@@ -1,4 +1,5 @@
 import HTTP1Client
+import HostEnvironment
 import KubeAPI
 import Primitives
 
@@ -36,12 +37,12 @@ struct WebhookClient: Sendable {
     limit: Int = Limits.answerBytes
   ) async throws(WebhookFailure) -> Value {
     let body = question.json
-    let deadline = ContinuousClock.now + timeout
+    let deadline = MonotonicTime.now + timeout
     let answer = await within(timeout) { await self.answer(from: address, query, timeout, body, limit) }
     switch answer {
     case .success(let value)?: return value
     // The connection has timers of the same length. Whichever fires first, the cause is the same.
-    case .failure(let failure)? where ContinuousClock.now < deadline: throw failure
+    case .failure(let failure)? where MonotonicTime.now < deadline: throw failure
     default: throw WebhookFailure("context deadline exceeded")
     }
   }

@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Logging
@@ -81,8 +82,8 @@ public struct ControllerAccounts: Sendable {
 
   /// Returns when the token is old, or has ended with its account.
   private func waitForRenewal(of name: String, uid: String, _ context: ControllerContext) async {
-    let end = ContinuousClock.now + Limits.renewal
-    while (try? await Task.sleep(for: Limits.interval)) != nil, .now < end {
+    let end = MonotonicTime.now + Limits.renewal
+    while (try? await Task.pause(for: Limits.interval)) != nil, .now < end {
       let account = context.informer(.serviceAccounts).get(namespace: Self.namespace, name: name)
       if account.map({ AnyObjectView($0).uid }) != uid { return }
     }
@@ -123,7 +124,7 @@ public struct ControllerAccounts: Sendable {
             "{details}",
             metadata: ["msg": "a controller can't start yet", "details": "\(failure)", "error": "\(error)"])
         }
-        try? await Task.sleep(for: Limits.interval)
+        try? await Task.pause(for: Limits.interval)
       }
     }
     return nil

@@ -1,4 +1,5 @@
 import HTTP1Client
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Primitives
@@ -16,7 +17,7 @@ extension AdapterMetric {
   /// - Returns: the answers, by their index in `spec.metrics`.
   static func fetchAll(of autoscaler: AnyObjectView, pods: String, _ context: ControllerContext) async -> [Int: Answer]
   {
-    let end = ContinuousClock.now + Limits.timeout
+    let end = MonotonicTime.now + Limits.timeout
     return await withTaskGroup(of: (Int, Answer).self) { group in
       var answers: [Int: Answer] = [:]
       for (index, spec) in autoscaler.object["spec"]["metrics"].elements.enumerated() {

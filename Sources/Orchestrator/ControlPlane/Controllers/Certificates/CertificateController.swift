@@ -1,4 +1,5 @@
 import Foundation
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Logging
@@ -35,7 +36,7 @@ struct CertificateController: Sendable {
       group.addTask { await reconciler.run() }
       group.addTask {
         while !Task.isCancelled {
-          try? await Task.sleep(for: Limits.cleaning)
+          try? await Task.pause(for: Limits.cleaning)
           if Task.isCancelled { return }
           await clean()
         }
@@ -65,7 +66,7 @@ struct CertificateController: Sendable {
       let wish = try SigningRequest(pem: CertificatePlan.text(request))
       let asked = request["spec"]["expirationSeconds"].integer.map(TimeInterval.init)
       var certificate = try wish.certificate(
-        by: authority, usages: Set(request["spec"]["usages"].strings), now: Date(),
+        by: authority, usages: Set(request["spec"]["usages"].strings), now: Timestamp.now.date,
         validity: min(asked ?? Limits.validity, Limits.validity))
       if request["spec"]["signerName"].string == CertificatePlan.nodeServingSigner {
         let node = String(wish.commonName.dropFirst(CertificatePlan.nodePrefix.count))

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import Primitives
 import Synchronization
 
 /// Where pods of DaemonSets fail again and again: there each one is left for longer before the next takes its place.
@@ -28,7 +29,7 @@ final class DaemonFailures: Sendable {
     records.withLock { records in
       guard let known = records[set], known.hash == hash else { return [:] }
       return known.nodes.mapValues { record in
-        min(DaemonSetPlan.leastAge << min(record.count, 10), Self.longestPatience)
+        backoffDelay(first: DaemonSetPlan.leastAge, doublings: Int(record.count), last: Self.longestPatience)
       }
     }
   }

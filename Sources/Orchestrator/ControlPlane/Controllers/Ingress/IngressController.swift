@@ -1,3 +1,4 @@
+import HostEnvironment
 import IngressRules
 import KubeAPI
 import KubeClient
@@ -16,7 +17,7 @@ final class IngressController: Sendable {
   private struct Report {
     var uid: String
     var problems: [IngressProblem] = []
-    var time = ContinuousClock.now
+    var time = MonotonicTime.now
     /// Nil if it isn't ours.
     var addresses: Value?
   }
@@ -38,7 +39,7 @@ final class IngressController: Sendable {
   /// Nil until it is first needed.
   private let reach: Mutex<IngressReach?> = Mutex(nil)
   /// When each rival for a port last got an event, by uid, port and reason. Entries go after `repetition`.
-  private let warnedHolders: Mutex<[String: ContinuousClock.Instant]> = Mutex([:])
+  private let warnedHolders: Mutex<[String: MonotonicTime]> = Mutex([:])
 
   init(_ context: ControllerContext) {
     func networking(_ kind: String, _ plural: String, isNamespaced: Bool) -> Informer {

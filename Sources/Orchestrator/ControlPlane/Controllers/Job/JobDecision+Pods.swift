@@ -1,4 +1,5 @@
 import KubeAPI
+import Primitives
 
 /// How many pods there should be.
 extension JobDecision {
@@ -101,8 +102,7 @@ extension JobDecision {
       .sorted { $0.1 > $1.1 }
     let inARow = ended.prefix { $0.0.phase != .succeeded }
     guard let last = inARow.first?.1 else { return nil }
-    let doublings = min(inARow.count - 1, 10)
-    let delay = min(JobPlan.firstBackoff << Int64(doublings), JobPlan.lastBackoff)
+    let delay = backoffDelay(first: JobPlan.firstBackoff, doublings: inARow.count - 1, last: JobPlan.lastBackoff)
     let left = delay - now.since(last).components.seconds
     return left > 0 ? left : nil
   }

@@ -1,5 +1,7 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
+import Primitives
 import Synchronization
 
 /// Notices nodes that fell silent, says so in their conditions, and keeps new pods away from them.
@@ -55,7 +57,7 @@ struct NodeLifecycleController: Sendable {
             !$0.isReady || heard.silence(of: $0.name) > context.monitoring.gracePeriod
           }
           for key in due.map({ ObjectKey($0.object) }).sorted() { queue.add(key) }
-          try? await Task.sleep(for: context.monitoring.period)
+          try? await Task.pause(for: context.monitoring.period)
         }
       }
     }
@@ -98,6 +100,9 @@ struct NodeLifecycleController: Sendable {
         object, .normal, reason: "NodeNotReady",
         message: "Node \(key.name) status is now: NodeNotReady")
     }
+    #if PLANTED_BUGS
+      if PlantedClusterBug.blindTaintPatch.isPlanted { version = .null }
+    #endif
     if let taints = plan.taints {
       try await context.client.patch(
         .nodes, name: key.name, .merge, ["metadata": ["resourceVersion": version], "spec": ["taints": taints]])

@@ -1,3 +1,4 @@
+import HostEnvironment
 import Synchronization
 
 /// How nodes are watched and how fast lost ones are given up: kube-controller-manager's flags of the same names.
@@ -38,10 +39,10 @@ public struct NodeMonitoring: Sendable {
 
 /// When the next node's pods may begin to leave.
 final class EvictionPace: Sendable {
-  private let last = Mutex<ContinuousClock.Instant?>(nil)
+  private let last = Mutex<MonotonicTime?>(nil)
 
   /// Takes a turn, if one is due.
-  func takeTurn(rate: Double, now: ContinuousClock.Instant) -> Bool {
+  func takeTurn(rate: Double, now: MonotonicTime) -> Bool {
     guard rate > 0 else { return false }
     return last.withLock { last in
       if let last, now - last < .seconds(1 / rate) { return false }

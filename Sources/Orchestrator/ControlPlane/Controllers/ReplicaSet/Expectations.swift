@@ -1,5 +1,7 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
+import Primitives
 import Synchronization
 
 /// What a controller has done that its cache does not show yet.
@@ -15,7 +17,7 @@ final class Expectations: Sendable {
     var deleted: Set<String> = []
     /// Whether a write got no answer.
     var isUncertain: Bool = false
-    var since: ContinuousClock.Instant
+    var since: MonotonicTime
   }
 
   /// What a cache shows of an object.
@@ -63,7 +65,7 @@ final class Expectations: Sendable {
   /// - Parameter selector: matches at least the objects of `key`.
   func areMet(
     _ key: ObjectKey, in cache: Informer, selector: @autoclosure () -> String, _ client: APIClient,
-    now: ContinuousClock.Instant = .now
+    now: MonotonicTime = .now
   ) async throws -> Bool {
     func areShown() -> Bool {
       areMet(key, upTo: cache.revision) { name in
@@ -75,6 +77,9 @@ final class Expectations: Sendable {
     guard let entry = expected.withLock({ $0[key] }), entry.isUncertain || now - entry.since >= Self.patience else {
       return false
     }
+    #if PLANTED_BUGS
+      if PlantedClusterBug.expiringExpectations.isPlanted { return true }
+    #endif
     var renewed = Expected(deleted: entry.deleted, since: now)
     for object in try await client.listMetadata(cache.type, namespace: key.namespace, labelSelector: selector()) {
       renewed.made[object.name] = Int64(object.resourceVersion) ?? .max

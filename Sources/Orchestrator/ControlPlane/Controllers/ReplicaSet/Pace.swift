@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Synchronization
@@ -17,7 +18,7 @@ final class Pace: Sendable {
   }
 
   private struct Look {
-    var end: ContinuousClock.Instant
+    var end: MonotonicTime
     let cost: Duration
     var pause = Duration.zero
   }
@@ -45,7 +46,7 @@ final class Pace: Sendable {
 
   /// Takes the time of a look.
   func measure<Result>(_ key: ObjectKey, _ look: () -> Result) -> Result {
-    let start = ContinuousClock.now
+    let start = MonotonicTime.now
     // What changes during this look waits, too.
     looks.withLock { $0[key]?.end = start }
     let result = look()
@@ -54,7 +55,7 @@ final class Pace: Sendable {
   }
 
   /// O(busy objects) for a look that wasn't cheap.
-  func note(_ key: ObjectKey, cost: Duration, at now: ContinuousClock.Instant) {
+  func note(_ key: ObjectKey, cost: Duration, at now: MonotonicTime) {
     guard cost >= Limits.cheapLook else { return forget(key) }
     looks.withLock { looks in
       looks[key] = Look(end: now, cost: cost)

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import Primitives
 
 /// Carries out `ReplicaSetPlan`s, for ReplicaSets or for ReplicationControllers.
 ///
@@ -82,6 +83,12 @@ struct ReplicaSetController: Sendable {
       }
       try await PodCreation.delete(plan.delete, among: pods, of: object, key, context, expectations)
     }
+    #if PLANTED_BUGS
+      if PlantedClusterBug.statusHotLoop.isPlanted {
+        conditions = [["type": "Seen", "status": "True", "lastTransitionTime": Value(Timestamp.now)]]
+        queue.add(key, after: .seconds(20))
+      }
+    #endif
     if !conditions.isEmpty { plan.status["conditions"] = .array(conditions) }
     if plan.status != object["status"] {
       var updated = object

@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 
@@ -127,7 +128,7 @@ struct VolumeController: Sendable {
   }
 
   private func remind() async {
-    while (try? await Task.sleep(for: Self.reminder)) != nil {
+    while (try? await Task.pause(for: Self.reminder)) != nil {
       for claim in context.informer(.volumeClaims).list().map(VolumeClaimView.init)
       where !claim.isBound && !claim.isBeingDeleted {
         Self.tell(Self.plan(for: claim, context).notice, claim, context)

@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Linux
@@ -74,7 +75,7 @@ public final class PolicyEnforcer: Sendable {
       group.addTask { await self.nodes.run() }
       group.addTask { await self.keepRules() }
       guard hasNftables else { return }
-      group.addTask { while (try? await Task.sleep(for: Limits.check)) != nil { self.doubt() } }
+      group.addTask { while (try? await Task.pause(for: Limits.check)) != nil { self.doubt() } }
       group.addTask { for await _ in NftMonitor.tableRemovals() { self.doubt() } }
     }
     if removesRulesOnExit { await removeRules() }
@@ -125,13 +126,13 @@ public final class PolicyEnforcer: Sendable {
         }
         written = rules
         backoff.reset()
-        try? await Task.sleep(for: Limits.collect)
+        try? await Task.pause(for: Limits.collect)
       } catch {
         // A change may fail where everything anew doesn't.
         if written == nil {
           log.error("cannot apply the network policy rules: {error}", metadata: ["error": "\(error)"])
           complain(of: rules.policies, "Not enforced on node \(nodeName), whose kernel refuses the rules: \(error)")
-          try? await Task.sleep(for: backoff.next())
+          try? await Task.pause(for: backoff.next())
         }
         written = nil
         signal.yield()

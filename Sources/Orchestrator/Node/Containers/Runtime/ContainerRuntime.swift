@@ -87,6 +87,8 @@ public protocol ContainerRuntime: Sendable {
 public struct RuntimeEvent: Sendable, Hashable {
   /// The pod's uid.
   public var podUID: String
+
+  package init(podUID: String) { self.podUID = podUID }
 }
 
 /// The runtime's name for a sandbox. Stable over restarts of the agent.

@@ -65,7 +65,7 @@ public actor HostPortTable {
   /// Writes follow each other: a later one never comes first.
   private var last: Task<Void, any Error>?
 
-  init(
+  package init(
     bridge: String, apply: @escaping @Sendable (String) async throws -> Void = NftCommand.run
   ) {
     self.bridge = bridge

@@ -1,4 +1,5 @@
 import Containers
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Linux
@@ -62,7 +63,7 @@ extension Agent {
   /// Has the Node's status written as soon as its readiness changes. Runs until it is cancelled.
   func watchReadiness() async {
     var known = notReadyMessage
-    while (try? await Task.sleep(for: Limits.retry)) != nil {
+    while (try? await Task.pause(for: Limits.retry)) != nil {
       await checkPlugins()
       guard case let message = notReadyMessage, message != known else { continue }
       known = message

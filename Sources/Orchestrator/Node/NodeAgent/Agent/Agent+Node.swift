@@ -1,6 +1,7 @@
 import Containers
 import Devices
 import HTTP1Client
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Logging
@@ -19,15 +20,15 @@ extension Agent {
     var isRegistered = false
     var hasWarned = false
     var isKnownToBeDeleted = false
-    var lastReport: ContinuousClock.Instant?
+    var lastReport: MonotonicTime?
     var lastStatus: Value = .null
     var wasUnschedulable = false
     func tell(of node: Value, _ state: String) {
       events.record(node, .normal, reason: state, message: "Node \(settings.nodeName) status is now: \(state)")
     }
     while !Task.isCancelled {
-      var facts = MachineFacts.read(directory: settings.directory, addresses: settings.addresses)
-      facts.hugePages = .read()
+      var facts = settings.facts ?? .read(directory: settings.directory, addresses: settings.addresses)
+      if settings.facts == nil { facts.hugePages = .read() }
       let images = (try? await runtime.listImages()) ?? []
       var node = NodeObject(
         name: settings.nodeName, port: port, runtimeVersion: runtime.version,
@@ -68,7 +69,7 @@ extension Agent {
         if known["status"].has("runtimeHandlers") { status.set("runtimeHandlers", to: .null) }
         for member in runtime.features.members where !member.value.isEmpty { status[member.key] = member.value }
         let comparable = Self.withoutHeartbeats(status)
-        let isDue = lastReport.map { ContinuousClock.now - $0 >= Limits.statusReport } ?? true
+        let isDue = lastReport.map { MonotonicTime.now - $0 >= Limits.statusReport } ?? true
         if isDue || comparable != lastStatus || !NodeView(known).isReady {
           try await client.patch(
             .nodes, name: settings.nodeName, .merge, ["status": status], subresource: "status")
@@ -205,7 +206,7 @@ extension Agent {
         delay = Limits.retry
       }
       // Jitter: nodes that were answered together must not all come back at one moment.
-      try? await Task.sleep(for: delay * Double.random(in: 0.96...1))
+      try? await Task.pause(for: delay * Double.random(in: 0.96...1, using: &HostRandom.source))
     }
   }
 

@@ -1,4 +1,5 @@
 import Containers
+import HostEnvironment
 import KubeAPI
 import Logging
 import Synchronization
@@ -23,7 +24,7 @@ extension Agent {
   /// The later ``ShutdownStage``s share the last third of `grace`. Privileged pods count as critical while CSI or NFS
   /// volumes are mounted: they may be needed to unmount these.
   public func shutDownPods(grace: Duration) async {
-    let deadline = ContinuousClock.now + grace
+    let deadline = MonotonicTime.now + grace
     shutdownDeadline.withLock { $0 = deadline }
     await runtime.beginShutdown()
     var stages: [ShutdownStage: [PodWorker]] = [:]
@@ -51,20 +52,20 @@ extension Agent {
     }
   }
 
-  private func shutDown(_ group: [PodWorker], by deadline: ContinuousClock.Instant) async {
+  private func shutDown(_ group: [PodWorker], by deadline: MonotonicTime) async {
     let seconds = max(0, (deadline - .now + .milliseconds(500)).components.seconds)
     for worker in group { await worker.shutDown(graceSeconds: seconds) }
     // A container whose hook has used up its time still gets a moment, and its end is still to be published.
     let end = deadline + .seconds(PodLifecycle.Limits.leastGraceSeconds) + PodWorker.Limits.shutdownPublication
     for worker in group {
-      while await !worker.hasShutDown, podWorkers.contains(where: { $0 === worker }), ContinuousClock.now < end {
-        guard (try? await Task.sleep(for: .milliseconds(20))) != nil else { return }
+      while await !worker.hasShutDown, podWorkers.contains(where: { $0 === worker }), MonotonicTime.now < end {
+        guard (try? await Task.pause(for: .milliseconds(20))) != nil else { return }
       }
     }
     let limit = min(end, .now + Self.unmountTimeout)
     for worker in group {
-      while await volumeManager.pods.contains(worker.pod.uid), ContinuousClock.now < limit {
-        guard (try? await Task.sleep(for: .milliseconds(20))) != nil else { return }
+      while await volumeManager.pods.contains(worker.pod.uid), MonotonicTime.now < limit {
+        guard (try? await Task.pause(for: .milliseconds(20))) != nil else { return }
       }
     }
   }

@@ -7,7 +7,7 @@ import VolumeMounts
 /// The node's part in `csi` and `nfs` volumes.
 extension Agent {
   /// Before any pod has a worker. A failure costs only the pods that need a driver.
-  func recoverVolumes() async {
+  package func recoverVolumes() async {
     // The directory makes a pod that the API has forgotten a stranger, whose worker unmounts its volumes.
     for uid in await volumeManager.recover() { try? Disk.makeDirectories(environment.paths.pod(uid), mode: 0o750) }
     do {

@@ -2,6 +2,7 @@ import ClusterDNS
 import Containers
 import Devices
 import HTTPServer
+import HostEnvironment
 import Images
 import KubeAPI
 import KubeClient
@@ -79,6 +80,8 @@ public final class Agent: Sendable {
     public var sysctls = SysctlAllowlist()
     public var resolver: NodeResolver = NodeResolver()
     public var registration: NodeRegistration = NodeRegistration()
+    /// Nil to read them from the machine.
+    package var facts: MachineFacts?
 
     public init(
       nodeName: String, directory: String, address: String, port: Int, tls: TLSSettings,
@@ -110,7 +113,7 @@ public final class Agent: Sendable {
   let environment: PodWorker.Environment
   let events: EventRecorder
   private let localVolumes: LocalVolumes
-  let volumeManager: VolumeManager
+  package let volumeManager: VolumeManager
   /// The API's pods of this node.
   let pods: Informer
   let services: Informer
@@ -125,7 +128,7 @@ public final class Agent: Sendable {
   /// Nil where pods have no network.
   let pathMonitor: PathMonitor?
   /// When the pods must have stopped; nil until the node shuts down.
-  let shutdownDeadline: Mutex<ContinuousClock.Instant?> = Mutex(nil)
+  let shutdownDeadline: Mutex<MonotonicTime?> = Mutex(nil)
   let workers = Mutex<[String: Running]>([:])
 
   var podWorkers: [PodWorker] { workers.withLock { $0.values.map(\.worker) } }
@@ -209,7 +212,7 @@ public final class Agent: Sendable {
   private func keepCertificate(of listener: HTTPListener) async {
     var known = settings.tls
     while true {
-      do { try await Task.sleep(for: Limits.certificateInterval) } catch { return }
+      do { try await Task.pause(for: Limits.certificateInterval) } catch { return }
       guard let found = settings.currentTLS(), found != known else { continue }
       do {
         try listener.replaceTLS(by: found)
@@ -256,32 +259,16 @@ public final class Agent: Sendable {
     let port = try await listener.bind()
     logger.info("serving on {address}:{port}", metadata: ["address": "\(settings.address)", "port": "\(port)"])
 
-    let staticPods = makeStaticPods()
-    pods.addHandler { [weak self] change in self?.podChanged(change) }
-    // Not one of the group: without an API server it would wait for ever, and keep the agent from ending.
-    Task { [weak self] in
-      await pods.waitUntilSynced()
-      let own = await staticPods?.uids() ?? []
-      self?.removeStrangers(
-        known: own.union(pods.list().compactMap { $0["metadata"]["uid"].string }))
-    }
     try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask { try await listener.run() }
       group.addTask { await self.keepCertificate(of: listener) }
-      group.addTask { try await self.keepNode(port: port) }
-      group.addTask { await self.keepLease() }
+      group.addTask { try await self.followCluster(port: port) }
       group.addTask { await self.watchReadiness() }
       group.addTask { await EvictionManager(agent: self).run() }
-      group.addTask { await pods.run() }
       group.addTask { await self.followImports() }
       group.addTask { await DoctorSocket(agent: self).run() }
-      group.addTask { await self.services.run() }
-      group.addTask { await self.localVolumes.run() }
-      group.addTask { await self.volumeManager.run() }
       group.addTask { await self.followPlugins() }
-      group.addTask { await self.passEvents() }
       group.addTask { await self.devices.run() }
-      if let staticPods { group.addTask { await staticPods.run() } }
       group.addTask { await sampler.run(every: self.settings.samplingInterval) }
       if runtime.network != nil {
         group.addTask { [pathMonitor, events, runtime] in
@@ -309,5 +296,29 @@ public final class Agent: Sendable {
     // In a task of its own: this one is cancelled, and the calls would only hear that.
     if settings.stopsPodsOnExit || shutdownTimeLeft != nil { await Task { await self.stopPods() }.value }
     await runtime.shutDown()
+  }
+
+  /// The part of `run` that needs only the API server, the runtime and the data directory.
+  package func followCluster(port: Int) async throws {
+    let pods: Informer = pods
+    let staticPods = makeStaticPods()
+    pods.addHandler { [weak self] change in self?.podChanged(change) }
+    // Not one of the group: without an API server it would wait for ever, and keep the agent from ending.
+    Task { [weak self] in
+      await pods.waitUntilSynced()
+      let own = await staticPods?.uids() ?? []
+      self?.removeStrangers(
+        known: own.union(pods.list().compactMap { $0["metadata"]["uid"].string }))
+    }
+    try await withThrowingDiscardingTaskGroup { group in
+      group.addTask { try await self.keepNode(port: port) }
+      group.addTask { await self.keepLease() }
+      group.addTask { await pods.run() }
+      group.addTask { await self.services.run() }
+      group.addTask { await self.localVolumes.run() }
+      group.addTask { await self.volumeManager.run() }
+      group.addTask { await self.passEvents() }
+      if let staticPods { group.addTask { await staticPods.run() } }
+    }
   }
 }

@@ -1,5 +1,6 @@
 import Containers
 import Glibc
+import HostEnvironment
 import Linux
 
 /// Keeps a second agent, or a cleanup, out of a data directory. The kernel releases it however the process ends.
@@ -13,10 +14,10 @@ final class AgentLock: Sendable {
   init(directory: String) async throws {
     // On a directory: a full disk takes no new file.
     let descriptor = try Descriptor(opening: directory + "/runtime", O_RDONLY | O_DIRECTORY).release()
-    let deadline = ContinuousClock.now + Self.patience
+    let deadline = MonotonicTime.now + Self.patience
     // A file system without locks fails in another way, and is used without one.
     while flock(descriptor, LOCK_EX | LOCK_NB) != 0, errno == EWOULDBLOCK {
-      guard ContinuousClock.now < deadline, (try? await Task.sleep(for: .milliseconds(50))) != nil else {
+      guard MonotonicTime.now < deadline, (try? await Task.pause(for: .milliseconds(50))) != nil else {
         close(descriptor)
         throw RuntimeError(.unavailable, "another 'martlet node' uses \(directory): stop it first")
       }

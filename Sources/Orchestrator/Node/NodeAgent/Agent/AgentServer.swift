@@ -1,6 +1,7 @@
 import Containers
 import Glibc
 import HTTPServer
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Linux
@@ -181,7 +182,7 @@ struct AgentServer: Sendable {
         if reader.isExhausted { return }
       }
       guard mayGrow else { return }
-      try await Task.sleep(for: Limits.followInterval)
+      try await Task.pause(for: Limits.followInterval)
     }
   }
 

@@ -1,5 +1,6 @@
 import Containers
 import HTTP1Client
+import HostEnvironment
 
 extension NodeRuntime {
   /// Ends some sandboxes ahead of the others. What hasn't ended in time is left to `stopAllPods`.
@@ -13,9 +14,9 @@ extension NodeRuntime {
     for id in sandboxes.filter(\.hasRunningContainers).flatMap(\.containers).map(\.id) {
       Task { try? await stopContainer(id, timeout: grace) }
     }
-    let deadline = ContinuousClock.now + grace
+    let deadline = MonotonicTime.now + grace
     while pods().contains(where: { ids.contains($0.id) && $0.hasRunningContainers }), .now < deadline {
-      guard (try? await Task.sleep(for: .milliseconds(20))) != nil else { return }
+      guard (try? await Task.pause(for: .milliseconds(20))) != nil else { return }
     }
     let (ended, end) = AsyncStream.makeStream(of: Void.self)
     Task {

@@ -2,6 +2,7 @@ import Containers
 import Crypto
 import HTTP1Client
 import HTTPServer
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Logging
@@ -36,7 +37,7 @@ final class PortAccess: Sendable {
 
   private struct Answers {
     /// By the hash of the question: tokens aren't kept.
-    var known: [SHA256.Digest: (status: Value, isGranted: Bool, until: ContinuousClock.Instant)] = [:]
+    var known: [SHA256.Digest: (status: Value, isGranted: Bool, until: MonotonicTime)] = [:]
     var pending = 0
   }
 
@@ -49,12 +50,12 @@ final class PortAccess: Sendable {
 
   private let nodeName: String
   private let logger: Logger
-  private let now: @Sendable () -> ContinuousClock.Instant
+  private let now: @Sendable () -> MonotonicTime
   private let review: Review
   private let answers = Mutex<[ResourceType: Answers]>([:])
 
   init(
-    nodeName: String, logger: Logger, now: @escaping @Sendable () -> ContinuousClock.Instant = { .now },
+    nodeName: String, logger: Logger, now: @escaping @Sendable () -> MonotonicTime = { .now },
     review: @escaping Review
   ) {
     self.nodeName = nodeName

@@ -1,6 +1,7 @@
 import CLinux
 import Glibc
 import HTTPServer
+import HostEnvironment
 import Linux
 import Synchronization
 
@@ -38,7 +39,7 @@ final class DoctorEndpoint: Sendable {
           kill(-started, SIGKILL)
           _ = await ChildReaper().wait(for: started)
         }
-        try? await Task.sleep(for: Limits.reuse)
+        try? await Task.pause(for: Limits.reuse)
         current.withLock { $0 = nil }
       }
     }

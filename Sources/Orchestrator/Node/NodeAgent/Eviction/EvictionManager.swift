@@ -1,5 +1,6 @@
 import Containers
 import Glibc
+import HostEnvironment
 import Images
 import KubeAPI
 import KubeClient
@@ -30,10 +31,10 @@ struct EvictionManager: Sendable {
 
   func run() async {
     var tracker = PressureTracker(agent.settings.eviction)
-    let start = ContinuousClock.now
-    var lastCollection: ContinuousClock.Instant?
+    let start = MonotonicTime.now
+    var lastCollection: MonotonicTime?
     var told: Set<EvictionSignal> = []
-    var nextEnforcement: ContinuousClock.Instant? = start
+    var nextEnforcement: MonotonicTime? = start
     while !Task.isCancelled {
       if let due = nextEnforcement, due <= .now {
         nextEnforcement = await enforceNodeLimits() ? nil : .now + Limits.helplessInterval
@@ -47,7 +48,7 @@ struct EvictionManager: Sendable {
       agent.pressure.set(decision.conditions)
       var pause = shortages.isEmpty ? Limits.interval : Limits.helplessInterval
       if let shortage = decision.eviction, await evictOne(for: shortage, tracker) { pause = Limits.interval }
-      try? await Task.sleep(for: min(pause, agent.settings.samplingInterval))
+      try? await Task.pause(for: min(pause, agent.settings.samplingInterval))
     }
   }
 
@@ -88,12 +89,12 @@ struct EvictionManager: Sendable {
   // MARK: Freeing the disk
 
   /// Image garbage collection, which begins long before there is a shortage.
-  private func collectImages(last: inout ContinuousClock.Instant?) async {
+  private func collectImages(last: inout MonotonicTime?) async {
     let rules = agent.settings.imageGarbageCollection
     let disk = try? await Disk.onThread { [root = runtime.imageDirectory] in Disk.capacity(of: root) }
     let isFull = disk.map { rules.isDue(total: $0.total, available: $0.available) } ?? false
     let interval = isFull ? ImageGarbageCollection.fullInterval : ImageGarbageCollection.interval
-    if let last, ContinuousClock.now - last < interval { return }
+    if let last, MonotonicTime.now - last < interval { return }
     last = .now
     do {
       let count = try await runtime.garbageCollectImages(rules)
@@ -184,9 +185,9 @@ struct EvictionManager: Sendable {
     AgentMetrics.countEviction(shortage.signal)
     await worker.evict(message, graceSeconds: grace)
     // What it frees must be measured before another one goes.
-    let deadline = ContinuousClock.Instant.after(seconds: grace) + Limits.podEnd
-    while runtime.pods(uid: victim.pod.uid).contains(where: \.isReady), ContinuousClock.now < deadline {
-      guard (try? await Task.sleep(for: .milliseconds(100))) != nil else { break }
+    let deadline = MonotonicTime.after(seconds: grace) + Limits.podEnd
+    while runtime.pods(uid: victim.pod.uid).contains(where: \.isReady), MonotonicTime.now < deadline {
+      guard (try? await Task.pause(for: .milliseconds(100))) != nil else { break }
       // A long grace period must not keep a hard threshold waiting.
       if !shortage.isHard, tracker.shortages(await measure()).contains(where: \.isHard) {
         await worker.evict(message, graceSeconds: PodLifecycle.Limits.evictionGraceSeconds)

@@ -1,3 +1,4 @@
+import HostEnvironment
 import Synchronization
 
 /// The conditions that ``EvictionManager`` has found last, for the node's status and for admission.
@@ -31,7 +32,7 @@ final class PressureState: Sendable {
 
   /// Sleeps until the time is over or the conditions are no longer `known`. For one task at a time.
   func sleep(for duration: Duration, while known: Set<Pressure>?) async {
-    let sleeper = Task { try await Task.sleep(for: duration) }
+    let sleeper = Task { try await Task.pause(for: duration) }
     state.withLock { $0.sleeper = sleeper }
     if conditions != known || state.withLock({ $0.isWoken }) { sleeper.cancel() }
     defer { state.withLock { $0.isWoken = false } }

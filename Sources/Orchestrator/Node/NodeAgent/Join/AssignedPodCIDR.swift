@@ -1,4 +1,5 @@
 import HTTP1Client
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Linux
@@ -47,7 +48,7 @@ public struct AssignedPodCIDR: Sendable {
         }
         logger.warning("cannot fetch the pod CIDR yet: {error}", metadata: ["error": "\(error)"])
       }
-      try await Task.sleep(for: Limits.pause)
+      try await Task.pause(for: Limits.pause)
     }
   }
 
@@ -70,7 +71,7 @@ public struct AssignedPodCIDR: Sendable {
           "waiting for a pod CIDR: run the controllers with --allocate-node-cidrs, or set --pod-cidr")
         hasTold = true
       }
-      try await Task.sleep(for: Limits.pause)
+      try await Task.pause(for: Limits.pause)
     }
   }
 

@@ -60,7 +60,7 @@ public struct ClusterDiscovery: Sendable {
   /// Trust in one CA alone. BoringSSL wants chains to end at a root, so an intermediate CA gets a temporary one.
   private static func roots(trusting ca: Certificate) throws -> [Certificate] {
     if ca.issuer == ca.subject { return [ca] }
-    let root = try CertificateAuthority(commonName: "pinned", now: Date(), validity: 3_600)
+    let root = try CertificateAuthority(commonName: "pinned", now: Timestamp.now.date, validity: 3_600)
     let reissued = try Certificate(
       version: .v3, serialNumber: ca.serialNumber, publicKey: ca.publicKey, notValidBefore: ca.notValidBefore,
       notValidAfter: ca.notValidAfter, issuer: root.certificate.subject, subject: ca.subject,

@@ -1,4 +1,5 @@
 import Foundation
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Linux
@@ -153,7 +154,7 @@ public struct NodeJoin: Sendable {
       {
         await renew(.kubeletServing, by: own, authority, for: Limits.approvalPatience)
       }
-      do { try await Task.sleep(for: interval) } catch { return }
+      do { try await Task.pause(for: interval) } catch { return }
       do { try await exclusively { _ = try await run() } } catch {
         if Task.isCancelled { return }
         CertificateMetrics.countRenewalErrors(1, isClient: true)
@@ -167,7 +168,7 @@ public struct NodeJoin: Sendable {
   public func keepAddressCertified() async {
     let eager = Backoff(first: Limits.addressInterval, last: .seconds(3_600))
     var pauses = eager
-    while (try? await Task.sleep(for: pauses.next())) != nil {
+    while (try? await Task.pause(for: pauses.next())) != nil {
       guard !rotatesServerCertificates, lacksAddress, !isSelfSigned else {
         pauses = eager
         continue
@@ -225,7 +226,7 @@ public struct NodeJoin: Sendable {
   }
 
   private func exclusively(_ work: () async throws -> Void) async throws {
-    while writer.isBusy.exchange(true, ordering: .acquiring) { try await Task.sleep(for: Limits.pause) }
+    while writer.isBusy.exchange(true, ordering: .acquiring) { try await Task.pause(for: Limits.pause) }
     defer { writer.isBusy.store(false, ordering: .releasing) }
     try await work()
   }
@@ -248,7 +249,7 @@ public struct NodeJoin: Sendable {
           description:
             "\(credentials.directory) belongs to a different cluster than \(server): use a different --data-dir")
       }
-      guard let end = CABundle(kept).certificates.first?.notValidAfter, end < Date() else { return kept }
+      guard let end = CABundle(kept).certificates.first?.notValidAfter, end < Timestamp.now.date else { return kept }
       // A renewed CA has the same hash.
       guard token != nil, authorityHash != nil else {
         throw Failure(
@@ -375,10 +376,10 @@ public struct NodeJoin: Sendable {
   private func wait(
     for name: String, by client: APIClient, _ patience: Duration
   ) async throws -> String {
-    let deadline = ContinuousClock.now + patience
+    let deadline = MonotonicTime.now + patience
     var hasTold = false
     var pauses = Backoff(first: Limits.pause, last: max(Limits.pause, min(patience / 100, Limits.longestPause)))
-    while ContinuousClock.now < deadline {
+    while MonotonicTime.now < deadline {
       let request = try await client.get(.certificateSigningRequests, name: name)
       if let text = request["status"]["certificate"].string, let bytes = Base64.decode(text),
         !bytes.isEmpty
@@ -396,7 +397,7 @@ public struct NodeJoin: Sendable {
         logger.info(
           "waiting for the certificate request {name} to be approved and signed", metadata: ["name": "\(name)"])
       }
-      try await Task.sleep(for: pauses.next())
+      try await Task.pause(for: pauses.next())
     }
     throw Failure(
       description: "the certificate request \(name) was not signed in time. Either the name \(nodeName) is taken by a "

@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Linux
@@ -40,7 +41,7 @@ struct NodeOrderWatcher: Sendable {
       } catch {
         if Task.isCancelled { break }
         logger.warning("cannot rotate the node's certificates yet: {error}", metadata: ["error": "\(error)"])
-        try? await Task.sleep(for: Limits.retry)
+        try? await Task.pause(for: Limits.retry)
         change.yield()
       }
     }
@@ -54,7 +55,7 @@ struct NodeOrderWatcher: Sendable {
     else { return false }
     if order.serial > done {
       try await carryOut(order)
-      try await Task.sleep(for: Limits.reload)
+      try await Task.pause(for: Limits.reload)
       try files.write(Self.serialFile, "\(order.serial)")
       logger.info("carried out a step of a certificate rotation", metadata: ["serial": "\(order.serial)"])
     }

@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeClient
 import Prometheus
 
@@ -12,7 +13,7 @@ enum AgentMetrics {
     _ type: String, isolation: isolated (any Actor)? = #isolation, _ work: () async throws -> Result
   ) async rethrows -> Result {
     let labels = [("operation_type", type)]
-    let start = ContinuousClock.now
+    let start = MonotonicTime.now
     var errors = 1
     defer {
       metrics.count(.init("kubelet_runtime_operations_total", "Calls to the runtime."), labels)

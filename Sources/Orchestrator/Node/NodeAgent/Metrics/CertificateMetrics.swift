@@ -1,4 +1,5 @@
 import Foundation
+import KubeAPI
 import KubeClient
 import PKI
 import Prometheus
@@ -15,7 +16,7 @@ enum CertificateMetrics {
         guard let expiry = CABundle(pem ?? "").certificates.first?.notValidAfter else { continue }
         let name = "kubelet_certificate_manager_\(role)_ttl_seconds"
         page.family(name, "gauge", "Time until the \(role) certificate expires.")
-        page.sample(name, "", "\(Int(expiry.timeIntervalSinceNow))")
+        page.sample(name, "", "\(Int(expiry.timeIntervalSince(Timestamp.now.date)))")
       }
     }
   }

@@ -1,4 +1,5 @@
 import Containers
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Linux
@@ -61,7 +62,7 @@ actor ResourceSampler {
   func run(every interval: Duration) async {
     while !Task.isCancelled {
       await sample()
-      try? await Task.sleep(for: interval)
+      try? await Task.pause(for: interval)
     }
   }
 

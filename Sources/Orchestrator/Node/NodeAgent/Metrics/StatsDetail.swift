@@ -1,5 +1,6 @@
 import Containers
 import Glibc
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Linux
@@ -140,7 +141,7 @@ struct StatsDetail: Sendable {
   }
 
   /// What was counted last. Prometheus asks every few seconds, and a container may have a million files.
-  private static let counted = Mutex<(at: ContinuousClock.Instant?, bytes: [String: Int64])>((nil, [:]))
+  private static let counted = Mutex<(at: MonotonicTime?, bytes: [String: Int64])>((nil, [:]))
   private static let countingInterval = Duration.seconds(60)
 
   func containerFiles(_ snapshot: ResourceSampler.Snapshot) async -> ContainerFiles? {
@@ -148,7 +149,7 @@ struct StatsDetail: Sendable {
       var info = stat()
       guard let disk = Disk.capacity(of: paths.root), stat(paths.root, &info) == 0 else { return nil }
       let last = Self.counted.withLock { $0 }
-      let isFresh = last.at.map { ContinuousClock.now - $0 < Self.countingInterval } ?? false
+      let isFresh = last.at.map { MonotonicTime.now - $0 < Self.countingInterval } ?? false
       var bytes: [String: Int64] = [:]
       for id in snapshot.pods.flatMap(\.containers).map(\.id) {
         let known = isFresh ? last.bytes[id] : nil

@@ -1,5 +1,6 @@
 import Containers
 import KubeAPI
+import Primitives
 
 /// How containers and pods end: by deletion, by their own end, by a failed probe.
 extension PodLifecycle {
@@ -8,6 +9,9 @@ extension PodLifecycle {
     plan.isFinal = true
     let running = plan.running
     stop(running, grace: plan.pod.deletionGraceSeconds ?? 0, &plan)
+    #if PLANTED_BUGS
+      if PlantedClusterBug.podDeletedWhileRunning.isPlanted { return plan.act(.deleteObject) }
+    #endif
     guard running.isEmpty else { return }
     for sandbox in plan.sandboxes { plan.act(.removeSandbox(sandbox.id)) }
     guard plan.sandboxes.isEmpty else { return }

@@ -1,5 +1,6 @@
 import Containers
 import KubeAPI
+import Primitives
 
 /// Decides what a pod needs next.
 ///
@@ -254,7 +255,7 @@ public struct PodLifecycle: Sendable {
     step: Int, first: Int64 = Limits.firstBackOffSeconds
   ) -> Int64 {
     guard step > 0 else { return 0 }
-    return min(first << Int64(min(step - 1, 16)), Limits.lastBackOffSeconds)
+    return backoffDelay(first: first, doublings: step - 1, last: Limits.lastBackOffSeconds)
   }
 
   // MARK: Deciding

@@ -1,5 +1,6 @@
 import Containers
 import HTTP1Client
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Linux
@@ -51,12 +52,12 @@ extension PodWorker {
       return try await runtime.stopContainer(id, timeout: .seconds(graceSeconds))
     }
     lifecycle.stopBegan(id)
-    let deadline = ContinuousClock.Instant.after(seconds: graceSeconds)
+    let deadline = MonotonicTime.after(seconds: graceSeconds)
     stops[id] = Task {
       await runPreStopHook(hook, id, name, until: deadline)
       if Task.isCancelled { return }
       let left = max(
-        deadline - ContinuousClock.now, .seconds(PodLifecycle.Limits.leastGraceSeconds))
+        deadline - MonotonicTime.now, .seconds(PodLifecycle.Limits.leastGraceSeconds))
       try? await runtime.stopContainer(id, timeout: left)
       lifecycle.stopEnded(id)
       stops[id] = nil
@@ -68,7 +69,7 @@ extension PodWorker {
   private func prepareStop(_ id: ContainerID, _ name: String, graceSeconds: Int64) {
     guard let hook = pod.container(name)?.preStop else { return }
     lifecycle.preparationBegan(id)
-    let deadline = ContinuousClock.Instant.after(seconds: graceSeconds)
+    let deadline = MonotonicTime.after(seconds: graceSeconds)
     stops[id] = Task {
       await runPreStopHook(hook, id, name, until: deadline)
       if Task.isCancelled { return }
@@ -80,7 +81,7 @@ extension PodWorker {
 
   /// Returns when the hook has ended or its time is over.
   private func runPreStopHook(
-    _ hook: ContainerHandler, _ id: ContainerID, _ name: String, until deadline: ContinuousClock.Instant
+    _ hook: ContainerHandler, _ id: ContainerID, _ name: String, until deadline: MonotonicTime
   ) async {
     let address = address(environment.runtime.pods(uid: pod.uid).last(where: \.isReady))
     let handlers = handlers
@@ -144,7 +145,7 @@ extension PodWorker {
           isWarning: true)
       }
     }
-    let start = ContinuousClock.now
+    let start = MonotonicTime.now
     var isPending = false
     defer { if !isPending { AgentMetrics.observeVolumes(.now - start, hasFailed: !lifecycle.hasVolumes) } }
     do {

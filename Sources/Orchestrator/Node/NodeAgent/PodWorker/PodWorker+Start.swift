@@ -1,4 +1,5 @@
 import Containers
+import HostEnvironment
 import Images
 import KubeAPI
 import KubeClient
@@ -120,9 +121,9 @@ extension PodWorker {
         return nil
       }
       announce("Pulling", "Pulling image \"\(reference)\"", container: container.name)
-      let start = ContinuousClock.now
+      let start = MonotonicTime.now
       let image = try await AgentMetrics.operation("pull_image") { try await pull(reference) }
-      let time = PodLifecycle.text(ContinuousClock.now - start)
+      let time = PodLifecycle.text(MonotonicTime.now - start)
       announce(
         "Pulled",
         "Successfully pulled image \"\(reference)\" in \(time) (\(time) including waiting). "

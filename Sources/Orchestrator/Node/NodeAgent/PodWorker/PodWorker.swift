@@ -2,6 +2,7 @@ import ClusterDNS
 import Containers
 import Devices
 import HTTP1Client
+import HostEnvironment
 import Images
 import KubeAPI
 import KubeClient
@@ -216,9 +217,9 @@ actor PodWorker {
   private func runPod() async {
     var iterator = signals.makeAsyncIterator()
     // Nil once its start is counted, and for a pod that an earlier agent started.
-    var firstSight = environment.runtime.pods(uid: pod.uid).isEmpty ? ContinuousClock.now : nil
+    var firstSight = environment.runtime.pods(uid: pod.uid).isEmpty ? MonotonicTime.now : nil
     while await iterator.next() != nil, !Task.isCancelled {
-      let began = ContinuousClock.now
+      let began = MonotonicTime.now
       defer { AgentMetrics.observePodSync(.now - began) }
       if hasMountNews { (hasMountNews, lifecycle.volumeFailure) = (false, nil) }
       var hasActed = await settleAdmission()
@@ -366,7 +367,7 @@ actor PodWorker {
     timer?.cancel()
     timer = Task { [signal] in
       let delay = time.since(.wallClock())
-      if delay > .zero { try? await Task.sleep(for: delay) }
+      if delay > .zero { try? await Task.pause(for: delay) }
       if !Task.isCancelled { signal.yield() }
     }
   }

@@ -1,6 +1,7 @@
 import Containers
 import Glibc
 import HTTP1Client
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Linux
@@ -75,11 +76,11 @@ struct HandlerRunner: Sendable {
     _ get: ContainerHandler.HTTPGet, host: String, port: Int, _ timeout: Duration
   ) async -> ProbeTracker.Outcome {
     var target = HTTPTarget(isSecure: get.isSecure, host: host, port: port, path: Self.requestTarget(get.path))
-    let deadline = ContinuousClock.now + timeout
+    let deadline = MonotonicTime.now + timeout
     for _ in 0...Limits.redirects {
       do {
         let answer = try await self.answer(
-          target, get.headers, timeout: deadline - ContinuousClock.now)
+          target, get.headers, timeout: deadline - MonotonicTime.now)
         if (300..<400).contains(answer.status), let location = answer.location {
           // Elsewhere is not the container's affair; that it sent us there is an answer.
           guard let next = target.following(location), next.host == host else {
@@ -234,7 +235,7 @@ struct HandlerRunner: Sendable {
       }
       throw HookFailure(description: "stopped after \(Limits.redirects) redirects")
     case .sleep(let seconds):
-      try await Task.sleep(until: ContinuousClock.Instant.after(seconds: max(0, seconds)), clock: .continuous)
+      try await Task.pause(until: MonotonicTime.after(seconds: max(0, seconds)))
     case .connect, .grpc:
       throw HookFailure(description: "unsupported handler type for a lifecycle hook")
     }

@@ -1,4 +1,5 @@
 import Containers
+import HostEnvironment
 import KubeAPI
 import KubeClient
 
@@ -41,15 +42,15 @@ actor ProbeRunner {
       tasks[key] = Task { [handlers, report] in
         let begin = probe.startedAt.adding(.seconds(probe.settings.initialDelaySeconds))
         let wait = begin.since(.wallClock())
-        if wait > .zero { try? await Task.sleep(for: wait) }
-        var next = ContinuousClock.now
+        if wait > .zero { try? await Task.pause(for: wait) }
+        var next = MonotonicTime.now
         while !Task.isCancelled {
           let outcome = await handlers.probe(probe.settings, key.container, address: address)
           if Task.isCancelled { return }
           await report(key, probe.name, outcome)
           // A probe that took longer than its period is followed by the next at once, not by many.
           next = max(next + .seconds(probe.settings.periodSeconds), .now)
-          try? await Task.sleep(until: next, clock: .continuous)
+          try? await Task.pause(until: next)
         }
       }
     }

@@ -1,4 +1,5 @@
 import Containers
+import HostEnvironment
 import Images
 import KubeAPI
 import KubeClient
@@ -27,7 +28,7 @@ final class MirrorPods: PodAPI {
   private struct State {
     /// Mirrors by the uid of the pod that they show.
     var mirrors: [String: Value] = [:]
-    var pausesUntil: ContinuousClock.Instant?
+    var pausesUntil: MonotonicTime?
   }
 
   init(client: APIClient, base: KubePodAPI, nodeName: String, paths: PodPaths) {
@@ -101,7 +102,7 @@ final class MirrorPods: PodAPI {
   // MARK: PodAPI
 
   func publish(_ status: Value, of pod: PodManifest) async throws -> Value? {
-    let pauses = state.withLock { $0.pausesUntil.map { ContinuousClock.now < $0 } ?? false }
+    let pauses = state.withLock { $0.pausesUntil.map { MonotonicTime.now < $0 } ?? false }
     if pauses { throw Absent() }
     do {
       let mirror = try await mirror(of: pod)
@@ -121,7 +122,7 @@ final class MirrorPods: PodAPI {
     } catch is Absent {
       throw Absent()
     } catch {
-      state.withLock { $0.pausesUntil = ContinuousClock.now + Limits.pause }
+      state.withLock { $0.pausesUntil = MonotonicTime.now + Limits.pause }
       throw error
     }
   }

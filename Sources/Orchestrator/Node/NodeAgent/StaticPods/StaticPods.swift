@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Logging
@@ -65,7 +66,7 @@ actor StaticPods {
     let timer = Task { [change, interval] in
       while !Task.isCancelled {
         change.yield()
-        try? await Task.sleep(for: interval)
+        try? await Task.pause(for: interval)
       }
     }
     defer { timer.cancel() }
@@ -89,7 +90,7 @@ actor StaticPods {
     retry?.cancel()
     if new.isUnfinished {
       retry = Task { [change] in
-        if (try? await Task.sleep(for: Self.patience)) != nil { change.yield() }
+        if (try? await Task.pause(for: Self.patience)) != nil { change.yield() }
       }
     }
     hasRead = true
@@ -104,7 +105,7 @@ actor StaticPods {
     for manifest in wanted where entries[manifest.key] == nil {
       if endOthers(manifest) {
         Task { [change] in
-          try? await Task.sleep(for: Self.patience)
+          try? await Task.pause(for: Self.patience)
           change.yield()
         }
         continue

@@ -1,6 +1,7 @@
 import Glibc
 import KubeAPI
 import Linux
+import Primitives
 
 /// Removes the directories of released local volumes.
 ///
@@ -39,6 +40,9 @@ struct LocalVolumeRemoval: Sendable {
     guard isDue(volume), try await !hasNewClaim(volume) else { return false }
     let (path, trash) = (path(of: volume), "\(directory)/\(Self.trashPrefix)\(volume.uid)")
     if MountTable.isMountPoint(path) { throw SystemError("remove", path, number: EBUSY) }
+    #if PLANTED_BUGS
+      if PlantedClusterBug.wipeOnCache.isPlanted { try Disk.removeTree(path) }
+    #endif
     do {
       try await delete(volume.name, volume.uid, volume.resourceVersion)
     } catch let error as StatusError where error.isObjectOutdated {

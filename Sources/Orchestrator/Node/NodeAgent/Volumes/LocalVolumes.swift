@@ -3,6 +3,7 @@ import KubeAPI
 import KubeClient
 import Linux
 import Logging
+import Primitives
 
 /// The node's own storage: directories that outlive pods.
 ///
@@ -129,6 +130,9 @@ public final class LocalVolumes: Sendable {
     let spec = claim.object["spec"]
     if spec["volumeMode"] == "Block" { return "local volumes are directories: volumeMode Block is not supported" }
     if !spec["selector"].isNull { return "claim Selector is not supported" }
+    #if PLANTED_BUGS
+      if PlantedClusterBug.emptyClone.isPlanted { return nil }
+    #endif
     for field in ["dataSource", "dataSourceRef"] where !spec[field].isEmpty {
       return "local volumes start empty: \(field) is not supported"
     }
