@@ -67,6 +67,7 @@ public enum StoreMessages {
     switch companion {
     case .claim(let key, let value): append(key, at: .zero, value, to: &output)
     case .replace(let key, let expected, let value): append(key, at: expected, value, to: &output)
+    case .unchanged(let key, let expected): append(key, at: expected, nil, to: &output)
     case .unwritten(let prefix, let revision):
       let range = StoreRange.prefix(prefix)
       range.first.withUnsafeBytes { first in
@@ -89,9 +90,9 @@ public enum StoreMessages {
     }
   }
 
-  /// A key that is put if it is at the expected revision, and else told of.
+  /// Compares a key's revision. On success it gets the value, if there is one; on failure it is read.
   private static func append(
-    _ key: [UInt8], at expected: Revision, _ value: [UInt8], to output: inout [UInt8]
+    _ key: [UInt8], at expected: Revision, _ value: [UInt8]?, to output: inout [UInt8]
   ) {
     key.withUnsafeBytes { key in
       var compare = Compare()
@@ -100,7 +101,7 @@ public enum StoreMessages {
       compare.key = key
       compare.operand = .modRevision(expected.rawValue)
       output.append(field: 1, message: compare)
-      value.withUnsafeBytes { value in
+      value?.withUnsafeBytes { value in
         var put = PutRequest()
         put.key = key
         put.value = value

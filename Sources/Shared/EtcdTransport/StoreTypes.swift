@@ -106,6 +106,8 @@ public struct StoreSwap: Sendable {
     case claim(key: [UInt8], value: [UInt8])
     /// Changes a key that must be at this revision.
     case replace(key: [UInt8], expected: Revision, value: [UInt8])
+    /// Changes nothing, but the key must be at this revision.
+    case unchanged(key: [UInt8], expected: Revision)
     /// Deletes a key, whether it exists or not.
     case release(key: [UInt8])
     /// Changes nothing, but no key that begins so may have been written after this revision. Deletions don't count.
@@ -130,7 +132,7 @@ public struct StoreSwap: Sendable {
     companions.compactMap {
       switch $0 {
       case .claim(let key, _): (key, .zero)
-      case .replace(let key, let expected, _): (key, expected)
+      case .replace(let key, let expected, _), .unchanged(let key, let expected): (key, expected)
       case .release, .unwritten: nil
       }
     }

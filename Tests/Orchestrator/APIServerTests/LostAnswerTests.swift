@@ -39,6 +39,20 @@ struct LostAnswerTests {
     }
   }
 
+  @Test("doesn't bring back a deleted object by arriving after its retry")
+  func lateCreation() async throws {
+    try await ServerFixture.with(store) { _, api in
+      // As if another server had lost an answer before.
+      try await store.set("/registry/creationepoch", "{}")
+      try await create(api, ["name": "first"])
+      lose(api, .nothing, isApplied: false)
+      try await create(api, ["name": "late"])
+      try await api.delete(.configMaps, namespace: "default", name: "late")
+      _ = try await store.swap(#require(store.lostSwap))
+      #expect(try await api.find(.configMaps, namespace: "default", name: "late") == nil)
+    }
+  }
+
   @Test("appends once, is no conflict, and invites no retry")
   func update() async throws {
     try await ServerFixture.with(store) { _, api in

@@ -27,6 +27,7 @@ final class MemoryStore: ObjectStore {
     /// How many records were read, by their keys without the last part.
     var handedOut: [String: Int] = [:]
     var loss: Loss?
+    var lostSwap: StoreSwap?
 
     mutating func publish(_ changes: [StoreChange]) {
       history += changes
@@ -61,7 +62,7 @@ final class MemoryStore: ObjectStore {
       case .claim(let key, let value), .replace(let key, _, let value):
         change(key, .put(value: value, lease: .none))
       case .release(let key): change(key, .delete)
-      case .unwritten: nil
+      case .unchanged, .unwritten: nil
       }
     }
   }
@@ -74,6 +75,8 @@ final class MemoryStore: ObjectStore {
   ) {
     state.withLock { $0.loss = Loss(prefix: prefix, isApplied: isApplied, meanwhile: meanwhile) }
   }
+
+  var lostSwap: StoreSwap? { state.withLock { $0.lostSwap } }
 
   /// Forgets the changes up to a revision.
   func compact(to revision: Revision) { state.withLock { $0.compacted = revision } }
@@ -119,6 +122,7 @@ final class MemoryStore: ObjectStore {
   func swap(_ swap: StoreSwap) async throws(StoreError) -> StoreSwapOutcome {
     let key = String(decoding: swap.key, as: UTF8.self)
     if let loss = state.withLock({ $0.loss.map { key.hasPrefix($0.prefix) } == true ? $0.loss.take() : nil }) {
+      state.withLock { $0.lostSwap = swap }
       if loss.isApplied { _ = try await self.swap(swap) }
       do { try await loss.meanwhile(key) } catch { Issue.record(error) }
       throw StoreError(.unknownOutcome, "the connection was lost")

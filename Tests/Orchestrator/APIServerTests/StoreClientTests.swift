@@ -98,6 +98,10 @@ struct StoreClientTests {
     }
     #expect(keys == [other])
     #expect(try await store.read(StoreQuery(.prefix(Array("/".utf8)))).records.map(\.value) == [[1]])
+    guard case .taken([other]) = try await swap(.unchanged(key: other, expected: revision.next)) else {
+      Issue.record("a key passed that is at another revision")
+      return
+    }
     guard
       case .done(let made) = try await swap(
         .claim(key: third, value: [3]), .replace(key: other, expected: revision, value: [2]))

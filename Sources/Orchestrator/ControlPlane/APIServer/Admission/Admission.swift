@@ -197,13 +197,18 @@ struct Admission: Sendable {
   func admitCreate(
     _ object: Value, of resource: ResourceDefinition, namespace: String
   ) async throws(StatusError) {
-    guard let found = try await find("", "namespaces", "", namespace) else {
-      throw .notFound(GroupResource(group: "", resource: "namespaces"), name: namespace)
-    }
+    let found: Value? = try await find("", "namespaces", "", namespace)
+    if let refusal = Self.refusal(toCreate: object, of: resource, in: found, named: namespace) { throw refusal }
+  }
+
+  static func refusal(
+    toCreate object: Value, of resource: ResourceDefinition, in found: Value?, named namespace: String
+  ) -> StatusError? {
+    guard let found else { return .notFound(GroupResource(group: "", resource: "namespaces"), name: namespace) }
     let isEnding =
       found["status"]["phase"].string == "Terminating"
       || !found["metadata"]["deletionTimestamp"].isNull
-    guard isEnding else { return }
+    guard isEnding else { return nil }
     var error = StatusError.forbidden(
       resource.groupResource, name: Self.nameForRefusals(of: object),
       why: "unable to create new content in namespace \(namespace) because it is being terminated")
@@ -212,7 +217,7 @@ struct Admission: Sendable {
         reason: "NamespaceTerminating", message: "namespace \(namespace) is being terminated",
         field: "metadata.namespace")
     ]
-    throw error
+    return error
   }
 
   /// Judges new pods, and claims whose size is new: what was there before a limit range goes on as it is.

@@ -156,7 +156,7 @@ final class EncryptedStore: ObjectStore {
         case .claim(let key, let value): return .claim(key: key, value: try configuration.encrypt(value, at: key))
         case .replace(let key, let expected, let value):
           return .replace(key: key, expected: expected, value: try configuration.encrypt(value, at: key))
-        case .release, .unwritten: return companion
+        case .release, .unchanged, .unwritten: return companion
         }
       }
     } catch {

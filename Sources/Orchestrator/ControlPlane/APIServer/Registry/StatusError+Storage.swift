@@ -16,7 +16,7 @@ extension StatusError {
         .timeout("the store gave no answer: \(error.message)", retryAfterSeconds: 1)
       case .exhausted: .internalError("the store is out of space: \(error.message)")
       case .cancelled: .timeout("the request was cancelled")
-      case .leaseNotFound, .malformedAnswer, .refused: .internalError(error.description)
+      case .leaseNotFound, .malformedAnswer, .refused: error.cause as? StatusError ?? .internalError(error.description)
       }
   }
 

@@ -11,7 +11,7 @@ import Primitives
 ///
 /// | write | proof that the request has had its effect |
 /// |---|---|
-/// | creation | the new UID in the key's history |
+/// | creation | the new UID in the key's history, once `CreationEpoch` has cancelled the attempt |
 /// | idempotent update | the same bytes at the key |
 /// | other updates | none: two clients that increment a counter write the same bytes |
 /// | deletion | the object is gone |
@@ -36,6 +36,7 @@ final class StoreWriter: Sendable {
   private let cache: WatchCache
   private let converter: ObjectConverter
   private let eventLeases: EventLeases
+  private let epochs: CreationEpoch
 
   init(
     scheme: @escaping @Sendable () -> Scheme, store: EncryptedStore, cache: WatchCache, converter: ObjectConverter
@@ -45,6 +46,7 @@ final class StoreWriter: Sendable {
     self.cache = cache
     self.converter = converter
     eventLeases = EventLeases(store: store)
+    epochs = CreationEpoch(store: store)
   }
 
   /// Whether an object is stored with another key than the one that encrypts now.
@@ -87,6 +89,8 @@ final class StoreWriter: Sendable {
     defer { cache.conclude(key) }
     let expires = resource.storagePrefix == "events"
     let start: Revision? = expected == .zero ? cache.revision : nil
+    let fences: [WriteFence] =
+      WriteFence.leadership + (expected == .zero ? WriteFence.namespace(of: form, resource) : [])
     var lostAnswer: StoreError?
     var attempts = 0
     while true {
@@ -95,12 +99,18 @@ final class StoreWriter: Sendable {
       do throws(StoreError) { lease = expires ? try await eventLeases.lease() : .none } catch {
         throw lostAnswer.map(StatusError.unknownOutcome) ?? StatusError(error)
       }
+      let epoch: Revision = epochs.current
+      var companions: [StoreSwap.Companion] = companions
+      if expected == .zero { companions.append(.unchanged(key: CreationEpoch.key, expected: epoch)) }
+      #if PLANTED_BUGS
+        if PlantedClusterBug.lateCreation.isPlanted, expected == .zero { companions.removeLast() }
+      #endif
       var outcome: StoreSwapOutcome?
       do throws(StoreError) {
-        outcome = try await store.swap(
+        outcome = try await WriteFence.swap(
           StoreSwap(
             key: Array(key.utf8), expected: expected, change: .put(value: bytes, lease: lease),
-            companions: companions))
+            companions: companions), behind: fences, in: cache)
       } catch {
         if error.code == .leaseNotFound { eventLeases.reset() }
         if error.code == .unknownOutcome { lostAnswer = error }
@@ -108,7 +118,17 @@ final class StoreWriter: Sendable {
         guard mayRetry, attempts < Limits.attempts else {
           throw lostAnswer.map(StatusError.unknownOutcome) ?? StatusError(error)
         }
+        if error.code == .unknownOutcome, expected == .zero, await !epochs.end(epoch) { throw .unknownOutcome(error) }
       }
+      if case .taken(let keys)? = outcome, keys.contains(CreationEpoch.key) {
+        guard attempts < WritePipeline.Limits.attempts, await epochs.end(epoch) else {
+          throw .serviceUnavailable("the store keeps losing answers")
+        }
+        continue
+      }
+      #if PLANTED_BUGS
+        if PlantedClusterBug.lostAnswerIsConflict.isPlanted { lostAnswer = nil }
+      #endif
       switch (outcome, lostAnswer) {
       case (.done(let revision)?, _):
         anticipate(companions, at: revision)
@@ -150,7 +170,7 @@ final class StoreWriter: Sendable {
     while true {
       attempts += 1
       do throws(StoreError) {
-        switch try await store.swap(swap) {
+        switch try await WriteFence.swap(swap, behind: WriteFence.leadership, in: cache) {
         case .done(let revision):
           anticipate(companions, at: revision)
           return .done(StoredObject(object, revision: revision))

@@ -1,5 +1,7 @@
 import HTTPServer
+import HostEnvironment
 import KubeAPI
+import KubeClient
 import Logging
 import Primitives
 import Prometheus
@@ -63,7 +65,7 @@ final class RequestRouter: Sendable {
     if request.method == "GET" { request.target = request.target.withoutWatchPath }
     let info = RequestInfo(request)
     let key = RequestMetrics.Key(info)
-    let start = ContinuousClock.now
+    let start = MonotonicTime.now
     metrics.begin(key)
     let warnings = Warnings()
     let audit = auditLog.policy.isSet ? RequestAudit(request, info, target: target, log: auditLog) : nil
@@ -217,6 +219,16 @@ final class RequestRouter: Sendable {
     }
     guard await bodies.beginDecoding(request.body.count) else { return MaxInFlightLimiter.refusal }
     defer { bodies.endDecoding(request.body.count) }
-    return try await resources.dispatch(request, info, user, warnings)
+    guard let header = request.fields[LeaderTerm.header] else {
+      return try await resources.dispatch(request, info, user, warnings)
+    }
+    guard let term = LeaderTerm(header) else {
+      throw .badRequest("the header \(LeaderTerm.header) must be a Lease's NAMESPACE/NAME/ACQUIRE-TIME")
+    }
+    return await WriteFence.$term.withValue(term) {
+      do throws(StatusError) { return try await resources.dispatch(request, info, user, warnings) } catch {
+        return failure(error, of: request)
+      }
+    }
   }
 }
