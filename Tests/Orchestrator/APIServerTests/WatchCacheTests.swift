@@ -55,6 +55,20 @@ struct WatchCacheTests {
     }
   }
 
+  @Test("refuses a watch from before its start, also of a custom resource that it didn't know then")
+  func customResourceAfterRestart() async throws {
+    let custom = "/registry/example.com/widgets/"
+    let before = try await store.currentRevision()
+    try await store.set(custom + "ns/a", pod("a"))
+    try await withCache { cache in
+      #expect(cache.list(prefix: custom, namespace: nil).objects.count == 1)
+      for (start, isServed) in [(before, false), (cache.revision, true)] {
+        let watcher = cache.watch(prefix: custom, bucket: .everything, from: .after(start)) { _ in true }
+        #expect((watcher != nil) == isServed)
+      }
+    }
+  }
+
   private func take(_ watcher: Watcher, _ count: Int) async -> [String] {
     var texts: [String] = []
     while texts.count < count, let notices = await watcher.next() {

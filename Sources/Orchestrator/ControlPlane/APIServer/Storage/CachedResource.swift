@@ -13,9 +13,9 @@ struct CachedResource {
   private(set) var eventBytes = 0
   /// Watches must begin at or after this revision.
   var oldest: Revision
-  var buckets: [WatchCache.Bucket: [ObjectIdentifier: Watcher]] = [:]
+  var buckets: [WatchCache.Bucket: [UInt64: Watcher]] = [:]
 
-  init(oldest: Revision = .zero) { self.oldest = oldest }
+  init(oldest: Revision) { self.oldest = oldest }
 
   var watchers: [Watcher] { buckets.values.flatMap(\.values) }
 

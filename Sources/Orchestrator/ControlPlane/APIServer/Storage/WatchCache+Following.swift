@@ -1,4 +1,5 @@
 import EtcdTransport
+import HostEnvironment
 import KubeAPI
 import KubeKinds
 import Logging
@@ -43,7 +44,7 @@ extension WatchCache {
         // Compacted while we were away, or the store is unreachable: what we have may lie behind, so
         // watchers must list again once it is filled anew.
         logger.warning("watching the store failed", metadata: ["error": "\(error)"])
-        try? await Task.sleep(for: .milliseconds(200))
+        try? await Task.pause(for: .milliseconds(200))
       }
     }
   }
@@ -59,7 +60,10 @@ extension WatchCache {
     var parsing: [Task<[(prefix: String, object: StoredObject)], Never>] = []
     func takePage() async {
       for (prefix, object) in await parsing.removeFirst().value {
-        resources[prefix, default: CachedResource()].append(object)
+        resources[prefix, default: CachedResource(oldest: revision)].append(object)
+        #if PLANTED_BUGS
+          if PlantedClusterBug.gapAfterRestart.isPlanted { resources[prefix]?.oldest = .zero }
+        #endif
       }
     }
     while true {
@@ -92,7 +96,7 @@ extension WatchCache {
     }
     while !parsing.isEmpty { await takePage() }
     for prefix in layout.prefixes {
-      resources[prefix, default: CachedResource()].oldest = revision
+      resources[prefix, default: CachedResource(oldest: revision)].oldest = revision
     }
     for failures in undecryptable.values {
       logger.error(
@@ -214,7 +218,8 @@ extension WatchCache {
         if failure != nil || state.undecryptable[prefix]?[key] != nil {
           state.undecryptable[prefix, default: [:]][key] = failure
           if state.undecryptable[prefix]?.isEmpty == true { state.undecryptable[prefix] = nil }
-          state.resources[prefix, default: CachedResource()].interrupt(key: key, revision: revision, ended: &ended)
+          state.resources[prefix, default: CachedResource(oldest: beginning)]
+            .interrupt(key: key, revision: revision, ended: &ended)
         }
         let bytes: Int = state.resources[prefix, default: CachedResource(oldest: beginning)].apply(
           key: key, object: object, revision: revision, now: now, ended: &ended)

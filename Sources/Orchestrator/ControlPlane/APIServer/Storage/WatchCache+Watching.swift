@@ -44,7 +44,7 @@ extension WatchCache {
       // In place: a copy would cost as much as there are watchers.
       let beginning = state.beginning
       state.resources[prefix, default: CachedResource(oldest: beginning)]
-        .buckets[bucket, default: [:]][ObjectIdentifier(watcher)] = watcher
+        .buckets[bucket, default: [:]][watcher.id] = watcher
       return watcher
     }
   }
@@ -59,7 +59,7 @@ extension WatchCache {
 
   func stop(_ watcher: Watcher, prefix: String) {
     state.withLock { state in
-      state.resources[prefix]?.buckets[watcher.bucket]?[ObjectIdentifier(watcher)] = nil
+      state.resources[prefix]?.buckets[watcher.bucket]?[watcher.id] = nil
       if state.resources[prefix]?.buckets[watcher.bucket]?.isEmpty == true {
         state.resources[prefix]?.buckets[watcher.bucket] = nil
       }

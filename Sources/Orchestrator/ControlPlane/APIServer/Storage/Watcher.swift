@@ -19,6 +19,9 @@ final class Watcher: Sendable {
     }
   }
 
+  private static let lastID: Atomic<UInt64> = Atomic(0)
+  /// Unlike the watcher's address, it is the same in every run of a simulator's seed.
+  let id: UInt64 = lastID.add(1, ordering: .relaxed).newValue
   let bucket: WatchCache.Bucket
   /// Nothing up to here is told. It may lie ahead of the cache.
   let start: Revision
@@ -67,6 +70,9 @@ final class Watcher: Sendable {
   func offer(_ event: WatchCache.Event) -> Bool { notice(of: event).map(enqueue) ?? true }
 
   private func notice(of event: WatchCache.Event) -> Notice? {
+    #if PLANTED_BUGS
+      let start: Revision = PlantedClusterBug.repeatedWatchEvent.isPlanted ? .zero : start
+    #endif
     if event.revision <= start { return nil }
     func concerns(_ object: StoredObject) -> Bool { bucket.contains(object) && matches(object) }
     let wasSeen = event.previous.map(concerns) ?? false
