@@ -2,11 +2,12 @@ import KubeAPI
 import KubeClient
 import Logging
 import PKI
+import Primitives
 
 /// What all controllers of one process share: one cache a kind, one client, one voice.
 public final class ControllerContext: Sendable {
   /// The manager's own; see `ControllerAccounts`.
-  private let ownClient: APIClient
+  let ownClient: APIClient
   public var client: APIClient { ControllerAccounts.client ?? ownClient }
   public let events: EventRecorder
   public let log: Logger
@@ -51,6 +52,15 @@ public final class ControllerContext: Sendable {
 
   /// The shared cache of a kind. Some controller must ask for the kind in its `init`; see ``SharedInformers``.
   func informer(_ type: ResourceType) -> Informer { informers.informer(type) }
+
+  /// Whether a cached object is the newest version. If not, an event of its informer follows.
+  func isCurrent(_ object: some ObjectView, _ type: ResourceType) async throws -> Bool {
+    #if PLANTED_BUGS
+      if PlantedClusterBug.staleOwnStatus.isPlanted { return true }
+    #endif
+    let current: Value? = try await client.find(type, namespace: object.namespace, name: object.name)
+    return current.map { AnyObjectView($0).resourceVersion } == object.resourceVersion
+  }
 
   /// The custom resources that are established now. The cache may lack the newest ones.
   func currentDefinitions() async throws -> [CustomResourceDefinitionView] {

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import Primitives
 
 /// Counts how many pods of each disruption budget may go: what evictions spend.
 /// Source: Kubernetes, "Specifying a Disruption Budget for your Application".
@@ -70,6 +71,11 @@ struct DisruptionController: Sendable {
       case nil: return replicas(of: owner, key.namespace, context)
       }
     }
+    for name in object["status"]["disruptedPods"].members.map(\.key) where !plan.status["disruptedPods"].has(name) {
+      guard try await cacheShowsOutcome(ofEvicting: name, among: pods, object, context) else {
+        return queue.add(key, after: .seconds(1))
+      }
+    }
     for event in plan.events {
       context.events.record(
         object, event.isWarning ? .warning : .normal, reason: event.reason, message: event.message)
@@ -80,6 +86,22 @@ struct DisruptionController: Sendable {
       try await context.client.update(.disruptionBudgets, updated, subresource: "status")
     }
     if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
+  }
+
+  /// A budget forgets an eviction only then. Otherwise the cache would count the evicted pod as healthy.
+  private static func cacheShowsOutcome(
+    ofEvicting name: String, among pods: [PodView], _ budget: Value, _ context: ControllerContext
+  ) async throws -> Bool {
+    #if PLANTED_BUGS
+      if PlantedClusterBug.forgottenEviction.isPlanted { return true }
+    #endif
+    let isDeleted: Bool? = pods.first { $0.name == name }?.isBeingDeleted
+    if isDeleted == true { return true }
+    // Kubernetes' role for this controller can't read pods.
+    let current: [Value] = try await context.ownClient.list(
+      .pods, namespace: AnyObjectView(budget).namespace, fieldSelector: "metadata.name=\(name)")["items"].elements
+    return isDeleted
+      == current.map(PodView.init).first { DisruptionPlan.selector(budget).matches($0.labels) }?.isBeingDeleted
   }
 
   /// Whether an owner is of a kind whose sizes the caches tell. Custom kinds may have the names of these.

@@ -37,17 +37,10 @@ struct CronJobController: Sendable {
     guard isSettled else { return queue.add(key, after: .seconds(1)) }
     let jobs = context.informer(.jobs).list(index: ControllerContext.byController, cron.uid).map(JobView.init)
     var plan = CronJobPlan.decide(cron, jobs: jobs, now: .now, offset: offset)
+    // An old status would start a Job again that has run and is gone.
+    if plan.create != nil, try await !context.isCurrent(cron, .cronJobs) { return }
     for event in plan.events { note(object, event, context) }
-    for name in plan.delete + plan.replace {
-      guard let uid = jobs.first(where: { $0.name == name })?.uid else { continue }
-      do {
-        try await context.client.delete(
-          .jobs, namespace: key.namespace, name: name, uid: uid, propagation: "Background")
-        note(
-          object, JobPlan.Event(reason: "SuccessfulDelete", message: "Deleted job \(name)"),
-          context)
-      } catch let error as StatusError where error.code == 404 {}
-    }
+    try await delete(plan.replace, among: jobs, of: object, key, context)
     if let job = plan.create {
       let name = AnyObjectView(job).name
       do {
@@ -77,6 +70,23 @@ struct CronJobController: Sendable {
       var updated = object
       updated["status"] = plan.status
       try await context.client.update(.cronJobs, updated, subresource: "status")
+    }
+    // Last: until the status has its time, only the Job itself shows that it has run.
+    try await delete(plan.delete, among: jobs, of: object, key, context)
+  }
+
+  private static func delete(
+    _ names: [String], among jobs: [JobView], of object: Value, _ key: ObjectKey, _ context: ControllerContext
+  ) async throws {
+    for name in names {
+      guard let uid = jobs.first(where: { $0.name == name })?.uid else { continue }
+      do {
+        try await context.client.delete(
+          .jobs, namespace: key.namespace, name: name, uid: uid, propagation: "Background")
+        note(
+          object, JobPlan.Event(reason: "SuccessfulDelete", message: "Deleted job \(name)"),
+          context)
+      } catch let error as StatusError where error.code == 404 {}
     }
   }
 

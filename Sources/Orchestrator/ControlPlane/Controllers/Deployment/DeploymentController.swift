@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import Primitives
 
 /// Carries out `DeploymentPlan`s.
 struct DeploymentController: Sendable {
@@ -49,6 +50,9 @@ struct DeploymentController: Sendable {
       }
     let plan = DeploymentPlan.decide(
       deployment, replicaSets: sets, runningOldPods: runningOldPods, now: .now)
+    if !plan.steps.isEmpty, try await !areCurrent(sets, of: deployment, context) {
+      return queue.add(key, after: Expectations.patience)
+    }
     var isCollision = false
     // Every write names the version that it was decided on: what has changed since is decided again.
     var versions = Dictionary(
@@ -71,6 +75,23 @@ struct DeploymentController: Sendable {
       try await context.client.update(.deployments, current, subresource: "status")
     }
     if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
+  }
+
+  /// Whether the cache has the sizes of all ReplicaSets: a step on one is safe only together with the others.
+  private static func areCurrent(
+    _ sets: [ReplicaSetView], of deployment: DeploymentView, _ context: ControllerContext
+  ) async throws -> Bool {
+    #if PLANTED_BUGS
+      if PlantedClusterBug.staleRollout.isPlanted { return true }
+    #endif
+    // The first ReplicaSet's name keeps it from being created twice.
+    if sets.isEmpty, deployment.generation == 1 { return true }
+    return try await context.client.listMetadata(
+      .replicaSets, namespace: deployment.namespace, labelSelector: "\(deployment.selector)"
+    ) { current in
+      current.controllerUID == deployment.uid
+        && !sets.contains { $0.uid == current.uid && $0.generation == current.generation }
+    }.isEmpty
   }
 
   /// Takes over ReplicaSets that the selector matches and nobody controls, and lets go of own ones that it no longer

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import Primitives
 
 /// Carries out `JobPlan`s.
 struct JobController: Sendable {
@@ -76,11 +77,19 @@ struct JobController: Sendable {
       let pods = context.informer(.pods).list(index: ControllerContext.byController, job.uid).map(PodView.init)
       return (pods, JobPlan.decide(job, pods: pods, now: .now))
     }
+    #if PLANTED_BUGS
+      if PlantedClusterBug.releaseBeforeCount.isPlanted {
+        for pod in pods where pod.isFinished { try await release(pod.object, context) }
+      }
+    #endif
     // Counts are written before the pods that they count may go.
     if plan.status != object["status"] {
       var updated = object
       updated["status"] = plan.status
       try await context.client.update(.jobs, updated, subresource: "status")
+    } else if mayAct, !plan.create.isEmpty, try await !context.isCurrent(job, .jobs) {
+      // An old status lacks the successes of pods that were released since.
+      return
     }
     for event in plan.events {
       context.events.record(

@@ -1,6 +1,8 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Logging
+import Primitives
 import Synchronization
 
 /// Carries out `AttachmentPlan`s. One volume is worked on by one worker at a time, and none waits for a driver.
@@ -9,7 +11,11 @@ final class AttachDetachController: Sendable {
   private struct Memory {
     /// A VolumeAttachment was requested, and the cache hasn't shown it yet. It may exist even if the request failed.
     var requested: Set<String> = []
-    var idleSince: [String: ContinuousClock.Instant] = [:]
+    var idleSince: [String: MonotonicTime] = [:]
+    /// The UIDs of attachments by name, whose deletion was sent and not answered.
+    var deleting: [String: String] = [:]
+
+    var isEmpty: Bool { requested.isEmpty && idleSince.isEmpty && deleting.isEmpty }
   }
 
   /// PersistentVolumes, and the nodes that have it attached, by `CSIVolumeID`; VolumeAttachments by PersistentVolume.
@@ -122,7 +128,12 @@ final class AttachDetachController: Sendable {
 
   private func reconcile(_ id: CSIVolumeID) async throws {
     var memory = memories.withLock { $0[id] } ?? Memory()
-    defer { memories.withLock { $0[id] = memory.requested.isEmpty && memory.idleSince.isEmpty ? nil : memory } }
+    defer { memories.withLock { $0[id] = memory.isEmpty ? nil : memory } }
+    #if PLANTED_BUGS
+      if PlantedClusterBug.lateDetach.isPlanted { memory.deleting = [:] }
+    #endif
+    // Even if a pod needs the volume again: the first request may still arrive, and would detach it under that pod.
+    try await finishDeletions(&memory)
     let volumes = context.informer(.volumes).list(index: Self.byVolume, id.description).map(VolumeView.init)
     var places = placements(of: id, volumes, including: memory.requested.union(memory.idleSince.keys))
     for node in memory.requested {
@@ -150,7 +161,7 @@ final class AttachDetachController: Sendable {
           memory.requested.insert(node)
           try await attach(id, volume: volume, to: node)
         case .report: try await report(id, on: node, place)
-        case .detach(let isForced): try await detach(id, from: node, place, isForced: isForced)
+        case .detach(let isForced): try await detach(id, from: node, place, isForced: isForced, &memory)
         case nil: break
         }
       } catch {
@@ -186,7 +197,7 @@ final class AttachDetachController: Sendable {
   }
 
   private func detach(
-    _ id: CSIVolumeID, from name: String, _ place: AttachmentPlan.Placement, isForced: Bool
+    _ id: CSIVolumeID, from name: String, _ place: AttachmentPlan.Placement, isForced: Bool, _ memory: inout Memory
   ) async throws {
     // The node may be back, or have mounted the volume, without the cache showing it.
     var current = place
@@ -201,9 +212,17 @@ final class AttachDetachController: Sendable {
         "detaching a volume that its node has not unmounted", metadata: ["volume": "\(id)", "node": "\(name)"])
     }
     guard let attachment = place.attachment else { return }
-    do {
-      try await context.client.delete(.volumeAttachments, name: attachment.name, uid: attachment.uid)
-    } catch let error as StatusError where error.code == 404 {}
+    memory.deleting[attachment.name] = attachment.uid
+    try await finishDeletions(&memory)
+  }
+
+  private func finishDeletions(_ memory: inout Memory) async throws {
+    for (name, uid) in memory.deleting {
+      do {
+        try await context.client.delete(.volumeAttachments, name: name, uid: uid)
+      } catch let error as StatusError where error.isObjectOutdated {}
+      memory.deleting[name] = nil
+    }
   }
 
   /// Fails with a conflict if the node has changed: its kubelet may have begun to use the volume.
@@ -218,10 +237,6 @@ final class AttachDetachController: Sendable {
 
   /// An object as the API server has it now.
   private func fetch(_ type: ResourceType, _ name: String) async throws -> AnyObjectView? {
-    do {
-      return AnyObjectView(try await context.client.get(type, name: name))
-    } catch let error as StatusError where error.code == 404 {
-      return nil
-    }
+    try await context.client.find(type, name: name).map(AnyObjectView.init)
   }
 }
