@@ -3,7 +3,7 @@ import TestKit
 import Testing
 
 /// `object["sepc"]["replicas"]` compiles, and reads null. So wherever the orchestrator's source names a field within another
-/// one, the published schema must have it there.
+/// one, the published schema must have it there. In controllers, scheduler and kubelet a lone key must be a field, too.
 @Suite struct FieldNameTests {
   /// Fields of types that the schema table doesn't have.
   static let others: Set<String> = [
@@ -38,7 +38,7 @@ import Testing
   ]
 
   /// Which fields the schema has within which, as `spec.replicas`, and the fields whose keys are the users' own.
-  static func published() throws -> (nested: Set<String>, maps: Set<String>) {
+  static func published() throws -> (nested: Set<String>, maps: Set<String>, names: Set<String>) {
     let path = Peers.repository + "/Sources/Orchestrator/API/KubeKinds/Schema/SchemaTable.swift"
     var types: [Substring: [(name: Substring, type: Substring)]] = [:]
     var current: Substring = ""
@@ -59,11 +59,11 @@ import Testing
       if fields.isEmpty { maps.insert(String(name)) }
       for field in fields { nested.insert("\(name).\(field.name)") }
     }
-    return (nested, maps)
+    return (nested, maps, Set(types.values.joined().map { String($0.name) }))
   }
 
   @Test func everyFieldIsThere() throws {
-    let (nested, maps) = try Self.published()
+    let (nested, maps, _) = try Self.published()
     #expect(nested.contains("spec.replicas") && maps.contains("labels"))
     var checked = 0
     for target in LayeringTests.targets where target.folder == "Orchestrator" {
@@ -81,5 +81,30 @@ import Testing
       }
     }
     #expect(checked > 500)
+  }
+
+  /// Resource names, HTTP headers, and keys of metrics, seccomp profiles, terminal sizes and `cluster-info`.
+  static let otherKeys: Set<String> = [
+    "cpu", "memory", "storage", "Authorization", "Upgrade", "usage", "window", "timestamp", "defaultAction", "Width",
+    "Height", "kubeconfig",
+  ]
+  /// They write the kubelet's own documents.
+  static let otherFiles = ["StatsDetail", "StatsSummary", "Agent+Configuration"].map { "NodeAgent/\($0).swift" }
+
+  static func unknownKeys(in text: String, _ names: Set<String>) -> [String] {
+    text.matches(of: /[\w\])?]((?:\["\w+"\])+)/).flatMap { $0.1.matches(of: /\w+/) }.map { String($0.output) }
+      .filter { !names.contains($0) && !otherKeys.contains($0) }
+  }
+
+  @Test(arguments: ["Controllers", "Scheduler", "NodeAgent"]) func everyKeyIsAField(target: String) throws {
+    let names = try Self.published().names
+    for (name, text) in try #require(Manifest.ours.targets[target]).files() where !Self.otherFiles.contains(name) {
+      #expect(Self.unknownKeys(in: text, names) == [], "\(name)")
+    }
+  }
+
+  @Test func aPlantedTypoIsFound() throws {
+    let line = #"pod.condition("Ready")?["lastTransitonTime"] ?? old["lastTransitionTime"]"#
+    #expect(try Self.unknownKeys(in: line, Self.published().names) == ["lastTransitonTime"])
   }
 }
