@@ -444,6 +444,9 @@ let package = Package(
     .executableTarget(
       name: "martlet-sim", dependencies: ["Primitives", "Simulator", arguments], path: "Sources/Commands/martlet-sim",
       swiftSettings: strict),
+    .executableTarget(
+      name: "martlet-cluster-sim", dependencies: ["ClusterSimulator", "Linux", "Primitives", arguments],
+      path: "Sources/Commands/martlet-cluster-sim", swiftSettings: strictBesideFoundation),
 
     // MARK: Benchmarks
     .target(name: "CCounting", path: "Benchmarks/CCounting"),
@@ -470,6 +473,21 @@ let package = Package(
         "Primitives", "EtcdWire", "Raft", "MVCC", "Persistence", "Replica", "SimulatedStorage", "Verification",
       ],
       path: "Sources/Testing/Simulator", swiftSettings: core),
+    .target(
+      name: "SimulatedMachines",
+      dependencies: [
+        "APIServer", "EtcdTransport", "HostEnvironment", "HTTP1Client", "HTTPServer", "Primitives", nioCore,
+      ],
+      path: "Sources/Testing/SimulatedMachines", swiftSettings: strictBesideFoundation + optimized),
+    .target(
+      name: "ClusterSimulator",
+      dependencies: [
+        "APIServer", "ClusterDNS", "Containers", "Controllers", "EtcdTransport", "HostEnvironment", "HTTPServer",
+        "Images",
+        "KubeAPI", "KubeClient", "Linux", "NodeAgent", "PKI", "PluginRPC", "Primitives", "Scheduler", "ServiceProxy",
+        "SimulatedMachines", logging,
+      ],
+      path: "Sources/Testing/ClusterSimulator", swiftSettings: strictBesideFoundation),
     .target(name: "TestKit", dependencies: ["CLinux"], path: "Tests/Testing/TestKit", swiftSettings: strict),
     .testTarget(
       name: "VerificationTests", dependencies: ["Verification"], path: "Tests/Testing/VerificationTests",

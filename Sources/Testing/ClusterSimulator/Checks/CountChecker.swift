@@ -1,0 +1,113 @@
+import KubeAPI
+
+/// Exact counts: replicas, completions, the quota, disruption budgets, a node's memory, and the limits of a rollout.
+final class CountChecker {
+  private let state: ClusterState
+  private let story: Story
+  /// The UIDs of the controllers whose counts a late write may have upset.
+  private var upset: Set<String> = []
+  /// By Job, the pods that succeeded, and whether each must count: a deleted or an adopted one need not.
+  private var successes: [String: [String: Bool]] = [:]
+  /// By namespace, until when its budget counted a pod that had stopped serving without an eviction.
+  private var budgetOutdatedUntil: [String: Duration] = [:]
+
+  init(_ cluster: Cluster) { (state, story) = (cluster.state, cluster.story) }
+
+  func check(_ write: Write) {
+    if write.isLate, write.program == .controllers, let owner = write.object.controllerUID { upset.insert(owner) }
+    switch write.kind {
+    case "Pod":
+      checkPod(write)
+      checkBudget(write)
+    case "Job": checkCompletions(of: write.object)
+    case "ReplicaSet": checkRollout(write)
+    case "PodDisruptionBudget":
+      if write.program != .controllers || write.isRemoval { return }
+      let counted: Int =
+        (write.object.status["currentHealthy"].int ?? 0) + write.object.status["disruptedPods"].members.count
+      if counted <= servingPods(of: write.object), let end = budgetOutdatedUntil[write.key.namespace] {
+        budgetOutdatedUntil[write.key.namespace] = min(end, write.time)
+      }
+    default: break
+    }
+  }
+
+  /// The numbers of replicas that a controller may still act on.
+  private func replicas(of owner: AnyObjectView) -> [Int] {
+    state.history(of: owner.uid).filter { $0.object.generation >= owner.status["observedGeneration"].integer ?? 0 }
+      .compactMap { $0.new["spec"]["replicas"].int }
+  }
+
+  private func checkPod(_ write: Write) {
+    let pod = PodView(write.object.object)
+    if write.isCreation {
+      story.check(state.largePodCount <= Manifest.largePods, .exactCounts, pod, "exceeds the quota")
+    } else if PodView(write.old).nodeName != pod.nodeName, pod.requests["memory"].value > 0,
+      let node = state.find("Node", named: pod.nodeName)
+    {
+      story.check(state.freeMemory(on: node) >= 0, .exactCounts, pod, "doesn't fit on \(node.name)")
+    }
+    guard let owner = state.find(uid: pod.controllerUID) else { return }
+    if pod.phase == .succeeded, successes[owner.uid]?[pod.uid] == nil {
+      successes[owner.uid, default: [:]][pod.uid] =
+        !pod.isBeingDeleted && state.history(of: pod.uid)[0].object.controllerUID == owner.uid
+      checkCompletions(of: owner)
+    }
+    guard write.isCreation, !upset.contains(owner.uid), owner.object["kind"] != "StatefulSet",
+      let most = owner.spec["parallelism"].int ?? replicas(of: owner).max()
+    else { return }
+    let count: Int = state.activePods(of: owner.uid).count
+    story.check(count <= most, .exactCounts, owner, "has \(count) pods, and wants \(most)")
+  }
+
+  private func checkCompletions(of job: AnyObjectView) {
+    guard let completions = job.spec["completions"].int, !job.isBeingDeleted else { return }
+    let (pods, counted) = (successes[job.uid] ?? [:], job.status["succeeded"].int ?? 0)
+    story.check(counted <= pods.count, .exactCounts, job, "counts \(counted) successes of \(pods.count)")
+    story.check(
+      pods.values.count { $0 } <= completions || upset.contains(job.uid), .exactCounts, job,
+      "has run to success more than \(completions) times")
+  }
+
+  private func servingPods(of budget: AnyObjectView) -> Int {
+    state.pods.count { $0.namespace == budget.namespace && $0.app == budget.app && $0.isServing }
+  }
+
+  private func checkBudget(_ write: Write) {
+    guard write.object.app == "web", PodView(write.old).isServing, !PodView(write.new).isServing else { return }
+    guard let budget = state.find("PodDisruptionBudget", write.key.namespace, named: write.object.app),
+      let request = write.request, request.request.target.segments.last == "eviction", !write.isLate,
+      request.startTime > state.history(of: budget.uid)[0].time
+    else {
+      budgetOutdatedUntil[write.key.namespace] = .seconds(Int32.max)
+      return
+    }
+    if budgetOutdatedUntil[budget.namespace] ?? .zero >= request.startTime { return }
+    story.check(
+      servingPods(of: budget) >= budget.spec["minAvailable"].int ?? 0,
+      .exactCounts, budget, "allowed an eviction that leaves \(servingPods(of: budget)) pods")
+  }
+
+  private func checkRollout(_ write: Write) {
+    let change: Int = (write.object.spec["replicas"].int ?? 0) - (write.old["spec"]["replicas"].int ?? 0)
+    guard change != 0, let owner = state.find(uid: write.object.controllerUID), !upset.contains(owner.uid),
+      case let wanted = replicas(of: owner), let least = wanted.min(), let most = wanted.max()
+    else { return }
+    let deployment = DeploymentView(owner.object)
+    let total: Int = state.all("ReplicaSet").filter { $0.controllerUID == owner.uid && !$0.isBeingDeleted }
+      .reduce(0) { $0 + ($1.spec["replicas"].int ?? 0) }
+    if change > 0 {
+      story.check(total <= most + Int(deployment.maxSurge), .exactCounts, owner, "surges to \(total) of \(most) pods")
+    } else if !deployment.isRecreate, !owner.isBeingDeleted {
+      story.check(
+        total >= least - Int(deployment.maxUnavailable), .exactCounts, owner, "keeps \(total) of \(least) pods")
+    }
+  }
+}
+
+extension ClusterState {
+  /// What the quota bounds.
+  var largePodCount: Int {
+    pods.count { $0.namespace == Manifest.namespaces[0] && $0.spec.has("activeDeadlineSeconds") && $0.isActive }
+  }
+}

@@ -1,0 +1,67 @@
+import KubeAPI
+import Linux
+
+/// Data stays.
+final class DataChecker {
+  private let cluster: Cluster
+  /// The local volumes whose directories must exist, by UID.
+  private var kept: [String: AnyObjectView] = [:]
+
+  init(_ cluster: Cluster) { self.cluster = cluster }
+
+  private var state: ClusterState { cluster.state }
+  private var story: Story { cluster.story }
+
+  func check(_ write: Write) {
+    let object: AnyObjectView = write.object
+    if write.kind == "PersistentVolume" {
+      if object.status["phase"] == "Bound", object.spec.has("local") { kept[object.uid] = object }
+      if write.beginsDeletion, AnyObjectView(write.old).isDiscardable { kept[object.uid] = nil }
+      if object.status["phase"] == "Released", let claim = state.find(uid: object.spec["claimRef"]["uid"].string) {
+        story.check(claim.spec["volumeName"].string != object.name, .dataStays, claim, "has a released volume")
+      }
+    }
+    guard write.kind == "PersistentVolumeClaim" else { return }
+    if object.status["phase"] == "Bound", let volume = volume(of: object) {
+      story.check(
+        volume.spec["storageClassName"] == object.spec["storageClassName"], .dataStays, object,
+        "is bound to a volume of another class")
+      story.check(!object.spec.has("dataSource"), .dataStays, object, "got an empty volume for its dataSource")
+    }
+    guard write.isRemoval, let deletion = state.deletion(of: object.uid) else { return }
+    for pod in state.pods
+    where pod.namespace == object.namespace && pod.claims.contains(where: { $0.claim == object.name }) {
+      let binding: Write? = state.history(of: pod.uid).first { !PodView($0.new).nodeName.isEmpty }
+      story.check(binding?.revision ?? .max > deletion.revision, .dataStays, object, "is gone, and \(pod.name) uses it")
+    }
+  }
+
+  private func volume(of claim: AnyObjectView) -> AnyObjectView? {
+    state.find("PersistentVolume", named: claim.spec["volumeName"].string ?? "")
+  }
+
+  func checkDirectories() {
+    for volume in kept.values where state.find(uid: volume.uid)?.isDiscardable != true {
+      story.check(Disk.exists(volume.spec["local"]["path"].string ?? ""), .dataStays, volume, "has lost its directory")
+    }
+  }
+
+  /// A running pod's CSI volume is attached and mounted, and no pod on another node runs with it.
+  func checkWriters() {
+    var writers: [String: String] = [:]
+    for node in cluster.nodes {
+      for sandbox in node.runtime.runningPods {
+        guard let pod = state.find(uid: sandbox.podUID), let name = PodView(pod.object).claims.first?.claim,
+          let claim = state.find("PersistentVolumeClaim", pod.namespace, named: name),
+          let handle = volume(of: claim)?.spec["csi"]["volumeHandle"].string
+        else { continue }
+        let (storage, here) = (cluster.storage, node.machine.name)
+        story.check(storage.mounts.contains { $1 == handle && $0.contains(pod.uid) }, .dataStays, pod, "runs unmounted")
+        story.check(
+          storage.attachments[handle]?.contains(here) == true, .dataStays, pod, "runs with its volume detached")
+        let other: String = writers.updateValue(here, forKey: handle) ?? here
+        story.check(other == here, .dataStays, pod, "writes to \(handle) on \(here), as does a pod on \(other)")
+      }
+    }
+  }
+}

@@ -1,0 +1,100 @@
+import KubeAPI
+
+/// Finds where a cluster differs from what its objects ask for. It shares no code with the controllers.
+struct DesiredState {
+  let cluster: Cluster
+
+  private var state: ClusterState { cluster.state }
+
+  var difference: (object: AnyObjectView, text: String)? {
+    // Causes come before their effects.
+    let first: [String] = ["Node", "Pod", "ReplicaSet"]
+    for kind in first + state.objects.keys.filter({ !first.contains($0) && !$0.contains("Role") }).sorted(by: >) {
+      for object in state.all(kind) {
+        if let text = difference(of: object, kind) { return (object, text) }
+      }
+    }
+    return nil
+  }
+
+  private func difference(of object: AnyObjectView, _ kind: String) -> String? {
+    if object.isBeingDeleted {
+      let isHeld: Bool = kind == "PersistentVolumeClaim" && !users(of: object).isEmpty
+      return isHeld ? nil : "is still being deleted"
+    }
+    if object.ownerReferences.contains(where: { state.find(uid: $0.uid) == nil }) { return "has outlived its owner" }
+    let (spec, status) = (object.spec, object.status)
+    switch kind {
+    case "Node": return difference(of: NodeView(object.object))
+    case "Pod": return difference(of: PodView(object.object))
+    case "Service": return spec.has("selector") ? difference(ofService: object) : nil
+    case "Deployment", "ReplicaSet", "StatefulSet", "DaemonSet":
+      let wanted: Int = spec["replicas"].int ?? cluster.nodes.count
+      let owners: [AnyObjectView] = [object] + state.all("ReplicaSet").filter { $0.controllerUID == object.uid }
+      let pods: [PodView] = owners.flatMap { state.activePods(of: $0.uid) }
+      if pods.count != wanted { return "has \(pods.count) of \(wanted) pods" }
+      let version: Value = spec["template"]["metadata"]["annotations"]["version"]
+      if pods.contains(where: { $0.annotations["version"] != version }) { return "has pods of an old template" }
+      let ready: Int = status["readyReplicas"].int ?? status["numberReady"].int ?? 0
+      return ready == wanted && status["observedGeneration"].integer == object.generation ? nil : "has a stale status"
+    case "Job": return object.condition("Complete")?["status"] == "True" ? nil : "is not complete"
+    case "ResourceQuota":
+      return status["used"]["pods"].string == String(state.largePodCount) ? nil : "has a wrong count"
+    case "PersistentVolume": return object.isDiscardable ? "is not reclaimed" : nil
+    case "VolumeAttachment":
+      let isNeeded: Bool = state.all("PersistentVolumeClaim").contains { claim in
+        claim.spec["volumeName"] == spec["source"]["persistentVolumeName"]
+          && users(of: claim).contains { $0.isActive && $0.nodeName == spec["nodeName"].string }
+      }
+      return isNeeded ? nil : "is not needed"
+    default: return nil
+    }
+  }
+
+  private func users(of claim: AnyObjectView) -> [PodView] {
+    state.pods.filter {
+      $0.namespace == claim.namespace && $0.claims.first?.claim == claim.name && !$0.nodeName.isEmpty
+    }
+  }
+
+  private func difference(of node: NodeView) -> String? {
+    if !node.isReady || node.taints.contains(where: { $0["key"].string != Manifest.userTaint }) {
+      return "is not usable"
+    }
+    let sandboxes = cluster.nodes.first { $0.machine.name == node.name }?.runtime.pods() ?? []
+    return sandboxes.first { state.find(uid: $0.podUID) == nil }.map { "still has the deleted pod \($0.podName)" }
+  }
+
+  private func difference(of pod: PodView) -> String? {
+    let runs: Bool = cluster.nodes.contains { $0.runtime.pods(uid: pod.uid).contains(where: \.hasRunningContainers) }
+    if pod.isFinished { return runs ? "has finished, and runs" : nil }
+    if runs {
+      let isResized: Bool = pod.status["containerStatuses"][0]["resources"] == pod.containers[0]["resources"]
+      return !pod.isReady ? "is not ready" : isResized ? nil : "is not resized"
+    }
+    if pod.nodeName.isEmpty, state.all("Node").allSatisfy({ state.freeMemory(on: $0) < pod.requests["memory"].value }) {
+      return nil
+    }
+    if let name = pod.claims.first?.claim {
+      // Its user has asked for the impossible.
+      guard let claim = state.find("PersistentVolumeClaim", pod.namespace, named: name), !claim.isBeingDeleted,
+        !claim.spec.has("dataSource"), claim.spec["volumeName"] != "static",
+        !users(of: claim).contains(where: { $0.isServing && !pod.nodeName.isEmpty && $0.nodeName != pod.nodeName })
+      else { return nil }
+    }
+    return pod.nodeName.isEmpty ? "is not scheduled" : "does not run"
+  }
+
+  private func difference(ofService service: AnyObjectView) -> String? {
+    let wanted: [String] = state.pods.filter {
+      $0.namespace == service.namespace && $0.app == service.app && $0.isServing
+    }
+    .compactMap { $0.status["podIP"].string }.sorted()
+    for node in cluster.nodes {
+      let port = node.rules.ports.values.first { $0.clusterAddresses == service.spec["clusterIPs"].strings }
+      let targets: [String]? = port?.targets.map(\.address).sorted()
+      if targets != wanted { return "leads to \(targets ?? []) on \(node.machine.name), not to \(wanted)" }
+    }
+    return nil
+  }
+}

@@ -1,0 +1,64 @@
+import ClusterDNS
+import HTTPServer
+import KubeClient
+import NodeAgent
+import PluginRPC
+import ServiceProxy
+import SimulatedMachines
+
+/// A worker machine: the shipped kubelet and proxy, and what outlives their crashes.
+final class SimulatedNode: RuleKeeper, @unchecked Sendable {
+  let machine: SimulatedMachine
+  let runtime: SimulatedRuntime
+  /// What the proxy has put into the kernel.
+  private(set) var rules: RuleSet = RuleSet()
+  private let cluster: Cluster
+  private var settings: Agent.Settings
+
+  init(number: Int, in cluster: Cluster) {
+    let (name, address) = ("node-\(number)", "192.0.2.\(number)")
+    (machine, self.cluster) = (SimulatedMachine(name), cluster)
+    runtime = SimulatedRuntime(on: machine, number: number)
+    // Each run has its own working directory, and the paths in its objects must not show which.
+    settings = Agent.Settings(
+      nodeName: name, directory: "/proc/self/cwd/\(name)", address: address, port: 10_250,
+      tls: TLSSettings(certificateChain: "", privateKey: "", clientRoots: "", clientCertificates: .ignored),
+      version: "v1.34.0")
+    settings.resolver = NodeResolver { _ in "" }
+    settings.facts = MachineFacts(
+      processors: 8, memoryBytes: 4 << 30, availableMemoryBytes: 4 << 30, storageBytes: 100 << 30,
+      availableStorageBytes: 100 << 30, hostname: name, addresses: [address], kernelVersion: "6.1", osImage: "Linux",
+      machineID: name, bootID: name, architecture: "amd64")
+  }
+
+  private func client() throws -> APIClient { try cluster.client(as: "system:node:\(machine.name)") }
+
+  func runKubelet() async throws {
+    let agent = Agent(settings, client: try client(), runtime: runtime, logger: cluster.story.log)
+    runtime.recover()
+    await agent.recoverVolumes()
+    Task {
+      let plugin = PluginInfo(name: StorageDriver.name, endpoint: "", versions: ["1.0.0"])
+      // A registrar tries until the kubelet accepts.
+      repeat {
+        try await world.sleep(for: .seconds(1))
+      } while (try? await agent.volumeManager.register(
+        plugin, inProcess: { try await self.cluster.storage.call($0, $1, on: self) })) == nil
+    }
+    try await agent.followCluster(port: settings.port)
+  }
+
+  func runProxy() async throws {
+    var settings = ServiceRouter.Settings(nodeName: machine.name)
+    (settings.machineAddresses, settings.followsPaths) = ({ [] }, false)
+    await ServiceRouter(settings, client: try client(), keeper: self, log: cluster.story.log).run()
+  }
+
+  func losePower() {
+    runtime.losePower()
+    remove()
+  }
+
+  func apply(_ rules: RuleSet, after old: RuleSet?) { self.rules = rules }
+  func remove() { rules = RuleSet() }
+}

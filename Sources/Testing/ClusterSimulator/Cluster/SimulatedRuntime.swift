@@ -1,0 +1,175 @@
+import Containers
+import HTTPServer
+import Images
+import KubeAPI
+import Linux
+import Primitives
+import SimulatedMachines
+
+/// A node's containers, as records. One named `task` ends by itself; the others run until they are stopped.
+final class SimulatedRuntime: @unchecked Sendable {
+  private let machine: SimulatedMachine
+  private let number: Int
+  private var sandboxes: [SandboxStatus] = []
+  private var lastID: Int = 0
+  private var kubelet: (process: SimulatedProcess, events: AsyncStream<RuntimeEvent>.Continuation)?
+  private(set) var events: AsyncStream<RuntimeEvent> = AsyncStream { $0.finish() }
+  /// Called when a container has started.
+  var onStart: (SandboxStatus) -> Void = { _ in }
+
+  init(on machine: SimulatedMachine, number: Int) { (self.machine, self.number) = (machine, number) }
+
+  var runningPods: [SandboxStatus] { sandboxes.filter(\.hasRunningContainers) }
+
+  private var now: Timestamp { Timestamp(secondsSinceEpoch: 0).adding(world.wallTime(on: machine)) }
+
+  func crashContainers(of sandbox: SandboxStatus, code: Int = 137) {
+    for container in sandbox.containers { exit(container.id, code: code) }
+  }
+
+  func losePower() { for sandbox in sandboxes { stop(sandbox.id, code: 255) } }
+
+  private func stop(_ id: SandboxID, code: Int = 137) {
+    guard let index = sandboxes.firstIndex(where: { $0.id == id }) else { return }
+    sandboxes[index].isReady = false
+    crashContainers(of: sandboxes[index], code: code)
+  }
+
+  private func exit(_ id: ContainerID, code: Int) {
+    change(id) { container in
+      var start: Timestamp?
+      switch container.state {
+      case .exited: return
+      case .running(let since): start = since
+      case .created: break
+      }
+      container.state = .exited(
+        .init(code: code, startedAt: start, finishedAt: now, reason: code == 0 ? "Completed" : "Error", message: ""))
+    }
+  }
+
+  @discardableResult
+  private func change(_ id: ContainerID, _ body: (inout ContainerStatus) -> Void) -> SandboxStatus? {
+    for (index, sandbox) in sandboxes.enumerated() {
+      guard let place = sandbox.containers.firstIndex(where: { $0.id == id }) else { continue }
+      body(&sandboxes[index].containers[place])
+      if let kubelet { world.act(as: kubelet.process) { kubelet.events.yield(RuntimeEvent(podUID: sandbox.podUID)) } }
+      return sandboxes[index]
+    }
+    return nil
+  }
+
+  private func work() async throws { try await world.sleep(for: world.duration(.milliseconds(10) ... .seconds(1))) }
+}
+
+extension SimulatedRuntime: NodeRuntime {
+  func recover() {
+    let (stream, continuation) = AsyncStream<RuntimeEvent>.makeStream()
+    (events, kubelet) = (stream, (world.current, continuation))
+  }
+
+  func pods() -> [SandboxStatus] { sandboxes }
+  func pods(uid: String) -> [SandboxStatus] { sandboxes.filter { $0.podUID == uid } }
+
+  func runPodSandbox(_ pod: SandboxConfiguration) async throws -> SandboxID {
+    try await work()
+    lastID += 1
+    let id = SandboxID(rawValue: String(lastID))
+    sandboxes.append(
+      SandboxStatus(
+        id: id, podUID: pod.uid, podName: pod.name, podNamespace: pod.namespace, attempt: pod.attempt, isReady: true,
+        createdAt: now, address: "10.\(number).\(lastID / 250).\(1 + lastID % 250)", containers: []))
+    return id
+  }
+
+  func stopPodSandbox(_ id: SandboxID) async throws {
+    try await work()
+    stop(id)
+  }
+
+  func removePodSandbox(_ id: SandboxID) async throws {
+    try await stopPodSandbox(id)
+    sandboxes.removeAll { $0.id == id }
+  }
+
+  func createContainer(in sandbox: SandboxID, _ container: ContainerConfiguration) async throws -> ContainerID {
+    try await work()
+    guard let index = sandboxes.firstIndex(where: { $0.id == sandbox && $0.isReady }) else {
+      throw RuntimeError(.notFound, "the sandbox has stopped")
+    }
+    lastID += 1
+    let id = ContainerID(rawValue: String(lastID))
+    sandboxes[index].containers.append(
+      ContainerStatus(
+        id: id, name: container.name, attempt: container.attempt, backOffStep: container.backOffStep,
+        imageReference: container.imageReference, imageID: container.imageReference, createdAt: now, state: .created,
+        isStopping: false, resources: container.resources.specification))
+    return id
+  }
+
+  func startContainer(_ id: ContainerID) async throws {
+    try await work()
+    let sandbox: SandboxStatus? = change(id) { container in
+      container.state = .running(since: now)
+      if container.name == "task" {
+        world.after(world.duration(.seconds(1) ... .seconds(20))) { self.exit(id, code: 0) }
+      }
+    }
+    sandbox.map(onStart)
+  }
+
+  func stopContainer(_ id: ContainerID, timeout: Duration) {
+    change(id) { $0.isStopping = true }
+    world.after(min(timeout, world.duration(.milliseconds(100) ... .seconds(30)))) { self.exit(id, code: 143) }
+  }
+
+  func updateContainer(_ id: ContainerID, _ resources: ContainerConfiguration.Resources) {
+    change(id) { $0.resources = resources.specification }
+  }
+
+  func removeContainer(_ id: ContainerID) {
+    for index in sandboxes.indices { sandboxes[index].containers.removeAll { $0.id == id } }
+  }
+
+  func stopAllPods(grace: Duration) { for sandbox in sandboxes { stop(sandbox.id) } }
+  func imageStatus(_ reference: String) -> Image? { Image(named: reference) }
+  func pullImage(_ reference: String, secrets: [Value]) -> Image { Image(named: reference) }
+
+  // MARK: Containers have no processes, files or network here
+
+  private var noProcess: RuntimeError { RuntimeError(.unavailable, "a simulated container has no process") }
+
+  var version: String { "simulated://1" }
+  var settings: RuntimeSettings { RuntimeSettings(root: "", images: ImageStore(root: ""), shimCommand: []) }
+  var network: PodNetwork? { nil }
+  var hostPorts: HostPortTable { HostPortTable(bridge: "") { _ in } }
+  var outage: String? { nil }
+  var features: Value { [:] }
+  var memoryLeftForPods: Int64? { nil }
+  var imageDirectory: String { "" }
+  var writesBesideImages: Bool { false }
+
+  func streams(of id: ContainerID, _ request: ExecRequest) throws -> any RunningCommand { throw noProcess }
+  func run(
+    _ command: [String], in id: ContainerID, timeout: Duration, outputLimit: Int
+  ) throws -> (end: ExecEnd, output: [UInt8]) { throw noProcess }
+  func connect(to sandbox: SandboxID, port: UInt16) throws -> ByteStream { throw noProcess }
+  func usage(of sandboxes: [SandboxStatus], now: Timestamp) -> RuntimeUsage { RuntimeUsage() }
+  func logPath(_ id: ContainerID) -> String? { nil }
+  func writtenSize(_ id: ContainerID) -> Disk.Size? { nil }
+  func path(_ directory: String, in sandbox: SandboxID) -> String? { nil }
+  func listImages() -> [Image] { [] }
+  func networkProblem(podCIDRs: [CIDR]) -> String? { nil }
+  func missingPlugins() -> String? { nil }
+  func reconnectPods() {}
+  func beginShutdown() {}
+  func shutDown() {}
+  func setPodMTU(_ mtu: UInt32) {}
+  func closeHostPorts(ofPod uid: String, except wanted: [HostPort]) {}
+  func process(in sandbox: SandboxID) -> Int32? { nil }
+  func updateNodeLimits() {}
+  func garbageCollectImages(_ rules: ImageGarbageCollection) -> Int { 0 }
+  func removeUnusedImages(bytes: Int64, minimumAge: Duration) -> Int { 0 }
+  func files(of id: ContainerID) -> [String] { [] }
+  func diskUsage(of id: ContainerID) -> Disk.Size { Disk.Size() }
+}

@@ -1,0 +1,106 @@
+import KubeAPI
+import KubeClient
+import Linux
+import PluginRPC
+import SimulatedMachines
+
+/// A CSI driver with its provisioner and attacher. It protects nothing: it attaches whatever it is asked to.
+final class StorageDriver: @unchecked Sendable {
+  static let name: String = "disks.example.com"
+  private static let finalizer: String = "example.com/attacher"
+
+  private unowned let cluster: Cluster
+  /// Node names by volume handle.
+  private(set) var attachments: [String: Set<String>] = [:]
+  /// Volume handles by target path, which contains the pod's UID.
+  private(set) var mounts: [String: String] = [:]
+  /// Called when a volume was detached or unmounted.
+  var onRelease: () -> Void = {}
+
+  init(_ cluster: Cluster) { self.cluster = cluster }
+
+  // MARK: The node service
+
+  func call(_ method: String, _ request: Value, on node: SimulatedNode) async throws -> Value {
+    try await world.sleep(for: world.duration(.milliseconds(10) ... .seconds(2)))
+    let handle: String = request["volumeId"].string ?? ""
+    switch method {
+    case "NodeGetInfo": return ["nodeId": Value(node.machine.name)]
+    // STAGE_UNSTAGE_VOLUME.
+    case "NodeGetCapabilities": return ["entries": [["rpc": ["value": 1]]]]
+    case "NodeStageVolume", "NodePublishVolume":
+      guard attachments[handle]?.contains(node.machine.name) == true else { throw RPCError(.notFound, "not attached") }
+      if let target = request["targetPath"].string {
+        try Disk.makeDirectories(target)
+        mounts[target] = handle
+      }
+    case "NodeUnpublishVolume", "NodeUnstageVolume":
+      mounts[request["path"].string ?? ""] = nil
+      onRelease()
+    default: throw RPCError(.unimplemented, method)
+    }
+    if cluster.network.lostOneIn > 0, world.dice.oneIn(10) { throw RPCError(.deadlineExceeded, "the answer was lost") }
+    return [:]
+  }
+
+  // MARK: The controller service
+
+  /// The sidecars read the true state, so every violation is Martlet's.
+  func start() {
+    let queue = WorkQueue<String>(firstRetry: .milliseconds(100), lastRetry: .seconds(5))
+    let process: SimulatedProcess = cluster.startOutside("csi") { [self] client in
+      await Reconciler(name: "csi", queue: queue, workers: 4, log: cluster.story.log) { [self] uid in
+        try await world.sleep(for: world.duration(.milliseconds(10) ... .seconds(4)))
+        guard let found = cluster.state.find(uid: uid) else { return }
+        switch found.object["kind"] {
+        case "PersistentVolumeClaim": try await provision(VolumeClaimView(found.object), client)
+        case "PersistentVolume": try await reclaim(found, client)
+        default: try await attachOrDetach(found, client)
+        }
+      }.run()
+    }
+    cluster.observers.append { write in
+      guard write.kind.hasPrefix("PersistentVolume") || write.kind == "VolumeAttachment" else { return }
+      world.act(as: process) { queue.add(write.object.uid) }
+    }
+  }
+
+  private func provision(_ claim: VolumeClaimView, _ client: APIClient) async throws {
+    let name: String = "pvc-\(claim.uid)"
+    guard claim.annotations[VolumeClaimView.provisionerKey].string == Self.name, claim.volumeName.isEmpty,
+      cluster.state.find("PersistentVolume", named: name) == nil
+    else { return }
+    var volume: Value = Manifest.volume(name, className: claim.className)
+    volume["spec"]["claimRef"] = claim.reference
+    volume["spec"]["persistentVolumeReclaimPolicy"] = "Delete"
+    try await client.create(.volumes, volume)
+  }
+
+  private func reclaim(_ volume: AnyObjectView, _ client: APIClient) async throws {
+    if volume.spec.has("csi"), volume.isDiscardable { try await client.delete(.volumes, unchanged: volume.object) }
+  }
+
+  private func attachOrDetach(_ attachment: AnyObjectView, _ client: APIClient) async throws {
+    let handle: String = attachment.spec["source"]["persistentVolumeName"].string ?? ""
+    let node: String = attachment.spec["nodeName"].string ?? ""
+    var updated: Value = attachment.object
+    if attachment.isBeingDeleted {
+      attachments[handle]?.remove(node)
+      onRelease()
+      updated["metadata"]["finalizers"] = []
+      try await client.update(.volumeAttachments, updated)
+    } else if attachment.finalizers.isEmpty {
+      updated["metadata"]["finalizers"] = [Value(Self.finalizer)]
+      try await client.update(.volumeAttachments, updated)
+    } else if attachment.status["attached"] != true {
+      attachments[handle, default: []].insert(node)
+      updated["status"]["attached"] = true
+      try await client.update(.volumeAttachments, updated, subresource: "status")
+    }
+  }
+}
+
+extension AnyObjectView {
+  /// Whether a PersistentVolume's data may be removed.
+  var isDiscardable: Bool { status["phase"] == "Released" && spec["persistentVolumeReclaimPolicy"] == "Delete" }
+}

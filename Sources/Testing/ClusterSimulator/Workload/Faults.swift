@@ -1,0 +1,121 @@
+import SimulatedMachines
+
+/// Breaks a cluster. Each fault has its end from the start, and all have ended by `end`.
+final class Faults {
+  enum Kind: CaseIterable {
+    case crash, crashAtWrite, pause, pauseAtWrite, lostMessages, lateMessages, lostAnswers, lateWrites
+    case laggingCache, lagAtWrite, laggingServer, expiredWatches, partition, isolatedNode, nodesCutOff
+    case clockJump, powerLoss, blackout, containerCrash
+  }
+
+  private static let plurals: [String: String] = ["Endpoints": "endpoints", "IPAddress": "ipaddresses"]
+
+  private let cluster: Cluster
+  private let end: Duration
+  /// What happens to the sender of one of the next writes.
+  private var trap: Kind?
+
+  init(in cluster: Cluster, until end: Duration) {
+    (self.cluster, self.end) = (cluster, end)
+    cluster.observers.append { [self] write in
+      guard trap != nil, write.kind != "Lease", world.uptime < end,
+        let sender = cluster.components.first(where: { $0.process === write.request?.client }), oneIn(5)
+      else { return }
+      trap.take().map { inject($0, into: sender, topic: write.kind) }
+    }
+  }
+
+  private var network: Network { cluster.network }
+  private var workers: [SimulatedMachine] { cluster.nodes.map(\.machine) }
+
+  /// Most of the control plane's state is in the leading controllers, so programs are drawn, not processes.
+  func inject(_ kind: Kind) {
+    let program: Program = pick(.apiserver, .controllers, .controllers, .scheduler, .kubelet, .kubelet, .proxy)
+    pick(from: cluster.components.filter { $0.program == program }).map { inject(kind, into: $0) }
+  }
+
+  private func inject(_ kind: Kind, into victim: Component, topic: String? = nil) {
+    // A fault that stops nothing needs time to matter.
+    let isSubtle: Bool = [.laggingCache, .lostAnswers, .lateWrites, .isolatedNode].contains(kind)
+    let until: Duration = min(end, world.uptime + world.duration(.seconds(isSubtle ? 12 : 1) ... .seconds(200)))
+    func note(_ text: String) { cluster.story.note(fault: "\(text), until \(until.clockText)") }
+    func set(_ rate: ReferenceWritableKeyPath<Network, UInt64>, to oneIn: UInt64, _ text: String) {
+      note("one in \(oneIn) \(text)")
+      network[keyPath: rate] = oneIn
+      world.at(until) { self.network[keyPath: rate] = 0 }
+    }
+    guard let node = pick(from: cluster.nodes), let control = pick(from: cluster.controlPlane) else { return }
+    switch kind {
+    case .crash:
+      note("\(victim.process.name) is down")
+      victim.crash(until: until, network)
+    case .pause:
+      note("\(victim.process.name) is paused")
+      victim.process.pausedUntil = max(until, victim.process.pausedUntil)
+    case .crashAtWrite: trap = .crash
+    case .pauseAtWrite: trap = .pause
+    case .lagAtWrite: trap = .laggingCache
+    case .lostMessages: set(\.lostOneIn, to: pick(15, 50, 200), "messages is lost")
+    case .lateMessages: set(\.lateOneIn, to: pick(15, 50, 200), "messages is late")
+    case .lostAnswers: set(\.lostAnswerOneIn, to: pick(3, 10), "writes gets no answer from the store")
+    case .lateWrites: set(\.lateWriteOneIn, to: pick(4, 12, 100), "writes is late")
+    case .laggingCache:
+      // A kind that this run uses.
+      guard let kind = topic ?? pick(from: Set(cluster.story.writes.suffix(60).map(\.kind)).sorted()) else { return }
+      let (plural, program) = (Self.plurals[kind] ?? kind.lowercased() + "s", pick(.controllers, victim.program))
+      note("no \(program) process hears of \(plural)")
+      for part in cluster.components where part.program == program {
+        network.delay(plural, for: part.process.name, until: until)
+      }
+    case .laggingServer, .expiredWatches:
+      note("the cache of \(control.name)/apiserver lags" + (kind == .expiredWatches ? " behind a compaction" : ""))
+      network.delay(StoreConnection.watchTopic, for: "\(control.name)/apiserver", until: until)
+      if kind == .expiredWatches { world.at(until) { [store = cluster.store] in store.compact(to: store.revision) } }
+    case .partition:
+      let ends: [SimulatedMachine] = [control, pick(victim.machine, cluster.store.machine, cluster.outside)]
+        .shuffled(using: &world.dice)
+      note("nothing gets from \(ends[0].name) to \(ends[1].name)")
+      network.cut(from: ends[0], to: ends[1], until: until)
+    case .isolatedNode, .nodesCutOff:
+      note("\(kind == .isolatedNode ? node.machine.name : "every node") is cut off")
+      for machine in kind == .isolatedNode ? [node.machine] : workers { isolate(machine, until: until) }
+    case .clockJump:
+      let error: Duration = world.duration(.seconds(1) ... .seconds(200)) * pick(1, -1)
+      note("the clock of \(victim.machine.name) is off by \(error.components.seconds) s")
+      victim.machine.clockError = error
+      world.at(until) { victim.machine.clockError = .zero }
+    case .powerLoss:
+      note("\(victim.machine.name) is off")
+      powerOff(victim.machine, until: until)
+    case .blackout:
+      guard oneIn(3) else { return inject(.isolatedNode, into: victim) }
+      note("everything is off; the clocks advance three hours")
+      for machine in cluster.controlPlane + workers { powerOff(machine, until: until) }
+      world.epoch += .seconds(3 * 3_600)
+    case .containerCrash:
+      guard let pod = pick(from: node.runtime.runningPods) else { return }
+      cluster.story.note(fault: "the container of \(pod.podName) is killed")
+      node.runtime.crashContainers(of: pod)
+    }
+  }
+
+  private func isolate(_ machine: SimulatedMachine, until: Duration) {
+    for other in cluster.controlPlane + workers + [cluster.outside] {
+      network.cut(from: machine, to: other, until: until)
+      network.cut(from: other, to: machine, until: until)
+    }
+  }
+
+  private func powerOff(_ machine: SimulatedMachine, until: Duration) {
+    isolate(machine, until: until)
+    for component in cluster.components where component.machine === machine { component.crash(until: until, network) }
+    cluster.nodes.first { $0.machine === machine }?.losePower()
+  }
+
+  /// The one fault that never ends: a cluster must converge without one of its API servers.
+  func hangOneServer() {
+    guard let server = pick(from: cluster.components.filter { $0.program == .apiserver }) else { return }
+    cluster.story.note(fault: "\(server.process.name) hangs for good")
+    server.process.pausedUntil = .seconds(Int32.max)
+  }
+}

@@ -1,0 +1,209 @@
+import KubeAPI
+import KubeClient
+import SimulatedMachines
+
+/// One user's visit: a few requests, none of which is repeated after an error. Names come from small sets, so objects
+/// are often recreated under a name that some cache still knows.
+struct User {
+  enum Activity: CaseIterable {
+    case deployment, statefulSet, daemonSet, job, cronJob, service, deletePod, evict, drain, taint, resize
+    case largePod, claim, owners, journal, namespace
+  }
+
+  let client: APIClient
+  let state: ClusterState
+  let requests: RequestChecker
+  private let namespace: String = Manifest.namespaces[oneIn(4) ? 1 : 0]
+
+  func carryOut(_ activity: Activity) async throws {
+    if [.service, .deletePod, .evict, .drain, .taint, .resize].contains(activity),
+      state.find("Deployment", namespace, named: "web") == nil
+    {
+      return try await carryOut(.deployment)
+    }
+    switch activity {
+    case .deployment:
+      let limits: Value = ["maxSurge": 1, "maxUnavailable": pick(0, 1)]
+      let strategy: Value = oneIn(5) ? ["type": "Recreate"] : ["rollingUpdate": limits]
+      try await manage(.deployments, Manifest.workload("web", ["replicas": 3, "strategy": strategy]))
+    case .statefulSet:
+      let fields: Value = [
+        "replicas": 2, "podManagementPolicy": pick("Parallel", "OrderedReady"),
+        "volumeClaimTemplates": [Manifest.claim("data", className: pick("local", "disks"))],
+      ]
+      try await manage(.statefulSets, Manifest.workload("db", pod: Manifest.podSpec(mounts: true), fields))
+    case .daemonSet: try await manage(.daemonSets, Manifest.workload("agent"))
+    case .job: try await toggle(.jobs, Manifest.job(pick("batch-a", "batch-b"), completions: pick(1, 2, 4)))
+    case .cronJob:
+      var template: Value = Manifest.job("cron", completions: 1)
+      template["metadata"].remove("name")
+      let spec: Value = [
+        "schedule": "* * * * *", "timeZone": "UTC", "concurrencyPolicy": pick("Allow", "Forbid", "Replace"),
+        "successfulJobsHistoryLimit": pick(0, 1), "jobTemplate": template,
+      ]
+      try await toggle(.cronJobs, Manifest.object("cron", spec), deletesOneIn: 6)
+    case .service:
+      let app: String = pick("web", "db", "agent")
+      let spec: Value = ["type": "NodePort", "selector": ["app": Value(app)], "ports": [["port": 80]]]
+      try await toggle(.services, Manifest.object(app, spec))
+    case .deletePod:
+      if let pod = pick(from: state.pods) { try await client.delete(.pods, namespace: pod.namespace, name: pod.name) }
+    case .evict:
+      let budget: Value = ["minAvailable": 2, "selector": ["matchLabels": ["app": "web"]]]
+      _ = try? await client.create(.disruptionBudgets, namespace: namespace, Manifest.object("web", budget))
+      await evict(state.pods.filter { $0.app == "web" && $0.namespace == namespace })
+    case .drain:
+      guard let node = pick(from: state.all("Node")) else { return }
+      let cordons: Bool = node.spec["unschedulable"] != true
+      try await client.patch(.nodes, name: node.name, .merge, ["spec": ["unschedulable": Value(cordons)]])
+      if cordons { await evict(state.pods.filter { $0.nodeName == node.name && $0.app != "agent" }) }
+    case .taint:
+      guard var node = pick(from: state.all("Node"))?.object else { return }
+      let others: [Value] = node["spec"]["taints"].elements.filter { $0["key"].string != Manifest.userTaint }
+      let taint: Value = [
+        "key": Value(Manifest.userTaint), "value": Value(world.uptime.clockText), "effect": "PreferNoSchedule",
+      ]
+      node["spec"]["taints"] = .array(others + [taint])
+      try await client.update(.nodes, node)
+    case .resize:
+      guard let pod = pick(from: state.pods) else { return }
+      let change: Value = [
+        "op": "replace", "path": "/spec/containers/0/resources/requests/cpu", "value": pick("10m", "20m"),
+      ]
+      try await client.patch(.pods, namespace: pod.namespace, name: pod.name, .json, [change], subresource: "resize")
+    case .largePod: try await runLargePods()
+    case .claim: try await useClaim()
+    case .owners: try await buildFamily()
+    case .journal: await writeJournal()
+    case .namespace:
+      try await toggle(.namespaces, Manifest.object(Manifest.namespaces[1]))
+      try await buildFamily()
+    }
+  }
+
+  // MARK: Workloads
+
+  private func find(_ type: ResourceType, _ manifest: Value) -> AnyObjectView? {
+    state.find(type.kind.kind, type.isNamespaced ? namespace : "", named: AnyObjectView(manifest).name)
+  }
+
+  /// Creates an object that is missing. One that exists may be deleted, and may be created again at once.
+  private func toggle(_ type: ResourceType, _ manifest: Value, deletesOneIn: UInt64 = 2) async throws {
+    let namespace: String? = type.isNamespaced ? namespace : nil
+    if let found = find(type, manifest) {
+      guard !found.isBeingDeleted, oneIn(deletesOneIn) else { return }
+      let hasDependents: Bool = !type.kind.group.isEmpty || type == .configMaps
+      try await client.delete(
+        type, namespace: namespace, name: found.name,
+        propagation: hasDependents ? pick("Background", "Foreground", "Orphan") : nil)
+      if oneIn(2) { return }
+    }
+    try await client.create(type, namespace: namespace, manifest)
+  }
+
+  /// Scales or rolls a workload, or toggles it.
+  private func manage(_ type: ResourceType, _ manifest: Value) async throws {
+    guard let found = find(type, manifest), !oneIn(3) else { return try await toggle(type, manifest) }
+    let spec: Value =
+      found.spec.has("replicas") && oneIn(2)
+      ? ["replicas": pick(0, 1, 2, 3, 4)]
+      : ["template": ["metadata": ["annotations": ["version": pick("1", "2", "3")]]]]
+    try await client.patch(type, namespace: namespace, name: found.name, .merge, ["spec": spec])
+  }
+
+  private func evict(_ pods: [PodView]) async {
+    await withDiscardingTaskGroup { [client] group in
+      for pod in pods {
+        let eviction: Value = ["apiVersion": "policy/v1", "kind": "Eviction", "metadata": ["name": Value(pod.name)]]
+        group.addTask {
+          _ = try? await client.create(
+            .pods, namespace: pod.namespace, eviction, name: pod.name, subresource: "eviction")
+        }
+      }
+    }
+  }
+
+  /// They compete for the nodes' memory and for the quota.
+  private func runLargePods() async throws {
+    for _ in 0..<3 {
+      var spec: Value = Manifest.podSpec(ends: oneIn(4), memory: pick("1500Mi", "3Gi", "3Gi"))
+      if oneIn(4) { spec["volumes"] = [["name": "unused", "secret": ["secretName": "missing"]]] }
+      let pod: Value = Manifest.object("large-\(world.dice.below(6))", spec)
+      for _ in 0..<pick(1, 1, 2) { try await toggle(.pods, pod) }
+    }
+  }
+
+  // MARK: Volumes
+
+  private func useClaim() async throws {
+    let className: String = pick("local", "disks")
+    var claim: Value = Manifest.claim(className, className: className)
+    if oneIn(10) { claim["spec"]["volumeName"] = "static" }
+    if className == "local", oneIn(10) {
+      claim["spec"]["dataSource"] = ["kind": "PersistentVolumeClaim", "name": "disks"]
+    }
+    guard let found = find(.volumeClaims, claim), oneIn(3) else {
+      _ = try? await client.create(.volumeClaims, namespace: namespace, claim)
+      var spec: Value = Manifest.podSpec(ends: oneIn(2), mounts: true)
+      spec["volumes"] = [["name": "data", "persistentVolumeClaim": ["claimName": Value(className)]]]
+      var pod: Value = Manifest.object(className, spec)
+      pod["metadata"]["name"] = Value("\(className)-\(pick(1, 2))")
+      return try await toggle(.pods, pod)
+    }
+    try await client.delete(.volumeClaims, namespace: namespace, name: found.name)
+    try await world.sleep(for: .seconds(1))
+    await evict(state.pods.filter { $0.app == className && $0.namespace == namespace })
+    // The deletion was a mistake: an operator tries to rescue the volume.
+    guard let volume = found.spec["volumeName"].string, oneIn(2) else { return }
+    for _ in 0..<3_000 where state.find("PersistentVolume", named: volume)?.status["phase"] == "Bound" {
+      try await world.sleep(for: .milliseconds(10))
+    }
+    try await client.patch(.volumes, name: volume, .merge, ["spec": ["persistentVolumeReclaimPolicy": "Retain"]])
+  }
+
+  // MARK: Custom resources
+
+  /// An owner gets a dependent of another kind, and may be deleted right after.
+  private func buildFamily() async throws {
+    func manifest(_ type: ResourceType) -> Value {
+      type == .configMaps ? Manifest.object("family") : Manifest.widget("family")
+    }
+    let types: [ResourceType] = [.configMaps, Manifest.widgets].shuffled(using: &world.dice)
+    _ = try? await client.create(types[0], namespace: namespace, manifest(types[0]))
+    guard let owner = find(types[0], manifest(types[0])), !owner.isBeingDeleted else { return }
+    var dependent: Value = manifest(types[1])
+    dependent["metadata"]["name"] = Value("child-\(world.uptime.clockText)")
+    dependent["metadata"]["ownerReferences"] = [OwnerReference(controller: owner.object).value]
+    try await client.create(types[1], namespace: namespace, dependent)
+    try await toggle(types[0], manifest(types[0]))
+  }
+
+  /// Writes that are not idempotent.
+  private func writeJournal() async {
+    let namespace: String = Manifest.namespaces[0]
+    await requests.track { entry in
+      let append: Value = [["op": "add", "path": "/spec/entries/-", "value": entry]]
+      try await client.patch(Manifest.widgets, namespace: namespace, name: "journal", .json, append)
+    }
+    await requests.track { entry in
+      guard var journal = state.find("Widget", namespace, named: "journal")?.object else { return }
+      journal["spec"]["entries"].append(entry)
+      try await client.update(Manifest.widgets, journal)
+    }
+    await requests.track { entry in
+      var page: Value = Manifest.widget("journal")
+      (page["metadata"]["name"], page["metadata"]["generateName"], page["spec"]["entries"]) = (nil, "journal-", [entry])
+      try await client.create(Manifest.widgets, namespace: namespace, page)
+    }
+  }
+
+  /// Undoes what keeps a cluster from coming to rest.
+  func finishWork() async throws {
+    for node in state.all("Node") where node.spec["unschedulable"] == true {
+      try await client.patch(.nodes, name: node.name, .merge, ["spec": ["unschedulable": false]])
+    }
+    for cron in state.all("CronJob") where cron.spec["suspend"] != true {
+      try await client.patch(.cronJobs, namespace: cron.namespace, name: cron.name, .merge, ["spec": ["suspend": true]])
+    }
+  }
+}
