@@ -40,7 +40,9 @@ struct CronJobController: Sendable {
     // An old status would start a Job again that has run and is gone.
     if plan.create != nil, try await !context.isCurrent(cron, .cronJobs) { return }
     for event in plan.events { note(object, event, context) }
-    try await delete(plan.replace, among: jobs, of: object, key, context)
+    // Until the status has the newest time, only its Job shows that it has run. Earlier Jobs may fill a quota.
+    let (early, late): ([String], [String]) = plan.create == nil ? ([], plan.delete) : (plan.delete + plan.replace, [])
+    try await delete(early, among: jobs, of: object, key, context)
     if let job = plan.create {
       let name = AnyObjectView(job).name
       do {
@@ -71,8 +73,7 @@ struct CronJobController: Sendable {
       updated["status"] = plan.status
       try await context.client.update(.cronJobs, updated, subresource: "status")
     }
-    // Last: until the status has its time, only the Job itself shows that it has run.
-    try await delete(plan.delete, among: jobs, of: object, key, context)
+    try await delete(late, among: jobs, of: object, key, context)
   }
 
   private static func delete(
