@@ -35,6 +35,14 @@
     case staleRollout = "stale-rollout"
     /// A budget counts an evicted pod again after two minutes, because the cache still shows it.
     case forgottenEviction = "forgotten-eviction"
+    /// A controller waits for the event of an object that came and went between two lists.
+    case unseenCreation = "unseen-creation"
+    /// A restarted server resumes an older watch of a custom resource, and skips the changes before its start.
+    case gapAfterRestart = "gap-after-restart"
+    /// A volume is used again while the deletion of its attachment may still arrive.
+    case lateDetach = "late-detach"
+    /// The first attempt of a creation arrives after its retry, and after the object's deletion.
+    case lateCreation = "late-creation"
 
     // MARK: Kinds of faults known from Kubernetes and its operators
 
@@ -66,14 +74,6 @@
     case unclaimedAddress = "unclaimed-address"
     /// A controller writes a new time into a status that has not changed.
     case statusHotLoop = "status-hot-loop"
-    /// A controller waits for the event of an object that came and went between two lists.
-    case unseenCreation = "unseen-creation"
-    /// A restarted server resumes an older watch of a custom resource, and skips the changes before its start.
-    case gapAfterRestart = "gap-after-restart"
-    /// A volume is used again while the deletion of its attachment may still arrive.
-    case lateDetach = "late-detach"
-    /// The first attempt of a creation arrives after its retry, and after the object's deletion.
-    case lateCreation = "late-creation"
 
     // Written only before any task runs.
     private nonisolated(unsafe) static var planted: [PlantedClusterBug] = []
