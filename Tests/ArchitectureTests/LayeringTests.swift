@@ -7,7 +7,7 @@ import Testing
 @Suite struct LayeringTests {
   /// The system's own modules.
   static let system: Set<String> = [
-    "Dispatch", "Foundation", "FoundationEssentials", "Glibc", "Synchronization",
+    "Dispatch", "Foundation", "FoundationEssentials", "Glibc", "Synchronization", "_Concurrency",
   ]
 
   /// What every member must come to the same answer with: no I/O, no clock, no concurrency, nothing that differs
