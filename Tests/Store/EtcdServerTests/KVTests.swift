@@ -91,6 +91,34 @@ import Testing
     }
   }
 
+  @Test("A member that is behind catches up before it calls a revision future", arguments: ["range", "txn", "hash"])
+  func futureRevision(kind: String) async throws {
+    try await World.with { world, client in
+      @Sendable func read(at revision: Int64) async throws -> Int64 {
+        var range = Etcdserverpb_RangeRequest()
+        (range.key, range.revision, range.serializable) = (.init("a".utf8), revision, true)
+        var (operation, txn, hash) = (Etcdserverpb_RequestOp(), Etcdserverpb_TxnRequest(), Etcdserverpb_HashKVRequest())
+        operation.requestRange = range
+        (txn.success, hash.revision) = ([operation], revision)
+        return switch kind {
+        case "range": (try await client.call("KV/Range", range) as Etcdserverpb_RangeResponse).header.revision
+        case "txn": (try await client.call("KV/Txn", txn) as Etcdserverpb_TxnResponse).header.revision
+        default: (try await client.call("Maintenance/HashKV", hash) as Etcdserverpb_HashKVResponse).header.revision
+        }
+      }
+      world.front.holdReads()
+      async let answer = read(at: 2)
+      while world.front.heldReads == 0 { try await Task.sleep(for: .milliseconds(5)) }
+      try await client.put("a", "1")
+      world.front.releaseReads()
+      #expect(try await answer == 2)
+
+      // Without a quorum the member's own state decides, after the timeout.
+      if kind == "range" { world.front.holdReads() }
+      await #expect(throws: GRPCStatus(.outOfRange, EtcdError.futureRevision.text)) { try await read(at: 3) }
+    }
+  }
+
   @Test("Compaction takes the past away, and says so as etcd does")
   func compaction() async throws {
     try await World.with { _, client in

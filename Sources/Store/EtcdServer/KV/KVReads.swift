@@ -14,6 +14,7 @@ final class KVReads {
   private let eventLoop: any EventLoop
   private let front: any ReplicaFront
   private let sink: LoopSink
+  private let replica: ReplicaRequests
   private let responder: Responder
   private let pacer: SendPacer
   private let tick: EventLoopTick
@@ -40,6 +41,7 @@ final class KVReads {
     eventLoop = context.eventLoop
     front = context.front
     sink = context.sink
+    replica = context.replica
     responder = context.responder
     pacer = context.pacer
     tick = context.tick
@@ -50,11 +52,26 @@ final class KVReads {
   // MARK: Serializable reads
 
   func readSerializable(_ request: RangeRequest, for call: Call, _ caller: Caller) {
-    answer(request, call, caller, from: currentView(for: call), front.term)
+    let view: StoreView = currentView(for: call)
+    if request.revision > view.revision.rawValue { return readAfterCatchingUp(request.encoded(), call, caller) }
+    answer(request, call, caller, from: view, front.term)
   }
 
   func readSerializable(_ request: TxnRequest, for call: Call, _ caller: Caller) {
-    answer(request, call, caller, from: currentView(for: call), front.term)
+    let view: StoreView = currentView(for: call)
+    if request.reads(after: view.revision) { return readAfterCatchingUp(request.encoded(), call, caller) }
+    answer(request, call, caller, from: view, front.term)
+  }
+
+  private func readAfterCatchingUp(_ request: [UInt8], _ call: Call, _ caller: Caller) {
+    var group = ReadGroup()
+    request.withUnsafeBytes { group.append(call, $0, caller) }
+    replica.catchUp { [self] in
+      recordSerializableReads()
+      let start: Instant = .now
+      answer(group, from: front.view, front.term)
+      recordDurations(since: group.begun, readSince: start)
+    }
   }
 
   private func currentView(for call: Call) -> StoreView {
@@ -197,5 +214,19 @@ final class KVReads {
     responder.metrics.requestTimes.record(
       answered, waiting: now.nanoseconds(since: begun), reading: now.nanoseconds(since: start))
     answered = ReadTally()
+  }
+}
+
+extension TxnRequest {
+  /// Whether a range in any branch names a later revision.
+  fileprivate func reads(after revision: Revision) -> Bool {
+    func isLater(_ operation: RequestOp) -> Bool {
+      switch operation.request {
+      case .range(let range): range.revision > revision.rawValue
+      case .txn(let inner): inner.reads(after: revision)
+      default: false
+      }
+    }
+    return success.contains(where: isLater) || failure.contains(where: isLater)
   }
 }

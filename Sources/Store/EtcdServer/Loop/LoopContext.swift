@@ -37,7 +37,8 @@ struct LoopContext {
     pacer = SendPacer(eventLoop: eventLoop, memory: memory)
     tick = EventLoopTick(eventLoop: eventLoop)
     proposals = ProposalBatcher(front: front, sink: sink, responder: responder, tick: tick)
-    replica = ReplicaRequests(front: front, sink: sink, responder: responder)
+    replica = ReplicaRequests(
+      eventLoop: eventLoop, front: front, sink: sink, responder: responder, electionTimeout: settings.electionTimeout)
     authenticator = Authenticator(front: front, settings: settings, responder: responder, replica: replica)
     longWork = LongWork(eventLoop: eventLoop)
     backgroundJobs = BackgroundJobs(eventLoop: eventLoop)

@@ -1,5 +1,6 @@
 import HTTP2
 import MVCC
+import NIOCore
 import Primitives
 import Replica
 
@@ -11,12 +12,19 @@ final class ReplicaRequests {
   /// Calls a method of `ReplicaFront` with this token and sink.
   typealias Send = (_ token: UInt64, _ sink: any ReplySink) -> Void
 
+  private let eventLoop: any EventLoop
+  private let catchUpTimeout: Duration
   private let front: any ReplicaFront
   private let sink: LoopSink
   private let responder: Responder
   private var pending = PendingReplies<(Reply.Outcome) -> Void>(for: .replicaRequests)
 
-  init(front: any ReplicaFront, sink: LoopSink, responder: Responder) {
+  init(
+    eventLoop: any EventLoop, front: any ReplicaFront, sink: LoopSink, responder: Responder, electionTimeout: Duration
+  ) {
+    self.eventLoop = eventLoop
+    // Enough for a change of leader.
+    catchUpTimeout = electionTimeout * 2
     self.front = front
     self.sink = sink
     self.responder = responder
@@ -39,6 +47,22 @@ final class ReplicaRequests {
   func linearizableRead(for call: Call, then: @escaping (StoreView, Term) -> Void) {
     request(for: call, front.requestRead) { outcome in
       if case .readable(let view, let term) = outcome { then(view, term) }
+    }
+  }
+
+  /// Runs `then` once the published view holds every write acknowledged so far, or after a timeout.
+  ///
+  /// For a call that needs no quorum and names a revision that this member lacks. Its client may have that revision
+  /// from another member.
+  func catchUp(then: @escaping () -> Void) {
+    var waiting: (() -> Void)? = then
+    let timeout = eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(catchUpTimeout)) { [responder] in
+      waiting.take()?()
+      responder.flush()
+    }
+    request(front.requestRead) { _ in
+      timeout.cancel()
+      waiting.take()?()
     }
   }
 

@@ -35,7 +35,12 @@ final class MaintenanceService {
     case .hash: try KeySpaceHash(context, fileReads, call, revision: 0).run()
     case .hashKV:
       let request = try Etcdserverpb_HashKVRequest(serializedBytes: bytes)
-      try KeySpaceHash(context, fileReads, call, revision: request.revision).run()
+      let hash = { [self] in try KeySpaceHash(context, fileReads, call, revision: request.revision).run() }
+      guard request.revision > front.view.revision.rawValue else { return try hash() }
+      context.replica.catchUp { [responder] in
+        guard call.isOpen else { return }
+        do { try hash() } catch { responder.fail(call, GRPCStatus(error as? ApplyError ?? .futureRevision)) }
+      }
     case .snapshot:
       context.replica.request(for: call, front.exportSnapshot) { [unowned self] outcome in
         if case .exported(let export) = outcome { SnapshotTransfer(context, call, export).run() }
