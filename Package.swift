@@ -266,6 +266,9 @@ let package = Package(
       path: "Sources/Orchestrator/API/KubeKinds",
       swiftSettings: fast + optimized),
     .target(
+      name: "ClusterSettings", dependencies: ["Primitives", crypto], path: "Sources/Orchestrator/API/ClusterSettings",
+      swiftSettings: strict + staysOnExecutor + seldom),
+    .target(
       name: "KubeClient",
       dependencies: [
         "HostEnvironment", "KubeAPI", "KubeYAML", "EventLoops", "HTTP1Client", "Prometheus", "TextFiles", "Linux",
@@ -280,7 +283,7 @@ let package = Package(
       name: "APIServer",
       dependencies: [
         "HostEnvironment", "Primitives", "KubeAPI", "KubeYAML", "PKI", "HTTP1Client", "EtcdTransport", "HTTPServer",
-        "Compression",
+        "ClusterSettings", "Compression",
         "Prometheus", "IngressRules", "CWebPage", "EtcdWire", "Scheduler", "SPDY", "EventLoops", "CLZ4", "TextFiles",
         "KubeKinds", "Linux", "Reachability", "ZoneInfo", "CEL", "KubeClient", certificates, asn1, crypto, cryptoExtras,
         nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS, logging,
@@ -370,7 +373,7 @@ let package = Package(
       dependencies: [
         "APIServer", "ClusterPlan", "Diagnostics", "EtcdMessages", "EtcdProto", "EtcdTransport", "HTTP1Client",
         "KubeAPI", "KubeClient", "Linux", "NodeAgent", "PKI", "Primitives", "TextFiles", "ClusterDNS", "NodeNetwork",
-        crypto, logging, protobuf, certificates, asn1,
+        "ClusterSettings", arguments, crypto, logging, protobuf, certificates, asn1,
       ],
       path: "Sources/Cluster/Machines", swiftSettings: strict + seldom),
     .target(
@@ -378,7 +381,7 @@ let package = Package(
       dependencies: [
         "APIServer", "CLinux", "ClusterPlan", "Controllers", "Diagnostics", "HTTP1Client", "Images", "KubeAPI",
         "KubeClient", "Linux", "Machines", "Netfilter", "NodeAgent", "Primitives", "Replica", "StoreMember", "PKI",
-        "ReverseProxy", "NodeNetwork", logging,
+        "ReverseProxy", "NodeNetwork", "ClusterSettings", logging,
       ],
       path: "Sources/Cluster/Supervisor", swiftSettings: strict + seldom),
     .target(
@@ -605,7 +608,7 @@ let package = Package(
       name: "APIServerTests",
       dependencies: [
         "HostEnvironment", "Primitives", "KubeAPI", "APIServer", "EtcdTransport", "HTTP1Client", "HTTPServer",
-        "KubeClient", "Controllers",
+        "ClusterSettings", "ClusterPlan", "Machines", "KubeClient", "Controllers",
         "Manifests", "Prometheus", "Scheduler", "TestKit", "PKI", "KubeKinds", crypto, nioHTTP1, nioPosix, logging,
         nioCore,
       ],
@@ -669,7 +672,8 @@ let package = Package(
     .testTarget(
       name: "CommandLineTests",
       dependencies: [
-        "Diagnostics", "StoreCommands", "StoreMember", "TestKit", "ClusterCommands", "Machines", arguments,
+        "Diagnostics", "StoreCommands", "StoreMember", "TestKit", "ClusterCommands", "Machines", "OrchestratorCommands",
+        arguments,
       ],
       path: "Tests/Commands/CommandLineTests", swiftSettings: strict),
     // Real members under faults; `Scripts/find-bugs/fault-run`, and for a minute `ConformanceTests`.

@@ -1,44 +1,60 @@
 import ClusterPlan
+import EtcdTransport
+import Glibc
 import Linux
 import Primitives
 
-/// The flags of `martlet up`, checked.
+/// The flags of `martlet up`, checked, and the values that are parsed from them.
 public struct UpOptions: Sendable {
   public static let mostNodes = 64
 
+  public let flags: MachineFlags
   /// Absolute, so that it means the same to every part.
   public let directory: String
   /// `--node-ip` and `--node-external-ip`: at most one of each family.
-  public var addresses: [IPAddress] = []
+  public let addresses: [IPAddress]
   public var externalAddresses: [IPAddress] = []
   /// Without `--extra-config`; see ``rangePlan(isWorker:)``.
-  public var ranges: RangePlan = RangePlan()
-  public var storePorts: [Int] = []
+  public let ranges: RangePlan
+  public let storePorts: [Int]
   /// The store, where it isn't this cluster's.
-  public var foreignStore: String?
-  /// Whether the store trusts everybody who reaches the loopback.
-  public var opensStore: Bool = false
-  public var exposesMetrics: Bool = false
+  public let foreignStore: String?
   /// The user who ran `sudo martlet up`.
-  public var sudoUser: UInt32?
+  public let sudoUser: UInt32?
   /// One for each API server.
-  public var apiPorts: [Int] = []
-  public var nodePort: Int = 0
+  public let apiPorts: [Int]
+  public let nodePort: Int
   /// 0 without nodes.
-  public var nodeCount: Int = 0
-  public var nodeName: String?
-  public var isolatesNetwork: Bool = false
-  public var keepsPods: Bool = false
-  public var runsIngress: Bool = false
+  public let nodeCount: Int
+  public let nodeName: String?
   /// The flags of `martlet snapshot schedule`; nil for no snapshots.
   public var snapshotFlags: [String]?
-  public var images: [String] = []
   /// More flags for the processes, by part.
   public var extra: [String: [String]] = [:]
   public var join: JoinRequest?
 
-  /// Options that run nothing.
-  public init(directory: String) { self.directory = directory }
+  public init(_ flags: MachineFlags) throws {
+    (self.flags, directory) = (flags, NodeFiles.absolute(flags.dataDir))
+    addresses = try Self.addresses(flags.advertiseAddress, "--advertise-address")
+    ranges = try RangePlan(pods: flags.clusterCidr, services: flags.serviceCidr)
+    foreignStore = try flags.storeEndpoints.map(Self.checkedEndpoints)
+    storePorts = foreignStore != nil ? [] : try Self.ports(flags.storePorts, "--store-ports", most: 65_534)
+    sudoUser = geteuid() == 0 ? getenv("SUDO_UID").flatMap { UInt32(String(cString: $0)) } : nil
+    apiPorts = try Self.ports(flags.apiPort, "--api-port", most: 65_535)
+    nodePort = try Self.ports("\(flags.nodePort)", "--node-port", most: 65_535)[0]
+    let all = storePorts.flatMap { [$0, $0 + 1] } + apiPorts + [nodePort]
+    guard Set(all).count == all.count else {
+      throw UsageFailure("the ports overlap: each store port also uses the next port for peers")
+    }
+    guard (1...Self.mostNodes).contains(flags.nodes) else {
+      throw UsageFailure("--nodes must be a number from 1 to \(Self.mostNodes), not \(flags.nodes)")
+    }
+    nodeCount = flags.noNode ? 0 : flags.nodes
+    nodeName = flags.nodeName?.lowercased()
+    if let nodeName, nodeName.isEmpty || !nodeName.allSatisfy(Self.nameLetters.contains) {
+      throw UsageFailure("--node-name may contain only letters, digits, '-' and '.', not '\(nodeName)'")
+    }
+  }
 
   /// Whether the user gave a part this flag.
   public func overrides(_ flag: String, of part: String) -> Bool {
@@ -77,5 +93,40 @@ public struct UpOptions: Sendable {
     plan.serviceOverride = services.flatMap { CIDR(pool: $0) }
     for flag in ClusterNetwork.agentFlags.keys { plan.agent[flag] = value(of: "--" + flag, for: "node") }
     return plan
+  }
+
+  // MARK: Parsing
+
+  /// Reads one address, or one of each family.
+  public static func addresses(_ text: String?, _ flag: String) throws -> [IPAddress] {
+    guard let text else { return [] }
+    let words = text.split(separator: ",", omittingEmptySubsequences: false)
+    // The parts' own loopback is 127.0.0.1, and a link-local IPv6 address would need a zone.
+    let found = words.compactMap { IPAddress($0) }
+      .filter { $0.number != 0 && !($0.isV6 && ($0.isLoopback || $0.isLinkLocal)) }
+    guard Set(found.map(\.isV6)).count == words.count else {
+      throw UsageFailure(
+        "\(flag) must be an IPv4 address such as 10.0.0.1, a routable IPv6 address, or one of each, not '\(text)'")
+    }
+    return found
+  }
+
+  private static let nameLetters = Set("abcdefghijklmnopqrstuvwxyz0123456789-.")
+
+  private static func ports(_ list: String, _ flag: String, most: Int) throws -> [Int] {
+    try list.split(separator: ",", omittingEmptySubsequences: false).map { text in
+      guard let port = Int(text), (1...most).contains(port) else {
+        throw UsageFailure("\(flag): '\(text)' is not a port from 1 to \(most)")
+      }
+      return port
+    }
+  }
+
+  private static func checkedEndpoints(_ list: String) throws -> String {
+    for url in list.split(separator: ",", omittingEmptySubsequences: false)
+    where StoreClient.Endpoint(String(url)) == nil {
+      throw UsageFailure("--store-endpoints: '\(url)' is not a URL such as http://127.0.0.1:2379")
+    }
+    return list
   }
 }

@@ -46,7 +46,7 @@ extension ClusterShape {
   }
 
   private func storeMetrics(_ member: Member) -> [String] {
-    guard options.exposesMetrics, member.name == members.first?.name else { return [] }
+    guard options.flags.exposeMetrics, member.name == members.first?.name else { return [] }
     return ["--listen-metrics-urls", "http://\(address.urlHost):2381"]
   }
 
@@ -58,7 +58,7 @@ extension ClusterShape {
 
   /// The API server's keys are its objects, and the one by which API servers take turns to compact.
   private var storeProtection: [String] {
-    if options.opensStore { return [] }
+    if options.flags.openStore { return [] }
     return ["--protected-prefixes", "/registry/,compact_rev_key"]
       + (options.sudoUser.map { ["--trusted-uids", "\($0)"] } ?? [])
   }
@@ -69,7 +69,7 @@ extension ClusterShape {
       "--secure-port", "\(apiPorts[index])", "--service-cluster-ip-range", network.services.flagValue,
       "--follow-cluster-access",
     ]
-    if !options.opensStore, options.foreignStore == nil { arguments.append("--etcd-verify-listener") }
+    if !options.flags.openStore, options.foreignStore == nil { arguments.append("--etcd-verify-listener") }
     if isReachable {
       arguments += ["--bind-address", network.hasV6 ? "::" : "0.0.0.0"]
       arguments += ["--advertise-address", "\(externalAPIAddress ?? address)"]
@@ -126,7 +126,7 @@ extension ClusterShape {
   func proxyArguments(_ node: Node) -> [String] {
     // A node in a namespace has none of the machine's ports.
     let reserved = node.slot == nil ? ownPorts : [options.nodePort]
-    let metrics = options.exposesMetrics ? ["--metrics-bind-address", "\(node.address):10249"] : []
+    let metrics = options.flags.exposeMetrics ? ["--metrics-bind-address", "\(node.address):10249"] : []
     return ["proxy"] + clientFlags(node) + metrics
       + ["--cluster-cidr", network.pods.flagValue, "--reserved-ports", Self.list(reserved)]
   }
@@ -146,7 +146,7 @@ extension ClusterShape {
 
   private func controlPlaneFlags(_ index: Int) -> [String] {
     // The first ones have the ports that are known.
-    let exposed = options.exposesMetrics ? ["--bind-address", "\(address)"] : []
+    let exposed = options.flags.exposeMetrics ? ["--bind-address", "\(address)"] : []
     return serverFlags(host: "127.0.0.1", first: index) + (index > 0 ? ["--metrics-bind-address", ""] : exposed)
   }
 

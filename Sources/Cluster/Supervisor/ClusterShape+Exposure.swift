@@ -14,7 +14,7 @@ extension ClusterShape {
   var exposures: [Exposure] { apiExposures + storeExposures + nodeExposures + metricsExposures }
 
   private var metricsExposures: [Exposure] {
-    guard options.exposesMetrics else { return [] }
+    guard options.flags.exposeMetrics else { return [] }
     let open: [Int] = (members.isEmpty ? [] : [2_381]) + (nodes.contains { $0.slot == nil } ? [10_249] : [])
     let guarded: [Int] = apiPorts.isEmpty ? [] : [10_257, 10_259]
     return [(open, "anyone"), (guarded, "tokens")].filter { !$0.0.isEmpty }.map { ports, admitted in
@@ -36,7 +36,7 @@ extension ClusterShape {
     }
     let local = members.flatMap { sharesStore ? [$0.clientPort] : [$0.clientPort, $0.peerPort] }
     let admitted =
-      options.opensStore
+      options.flags.openStore
       ? "every local user and hostNetwork pod, to all Secrets too (--open-store)"
       : "you and root, outside pods; others: status, keys outside /registry (--open-store: all)"
     var exposures = [Exposure(part: "store", place: Self.place("127.0.0.1", local), admitted: admitted)]
@@ -61,7 +61,7 @@ extension ClusterShape {
     }
     let health = extra("--healthz-bind-address", of: "proxy") ?? Self.place(everywhere, [10_256])
     if !health.isEmpty { exposures.append(Exposure(part: "proxy health", place: health, admitted: "anyone")) }
-    if options.runsIngress {
+    if !options.flags.noIngress {
       let ports = [("--http-port", 80), ("--https-port", 443)].map { flag, usual in
         extra(flag, of: "ingress").flatMap { Int($0) } ?? usual
       }.filter { $0 != 0 }

@@ -28,7 +28,7 @@ public final class MachineSupervisor {
     // The parts and the shims inherit it, so the kernel kills pods first, even Guaranteed ones (-997). It needs
     // CAP_SYS_RESOURCE, without which no pod gets a score below this process's either.
     try? Descriptor(opening: "/proc/self/oom_score_adj", O_WRONLY).writeAll(Array("-999".utf8))
-    var plan = SupervisorPlan(keepsPods: options.keepsPods && options.nodeCount > 0, hasPods: runDirectory.exists)
+    var plan = SupervisorPlan(keepsPods: options.flags.keepPods && options.nodeCount > 0, hasPods: runDirectory.exists)
     // The parts of a supervisor that was killed are on their way out.
     RunDirectory.end(runDirectory.processes().filter { !PartName.isLasting($0.name) }, patience: .seconds(2))
     var request = options.join
@@ -173,7 +173,7 @@ public final class MachineSupervisor {
 
   /// Two nodes can't share a network namespace: they would have one table of rules, and want the same ports.
   private func decideIsolation() -> Bool {
-    guard options.nodeCount > 0, !options.isolatesNetwork else { return true }
+    guard options.nodeCount > 0, !options.flags.isolateNetwork else { return true }
     // The holder of a namespace tells that pods run there; after a restart of the machine there is none.
     let former = runDirectory.nodes.first
     let holder = former.map { PartName.of("network", node: $0.name) }

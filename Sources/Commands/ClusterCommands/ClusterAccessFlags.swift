@@ -16,9 +16,7 @@ struct ClusterAccessFlags: ParsableArguments {
 
   /// For this machine's API servers, which publish them.
   func arguments(isWorker: Bool) throws -> [String] {
-    var given = flags.given
-    given["service-account-signing-algorithm"] = serviceAccountSigningAlgorithm.map { [$0] }
-    if !unsetAccess.isEmpty { given["unset-access"] = unsetAccess }
+    let given: AccessOptions.Flags = flags.given.merging(self.given) { $1 }
     guard let first = given.keys.min() else { return [] }
     if isWorker { throw UsageFailure("--\(first) has no effect on a worker: give it on a control-plane machine") }
     do { try AccessOptions.check(shared: given) } catch { throw UsageFailure("\(error)") }

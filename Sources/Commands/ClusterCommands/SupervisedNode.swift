@@ -1,14 +1,11 @@
 import Machines
+import OrchestratorCommands
 
 /// `martlet node --join … --supervise`, which is `martlet up --join …` with the flags of `martlet node`.
 enum SupervisedNode {
-  /// Flags with a value that `martlet up` takes, and its names for them.
-  private static let valued: [String: String] = [
-    "--join": "--join", "--token": "--token", "--ca-cert-hash": "--ca-cert-hash", "--data-dir": "--data-dir",
-    "--node-name": "--node-name", "--address": "--advertise-address", "--advertise-address": "--advertise-address",
-    "--preload-image": "--preload-image", "--extra-config": "--extra-config", "--token-file": "--token-file",
-    "--logging-format": "--logging-format", "--log-format": "--logging-format", "--node-ip": "--advertise-address",
-    "--cluster-cidr": "--cluster-cidr", "--node-external-ip": "--node-external-ip",
+  /// Other names of flags of `martlet up`.
+  private static let aliases: [String: String] = [
+    "address": "advertise-address", "node-ip": "advertise-address", "log-format": "logging-format",
   ]
 
   /// Returns other command lines as they are.
@@ -23,17 +20,18 @@ enum SupervisedNode {
     // Later flags replace earlier ones. As with the agent alone, SIGTERM leaves the pods running.
     var arguments = ["up", "--data-dir", DataDirectory.localNode]
     if !words.contains("--stop-pods-on-exit") { arguments.append("--keep-pods") }
-    var rest = words[...]
+    var takesValue: [String: Bool] = UpCommand.declaredFlags
+    // The agent's flag overrides the cluster's range, which `martlet up` would refuse.
+    takesValue["service-cidr"] = nil
+    var rest = words.filter { !["--keep-pods", "--stop-pods-on-exit"].contains($0) }[...]
     while let word = rest.popFirst() {
-      let name = String(word.prefix { $0 != "=" })
-      if let own = valued[name] {
-        arguments.append(own + word.dropFirst(name.count))
-        if name == word, let value = rest.popFirst() { arguments.append(value) }
-      } else if ["--service", "--no-ingress", "--no-proxy", "--no-network-policy", "--expose-metrics"].contains(word) {
-        arguments.append(word)
-      } else if !["--keep-pods", "--stop-pods-on-exit"].contains(word) {
+      let name = word.hasPrefix("--") ? String(word.dropFirst(2).prefix { $0 != "=" }) : ""
+      guard case let own = aliases[name] ?? name, let hasValue = takesValue[own] else {
         arguments += ["--node-argument", word]
+        continue
       }
+      arguments.append("--" + own + word.dropFirst(name.count + 2))
+      if hasValue, !word.contains("="), let value = rest.popFirst() { arguments.append(value) }
     }
     return arguments
   }

@@ -31,80 +31,7 @@ struct UpCommand: AsyncParsableCommand {
         martlet down --purge
       """)
 
-  @Option(help: "Directory of the cluster's data, logs, certificates and kubeconfig.")
-  var dataDir = DataDirectory.local
-
-  @Option(
-    name: [.long, .customLong("node-ip")],
-    help: "Address advertised to other machines, or one of each family (default: the last one, or the default route's)."
-  )
-  var advertiseAddress: String?
-
-  @Option(help: "Pod range of a new cluster; one of each family for dual stack (default: 10.244.0.0/16 if free).")
-  var clusterCidr: String?
-
-  @Option(help: "Service range of a new cluster; one of each family for dual stack (default: 10.96.0.0/12 if free).")
-  var serviceCidr: String?
-
-  @Option(
-    help: ArgumentHelp(
-      "More names or addresses for the API server's certificate, separated by commas. May be repeated.",
-      valueName: "host"))
-  var tlsSan: [String] = []
-
-  @Option(help: "Client ports of the store's members; each also uses the next port for peer traffic.")
-  var storePorts = "2379,22379,32379"
-
-  @Option(
-    help: ArgumentHelp(
-      "URLs of an external store, separated by commas; no local member is started.", valueName: "urls"))
-  var storeEndpoints: String?
-
-  @Option(
-    help: """
-      Port of the API server. With several, separated by commas, each gets an API server, a scheduler and a controller \
-      process; one surviving set is enough.
-      """)
-  var apiPort = "6443"
-
-  @Option(help: "Port of each node's kubelet API (logs, exec), on the node's address.")
-  var nodePort = 10250
-
-  @Option(help: "Number of nodes. All but the first run in network namespaces reachable only from this machine.")
-  var nodes = 1
-
-  @Option(help: "Name of the node (default: the machine's host name); several are called NAME-1, NAME-2, ...")
-  var nodeName: String?
-
-  @Flag(help: "Run no node: store and control plane only. Needs neither root nor crun.")
-  var noNode = false
-
-  @Flag(help: "Run no Ingress controller on this machine: ports 80 and 443 stay free.")
-  var noIngress = false
-
-  @Flag(help: "Route no Services on this machine: kube-proxy or a CNI plugin does.")
-  var noProxy: Bool = false
-
-  @Flag(help: "Enforce no network policies on this machine: a CNI plugin does.")
-  var noNetworkPolicy: Bool = false
-
-  @Flag(help: "Serve the metrics of store, scheduler, controllers and proxy on the advertised address.")
-  var exposeMetrics: Bool = false
-
-  @Flag(help: "Give the first node a network namespace too, so that it uses none of this machine's ports.")
-  var isolateNetwork = false
-
-  @Flag(help: "Keep pods, their routes, DNS and Ingress running after SIGTERM. The next start adopts them.")
-  var keepPods = false
-
-  @Flag(help: "Let every local user and hostNetwork pod read and write the whole store, Secrets included.")
-  var openStore: Bool = false
-
-  @Flag(help: "Run this command as the systemd service 'martlet', now and at boot.")
-  var service = false
-
-  @Option(help: "OCI image layout to import for the node before it starts. May be repeated.")
-  var preloadImage: [String] = []
+  @OptionGroup var machine: MachineFlags
 
   @Option(
     help: ArgumentHelp(
@@ -128,7 +55,7 @@ struct UpCommand: AsyncParsableCommand {
     JoinCredential.hideInThisProcess()
     let options = try UpOptions(self)
     if let name = options.nodeName, options.nodeCount > 0 { try NodeName.check(name, origin: "--node-name") }
-    if service {
+    if machine.service {
       return try await SystemService.install(arguments: Array(CommandLine.arguments.dropFirst()), join: options.join)
     }
     try Preflight.checkMachine(options)

@@ -1,4 +1,3 @@
-import APIServer
 import ArgumentParser
 
 /// Sign-in, webhooks and service account tokens, by kube-apiserver's flags. `martlet apiserver` takes them for itself,
@@ -104,17 +103,4 @@ public struct AccessFlags: ParsableArguments {
   var serviceAccountJwksUri: String?
 
   public init() {}
-
-  /// The flags that were given. They are found by reflection, so that a new one can't be forgotten here.
-  public var given: AccessOptions.Flags {
-    var flags: AccessOptions.Flags = [:]
-    for (label, option) in Mirror(reflecting: self).children {
-      let single = (option as? Option<String?>)?.wrappedValue.map { [$0] }
-      guard let label, let values = single ?? (option as? Option<[String]>)?.wrappedValue, !values.isEmpty else {
-        continue
-      }
-      flags[label.dropFirst().map { $0.isUppercase ? "-" + $0.lowercased() : String($0) }.joined()] = values
-    }
-    return flags
-  }
 }

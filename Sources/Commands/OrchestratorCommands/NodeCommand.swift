@@ -33,7 +33,8 @@ struct NodeCommand: AsyncParsableCommand {
           --ca-cert-hash sha256:... --supervise
 
       With --supervise it is 'martlet up --join': service proxy, DNS and Ingress run beside the agent, and are \
-      restarted if they exit. --service, --preload-image and --extra-config are then accepted, too.
+      restarted if they exit. The flags of 'martlet up' are then accepted too, such as --service, \
+      --expose-metrics and --no-ingress.
       """)
 
   @OptionGroup var component: ComponentOptions

@@ -65,13 +65,7 @@ public struct NodeNetworkFlags: ParsableArguments, Sendable {
   /// The same flags for a child process, checked.
   public func arguments() throws -> [String] {
     _ = (try options(), try externalAddresses(), try pluginSettings())
-    let flags: [String?] = [
-      podNetwork.map { "--pod-network=\($0)" }, vxlanPort.map { "--vxlan-port=\($0)" },
-      podMtu.map { "--pod-mtu=\($0)" }, nodeExternalIp.map { "--node-external-ip=\($0)" },
-      pathProbes.map { "--path-probes=\($0)" }, cniConfDir.map { "--cni-conf-dir=\($0)" },
-      cniBinDir.map { "--cni-bin-dir=\($0)" }, cniTimeout.map { "--cni-timeout=\($0)" },
-    ]
-    return flags.compactMap { $0 }
+    return givenArguments
   }
 
   public func externalAddresses() throws -> [IPAddress] {

@@ -72,14 +72,8 @@ public struct RegistrationFlags: ParsableArguments, Sendable {
 
   /// The same flags for a child process, checked.
   public func arguments() throws -> [String] {
-    _ = try registration().reservation.limits(directory: nil)
-    let lists: [String] = labels.map { "--node-labels=\($0)" } + taints.map { "--register-with-taints=\($0)" }
-    let reserved: [String] = system.map { "--system-reserved=\($0)" } + kube.map { "--kube-reserved=\($0)" }
-    let numbers: [String?] = [maxPods.map { "--max-pods=\($0)" }, podMaxPids.map { "--pod-max-pids=\($0)" }]
-    _ = try rootDirectory()
-    let root: [String] = rootDir.map { ["--root-dir=\($0)"] } ?? []
-    let runtime: [String] = try runtimeSocket().map { ["--container-runtime-endpoint=\($0)"] } ?? []
-    return runtime + lists + reserved + numbers.compactMap { $0 } + root
+    _ = (try registration().reservation.limits(directory: nil), try rootDirectory(), try runtimeSocket())
+    return givenArguments
   }
 
   func registration(eviction: EvictionPolicy = EvictionPolicy()) throws -> NodeRegistration {

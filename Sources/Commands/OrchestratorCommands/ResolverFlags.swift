@@ -18,7 +18,7 @@ public struct ResolverFlags: ParsableArguments, Sendable {
   /// The same flags for a child process, checked.
   public func arguments() throws -> [String] {
     _ = try resolver()
-    return (resolvConf.map { ["--resolv-conf=\($0)"] } ?? []) + stubDomain.map { "--stub-domain=\($0)" }
+    return givenArguments
   }
 
   func resolver() throws -> NodeResolver {

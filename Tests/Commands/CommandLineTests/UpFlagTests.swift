@@ -1,5 +1,6 @@
 import ArgumentParser
 import Machines
+import OrchestratorCommands
 import Testing
 
 @testable import ClusterCommands
@@ -24,6 +25,26 @@ import Testing
     let stub = ["--stub-domain", "corp=10.0.0.1"]
     let words = SupervisedNode.normalise(["node", "--supervise", "--max-pods=3"] + stub) { false }
     let options = try UpOptions(UpCommand.parse(Array(words.dropFirst())))
-    #expect(options.extra["node"] == ["--max-pods=3"] + stub && options.extra["dns"] == stub)
+    let passed = ["--stub-domain=corp=10.0.0.1"]
+    #expect(options.extra["node"] == ["--max-pods=3"] + passed && options.extra["dns"] == passed)
+  }
+
+  @Test func aSupervisedNodeTakesTheFlagsOfUpAndOfTheAgent() throws {
+    let line =
+      "node --supervise --expose-metrics --address 10.0.0.1 --port 1 --service-cidr=10.9.0.0/16 --pod-max-pids -1 "
+      + "--path-probes false --node-labels a=b,c=d --node-labels e=f --stop-pods-on-exit"
+    let words = SupervisedNode.normalise(line.split(separator: " ").map(String.init)) { false }
+    let options = try UpOptions(UpCommand.parse(Array(words.dropFirst())))
+    #expect(options.flags.exposeMetrics && !options.flags.keepPods && options.flags.advertiseAddress == "10.0.0.1")
+    #expect(
+      options.extra["node"]?.joined(separator: " ")
+        == "--port 1 --service-cidr=10.9.0.0/16 --node-labels=a=b,c=d --node-labels=e=f --pod-max-pids=-1 "
+        + "--path-probes=false")
+  }
+
+  @Test func everyFlagThatReflectionFindsIsTheParsers() {
+    let help = Set(UpCommand.helpMessage(includeHidden: true).split { $0.isWhitespace || $0 == "," })
+    #expect(UpCommand.declaredFlags.count > 80)
+    #expect(UpCommand.declaredFlags.keys.filter { !help.contains("--\($0)") } == [])
   }
 }

@@ -75,10 +75,11 @@ import Testing
     try record.take(flags("authentication-config=file unset-access=service-accounts"))
     #expect(record.flags.keys.sorted() == ["authentication-config", "authorization-config"])
 
-    let secret = try AccessRecord.secret(tokenKey: ServiceAccountTokens.newKey())
-    let stored = try record.sealed(with: secret)
-    #expect(try AccessRecord.open(stored, with: secret) == record)
-    #expect(throws: ConfigurationError.self) { try AccessRecord.open(stored, with: secret.reversed()) }
+    let setting = try AccessSetting(tokenKey: ServiceAccountTokens.newKey())
+    let stored = try setting.encode(record)
+    #expect(try setting.decode(stored) == record)
+    let stranger = try AccessSetting(tokenKey: ServiceAccountTokens.newKey())
+    #expect(throws: ConfigurationError.self) { try stranger.decode(stored) }
 
     try record.take(flags("unset-access=all"))
     #expect(record == AccessRecord(rsaKey: key))

@@ -105,13 +105,13 @@ struct KeySharingTests {
     #expect(try await writer(of: "unpublished") == "aesgcm:one")
 
     let record = try #require(first.store.keys.sharing?.record)
-    let stored = try #require(try await backend.read(StoreQuery(.key(record.key))).records.first).value
-    #expect(try record.open(stored).configuration.encryptsSecrets)
+    let stored = try #require(try await backend.read(StoreQuery(.key(record.keyBytes))).records.first).value
+    #expect(try record.decode(stored).configuration.encryptsSecrets)
     #expect(!String(decoding: stored, as: UTF8.self).contains("aesgcm"))
     let stranger = TemporaryDirectory()
     let foreign = try KeyRecord(ClusterPKI(directory: stranger.path))
     #expect(foreign.key != record.key)
-    #expect(throws: ConfigurationError.self) { try foreign.open(stored) }
+    #expect(throws: ConfigurationError.self) { try foreign.decode(stored) }
     withExtendedLifetime(stranger) {}
   }
 
@@ -151,7 +151,7 @@ struct KeySharingTests {
   func damagedRecord() async throws {
     let first = try Machine(TemporaryDirectory(), backend)
     try await first.rotate(to: "one")
-    let key = String(decoding: try #require(first.store.keys.sharing?.record.key), as: UTF8.self)
+    let key = try #require(first.store.keys.sharing?.record.key)
     try await backend.set(key, "rubbish")
     let second = try Machine(directory(joining: first.directory), backend)
     let refusal = await #expect(throws: StoreError.self) { try await second.put("s") }

@@ -45,7 +45,7 @@ public final class CertificateRotation {
 
   /// The subcommand that finishes a rotation that has stopped halfway; nil where none has.
   public func unfinished() async throws -> String? {
-    guard let order = try await records.order(isSerializable: true)?.order else { return nil }
+    guard let order = try await records.order(isSerializable: true) else { return nil }
     if RotationPlan.isReplacingCA(order.step, isFinished: order.isFinished) { return "rotate-ca" }
     return order.isFinished ? nil : "rotate"
   }
@@ -55,7 +55,7 @@ public final class CertificateRotation {
     // Refuses an expired CA, and says what to do.
     do { _ = try ClusterPKI(directory: directory) } catch { throw StartFailure(cause: error) }
     try await wait { [self] in
-      stored = try await records.order()?.order
+      stored = try await records.order()
       return []
     }
     // After a restore of the store alone, its order may be older than the files.
@@ -124,7 +124,7 @@ public final class CertificateRotation {
     _ order: inout Order, servers: [String], ownNodes: inout [String]
   ) async throws -> [String] {
     try await save(order)
-    guard try await records.order()?.order.call == order.call else { throw RotationRecords.Conflict() }
+    guard try await records.order()?.call == order.call else { throw RotationRecords.Conflict() }
     let reports = try await records.reports(answering: order)
     ownNodes = reports.flatMap(\.nodes)
     let members = try await membership?.list().members.filter { !$0.isOnLoopback }.map(\.host) ?? []

@@ -1,5 +1,6 @@
 import APIServer
 import ClusterPlan
+import ClusterSettings
 import Crypto
 import Foundation
 import Linux
@@ -89,21 +90,19 @@ public struct RotatingKeys: Codable, Equatable, Sendable {
 
   /// Encrypts the files of the next step for the machines that have this CA key.
   func seal(_ next: RotatingKeys) throws -> Data {
-    try AES.GCM.seal(JSONEncoder().encode(next), using: sealingKey()).combined ?? Data()
+    Data(try ownSeal().encrypt(JSONEncoder().encode(next)))
   }
 
   /// - Throws: where `sealed` was made with another CA key, was changed, or is of an earlier step.
   func open(_ sealed: Data) throws -> RotatingKeys {
-    guard let plain = try? AES.GCM.open(AES.GCM.SealedBox(combined: sealed), using: sealingKey()),
+    guard let plain = try? ownSeal().decrypt(sealed),
       let next = try? JSONDecoder().decode(Self.self, from: plain), next.serial > serial
     else { throw StartFailure("the new keys don't follow from this machine's pki/ca.key") }
     return next
   }
 
-  private func sealingKey() throws -> SymmetricKey {
-    HKDF<SHA256>.deriveKey(
-      inputKeyMaterial: SymmetricKey(data: try authority().key.serializeAsPEM().derBytes),
-      info: Array("martlet key rotation".utf8), outputByteCount: 32)
+  private func ownSeal() throws -> Seal {
+    Seal(derivedFrom: try authority().key.serializeAsPEM().derBytes, info: "martlet key rotation")
   }
 
   // MARK: On disk

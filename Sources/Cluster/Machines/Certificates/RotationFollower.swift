@@ -32,7 +32,7 @@ public final class RotationFollower {
   /// - Returns: whether new keys are staged, so that the parts must start again.
   /// - Throws: the store's errors.
   public func poll(isStarting: Bool) async throws -> Bool {
-    guard let order = try await records.order(isSerializable: !isStarting)?.order else { return false }
+    guard let order = try await records.order(isSerializable: !isStarting) else { return false }
     if order.serial > serial {
       do {
         let own = try RotatingKeys(directory: directory)

@@ -1,10 +1,9 @@
+import APIServer
 import ClusterPlan
-import EtcdMessages
-import EtcdProto
+import ClusterSettings
 import EtcdTransport
 import Foundation
 import Primitives
-import SwiftProtobuf
 
 /// The store's records through which `martlet certificate` and the control-plane machines' supervisors talk.
 ///
@@ -40,70 +39,60 @@ final class RotationRecords: Sendable {
   /// Somebody else has replaced the order.
   struct Conflict: Error {}
 
-  private static let orderKey: String = "/registry/keyrotation/order"
+  struct OrderSetting: ClusterSetting {
+    let key: String = "/registry/keyrotation/order"
+
+    func encode(_ order: Order) throws -> [UInt8] { Array(try JSONEncoder().encode(order)) }
+
+    func decode(_ stored: [UInt8]) throws -> Order {
+      guard let order = try? JSONDecoder().decode(Order.self, from: Data(stored)) else {
+        throw StartFailure("the store's record \(key) is damaged or from a newer release")
+      }
+      return order
+    }
+  }
+
   static let reportFolder: String = "/registry/keyrotation/reports"
 
-  private let client: MessageClient
+  private let setting: OrderSetting = OrderSetting()
+  private let client: StoreClient
 
   /// Nil for a store that needs TLS: only the API server has its credentials.
   init?(endpoints: [String], timeout: Duration) {
     let parsed = endpoints.filter { !$0.hasPrefix("https:") }.compactMap { StoreClient.Endpoint($0) }
     guard !parsed.isEmpty else { return nil }
-    var settings = MessageClient.Settings(endpoints: parsed)
-    settings.callTimeout = timeout
-    client = MessageClient(settings)
+    var limits = StoreClient.Limits()
+    limits.requestTimeout = timeout
+    (limits.attemptTimeout, limits.connectTimeout) = (timeout, min(timeout, limits.connectTimeout))
+    client = StoreClient(endpoints: parsed, limits: limits, connect: HTTP2Transport.connector())
   }
 
   deinit { client.close() }
 
-  func order(isSerializable: Bool = false) async throws -> (order: Order, revision: Int64)? {
-    let request = Etcdserverpb_RangeRequest.with {
-      ($0.key, $0.serializable) = (Data(Self.orderKey.utf8), isSerializable)
-    }
-    let answer: Etcdserverpb_RangeResponse = try await client.call("KV/Range", request, isSafe: true)
-    guard let record = answer.kvs.first else { return nil }
-    guard let order = try? JSONDecoder().decode(Order.self, from: record.value) else {
-      throw StartFailure("the store's record \(Self.orderKey) is damaged or from a newer release")
-    }
-    return (order, record.modRevision)
+  func order(isSerializable: Bool = false) async throws -> Order? {
+    var query = StoreQuery(.key(Array(setting.key.utf8)))
+    query.isSerializable = isSerializable
+    return try await client.read(query).records.first.map { try setting.decode($0.value) }
   }
 
   /// May be repeated after an error.
   ///
   /// - Throws: ``Conflict`` unless the stored order has the call of `order` or of `former`.
   func write(_ order: Order, replacing former: Order?) async throws {
-    let stored = try await self.order()
-    guard [order.call, former?.call].contains(stored?.order.call) else { throw Conflict() }
-    var request = Etcdserverpb_TxnRequest()
-    request.compare = [
-      .with { ($0.key, $0.target, $0.modRevision) = (Data(Self.orderKey.utf8), .mod, stored?.revision ?? 0) }
-    ]
-    request.success = [try .with { $0.requestPut = try Self.put(order, at: Self.orderKey) }]
-    let answer: Etcdserverpb_TxnResponse = try await client.call("KV/Txn", request)
-    guard answer.succeeded else { throw StartFailure("the rotation's record changed while it was written") }
+    try await setting.update(in: StoreSettings(client)) { stored in
+      guard [order.call, former?.call].contains(stored?.call) else { throw Conflict() }
+      return order
+    }
   }
 
   func reports(answering order: Order) async throws -> [Report] {
-    let request = Etcdserverpb_RangeRequest.with { ($0.key, $0.rangeEnd) = Self.range(Self.reportFolder) }
-    let answer: Etcdserverpb_RangeResponse = try await client.call("KV/Range", request, isSafe: true)
-    return answer.kvs.compactMap { try? JSONDecoder().decode(Report.self, from: $0.value) }
-      .filter { $0.call == order.call }
+    try await client.read(StoreQuery(.prefix(Array("\(Self.reportFolder)/".utf8)))).records
+      .compactMap { try? JSONDecoder().decode(Report.self, from: Data($0.value)) }.filter { $0.call == order.call }
   }
 
   func write(_ report: Report) async throws {
-    let request = try Self.put(report, at: "\(Self.reportFolder)/\(report.address)")
-    let _: Etcdserverpb_PutResponse = try await client.call("KV/Put", request, isSafe: true)
+    try await client.put(Array("\(Self.reportFolder)/\(report.address)".utf8), Array(JSONEncoder().encode(report)))
   }
 
-  func delete(folder: String) async throws {
-    let request = Etcdserverpb_DeleteRangeRequest.with { ($0.key, $0.rangeEnd) = Self.range(folder) }
-    let _: Etcdserverpb_DeleteRangeResponse = try await client.call("KV/DeleteRange", request, isSafe: true)
-  }
-
-  /// `0` follows `/`.
-  private static func range(_ folder: String) -> (Data, Data) { (Data("\(folder)/".utf8), Data("\(folder)0".utf8)) }
-
-  private static func put(_ value: some Encodable, at key: String) throws -> Etcdserverpb_PutRequest {
-    try .with { ($0.key, $0.value) = (Data(key.utf8), try JSONEncoder().encode(value)) }
-  }
+  func delete(folder: String) async throws { try await client.delete(.prefix(Array("\(folder)/".utf8))) }
 }

@@ -1,3 +1,4 @@
+import ClusterSettings
 import Crypto
 import Foundation
 import KubeAPI
@@ -18,17 +19,14 @@ public struct JoinSecret: Codable, Sendable {
 
   /// - Returns: the sealed text in base64, and its new key in hexadecimal digits.
   func seal() throws -> (text: String, key: String) {
-    let key = SymmetricKey(size: .bits256)
-    let box = try AES.GCM.seal(try JSONEncoder().encode(self), using: key)
-    let digits = key.withUnsafeBytes { $0.map { String($0 >> 4, radix: 16) + String($0 & 15, radix: 16) } }
-    return ((box.combined ?? Data()).base64EncodedString(), digits.joined())
+    let key: [UInt8] = SymmetricKey(size: .bits256).withUnsafeBytes { Array($0) }
+    let digits = key.map { String($0 >> 4, radix: 16) + String($0 & 15, radix: 16) }
+    return (Data(try Seal(key: key).encrypt(JSONEncoder().encode(self))).base64EncodedString(), digits.joined())
   }
 
   /// Nil where the key is another.
   static func open(_ text: String, key: [UInt8]) -> JoinSecret? {
-    guard let bytes = Data(base64Encoded: text), let box = try? AES.GCM.SealedBox(combined: bytes),
-      let plain = try? AES.GCM.open(box, using: SymmetricKey(data: key))
-    else { return nil }
+    guard let bytes = Data(base64Encoded: text), let plain = Seal(key: key).decrypt(bytes) else { return nil }
     return try? JSONDecoder().decode(Self.self, from: plain)
   }
 

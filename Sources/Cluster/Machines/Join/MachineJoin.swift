@@ -1,5 +1,6 @@
 import APIServer
 import ClusterPlan
+import ClusterSettings
 import Diagnostics
 import Glibc
 import HTTP1Client
@@ -106,7 +107,7 @@ public struct MachineJoin: Sendable {
   @discardableResult
   private func learnNetwork(_ state: inout MachineState, by client: APIClient) async throws -> Bool {
     let published: ClusterNetwork?
-    do { published = try await ClusterNetwork.published(by: client) } catch let error as StatusError
+    do { published = try await NetworkSetting().read(from: PublicSettings(client)) } catch let error as StatusError
       where error.code == 401
     {
       throw StartFailure(

@@ -1,4 +1,5 @@
 import ClusterPlan
+import ClusterSettings
 import Diagnostics
 import Glibc
 import KubeClient
@@ -39,9 +40,9 @@ struct APIServers: Part {
 
   /// Publishes the cluster's network. Ranges that the store has already win: it may be restored, or somebody else's.
   private func shareNetwork() async throws {
-    let published = try await ClusterNetwork.published(by: access.client())
-    let network = shape.options.rangePlan(isWorker: false).applied(to: published ?? shape.network)
-    if network != published { try await network.publish(by: access.client()) }
+    let network: ClusterNetwork = try await NetworkSetting().update(in: PublicSettings(access.client())) {
+      shape.options.rangePlan(isWorker: false).applied(to: $0 ?? shape.network)
+    }
     guard network.ranges != shape.network.ranges else { return }
     var state = try MachineState(directory: shape.directory)
     state.network = network

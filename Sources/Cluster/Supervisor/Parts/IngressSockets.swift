@@ -11,7 +11,7 @@ final class IngressSockets: Part {
   init(shape: ClusterShape) { self.shape = shape }
 
   func start() async throws {
-    for node in shape.nodes where shape.options.runsIngress {
+    for node in shape.nodes where !shape.options.flags.noIngress {
       let arguments = shape.handoverArguments("ingress", node)
       guard let name = arguments.drop(while: { $0 != "--handover-socket" }).dropFirst().first else { continue }
       do { keepers.append(try SocketKeeper(directory: RunDirectory(shape.directory).path, handoverName: name)) } catch {

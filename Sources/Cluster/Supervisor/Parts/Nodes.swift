@@ -27,14 +27,14 @@ final class Nodes: Part {
     try importImages()
     let api = try access.client()
     if !shape.isWorker { await forgetFormerNodes(api) }
-    if !shape.options.runsIngress {
+    if shape.options.flags.noIngress {
       RunDirectory.end(
         processes.runDirectory.processes().filter { $0.name.hasPrefix("ingress-") }, patience: Teardown.patience)
     }
     for node in shape.nodes {
       let network = networks.namespaces[node.name].map(ManagedProcess.Network.joined) ?? .machine
       var parts = [shape.proxyArguments(node), shape.agentArguments(node), shape.handoverArguments("dns", node)]
-      if shape.options.runsIngress { parts.append(shape.handoverArguments("ingress", node)) }
+      if !shape.options.flags.noIngress { parts.append(shape.handoverArguments("ingress", node)) }
       for arguments in parts {
         // The agent reports through its Node.
         let socket =
@@ -68,7 +68,7 @@ final class Nodes: Part {
       }
     }
     if !shape.isWorker, let first = shape.nodes.first { await labelAsControlPlane(first, api) }
-    if !shape.options.runsIngress { await forgetIngressPorts(api) }
+    if shape.options.flags.noIngress { await forgetIngressPorts(api) }
     networks.routeToIsolatedNodes(podCIDRs)
     try await waitForNetworkParts(starting)
     starting = []
@@ -108,7 +108,7 @@ final class Nodes: Part {
 
   private func importImages() throws {
     let packaged = PackagedImages.missing(in: ImageStore(root: shape.imageDirectory))
-    for image in packaged + shape.options.images {
+    for image in packaged + shape.options.flags.preloadImage {
       let importer = ManagedProcess(
         name: "image",
         arguments: ["image", "import", image, "--image-dir", shape.imageDirectory]
@@ -119,7 +119,7 @@ final class Nodes: Part {
       if importer.end?.status == .success { continue }
       let problem = "image \(image) could not be imported: \(importer.logTail())"
       // A machine must start on a full disk, too.
-      guard !shape.options.images.contains(image) else { throw StartFailure(problem) }
+      guard !shape.options.flags.preloadImage.contains(image) else { throw StartFailure(problem) }
       say("{error}", metadata: ["msg": "cannot import an image", "error": "\(problem)"])
     }
   }

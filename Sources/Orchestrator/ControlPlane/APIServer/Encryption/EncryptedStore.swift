@@ -69,7 +69,7 @@ final class EncryptedStore: ObjectStore {
     _ range: StoreRange, from revision: Revision, deliver: (StoreUpdate) async throws -> Void
   ) async throws {
     // The cache's watch includes the record, and brings a new key before the first value that was written with it.
-    let recordKey = (keys.sharing?.record.key).flatMap { $0.starts(with: range.first) ? $0 : nil }
+    let recordKey = (keys.sharing?.record.keyBytes).flatMap { $0.starts(with: range.first) ? $0 : nil }
     if recordKey != nil { try await keys.refresh() }
     try await store.watch(range, from: revision) { update in
       guard case .changes(var changes) = update else { return try await deliver(update) }
@@ -98,7 +98,7 @@ final class EncryptedStore: ObjectStore {
   private func fence(
     for swap: StoreSwap, _ current: EncryptionKeys.Current
   ) throws(StoreError) -> StoreSwap.Companion? {
-    guard case .put = swap.change, let record = keys.sharing?.record.key else { return nil }
+    guard case .put = swap.change, let record = keys.sharing?.record.keyBytes else { return nil }
     let isSecret = swap.key.starts(with: Self.secretsPrefix)
     if isSecret, let failure = current.failure, !current.configuration.encryptsSecrets {
       throw StoreError(.refused, "the Secret is not stored, since it might have to be encrypted: \(failure)")

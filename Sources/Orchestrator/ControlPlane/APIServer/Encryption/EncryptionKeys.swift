@@ -1,3 +1,4 @@
+import ClusterSettings
 import EtcdTransport
 import Logging
 import Primitives
@@ -78,7 +79,7 @@ final class EncryptionKeys: Sendable {
   @discardableResult
   func refresh() async throws(StoreError) -> Current {
     if let sharing {
-      let page = try await sharing.store.read(StoreQuery(.key(sharing.record.key)))
+      let page = try await sharing.store.read(StoreQuery(.key(sharing.record.keyBytes)))
       note(page.records.first, at: page.revision)
     }
     return current
@@ -94,13 +95,12 @@ final class EncryptionKeys: Sendable {
       guard (stored?.modRevision ?? .zero) != before.recordRevision else { return (before, before) }
       (state.current.recordRevision, state.current.failure, state.content) = (stored?.modRevision ?? .zero, nil, nil)
       do throws(ConfigurationError) {
-        if let stored { state.content = try record.open(stored.value) }
+        if let stored { state.content = try record.decode(stored.value) }
         state.current.configuration = state.content?.configuration ?? before.configuration
       } catch {
-        let name = String(decoding: record.key, as: UTF8.self)
         state.current.failure =
-          "the cluster's encryption configuration at \(name) can't be used: \(error). "
-          + "After 'martlet ctl del \(name)' the machines' files replace it"
+          "the cluster's encryption configuration at \(record.key) can't be used: \(error). "
+          + "After 'martlet ctl del \(record.key)' the machines' files replace it"
       }
       return (before, state.current)
     }
@@ -144,10 +144,9 @@ final class EncryptionKeys: Sendable {
       guard let bytes, let file else { return }
       let generation = max(content?.generation ?? 0, disk.base?.generation ?? 0) &+ 1
       let next = KeyRecord.Content(generation: generation, file: bytes, configuration: file)
-      let change = StoreSwap.Change.put(value: try sharing.record.seal(next), lease: .none)
-      let outcome = try await sharing.store.swap(
-        StoreSwap(key: sharing.record.key, expected: known.recordRevision, change: change))
-      if case .done = outcome { try sharing.folder.setBase(next.version, after: disk) }
+      if try await sharing.record.write(next, after: known.recordRevision, to: StoreSettings(sharing.store)) {
+        try sharing.folder.setBase(next.version, after: disk)
+      }
       try await refresh()
     case .replaceFile:
       guard let content else { return }

@@ -1,3 +1,4 @@
+import ClusterSettings
 import EtcdTransport
 import Foundation
 import HostEnvironment
@@ -43,8 +44,8 @@ final class AccessKeeper: Sendable {
   /// Fixed at the start, as in kube-apiserver.
   let authorizesNodes: Bool
   private let options: AccessOptions
-  /// Seals the record; nil for a server that doesn't follow it.
-  private let secret: [UInt8]?
+  /// Nil for a server that doesn't follow the record.
+  private let setting: AccessSetting?
   private let store: any ObjectStore
   private let logger: Logger
   private let state: Mutex<State>
@@ -57,9 +58,9 @@ final class AccessKeeper: Sendable {
     let context = AccessReader.Context(proxy: options.proxy, logger: logger)
     let local = AccessReader(options.local, context: context)
     authorizesNodes = try local.read().authorizesNodes ?? configuration.authorizesNodes
-    secret = try options.shared.map { _ in
+    setting = try options.shared.map { _ in
       guard let pki else { throw ConfigurationError("--follow-cluster-access needs --data-dir") }
-      return try AccessRecord.secret(tokenKey: try pki.ensureTokenKey())
+      return try AccessSetting(tokenKey: try pki.ensureTokenKey())
     }
     let shared = try AccessReader(options.shared ?? [:], context: context).readShared()
     state = Mutex(State(context: context, local: local.flags, shared: shared))
@@ -68,14 +69,14 @@ final class AccessKeeper: Sendable {
   /// Puts the local flags into force.
   func configure(_ parts: Parts) throws {
     try change { $0.parts = parts }
-    if secret != nil { parts.roles.links.replace(by: []) }
+    if setting != nil { parts.roles.links.replace(by: []) }
   }
 
   /// Publishes the shared flags and puts the cluster's into force. It tries until it succeeds or is cancelled.
   func load() async {
-    guard let secret else { return }
+    guard let setting else { return }
     while !Task.isCancelled {
-      do { return try take(try await publish(state.withLock { $0.shared }, secret)) } catch {
+      do { return try take(try await publish(state.withLock { $0.shared }, setting)) } catch {
         report(error, "cannot load the cluster's access settings; the server is not ready: {error}")
       }
       try? await Task.pause(for: Limits.interval)
@@ -85,7 +86,7 @@ final class AccessKeeper: Sendable {
   /// Takes up changes until cancelled.
   func follow() async {
     async let files: Void = followFiles()
-    if let secret { await followRecord(secret) }
+    if let setting { await followRecord(setting) }
     await files
   }
 
@@ -137,24 +138,15 @@ final class AccessKeeper: Sendable {
   // MARK: The store
 
   /// - Returns: the record as it is afterwards.
-  private func publish(_ flags: [String: AccessFlag], _ secret: [UInt8]) async throws -> AccessRecord {
-    // Each further round follows another server's write.
-    while true {
-      let stored = try await store.get(AccessRecord.key).record
-      var old: AccessRecord?
-      do { old = try AccessRecord.open(stored?.value, with: secret) } catch {
-        guard AccessRecord.unset(by: flags).contains("all") else { throw error }
-      }
+  private func publish(_ flags: [String: AccessFlag], _ setting: AccessSetting) async throws -> AccessRecord {
+    let discards: Bool = AccessRecord.unset(by: flags).contains("all")
+    return try await setting.update(in: StoreSettings(store), absent: AccessRecord(), discardsDamage: discards) { old in
       var next = state.withLock { $0 }
       next.record = old ?? AccessRecord()
       try next.record.take(flags)
-      if next.record == old { return next.record }
       // Groups that are right alone may contradict each other.
-      _ = try settings(of: next)
-      let swap = StoreSwap(
-        key: Array(AccessRecord.key.utf8), expected: stored?.modRevision ?? .zero,
-        change: .put(value: try next.record.sealed(with: secret), lease: .none))
-      if case .done = try await store.swap(swap) { return next.record }
+      if next.record != old { _ = try settings(of: next) }
+      return next.record
     }
   }
 
@@ -167,10 +159,10 @@ final class AccessKeeper: Sendable {
     logger.notice("the cluster's access settings are now: {flags}", metadata: ["flags": "\(list)"])
   }
 
-  private func followRecord(_ secret: [UInt8]) async {
+  private func followRecord(_ setting: AccessSetting) async {
     func note(_ stored: StoreRecord?) {
       do {
-        let record = try AccessRecord.open(stored?.value, with: secret)
+        let record = try stored.map { try setting.decode($0.value) } ?? AccessRecord()
         if record != state.withLock({ $0.record }) { try take(record) }
       } catch {
         report(error)
@@ -178,9 +170,9 @@ final class AccessKeeper: Sendable {
     }
     while !Task.isCancelled {
       // The watch cache reports a store that fails.
-      if let (stored, revision) = try? await store.get(AccessRecord.key) {
+      if let (stored, revision) = try? await store.get(setting.key) {
         note(stored)
-        try? await store.watch(.key(Array(AccessRecord.key.utf8)), from: revision.next) { update in
+        try? await store.watch(.key(Array(setting.key.utf8)), from: revision.next) { update in
           if case .changes(let changes) = update, let last = changes.last {
             note(last.kind == .put ? last.record : nil)
           }
@@ -226,11 +218,11 @@ final class AccessKeeper: Sendable {
     let reader = AccessReader(options.local, context: known.context)
     _ = try reader.read()
     if case let local = reader.flags, local != known.local { try change { $0.local = local } }
-    guard let secret else { return }
+    guard let setting else { return }
     let shared = try AccessReader(options.shared ?? [:], context: known.context).readShared()
     // Another machine may have replaced the other groups since.
     let groups = shared.keys.filter { shared[$0] != known.shared[$0] }.map(AccessGroup.init(flag:))
-    _ = try await publish(shared.filter { groups.contains(AccessGroup(flag: $0.key)) }, secret)
+    _ = try await publish(shared.filter { groups.contains(AccessGroup(flag: $0.key)) }, setting)
     state.withLock { ($0.shared, $0.failure) = (shared, nil) }
   }
 }

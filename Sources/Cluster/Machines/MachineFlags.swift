@@ -1,0 +1,84 @@
+import ArgumentParser
+
+/// The flags of `martlet up` that say what a machine runs.
+///
+/// A flag is declared here, and read as `options.flags` where it has its effect. `martlet node --supervise` and the
+/// systemd service take it without further code.
+public struct MachineFlags: ParsableArguments, Sendable {
+  @Option(help: "Directory of the cluster's data, logs, certificates and kubeconfig.")
+  public var dataDir: String = DataDirectory.local
+
+  @Option(
+    name: [.long, .customLong("node-ip")],
+    help: "Address advertised to other machines, or one of each family (default: the last one, or the default route's)."
+  )
+  public var advertiseAddress: String?
+
+  @Option(help: "Pod range of a new cluster; one of each family for dual stack (default: 10.244.0.0/16 if free).")
+  public var clusterCidr: String?
+
+  @Option(help: "Service range of a new cluster; one of each family for dual stack (default: 10.96.0.0/12 if free).")
+  public var serviceCidr: String?
+
+  @Option(
+    help: ArgumentHelp(
+      "More names or addresses for the API server's certificate, separated by commas. May be repeated.",
+      valueName: "host"))
+  public var tlsSan: [String] = []
+
+  @Option(help: "Client ports of the store's members; each also uses the next port for peer traffic.")
+  public var storePorts: String = "2379,22379,32379"
+
+  @Option(
+    help: ArgumentHelp(
+      "URLs of an external store, separated by commas; no local member is started.", valueName: "urls"))
+  public var storeEndpoints: String?
+
+  @Option(
+    help: """
+      Port of the API server. With several, separated by commas, each gets an API server, a scheduler and a controller \
+      process; one surviving set is enough.
+      """)
+  public var apiPort: String = "6443"
+
+  @Option(help: "Port of each node's kubelet API (logs, exec), on the node's address.")
+  public var nodePort: Int = 10250
+
+  @Option(help: "Number of nodes. All but the first run in network namespaces reachable only from this machine.")
+  public var nodes: Int = 1
+
+  @Option(help: "Name of the node (default: the machine's host name); several are called NAME-1, NAME-2, ...")
+  public var nodeName: String?
+
+  @Flag(help: "Run no node: store and control plane only. Needs neither root nor crun.")
+  public var noNode: Bool = false
+
+  @Flag(help: "Run no Ingress controller on this machine: ports 80 and 443 stay free.")
+  public var noIngress: Bool = false
+
+  @Flag(help: "Route no Services on this machine: kube-proxy or a CNI plugin does.")
+  public var noProxy: Bool = false
+
+  @Flag(help: "Enforce no network policies on this machine: a CNI plugin does.")
+  public var noNetworkPolicy: Bool = false
+
+  @Flag(help: "Serve the metrics of store, scheduler, controllers and proxy on the advertised address.")
+  public var exposeMetrics: Bool = false
+
+  @Flag(help: "Give the first node a network namespace too, so that it uses none of this machine's ports.")
+  public var isolateNetwork: Bool = false
+
+  @Flag(help: "Keep pods, their routes, DNS and Ingress running after SIGTERM. The next start adopts them.")
+  public var keepPods: Bool = false
+
+  @Flag(help: "Let every local user and hostNetwork pod read and write the whole store, Secrets included.")
+  public var openStore: Bool = false
+
+  @Flag(help: "Run this command as the systemd service 'martlet', now and at boot.")
+  public var service: Bool = false
+
+  @Option(help: "OCI image layout to import for the node before it starts. May be repeated.")
+  public var preloadImage: [String] = []
+
+  public init() {}
+}
