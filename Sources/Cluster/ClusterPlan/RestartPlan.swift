@@ -41,7 +41,8 @@ public struct RestartPlan: Sendable {
 
   public mutating func ended(_ end: ProcessEnd, sinceStart time: Duration) -> Action {
     if end.status == .removed { return .retire }
-    guard restarts == 0 || time > min(.seconds(1 << min(restarts - 1, 4)), Self.longestDelay) else { return .wait }
+    let delay: Duration = backoffDelay(first: .seconds(1), doublings: restarts - 1, last: Self.longestDelay)
+    guard restarts == 0 || time > delay else { return .wait }
     restarts = time > Self.stableTime ? 1 : restarts + 1
     return .restart
   }

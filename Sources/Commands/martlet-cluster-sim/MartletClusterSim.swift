@@ -91,6 +91,9 @@ struct MartletClusterSim: ParsableCommand {
     // The order of a Dictionary must be the same in every run, and Swift reads this variable at its start.
     if ProcessInfo.processInfo.environment["SWIFT_DETERMINISTIC_HASHING"] != "1" {
       setenv("SWIFT_DETERMINISTIC_HASHING", "1", 1)
+      // A larger cache of free blocks and huge pages save a seventh of the CPU time.
+      setenv(
+        "GLIBC_TUNABLES", "glibc.malloc.tcache_count=60000:glibc.malloc.hugetlb=1:glibc.malloc.top_pad=33554432", 0)
       execv(Disk.realPath("/proc/self/exe") ?? "", CommandLine.unsafeArgv)
       throw SystemError("exec", CommandLine.arguments[0])
     }

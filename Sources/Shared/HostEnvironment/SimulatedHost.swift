@@ -1,4 +1,4 @@
-/// What a simulator gives a process in place of the machine's clocks, timers and random numbers.
+/// What a simulator gives a process in place of the machine's clocks, timers, random numbers and mounts.
 ///
 /// Everything runs on the simulator's one thread. See `Docs/Decisions/0015-simulated-control-plane.md`.
 package protocol SimulatedHost: AnyObject {
@@ -11,6 +11,8 @@ package protocol SimulatedHost: AnyObject {
   func schedule(after delay: Duration, _ work: @escaping () -> Void)
   /// As `Task.sleep`.
   func sleep(for duration: Duration) async throws
+  /// As `/proc/self/mountinfo`.
+  var mountTable: String { get }
 }
 
 /// Nil in the shipped programs. A simulator sets it once, before any task runs.

@@ -29,6 +29,10 @@
     case expiringExpectations = "expiring-expectations"
     /// The scheduler keeps the room of a pod that was deleted before its binding.
     case deletedPodKeepsRoom = "deleted-pod-keeps-room"
+    /// A node unstages a volume whose device is still mounted elsewhere.
+    case ignoredOtherMount = "ignored-other-mount"
+    /// A node takes a driver's NOT_FOUND for a finished unstage.
+    case notFoundIsUnstaged = "not-found-is-unstaged"
     /// A Job or a CronJob acts on a status that is older than its controller's last write.
     case staleOwnStatus = "stale-own-status"
     /// A rollout takes a step while its cache lacks the step before.
@@ -43,6 +47,12 @@
     case lateDetach = "late-detach"
     /// The first attempt of a creation arrives after its retry, and after the object's deletion.
     case lateCreation = "late-creation"
+    /// An eviction skips the budget for a pod that is not ready, and deletes it after it has become ready.
+    case evictedAsUnready = "evicted-as-unready"
+    /// The garbage collector waits for the deletion of an owner that came and went between two lists.
+    case unseenOwner = "unseen-owner"
+    /// A Deployment creates its first ReplicaSet twice, before and after a collision of names.
+    case secondFirstSet = "second-first-set"
 
     // MARK: Kinds of faults known from Kubernetes and its operators
 

@@ -123,6 +123,7 @@ package final class ClusterSimulation {
     let (faults, state) = (Faults(in: cluster, until: end), cluster.state)
     swarm(of: options.only, every: .seconds(pick(4, 8, 16)) * options.sparseness, until: end, faults.inject)
     if oneIn(4) { world.at(end - options.faultyTime / 10, faults.hangOneServer) }
+    if cluster.nodes.count > 1, oneIn(6) { world.at(end - options.faultyTime / 3, faults.loseOneNode) }
     swarm(of: options.only, every: .seconds(pick(2, 4)) * options.sparseness, until: end) {
       [cluster] (activity: User.Activity) in
       cluster.startOutside("user") {
@@ -133,7 +134,7 @@ package final class ClusterSimulation {
         }
       }
     }
-    cluster.startOutside("user") { [count = options.extraPods] client in
+    cluster.startOutside("user") { [cluster, count = options.extraPods] client in
       while count > 0, state.find("Deployment", Manifest.namespaces[0], named: "extra") == nil {
         let extra: Value = Manifest.workload("extra", ["replicas": Value(count)])
         _ = try? await client.create(.deployments, namespace: Manifest.namespaces[0], extra)
@@ -141,7 +142,9 @@ package final class ClusterSimulation {
       }
       while true {
         try await world.sleep(for: max(end - world.uptime, Limits.checkInterval))
-        try? await User(client: client, state: state, requests: requests).finishWork()
+        let user = User(client: client, state: state, requests: requests)
+        try? await user.finishWork()
+        for node in cluster.nodes where node.isLost { try? await user.removeNode(named: node.machine.name) }
       }
     }
   }

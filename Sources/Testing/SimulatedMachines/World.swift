@@ -6,6 +6,8 @@ package final class SimulatedMachine: @unchecked Sendable {
   package let name: String
   /// How wrong its wall clock is.
   package var clockError: Duration = .zero
+  /// The device at each mount point, by its real path.
+  package var mounts: [String: String] = [:]
 
   package init(_ name: String) { self.name = name }
 }
@@ -137,6 +139,12 @@ package final class World: SimulatedHost, TaskExecutor, @unchecked Sendable {
   package var wallTime: Duration { wallTime(on: current.machine) }
 
   package func wallTime(on machine: SimulatedMachine) -> Duration { epoch + uptime + machine.clockError }
+
+  /// The root is shared, so no component mounts anything itself.
+  package var mountTable: String {
+    current.machine.mounts.sorted { $0.key < $1.key }
+      .reduce("1 0 0:1 / / rw shared:1 - tmpfs tmpfs rw") { $0 + "\n2 1 \($1.value) / \($1.key) rw - ext4 disk rw" }
+  }
 
   package func random() -> UInt64 { dice.next() }
 

@@ -53,6 +53,29 @@ struct LostAnswerTests {
     }
   }
 
+  @Test("evicts no pod past its budget that has become ready meanwhile", arguments: [true, false])
+  func eviction(hasBudget: Bool) async throws {
+    try await ServerFixture.with(store) { _, api in
+      let metadata: Value = ["name": "web"]
+      _ = try? await api.create(.serviceAccounts, namespace: "default", ["metadata": ["name": "default"]])
+      try await api.create(
+        .pods, namespace: "default", ["metadata": metadata, "spec": ["containers": [["name": "a", "image": "a"]]]])
+      if hasBudget {
+        let budget: Value = ["metadata": metadata, "spec": ["minAvailable": 1, "selector": [:]]]
+        try await api.create(.disruptionBudgets, namespace: "default", budget)
+      }
+      store.loseAnswer(below: "/registry/pods/", isApplied: false) { _ in
+        let status: Value = ["phase": "Running", "conditions": [["type": "Ready", "status": "True"]]]
+        try await api.patch(.pods, namespace: "default", name: "web", .merge, ["status": status], subresource: "status")
+      }
+      let status = try await statusOfRefusal {
+        try await api.create(.pods, namespace: "default", ["metadata": metadata], name: "web", subresource: "eviction")
+      }
+      #expect(status?.code == (hasBudget ? 429 : nil))
+      #expect(try await (api.find(.pods, namespace: "default", name: "web") != nil) == hasBudget)
+    }
+  }
+
   @Test("appends once, is no conflict, and invites no retry")
   func update() async throws {
     try await ServerFixture.with(store) { _, api in

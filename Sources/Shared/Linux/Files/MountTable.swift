@@ -4,9 +4,8 @@ import HostEnvironment
 
 /// What is mounted in the agent's own namespace. Source: proc_pid_mountinfo(5).
 public enum MountTable {
-  /// A simulated machine has only its root, shared, so nothing is mounted or unmounted for it.
   private static func read() throws(SystemError) -> [UInt8] {
-    if simulatedHost != nil { return Array("1 0 0:1 / / rw shared:1 - tmpfs tmpfs rw".utf8) }
+    if let simulatedHost { return Array(simulatedHost.mountTable.utf8) }
     return try Disk.read("/proc/self/mountinfo")
   }
 

@@ -10,6 +10,8 @@ final class CountChecker {
   private var successes: [String: [String: Bool]] = [:]
   /// By namespace, until when its budget counted a pod that had stopped serving without an eviction.
   private var budgetOutdatedUntil: [String: Duration] = [:]
+  /// The UIDs of the Deployments that had all their pods, and have since lost none except by a rollout.
+  private var undisturbed: Set<String> = []
 
   init(_ cluster: Cluster) { (state, story) = (cluster.state, cluster.story) }
 
@@ -19,6 +21,8 @@ final class CountChecker {
     case "Pod":
       checkPod(write)
       checkBudget(write)
+      checkAvailability(write)
+    case "Deployment": noteDeployment(write)
     case "Job": checkCompletions(of: write.object)
     case "ReplicaSet": checkRollout(write)
     case "PodDisruptionBudget":
@@ -69,8 +73,8 @@ final class CountChecker {
       "has run to success more than \(completions) times")
   }
 
-  private func servingPods(of budget: AnyObjectView) -> Int {
-    state.pods.count { $0.namespace == budget.namespace && $0.app == budget.app && $0.isServing }
+  private func servingPods(of object: AnyObjectView) -> Int {
+    state.pods.count { $0.namespace == object.namespace && $0.app == object.app && $0.isServing }
   }
 
   private func checkBudget(_ write: Write) {
@@ -86,6 +90,34 @@ final class CountChecker {
     story.check(
       servingPods(of: budget) >= budget.spec["minAvailable"].int ?? 0,
       .exactCounts, budget, "allowed an eviction that leaves \(servingPods(of: budget)) pods")
+  }
+
+  private func noteDeployment(_ write: Write) {
+    let (deployment, wanted) = (write.object, write.new["spec"]["replicas"])
+    if wanted != write.old["spec"]["replicas"] || deployment.isBeingDeleted {
+      undisturbed.remove(deployment.uid)
+    } else if ["replicas", "updatedReplicas", "availableReplicas"].allSatisfy({ deployment.status[$0] == wanted }),
+      deployment.status["observedGeneration"].integer == deployment.generation,
+      servingPods(of: deployment) == wanted.int
+    {
+      undisturbed.insert(deployment.uid)
+    }
+  }
+
+  private func checkAvailability(_ write: Write) {
+    guard PodView(write.old).isServing, !PodView(write.new).isServing, let set = write.object.controllerUID,
+      let owner = state.find(uid: state.find(uid: set)?.controllerUID), undisturbed.contains(owner.uid)
+    else { return }
+    let deployment = DeploymentView(owner.object)
+    guard write.program == .controllers, write.beginsDeletion, write.object.condition("DisruptionTarget") == nil,
+      upset.isDisjoint(with: [set, owner.uid]), !deployment.isRecreate,
+      state.find("Namespace", named: owner.namespace)?.isBeingDeleted == false
+    else {
+      undisturbed.remove(owner.uid)
+      return
+    }
+    let least: Int = (owner.spec["replicas"].int ?? 0) - Int(deployment.maxUnavailable)
+    story.check(servingPods(of: owner) >= least, .exactCounts, owner, "has fewer than \(least) available pods")
   }
 
   private func checkRollout(_ write: Write) {

@@ -46,19 +46,23 @@ final class DataChecker {
     }
   }
 
-  /// A running pod's CSI volume is attached and mounted, and no pod on another node runs with it.
+  /// A CSI volume is attached while a node uses it, and mounted under a running pod. It has writers on one node.
   func checkWriters() {
     var writers: [String: String] = [:]
     for node in cluster.nodes {
+      let (mounts, here) = (node.machine.mounts, node.machine.name)
+      for handle in node.openDevices.union(mounts.values).sorted()
+      where cluster.storage.attachments[handle]?.contains(here) != true {
+        let volume: AnyObjectView =
+          state.find("PersistentVolume", named: handle) ?? AnyObjectView(Manifest.object(handle))
+        story.check(false, .dataStays, volume, "is detached while \(here) uses it")
+      }
       for sandbox in node.runtime.runningPods {
         guard let pod = state.find(uid: sandbox.podUID), let name = PodView(pod.object).claims.first?.claim,
           let claim = state.find("PersistentVolumeClaim", pod.namespace, named: name),
           let handle = volume(of: claim)?.spec["csi"]["volumeHandle"].string
         else { continue }
-        let (storage, here) = (cluster.storage, node.machine.name)
-        story.check(storage.mounts.contains { $1 == handle && $0.contains(pod.uid) }, .dataStays, pod, "runs unmounted")
-        story.check(
-          storage.attachments[handle]?.contains(here) == true, .dataStays, pod, "runs with its volume detached")
+        story.check(mounts.contains { $1 == handle && $0.contains(pod.uid) }, .dataStays, pod, "runs unmounted")
         let other: String = writers.updateValue(here, forKey: handle) ?? here
         story.check(other == here, .dataStays, pod, "writes to \(handle) on \(here), as does a pod on \(other)")
       }

@@ -5,6 +5,7 @@ struct DesiredState {
   let cluster: Cluster
 
   private var state: ClusterState { cluster.state }
+  private var nodes: [SimulatedNode] { cluster.nodes.filter { !$0.isLost } }
 
   var difference: (object: AnyObjectView, text: String)? {
     // Causes come before their effects.
@@ -18,6 +19,7 @@ struct DesiredState {
   }
 
   private func difference(of object: AnyObjectView, _ kind: String) -> String? {
+    if isStranded(object, kind) { return nil }
     if object.isBeingDeleted {
       let isHeld: Bool = kind == "PersistentVolumeClaim" && !users(of: object).isEmpty
       return isHeld ? nil : "is still being deleted"
@@ -29,7 +31,7 @@ struct DesiredState {
     case "Pod": return difference(of: PodView(object.object))
     case "Service": return spec.has("selector") ? difference(ofService: object) : nil
     case "Deployment", "ReplicaSet", "StatefulSet", "DaemonSet":
-      let wanted: Int = spec["replicas"].int ?? cluster.nodes.count
+      let wanted: Int = spec["replicas"].int ?? nodes.count
       let owners: [AnyObjectView] = [object] + state.all("ReplicaSet").filter { $0.controllerUID == object.uid }
       let pods: [PodView] = owners.flatMap { state.activePods(of: $0.uid) }
       if pods.count != wanted { return "has \(pods.count) of \(wanted) pods" }
@@ -51,6 +53,24 @@ struct DesiredState {
     }
   }
 
+  /// A local volume goes with its machine. What needs the volume waits for an operator.
+  private func isStranded(_ object: AnyObjectView, _ kind: String) -> Bool {
+    func isLost(_ object: AnyObjectView) -> Bool {
+      object.spec["storageClassName"] == "local"
+        && cluster.nodes.contains {
+          $0.isLost && object.spec["nodeAffinity"].jsonString.contains("\"\($0.machine.name)\"")
+        }
+    }
+    if kind == "PersistentVolume" { return isLost(object) }
+    guard !object.isBeingDeleted, kind == "StatefulSet" || kind == "Pod" && !object.spec.has("nodeName") else {
+      return false
+    }
+    return state.all("PersistentVolume").contains { volume in
+      guard isLost(volume), let claim = state.find(uid: volume.spec["claimRef"]["uid"].string) else { return false }
+      return claim.namespace == object.namespace && claim.app == object.app
+    }
+  }
+
   private func users(of claim: AnyObjectView) -> [PodView] {
     state.pods.filter {
       $0.namespace == claim.namespace && $0.claims.first?.claim == claim.name && !$0.nodeName.isEmpty
@@ -61,7 +81,8 @@ struct DesiredState {
     if !node.isReady || node.taints.contains(where: { $0["key"].string != Manifest.userTaint }) {
       return "is not usable"
     }
-    let sandboxes = cluster.nodes.first { $0.machine.name == node.name }?.runtime.pods() ?? []
+    guard nodes.contains(where: { $0.machine.name == node.name }) else { return "is ready, and its machine is off" }
+    let sandboxes = nodes.first { $0.machine.name == node.name }?.runtime.pods() ?? []
     return sandboxes.first { state.find(uid: $0.podUID) == nil }.map { "still has the deleted pod \($0.podName)" }
   }
 
@@ -90,7 +111,7 @@ struct DesiredState {
       $0.namespace == service.namespace && $0.app == service.app && $0.isServing
     }
     .compactMap { $0.status["podIP"].string }.sorted()
-    for node in cluster.nodes {
+    for node in nodes {
       let port = node.rules.ports.values.first { $0.clusterAddresses == service.spec["clusterIPs"].strings }
       let targets: [String]? = port?.targets.map(\.address).sorted()
       if targets != wanted { return "leads to \(targets ?? []) on \(node.machine.name), not to \(wanted)" }

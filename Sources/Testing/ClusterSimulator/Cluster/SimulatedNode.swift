@@ -12,6 +12,10 @@ final class SimulatedNode: RuleKeeper, @unchecked Sendable {
   let runtime: SimulatedRuntime
   /// What the proxy has put into the kernel.
   private(set) var rules: RuleSet = RuleSet()
+  /// The handles of the CSI volumes that are staged, or half unstaged.
+  var openDevices: Set<String> = []
+  /// Whether the machine is off for good.
+  var isLost: Bool = false
   private let cluster: Cluster
   private var settings: Agent.Settings
 
@@ -56,6 +60,7 @@ final class SimulatedNode: RuleKeeper, @unchecked Sendable {
 
   func losePower() {
     runtime.losePower()
+    (machine.mounts, openDevices) = ([:], [])
     remove()
   }
 

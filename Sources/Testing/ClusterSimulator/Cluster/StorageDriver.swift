@@ -12,8 +12,8 @@ final class StorageDriver: @unchecked Sendable {
   private unowned let cluster: Cluster
   /// Node names by volume handle.
   private(set) var attachments: [String: Set<String>] = [:]
-  /// Volume handles by target path, which contains the pod's UID.
-  private(set) var mounts: [String: String] = [:]
+  /// Until when an unstage fails halfway, with NOT_FOUND.
+  var failsUntil: Duration = .zero
   /// Called when a volume was detached or unmounted.
   var onRelease: () -> Void = {}
 
@@ -30,12 +30,16 @@ final class StorageDriver: @unchecked Sendable {
     case "NodeGetCapabilities": return ["entries": [["rpc": ["value": 1]]]]
     case "NodeStageVolume", "NodePublishVolume":
       guard attachments[handle]?.contains(node.machine.name) == true else { throw RPCError(.notFound, "not attached") }
-      if let target = request["targetPath"].string {
-        try Disk.makeDirectories(target)
-        mounts[target] = handle
-      }
+      let path: String = request["targetPath"].string ?? request["stagingPath"].string ?? ""
+      try Disk.makeDirectories(path)
+      node.machine.mounts[Disk.realPath(path) ?? path] = handle
+      node.openDevices.insert(handle)
     case "NodeUnpublishVolume", "NodeUnstageVolume":
-      mounts[request["path"].string ?? ""] = nil
+      node.machine.mounts[request["path"].string.flatMap(Disk.realPath) ?? ""] = nil
+      if method == "NodeUnstageVolume" {
+        guard world.uptime >= failsUntil else { throw RPCError(.notFound, "the backend doesn't list the volume") }
+        node.openDevices.remove(handle)
+      }
       onRelease()
     default: throw RPCError(.unimplemented, method)
     }

@@ -1,11 +1,11 @@
 import SimulatedMachines
 
-/// Breaks a cluster. Each fault has its end from the start, and all have ended by `end`.
+/// Breaks a cluster. Each `Kind` of fault has its end from the start, and all have ended by `end`.
 final class Faults {
   enum Kind: CaseIterable {
     case crash, crashAtWrite, pause, pauseAtWrite, lostMessages, lateMessages, lostAnswers, lateWrites
     case laggingCache, lagAtWrite, laggingServer, expiredWatches, partition, isolatedNode, nodesCutOff
-    case clockJump, powerLoss, blackout, containerCrash
+    case clockJump, powerLoss, blackout, containerCrash, otherMounts, failingUnstage
   }
 
   private static let plurals: [String: String] = ["Endpoints": "endpoints", "IPAddress": "ipaddresses"]
@@ -36,7 +36,8 @@ final class Faults {
 
   private func inject(_ kind: Kind, into victim: Component, topic: String? = nil) {
     // A fault that stops nothing needs time to matter.
-    let isSubtle: Bool = [.laggingCache, .lostAnswers, .lateWrites, .isolatedNode].contains(kind)
+    let isSubtle: Bool = [.laggingCache, .lostAnswers, .lateWrites, .isolatedNode, .otherMounts, .failingUnstage]
+      .contains(kind)
     let until: Duration = min(end, world.uptime + world.duration(.seconds(isSubtle ? 12 : 1) ... .seconds(200)))
     func note(_ text: String) { cluster.story.note(fault: "\(text), until \(until.clockText)") }
     func set(_ rate: ReferenceWritableKeyPath<Network, UInt64>, to oneIn: UInt64, _ text: String) {
@@ -96,6 +97,17 @@ final class Faults {
       guard let pod = pick(from: node.runtime.runningPods) else { return }
       cluster.story.note(fault: "the container of \(pod.podName) is killed")
       node.runtime.crashContainers(of: pod)
+    case .otherMounts:
+      note("a backup tool mounts the pods' CSI volumes a second time")
+      for machine in workers {
+        for handle in machine.mounts.filter({ $0.key.contains("/pods/") }).values.sorted() {
+          machine.mounts["/backup/\(handle)"] = handle
+          world.at(until) { machine.mounts["/backup/\(handle)"] = nil }
+        }
+      }
+    case .failingUnstage:
+      note("the CSI driver fails to unstage")
+      cluster.storage.failsUntil = until
     }
   }
 
@@ -112,7 +124,15 @@ final class Faults {
     cluster.nodes.first { $0.machine === machine }?.losePower()
   }
 
-  /// The one fault that never ends: a cluster must converge without one of its API servers.
+  /// A cluster must move the pods of a machine that never returns.
+  func loseOneNode() {
+    guard let node = pick(from: cluster.nodes) else { return }
+    cluster.story.note(fault: "\(node.machine.name) is off for good")
+    node.isLost = true
+    powerOff(node.machine, until: .seconds(Int32.max))
+  }
+
+  /// A cluster must converge without one of its API servers.
   func hangOneServer() {
     guard let server = pick(from: cluster.components.filter { $0.program == .apiserver }) else { return }
     cluster.story.note(fault: "\(server.process.name) hangs for good")

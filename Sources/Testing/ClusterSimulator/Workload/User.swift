@@ -197,6 +197,21 @@ struct User {
     }
   }
 
+  /// Frees a dead machine's volumes and deletes its Node, but only once the cluster has evicted its pods.
+  func removeNode(named name: String) async throws {
+    guard let node = state.find("Node", named: name), node.condition("Ready")?["status"] == "Unknown",
+      !state.pods.contains(where: { $0.nodeName == name && $0.isActive && $0.app != "agent" })
+    else { return }
+    let taint: Value = ["key": "node.kubernetes.io/out-of-service", "effect": "NoExecute"]
+    if !state.all("VolumeAttachment").contains(where: { $0.spec["nodeName"].string == name }) {
+      try await client.delete(.nodes, name: name)
+    } else if !NodeView(node.object).taints.contains(where: { $0["key"] == taint["key"] }) {
+      var tainted: Value = node.object
+      tainted["spec"]["taints"].append(taint)
+      try await client.update(.nodes, tainted)
+    }
+  }
+
   /// Undoes what keeps a cluster from coming to rest.
   func finishWork() async throws {
     for node in state.all("Node") where node.spec["unschedulable"] == true {

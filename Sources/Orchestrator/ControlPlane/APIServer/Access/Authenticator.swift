@@ -98,7 +98,9 @@ final class Authenticator: Sendable {
     guard let header = request.fields["Authorization"] else { return anonymous(for: request) }
     let parts = header.split(separator: " ", maxSplits: 1, omittingEmptySubsequences: true)
     guard parts.count == 2, parts[0].lowercased() == "bearer" else { return anonymous(for: request) }
-    return await user(ofToken: parts[1].trimmingCharacters(in: .whitespaces))
+    // Trimming goes through NSString, which costs more than the lookup.
+    let isBare: Bool = parts[1].first?.isWhitespace == false && parts[1].last?.isWhitespace == false
+    return await user(ofToken: isBare ? String(parts[1]) : parts[1].trimmingCharacters(in: .whitespaces))
   }
 
   private func anonymous(for request: HTTPRequest) -> UserInfo? {

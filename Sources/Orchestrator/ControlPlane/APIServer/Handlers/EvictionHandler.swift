@@ -31,11 +31,29 @@ struct EvictionHandler: Sendable {
     // Before the budget is spent.
     try deletion.checkPreconditions(pod, of: call.resource)
     deletion.uid = pod.uid
+    do {
+      try await evict(pod, call, deletion, options)
+    } catch  where error.message == DeleteOptions.turnedReady.message {
+      guard let ready = try await reader.stored(at: pod.key, of: call.resource) else { throw call.notFound }
+      try deletion.checkPreconditions(ready, of: call.resource)
+      try await evict(ready, call, deletion, options)
+    }
+    return answers.created()
+  }
+
+  private func evict(
+    _ pod: StoredObject, _ call: ResourceCall, _ deletion: DeleteOptions, _ options: WriteOptions
+  ) async throws(StatusError) {
+    var deletion: DeleteOptions = deletion
+    deletion.sparesReadyPod = !PodView(pod.value).isReady
+    #if PLANTED_BUGS
+      if PlantedClusterBug.evictedAsUnready.isPlanted { deletion.sparesReadyPod = false }
+    #endif
     if Self.countsForBudgets(pod.value) {
       // The server writes these statuses. The client owns nothing of them.
       var own = options
       own.fieldManager = ""
-      try await spendBudget(for: pod, own)
+      if try await spendBudget(for: pod, own) { deletion.sparesReadyPod = false }
       try await noteEviction(of: pod, call.resource, deletion, own)
       // The condition has given the pod a new version.
       deletion.revision = nil
@@ -43,7 +61,6 @@ struct EvictionHandler: Sendable {
     guard
       try await deleter.delete(key: call.key, name: call.info.name, of: call.resource, deletion, options) != nil
     else { throw call.notFound }
-    return answers.created()
   }
 
   private static func countsForBudgets(_ pod: Value) -> Bool {
@@ -72,11 +89,13 @@ struct EvictionHandler: Sendable {
   }
 
   /// Takes one disruption from the pod's budget, if it has one.
+  ///
+  /// - Returns: false where the budget lets the pod go only because it is not ready.
   private func spendBudget(
     for pod: StoredObject, _ options: WriteOptions
-  ) async throws(StatusError) {
+  ) async throws(StatusError) -> Bool {
     let policy = GroupVersion(group: "policy", version: "v1")
-    guard let resource = reader.scheme().resource(policy, "poddisruptionbudgets") else { return }
+    guard let resource = reader.scheme().resource(policy, "poddisruptionbudgets") else { return true }
     for _ in 0..<WritePipeline.Limits.attempts {
       let page = try await lister.page(resource, namespace: pod.namespace, ListOptions())
       let budgets = page.objects.filter { budget in
@@ -84,21 +103,21 @@ struct EvictionHandler: Sendable {
         let selector = try? LabelSelector(object: budget.value["spec"]["selector"])
         return selector?.matches(pod.labels) ?? false
       }
-      guard let budget = budgets.first else { return }
+      guard let budget = budgets.first else { return true }
       if budgets.count > 1 {
         throw StatusError(
           code: 500, reason: "",
           message: "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.")
       }
-      if try Self.mayIgnore(budget.value, pod.value) { return }
+      if try Self.mayIgnore(budget.value, pod.value) { return false }
       let changed = try spent(budget, for: pod)
       #if PLANTED_BUGS
-        if PlantedClusterBug.unspentBudget.isPlanted { return }
+        if PlantedClusterBug.unspentBudget.isPlanted { return true }
       #endif
       let written = try await pipeline.update(
         budget, to: changed, of: resource, subresource: "status", options)
       // Another eviction was faster: what is left is looked at anew.
-      if written != nil { return }
+      if written != nil { return true }
     }
     throw .tooManyRequests("the disruption budget changed meanwhile", retryAfterSeconds: 1)
   }

@@ -19,7 +19,10 @@ struct DeleteOptions: Sendable {
   var isDryRun = false
   /// The client said `orphanDependents=false`: it alone is told 202 of an object that is still there.
   private(set) var expectsToWait = false
+  /// For an eviction that has spent no budget: it fails with ``turnedReady`` if the pod serves by now.
+  var sparesReadyPod: Bool = false
 
+  static let turnedReady: StatusError = .tooManyRequests("the pod became ready meanwhile", retryAfterSeconds: 1)
   private static let kind: GroupVersionKind = GroupVersionKind(group: "", version: "v1", kind: "DeleteOptions")
   private static let schema: Schema? = SchemaCatalog.kubernetes.schema(named: "meta.v1.DeleteOptions")
 
@@ -110,6 +113,7 @@ struct DeleteOptions: Sendable {
         why: "the ResourceVersion in the precondition (\(revision)) does not match the ResourceVersion in record "
           + "(\(object.revision)). The object might have been modified")
     }
+    if sparesReadyPod, case let pod = PodView(object.value), pod.isReady, !pod.isBeingDeleted { throw Self.turnedReady }
   }
 
   // MARK: Dependents

@@ -1,6 +1,7 @@
 import HTTP1Client
 import NIOCore
 import NIOSSL
+import Primitives
 import Synchronization
 
 /// The connections of one pull to one endpoint, and to the servers that it sends the node to for tokens and blobs.
@@ -92,7 +93,8 @@ final class RegistryTransport: Sendable {
       guard [408, 429, 500, 502, 503, 504].contains(response.status), seconds <= Limits.retryAfterSeconds else {
         return response
       }
-      try await Task.sleep(for: .milliseconds(max(seconds * 1_000, Limits.retryMilliseconds << attempt)))
+      let delay: Int = backoffDelay(first: Limits.retryMilliseconds, doublings: attempt, last: .max)
+      try await Task.sleep(for: .milliseconds(max(seconds * 1_000, delay)))
     }
     return try await send(request, to: url)
   }
