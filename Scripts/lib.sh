@@ -38,7 +38,8 @@ from_conda_forge() {
   local folder
   folder=$(realpath -m "$1")
   rm -rf "$folder" "$folder.part"
-  micromamba create -y -q -p "$folder.part" -c conda-forge "${@:2}" && mv "$folder.part" "$folder"
+  # The lint and the tests may install at the same time, and share the package cache.
+  flock "$root/Scripts" micromamba create -y -q -p "$folder.part" -c conda-forge "${@:2}" && mv "$folder.part" "$folder"
 }
 
 # python_environment FOLDER REQUIREMENT... : makes a virtual environment, unless it is whole, at this place, and has

@@ -6,7 +6,7 @@ import Testing
   import Glibc
 #endif
 
-/// Nodes that go: by drain, and by falling silent. All times are Kubernetes' flags, set short.
+/// `kubectl cordon` and `drain`. The cluster's simulator has the nodes that fall silent.
 @Suite(
   .serialized,
   .enabled(if: localClusterObstacle == nil, Comment(rawValue: localClusterObstacle ?? "")))
@@ -52,15 +52,8 @@ struct NodeLossTests {
 
     """
 
-  @Test func podsLeaveNodesThatAreDrainedAndNodesThatAreLost() throws {
-    let cluster = try LocalClusterFixture(
-      nodes: 3,
-      extra: [
-        "controllers.node-monitor-period=500ms", "controllers.node-monitor-grace-period=15s",
-        "node.node-lease-duration-seconds=8",
-        "apiserver.default-unreachable-toleration-seconds=2",
-        "apiserver.default-not-ready-toleration-seconds=2",
-      ])
+  @Test func podsLeaveNodesThatAreDrained() throws {
+    let cluster = try LocalClusterFixture(nodes: 3)
     defer { cluster.stop() }
     try cluster.apply(Self.manifest)
     try cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
@@ -99,41 +92,6 @@ struct NodeLossTests {
     try cluster.kubectl("uncordon", "test-node-3")
     try cluster.kubectl("scale", "deployment/web", "--replicas=3")
     try cluster.eventually("three pods are left") { try nodes("web").count == 3 }
-
-    // A node whose agent is stopped, as if its machine had hung: nobody says goodbye.
-    let agent = try #require(cluster.process(["node", "--node-name", "test-node-2"]))
-    let began = Date()
-    kill(agent, SIGSTOP)
-    defer { kill(agent, SIGCONT) }
-    try cluster.eventually("the node is lost") {
-      try cluster.kubectl("get", "node", "test-node-2").contains("NotReady")
-    }
-    #expect(Date().timeIntervalSince(began) >= 10)
-    try cluster.eventually("it is tainted") {
-      try cluster.kubectl("get", "node", "test-node-2", "-o", "jsonpath={.spec.taints}")
-        .contains("node.kubernetes.io/unreachable")
-    }
-    try cluster.eventually("its pods run elsewhere") {
-      let nodes = try nodes("web")
-      return nodes.count == 3 && !nodes.contains("test-node-2")
-    }
-    let duration = Date().timeIntervalSince(began)
-    #expect(duration < 200, "15 s until it is lost, 2 s of toleration, whose default is 300; \(duration) s")
-    // Its old pods can't be said to be gone before it says so itself.
-    #expect(
-      try cluster.kubectl("get", "pods", "-l", "app=everywhere", "-o", "wide").contains("test-node-2"))
-
-    // It comes back: what was to leave leaves, and it is a node like before.
-    kill(agent, SIGCONT)
-    try cluster.eventually("the node is ready again, without taints") {
-      let taints = try cluster.kubectl(
-        "get", "node", "test-node-2", "-o", "jsonpath={.spec.taints}")
-      return try taints.isEmpty && cluster.kubectl("get", "node", "test-node-2").contains(" Ready ")
-    }
-    try cluster.eventually("exactly the wanted pods are left") {
-      let pods = try cluster.kubectl("get", "pods", "-l", "app=web", "-o", "name")
-      return try pods.split(separator: "\n").count == 3 && Set(nodes("everywhere")).count == 3
-    }
   }
 }
 

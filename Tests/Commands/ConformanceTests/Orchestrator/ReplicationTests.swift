@@ -6,41 +6,16 @@ import Testing
   import Glibc
 #endif
 
-/// Two API servers on one store, two schedulers and two controller processes, one of each on either server:
-/// whichever dies, the system goes on.
+/// Two API servers on one store, over real sockets. The cluster's simulator kills schedulers and controllers.
 @Suite(
-  "A control plane of two of each", .serialized,
+  "A control plane with two API servers", .serialized,
   .enabled(
     if: Peers.martlet != nil && Peers.kubectl != nil,
     "needs martlet (swift build) and kubectl"))
 struct ReplicationTests {
-  @Test("goes on when an API server, the leading scheduler and the leading controllers are killed")
-  func survives() throws {
-    let plane = try ReplicatedControlPlane()
-    try plane.addNode()
-    try plane.kubectl(
-      "create", "deployment", "web", "--image=registry.example/web:1", "--replicas=2")
-    try plane.waitUntilBound(2, "the pods of a new Deployment")
-
-    // An API server dies, and with it the connections of one scheduler and one controller process.
-    plane.kill("apiserver-0")
-    try plane.kubectl("scale", "deployment/web", "--replicas=4")
-    try plane.waitUntilBound(4, "with one API server")
-    try plane.start("apiserver-0")
-
-    for component in ["scheduler", "controllers"] {
-      let leader = try plane.leader(of: component)
-      plane.kill(leader)
-      let wanted = component == "scheduler" ? 6 : 8
-      try plane.kubectl("scale", "deployment/web", "--replicas=\(wanted)")
-      try plane.waitUntilBound(wanted, "without \(leader)")
-      #expect(try plane.leader(of: component) != leader)
-    }
-  }
-
   @Test("goes on when the API server dies that every part has asked so far: they turn to the other")
   func failsOver() throws {
-    let plane = try ReplicatedControlPlane(replicas: 1, knowsAllServers: true)
+    let plane = try ReplicatedControlPlane()
     try plane.addNode()
     try plane.kubectl(
       "create", "deployment", "web", "--image=registry.example/web:1", "--replicas=2")
@@ -96,13 +71,7 @@ private final class ReplicatedControlPlane {
     "--leader-elect-retry-period=400ms",
   ]
 
-  private let knowsAllServers: Bool
-
-  /// - Parameters:
-  ///   - replicas: how many schedulers and controller processes there are.
-  ///   - knowsAllServers: whether each knows both API servers.
-  init(replicas: Int = 2, knowsAllServers: Bool = false) throws {
-    self.knowsAllServers = knowsAllServers
+  init() throws {
     store = try StoreCluster(.ofOrchestrator)
     ports = [try Loopback.freePort(), try Loopback.freePort()]
     try start("apiserver-0")
@@ -112,10 +81,8 @@ private final class ReplicatedControlPlane {
     try FileManager.default.copyItem(
       atPath: folder.path + "/api-0/pki", toPath: folder.path + "/api-1/pki")
     try start("apiserver-1")
-    for index in 0..<replicas {
-      try start("scheduler-\(index)")
-      try start("controllers-\(index)")
-    }
+    try start("scheduler-0")
+    try start("controllers-0")
   }
 
   /// Starts a part; an API server is ready when this returns.
@@ -138,7 +105,7 @@ private final class ReplicatedControlPlane {
         + election
     }
     let servers =
-      knowsAllServers && !name.hasPrefix("apiserver")
+      !name.hasPrefix("apiserver")
       ? ["--server", ports.map { "https://127.0.0.1:\($0)" }.joined(separator: ",")] : []
     let process = try Peers.martlet!.start(arguments + servers)
     processes[name] = process
