@@ -57,7 +57,7 @@ struct MartletClusterSim: ParsableCommand {
   var trace: Bool = false
 
   #if PLANTED_BUGS
-    @Option(help: "Plant this bug (debug builds only); can be repeated.")
+    @Option(help: "Plant this bug; can be repeated.")
     var plant: [PlantedClusterBug] = []
   #endif
 

@@ -53,6 +53,12 @@
     case unseenOwner = "unseen-owner"
     /// A Deployment creates its first ReplicaSet twice, before and after a collision of names.
     case secondFirstSet = "second-first-set"
+    /// A deleted claim waits for the deletion of a pod that came and went between two lists.
+    case unseenClaimUser = "unseen-claim-user"
+    /// A VolumeAttachment that was never attached outlives its PersistentVolume.
+    case orphanedAttachment = "orphaned-attachment"
+    /// The scheduler binds a pod for a claim that was deleted and recreated meanwhile.
+    case staleClaim = "stale-claim"
 
     // MARK: Kinds of faults known from Kubernetes and its operators
 
@@ -84,6 +90,8 @@
     case unclaimedAddress = "unclaimed-address"
     /// A controller writes a new time into a status that has not changed.
     case statusHotLoop = "status-hot-loop"
+    /// A rollout takes one pod more out of service than `maxUnavailable` allows.
+    case hastyRollout = "hasty-rollout"
 
     // Written only before any task runs.
     private nonisolated(unsafe) static var planted: [PlantedClusterBug] = []

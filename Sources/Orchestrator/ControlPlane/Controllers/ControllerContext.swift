@@ -53,6 +53,14 @@ public final class ControllerContext: Sendable {
   /// The shared cache of a kind. Some controller must ask for the kind in its `init`; see ``SharedInformers``.
   func informer(_ type: ResourceType) -> Informer { informers.informer(type) }
 
+  /// Reads an object from the API server, and requests a `Recheck` if the cache lacks it.
+  func findCurrent(_ type: ResourceType, namespace: String? = nil, name: String) async throws -> Value? {
+    guard let current = try await client.find(type, namespace: namespace, name: name) else { return nil }
+    let cached: Value? = informer(type).get(namespace: namespace ?? "", name: name)
+    if cached.map(AnyObjectView.init)?.uid != AnyObjectView(current).uid { Recheck.request() }
+    return current
+  }
+
   /// Whether a cached object is the newest version. If not, an event of its informer follows.
   func isCurrent(_ object: some ObjectView, _ type: ResourceType) async throws -> Bool {
     #if PLANTED_BUGS

@@ -24,8 +24,6 @@ struct GarbageCollector: Sendable {
   static let byOwner = "owner"
   /// kube-apiserver and earlier releases lack some of our kinds. This often the collector looks whether they have come.
   private static let discoveryInterval = Duration.seconds(60)
-  /// An owner that no cache shows may come and go between two lists, and then no event reports its deletion.
-  private static let uncachedOwnerInterval: Duration = .seconds(30)
   private let client: APIClient
   private let kinds: WatchedKinds
   private let reconciler: Reconciler<Reference>
@@ -177,10 +175,6 @@ struct GarbageCollector: Sendable {
             + "uid: \(owner.uid)] does not exist in namespace \(quoted(view.namespace))")
       }
       states.append((owner, state))
-      #if PLANTED_BUGS
-        if PlantedClusterBug.unseenOwner.isPlanted { continue }
-      #endif
-      if state == .exists, !isKnown(owner, of: view, informers) { queue.add(item, after: uncachedOwnerInterval) }
     }
     let namespace = item.type.isNamespaced ? item.key.namespace : nil
     if states.contains(where: { $0.state == .exists }) {
@@ -258,7 +252,12 @@ struct GarbageCollector: Sendable {
       departed.noteAbsent(identity)
       return .gone
     }
-    return waitsForDependents(AnyObjectView(found)) ? .waitsForDependents : .exists
+    let state: OwnerState = waitsForDependents(AnyObjectView(found)) ? .waitsForDependents : .exists
+    #if PLANTED_BUGS
+      if PlantedClusterBug.unseenOwner.isPlanted { return state }
+    #endif
+    if state == .exists, !isKnown(owner, of: dependent, informers) { Recheck.request() }
+    return state
   }
 
   /// Whether an owner that isn't there lives in another namespace: whoever named it is to find out why the object goes.

@@ -65,7 +65,7 @@ struct TokenSecretController: Sendable {
     ofAccount name: String, in namespace: String, _ context: ControllerContext
   ) async throws -> String? {
     // The cache may not have heard yet of one that was made together with the Secret.
-    try await context.client.find(.serviceAccounts, namespace: namespace, name: name).map { AnyObjectView($0).uid }
+    try await context.findCurrent(.serviceAccounts, namespace: namespace, name: name).map { AnyObjectView($0).uid }
   }
 
   private static func token(

@@ -2,6 +2,7 @@ import HostEnvironment
 import KubeAPI
 import KubeClient
 import Logging
+import Primitives
 import Synchronization
 
 /// Gets a pod its volumes once it has a node, and before it is bound: the PreBind step of `VolumeBinding`.
@@ -75,6 +76,7 @@ final class VolumeBinder: Sendable {
   func bind(for pod: PodView, on node: String, _ object: @autoclosure () -> Value?) async throws -> Progress {
     let assumed = state.withLock { $0.assumed[pod.uid] }
     var isReady = true
+    var bound: [VolumeClaimView] = []
     for (_, name, _) in pod.claims {
       guard let claim = claims.get(namespace: pod.namespace, name: name).map(VolumeClaimView.init) else {
         isReady = false
@@ -88,6 +90,7 @@ final class VolumeBinder: Sendable {
         }
         // A provisioner may have ignored the selected node.
         guard let object = object(), volume.isReachable(from: NodeView(object)) else { return .impossible }
+        bound.append(claim)
         continue
       }
       isReady = false
@@ -97,8 +100,22 @@ final class VolumeBinder: Sendable {
         guard try await provision(claim, on: node) else { return .impossible }
       }
     }
-    if isReady { return .ready }
+    if isReady { return try await stillExist(bound) ? .ready : .impossible }
     return assumed.map { .now - $0.at > timeout } == true ? .timedOut : .underWay
+  }
+
+  /// A binding can't be undone, and a claim that was recreated unseen would never get a volume on the pod's node.
+  private func stillExist(_ cached: [VolumeClaimView]) async throws -> Bool {
+    #if PLANTED_BUGS
+      if PlantedClusterBug.staleClaim.isPlanted { return true }
+    #endif
+    for claim in cached {
+      let current: Value? = try await client.find(.volumeClaims, namespace: claim.namespace, name: claim.name)
+      guard let view = current.map(VolumeClaimView.init), view.uid == claim.uid, !view.isBeingDeleted else {
+        return false
+      }
+    }
+    return true
   }
 
   /// - Returns: false where the volume is gone, or another claim's.

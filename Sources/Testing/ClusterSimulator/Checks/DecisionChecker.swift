@@ -30,11 +30,17 @@ struct DecisionChecker {
       story.check(taints[0] == taints[1], .noStaleDecision, object, "has lost a user's taint")
     }
     if write.kind == "Pod", object.condition("DisruptionTarget")?["reason"] == "DeletionByTaintManager",
-      AnyObjectView(write.old).condition("DisruptionTarget") == nil
+      AnyObjectView(write.old).condition("DisruptionTarget") == nil, !isOutOfService(PodView(object.object).nodeName)
     {
       story.check(
         world.uptime - request.client.startTime >= Cluster.toleration, .noStaleDecision, object,
         "is evicted by controllers that have run for less than its toleration")
     }
+  }
+
+  /// No pod tolerates that taint. Its operator deletes the node afterwards.
+  private func isOutOfService(_ node: String) -> Bool {
+    guard let node = state.find("Node", named: node) else { return true }
+    return NodeView(node.object).taints.contains { $0["key"] == "node.kubernetes.io/out-of-service" }
   }
 }

@@ -63,9 +63,13 @@ final class StorageDriver: @unchecked Sendable {
         }
       }.run()
     }
-    cluster.observers.append { write in
+    cluster.observers.append { [unowned cluster] write in
       guard write.kind.hasPrefix("PersistentVolume") || write.kind == "VolumeAttachment" else { return }
-      world.act(as: process) { queue.add(write.object.uid) }
+      let volume: String = write.object.spec["source"]["persistentVolumeName"].string ?? ""
+      world.act(as: process) {
+        queue.add(write.object.uid)
+        if let attached = cluster.state.find("PersistentVolume", named: volume) { queue.add(attached.uid) }
+      }
     }
   }
 
@@ -81,7 +85,24 @@ final class StorageDriver: @unchecked Sendable {
   }
 
   private func reclaim(_ volume: AnyObjectView, _ client: APIClient) async throws {
-    if volume.spec.has("csi"), volume.isDiscardable { try await client.delete(.volumes, unchanged: volume.object) }
+    guard volume.spec.has("csi") else { return }
+    guard volume.isBeingDeleted else {
+      if volume.isDiscardable { try await client.delete(.volumes, unchanged: volume.object) }
+      return
+    }
+    let isAttached: Bool = cluster.state.all("VolumeAttachment").contains {
+      $0.spec["source"]["persistentVolumeName"].string == volume.name
+    }
+    if !isAttached { try await setFinalizer(false, of: volume, client) }
+  }
+
+  /// Like Kubernetes' external-attacher, the attacher keeps a PersistentVolume until its attachments are gone.
+  private func setFinalizer(_ isWanted: Bool, of volume: AnyObjectView, _ client: APIClient) async throws {
+    guard volume.finalizers.contains(Self.finalizer) != isWanted else { return }
+    let names: [String] = volume.finalizers.filter { $0 != Self.finalizer } + (isWanted ? [Self.finalizer] : [])
+    var updated: Value = volume.object
+    updated["metadata"]["finalizers"] = .array(names.map { Value($0) })
+    try await client.update(.volumes, updated)
   }
 
   private func attachOrDetach(_ attachment: AnyObjectView, _ client: APIClient) async throws {
@@ -94,6 +115,8 @@ final class StorageDriver: @unchecked Sendable {
       updated["metadata"]["finalizers"] = []
       try await client.update(.volumeAttachments, updated)
     } else if attachment.finalizers.isEmpty {
+      guard let volume = cluster.state.find("PersistentVolume", named: handle), !volume.isBeingDeleted else { return }
+      try await setFinalizer(true, of: volume, client)
       updated["metadata"]["finalizers"] = [Value(Self.finalizer)]
       try await client.update(.volumeAttachments, updated)
     } else if attachment.status["attached"] != true {

@@ -216,7 +216,10 @@ public final class APIClient: Sendable {
     subresource: String? = nil, answer: Answer = .object
   ) async throws -> Value {
     // Subresources and reviews store no new object.
-    if name == nil, !object["metadata"].isEmpty { CreationFlag.current?.isSet.store(true, ordering: .relaxed) }
+    if name == nil, !object["metadata"].isEmpty { Recheck.request() }
+    #if PLANTED_BUGS
+      if PlantedClusterBug.unseenCreation.isPlanted { _ = Recheck.current?.takeRequest() }
+    #endif
     let path =
       if let name { type.path(namespace: namespace, name: name, subresource: subresource) } else {
         type.path(namespace: namespace)

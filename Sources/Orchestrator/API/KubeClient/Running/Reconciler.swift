@@ -2,7 +2,6 @@ import HostEnvironment
 import KubeAPI
 import Logging
 import Primitives
-import Synchronization
 
 /// Works through a queue of keys with a function that brings one object's world in line.
 ///
@@ -17,8 +16,6 @@ public struct Reconciler<Key: Hashable & Sendable>: Sendable {
   private let reconcile: @Sendable (Key) async throws -> Void
 
   private static var keysBetweenPauses: Int { 128 }
-  /// No event ever tells of a new object that is deleted while its informer lists again.
-  private static var creationRecheck: Duration { .seconds(30) }
 
   public init(
     name: String, queue: WorkQueue<Key> = WorkQueue(), workers: Int = 2, log: Logger,
@@ -37,7 +34,7 @@ public struct Reconciler<Key: Hashable & Sendable>: Sendable {
     await withTaskCancellationHandler {
       await withTaskGroup(of: Void.self) { group in
         for _ in 0..<workers {
-          group.addTask { await CreationFlag.$current.withValue(CreationFlag()) { await work() } }
+          group.addTask { await Recheck.$current.withValue(Recheck()) { await work() } }
         }
       }
     } onCancel: {
@@ -77,12 +74,7 @@ public struct Reconciler<Key: Hashable & Sendable>: Sendable {
           queue.retry(key)
         }
       }
-      #if PLANTED_BUGS
-        if PlantedClusterBug.unseenCreation.isPlanted { CreationFlag.current?.isSet.store(false, ordering: .relaxed) }
-      #endif
-      if CreationFlag.current?.isSet.exchange(false, ordering: .relaxed) == true {
-        queue.add(key, after: Self.creationRecheck)
-      }
+      if Recheck.current?.takeRequest() == true { queue.add(key, after: Recheck.interval) }
       queue.done(key)
       ComponentMetrics.shared.observe(duration, [("name", name)], .now - start)
       count += 1
@@ -90,10 +82,4 @@ public struct Reconciler<Key: Hashable & Sendable>: Sendable {
       if count % Self.keysBetweenPauses == 0 { try? await Task.pause(for: .microseconds(50)) }
     }
   }
-}
-
-/// Whether a worker has tried to create an object for its present key.
-final class CreationFlag: Sendable {
-  @TaskLocal static var current: CreationFlag?
-  let isSet: Atomic<Bool> = Atomic(false)
 }

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeKinds
+import Primitives
 
 /// What a Deployment's controller does next: one step of a rollout, and the status to show.
 ///
@@ -287,6 +288,9 @@ struct Rollout {
   private func scaleDownOld(_ new: ReplicaSetView) -> [DeploymentPlan.Step] {
     let active = old.filter { $0.replicas > 0 }
     guard !active.isEmpty else { return [] }
+    #if PLANTED_BUGS
+      let replicas: Int64 = replicas - (PlantedClusterBug.hastyRollout.isPlanted ? 1 : 0)
+    #endif
     let minimum = replicas - deployment.maxUnavailable
     let newUnavailable = max(
       0, new.replicas - (new.object["status"]["availableReplicas"].integer ?? 0))

@@ -36,7 +36,7 @@ struct EndpointsController: Sendable {
       // Endpoints have no owner: they go with their Service. Some never had one, and stay.
       if let current, deleted.contains(key) || AnyObjectView(current).annotations[managedKey] != nil,
         // A user may have made both again.
-        try await context.client.find(.services, namespace: key.namespace, name: key.name) == nil
+        try await context.findCurrent(.services, namespace: key.namespace, name: key.name) == nil
       {
         try await context.client.delete(.endpoints, unchanged: current)
       }

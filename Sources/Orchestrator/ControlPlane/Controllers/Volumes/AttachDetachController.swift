@@ -23,6 +23,8 @@ final class AttachDetachController: Sendable {
   private let context: ControllerContext
   private let events: EventRecorder
   private let queue: WorkQueue<CSIVolumeID> = WorkQueue(firstRetry: .milliseconds(20), lastRetry: .seconds(10))
+  /// The names of attachments whose PersistentVolume may be gone.
+  private let orphans: WorkQueue<String> = WorkQueue()
   private let memories: Mutex<[CSIVolumeID: Memory]> = Mutex([:])
 
   init(_ context: ControllerContext) {
@@ -32,8 +34,17 @@ final class AttachDetachController: Sendable {
     volumes.addIndex(Self.byVolume) { CSIVolumeID(VolumeView($0)).map { [$0.description] } ?? [] }
     attachments.addIndex(Self.byVolume) { [$0["spec"]["source"]["persistentVolumeName"].string ?? ""] }
     context.informer(.nodes).addIndex(Self.byVolume) { NodeView($0).volumesAttached }
-    volumes.addHandler { [self] in add(volume: $0.object) }
-    attachments.addHandler { [self] in add(volumeNamed: $0.object["spec"]["source"]["persistentVolumeName"].string) }
+    volumes.addHandler { [self] change in
+      add(volume: change.object)
+      guard case .deleted = change else { return }
+      for attachment in attachments.unordered(index: Self.byVolume, VolumeView(change.object).name) {
+        orphans.add(AnyObjectView(attachment).name)
+      }
+    }
+    attachments.addHandler { [self] change in
+      add(volumeNamed: change.object["spec"]["source"]["persistentVolumeName"].string)
+      orphans.add(AnyObjectView(change.object).name)
+    }
     context.informer(.volumeClaims).addHandler { [self] in add(volumeNamed: VolumeClaimView($0.object).volumeName) }
     context.informer(.csiDrivers).addHandler { [self] _ in
       for volume in volumes.unordered() { add(volume: volume) }
@@ -52,9 +63,13 @@ final class AttachDetachController: Sendable {
   }
 
   func run() async {
+    async let collecting: Void = Reconciler(name: "volumeattachment", queue: orphans, workers: 1, log: context.log) {
+      [self] in try await deleteIfOrphaned($0)
+    }.run()
     await Reconciler(name: "attachdetach", queue: queue, workers: 4, log: context.log) { [self] in
       try await reconcile($0)
     }.run()
+    await collecting
   }
 
   // MARK: Following the cluster
@@ -225,6 +240,24 @@ final class AttachDetachController: Sendable {
     }
   }
 
+  /// An attacher keeps a PersistentVolume by a finalizer, but only once it has begun to attach. An attachment that has
+  /// lost its volume before that belongs to no plan, and would block the same disk under another name.
+  private func deleteIfOrphaned(_ name: String) async throws {
+    #if PLANTED_BUGS
+      if PlantedClusterBug.orphanedAttachment.isPlanted { return }
+    #endif
+    // Attachments with other names are somebody else's.
+    guard name.hasPrefix("csi-"), let attachment = context.informer(.volumeAttachments).get(name: name),
+      AnyObjectView(attachment).finalizers.isEmpty, attachment["status"]["attached"] != true,
+      let volume = attachment["spec"]["source"]["persistentVolumeName"].string,
+      context.informer(.volumes).get(name: volume) == nil
+    else { return }
+    // The controller's role may list volumes, but not get one.
+    let current: Value = try await context.client.list(.volumes, fieldSelector: "metadata.name=\(volume)")
+    guard current["items"].elements.isEmpty else { return Recheck.request() }
+    try await context.client.delete(.volumeAttachments, unchanged: attachment)
+  }
+
   /// Fails with a conflict if the node has changed: its kubelet may have begun to use the volume.
   private func setAttached(_ isAttached: Bool, _ id: CSIVolumeID, on node: NodeView) async throws {
     var entries = node.object["status"]["volumesAttached"].elements.filter { $0["name"].string != id.description }
@@ -237,6 +270,6 @@ final class AttachDetachController: Sendable {
 
   /// An object as the API server has it now.
   private func fetch(_ type: ResourceType, _ name: String) async throws -> AnyObjectView? {
-    try await context.client.find(type, name: name).map(AnyObjectView.init)
+    try await context.findCurrent(type, name: name).map(AnyObjectView.init)
   }
 }

@@ -1,6 +1,7 @@
 import HostEnvironment
 import KubeAPI
 import KubeClient
+import Primitives
 
 /// Binds claims and volumes to each other, and keeps both while they are used.
 ///
@@ -106,10 +107,9 @@ struct VolumeController: Sendable {
     case .lost(let notice):
       guard claim.object["status"]["phase"] != "Lost" else { return }
       // The cache of volumes may be behind that of claims.
-      do {
-        let volume = VolumeView(try await context.client.get(.volumes, name: claim.volumeName))
+      if let volume = try await context.findCurrent(.volumes, name: claim.volumeName).map(VolumeView.init) {
         guard case .lost = ClaimPlan.decide(claim, volumes: [volume], storageClass: nil, node: nil) else { return }
-      } catch let error as StatusError where error.code == 404 {}
+      }
       try await write("Lost", nil, of: claim, context)
       tell(notice, claim, context)
     }
@@ -178,7 +178,10 @@ struct VolumeController: Sendable {
     if isUsed(by: context.informer(.pods).list(index: ControllerContext.byClaim, claim.key)) { return }
     // The cache may lag, and what a volume holds can't be had again.
     if isUsed(by: try await context.client.list(.pods, namespace: claim.namespace)["items"].elements) {
-      return
+      #if PLANTED_BUGS
+        if PlantedClusterBug.unseenClaimUser.isPlanted { return }
+      #endif
+      return Recheck.request()
     }
     try await context.remove(finalizer: VolumeClaimView.protection, from: claim, .volumeClaims)
   }
@@ -226,11 +229,7 @@ struct VolumeController: Sendable {
     {
       return known
     }
-    do {
-      return VolumeClaimView(try await context.client.get(.volumeClaims, namespace: namespace, name: name))
-    } catch let error as StatusError where error.code == 404 {
-      return nil
-    }
+    return try await context.findCurrent(.volumeClaims, namespace: namespace, name: name).map(VolumeClaimView.init)
   }
 }
 
