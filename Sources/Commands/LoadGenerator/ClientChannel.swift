@@ -27,6 +27,10 @@ struct ClientChannel: Sendable {
     if let path = options.authorities {
       var configuration = TLSConfiguration.makeClientConfiguration()
       configuration.trustRoots = .file(path)
+      if let certificate = options.cert, let key = options.key {
+        configuration.certificateChain = try NIOSSLCertificate.fromPEMFile(certificate).map { .certificate($0) }
+        configuration.privateKey = .privateKey(try NIOSSLPrivateKey(file: key, format: .pem))
+      }
       // Servers that speak both versions of HTTP choose by it.
       configuration.applicationProtocols = ["h2"]
       security = try NIOSSLContext(configuration: configuration)

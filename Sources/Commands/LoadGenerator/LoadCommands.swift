@@ -17,7 +17,7 @@ package enum LoadCommands {
   /// The subcommands of `martlet-bench` that load a store.
   package static let all: [any ParsableCommand.Type] = [
     Put.self, Get.self, Mixed.self, Txn.self, Scan.self, KeepAlive.self, Attach.self, Watch.self,
-    Verify.self, Noop.self, Hold.self, Probe.self,
+    Kubernetes.self, Verify.self, Noop.self, Hold.self, Probe.self,
   ]
 }
 
@@ -111,6 +111,20 @@ struct Txn: ParsableCommand {
   func run() throws {
     let run = try LoadRun(command: "txn", options: options)
     try run.execute(.update, fill: nil).publish(to: options.json)
+  }
+}
+
+struct Kubernetes: ParsableCommand {
+  static let configuration: CommandConfiguration = CommandConfiguration(
+    abstract: "Sends what kube-apiserver sends, and compacts the whole store. --value-size is the size of a pod.")
+  @OptionGroup var options: RunOptions
+
+  func run() throws {
+    var options: RunOptions = options
+    (options.values, options.keyCount) = (.pod, KubernetesMix.standingPods)
+    let plan = KubernetesMix.Plan(prefix: "bench/", compacts: true)
+    let run = try LoadRun(command: "kubernetes", options: options, keys: plan.standingKeys)
+    try run.execute(.kubernetes(plan), fill: .put(random: false)).publish(to: options.json)
   }
 }
 

@@ -257,15 +257,15 @@ final class LoadConnection: HTTP2Delegate, @unchecked Sendable {
     if flights[slot].kind == .put || flights[slot].awaited != stream { return }
     defer { if flights[slot].kind.isStreaming { answeredOnStream(slot, handler) } }
     if flights[slot].partial.isEmpty, let message = GRPCMessage.message(in: data) {
-      phase?.workload.received(message, for: flights[slot], recorder: &observations.recorder)
+      phase?.workload.received(message, for: &flights[slot], recorder: &observations.recorder)
       return
     }
     // An answer in several frames.
     flights[slot].partial.append(contentsOf: data)
-    let flight = flights[slot]
-    flight.partial.withUnsafeBytes { bytes in
+    let partial = flights[slot].partial
+    partial.withUnsafeBytes { bytes in
       if let message = GRPCMessage.message(in: bytes) {
-        phase?.workload.received(message, for: flight, recorder: &observations.recorder)
+        phase?.workload.received(message, for: &flights[slot], recorder: &observations.recorder)
         flights[slot].partial.removeAll(keepingCapacity: true)
       }
     }

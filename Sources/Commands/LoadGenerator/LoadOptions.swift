@@ -34,6 +34,12 @@ struct RunOptions: ParsableArguments {
   @Option(name: .customLong("cacert"), help: "Use TLS, and trust the CAs in this PEM file.")
   var authorities: String?
 
+  @Option(name: .long, help: "The client certificate, a PEM file.")
+  var cert: String?
+
+  @Option(name: .long, help: "The client certificate's key, a PEM file.")
+  var key: String?
+
   @Option(name: .long, help: "Connections.")
   var connections = 8
 
@@ -65,7 +71,7 @@ struct RunOptions: ParsableArguments {
   @Option(name: .long, help: "Value size in bytes.")
   var valueSize = 256
 
-  @Option(name: .long, help: "What values look like: random or json.")
+  @Option(name: .long, help: "What values look like: random, json or pod.")
   var values = ValueKind.random
 
   @Option(name: .long, help: "How many keys the run touches.")
@@ -97,6 +103,8 @@ struct RunOptions: ParsableArguments {
       if !condition { throw ValidationError(message) }
     }
     try require(!endpoints.isEmpty, "at least one endpoint is needed")
+    try require(
+      cert == nil ? key == nil : key != nil && authorities != nil, "--cert and --key need each other and --cacert")
     try require((1...10_000).contains(connections), "--connections must be 1 to 10,000")
     try require((1...10_000).contains(outstanding), "--outstanding must be 1 to 10,000")
     try require((1...256).contains(threads), "--threads must be 1 to 256")

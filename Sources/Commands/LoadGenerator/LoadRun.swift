@@ -12,6 +12,10 @@ final class LoadRun {
   /// One an event loop.
   private let observations: [LoopRecorder]
   private let connections: [LoadConnection]
+  private let servers: [ClientChannel]
+  /// The API servers' watch caches of the Kubernetes load, and how many events each must have got by now.
+  private var watchers: [WatchConnection] = []
+  private var watchedWrites: Int = 0
   private let templates: RequestTemplates
   private let keyCount: UInt64
   /// Then there is no warm-up: every put that the file doesn't name would be in question later.
@@ -54,6 +58,7 @@ final class LoadRun {
     let observations = loops.map { LoopRecorder(eventLoop: $0) }
     self.observations = observations
     let servers = try servers ?? ClientChannel.all(options)
+    self.servers = servers
     connections = (0..<options.connections).map { index in
       LoadConnection(
         observations: observations[index % loops.count],
@@ -66,7 +71,7 @@ final class LoadRun {
   ///
   /// - Parameter fill: what is done first, once for each key; nil for nothing.
   func execute(_ mode: Workload.Mode, fill: Workload.Mode?) throws -> Report {
-    try connect()
+    try awaitConnections(connections.map { $0.connect() })
     defer { shutDown() }
     if let fill {
       progress("filling the store, \(keyCount) times")
@@ -74,6 +79,13 @@ final class LoadRun {
       if filled.recorder.failed > 0 {
         throw GeneratorError("the store could not be filled: \(filled.recorder.errors)")
       }
+    }
+    if case .kubernetes(let plan) = mode {
+      watchers = servers.map {
+        WatchConnection(observations: LoopRecorder(eventLoop: group.next()), server: $0, prefixes: plan.watched)
+      }
+      try awaitConnections(watchers.map { $0.connect() })
+      try awaitConnections(watchers.map { $0.watch(wantsPrevious: true) })
     }
     var isVerification = false
     if case .verify = mode { isVerification = true }
@@ -88,14 +100,24 @@ final class LoadRun {
     return Report(command: command, options: options, measured: measured)
   }
 
-  private func connect() throws {
-    let futures = connections.map { $0.connect() }
+  private func awaitConnections(_ futures: [EventLoopFuture<Void>]) throws {
     let connected = EventLoopFuture.andAllSucceed(futures, on: group.next())
     let done = DispatchSemaphore(value: 0)
     connected.whenComplete { _ in done.signal() }
     if done.wait(timeout: .now() + Self.connectTime) == .timedOut {
       let names = Set(options.endpoints.map(\.authority)).sorted()
       throw GeneratorError("no connection to all of \(names.joined(separator: ", ")) in time")
+    }
+    try connected.wait()
+  }
+
+  /// Waits until the watchers have reported a phase's writes, whose cost includes their events.
+  private func awaitEvents(of recorder: inout Recorder) {
+    watchedWrites += recorder.watchedWrites
+    let deadline: UInt64 = monotonicNanoseconds() + LoadConnection.drainTime
+    while watchers.contains(where: { (try? $0.eventCount().wait()) ?? 0 < watchedWrites }) {
+      guard monotonicNanoseconds() < deadline else { return recorder.record(error: "watch events are missing") }
+      usleep(2_000)
     }
   }
 
@@ -142,12 +164,11 @@ final class LoadRun {
     wait(for: EventLoopFuture.andAllComplete(futures, on: group.next()), end: end, name: name)
 
     let outcomes = connections.compactMap { try? $0.outcome().wait() }
+    var recorder = Recorder()
+    for part in observations.compactMap({ try? $0.observed().wait() }) { recorder.add(part) }
+    awaitEvents(of: &recorder)
     var measurement = Measurement(
-      before: before,
-      after: ResourceSample(processes: options.watchPid, disk: options.watchDisk))
-    for part in observations.compactMap({ try? $0.observed().wait() }) {
-      measurement.recorder.add(part)
-    }
+      recorder: recorder, before: before, after: ResourceSample(processes: options.watchPid, disk: options.watchDisk))
     for outcome in outcomes { measurement.unsent += outcome.unsent }
     let last = outcomes.map(\.lastAnswer).max() ?? 0
     measurement.seconds = last > start ? Double(last - start) / 1e9 : 0
@@ -191,7 +212,7 @@ final class LoadRun {
   }
 
   private func progress(_ line: String) {
-    if options.quiet { return }
+    if options.quiet || observer != nil { return }
     FileHandle.standardError.write(Data((line + "\n").utf8))
   }
 }

@@ -21,6 +21,8 @@ struct Recorder: Sendable {
   private(set) var conflicts: UInt64 = 0
   /// Gets that found nothing.
   private(set) var misses: UInt64 = 0
+  /// Writes that every watcher of the run must report.
+  var watchedWrites: Int = 0
 
   var completed: UInt64 { latencies.totalCount }
   var failed: UInt64 { errors.values.reduce(0, +) }
@@ -59,6 +61,7 @@ struct Recorder: Sendable {
     latencies.add(other.latencies)
     conflicts += other.conflicts
     misses += other.misses
+    watchedWrites += other.watchedWrites
     for (error, count) in other.errors { errors[error, default: 0] += count }
   }
 }

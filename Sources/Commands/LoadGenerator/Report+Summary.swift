@@ -5,10 +5,12 @@ extension Report {
   /// The width of the longest bar, in columns.
   private static let barWidth: Int = 40
 
-  /// Throughput, latency and errors of a run of puts.
+  private var unit: String { command == "put" ? "puts/s" : "requests/s" }
+
+  /// Throughput, latency and errors of a run.
   package var summary: String {
     var lines = [
-      "\(label): \(Self.grouped(requestsPerSecond)) puts/s "
+      "\(label): \(Self.grouped(requestsPerSecond)) \(unit) "
         + "(\(Self.grouped(Double(requests))) in \(String(format: "%.2f", seconds)) s)"
     ]
     if requests > 0 {
@@ -33,7 +35,7 @@ extension Report {
       return Self.row(name, [text(figure(self)), text(figure(other)), ratio])
     }
     return [
-      Self.row("", [label, other.label, "ratio"]), row("puts/s", \.requestsPerSecond, Self.grouped),
+      Self.row("", [label, other.label, "ratio"]), row(unit, \.requestsPerSecond, Self.grouped),
       row("p50", \.latency.p50, Self.milliseconds), row("p99", \.latency.p99, Self.milliseconds),
     ].joined(separator: "\n")
   }

@@ -15,7 +15,7 @@ struct RequestTemplates: Sendable {
   let keys: KeySpace
   private var puts: [Template]
   private var get: Template
-  private var values: [[UInt8]]
+  let values: [[UInt8]]
   private var scratch: [UInt8] = []
 
   /// How long granted leases live.
@@ -140,23 +140,26 @@ struct RequestTemplates: Sendable {
     scratch.append(contentsOf: repeatElement(0, count: GRPCMessage.prefixSize))
     let keyBytes = keys.key(number)
     keyBytes.withUnsafeBytes { key in
-      var compare = Compare()
-      compare.target = .modRevision
-      compare.key = key
-      compare.operand = .modRevision(modRevision)
-      scratch.append(field: 1, message: compare)
       var put = PutRequest()
       put.key = key
       values[variant].withUnsafeBytes { value in
         put.value = value
-        scratch.append(field: 2, message: RequestOp(.put(put)))
+        Self.appendSwap(of: key, at: modRevision, RequestOp(.put(put)), to: &scratch)
       }
-      var get = RangeRequest()
-      get.key = key
-      scratch.append(field: 3, message: RequestOp(.range(get)))
     }
     GRPCMessage.writePrefix(into: &scratch)
     return try scratch.withUnsafeBytes(body)
+  }
+
+  /// Appends a transaction that makes `change` if the key is at `modRevision`, and otherwise reads the key.
+  static func appendSwap(
+    of key: UnsafeRawBufferPointer, at modRevision: Int64, _ change: RequestOp, to output: inout [UInt8]
+  ) {
+    var (compare, get) = (Compare(), RangeRequest())
+    (compare.target, compare.key, compare.operand, get.key) = (.modRevision, key, .modRevision(modRevision), key)
+    output.append(field: 1, message: compare)
+    output.append(field: 2, message: change)
+    output.append(field: 3, message: RequestOp(.range(get)))
   }
 
   /// How many different values there are.

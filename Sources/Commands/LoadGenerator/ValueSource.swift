@@ -5,6 +5,8 @@ import Primitives
 enum ValueKind: String, CaseIterable, ExpressibleByArgument, Codable, Sendable {
   case random
   case json
+  /// Compress as pods in protobuf do.
+  case pod
 }
 
 /// The values that a run writes: a few different ones of one size, the same for the same seed, so that
@@ -22,6 +24,30 @@ struct ValueSource: Sendable {
       switch kind {
       case .random: (0..<size).map { _ in UInt8(truncatingIfNeeded: random.next()) }
       case .json: Self.object(size: size, variant: variant, random: &random)
+      case .pod: Self.pod(size: size, application: UInt64(variant % 4), seed: random.next())
+      }
+    }
+  }
+
+  /// LZ4 leaves about 60% of one real pod, and 6% of many pods of one application.
+  private static func pod(size: Int, application: UInt64, seed: UInt64) -> [UInt8] {
+    var (random, bytes) = (RandomSource(seed: application), [UInt8]())
+    while bytes.count < size {
+      for _ in 0..<16 { bytes.append(UInt8(ascii: "a") + UInt8(random.below(26))) }
+      let earlier = Int(random.below(UInt64(bytes.count - 15)))
+      bytes += Array(bytes[earlier..<earlier + 16])
+    }
+    bytes.removeLast(bytes.count - size)
+    vary(&bytes, seed: seed)
+    return bytes
+  }
+
+  /// Gives a value what differs from pod to pod and from version to version, such as UIDs and times.
+  static func vary(_ value: inout [UInt8], seed: UInt64) {
+    var random = RandomSource(seed: seed)
+    value.withUnsafeMutableBytes { bytes in
+      for offset in stride(from: 0, to: bytes.count - 7, by: 200) {
+        bytes.storeBytes(of: random.next(), toByteOffset: offset, as: UInt64.self)
       }
     }
   }

@@ -17,10 +17,14 @@ final class WatchRun {
     var watchers: Int
     /// How many prefixes the watchers are spread over; each put touches one of them.
     var prefixes: Int
+    /// Each prefix has one key, and events carry its previous value.
+    var wantsPrevious: Bool = false
+    /// If set, so many puts come first, and the watchers start before them.
+    var pastPuts: Int?
 
     /// The key of put `number`: each put touches the next prefix.
     func key(_ number: Int) -> [UInt8] {
-      WatchRun.prefix(number % prefixes) + Array("\(number)".utf8)
+      WatchRun.prefix(number % prefixes) + Array("\(wantsPrevious ? 0 : number)".utf8)
     }
   }
 
@@ -61,13 +65,21 @@ final class WatchRun {
     try wait(
       EventLoopFuture.andAllSucceed(
         [putter.connect()] + connections.map { $0.connect() }, on: group.next()), "connections")
-    try wait(
-      EventLoopFuture.andAllSucceed(connections.map { $0.watch() }, on: group.next()), "watchers")
-    try puts(seconds: options.warmUp)
+    if let count = plan.pastPuts {
+      _ = try putsInClosedLoop(seconds: Self.patience, limit: count)
+    } else {
+      try watch(from: 0)
+      try puts(seconds: options.warmUp)
+    }
     for connection in connections { connection.observations.reset().whenComplete { _ in } }
     let before = ResourceSample(processes: options.watchPid, disk: options.watchDisk)
     let start = monotonicNanoseconds()
-    try puts(seconds: options.duration)
+    if let count = plan.pastPuts {
+      try watch(from: 1)
+      try awaitEvents(ofPuts: count, after: 0)
+    } else {
+      try puts(seconds: options.duration)
+    }
     let last = monotonicNanoseconds()
     var measurement = LoadRun.Measurement(
       before: before,
@@ -81,6 +93,11 @@ final class WatchRun {
     return Report(command: "watch", options: options, measured: measurement)
   }
 
+  private func watch(from revision: Int64) throws {
+    let created = connections.map { $0.watch(from: revision, wantsPrevious: plan.wantsPrevious) }
+    try wait(EventLoopFuture.andAllSucceed(created, on: group.next()), "watchers")
+  }
+
   /// Puts for a while, then waits until every event has come.
   private func puts(seconds: Double) throws {
     let received = try eventCount()
@@ -90,6 +107,10 @@ final class WatchRun {
       } else {
         try putsInClosedLoop(seconds: seconds)
       }
+    try awaitEvents(ofPuts: count, after: received)
+  }
+
+  private func awaitEvents(ofPuts count: Int, after received: Int) throws {
     let expected = (0..<count).reduce(into: received) { $0 += audience(of: $1 % plan.prefixes) }
     let giveUp = Date() + Self.patience
     while try eventCount() < expected {
@@ -115,9 +136,9 @@ final class WatchRun {
   }
 
   /// Sends a put for each that is answered; returns how many were answered.
-  private func putsInClosedLoop(seconds: Double) throws -> Int {
+  private func putsInClosedLoop(seconds: Double, limit: Int = .max) throws -> Int {
     try putter.closedLoop(
-      outstanding: options.connections * options.outstanding,
+      outstanding: options.connections * options.outstanding, limit: limit,
       until: monotonicNanoseconds() + UInt64(seconds * 1e9), valueSize: options.valueSize
     ) { [plan] in plan.key($0) }.wait()
   }
@@ -160,12 +181,13 @@ class StreamConnection: HTTP2Delegate, @unchecked Sendable {
   }
 
   func head(_ path: String) -> HeaderTemplate {
-    HeaderTemplate([
+    let fields: [HeaderField] = [
       HeaderField(":method", "POST"), HeaderField(":scheme", server.scheme), HeaderField(":path", path),
       HeaderField(":authority", server.endpoint.authority),
       HeaderField("content-type", "application/grpc"), HeaderField("te", "trailers"),
       HeaderField("user-agent", "martlet-bench"),
-    ])
+    ]
+    return HeaderTemplate(fields + (server.token.map { [HeaderField("token", $0)] } ?? []))
   }
 
   func http2Connected(_ handler: HTTP2Handler) {
@@ -204,7 +226,7 @@ final class WatchConnection: StreamConnection, @unchecked Sendable {
   }
 
   /// Creates the watchers; done when the server has confirmed each.
-  func watch() -> EventLoopFuture<Void> {
+  func watch(from revision: Int64 = 0, wantsPrevious: Bool = false) -> EventLoopFuture<Void> {
     eventLoop.flatSubmit {
       let promise = self.eventLoop.makePromise(of: Void.self)
       guard let handler = self.handler,
@@ -216,13 +238,13 @@ final class WatchConnection: StreamConnection, @unchecked Sendable {
       }
       self.ready = promise
       if self.prefixes.isEmpty { promise.succeed(()) }
-      for prefix in self.prefixes { self.create(prefix, on: stream) }
+      for prefix in self.prefixes { self.create(prefix, from: revision, wantsPrevious: wantsPrevious, on: stream) }
       handler.flush()
       return promise.futureResult
     }
   }
 
-  private func create(_ prefix: [UInt8], on stream: StreamID) {
+  private func create(_ prefix: [UInt8], from revision: Int64, wantsPrevious: Bool, on stream: StreamID) {
     var end = prefix
     end[end.count - 1] += 1
     var message: [UInt8] = []
@@ -230,7 +252,7 @@ final class WatchConnection: StreamConnection, @unchecked Sendable {
       end.withUnsafeBytes { end in
         var request = WatchCreateRequest()
         request.key = key
-        request.rangeEnd = end
+        (request.rangeEnd, request.startRevision, request.wantsPrevious) = (end, revision, wantsPrevious)
         WatchRequest(.create(request)).append(to: &message)
       }
     }
@@ -333,6 +355,7 @@ final class PutConnection: StreamConnection, @unchecked Sendable {
   /// Puts of which each answer sends the next.
   private struct ClosedLoop {
     var end: UInt64
+    var limit: Int
     var valueSize: Int
     var key: (Int) -> [UInt8]
     var sent = 0
@@ -358,7 +381,7 @@ final class PutConnection: StreamConnection, @unchecked Sendable {
   /// Keeps `outstanding` puts under way until the instant `end`; answers how many there were in all, when the last is
   /// answered.
   func closedLoop(
-    outstanding: Int, until end: UInt64, valueSize: Int, key: @escaping @Sendable (Int) -> [UInt8]
+    outstanding: Int, limit: Int, until end: UInt64, valueSize: Int, key: @escaping @Sendable (Int) -> [UInt8]
   ) -> EventLoopFuture<Int> {
     eventLoop.flatSubmit {
       let done = self.eventLoop.makePromise(of: Int.self)
@@ -366,8 +389,8 @@ final class PutConnection: StreamConnection, @unchecked Sendable {
         done.fail(ChannelError.eof)
         return done.futureResult
       }
-      self.loop = ClosedLoop(end: end, valueSize: valueSize, key: key, done: done)
-      for _ in 0..<outstanding { self.sendNext() }
+      self.loop = ClosedLoop(end: end, limit: limit, valueSize: valueSize, key: key, done: done)
+      for _ in 0..<min(outstanding, limit) { self.sendNext() }
       handler.flush()
       return done.futureResult
     }
@@ -386,7 +409,7 @@ final class PutConnection: StreamConnection, @unchecked Sendable {
     guard loop != nil else { return }
     loop?.answered += 1
     guard let loop else { return }
-    if monotonicNanoseconds() < loop.end {
+    if monotonicNanoseconds() < loop.end, loop.sent < loop.limit {
       sendNext()
     } else if loop.answered == loop.sent {
       self.loop = nil
@@ -434,14 +457,22 @@ struct Watch: ParsableCommand {
   @Option(name: .long, help: "Prefixes, over which the watchers are spread.")
   var prefixes = 1
 
+  @Flag(name: .long, help: "Overwrite one key of each prefix, and watch with prev_kv.")
+  var prevKv: Bool = false
+
+  @Option(name: .long, help: "Put so many keys first, then watch from revision 1. Needs a new store.")
+  var past: Int?
+
   func validate() throws {
+    if let past, past < 1 { throw ValidationError("--past must be positive") }
     if watchers < 1 || prefixes < 1 || prefixes > watchers {
       throw ValidationError("--watchers and --prefixes must be positive, with a watcher for every prefix")
     }
   }
 
   func run() throws {
-    let run = try WatchRun(options: options, plan: .init(watchers: watchers, prefixes: prefixes))
+    let run = try WatchRun(
+      options: options, plan: .init(watchers: watchers, prefixes: prefixes, wantsPrevious: prevKv, pastPuts: past))
     try run.execute().publish(to: options.json)
   }
 }

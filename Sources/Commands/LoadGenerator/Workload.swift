@@ -25,11 +25,12 @@ final class Workload {
     case keepAlive
     /// Read every key there is, again and again.
     case scan(serializable: Bool)
+    case kubernetes(KubernetesMix.Plan)
   }
 
   /// The method asked; the number is its place in `methods`.
   enum Kind: UInt8, Sendable, CaseIterable {
-    case put, get, update, grant, keepAlive
+    case put, get, update, grant, keepAlive, compact
 
     var path: String {
       switch self {
@@ -38,6 +39,7 @@ final class Workload {
       case .update: "/etcdserverpb.KV/Txn"
       case .grant: "/etcdserverpb.Lease/LeaseGrant"
       case .keepAlive: "/etcdserverpb.Lease/LeaseKeepAlive"
+      case .compact: "/etcdserverpb.KV/Compact"
       }
     }
     /// Whether one stream carries request after request.
@@ -59,6 +61,7 @@ final class Workload {
     var awaited: StreamID?
     /// The start of an answer whose end has not arrived.
     var partial: [UInt8] = []
+    var worker: KubernetesMix.Worker?
   }
 
   private let mode: Mode
@@ -72,6 +75,7 @@ final class Workload {
   private var issued: UInt64 = 0
   /// The revision last seen of each object of this connection; 0 where it doesn't exist yet.
   private var modRevisions: [Int64] = []
+  private var mix: KubernetesMix?
 
   /// Everything that a workload is made of; can be handed to its event loop.
   struct Plan: Sendable {
@@ -95,6 +99,7 @@ final class Workload {
     stride = UInt64(plan.connections)
     base = plan.base
     random = RandomSource(seed: plan.seed &+ UInt64(plan.connection))
+    if case .kubernetes(let mixPlan) = mode { mix = KubernetesMix(mixPlan, isFirst: plan.connection == 0) }
     if case .update = mode {
       modRevisions = [Int64](repeating: 0, count: Int(keyCount / stride))
     }
@@ -103,6 +108,7 @@ final class Workload {
   /// Takes over what an earlier phase of the same kind learned about the objects.
   func adopt(_ earlier: Workload) {
     if modRevisions.count == earlier.modRevisions.count { modRevisions = earlier.modRevisions }
+    mix = earlier.mix ?? mix
   }
 
   /// How many requests there are by nature; nil if without end.
@@ -179,6 +185,13 @@ final class Workload {
     case .scan(let serializable):
       flight.kind = .get
       sent = templates.withScan(serializable: serializable) { send(.get, $0) }
+    case .kubernetes:
+      var worker: KubernetesMix.Worker = flight.worker.take() ?? KubernetesMix.Worker()
+      guard let (kind, message) = mix?.request(of: &worker, value: templates.values[flight.variant]) else {
+        return false
+      }
+      (flight.kind, flight.worker) = (kind, worker)
+      sent = GRPCMessage.framed(message).withUnsafeBytes { send(kind, $0) }
     }
     if sent { issued += 1 }
     return sent
@@ -194,10 +207,17 @@ final class Workload {
 
   /// Looks at an answer's message.
   func received(
-    _ message: UnsafeRawBufferPointer, for flight: Flight, recorder: inout Recorder
+    _ message: UnsafeRawBufferPointer, for flight: inout Flight, recorder: inout Recorder
   ) {
+    if var worker = flight.worker.take() {
+      do { try mix?.received(message, for: &worker, recorder: &recorder) } catch {
+        recorder.record(error: "a malformed response")
+      }
+      flight.worker = worker
+      return
+    }
     switch flight.kind {
-    case .put: break
+    case .put, .compact: break
     case .grant:
       guard let response = try? LeaseGrantResponse(message), response.timeToLive > 0 else {
         recorder.record(error: "a lease that was not granted")

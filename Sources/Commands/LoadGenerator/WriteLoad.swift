@@ -1,24 +1,32 @@
 import ArgumentParser
 import NIOSSL
 
-/// The load of `martlet bench`, and its flags: puts of distinct keys.
+/// The load of `martlet bench`, and its flags.
 package struct WriteLoad: ParsableArguments, Sendable {
-  @Option(help: "Puts to send (default: 200000).")
+  enum Kind: String, CaseIterable, ExpressibleByArgument { case put, kubernetes }
+
+  @Option(help: "Puts of distinct keys, or what kube-apiserver sends: transactions, gets, leases, lists and watches.")
+  var workload: Kind = .put
+
+  @Flag(help: "Let the kubernetes workload compact a store that holds other keys. They lose their history.")
+  package var compact: Bool = false
+
+  @Option(help: "Requests to send (default: 200000).")
   var total: UInt64?
 
   @Option(help: "Seconds to run, instead of --total.")
   var duration: Double?
 
-  @Option(help: "Connections, spread over the endpoints.")
-  var connections: Int = 64
+  @Option(help: "Connections, spread over the endpoints (default: 64, for kubernetes 12).")
+  var connections: Int?
 
-  @Option(help: "Puts in flight on each connection.")
+  @Option(help: "Requests in flight on each connection.")
   var outstanding: Int = 16
 
-  @Option(help: "Value size in bytes.")
-  var valueSize: Int = 256
+  @Option(help: "Value size in bytes (default: 256, for the pods of kubernetes 4096).")
+  var valueSize: Int?
 
-  @Option(help: "Puts a second, with latency counted from when each was due (default: as many as the store takes).")
+  @Option(help: "Requests a second, with latency counted from when each was due (default: as many as the store takes).")
   var rate: Double?
 
   /// A number of puts, not a time: a fast store keeps all that it is sent in memory until the next compaction.
@@ -28,9 +36,14 @@ package struct WriteLoad: ParsableArguments, Sendable {
 
   package init() {}
 
+  package var isKubernetes: Bool { workload == .kubernetes }
+  private var connectionCount: Int { connections ?? (isKubernetes ? 12 : 64) }
+  private var valueBytes: Int { valueSize ?? (isKubernetes ? 4_096 : 256) }
+
   package func validate() throws {
     guard total == nil || duration == nil else { throw ValidationError("give --total or --duration, not both") }
     guard total != 0 else { throw ValidationError("--total must be above 0") }
+    guard isKubernetes || !compact else { throw ValidationError("--compact needs --workload kubernetes") }
     try options().validate()
   }
 
@@ -38,15 +51,20 @@ package struct WriteLoad: ParsableArguments, Sendable {
     var options = try RunOptions.parse([])
     options.total = duration == nil ? total ?? Self.defaultTotal : nil
     options.duration = duration ?? options.duration
-    (options.connections, options.outstanding) = (connections, outstanding)
-    (options.valueSize, options.rate, options.warmUp) = (valueSize, rate, 0)
+    (options.connections, options.outstanding) = (connectionCount, outstanding)
+    (options.valueSize, options.rate, options.warmUp) = (valueBytes, rate, 0)
+    if isKubernetes { (options.values, options.keyCount) = (.pod, KubernetesMix.standingPods) }
     return options
   }
 
   /// The load in one line.
   package var summary: String {
-    let amount = duration.map { "Puts for \($0) s" } ?? "\(total ?? Self.defaultTotal) puts"
-    return "\(amount), values of \(valueSize) bytes, \(connections) connections with \(outstanding) in flight on each"
+    let what: String = isKubernetes ? "Kubernetes requests" : "puts"
+    let amount =
+      duration.map { "\(isKubernetes ? what : "Puts") for \($0) s" } ?? "\(total ?? Self.defaultTotal) \(what)"
+    return "\(amount), values of \(valueBytes) bytes, "
+      + "\(connectionCount) connections with \(outstanding) in flight on each"
+      + (isKubernetes && !compact ? "\nNo compaction, since the store holds other keys; --compact allows it" : "")
   }
 
   /// How much of the run is done, from 0 to 1.
@@ -77,19 +95,26 @@ package struct WriteLoad: ParsableArguments, Sendable {
     var options = try options()
     options.endpoints = servers.map(\.endpoint)
     options.keySize = keyPrefix.utf8.count + KeySpace.maximumDigits
+    let plan = KubernetesMix.Plan(prefix: keyPrefix, compacts: compact)
     let run = try LoadRun(
-      command: "put", options: options, keys: KeySpace(keySize: options.keySize, filler: keyPrefix),
-      servers: servers.map { ClientChannel(endpoint: $0.endpoint, security: $0.tls, token: token) })
+      command: workload.rawValue, options: options,
+      keys: isKubernetes ? plan.standingKeys : KeySpace(keySize: options.keySize, filler: keyPrefix),
+      servers: servers.map {
+        ClientChannel(endpoint: $0.endpoint, security: $0.tls, sendsLikeGo: isKubernetes, token: token)
+      })
     let stallSeconds = Self.stallSeconds / min(rate ?? 1, 1)
     var lastSuccess: (seconds: Double, completed: UInt64) = (0, 0)
     var hasStalled = false
     run.observer = { progress in
-      if progress.completed > lastSuccess.completed { lastSuccess = (progress.seconds, progress.completed) }
+      if progress.completed != lastSuccess.completed { lastSuccess = (progress.seconds, progress.completed) }
       hasStalled = progress.seconds - lastSuccess.seconds > stallSeconds
       return !hasStalled && observer(progress)
     }
-    var report = try run.execute(.put(random: false), fill: nil)
-    if hasStalled { report.errors["given up: no put succeeded for \(Int(stallSeconds)) s"] = 1 }
+    let puts: Workload.Mode = .put(random: false)
+    var report = try isKubernetes ? run.execute(.kubernetes(plan), fill: puts) : run.execute(puts, fill: nil)
+    if hasStalled {
+      report.errors["given up: no \(isKubernetes ? "request" : "put") succeeded for \(Int(stallSeconds)) s"] = 1
+    }
     return report
   }
 }

@@ -10,7 +10,7 @@ struct BenchCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "bench", abstract: "Measure the write throughput and latency of the running store.",
     discussion: """
-      Puts distinct keys below a new prefix, martlet-bench/ID/, and deletes them afterwards. Their history takes \
+      Writes keys below a new prefix, martlet-bench/ID/, and deletes them afterwards. Their history takes \
       memory until the next compaction, and other clients of the store are slowed meanwhile.
 
       The store is the one of 'martlet up' on this machine. For another, give --endpoints, --cacert, --cert, --key \
@@ -20,7 +20,7 @@ struct BenchCommand: AsyncParsableCommand {
   @OptionGroup(visibility: .hidden) var connection: CtlOptions
   @OptionGroup var load: WriteLoad
 
-  @Flag(help: "Run the same load against a real etcd with as many members, started from the PATH, and print both.")
+  @Flag(help: "Run the same load against a real etcd from the PATH, with as many members and the same use of TLS.")
   var compareEtcd: Bool = false
 
   @Option(help: "Compare with the etcd that runs at these endpoints, with the same certificates and user.")
@@ -36,7 +36,7 @@ struct BenchCommand: AsyncParsableCommand {
     if compareEtcd, etcdEndpoints != nil { throw ValidationError("give --compare-etcd or --etcd-endpoints, not both") }
   }
 
-  func run() async throws {
+  mutating func run() async throws {
     // Nobody should wait for the first run to learn that the second can't start.
     let etcd = compareEtcd ? try TemporaryEtcd.program() : nil
     let store = try await BenchTarget(try connection.settings(endpoints: try await endpoints()))
@@ -44,11 +44,12 @@ struct BenchCommand: AsyncParsableCommand {
     if let etcdEndpoints {
       other = try await BenchTarget(try connection.settings(endpoints: etcdEndpoints.components(separatedBy: ",")))
     }
+    if load.isKubernetes, await store.isEmpty(), await other?.isEmpty() != false { load.compact = true }
     CtlOutput.complain(load.summary)
     var reports = [try await measure(store, as: "store")]
     if let other { reports.append(try await measure(other, as: "etcd \(other.version)")) }
     if let etcd {
-      let members = try TemporaryEtcd(etcd, members: store.memberCount)
+      let members = try TemporaryEtcd(etcd, like: store)
       defer { members.stop() }
       let target = try await BenchTarget(try await members.healthySettings())
       reports.append(try await measure(target, as: "etcd \(target.version)"))
@@ -62,7 +63,7 @@ struct BenchCommand: AsyncParsableCommand {
       CtlOutput.line("\n" + reports[0].comparison(with: reports[1]))
     }
     if reports.contains(where: { $0.failed > 0 }) {
-      throw StartFailure("some puts failed; the results name the errors")
+      throw StartFailure("some \(load.isKubernetes ? "requests" : "puts") failed; the results name the errors")
     }
   }
 

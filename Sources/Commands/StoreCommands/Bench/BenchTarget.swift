@@ -16,6 +16,8 @@ struct BenchTarget {
   let version: String
   /// The voting members; the number of endpoints where the store doesn't show this user its member list.
   let memberCount: Int
+  /// Whether the members use TLS among themselves.
+  let securesPeers: Bool
 
   /// Checks that every endpoint answers.
   init(_ settings: MessageClient.Settings) async throws {
@@ -41,10 +43,23 @@ struct BenchTarget {
     let list: Etcdserverpb_MemberListResponse? = try? await client.call(
       "Cluster/MemberList", Etcdserverpb_MemberListRequest(), isSafe: true)
     memberCount = max(list?.members.count { !$0.isLearner } ?? settings.endpoints.count, 1)
+    securesPeers = list?.members.flatMap(\.peerUrls).contains { $0.hasPrefix("https:") } ?? false
   }
 
   /// The endpoints, for people.
   var place: String { settings.endpoints.map { "\($0)" }.joined(separator: ",") }
+
+  var usesTLS: Bool { settings.endpoints.contains(where: \.isSecure) }
+
+  /// False also where this user may not read all keys.
+  func isEmpty() async -> Bool {
+    let client = MessageClient(settings)
+    defer { client.close() }
+    var request = Etcdserverpb_RangeRequest()
+    (request.key, request.rangeEnd, request.countOnly) = (Data([0]), Data([0]), true)
+    let found: Etcdserverpb_RangeResponse? = try? await client.call("KV/Range", request, isSafe: true)
+    return found?.count == 0
+  }
 
   /// Runs the load and deletes its keys, also after Ctrl-C.
   func measure(_ load: WriteLoad) async throws -> Report {

@@ -45,6 +45,28 @@ extension StoreConformance {
       #expect(try FileManager.default.contentsOfDirectory(atPath: folder.path).isEmpty)
     }
 
+    @Test(.enabled(if: Peers.etcd != nil, Missing.etcd)) func comparesTheKubernetesWorkloadUnderTLS() throws {
+      let (certificates, folder) = (try TestCertificates(), TestFolder())
+      try certificates.issueAuthority("ca")
+      try certificates.issue("one", by: "ca")
+      let (ca, certificate, key) = (
+        certificates.path("ca.crt"), certificates.path("one.crt"), certificates.path("one.key")
+      )
+      let flags = ["cert-file=\(certificate)", "key-file=\(key)", "trusted-ca-file=\(ca)", "client-cert-auth"]
+      let cluster = try StoreCluster(flags: flags.flatMap { ["--" + $0, "--peer-" + $0] }, secured: .both)
+      let connection = [
+        "--endpoints=https://\(cluster.endpoints)", "--cacert=\(ca)", "--cert=\(certificate)", "--key=\(key)",
+      ]
+      try #require(try run(["ctl"] + connection + ["put", "mine", "kept"]).status == 0)
+      let path = URL(fileURLWithPath: try #require(Peers.etcd).path).deletingLastPathComponent().path
+      let bench = try #require(Peers.martlet).start(
+        ["bench", "--workload=kubernetes", "--total=400", "--value-size=500", "--compare-etcd"] + connection + small,
+        environment: ["PATH": path], directory: folder.path)
+      try #require(bench.waitUntilExit(seconds: 120) && bench.status == 0, "\(bench.errors)\(bench.output)")
+      #expect(bench.output.ranges(of: "requests/s (400 in ").count == 2 && bench.errors.contains("No compaction"))
+      #expect(try run(["ctl"] + connection + ["get", "", "--from-key"]).output == "mine\nkept\n")
+    }
+
     @Test func logsInAndCleansUpAfterAnInterrupt() throws {
       let cluster = try StoreCluster()
       let endpoints = ["--endpoints", cluster.endpoints]
