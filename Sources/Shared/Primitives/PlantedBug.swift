@@ -31,6 +31,8 @@
     case promiseBeforeSync = "promise-before-sync"
     /// A leader's reads ignore what followers may have committed by its promises.
     case readBelowPromise = "read-below-promise"
+    /// The answer to a read round also confirms the rounds that began after it.
+    case earlierRoundConfirms = "earlier-round-confirms"
     /// A leader commits entries of earlier terms by counting copies.
     case commitByCounting = "commit-by-counting"
     /// A member forgets at restart for whom it voted.

@@ -12,12 +12,27 @@ extension RaftCore {
     }
     expireForwardedReads()
     electionElapsed += 1
-    guard electionElapsed >= electionTimeout else { return }
+    guard electionElapsed >= successionTimeout ?? electionTimeout else { return }
     if isPromotable {
       startPreVote()
     } else {
       becomeFollower(term: term, leader: nil)
     }
+  }
+
+  /// When a voter gives up on a silent leader; nil where the random timeout applies, as after a failed campaign.
+  ///
+  /// Followers agree on the leader and the membership, so they need no luck to avoid each other: they go by falling id,
+  /// a tick apart. The first two both wait one tick beyond the election timeout, by when the others have stopped
+  /// defending the leader too. So no tick is lost if one of them has heard the leader later, and the pre-vote settles
+  /// a tie.
+  private var successionTimeout: Int? {
+    guard let leader, isVoter else { return nil }
+    let rank: Int = peers.count { $0.isVoter && $0.id != leader && $0.id > id }
+    #if PLANTED_BUGS
+      if settings.plantedBugs.contains(.onlyFirstSuccessor), rank > 0 { return .max }
+    #endif
+    return settings.electionTicks + min(max(rank, 1), settings.electionTicks)
   }
 
   private mutating func tickAsLeader() {

@@ -101,7 +101,7 @@ public struct RaftCore: Sendable {
   var ticks: UInt64 = 0
   /// Since the leader was heard or a vote given; on a leader, since it last checked its quorum.
   var electionElapsed = 0
-  /// When `electionElapsed` reaches it, this member campaigns: `electionTicks` and a random part.
+  /// When `electionElapsed` reaches it, a member without a leader campaigns: `electionTicks` and a random part.
   var electionTimeout = 0
   var heartbeatElapsed = 0
 

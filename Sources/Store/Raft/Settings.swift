@@ -1,7 +1,7 @@
 /// How a member behaves in time. Everything is counted in ticks, whose length the caller decides
 /// (100 ms, as a rule).
 public struct Settings: Sendable {
-  /// A follower that hears nothing for this long, plus a random part of up to as much again, campaigns.
+  /// A follower that hears nothing for this long, plus up to as much again, campaigns.
   /// A leader that no quorum answers for this long steps down. Ticks.
   public var electionTicks: Int = 10
   /// A leader lets itself be heard this often. Ticks, fewer than `electionTicks`.
@@ -43,8 +43,9 @@ public struct Limits: Sendable {
   public var committedBytesPerReady = 4 << 20
   /// Reads waiting for a read index, own and forwarded; past it they fail at once.
   public var waitingReads = 65_536
-  /// Read rounds that are sent and not confirmed; later reads wait and share the next round.
-  public var readRoundsInFlight = 4
+  /// Read rounds that are sent and not confirmed; later reads wait and share the next round. Distant members
+  /// each have several under way.
+  public var readRoundsInFlight = 32
   /// Members in one list of a membership, and steps in one change. Fixed, because formats depend on it.
   public static let members = 64
 
@@ -82,6 +83,8 @@ public struct Limits: Sendable {
     public static let promiseBeforeSync = PlantedBugs(rawValue: 1 << 18)
     /// A leader's reads ignore what followers may have committed by its promises.
     public static let readBelowPromise = PlantedBugs(rawValue: 1 << 19)
+    /// Only the first in the order of successors gives up on a silent leader.
+    public static let onlyFirstSuccessor: PlantedBugs = PlantedBugs(rawValue: 1 << 20)
     /// A member forgets at restart for whom it voted.
     public static let forgottenVote = PlantedBugs(rawValue: 1 << 6)
     /// Learners vote, and count in every quorum.

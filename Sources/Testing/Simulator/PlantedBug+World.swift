@@ -51,6 +51,11 @@
       case .promiseBeforeSync, .readBelowPromise:
         options.release = .newest
         adjust { $0.quietHeartbeats = 0 }
+      case .earlierRoundConfirms:
+        adjust {
+          $0.delayOneIn = 3
+          $0.longestDelay = 200_000_000
+        }
       case .trustedPageCache:
         adjust { $0.diskErrorOneIn = 40 }
         options.required = [.crash, .kill]

@@ -13,7 +13,7 @@ import Testing
     #expect(pace.decide(for: 1, at: Self.at(0)) == .ask)
     pace.asked(for: 1, at: Self.at(0))
     #expect(pace.decide(for: 5, at: Self.at(100)) == .awaitAnswer)
-    pace.answered()
+    pace.answered(askedAt: Self.at(0), at: Self.at(200))
     #expect(pace.decide(for: 5, at: Self.at(200)) == .ask)
   }
 
@@ -25,12 +25,21 @@ import Testing
     #expect(pace.decide(for: 1, at: Self.at(10_000)) == .ask)
   }
 
+  @Test("Questions overlap between distant members, but not after one slow answer", arguments: [1, 20])
+  func distance(slowAnswers: Int) {
+    var pace = ReadPace()
+    for _ in 0..<slowAnswers { pace.answered(askedAt: Self.at(-10_000), at: Self.at(0)) }
+    pace.asked(for: 1, at: Self.at(0))
+    #expect(pace.decide(for: 1, at: Self.at(100)) == (slowAnswers > 1 ? .wait(until: Self.at(1_250)) : .awaitAnswer))
+    #expect(pace.decide(for: 1, at: Self.at(1_250)) == (slowAnswers > 1 ? .ask : .awaitAnswer))
+  }
+
   @Test("Behind many reads the next question waits until the last one is a millisecond old")
   func many() {
     var pace = ReadPace()
     pace.asked(for: 100, at: Self.at(0))
     #expect(pace.decide(for: 80, at: Self.at(300)) == .awaitAnswer)
-    pace.answered()
+    pace.answered(askedAt: Self.at(0), at: Self.at(400))
     #expect(pace.decide(for: 90, at: Self.at(400)) == .wait(until: Self.at(1_000)))
     #expect(pace.decide(for: 120, at: Self.at(1_000)) == .ask)
   }
@@ -39,11 +48,11 @@ import Testing
   func hundreds() {
     var pace = ReadPace()
     pace.asked(for: 250, at: Self.at(0))
-    pace.answered()
+    pace.answered(askedAt: Self.at(0), at: Self.at(400))
     #expect(pace.decide(for: 200, at: Self.at(1_000)) == .wait(until: Self.at(2_500)))
     #expect(pace.decide(for: 240, at: Self.at(1_200)) == .ask)
     pace.asked(for: 5_000, at: Self.at(2_000))
-    pace.answered()
+    pace.answered(askedAt: Self.at(2_000), at: Self.at(2_400))
     #expect(pace.decide(for: 1_000, at: Self.at(3_000)) == .wait(until: Self.at(5_000)))
   }
 
@@ -65,7 +74,7 @@ import Testing
     for now in 0..<30_000 {
       if let asked = question, asked.answeredAt <= now {
         question = nil
-        pace.answered()
+        pace.answered(askedAt: at(asked.answeredAt - 200), at: at(now))
         answered += asked.count
         arrivals += (0..<asked.count).map { _ in now + Int.random(in: 25..<75, using: &random) }
       }

@@ -32,7 +32,7 @@ import Testing
     _ = reads.append(.init(token: 1, sink: sink, deadline: now))
     let context = steps > 0 ? reads.startRound(now: now, heartbeat: .milliseconds(100)) : nil
     // The entry that it must see doesn't come.
-    if steps > 1, let context { reads.confirmed(context: context, index: LogIndex(9)) }
+    if steps > 1, let context { reads.confirmed(context: context, index: LogIndex(9), now: now) }
     var effects = Effects()
     var counters = ReplicaStatus.Counters()
     reads.giveUpExpired(now: now, into: &effects, counters: &counters)

@@ -1,23 +1,15 @@
 import Primitives
+import Replica
 import Testing
 
 @testable import Simulator
 
-/// Followers notice a leader's death one after the other, as their connections break.
+/// Followers notice a leader's death one after the other, as their connections break or by its silence.
 @Suite struct FailoverTests {
   @Test("A leader that is killed has a successor long before an election time-out", arguments: [3, 5])
   func successor(members: Int) throws {
     for seed in 1...30 as ClosedRange<UInt64> {
-      var options = SimulationOptions()
-      options.memberCount = members
-      // Many who write, so that the followers' logs mostly differ when the leader dies.
-      options.clientCount = 40
-      options.watcherCount = 0
-      options.adjustSwarm = { $0 = Swarm() }
-      var world = SimulatedWorld(seed: seed, options: options)
-      for position in world.members.indices { try world.start(position) }
-      for client in world.clients.indices { world.schedule.add(.client(client), at: world.now) }
-      try world.advance(until: world.now.advanced(by: .seconds(3)))
+      var world = try start(seed: seed, members: members)
       let leader = try #require(world.leader)
       world.kill(leader)
       for other in world.members.indices where other != leader { world.noticeEnd(of: leader, at: other) }
@@ -25,5 +17,50 @@ import Testing
       try world.advance(until: world.now.advanced(by: .milliseconds(members == 3 ? 60 : 400)))
       #expect(world.leader != nil, "seed \(seed)")
     }
+  }
+
+  @Test("A silent leader has a successor soon after the election timeout, and not before", arguments: [3, 5])
+  func silence(members: Int) throws {
+    for seed in 1...30 as ClosedRange<UInt64> {
+      var world = try start(seed: seed, members: members)
+      let silent = try #require(world.leader)
+      world.members[silent].pausedUntil = world.now.advanced(by: .seconds(10))
+      try world.advance(until: world.now.advanced(by: .milliseconds(950)))
+      #expect(world.leader == silent, "seed \(seed)")
+      // Among five, votes may be split once.
+      try world.advance(until: world.now.advanced(by: .milliseconds(members == 3 ? 220 : 500)))
+      #expect(world.leader != nil && world.leader != silent, "seed \(seed)")
+    }
+  }
+
+  @Test("A leader stays although a fifth of all messages is lost")
+  func loss() throws {
+    for seed in 1...10 as ClosedRange<UInt64> {
+      // Without clients, only heartbeats keep the followers loyal.
+      var world = try start(seed: seed, members: 3, clients: 0, lossOneIn: 5)
+      try world.advance(until: world.now.advanced(by: .seconds(20)))
+      let term = world.members[0].running?.core.lastEntry.term
+      try world.advance(until: world.now.advanced(by: .seconds(120)))
+      #expect(world.leader != nil && world.members[0].running?.core.lastEntry.term == term, "seed \(seed)")
+    }
+  }
+
+  /// - Parameter clients: many, so that the followers' logs mostly differ when the leader fails.
+  private func start(seed: UInt64, members: Int, clients: Int = 40, lossOneIn: UInt64? = nil) throws -> SimulatedWorld {
+    var options = SimulationOptions()
+    (options.memberCount, options.clientCount, options.watcherCount) = (members, clients, 0)
+    options.adjustSwarm = {
+      $0 = Swarm()
+      $0.lossOneIn = lossOneIn
+    }
+    var world = SimulatedWorld(seed: seed, options: options)
+    for position in world.members.indices {
+      try world.start(position)
+      // The members' ticks are not aligned.
+      try world.advance(until: world.now.advanced(by: .milliseconds(seed * 37 % 100)))
+    }
+    for client in world.clients.indices { world.schedule.add(.client(client), at: world.now) }
+    try world.advance(until: world.now.advanced(by: .seconds(3)))
+    return world
   }
 }

@@ -102,6 +102,7 @@ final class KVReads {
     let now = Instant.now
     switch pace.decide(for: waiting.reads.count, at: now) {
     case .ask:
+      waiting.askedAt = now
       let group = waiting
       waiting = ReadGroup(after: group)
       pace.asked(for: group.reads.count, at: now)
@@ -120,7 +121,7 @@ final class KVReads {
 
   func received(_ reply: Reply, at now: Instant) {
     guard let group = pending.take(reply.token) else { return }
-    pace.answered()
+    pace.answered(askedAt: group.askedAt, at: now)
     // The next round may begin at the end of this tick.
     if !waiting.isEmpty { tick.scheduleEnd() }
     switch reply.outcome {

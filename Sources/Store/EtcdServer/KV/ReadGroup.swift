@@ -21,6 +21,8 @@ struct ReadGroup {
   private(set) var reads: [Read] = []
   /// When the first read came.
   private(set) var begun = Instant.origin
+  /// When its round was requested.
+  var askedAt: Instant = .origin
   /// The requests, one behind the other.
   private(set) var bytes: [UInt8] = []
   private var callers: [Caller] = []

@@ -1,4 +1,5 @@
 import Primitives
+import Replica
 
 /// When an event loop asks for a view that its linearizable reads may be answered from.
 ///
@@ -13,7 +14,9 @@ import Primitives
 /// them to ask for; but no longer than until nearly all are back that were here together lately. Clients that wait for their
 /// answers would otherwise wait for each other.
 ///
-/// The replica, too, has one question at a time under way, but no clock finer than its heartbeat: so the waiting is done here.
+/// Between distant members a question doesn't wait for the last one's answer: up to eight leave in each round trip.
+///
+/// The replica has no clock finer than its heartbeat, so the waiting is done here.
 struct ReadPace {
   private var askedAt: Instant?
   private var count = 0
@@ -21,6 +24,7 @@ struct ReadPace {
   private var isAsking = false
   /// The most reads that were here at once: those asked for, and those that waited behind them. Falls slowly.
   private var together = 0
+  private var roundTrip: RoundTrip = RoundTrip()
 
   enum Decision: Equatable {
     case ask
@@ -33,6 +37,10 @@ struct ReadPace {
   mutating func decide(for waiting: Int, at now: Instant) -> Decision {
     guard let askedAt else { return .ask }
     together = max(together, isAsking ? count + waiting : waiting)
+    if isAsking, roundTrip.isLong {
+      let due = askedAt.advanced(byNanoseconds: max(roundTrip.nanoseconds / 8, Limits.interval(behind: count)))
+      return now >= due ? .ask : .wait(until: due)
+    }
     // An answer that takes this long may never come, and these reads have time-outs of their own.
     if isAsking { return now < askedAt.advanced(by: Limits.patience) ? .awaitAnswer : .ask }
     let due = askedAt.advanced(byNanoseconds: Limits.interval(behind: count))
@@ -47,8 +55,11 @@ struct ReadPace {
     together = max(count, together - together / 16)
   }
 
-  /// The answer has come, or none will.
-  mutating func answered() { isAsking = false }
+  /// The answer to the question that left at `start` has come, or none will.
+  mutating func answered(askedAt start: Instant, at now: Instant) {
+    if start == askedAt { isAsking = false }
+    roundTrip.note(nanoseconds: now.nanoseconds(since: start))
+  }
 
   enum Limits {
     /// Nanoseconds from a question for `count` reads to the next. Reading for hundreds takes its time anyway.

@@ -8,6 +8,9 @@ import Raft
 /// for the next one, because the round's answer was true before they asked. A confirmed read is released
 /// when the state machine has *published* the index that the round named. Source: Ongaro, "Consensus",
 /// section 6.4.
+///
+/// Between members that are close, one round runs at a time, which keeps rounds few. Between distant ones that would
+/// cost a read up to two round trips, so rounds overlap. The event loops' `ReadPace` bounds their rate.
 struct ReadQueue {
   struct Waiting {
     let token: UInt64
@@ -20,9 +23,16 @@ struct ReadQueue {
     var reads: [Waiting]
   }
 
+  private struct Round {
+    let context: UInt64
+    var reads: [Waiting]
+    let startedAt: Instant
+  }
+
   private var waiting: [Waiting] = []
-  /// The reads of the round under way, and its context.
-  private var round: (context: UInt64, reads: [Waiting], startedAt: Instant)?
+  /// Those under way, the oldest first.
+  private var rounds: [Round] = []
+  private var roundTrip: RoundTrip = RoundTrip()
   private var confirmed: [Confirmed] = []
   private var nextContext: UInt64 = 1
   private(set) var count = 0
@@ -35,33 +45,39 @@ struct ReadQueue {
     return true
   }
 
-  /// Starts a round for all that wait, if none runs; returns its context.
+  /// Starts a round for all that wait, if one may start; returns its context.
   ///
   /// A round whose messages were lost is started anew after five heartbeats.
   mutating func startRound(now: Instant, heartbeat: Duration) -> UInt64? {
-    if let running = round {
-      guard now.nanoseconds(since: running.startedAt) / 5 >= heartbeat.wholeNanoseconds else { return nil }
-      roundFailed(context: running.context)
+    if let oldest = rounds.first, now.nanoseconds(since: oldest.startedAt) / 5 >= heartbeat.wholeNanoseconds {
+      roundFailed(context: oldest.context)
     }
-    guard !waiting.isEmpty else { return nil }
+    guard !waiting.isEmpty, rounds.count < (roundTrip.isLong ? ReplicaLimits.readRounds : 1) else { return nil }
     let context = nextContext
     nextContext += 1
-    round = (context, waiting, now)
+    rounds.append(Round(context: context, reads: waiting, startedAt: now))
     waiting = []
     return context
   }
 
-  mutating func confirmed(context: UInt64, index: LogIndex) {
-    guard let running = round, running.context == context else { return }
-    confirmed.append(Confirmed(index: index, reads: running.reads))
-    round = nil
+  /// Also confirms the earlier rounds, whose answers may be lost: their reads came before this round began.
+  mutating func confirmed(context: UInt64, index: LogIndex, now: Instant) {
+    guard var last = rounds.firstIndex(where: { $0.context == context }) else { return }
+    roundTrip.note(nanoseconds: now.nanoseconds(since: rounds[last].startedAt))
+    #if PLANTED_BUGS
+      if PlantedBug.earlierRoundConfirms.isPlanted { last = rounds.count - 1 }
+    #endif
+    while last >= 0 {
+      confirmed.append(Confirmed(index: index, reads: rounds.removeFirst().reads))
+      last -= 1
+    }
   }
 
-  /// Puts the round's reads back, so that the next round takes them.
+  /// Puts the round's reads back, so that the next round takes them. Later rounds go too, to keep the deadlines' order.
   mutating func roundFailed(context: UInt64) {
-    guard let running = round, running.context == context else { return }
-    waiting = running.reads + waiting
-    round = nil
+    guard let first = rounds.firstIndex(where: { $0.context == context }) else { return }
+    waiting = rounds[first...].flatMap(\.reads) + waiting
+    rounds.removeSubrange(first...)
   }
 
   /// Answers every read whose index has been applied and published.
@@ -91,7 +107,9 @@ struct ReadQueue {
     for position in confirmed.indices {
       expired += ReadQueue.giveUpExpired(in: &confirmed[position].reads, now: now, into: &effects)
     }
-    if round != nil { expired += ReadQueue.giveUpExpired(in: &round!.reads, now: now, into: &effects) }
+    for position in rounds.indices {
+      expired += ReadQueue.giveUpExpired(in: &rounds[position].reads, now: now, into: &effects)
+    }
     expired += ReadQueue.giveUpExpired(in: &waiting, now: now, into: &effects)
     count -= expired
     counters.readsFailed += UInt64(expired)

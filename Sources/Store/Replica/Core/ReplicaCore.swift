@@ -315,7 +315,7 @@ public struct ReplicaCore {
             + "be lost, too: replace the member, and check its disk", ["member": peer]))
     }
     for read in ready.reads {
-      reads.confirmed(context: read.context, index: read.index)
+      reads.confirmed(context: read.context, index: read.index, now: now)
       catchUp.confirmed(context: read.context, index: read.index)
       lessor.roundConfirmed(context: read.context, index: read.index)
     }

@@ -19,6 +19,8 @@ public enum ReplicaLimits {
   static let forwardedEntryCost = 128
   /// Reads that may wait for a read index on one member.
   public static let pendingReads = 200_000
+  /// Read rounds under way between distant members. Further reads wait for the first of them to end.
+  static let readRounds: Int = 32
   /// Tokens of logins that a member remembers, some 150 bytes each.
   public static let loginTokens = 100_000
   /// Bytes by which the state grows until whoever runs the member is told: a few times for each stretch of memory that the
