@@ -17,7 +17,8 @@ import Primitives
 //                                 leaf [e]   -> page 5, (e, 5); branch [a:3 c:4 e:5] -> page 6, the root
 //
 // Pages are filled whole. bbolt leaves room in them, for keys that come between others; etcd's records are never
-// put between others.
+// put between others. A page goes on over further ones until at most a sixteenth is unused: with a page each, records of
+// just over 4 KiB would double the file.
 
 /// Writes a bbolt database from front to back.
 ///
@@ -33,6 +34,7 @@ public struct BoltWriter {
 
   private let write: Write
   private let pageBytes: Int
+  private let zeros: [UInt8]
   /// Pages that were not written yet, from `written` on.
   private var output: [UInt8] = []
   private var written: UInt64
@@ -45,13 +47,14 @@ public struct BoltWriter {
   /// Bytes that are gathered before they are written.
   private static let writeBytes = 256 << 10
 
-  /// - Parameter pageBytes: a power of two from 512 on. A longer element has a page, and those it goes on over, for itself.
+  /// - Parameter pageBytes: a power of two from 512 on.
   public init(pageBytes: Int = 4096, write: @escaping Write) {
     invariant(
       BoltDatabase.Limits.pageBytes.contains(UInt64(pageBytes)) && pageBytes.nonzeroBitCount == 1,
       "invalid page size \(pageBytes)")
     self.write = write
     self.pageBytes = pageBytes
+    zeros = [UInt8](repeating: 0, count: pageBytes)
     written = Self.freeList * UInt64(pageBytes)
     appendPage(flags: 16, PageDraft(isLeaf: true))
   }
@@ -100,7 +103,9 @@ public struct BoltWriter {
   private mutating func add(
     to level: Int, key: some Collection<UInt8>, word: UInt64, value: UnsafeRawBufferPointer
   ) throws {
-    if !levels[level].isEmpty, levels[level].size(adding: key.count + value.count) > pageBytes {
+    let (used, needed) = (levels[level].size, levels[level].size(adding: key.count + value.count))
+    let room: Int = (used + pageBytes - 1) / pageBytes * pageBytes
+    if !levels[level].isEmpty, needed > room, level > 0 || room - used <= room / 16 {
       try raise(level)
     }
     levels[level].append(key: key, word: word, value: value)
@@ -108,12 +113,11 @@ public struct BoltWriter {
 
   /// Puts a level's page out and tells the level above.
   private mutating func raise(_ level: Int) throws {
-    let page = levels[level]
-    levels[level] = PageDraft(isLeaf: page.isLeaf)
-    let number = try put(page)
+    let (number, firstKey) = (try put(levels[level]), Array(levels[level].firstKey))
+    levels[level].removeAll()
     if level + 1 == levels.count { levels.append(PageDraft(isLeaf: false)) }
     try add(
-      to: level + 1, key: page.firstKey, word: number,
+      to: level + 1, key: firstKey, word: number,
       value: UnsafeRawBufferPointer(start: nil, count: 0))
   }
 
@@ -149,15 +153,14 @@ public struct BoltWriter {
     output.append(littleEndian: UInt16(page.count))
     output.append(littleEndian: UInt32(pageCount - 1))
     page.encode(into: &output)
-    output.append(contentsOf: repeatElement(0, count: end - output.count))
+    output.append(contentsOf: zeros[..<(end - output.count)])
     return number
   }
 
   private mutating func flush() throws {
-    let bytes = output
-    output = []
-    try write(written, bytes)
-    written += UInt64(bytes.count)
+    try write(written, output)
+    written += UInt64(output.count)
+    output.removeAll(keepingCapacity: true)
   }
 
   private func meta(_ number: UInt64, root: UInt64, pageCount: UInt64) -> [UInt8] {
@@ -207,6 +210,11 @@ private struct PageDraft {
     elements.append((word, content.count, key.count, value.count))
     content.append(contentsOf: key)
     content.append(contentsOf: value)
+  }
+
+  mutating func removeAll() {
+    elements.removeAll(keepingCapacity: true)
+    content.removeAll(keepingCapacity: true)
   }
 
   func encode(into output: inout [UInt8]) {

@@ -106,7 +106,7 @@ final class ServerLoop {
     }
     let progress = TimeAmount(min(settings.watchProgressInterval, .seconds(86_400)))
     progressNotifications = eventLoop.scheduleRepeatedTask(initialDelay: progress, delay: progress) { _ in
-      bound.value.watches.notifyProgressIfDue(at: .now)
+      bound.value.watches.keepHouse(at: .now)
     }
   }
 

@@ -1,6 +1,7 @@
 import NIOSSL
 import Primitives
 import SwiftASN1
+import Synchronization
 import X509
 
 #if canImport(Glibc)
@@ -14,8 +15,24 @@ struct CertificateIdentity {
   init(_ certificate: Certificate) { self.certificate = certificate }
 
   init(_ certificate: NIOSSLCertificate) throws {
-    self.init(try Certificate(derEncoded: certificate.toDERBytes()))
+    let bytes: [UInt8] = try certificate.toDERBytes()
+    if let known = Self.parsed.withLock({ $0[bytes] }) {
+      self.init(known)
+      return
+    }
+    self.init(try Certificate(derEncoded: bytes))
+    guard bytes.count <= Self.largestParsedBytes else { return }
+    Self.parsed.withLock { parsed in
+      if parsed.count == Self.mostParsed { parsed = [:] }
+      parsed[bytes] = self.certificate
+    }
   }
+
+  /// Recent certificates by their encoding: one kube-apiserver opens hundreds of connections with the same one. This
+  /// saves the parsing alone; every handshake verifies the certificate.
+  private static let parsed: Mutex<[[UInt8]: Certificate]> = Mutex([:])
+  private static let mostParsed: Int = 64
+  private static let largestParsedBytes: Int = 8 << 10
 
   /// The subject's common name; nil if it has none.
   var commonName: String? {

@@ -49,6 +49,23 @@ import Testing
     }
   }
 
+  @Test("Watchers of the same past get what has happened to it since the last of them")
+  func samePast() async throws {
+    try await World.with { _, client in
+      func history(through revision: Int64, prevKv: Bool) async throws -> [String] {
+        var watch = try await WatchCall(client)
+        try await watch.create("a") { ($0.startRevision, $0.prevKv) = (3, prevKv) }
+        _ = try await watch.next()
+        return try await watch.events(through: revision)
+      }
+      for value in ["1", "2"] { try await client.put("a", value) }
+      #expect(try await history(through: 3, prevKv: false) == ["PUT a@3"])
+      #expect(try await history(through: 3, prevKv: true) == ["PUT a@3 was 1"])
+      try await client.put("a", "3")
+      #expect(try await history(through: 4, prevKv: true) == ["PUT a@3 was 1", "PUT a@4 was 2"])
+    }
+  }
+
   @Test("From a future revision: silent until it is reached")
   func future() async throws {
     try await World.with { _, client in

@@ -5,6 +5,15 @@ import Testing
 /// What is written is read back, whatever the sizes. Whether bbolt reads it too is seen in ConformanceTests, by
 /// `etcdutl`.
 @Suite struct BoltWriterTests {
+  @Test("Values of any size fill their pages", arguments: [300, 2_100, 4_200, 70_000])
+  func density(valueBytes: Int) throws {
+    var writer = BoltWriter { _, _ in }
+    try writer.beginBucket("key")
+    let value = [UInt8](repeating: 1, count: valueBytes)
+    for index in 1_000..<2_000 { try value.withUnsafeBytes { try writer.add(key: "\(index)".utf8, value: $0) } }
+    #expect(try writer.finish() < (valueBytes + 40) * 1_100)
+  }
+
   @Test("Buckets come back whole, from none to thousands of entries", arguments: [512, 4096])
   func roundTrip(pageBytes: Int) throws {
     var random = RandomSource(seed: UInt64(pageBytes))

@@ -1,3 +1,5 @@
+import NIOCore
+
 /// A growing buffer of bytes on their way out, with room to write frames in place.
 ///
 /// A class over raw memory and not an array: a frame's header is filled in after its payload, and
@@ -10,11 +12,10 @@
 public final class ByteSink {
   /// Memory that no sink of an event loop uses at the moment.
   public final class Spare {
-    fileprivate var base: UnsafeMutableRawPointer?
-    fileprivate var capacity = 0
+    /// A channel may still hold it too.
+    fileprivate var buffer: ByteBuffer?
 
     public init() {}
-    deinit { base?.deallocate() }
   }
 
   /// What a sink keeps, in bytes.
@@ -24,7 +25,9 @@ public final class ByteSink {
 
   private let own: UnsafeMutableRawPointer
   private let spare: Spare
-  /// `own`, or memory of its own beyond that.
+  /// The memory beyond `own`. Nobody else holds it, so it doesn't move.
+  private var large: ByteBuffer?
+  /// The start of `own` or of `large`.
   private(set) var base: UnsafeMutableRawPointer
   private var capacity = ByteSink.ownCapacity
   /// Bytes written so far.
@@ -52,15 +55,22 @@ public final class ByteSink {
     giveBack()
   }
 
+  /// Takes out all bytes. Memory that they mostly fill is handed over without a copy.
+  func takeBuffer() -> ByteBuffer {
+    defer { removeAll() }
+    guard count > capacity / 2, var whole = large else {
+      var copy = ByteBufferAllocator().buffer(capacity: count)
+      copy.writeBytes(bytes)
+      return copy
+    }
+    whole.moveWriterIndex(to: count)
+    return whole
+  }
+
   private func giveBack() {
     guard base != own else { return }
-    if capacity > spare.capacity, capacity <= Self.largestSpare {
-      spare.base?.deallocate()
-      spare.base = base
-      spare.capacity = capacity
-    } else {
-      base.deallocate()
-    }
+    if capacity > spare.buffer?.capacity ?? 0, capacity <= Self.largestSpare { swap(&spare.buffer, &large) }
+    large = nil
     base = own
     capacity = Self.ownCapacity
   }
@@ -80,21 +90,14 @@ public final class ByteSink {
 
   @inline(never)
   private func grow(by extra: Int) {
-    let new: UnsafeMutableRawPointer
-    var newCapacity = max(capacity * 2, 1 << 10)
-    while newCapacity - count < extra { newCapacity *= 2 }
-    if let kept = spare.base, spare.capacity >= newCapacity {
-      new = kept
-      newCapacity = spare.capacity
-      spare.base = nil
-      spare.capacity = 0
-    } else {
-      new = .allocate(byteCount: newCapacity, alignment: 16)
-    }
-    new.copyMemory(from: base, byteCount: count)
-    if base != own { base.deallocate() }
-    base = new
-    capacity = newCapacity
+    let wanted: Int = max(capacity * 2, count + extra, 1 << 10)
+    let isSpareEnough: Bool = spare.buffer?.capacity ?? 0 >= wanted
+    var new: ByteBuffer = isSpareEnough ? spare.buffer.take()! : ByteBufferAllocator().buffer(capacity: wanted)
+    // Takes other memory if a channel has not written this yet.
+    new.clear()
+    let start: UnsafeMutableRawPointer = new.withVeryUnsafeMutableBytes { $0.baseAddress! }
+    start.copyMemory(from: base, byteCount: count)
+    (base, capacity, large) = (start, new.capacity, new)
   }
 
   @inline(__always)

@@ -368,10 +368,7 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
         if let delegate { deliver(event, of: connection, to: delegate) }
         continue
       }
-      var buffer = context.channel.allocator.buffer(capacity: connection.output.count)
-      buffer.writeBytes(connection.output.bytes)
-      connection.output.removeAll()
-      context.writeAndFlush(wrapOutboundOut(buffer), promise: nil)
+      context.writeAndFlush(wrapOutboundOut(connection.output.takeBuffer()), promise: nil)
     }
     account(context)
     if connection.isFailed { close() } else if connection.isDrained { part() }

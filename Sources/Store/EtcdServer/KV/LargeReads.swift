@@ -302,6 +302,8 @@ final class LargeReads {
     }
     part.withUnsafeBytes { call.connection.send(call.stream, part: $0) }
     part.removeAll(keepingCapacity: isMore || part.capacity <= 1 << 20)
+    // While the part is in the processor's cache. The next one would also be copied into the stream's queue.
+    if isMore { call.connection.flush() }
     responder.flushLater(call.connection)
     return isMore
   }

@@ -1,5 +1,6 @@
 import Crypto
 import EtcdProto
+import EtcdWire
 import Foundation
 import HTTP2
 import NIOCore
@@ -37,7 +38,7 @@ final class SnapshotTransfer {
     guard call.isOpen else { return }
     let bound = NIOLoopBound(self, eventLoop: eventLoop)
     guard pacer.room(for: call, ahead: EtcdServerLimits.snapshotQueueBytes) > 0, !pacer.memory.isFull else {
-      eventLoop.scheduleTask(in: .milliseconds(5)) { bound.value.run() }
+      eventLoop.scheduleTask(in: .milliseconds(1)) { bound.value.run() }
       return
     }
     if nextPiece == export.pieceCount {
@@ -63,26 +64,31 @@ final class SnapshotTransfer {
 
   private func send(piece: [UInt8]) {
     checksum.update(data: piece)
-    var rest = (unsent.isEmpty ? piece : unsent + piece)[...]
-    let isLast = nextPiece == export.pieceCount
+    let size: Int = EtcdServerLimits.snapshotMessageBytes
+    var rest: ArraySlice<UInt8> = piece[...]
     // All messages but the last are full, however large the pieces are.
-    while rest.count >= EtcdServerLimits.snapshotMessageBytes || isLast && !rest.isEmpty {
-      let message = rest.prefix(EtcdServerLimits.snapshotMessageBytes)
-      rest = rest.dropFirst(message.count)
-      sentBytes += UInt64(message.count)
-      send(message, remaining: export.bytes - sentBytes)
+    while unsent.count + rest.count >= size || nextPiece == export.pieceCount && !rest.isEmpty {
+      let part: ArraySlice<UInt8> = rest.prefix(size - unsent.count)
+      rest = rest.dropFirst(part.count)
+      sentBytes += UInt64(unsent.count + part.count)
+      send(unsent.isEmpty ? part : unsent + part, remaining: export.bytes - sentBytes)
+      unsent = []
+      // More would be copied into the stream's queue.
+      if call.connection.unflushedBytes >= EtcdServerLimits.rangePartBytes { call.connection.flush() }
     }
-    unsent = Array(rest)
+    unsent += rest
   }
 
   /// As in etcd, a message has no header.
   private func send(_ bytes: ArraySlice<UInt8>, remaining: UInt64) {
     var response = Etcdserverpb_SnapshotResponse()
     response.remainingBytes = remaining
-    response.blob = Data(bytes)
     // etcd reports its storage version, as in its status.
     response.version = EtcdServerSettings.reportedClusterVersion
-    guard let encoded: [UInt8] = try? response.serializedBytes() else { return }
-    responder.send(call, head: encoded)
+    guard var head: [UInt8] = try? response.serializedBytes() else { return }
+    // The blob comes last, so that it is sent from where it lies.
+    head.append(tag: 3 << 3 | 2)
+    head.append(varint: UInt64(bytes.count))
+    bytes.withUnsafeBytes { responder.send(call, head: head, body: $0) }
   }
 }

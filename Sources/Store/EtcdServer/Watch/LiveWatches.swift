@@ -99,8 +99,11 @@ final class LiveWatches {
             guard let stream else { return }
             responder.metrics.sentBytes &+= UInt64(fanOut.send(to: stream))
             let connection = stream.call.connection
-            // Large output is flushed at once, so that its client reads while the next stream's is written.
-            if connection.unflushedBytes >= (isDone ? 8 << 10 : 64 << 10) { connection.flush() }
+            // Large output is flushed at once, so that its client reads while the next stream's is written. A connection
+            // that comes up again has many streams, which share a write.
+            if connection.unflushedBytes >= (isDone && !connection.isFlushPending ? 8 << 10 : 64 << 10) {
+              connection.flush()
+            }
             pacer.didSend(on: stream.call)
             responder.flushLater(connection)
           }

@@ -59,6 +59,7 @@ final class WatchService {
   /// Steps that are reading value files.
   private var fileSteps: Int = 0
   private var isCatchUpScheduled = false
+  private var lastStep: LastHistoryStep = LastHistoryStep()
   private var nextProgressNotification = Instant.origin
 
   init(_ context: LoopContext) {
@@ -311,7 +312,7 @@ final class WatchService {
     if room == 0 { return live.pause(watch) }
     let step = HistoryStep(watch, in: view, byteLimit: min(room, EtcdServerLimits.catchUpBytes))
     do throws(ApplyError) {
-      send(try step.read(readsFiles: false), to: watch, in: view)
+      send(try lastStep.read(step), to: watch, in: view)
     } catch {
       switch error {
       case .valueUnavailable: return catchUpFromFiles(watch, step)
@@ -391,7 +392,8 @@ final class WatchService {
     nextProgressNotification = now.advanced(by: progressInterval)
   }
 
-  func notifyProgressIfDue(at now: Instant) {
+  func keepHouse(at now: Instant) {
+    lastStep = LastHistoryStep()
     guard now >= nextProgressNotification else { return }
     scheduleProgressNotifications(from: now)
     if streams.values.contains(where: \.wantsProgress) {
@@ -409,28 +411,6 @@ final class WatchService {
         watch.hasSent = false
       }
     }
-  }
-}
-
-/// One bounded step through a watcher's history, which any thread may read.
-private struct HistoryStep: Sendable {
-  let view: StoreView
-  let start: Revision
-  let range: WatchRange
-  let filter: WatchFilter
-  let wantsPrevious: Bool
-  let byteLimit: Int
-
-  init(_ watch: Watch, in view: StoreView, byteLimit: Int) {
-    self.byteLimit = byteLimit
-    self.view = view
-    (start, range, filter, wantsPrevious) = (watch.next, watch.range, watch.filter, watch.wantsPrevious)
-  }
-
-  func read(readsFiles: Bool) throws(ApplyError) -> EventRun {
-    try view.events(
-      from: start, through: view.revision, in: range, filter: filter, wantsPrevious: wantsPrevious,
-      byteLimit: byteLimit, eventLimit: EtcdServerLimits.catchUpEvents, readsFiles: readsFiles)
   }
 }
 

@@ -141,6 +141,8 @@ extension StoreView {
     var looked = 0
     var failure: ApplyError?
     range.withKeys { keys in
+      // A key that has not changed since needs no look at the events of all others.
+      if keys.isSingleKey, let record = root.liveRecord(keys.key), record.modRevision < start.rawValue { return }
       var cursor = root.events(from: start.rawValue)
       var current = Int64.min
       while let record = cursor.record, record.modRevision <= last.rawValue {

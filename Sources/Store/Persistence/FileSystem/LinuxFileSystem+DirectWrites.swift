@@ -22,8 +22,8 @@ extension LinuxFileSystem {
     #else
       static let openDirectly: Int32 = 0o40000
     #endif
-    /// Larger batches go through the page cache, which writes their parts side by side.
-    static let maximumBytes = 256 << 10
+    /// Bounds `buffer`. Larger batches go through the page cache.
+    static let maximumBytes = 1 << 20
     /// What is written at once of what has time. The log's end waits behind one piece at most.
     static let pieceBytes = 128 << 10
 
