@@ -112,6 +112,9 @@ let package = Package(
     .systemLibrary(name: "CMalloc", path: "Sources/System/CMalloc", providers: [.apt(["libc6-dev"])]),
     .target(name: "CProcessor", path: "Sources/System/CProcessor"),
     .systemLibrary(name: "CResolve", path: "Sources/System/CResolve", providers: [.apt(["libc6-dev"])]),
+    .target(
+      name: "CThreadCache", path: "Sources/System/CThreadCache",
+      linkerSettings: [.unsafeFlags(["malloc", "posix_memalign", "free"].flatMap { ["-Xlinker", "--wrap=" + $0] })]),
     .target(name: "CWebPage", path: "Sources/System/CWebPage"),
     .systemLibrary(name: "CZlib", path: "Sources/System/CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
     .systemLibrary(
@@ -214,7 +217,7 @@ let package = Package(
       dependencies: [
         "CMalloc", "DNS", "Diagnostics", "EtcdMessages", "EtcdMove", "EtcdProto", "EtcdServer", "EtcdStorage",
         "EtcdTransport", "Linux", "MVCC", "PeerTransport", "Persistence", "Primitives", "Replica", "TextFiles",
-        "TransportSecurity", crypto, logging, nioCore, nioPosix, yams,
+        "TransportSecurity", "CThreadCache", crypto, logging, nioCore, nioPosix, yams,
       ],
       path: "Sources/Store/StoreMember", swiftSettings: strict + seldom),
 
@@ -460,7 +463,7 @@ let package = Package(
       name: "martlet-counts",
       dependencies: [
         "CCounting", "Primitives", "EtcdWire", "HTTP2", "Raft", "MVCC", "Persistence", "Replica", "EtcdServer",
-        nioCore, nioEmbedded, arguments,
+        "TransportSecurity", nioCore, nioEmbedded, arguments, logging,
       ],
       path: "Benchmarks/OperationCounts", swiftSettings: fastInside + optimized),
 
@@ -551,8 +554,8 @@ let package = Package(
     .testTarget(
       name: "StoreMemberTests",
       dependencies: [
-        "EtcdMessages", "EtcdProto", "EtcdTransport", "Persistence", "Primitives", "StoreMember", "TestKit", logging,
-        protobuf,
+        "EtcdMessages", "EtcdProto", "EtcdTransport", "Persistence", "Primitives", "StoreMember", "TestKit",
+        "CThreadCache", logging, protobuf,
       ],
       path: "Tests/Store/StoreMemberTests", swiftSettings: strict),
     .testTarget(

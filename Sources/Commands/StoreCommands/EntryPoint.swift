@@ -25,6 +25,7 @@ public enum EntryPoint {
     signal(SIGPIPE, SIG_IGN)
     let given = givenArguments()
     if given.first == "store" { Allocator.shareHeap() }
+    if given.first == "apiserver" { Allocator.cacheFreedBlocks(bytesPerThread: Allocator.threadCacheBytes / 4) }
     Supervision.follow()
     LogFormat.choose(arguments: given, environment: ProcessInfo.processInfo.environment)
     // A member's flags say where its log goes.

@@ -101,6 +101,9 @@ struct StoreCommand: AsyncParsableCommand {
   @Option(help: "Bytes of memory that the member may use (0: its cgroup's limit, or the machine's memory).")
   var memoryBudgetBytes: Int = 0
 
+  @Option(help: "Cores to start threads for (0: its cgroup's CPU quota, or the machine's cores).")
+  var cores: Int = 0
+
   @Option(help: "Maximum client request size, in bytes.")
   var maxRequestBytes = 1_572_864
 
@@ -119,6 +122,7 @@ struct StoreCommand: AsyncParsableCommand {
   func run() async throws {
     Allocator.keepBuffers()
     let configuration = try StoreConfiguration(self)
+    configuration.threads.configureProcess()
     let outputs = try StoreLogOutputs(operation)
     guard let level = Self.logLevels[logLevel.lowercased()] else {
       throw UsageFailure(

@@ -86,6 +86,8 @@ extension StoreConfiguration {
     }
     maxRequestBytes = flags.maxRequestBytes
     memory = try MemoryBudgetFlag(bytes: flags.memoryBudgetBytes)
+    guard (0...4_096).contains(flags.cores) else { throw UsageFailure("--cores must be 0 to 4096") }
+    if flags.cores > 0 { cores = flags.cores }
     guard flags.maxTxnOps > 0, flags.maxTxnOps <= 1 << 20 else {
       throw UsageFailure("--max-txn-ops must be 1 to 1048576")
     }

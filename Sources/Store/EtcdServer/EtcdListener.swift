@@ -30,7 +30,7 @@ public final class EtcdListener: Sendable {
   private let loops: [ObjectIdentifier: NIOLoopBound<ServerLoop>]
   private let channels: Mutex<Channels>
   private let logger: Logger
-  private let passwords = PasswordWorker()
+  private let passwords: PasswordWorker
   private let connectionLog: ConnectionLog
   let memory: ClientMemory
   let gate: ServingGate
@@ -58,7 +58,8 @@ public final class EtcdListener: Sendable {
     connectionLog = ConnectionLog(logger)
     channels = Mutex(Channels())
     var loops: [ObjectIdentifier: NIOLoopBound<ServerLoop>] = [:]
-    let passwords = passwords
+    let passwords = PasswordWorker(threads: settings.passwordThreads)
+    self.passwords = passwords
     let memory = ClientMemory(limit: settings.clientBufferBytes, eventLoops: Array(group.makeIterator()).count)
     self.memory = memory
     for eventLoop in group.makeIterator() {

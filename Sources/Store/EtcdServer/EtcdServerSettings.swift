@@ -50,6 +50,8 @@ public struct EtcdServerSettings: Sendable {
   public var authTokens = AuthTokenSettings.simple
   /// `--bcrypt-cost`
   public var bcryptCost = 10
+  /// Threads that hash and check passwords.
+  public var passwordThreads: Int = 1
   /// How large users and roles may become: a snapshot has room for four times as much, since commands may be on
   /// their way.
   public var maximumAuthBytes = 256 << 20

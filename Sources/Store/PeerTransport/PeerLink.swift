@@ -5,8 +5,10 @@ import NIOPosix
 import Primitives
 import Replica
 
-/// The connection to one other member: dialled, redialled, and written to. Lives on one event loop.
-final class PeerLink {
+/// The connection to one other member: dialled, redialled, and written to.
+///
+/// `@unchecked Sendable`: its variables and methods belong to `loop`, which other threads reach by ``perform(_:)``.
+final class PeerLink: @unchecked Sendable {
   private enum State {
     case idle
     case connecting
@@ -24,7 +26,7 @@ final class PeerLink {
   private var addresses: [PeerAddress]
   private var dialled = 0
   private var address: PeerAddress { addresses[dialled] }
-  private let loop: any EventLoop
+  let loop: any EventLoop
   private let directory: PeerDirectory
   private weak var receiver: (any PeerReceiver)?
   private let log: Logger
@@ -66,6 +68,9 @@ final class PeerLink {
     self.log = log
   }
 
+  /// Runs `body` on the link's event loop, in the order of the calls.
+  func perform(_ body: @escaping @Sendable (PeerLink) -> Void) { loop.execute { body(self) } }
+
   func enqueue(_ message: PeerMessage) {
     guard case .open = state, unwritten + buffer.readableBytes < Limits.queuedBytes else {
       return meter.dropped()
@@ -81,7 +86,6 @@ final class PeerLink {
     unwritten += count
     meter.sent(count)
     buffer = ByteBuffer()
-    if count < Limits.writeBytes { buffer.reserveCapacity(count) }
     let bound = NIOLoopBound(self, eventLoop: loop)
     outlet.beginWrite()
     channel.writeAndFlush(bytes).whenComplete { [outlet] _ in

@@ -7,10 +7,9 @@ import Synchronization
 
 /// The connections between this member and the others.
 ///
-/// One event loop serves them all: the work is moving bytes, and a second thread would only add
-/// wake-ups. Small messages don't even take that way, see `PeerOutlet`. Each member dials every other
-/// and sends on the connection that it dialled. What can't be sent is dropped, as Raft expects of a
-/// network.
+/// Each member dials every other and sends on the connection that it dialled. The connections are spread over event
+/// loops, so that a leader encrypts for its followers side by side. Small messages in the clear take no loop, see
+/// `PeerOutlet`. What can't be sent is dropped, as Raft expects of a network.
 public final class PeerNetwork: PeerSender {
   /// Adds what secures a connection to its pipeline, before all else, on its event loop.
   public struct Security: Sendable {
@@ -73,13 +72,15 @@ public final class PeerNetwork: PeerSender {
   private let directory: PeerDirectory
   private let log: Logger
   private let sentSnapshots: SnapshotProgressLog
+  private let group: any EventLoopGroup
+  /// Keeps the list of links.
   private let loop: any EventLoop
-  /// The group made for `loop`; nil where the loop is somebody else's.
+  /// Nil where `group` is somebody else's.
   private let ownGroup: MultiThreadedEventLoopGroup?
   /// Touched on `loop` only.
   private let peers: NIOLoopBound<Peers>
-  /// The ways out to the members there are now.
-  private let outlets = Mutex<[(id: NodeID, outlet: PeerOutlet)]>([])
+  /// A copy of `Peers.links` for all threads.
+  private let links: Mutex<[PeerLink]> = Mutex([])
   private let listeners = Mutex<[any Channel]>([])
   private let meters = Mutex<[NodeID: PeerMeter]>([:])
 
@@ -101,14 +102,15 @@ public final class PeerNetwork: PeerSender {
     weak var receiver: (any PeerReceiver)?
   }
 
-  /// - Parameter eventLoop: the loop to use, which must outlive the network; nil makes one.
-  public init(settings: Settings, eventLoop: (any EventLoop)? = nil, log: Logger) {
+  /// - Parameter eventLoop: the loop to use, which must outlive the network; nil makes `threads` of them.
+  public init(settings: Settings, eventLoop: (any EventLoop)? = nil, threads: Int = 1, log: Logger) {
     self.settings = settings
     directory = PeerDirectory(settings.roster)
     self.log = log
     sentSnapshots = SnapshotProgressLog(.sending, log: log)
-    ownGroup = eventLoop == nil ? MultiThreadedEventLoopGroup(numberOfThreads: 1) : nil
-    let loop = eventLoop ?? ownGroup!.next()
+    ownGroup = eventLoop == nil ? MultiThreadedEventLoopGroup(numberOfThreads: threads) : nil
+    group = eventLoop ?? ownGroup!
+    let loop = group.next()
     self.loop = loop
     peers = try! loop.submit { NIOLoopBound(Peers(), eventLoop: loop) }.wait()
   }
@@ -124,9 +126,13 @@ public final class PeerNetwork: PeerSender {
     let directory = directory
     let log = log
     for address in settings.listen {
-      let bootstrap = ServerBootstrap(group: loop)
+      let bootstrap = ServerBootstrap(group: loop, childGroup: group)
         .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
         .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
+        .childChannelOption(
+          .recvAllocator,
+          value: AdaptiveRecvByteBufferAllocator(minimum: 16 << 10, initial: 16 << 10, maximum: Limits.writeBytes)
+        )
         .childChannelInitializer { channel in
           channel.eventLoop.makeCompletedFuture {
             let isEncrypted = try settings.security?.accepted(channel, address.host, address.port) == true
@@ -159,11 +165,12 @@ public final class PeerNetwork: PeerSender {
     loop.execute { [self] in adopt(directory.reachable) }
   }
 
-  /// Somebody called, maybe one who isn't a member as far as this one knows: it must be answered, and can be now. On
-  /// the loop.
+  /// Somebody called, maybe one who isn't a member as far as this one knows: it must be answered, and can be now.
   private func answer(_ caller: NodeID) {
-    adopt(directory.reachable)
-    peers.value.links.first { $0.id == caller }?.connect()
+    loop.execute { [self] in
+      adopt(directory.reachable)
+      peers.value.links.first { $0.id == caller }?.perform { $0.connect() }
+    }
   }
 
   /// Dials the members that are new or have moved, and lets go of those that have left. On the loop.
@@ -174,19 +181,19 @@ public final class PeerNetwork: PeerSender {
       let addresses = member.peerURLs.compactMap(PeerAddress.init)
       if addresses.isEmpty { continue }
       if let link = peers.value.links.first(where: { $0.id == member.id }) {
-        link.move(to: addresses)
+        link.perform { $0.move(to: addresses) }
         kept.append(link)
         continue
       }
       let link = PeerLink(
-        settings: settings, peer: member.id, addresses: addresses, meter: meter(of: member.id), loop: loop,
+        settings: settings, peer: member.id, addresses: addresses, meter: meter(of: member.id), loop: group.next(),
         directory: directory, receiver: receiver, log: log)
       kept.append(link)
-      link.connect()
+      link.perform { $0.connect() }
     }
     for link in peers.value.links where !kept.contains(where: { $0 === link }) {
       if roster.members.contains(where: { $0.id == link.id }) {
-        link.stop()
+        link.perform { $0.stop() }
       } else {
         // It should still hear that it was removed.
         kept.append(link)
@@ -195,7 +202,7 @@ public final class PeerNetwork: PeerSender {
           let (network, link) = bound.value
           // It may be a member again: what the log told at the start may not have been the newest.
           if network.directory.reachable.members.contains(where: { $0.id == link.id }) { return }
-          link.stop()
+          link.perform { $0.stop() }
           network.keep(network.peers.value.links.filter { $0 !== link })
         }
       }
@@ -207,40 +214,42 @@ public final class PeerNetwork: PeerSender {
     let ids = Set(links.map(\.id))
     meters.withLock { $0 = $0.filter { ids.contains($0.key) } }
     peers.value.links = links
-    outlets.withLock { $0 = links.map { ($0.id, $0.outlet) } }
+    self.links.withLock { $0 = links }
   }
 
   public func send(_ messages: [(to: NodeID, message: PeerMessage)]) {
-    for (id, outlet) in outlets.withLock({ $0 }) {
-      switch outlet.send(messages, to: id) {
+    for link in links.withLock({ $0 }) {
+      let id: NodeID = link.id
+      switch link.outlet.send(messages, to: id) {
       case .sent: continue
       case .handOver:
         let taken = messages.compactMap { $0.to == id ? $0.message : nil }
         for case .snapshotChunk(let chunk) in taken { sentSnapshots.note(chunk, peer: id) }
-        handOver(to: id) { link in for message in taken { link.enqueue(message) } }
+        handOver(to: link) { link in for message in taken { link.enqueue(message) } }
       case .handOverBytes(let rest, let connection):
-        handOver(to: id) { $0.enqueue(rest: rest, of: connection) }
+        handOver(to: link) { $0.enqueue(rest: rest, of: connection) }
       }
     }
   }
 
-  /// Lets the event loop write to `peer`.
-  private func handOver(to peer: NodeID, _ enqueue: @escaping @Sendable (PeerLink) -> Void) {
-    loop.execute { [peers] in
-      guard let link = peers.value.links.first(where: { $0.id == peer }) else { return }
+  /// Lets a link's event loop write.
+  private func handOver(to link: PeerLink, _ enqueue: @escaping @Sendable (PeerLink) -> Void) {
+    link.perform { link in
       enqueue(link)
       link.flush()
       link.outlet.finishHandOver()
     }
   }
 
-  /// Closes every connection and frees the event loop.
+  /// Closes every connection and frees the event loops.
   public func stop() async {
     for listener in listeners.withLock({ $0 }) { try? await listener.close().get() }
-    try? await loop.submit { [peers] in
-      for link in peers.value.links { link.stop() }
-      peers.value.links = []
+    let stopping: [PeerLink]? = try? await loop.submit { [self] in
+      defer { keep([]) }
+      peers.value.receiver = nil
+      return peers.value.links
     }.get()
+    for link in stopping ?? [] { try? await link.loop.submit { link.stop() }.get() }
     try? await ownGroup?.shutdownGracefully()
   }
 }

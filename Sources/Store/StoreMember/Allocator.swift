@@ -1,4 +1,5 @@
 import CMalloc
+import CThreadCache
 import Glibc
 import Synchronization
 
@@ -17,6 +18,12 @@ public enum Allocator {
     if getenv("MALLOC_ARENA_MAX") == nil { mallopt(M_ARENA_MAX, 1) }
     largePages.withLock { $0 = (heapEnd, heapEnd) }
   }
+
+  /// The most that is worth keeping for one thread: the buffers of a large response on its way through TLS.
+  public static let threadCacheBytes: Int = 2 << 20
+
+  /// Lets each thread keep blocks that it frees, so that most allocations take no lock. See `CThreadCache.c`.
+  public static func cacheFreedBlocks(bytesPerThread: Int = threadCacheBytes) { thread_cache_set_limit(bytesPerThread) }
 
   /// Lets a member of the store keep what its answers take for the next ones, and use a heap at once.
   ///

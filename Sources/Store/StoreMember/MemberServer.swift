@@ -80,17 +80,14 @@ public struct MemberServer {
         "data-dir": "\(configuration.dataDirectory)",
         "snapshot": "\(recovered.snapshotIndex)", "log-entries": "\(recovered.logEntries)",
         "memory-budget": "\(configuration.memory.budget?.bytes ?? 0)",
-        "memory-budget-from": "\(configuration.memory.source)",
+        "memory-budget-from": "\(configuration.memory.source)", "cores": "\(configuration.threads.cores)",
       ])
     for rejected in recovered.rejected {
       log.error("a snapshot is unusable; using an older one", metadata: ["reason": "\(rejected)"])
     }
 
-    let group = MultiThreadedEventLoopGroup(
-      numberOfThreads: min(max(System.coreCount / 2, 1), MemberServer.mostEventLoops))
-    // On two cores the loop of the clients serves the members as well: a reply to a lone client is then
-    // written by the thread that read the acknowledgement, and more threads would not run at once anyway.
-    let peerLoop = System.coreCount <= 2 ? group.next() : nil
+    let threads: ThreadPlan = configuration.threads
+    let group = MultiThreadedEventLoopGroup(numberOfThreads: threads.clientLoops)
     let storeGuard = StoreGuard(configuration.security, log: log)
     var peerSettings = PeerNetwork.Settings(
       cluster: identity.cluster, member: identity.member, listen: configuration.listenPeers.map { ($0.host, $0.port) },
@@ -99,7 +96,9 @@ public struct MemberServer {
     peerSettings.founding = founding
     let failed = AsyncStream.makeStream(of: ReplicaFailure.self, bufferingPolicy: .bufferingOldest(1))
     peerSettings.onForeignFounding = { failed.continuation.yield(MemberServer.foreignFounding) }
-    let network = PeerNetwork(settings: peerSettings, eventLoop: peerLoop, log: log)
+    let network = PeerNetwork(
+      settings: peerSettings, eventLoop: threads.peerLoops == 0 ? group.next() : nil, threads: threads.peerLoops,
+      log: log)
     onRecovery()
     var random = SystemRandomNumberGenerator()
     // Proposals of this life must not be taken for those of an earlier one, whose entries may still be in the log. No
@@ -121,10 +120,13 @@ public struct MemberServer {
     try await network.start(receiver: replica, plainHTTP: { try PeerEndpoints.install(on: $0, replica, log: log) })
 
     var settings = EtcdServerSettings()
-    // The log, snapshots and other members need files, too, whatever clients do. The reserve is etcd's.
-    settings.maximumConnections = max(OpenFiles.raiseLimit() - 150, 16)
+    // The log, snapshots and other members need files, too, whatever clients do. The reserve is etcd's, and three
+    // more for each further event loop.
+    let reservedFiles: Int = 150 + 3 * (threads.clientLoops + threads.peerLoops - 1)
+    settings.maximumConnections = max(OpenFiles.raiseLimit() - reservedFiles, 16)
     if let budget = configuration.memory.budget { settings.clientBufferBytes = budget.clientBytes }
     settings.releaseMemory = Allocator.release
+    settings.passwordThreads = max(threads.cores / 2, 1)
     settings.name = configuration.replica.name
     settings.clientURLs = configuration.replica.clientURLs
     settings.maxRequestBytes = configuration.maxRequestBytes
@@ -208,9 +210,6 @@ public struct MemberServer {
       try? await Task.sleep(for: .milliseconds(5))
     }
   }
-
-  /// Event loops beyond which more threads only add wake-ups.
-  private static let mostEventLoops = 4
 
   private func refuseForeignData() throws {
     guard access("\(configuration.dataDirectory)/member/wal", F_OK) != 0 else {

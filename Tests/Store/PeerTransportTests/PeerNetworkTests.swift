@@ -51,7 +51,7 @@ import Testing
           settings: PeerNetwork.Settings(
             cluster: 7, member: NodeID(UInt64(own + 1)), listen: [("127.0.0.1", Int(ports[own]))],
             roster: roster),
-          log: Logger(label: "test"))
+          threads: 4, log: Logger(label: "test"))
         let receiver = Receiver()
         pair.networks.append(network)
         pair.receivers.append(receiver)

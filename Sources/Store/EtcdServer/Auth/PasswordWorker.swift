@@ -8,7 +8,7 @@ final class PasswordWorker: Sendable {
   private let pool: NIOThreadPool
   private let waiting = Atomic<Int>(0)
 
-  init() { pool = NIOThreadPool(numberOfThreads: max(1, System.coreCount / 2)) }
+  init(threads: Int = 1) { pool = NIOThreadPool(numberOfThreads: threads) }
 
   /// Starts the threads.
   func start() { pool.start() }

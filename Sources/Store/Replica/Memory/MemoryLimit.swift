@@ -13,7 +13,7 @@ public struct MemoryLimit: Sendable, Equatable {
       guard let kibibytes = line.split(separator: " ").lazy.compactMap({ Int($0) }).first else { continue }
       limits.append(MemoryLimit(bytes: kibibytes << 10, source: "/proc/meminfo"))
     }
-    for path in lines(read("/proc/self/cgroup")).flatMap(limitFiles) {
+    for path in OwnCgroups.directories(of: "memory", reading: read).flatMap(limitFiles) {
       // "max" is no limit.
       guard let bytes = lines(read(path)).first.flatMap({ Int($0) }), bytes > 0 else { continue }
       limits.append(MemoryLimit(bytes: bytes, source: path))
@@ -21,17 +21,8 @@ public struct MemoryLimit: Sendable, Equatable {
     return limits.min { $0.bytes < $1.bytes }
   }
 
-  /// The files that may limit a process, by one line of `/proc/self/cgroup`. A container may see its own cgroup as the
-  /// root of the mount, whatever path the line names.
-  private static func limitFiles(_ line: Substring) -> [String] {
-    let fields = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
-    guard fields.count == 3 else { return [] }
-    let isUnified = fields[1].isEmpty
-    guard isUnified || fields[1].split(separator: ",").contains("memory") else { return [] }
-    let names = isUnified ? ["memory.max", "memory.high"] : ["memory.limit_in_bytes"]
-    var directories = [isUnified ? "/sys/fs/cgroup" : "/sys/fs/cgroup/memory"]
-    for part in fields[2].split(separator: "/") { directories.append("\(directories.last!)/\(part)") }
-    return directories.flatMap { directory in names.map { "\(directory)/\($0)" } }
+  private static func limitFiles(_ cgroup: (path: String, isUnified: Bool)) -> [String] {
+    (cgroup.isUnified ? ["memory.max", "memory.high"] : ["memory.limit_in_bytes"]).map { "\(cgroup.path)/\($0)" }
   }
 
   private static func lines(_ text: String?) -> [Substring] { text?.split(separator: "\n") ?? [] }

@@ -27,7 +27,8 @@ import Synchronization
 // towards NOSPACE. That holds back neither a start nor a follower that catches up, so they stop at `overflow`.
 //
 // Locks. `state` guards all blocks and files, and is never held during I/O. `writer` is held for a whole step of writing
-// or cleaning, and is taken first.
+// or cleaning, and is taken first. A block's contents change only under its own lock as well, which is taken last; so
+// reading a cached value takes that lock alone.
 
 /// The external values of one member, for its store and for the one that it loads from its leader's snapshot.
 public final class ValueLog: ValueStore {
@@ -35,6 +36,7 @@ public final class ValueLog: ValueStore {
   private final class Block: @unchecked Sendable {
     /// The contents (`ValueBlock`); nil while they are in the file only.
     var bytes: [UInt8]?
+    let lock: Mutex<Void> = Mutex(())
     var count: UInt8 = 0
     /// One bit for each value that has not been released, and their bytes. While any is set, `State` holds the block.
     var live: UInt64 = 0
@@ -142,7 +144,7 @@ public final class ValueLog: ValueStore {
         block.bytes = []
         block.bytes!.reserveCapacity(max(size, budget.blockBytes))
       }
-      ValueBlock.append(value, to: &block.bytes!)
+      block.lock.withLock { _ in ValueBlock.append(value, to: &block.bytes!) }
       handle = ValueHandle(block: Unmanaged.passUnretained(block).toOpaque(), index: block.count)
       block.live |= 1 << block.count
       block.liveBytes += value.count
@@ -155,14 +157,14 @@ public final class ValueLog: ValueStore {
 
   public func read(_ handle: ValueHandle, readsFiles: Bool, into output: inout [UInt8]) -> Bool {
     let block = Unmanaged<Block>.fromOpaque(handle.block).takeUnretainedValue()
-    let isCached = state.withLock { _ in
+    let isCached = block.lock.withLock { _ in
       block.bytes.map { ValueBlock.copy(handle.index, of: $0, to: &output) } ?? false
     }
     if isCached { return true }
     guard readsFiles, let bytes = load(block) else { return false }
     state.withLock { state in
       guard block.bytes == nil else { return }
-      block.bytes = bytes
+      block.lock.withLock { _ in block.bytes = bytes }
       cache(block, &state)
     }
     if ValueBlock.copy(handle.index, of: bytes, to: &output) { return true }
@@ -220,8 +222,9 @@ public final class ValueLog: ValueStore {
     // Many at once, since the rest of the array moves.
     var count = 0
     while count < state.cached.count, state.cachedBytes > room - room / 64 {
-      state.cachedBytes -= state.cached[count].bytes!.capacity
-      state.cached[count].bytes = nil
+      let block: Block = state.cached[count]
+      state.cachedBytes -= block.bytes!.capacity
+      block.lock.withLock { _ in block.bytes = nil }
       count += 1
     }
     state.cached.removeFirst(count)

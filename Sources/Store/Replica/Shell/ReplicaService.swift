@@ -54,7 +54,7 @@ public final class ReplicaService: PeerReceiver {
   private let backgroundTasks = ThreadInbox<BackgroundTask>()
   private let snapshotTasks = ThreadInbox<BackgroundTask>()
   private let valueTasks = ThreadInbox<BackgroundTask>()
-  private let published: Mutex<Published>
+  private let published: PublishedValue<Published>
   private let authEnabled: Atomic<Bool>
   /// The logins that this member knows.
   public let tokens: LoginTokens
@@ -86,7 +86,7 @@ public final class ReplicaService: PeerReceiver {
   ) {
     identity = core.identity
     let status = core.currentStatus()
-    published = Mutex(Published(view: core.view, status: status))
+    published = PublishedValue(Published(view: core.view, status: status))
     currentTerm = Atomic(status.term.rawValue)
     refused = Atomic(status.restrictions.rawValue)
     bytesLeft = Atomic(status.quotaLeft)
@@ -115,11 +115,11 @@ public final class ReplicaService: PeerReceiver {
   // MARK: Reading without the writer
 
   /// The published root: everything this member has applied and told of.
-  public var view: StoreView { published.withLock { $0.view } }
-  public var status: ReplicaStatus { published.withLock { $0.status } }
-  /// `status.term`, without a lock and a copy: what every answer names.
+  public var view: StoreView { published.read { $0.view } }
+  public var status: ReplicaStatus { published.read { $0.status } }
+  /// `status.term`, without a copy: what every answer names.
   public var term: Term { Term(currentTerm.load(ordering: .relaxed)) }
-  /// `view.isAuthEnabled`, without a lock: what every write asks first.
+  /// `view.isAuthEnabled`, without a copy: what every write asks first.
   public var isAuthEnabled: Bool { authEnabled.load(ordering: .acquiring) }
 
   /// What clients are refused now: asked for each of their requests.
@@ -244,6 +244,7 @@ public final class ReplicaService: PeerReceiver {
       refuse(items)
       return core.value.nextDeadline
     }
+    published.reclaim()
     var start = MonotonicClock.now
     core.value.advance(to: start)
     for item in items { handle(item, &core.value) }
@@ -276,6 +277,8 @@ public final class ReplicaService: PeerReceiver {
   private func loadSnapshot() {
     guard let (file, view, status) = core.value.beginLoading() else { return }
     publish(view, status)
+    // The old state must go before the new one comes. Readers take nanoseconds, unless their thread is preempted.
+    for _ in 0..<1_000 where !published.reclaim() { usleep(1_000) }
     releaseMemory()
     core.value.finishLoading(disk.load(file))
   }
@@ -342,9 +345,7 @@ public final class ReplicaService: PeerReceiver {
 
   private func publish(_ view: StoreView, _ status: ReplicaStatus) {
     authEnabled.store(view.isAuthEnabled, ordering: .releasing)
-    // The last one may hold a state that a snapshot has replaced: freeing that takes its time, and no lock.
-    var next = Published(view: view, status: status)
-    published.withLock { swap(&$0, &next) }
+    published.publish(Published(view: view, status: status))
     currentTerm.store(status.term.rawValue, ordering: .relaxed)
     refused.store(status.restrictions.rawValue, ordering: .relaxed)
     bytesLeft.store(status.quotaLeft, ordering: .relaxed)

@@ -35,6 +35,8 @@ public struct StoreConfiguration: Sendable {
   public var joinsExisting: Bool = false
   public var maxRequestBytes: Int = 1_572_864
   public var memory: MemoryBudgetFlag
+  /// `--cores`, made definite.
+  public var cores: Int = ThreadPlan.availableCores
   public var maxTransactionOperations: Int = 128
   public var security: StoreSecurity = StoreSecurity()
   public var operation: StoreOperation = StoreOperation()
@@ -66,6 +68,8 @@ public struct StoreConfiguration: Sendable {
     }
     return warnings
   }
+
+  public var threads: ThreadPlan { ThreadPlan(cores: cores, memoryBytes: memory.budget?.bytes ?? .max) }
 
   /// This member's peer URLs, as the cluster knows them.
   var ownPeerURLs: [String] { initialCluster.first { $0.name == name }!.urls.map(\.url) }

@@ -1,0 +1,52 @@
+import NIOCore
+import Replica
+import TextFiles
+
+/// How many threads of each kind a member starts.
+public struct ThreadPlan: Sendable, Equatable {
+  /// Each core's threads have buffers of a few megabytes, so a small memory budget allows for fewer cores.
+  private static let memoryBytesPerCore: Int = 32 << 20
+  /// One for each direction to each other member of five.
+  private static let mostPeerLoops: Int = 8
+
+  let cores: Int
+  /// Event loops for clients. The other cores are left to the writer, the log and the peers.
+  let clientLoops: Int
+  /// Event loops for the connections between members. Up to two cores there are none, and the clients' loop serves
+  /// them: a reply to a lone client is then written by the thread that read the acknowledgement.
+  let peerLoops: Int
+  /// What each thread may keep of the blocks that it frees. All together keep about a thirty-second of the budget at most.
+  let cacheBytes: Int
+
+  init(cores wanted: Int, memoryBytes: Int) {
+    cores = max(min(wanted, memoryBytes / Self.memoryBytesPerCore), 1)
+    clientLoops = max(cores * 3 / 4, 1)
+    peerLoops = cores <= 2 ? 0 : min(cores / 2, Self.mostPeerLoops)
+    cacheBytes = min(memoryBytes / 32 / (3 * cores + 6), Allocator.threadCacheBytes)
+  }
+
+  /// Sets what all members of a process share. Once, before any of them runs.
+  public func configureProcess() {
+    // With one thread, a slow read of a value file would hold up all others.
+    NIOSingletons.blockingPoolThreadCountSuggestion = max(cores, 2)
+    Allocator.cacheFreedBlocks(bytesPerThread: cacheBytes)
+  }
+
+  static var availableCores: Int { cores(atMost: System.coreCount) { try? TextFile.read($0) } }
+
+  /// The lowest of the CPUs that the process may run on and the quotas of its cgroup and their ancestors, rounded up.
+  static func cores(atMost most: Int, reading read: (String) -> String?) -> Int {
+    var limits: [Int] = [most]
+    for (directory, isUnified) in OwnCgroups.directories(of: "cpu", reading: read) {
+      let files: [String] = isUnified ? ["cpu.max"] : ["cpu.cfs_quota_us", "cpu.cfs_period_us"]
+      // Without a quota the first word is "max" or -1.
+      let numbers: [Int] = files.flatMap { read("\(directory)/\($0)")?.split(whereSeparator: \.isWhitespace) ?? [] }
+        .compactMap { Int($0) }.filter { $0 > 0 }
+      if numbers.count == 2 { limits.append((numbers[0] - 1) / numbers[1] + 1) }
+    }
+    for line in read("/proc/self/status")?.split(separator: "\n") ?? [] where line.hasPrefix("Cpus_allowed:") {
+      limits.append(line.drop { $0 != ":" }.reduce(0) { $0 + ($1.hexDigitValue?.nonzeroBitCount ?? 0) })
+    }
+    return limits.filter { $0 > 0 }.min() ?? 1
+  }
+}

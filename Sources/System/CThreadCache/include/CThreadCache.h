@@ -1,0 +1,12 @@
+#pragma once
+
+#include <stddef.h>
+
+/// From now on each thread keeps up to so many bytes of the blocks that it frees. Zero, the default, keeps none.
+void thread_cache_set_limit(size_t bytes);
+
+/// The same for the calling thread alone. Frees what the thread keeps.
+void thread_cache_set_own_limit(size_t bytes);
+
+/// The bytes that the calling thread keeps.
+size_t thread_cache_own_bytes(void);
