@@ -83,12 +83,14 @@ struct JSONWriter {
     }
   }
 
+  @inline(__always)
   private mutating func open(_ bracket: Unicode.Scalar) {
     put(byte: UInt8(ascii: bracket))
     depth += 1
     deepest = max(deepest, depth)
   }
 
+  @inline(__always)
   private mutating func close(_ bracket: Unicode.Scalar) {
     put(byte: UInt8(ascii: bracket))
     depth -= 1
@@ -98,7 +100,7 @@ struct JSONWriter {
 
   @inline(__always)
   private mutating func reserve(_ bytes: Int) {
-    if capacity - count < bytes { grow(by: bytes) }
+    if capacity &- count < bytes { grow(by: bytes) }
   }
 
   @inline(never)
@@ -141,21 +143,28 @@ struct JSONWriter {
 
   private mutating func put(string: String) {
     let done: Void? = string.utf8.withContiguousStorageIfAvailable { put(units: $0) }
-    if done == nil {
-      var string = string
-      string.withUTF8 { put(units: $0) }
-    }
+    if done == nil { Array(string.utf8).withUnsafeBufferPointer { put(units: $0) } }
   }
 
   /// Only what JSON demands is escaped.
+  @inline(__always)
   private mutating func put(units: UnsafeBufferPointer<UInt8>) {
-    reserve(units.count + 2)
+    reserve(units.count &+ 9)
     var next = start + count
     next.pointee = UInt8(ascii: "\"")
     next += 1
-    let plain = UnsafeRawBufferPointer(units).endOfPlainText(from: 0)
-    if plain > 0, let first = units.baseAddress { next.initialize(from: first, count: plain) }
-    next += plain
+    if let first = units.baseAddress { next.initialize(from: first, count: units.count) }
+    // The copy is scanned, since quotation marks behind it let the last bytes be read as a word too.
+    UnsafeMutableRawPointer(next + units.count).storeBytes(of: 0x2222_2222_2222_2222, as: UInt64.self)
+    let plain = UnsafeRawBufferPointer(start: next, count: units.count &+ 8).endOfPlainText(from: 0)
+    count &+= plain &+ 2
+    if plain < units.count { putRest(of: units, from: plain) }
+  }
+
+  /// Goes on in the place of the closing quotation mark.
+  @inline(never)
+  private mutating func putRest(of units: UnsafeBufferPointer<UInt8>, from plain: Int) {
+    var next = start + count - 1
     for index in plain..<units.count {
       let unit = units[index]
       if unit >= 0x20, unit != UInt8(ascii: "\""), unit != UInt8(ascii: "\\") {

@@ -138,6 +138,9 @@ extension Value {
     }
 
     /// Replaces a value by its place among the members.
+    ///
+    /// Inlined into a loop, it would copy shared members before the loop, also where nothing is replaced.
+    @inline(never)
     public mutating func replaceValue(at position: Int, by value: Value) { members[position].value = value }
 
     /// Changes each value in place.
@@ -177,19 +180,17 @@ extension Value.Object: Equatable {
   public static func == (a: Self, b: Self) -> Bool {
     guard a.count == b.count else { return false }
     // Copies share their members until one of them is changed.
-    let isSame = a.members.withUnsafeBufferPointer { one in
-      b.members.withUnsafeBufferPointer { one.baseAddress == $0.baseAddress }
-    }
-    if isSame { return true }
-    for (position, member) in a.members.enumerated() {
-      let other = b.members[position]
-      if other.key == member.key {
-        if other.value != member.value { return false }
-      } else {
-        guard let value = b.find(member.key), value == member.value else { return false }
+    return a.members.withUnsafeBufferPointer { ones in
+      b.members.withUnsafeBufferPointer { others in
+        if ones.baseAddress == others.baseAddress { return true }
+        for index in ones.indices {
+          guard let position = ones[index].key == others[index].key ? index : b.position(ones[index].key),
+            ones[index].value == others[position].value
+          else { return false }
+        }
+        return true
       }
     }
-    return true
   }
 }
 

@@ -23,16 +23,20 @@ extension Value {
     case .string(let text): length += text.utf8.count + 2
     case .array(let elements):
       length += 1 + max(elements.count, 1)
-      for element in elements {
-        if length > limit { return }
-        element.addLength(to: &length, upTo: limit)
+      elements.withUnsafeBufferPointer { elements in
+        for index in elements.indices {
+          if length > limit { return }
+          elements[index].addLength(to: &length, upTo: limit)
+        }
       }
     case .object(let object):
       length += 1 + max(object.count, 1)
-      for member in object.members {
-        if length > limit { return }
-        length += member.key.utf8.count + 3
-        member.value.addLength(to: &length, upTo: limit)
+      object.members.withUnsafeBufferPointer { members in
+        for index in members.indices {
+          if length > limit { return }
+          length += members[index].key.utf8.count + 3
+          members[index].value.addLength(to: &length, upTo: limit)
+        }
       }
     }
   }

@@ -24,7 +24,7 @@ struct ObjectDeleter: Sendable {
       guard let old = try await reader.stored(at: key, of: resource) else { return nil }
       try await allocator.admitRelease(of: old, from: resource)
       try deletion.checkPreconditions(old, of: resource)
-      var object = old.value
+      var object = reader.cache.readValues.value(of: old)
       let before = object
       mark(&object, of: resource, deletion)
       let isComplete = object.isDeletionComplete

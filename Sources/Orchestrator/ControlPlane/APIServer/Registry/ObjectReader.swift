@@ -41,6 +41,10 @@ final class ObjectReader: Sendable {
   func stored(at key: String, of resource: ResourceDefinition) async throws(StatusError) -> StoredObject? {
     let record = try await storing { () throws(StoreError) in try await store.get(key).record }
     guard let record else { return nil }
+    try record.checkDecrypted()
+    let view = StoreRecordView(value: record.value, revision: record.modRevision)
+    // Comparing costs a twentieth of parsing.
+    if let cached = cache.get(key: key, prefix: resource.storageKeyPrefix()), cached.isMade(of: view) { return cached }
     return try object(record, of: resource)
   }
 

@@ -173,7 +173,7 @@ final class StoreWriter: Sendable {
         switch try await WriteFence.swap(swap, behind: WriteFence.leadership, in: cache) {
         case .done(let revision):
           anticipate(companions, at: revision)
-          return .done(StoredObject(object, revision: revision))
+          return .done(StoredObject(object, revision: revision, packs: false))
         // Gone, perhaps by an earlier attempt. After a conflict the caller would delete a new object of that name.
         case .conflict(nil) where attempts > 1: return .done(object)
         case .conflict(let current?) where attempts > 1 && current.createRevision > object.revision:

@@ -16,13 +16,15 @@ struct PackedJSON: Sendable {
 
   /// Packs a text with the dictionary of `similar`. It stays plain unless that leaves a third of it at most.
   init(_ text: [UInt8], like similar: PackedJSON) {
-    var stream = LZ4_stream_t()
+    // Its 16 KiB stay uninitialized: loading a dictionary resets them.
+    let stream = UnsafeMutablePointer<LZ4_stream_t>.allocate(capacity: 1)
+    defer { stream.deallocate() }
     let block = withUnsafeTemporaryAllocation(of: CChar.self, capacity: text.count / 3 + 1) { room in
       // The stream points into the dictionary.
       let size = similar.dictionary.withCharacters { dictionary, length in
-        LZ4_loadDict(&stream, dictionary, length)
+        LZ4_loadDict(stream, dictionary, length)
         return text.withCharacters {
-          LZ4_compress_fast_continue(&stream, $0, room.baseAddress, $1, Int32(room.count), 1)
+          LZ4_compress_fast_continue(stream, $0, room.baseAddress, $1, Int32(room.count), 1)
         }
       }
       return [UInt8](UnsafeRawBufferPointer(start: room.baseAddress, count: Int(max(size, 0))))

@@ -1,3 +1,4 @@
+import EtcdWire
 import KubeAPI
 import KubeKinds
 import Primitives
@@ -67,7 +68,9 @@ public final class StoredObject: Sendable {
   }
 
   /// A copy of an object at another revision: what a deletion's event carries.
-  init(_ other: StoredObject, revision: Revision, changedTo changed: Value? = .none) {
+  ///
+  /// - Parameter packs: false for a copy that is only sent.
+  init(_ other: StoredObject, revision: Revision, changedTo changed: Value? = .none, packs: Bool = true) {
     key = other.key
     name = other.name
     namespace = other.namespace
@@ -83,7 +86,7 @@ public final class StoredObject: Sendable {
       value["metadata"]["resourceVersion"] = Value(String(revision.rawValue))
       json = value.json
     }
-    packed = other.packed.isPacked ? PackedJSON(json, like: other.packed) : PackedJSON(plain: json)
+    packed = packs && other.packed.isPacked ? PackedJSON(json, like: other.packed) : PackedJSON(plain: json)
   }
 
   /// A copy of an object with other fields for selectors.
@@ -121,6 +124,14 @@ public final class StoredObject: Sendable {
     var pod = value
     pod.scheduleDeletion(graceSeconds: 0, now: now())
     return StoredObject(self, revision: revision, changedTo: pod)
+  }
+
+  /// Whether the object has exactly this record's revision and bytes.
+  func isMade(of record: StoreRecordView) -> Bool {
+    guard revision == record.revision, let offset = Self.metadataContentOffset(record.value) else { return false }
+    return Self.splice(record.value, at: offset, revision: revision).withUnsafeBytes { spliced in
+      json.withUnsafeBytes { $0.hasSameBytes(as: spliced) }
+    }
   }
 
   /// O(n) where it is packed.

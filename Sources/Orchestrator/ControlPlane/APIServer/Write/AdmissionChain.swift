@@ -123,8 +123,10 @@ final class AdmissionChain: Sendable {
     PodStatusWrite.skippingSpec(of: &state.object, from: state.old, write.resource, subresource: write.subresource) {
       write.resource.applyDefaults(&$0)
     }
-    // An earlier release may have stored other defaults. That difference is not the client's change.
-    if !write.isCreate, write.subresource.isEmpty, state.object["spec"] != state.old["spec"] {
+    // An earlier release may have stored other defaults. That difference is not the client's change. Leases have none.
+    if !write.isCreate, write.subresource.isEmpty, write.resource.storagePrefix != "leases",
+      state.object["spec"] != state.old["spec"]
+    {
       state.old = write.resource.current(state.old)
     }
   }
