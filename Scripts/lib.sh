@@ -100,7 +100,8 @@ precompile_headers() {
     echo "-std=c++17 -include-pch $folder/headers -ffunction-sections -fdata-sections" >"$folder/options"
     header_inputs "$folder" "$clang" >"$folder/inputs"
   fi
-  export CCC_OVERRIDE_OPTIONS="# x-g s/-std=c\\+\\+17/--config=$folder/options/"
+  # Nor do C and C++ need debugging information, or an index for editors.
+  export CCC_OVERRIDE_OPTIONS="# x-g X-index-store-path s/-std=c\\+\\+17/--config=$folder/options/"
 }
 
 # build_release PRODUCT... : builds these with all optimizations.
