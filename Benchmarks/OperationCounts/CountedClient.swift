@@ -1,6 +1,7 @@
 import HTTP2
 import NIOCore
 import NIOEmbedded
+import TransportSecurity
 
 /// A client's side of a connection whose bytes are carried by hand: what it does is not counted.
 final class CountedClient: HTTP2Delegate {
@@ -9,7 +10,9 @@ final class CountedClient: HTTP2Delegate {
   private(set) var answered = 0
   private(set) var failed = 0
 
-  init() throws {
+  /// - Parameter tls: nil for a connection in the clear.
+  init(tls: TransportSecurityContext?) throws {
+    try tls?.secureDialled(channel, host: "localhost")
     handler = HTTP2Handler(connection: HTTP2Connection(role: .client), delegate: self)
     try channel.pipeline.syncOperations.addHandler(handler)
     channel.connect(to: try SocketAddress(ipAddress: "127.0.0.1", port: 1), promise: nil)

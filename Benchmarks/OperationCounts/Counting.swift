@@ -2,9 +2,11 @@ import CCounting
 import EtcdServer
 import EtcdWire
 import HTTP2
+import Logging
 import NIOCore
 import NIOEmbedded
 import Primitives
+import TransportSecurity
 
 struct CountingError: Error, CustomStringConvertible {
   var description: String
@@ -17,29 +19,44 @@ final class Counting {
   private let server: DetachedServer
   private let client: CountedClient
   private let batch: Int
+  private let valueBytes: Int
   private var issued = 0
+  private var isListing: Bool = false
   private var stream: StreamID?
   /// Operations counted so far: events where watchers are counted.
   private(set) var counted = 0
 
-  private static let objects = 4_096
-  private static let watchers = 1_000
+  private let objects: Int
+  private let watchers: Int
 
-  init(directory: String, batch: Int) throws {
+  init(directory: String, batch: Int, usesTLS: Bool) throws {
     self.batch = batch
-    client = try CountedClient()
+    // Fewer with TLS: valgrind takes a second to encrypt a few megabytes.
+    (valueBytes, objects, watchers) = usesTLS ? (4_096, 512, 100) : (256, 4_096, 1_000)
+    let tls: TransportSecurityContext? = usesTLS ? try Self.makeTLS(in: directory) : nil
+    client = try CountedClient(tls: tls)
     server = DetachedServer(
       eventLoop: loop, front: try CountedCluster(directory: directory),
       settings: EtcdServerSettings())
     channel = EmbeddedChannel(handler: server.makeHandler(), loop: loop)
+    try tls?.secureAccepted(channel, position: .first)
     channel.connect(to: try SocketAddress(ipAddress: "127.0.0.1", port: 1), promise: nil)
-    try exchange(isCounted: false)
+    // The handshakes of TLS and HTTP/2.
+    for _ in 0..<(usesTLS ? 3 : 1) { try exchange(isCounted: false) }
+  }
+
+  private static func makeTLS(in directory: String) throws -> TransportSecurityContext {
+    var options = TLSOptions()
+    (options.certificateFile, options.keyFile) = try SelfSignedCertificate.files(
+      in: directory, hosts: ["localhost"], years: 1)
+    options.isSelfSigned = true
+    return try TransportSecurityContext(options, log: Logger(label: "tls"))
   }
 
   /// One turn of the server: it reads all that the client has written, and what it answers reaches the client.
   private func exchange(isCounted: Bool) throws {
     guard let buffer = try client.takeOutput() else { return }
-    var turn = Turn(channel: channel, loop: loop, input: buffer)
+    var turn = Turn(channel: channel, loop: loop, input: buffer, hasLongWork: isListing)
     if isCounted {
       withUnsafeMutablePointer(to: &turn) { pointer in
         ccounting_run({ $0!.assumingMemoryBound(to: Turn.self).pointee.run() }, pointer)
@@ -57,23 +74,28 @@ final class Counting {
     let channel: EmbeddedChannel
     let loop: EmbeddedEventLoop
     let input: ByteBuffer
+    let hasLongWork: Bool
 
     func run() {
       _ = try? channel.writeInbound(input)
-      loop.run()
+      // A large response is made in steps, with pauses between them.
+      if hasLongWork { loop.advanceTime(by: .milliseconds(10)) } else { loop.run() }
     }
   }
 
   // MARK: Operations
 
   func prepare(_ operation: MartletCounts.Operation) throws {
-    for _ in 0..<(Self.objects / batch) {
-      for _ in 0..<batch { client.call(Self.put, putRequest(issued % Self.objects)); issued += 1 }
+    for _ in 0..<(objects / batch) {
+      for _ in 0..<batch {
+        client.call(Self.put, putRequest(issued % objects))
+        issued += 1
+      }
       try exchange(isCounted: false)
     }
     switch operation {
     case .watch:
-      for number in 0..<Self.watchers {
+      for number in 0..<watchers {
         var create = WatchCreateRequest()
         let message = Self.key(0).withUnsafeBytes { key in
           create.key = key
@@ -91,6 +113,7 @@ final class Counting {
       grant.id = 1
       grant.timeToLive = 3_600
       client.call(Self.grant, grant.encoded())
+    case .list: isListing = true
     default: break
     }
     try exchange(isCounted: false)
@@ -102,8 +125,10 @@ final class Counting {
       let before = client.answered
       for _ in 0..<batch { issue(operation) }
       try exchange(isCounted: isCounted)
+      // The rest of a list waits for the client's window.
+      if isListing, client.answered < before + batch { try exchange(isCounted: isCounted) }
       switch operation {
-      case .watch: done += Self.watchers
+      case .watch: done += watchers
       case .keepAlive: done += batch
       default:
         guard client.answered == before + batch else {
@@ -116,7 +141,7 @@ final class Counting {
   }
 
   private func issue(_ operation: MartletCounts.Operation) {
-    let object = issued % Self.objects
+    let object = issued % objects
     issued += 1
     switch operation {
     case .put: client.call(Self.put, putRequest(object))
@@ -125,6 +150,13 @@ final class Counting {
       range.serializable = operation == .serializableGet
       let message = Self.key(object).withUnsafeBytes { key in
         range.key = key
+        return range.encoded()
+      }
+      client.call(Self.range, message)
+    case .list:
+      var range = RangeRequest()
+      let message: [UInt8] = withUnsafeBytes(of: 0 as UInt8) { everything in
+        (range.key, range.rangeEnd, range.limit) = (everything, everything, 500)
         return range.encoded()
       }
       client.call(Self.range, message)
@@ -193,5 +225,5 @@ final class Counting {
     return message
   }
 
-  private func value() -> [UInt8] { [UInt8](repeating: UInt8(truncatingIfNeeded: issued), count: 256) }
+  private func value() -> [UInt8] { [UInt8](repeating: UInt8(truncatingIfNeeded: issued), count: valueBytes) }
 }

@@ -19,13 +19,14 @@ struct MartletCounts: ParsableCommand {
     commandName: "martlet-counts", abstract: "Counts the allocations of an operation; see Scripts/measure/counts.")
 
   enum Operation: String, CaseIterable, ExpressibleByArgument {
-    case put, txn, watch
+    case put, txn, watch, list
     case serializableGet = "get-serializable"
     case linearizableGet = "get-linearizable"
     case keepAlive = "keep-alive"
   }
 
-  @Argument(help: "One of: put, txn, get-serializable, get-linearizable, keep-alive, watch (an event of it).")
+  @Argument(
+    help: "One of: put, txn, get-serializable, get-linearizable, keep-alive, list (of 500), watch (an event of it).")
   var operation: Operation
 
   @Option(name: .long, help: "How many are counted.")
@@ -37,11 +38,14 @@ struct MartletCounts: ParsableCommand {
   @Option(name: .long, help: "A folder for the members' files.")
   var directory: String
 
+  @Flag(name: .long, help: "TLS between client and server, and values of 4 KiB.")
+  var tls: Bool = false
+
   func run() throws {
-    let counting = try Counting(directory: directory, batch: batch)
+    let counting = try Counting(directory: directory, batch: batch, usesTLS: tls)
     try counting.prepare(operation)
     // What grows to its final size does so before.
-    try counting.run(operation, count: batch * 20, isCounted: false)
+    try counting.run(operation, count: batch * (tls ? 2 : 20), isCounted: false)
     try counting.run(operation, count: operations, isCounted: true)
     let totals = ccounting_read()
     let count = Double(counting.counted)

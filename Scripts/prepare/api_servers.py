@@ -17,6 +17,15 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 KUBERNETES = ROOT / ".cache/peers/kubernetes-1.34/bin"
 JSON, PROTOBUF = "application/json", "application/vnd.kubernetes.protobuf"
 GIVEN_PORTS: set[int] = set()
+# A typical pod's container, and the status that its kubelet reports.
+CONTAINER = {"name": "web", "image": "registry.example/web:1.0", "ports": [{"containerPort": 8080}],
+             "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}}}
+START = "2026-01-01T00:00:00Z"
+RUNNING = {"phase": "Running", "hostIP": "192.0.2.1", "podIP": "10.0.0.1", "podIPs": [{"ip": "10.0.0.1"}], "startTime": START,
+           "conditions": [{"type": kind, "status": "True", "lastTransitionTime": START}
+                          for kind in ("Initialized", "Ready", "ContainersReady", "PodScheduled")],
+           "containerStatuses": [{"name": "web", "image": CONTAINER["image"], "imageID": "sha256:0", "ready": True,
+                                  "containerID": "none://ID", "restartCount": 0, "state": {"running": {"startedAt": START}}}]}
 
 
 def free_port():
@@ -62,13 +71,17 @@ class Endpoint:
             raise
 
 
+def create_default_account(server: Endpoint) -> None:
+    """Pods need it, and no controller runs."""
+    wait_until("a service account is made", lambda: server.call(
+        "POST", "/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "default"}})[0] in (201, 409))
+
+
 class Servers(contextlib.ExitStack):
     """Starts a store. All that is started ends with the `with`."""
 
     def __init__(self, martlet):
         super().__init__()
-        if not (KUBERNETES / "kube-apiserver").exists():
-            sys.exit("Kubernetes 1.34 is missing: run Scripts/prepare/fetch-peers")
         self.martlet = os.path.abspath(martlet)
 
     def __enter__(self):
@@ -96,10 +109,12 @@ class Servers(contextlib.ExitStack):
         wait_until(f"{command[0]} is ready", lambda: server.call("GET", "/readyz")[0] == 200)
         return server
 
-    def ours(self):
-        return self.api_server(self.martlet, "apiserver", "--data-dir=apiserver")
+    def ours(self, *wrapper):
+        return self.api_server(*wrapper, self.martlet, "apiserver", "--data-dir=apiserver")
 
     def real(self, *flags):
+        if not (KUBERNETES / "kube-apiserver").exists():
+            sys.exit("Kubernetes 1.34 is missing: run Scripts/prepare/fetch-peers")
         subprocess.run(["openssl", "genrsa", "-out", self.folder / "key", "2048"], check=True, capture_output=True)
         return self.api_server(
             KUBERNETES / "kube-apiserver", "--bind-address=127.0.0.1", "--advertise-address=192.0.2.1",

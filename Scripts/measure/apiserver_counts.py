@@ -1,0 +1,84 @@
+"""Counts an API server's instructions for a pod's life and for a lease's renewal. `counts` calls it.
+
+A count is that of the whole process: the request over TLS, the store's transaction, the watch cache and one watcher.
+"""
+
+import datetime
+import pathlib
+import re
+import subprocess
+import sys
+import threading
+from collections.abc import Callable
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "prepare"))
+import api_servers
+
+PODS = "/api/v1/namespaces/default/pods"
+LEASES = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
+WARM_UP, COUNTED = 10, 50
+
+
+def send(server: api_servers.Endpoint, method: str, path: str, body: dict, patch: str = "") -> None:
+    code, answer = server.call(method, path, body, content=f"application/{patch}-patch+json" if patch else api_servers.JSON)
+    if code not in (200, 201):
+        sys.exit(f"counts: {method} {path}: {code} {answer!r}")
+
+
+def create(server: api_servers.Endpoint, name: str) -> None:
+    send(server, "POST", PODS + "?fieldManager=controller",
+         {"metadata": {"name": name, "labels": {"app": "web"}}, "spec": {"containers": [api_servers.CONTAINER]}})
+
+
+def bind(server: api_servers.Endpoint, name: str) -> None:
+    send(server, "POST", f"{PODS}/{name}/binding", {"metadata": {"name": name}, "target": {"kind": "Node", "name": "node"}})
+
+
+def report(server: api_servers.Endpoint, name: str) -> None:
+    send(server, "PATCH", f"{PODS}/{name}/status?fieldManager=kubelet", {"status": api_servers.RUNNING}, "strategic-merge")
+
+
+def delete(server: api_servers.Endpoint, name: str) -> None:
+    """By its controller, and then by its kubelet."""
+    send(server, "DELETE", f"{PODS}/{name}", {})
+    send(server, "DELETE", f"{PODS}/{name}", {"gracePeriodSeconds": 0})
+
+
+def renew(server: api_servers.Endpoint, _: str) -> None:
+    now = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    send(server, "PATCH", LEASES + "/node?fieldManager=kubelet", {"spec": {"renewTime": now}}, "merge")
+
+
+OPERATIONS: dict[str, Callable[[api_servers.Endpoint, str], None]] = {
+    "pod-create": create, "pod-binding": bind, "pod-status": report, "pod-deletion": delete, "lease-renewal": renew}
+
+
+def watch(server: api_servers.Endpoint, path: str) -> None:
+    connection = api_servers.Endpoint(server.process, server.port).connection
+    connection.request("GET", path + "?watch=true", headers={"Authorization": "Bearer admin"})
+    threading.Thread(target=lambda: connection.sock.makefile("rb").read(), daemon=True).start()
+
+
+def count(martlet: str, folder: str) -> dict[str, dict[str, float]]:
+    """Leaves callgrind's profile of each operation in the folder."""
+    found = {}
+    with api_servers.Servers(martlet) as servers:
+        server = servers.ours("valgrind", "--tool=callgrind", "--instr-atstart=no", f"--callgrind-out-file={folder}/api")
+
+        def tell(*command: str) -> None:
+            subprocess.run(["vgdb", f"--pid={server.process.pid}", *command], check=True, capture_output=True, timeout=120)
+        api_servers.create_default_account(server)
+        send(server, "POST", LEASES + "?fieldManager=kubelet",
+             {"metadata": {"name": "node"}, "spec": {"holderIdentity": "node", "leaseDurationSeconds": 40}})
+        for path in (PODS, LEASES):
+            watch(server, path)
+        tell("instrumentation", "on")
+        for dump, (name, operation) in enumerate(OPERATIONS.items(), 1):
+            for number in range(WARM_UP + COUNTED):
+                if number == WARM_UP:
+                    tell("zero")
+                operation(server, f"web-{number}")
+            tell("dump")
+            (total,) = re.findall(r"^totals: (\d+)", pathlib.Path(f"{folder}/api.{dump}").read_text(), re.MULTILINE)
+            found[name] = {"instructions": int(total) / COUNTED}
+    return found
