@@ -22,7 +22,8 @@ public final class EventLoopExecutor: TaskExecutor {
 extension EventLoopGroup {
   /// Waits a moment, and can't be cancelled. `Task.sleep` would wake two other threads on its way back to the caller's loop.
   public func pause(for duration: Duration) async {
-    await withCheckedContinuation { continuation in
+    // Unchecked, since the timers of a simulated process that crashes never fire.
+    await withUnsafeContinuation { continuation in
       run(after: duration) { continuation.resume() }
     }
   }
