@@ -52,9 +52,12 @@
         options.release = .newest
         adjust { $0.quietHeartbeats = 0 }
       case .earlierRoundConfirms:
+        // Rounds overlap only between distant members.
+        options.clientCount = 20
         adjust {
-          $0.delayOneIn = 3
-          $0.longestDelay = 200_000_000
+          $0 = Swarm()
+          $0.weights = [(.transfer, 1), (.clog, 1)]
+          ($0.delayOneIn, $0.longestDelay) = (1, 60_000_000)
         }
       case .trustedPageCache:
         adjust { $0.diskErrorOneIn = 40 }

@@ -24,11 +24,11 @@ import Testing
     for seed in 1...30 as ClosedRange<UInt64> {
       var world = try start(seed: seed, members: members)
       let silent = try #require(world.leader)
-      world.members[silent].pausedUntil = world.now.advanced(by: .seconds(10))
-      try world.advance(until: world.now.advanced(by: .milliseconds(950)))
+      world.blocked[world.nextPartition] = world.members.indices.map { (silent, $0) }
+      try world.advance(until: world.now.advanced(by: .milliseconds(900)))
       #expect(world.leader == silent, "seed \(seed)")
       // Among five, votes may be split once.
-      try world.advance(until: world.now.advanced(by: .milliseconds(members == 3 ? 220 : 500)))
+      try world.advance(until: world.now.advanced(by: .milliseconds(members == 3 ? 250 : 500)))
       #expect(world.leader != nil && world.leader != silent, "seed \(seed)")
     }
   }

@@ -4,6 +4,7 @@ import Testing
 
 @testable import Controllers
 @testable import KubeClient
+@testable import Scheduler
 
 /// The shared informers don't run. In each test they are wrong about `kept`, and right about `spent`, which comes later.
 @Suite("A volume controller whose caches lag", .timeLimit(.minutes(2)))
@@ -43,6 +44,45 @@ struct LaggingVolumeTests {
       try await waitFor("the detach") { try await NodeView(api.get(.nodes, name: "spent")).volumesAttached.isEmpty }
       let kept = NodeView(try await api.get(.nodes, name: "kept"))
       #expect(kept.volumesAttached.count == 1)
+    }
+  }
+
+  @Test("lets no pod be bound for a claim that was recreated")
+  func recreatedClaim() async throws {
+    try await withContext { context, api in
+      let binder = VolumeBinder(client: api, timeout: .seconds(60), log: context.log)
+      for name: Value in ["kept", "spent"] {
+        let spec: Value = [
+          "accessModes": ["ReadWriteOnce"], "resources": ["requests": ["storage": "1Gi"]], "volumeName": name,
+        ]
+        var claim = try await api.create(
+          .volumeClaims, namespace: "default", ["metadata": ["name": name], "spec": spec])
+        claim["metadata"]["annotations"]["pv.kubernetes.io/bind-completed"] = "yes"
+        claim["status"]["phase"] = "Bound"
+        if name == "kept" { claim["metadata"]["uid"] = "earlier" }
+        binder.informers.first { $0.type == .volumeClaims }?.store(claim)
+        binder.informers.first { $0.type == .volumes }?.store(volume(name))
+        var pod: Value = ["metadata": ["name": name, "namespace": "default"]]
+        pod["spec"]["volumes"] = [["name": "data", "persistentVolumeClaim": ["claimName": name]]]
+        let progress = try await binder.bind(for: PodView(pod), on: "node", ["metadata": ["name": "node"]])
+        #expect(progress == (name == "kept" ? .impossible : .ready))
+      }
+    }
+  }
+
+  @Test("looks again after it has created or read a volume that its cache lacks")
+  func recheck() async throws {
+    try await withContext { context, api in
+      let recheck = Recheck()
+      try await Recheck.$current.withValue(recheck) {
+        let created = try await api.create(.volumes, volume("kept"))
+        #expect(recheck.takeRequest())
+        _ = try await context.findCurrent(.volumes, name: "kept")
+        #expect(recheck.takeRequest())
+        context.informer(.volumes).store(created)
+        _ = try await context.findCurrent(.volumes, name: "kept")
+        #expect(!recheck.takeRequest())
+      }
     }
   }
 
