@@ -39,8 +39,6 @@
     case staleRollout = "stale-rollout"
     /// A budget counts an evicted pod again after two minutes, because the cache still shows it.
     case forgottenEviction = "forgotten-eviction"
-    /// A controller waits for the event of an object that came and went between two lists.
-    case unseenCreation = "unseen-creation"
     /// A restarted server resumes an older watch of a custom resource, and skips the changes before its start.
     case gapAfterRestart = "gap-after-restart"
     /// A volume is used again while the deletion of its attachment may still arrive.
@@ -57,8 +55,6 @@
     case unseenClaimUser = "unseen-claim-user"
     /// A VolumeAttachment that was never attached outlives its PersistentVolume.
     case orphanedAttachment = "orphaned-attachment"
-    /// The scheduler binds a pod for a claim that was deleted and recreated meanwhile.
-    case staleClaim = "stale-claim"
 
     // MARK: Kinds of faults known from Kubernetes and its operators
 

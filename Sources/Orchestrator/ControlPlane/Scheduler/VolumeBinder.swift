@@ -2,7 +2,6 @@ import HostEnvironment
 import KubeAPI
 import KubeClient
 import Logging
-import Primitives
 import Synchronization
 
 /// Gets a pod its volumes once it has a node, and before it is bound: the PreBind step of `VolumeBinding`.
@@ -106,9 +105,6 @@ final class VolumeBinder: Sendable {
 
   /// A binding can't be undone, and a claim that was recreated unseen would never get a volume on the pod's node.
   private func stillExist(_ cached: [VolumeClaimView]) async throws -> Bool {
-    #if PLANTED_BUGS
-      if PlantedClusterBug.staleClaim.isPlanted { return true }
-    #endif
     for claim in cached {
       let current: Value? = try await client.find(.volumeClaims, namespace: claim.namespace, name: claim.name)
       guard let view = current.map(VolumeClaimView.init), view.uid == claim.uid, !view.isBeingDeleted else {

@@ -217,9 +217,6 @@ public final class APIClient: Sendable {
   ) async throws -> Value {
     // Subresources and reviews store no new object.
     if name == nil, !object["metadata"].isEmpty { Recheck.request() }
-    #if PLANTED_BUGS
-      if PlantedClusterBug.unseenCreation.isPlanted { _ = Recheck.current?.takeRequest() }
-    #endif
     let path =
       if let name { type.path(namespace: namespace, name: name, subresource: subresource) } else {
         type.path(namespace: namespace)
