@@ -65,4 +65,15 @@ struct ClientChannel: Sendable {
       .connect(host: endpoint.host, port: endpoint.port)
       .map { _ in }
   }
+
+  /// The request headers of a call to the gRPC method at `path`.
+  func head(_ path: String) -> HeaderTemplate {
+    let fields: [HeaderField] = [
+      HeaderField(":method", "POST"), HeaderField(":scheme", scheme), HeaderField(":path", path),
+      HeaderField(":authority", endpoint.authority),
+      HeaderField("content-type", "application/grpc"), HeaderField("te", "trailers"),
+      HeaderField("user-agent", "martlet-bench"),
+    ]
+    return HeaderTemplate(fields + (token.map { [HeaderField("token", $0)] } ?? []))
+  }
 }

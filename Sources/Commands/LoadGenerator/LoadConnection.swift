@@ -62,16 +62,7 @@ final class LoadConnection: HTTP2Delegate, @unchecked Sendable {
     self.server = server
     self.outstanding = outstanding
     self.log = log
-    heads = Workload.Kind.allCases.map { kind in
-      let fields = [
-        HeaderField(":method", "POST"), HeaderField(":scheme", server.scheme),
-        HeaderField(":path", kind.path),
-        HeaderField(":authority", server.endpoint.authority),
-        HeaderField("content-type", "application/grpc"), HeaderField("te", "trailers"),
-        HeaderField("user-agent", "martlet-bench"),
-      ]
-      return HeaderTemplate(fields + (server.token.map { [HeaderField("token", $0)] } ?? []))
-    }
+    heads = Workload.Kind.allCases.map { server.head($0.path) }
     flights = Array(repeating: Workload.Flight(), count: outstanding)
     free = Array((0..<outstanding).reversed())
   }

@@ -180,16 +180,6 @@ class StreamConnection: HTTP2Delegate, @unchecked Sendable {
     }
   }
 
-  func head(_ path: String) -> HeaderTemplate {
-    let fields: [HeaderField] = [
-      HeaderField(":method", "POST"), HeaderField(":scheme", server.scheme), HeaderField(":path", path),
-      HeaderField(":authority", server.endpoint.authority),
-      HeaderField("content-type", "application/grpc"), HeaderField("te", "trailers"),
-      HeaderField("user-agent", "martlet-bench"),
-    ]
-    return HeaderTemplate(fields + (server.token.map { [HeaderField("token", $0)] } ?? []))
-  }
-
   func http2Connected(_ handler: HTTP2Handler) {
     self.handler = handler
     connected?.succeed(())
@@ -231,7 +221,7 @@ final class WatchConnection: StreamConnection, @unchecked Sendable {
       let promise = self.eventLoop.makePromise(of: Void.self)
       guard let handler = self.handler,
         let stream = handler.connection.openStream(
-          self.head("/etcdserverpb.Watch/Watch"), endStream: false, tag: 0)
+          self.server.head("/etcdserverpb.Watch/Watch"), endStream: false, tag: 0)
       else {
         promise.fail(ChannelError.eof)
         return promise.futureResult
@@ -365,7 +355,7 @@ final class PutConnection: StreamConnection, @unchecked Sendable {
 
   private var loop: ClosedLoop?
   private var refused = 0
-  private lazy var putHead = head("/etcdserverpb.KV/Put")
+  private lazy var putHead: HeaderTemplate = server.head("/etcdserverpb.KV/Put")
 
   /// Sends one put, which is not waited for.
   func put(key: [UInt8], due: UInt64, valueSize: Int) {
