@@ -25,10 +25,10 @@ import Testing
       var world = try start(seed: seed, members: members)
       let silent = try #require(world.leader)
       world.blocked[world.nextPartition] = world.members.indices.map { (silent, $0) }
-      try world.advance(until: world.now.advanced(by: .milliseconds(900)))
+      try world.advance(until: world.now.advanced(by: .milliseconds(950)))
       #expect(world.leader == silent, "seed \(seed)")
       // Among five, votes may be split once.
-      try world.advance(until: world.now.advanced(by: .milliseconds(members == 3 ? 250 : 500)))
+      try world.advance(until: world.now.advanced(by: .milliseconds(members == 3 ? 200 : 450)))
       #expect(world.leader != nil && world.leader != silent, "seed \(seed)")
     }
   }
