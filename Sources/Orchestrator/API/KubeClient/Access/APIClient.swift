@@ -40,6 +40,8 @@ public final class APIClient: Sendable {
     public static let busyAttempts = 10
   }
 
+  public let servedVersion: ServedVersion = ServedVersion()
+
   private let servers: ServerPool
   private let userAgent: String
   private let responseBytes: Int

@@ -38,6 +38,14 @@ public struct ResourceType: Sendable, Hashable {
       GroupVersionKind(group: "storage.k8s.io", version: "v1", kind: kind), plural: plural, isNamespaced: false)
   }
 
+  private static func resource(_ kind: String, _ plural: String, namespaced: Bool = true) -> ResourceType {
+    ResourceType(GroupVersionKind(group: "resource.k8s.io", version: "v1", kind: kind), plural: plural, isNamespaced: namespaced)
+  }
+
+  public static let resourceClaims: ResourceType = resource("ResourceClaim", "resourceclaims")
+  public static let resourceClaimTemplates: ResourceType = resource("ResourceClaimTemplate", "resourceclaimtemplates")
+  public static let resourceSlices: ResourceType = resource("ResourceSlice", "resourceslices", namespaced: false)
+  public static let deviceClasses: ResourceType = resource("DeviceClass", "deviceclasses", namespaced: false)
   public static let pods = core("Pod", "pods")
   public static let nodes = core("Node", "nodes", namespaced: false)
   public static let namespaces = core("Namespace", "namespaces", namespaced: false)

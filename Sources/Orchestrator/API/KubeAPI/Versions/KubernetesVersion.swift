@@ -1,0 +1,27 @@
+/// A minor version of Kubernetes that Martlet can serve.
+///
+/// Code asks whether a version ``has(_:)`` a feature. Only ``Feature`` knows in which version a feature arrives.
+public enum KubernetesVersion: Int, Sendable, CaseIterable, Comparable, LosslessStringConvertible {
+  case v134 = 34
+  case v135, v136
+
+  /// What a cluster serves that was founded before it had a setting for its version.
+  public static let oldest: KubernetesVersion = .v134
+  /// What a new cluster serves.
+  public static let newest: KubernetesVersion = .v136
+
+  /// Reads `1.36`.
+  public init?(_ text: String) {
+    guard let version: KubernetesVersion = Self.allCases.first(where: { $0.description == text }) else { return nil }
+    self = version
+  }
+
+  public var minor: Int { rawValue }
+  public var description: String { "1.\(minor)" }
+  /// As in `/version` and a node's `kubeletVersion`.
+  public var gitVersion: String { "v\(self).0" }
+
+  public func has(_ feature: Feature) -> Bool { self >= feature.since }
+
+  public static func < (left: KubernetesVersion, right: KubernetesVersion) -> Bool { left.minor < right.minor }
+}
