@@ -1,0 +1,2 @@
+/// A bucket of S3-compatible storage.
+public struct Bucket: Sendable {}
