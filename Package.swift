@@ -173,7 +173,10 @@ let package = Package(
       name: "Diagnostics", dependencies: ["Compression", "Linux", "Primitives", arguments, logging, nioCore],
       path: "Sources/Shared/Diagnostics", swiftSettings: strict + seldom),
     .target(
-      name: "ObjectStorage", dependencies: ["HTTP1Client", "Linux", "Primitives", "Prometheus", "TextFiles", crypto, logging, nioCore, nioPosix, nioSSL],
+      name: "ObjectStorage",
+      dependencies: [
+        "HTTP1Client", "Linux", "Primitives", "Prometheus", "TextFiles", crypto, logging, nioCore, nioPosix, nioSSL,
+      ],
       path: "Sources/Shared/ObjectStorage", swiftSettings: strictBesideFoundation + seldom),
 
     // MARK: Store
@@ -217,7 +220,11 @@ let package = Package(
       path: "Sources/Store/EtcdMove", swiftSettings: strictBesideFoundation + small),
     .target(
       name: "StoreMember",
-      dependencies: ["CMalloc", "DNS", "Diagnostics", "EtcdMessages", "EtcdMove", "EtcdProto", "EtcdServer", "EtcdStorage", "EtcdTransport", "Linux", "MVCC", "PeerTransport", "Persistence", "Primitives", "Replica", "TextFiles", "TransportSecurity", "CThreadCache", "ObjectStorage", crypto, logging, nioCore, nioPosix, yams],
+      dependencies: [
+        "CMalloc", "DNS", "Diagnostics", "EtcdMessages", "EtcdMove", "EtcdProto", "EtcdServer", "EtcdStorage",
+        "EtcdTransport", "Linux", "MVCC", "PeerTransport", "Persistence", "Primitives", "Replica", "TextFiles",
+        "TransportSecurity", "CThreadCache", "ObjectStorage", crypto, logging, nioCore, nioPosix, yams,
+      ],
       path: "Sources/Store/StoreMember", swiftSettings: strict + seldom),
 
     // MARK: Orchestrator
@@ -249,7 +256,10 @@ let package = Package(
       swiftSettings: strictBesideFoundation + seldom),
     .target(
       name: "Devices",
-      dependencies: ["Containers", "HTTP2", "Images", "KubeAPI", "Linux", "PluginRPC", "Primitives", "KubeClient", "HostEnvironment", logging, protobuf],
+      dependencies: [
+        "Containers", "HTTP2", "Images", "KubeAPI", "Linux", "PluginRPC", "Primitives", "KubeClient", "HostEnvironment",
+        logging, protobuf,
+      ],
       path: "Sources/Orchestrator/Node/Devices", exclude: ["Protos"],
       swiftSettings: strictBesideFoundation + seldom),
     .target(
@@ -386,7 +396,11 @@ let package = Package(
       path: "Sources/Cluster/Supervisor", swiftSettings: strict + seldom),
     .target(
       name: "Backup",
-      dependencies: ["ClusterPlan", "Diagnostics", "EtcdMessages", "EtcdProto", "EtcdStorage", "EtcdTransport", "KubeAPI", "KubeClient", "Linux", "Machines", "Persistence", "Primitives", "Replica", "StoreMember", "ObjectStorage", crypto, logging],
+      dependencies: [
+        "ClusterPlan", "Diagnostics", "EtcdMessages", "EtcdProto", "EtcdStorage", "EtcdTransport", "KubeAPI",
+        "KubeClient", "Linux", "Machines", "Persistence", "Primitives", "Replica", "StoreMember", "ObjectStorage",
+        crypto, logging,
+      ],
       path: "Sources/Cluster/Backup", swiftSettings: strict + seldom),
     .target(
       name: "Doctor",
@@ -403,11 +417,19 @@ let package = Package(
       path: "Sources/Commands/LoadGenerator", swiftSettings: fastInside),
     .target(
       name: "EtcdTools",
-      dependencies: ["DNS", "Diagnostics", "EtcdMessages", "EtcdMove", "EtcdProto", "EtcdStorage", "EtcdTransport", "HTTP1Client", "HTTP2", "Linux", "MVCC", "Persistence", "Primitives", "Raft", "Replica", "StoreMember", "TextFiles", "TransportSecurity", "ObjectStorage", arguments, nioCore, nioSSL, protobuf],
+      dependencies: [
+        "DNS", "Diagnostics", "EtcdMessages", "EtcdMove", "EtcdProto", "EtcdStorage", "EtcdTransport", "HTTP1Client",
+        "HTTP2", "Linux", "MVCC", "Persistence", "Primitives", "Raft", "Replica", "StoreMember", "TextFiles",
+        "TransportSecurity", "ObjectStorage", arguments, nioCore, nioSSL, protobuf,
+      ],
       path: "Sources/Commands/EtcdTools", swiftSettings: strict + seldom),
     .target(
       name: "StoreCommands",
-      dependencies: ["CLinux", "Diagnostics", "EtcdMessages", "EtcdProto", "EtcdServer", "EtcdTools", "EtcdTransport", "HTTP1Client", "Linux", "LoadGenerator", "Primitives", "Replica", "StoreMember", "TextFiles", "TransportSecurity", "ObjectStorage", arguments, logging, nioSSL, protobuf],
+      dependencies: [
+        "CLinux", "Diagnostics", "EtcdMessages", "EtcdProto", "EtcdServer", "EtcdTools", "EtcdTransport", "HTTP1Client",
+        "Linux", "LoadGenerator", "Primitives", "Replica", "StoreMember", "TextFiles", "TransportSecurity",
+        "ObjectStorage", arguments, logging, nioSSL, protobuf,
+      ],
       path: "Sources/Commands/StoreCommands", swiftSettings: strict + seldom),
     .target(
       name: "OrchestratorCommands",
@@ -421,7 +443,11 @@ let package = Package(
       path: "Sources/Commands/OrchestratorCommands", swiftSettings: strict + seldom),
     .target(
       name: "ClusterCommands",
-      dependencies: ["APIServer", "Backup", "ClusterPlan", "Diagnostics", "EtcdTransport", "KubeAPI", "KubeClient", "Linux", "Machines", "OrchestratorCommands", "Primitives", "StoreCommands", "StoreMember", "Supervisor", "Doctor", "ObjectStorage", arguments, logging],
+      dependencies: [
+        "APIServer", "Backup", "ClusterPlan", "Diagnostics", "EtcdTransport", "KubeAPI", "KubeClient", "Linux",
+        "Machines", "OrchestratorCommands", "Primitives", "StoreCommands", "StoreMember", "Supervisor", "Doctor",
+        "ObjectStorage", arguments, logging,
+      ],
       path: "Sources/Commands/ClusterCommands", swiftSettings: strict + seldom),
     .executableTarget(
       name: "martlet-store", dependencies: ["StoreCommands"], path: "Sources/Commands/martlet-store",
@@ -650,7 +676,8 @@ let package = Package(
       ],
       path: "Tests/Cluster/SupervisorTests", swiftSettings: strict),
     .testTarget(
-      name: "BackupTests", dependencies: ["Backup", "ObjectStorage", "TestKit", "Primitives"], path: "Tests/Cluster/BackupTests", swiftSettings: strict),
+      name: "BackupTests", dependencies: ["Backup", "ObjectStorage", "TestKit", "Primitives"],
+      path: "Tests/Cluster/BackupTests", swiftSettings: strict),
     .testTarget(
       name: "DoctorTests", dependencies: ["ClusterPlan", "Doctor", "NodeNetwork", "Primitives"],
       path: "Tests/Cluster/DoctorTests", swiftSettings: strict),

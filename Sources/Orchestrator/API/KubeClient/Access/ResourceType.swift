@@ -39,7 +39,8 @@ public struct ResourceType: Sendable, Hashable {
   }
 
   private static func resource(_ kind: String, _ plural: String, namespaced: Bool = true) -> ResourceType {
-    ResourceType(GroupVersionKind(group: "resource.k8s.io", version: "v1", kind: kind), plural: plural, isNamespaced: namespaced)
+    ResourceType(
+      GroupVersionKind(group: "resource.k8s.io", version: "v1", kind: kind), plural: plural, isNamespaced: namespaced)
   }
 
   public static let resourceClaims: ResourceType = resource("ResourceClaim", "resourceclaims")
