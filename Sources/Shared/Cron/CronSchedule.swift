@@ -1,0 +1,1 @@
+// Schedules in the format of cron.
