@@ -272,7 +272,10 @@ let package = Package(
       name: "KubeAPI", dependencies: ["Primitives"], path: "Sources/Orchestrator/API/KubeAPI",
       swiftSettings: fast + optimized),
     .target(
-      name: "KubeKinds", dependencies: ["CEL", "KubeAPI", "Primitives", "Patterns"],
+      name: "KubeCEL", dependencies: ["CEL", "KubeAPI", "Patterns", "Primitives"],
+      path: "Sources/Orchestrator/API/KubeCEL", swiftSettings: fastInside),
+    .target(
+      name: "KubeKinds", dependencies: ["CEL", "KubeAPI", "Primitives", "Patterns", "KubeCEL"],
       path: "Sources/Orchestrator/API/KubeKinds",
       swiftSettings: fast + optimized),
     .target(
@@ -293,10 +296,9 @@ let package = Package(
       name: "APIServer",
       dependencies: [
         "HostEnvironment", "Primitives", "KubeAPI", "KubeYAML", "PKI", "HTTP1Client", "EtcdTransport", "HTTPServer",
-        "ClusterSettings", "Compression",
-        "Prometheus", "IngressRules", "CWebPage", "EtcdWire", "Scheduler", "SPDY", "EventLoops", "CLZ4", "TextFiles",
-        "KubeKinds", "Linux", "Reachability", "ZoneInfo", "CEL", "KubeClient", certificates, asn1, crypto, cryptoExtras,
-        nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS, logging,
+        "ClusterSettings", "Compression", "Prometheus", "IngressRules", "CWebPage", "EtcdWire", "Scheduler", "SPDY",
+        "EventLoops", "CLZ4", "TextFiles", "KubeKinds", "Linux", "Reachability", "ZoneInfo", "CEL", "KubeClient",
+        "KubeCEL", certificates, asn1, crypto, cryptoExtras, nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS, logging,
       ],
       path: "Sources/Orchestrator/ControlPlane/APIServer", swiftSettings: fastInside + staysOnExecutor + optimized),
     .target(
@@ -343,7 +345,8 @@ let package = Package(
       ],
       path: "Sources/Orchestrator/Node/NodeAgent", swiftSettings: strictBesideFoundation + small),
     .target(
-      name: "Scheduler", dependencies: ["HostEnvironment", "Primitives", "KubeAPI", "KubeClient", "CEL", logging],
+      name: "Scheduler",
+      dependencies: ["HostEnvironment", "Primitives", "KubeAPI", "KubeClient", "CEL", "KubeCEL", logging],
       path: "Sources/Orchestrator/ControlPlane/Scheduler", swiftSettings: fastInside),
     .target(
       name: "ServiceProxy",
@@ -497,9 +500,8 @@ let package = Package(
       name: "ClusterSimulator",
       dependencies: [
         "APIServer", "ClusterDNS", "Containers", "Controllers", "EtcdTransport", "HostEnvironment", "HTTPServer",
-        "Images",
-        "KubeAPI", "KubeClient", "Linux", "NodeAgent", "PKI", "PluginRPC", "Primitives", "Scheduler", "ServiceProxy",
-        "SimulatedMachines", logging,
+        "Images", "KubeAPI", "KubeClient", "Linux", "NodeAgent", "PKI", "PluginRPC", "Primitives", "Scheduler",
+        "ServiceProxy", "SimulatedMachines", "Devices", logging,
       ],
       path: "Sources/Testing/ClusterSimulator", swiftSettings: strictBesideFoundation),
     .target(name: "TestKit", dependencies: ["CLinux"], path: "Tests/Testing/TestKit", swiftSettings: strict),
@@ -605,7 +607,8 @@ let package = Package(
       name: "CELTests", dependencies: ["CEL", "Patterns"], path: "Tests/Orchestrator/CELTests", exclude: ["Tables"],
       swiftSettings: strict),
     .testTarget(
-      name: "KubeAPITests", dependencies: ["Primitives", "CEL", "KubeAPI", "KubeYAML", "TestKit", "KubeKinds"],
+      name: "KubeAPITests",
+      dependencies: ["Primitives", "CEL", "KubeAPI", "KubeYAML", "TestKit", "KubeKinds", "KubeCEL"],
       path: "Tests/Orchestrator/KubeAPITests", exclude: ["Golden"], swiftSettings: strict),
     .testTarget(
       name: "KubeClientTests",
@@ -637,7 +640,8 @@ let package = Package(
       name: "martlet-shim-fixture", dependencies: ["Containers", "Images", "Linux", "Primitives", logging, nioPosix],
       path: "Tests/Orchestrator/ShimFixture", swiftSettings: strict),
     .testTarget(
-      name: "SchedulerTests", dependencies: ["HostEnvironment", "KubeAPI", "Scheduler", "TestKit", "KubeClient"],
+      name: "SchedulerTests",
+      dependencies: ["HostEnvironment", "KubeAPI", "Scheduler", "TestKit", "KubeClient", "KubeYAML"],
       path: "Tests/Orchestrator/SchedulerTests", exclude: ["Golden"], swiftSettings: strict),
     .testTarget(
       name: "NodeNetworkTests", dependencies: ["NodeNetwork", "Primitives"],
