@@ -174,10 +174,13 @@ let package = Package(
       path: "Sources/Shared/Diagnostics", swiftSettings: strict + seldom),
     .target(
       name: "ObjectStorage",
-      dependencies: [
-        "HTTP1Client", "Linux", "Primitives", "Prometheus", "TextFiles", crypto, logging, nioCore, nioPosix, nioSSL,
-      ],
+      dependencies: ["Diagnostics", "HTTP1Client", "Primitives", "TextFiles", crypto, nioCore, nioSSL],
       path: "Sources/Shared/ObjectStorage", swiftSettings: strictBesideFoundation + seldom),
+    .target(name: "Cron", dependencies: ["Primitives"], path: "Sources/Shared/Cron", swiftSettings: strict + small),
+    .target(
+      name: "SnapshotStorage",
+      dependencies: ["Cron", "Linux", "ObjectStorage", "Primitives", "Prometheus", "TextFiles", crypto, logging],
+      path: "Sources/Shared/SnapshotStorage", swiftSettings: strictBesideFoundation + seldom),
 
     // MARK: Store
     .target(
@@ -223,7 +226,7 @@ let package = Package(
       dependencies: [
         "CMalloc", "DNS", "Diagnostics", "EtcdMessages", "EtcdMove", "EtcdProto", "EtcdServer", "EtcdStorage",
         "EtcdTransport", "Linux", "MVCC", "PeerTransport", "Persistence", "Primitives", "Replica", "TextFiles",
-        "TransportSecurity", "CThreadCache", "ObjectStorage", crypto, logging, nioCore, nioPosix, yams,
+        "TransportSecurity", "CThreadCache", "SnapshotStorage", "Prometheus", crypto, logging, nioCore, nioPosix, yams,
       ],
       path: "Sources/Store/StoreMember", swiftSettings: strict + seldom),
 
@@ -269,7 +272,7 @@ let package = Package(
     .target(
       name: "CEL", dependencies: ["Primitives", "Patterns"], path: "Sources/Orchestrator/API/CEL", swiftSettings: fast),
     .target(
-      name: "KubeAPI", dependencies: ["Primitives"], path: "Sources/Orchestrator/API/KubeAPI",
+      name: "KubeAPI", dependencies: ["Primitives", "Cron"], path: "Sources/Orchestrator/API/KubeAPI",
       swiftSettings: fast + optimized),
     .target(
       name: "KubeCEL", dependencies: ["CEL", "KubeAPI", "Patterns", "Primitives"],
@@ -386,7 +389,7 @@ let package = Package(
       dependencies: [
         "APIServer", "ClusterPlan", "Diagnostics", "EtcdMessages", "EtcdProto", "EtcdTransport", "HTTP1Client",
         "KubeAPI", "KubeClient", "Linux", "NodeAgent", "PKI", "Primitives", "TextFiles", "ClusterDNS", "NodeNetwork",
-        "ClusterSettings", arguments, crypto, logging, protobuf, certificates, asn1,
+        "ClusterSettings", "SnapshotStorage", arguments, crypto, logging, protobuf, certificates, asn1,
       ],
       path: "Sources/Cluster/Machines", swiftSettings: strict + seldom),
     .target(
@@ -394,14 +397,14 @@ let package = Package(
       dependencies: [
         "APIServer", "CLinux", "ClusterPlan", "Controllers", "Diagnostics", "HTTP1Client", "Images", "KubeAPI",
         "KubeClient", "Linux", "Machines", "Netfilter", "NodeAgent", "Primitives", "Replica", "StoreMember", "PKI",
-        "ReverseProxy", "NodeNetwork", "ClusterSettings", logging,
+        "ReverseProxy", "NodeNetwork", "ClusterSettings", "SnapshotStorage", logging,
       ],
       path: "Sources/Cluster/Supervisor", swiftSettings: strict + seldom),
     .target(
       name: "Backup",
       dependencies: [
         "ClusterPlan", "Diagnostics", "EtcdMessages", "EtcdProto", "EtcdStorage", "EtcdTransport", "KubeAPI",
-        "KubeClient", "Linux", "Machines", "Persistence", "Primitives", "Replica", "StoreMember", "ObjectStorage",
+        "KubeClient", "Linux", "Machines", "Persistence", "Primitives", "Replica", "StoreMember", "SnapshotStorage",
         crypto, logging,
       ],
       path: "Sources/Cluster/Backup", swiftSettings: strict + seldom),
@@ -409,7 +412,7 @@ let package = Package(
       name: "Doctor",
       dependencies: [
         "CLinux", "ClusterDNS", "ClusterPlan", "DNS", "HTTP1Client", "KubeAPI", "KubeClient", "Linux", "Machines",
-        "NodeAgent", "NodeNetwork", "Primitives", "Supervisor", "TransportSecurity", nioSSL,
+        "NodeAgent", "NodeNetwork", "Primitives", "Supervisor", "TransportSecurity", "SnapshotStorage", nioSSL,
       ],
       path: "Sources/Cluster/Doctor", swiftSettings: strictBesideFoundation + seldom),
 
@@ -423,7 +426,7 @@ let package = Package(
       dependencies: [
         "DNS", "Diagnostics", "EtcdMessages", "EtcdMove", "EtcdProto", "EtcdStorage", "EtcdTransport", "HTTP1Client",
         "HTTP2", "Linux", "MVCC", "Persistence", "Primitives", "Raft", "Replica", "StoreMember", "TextFiles",
-        "TransportSecurity", "ObjectStorage", arguments, nioCore, nioSSL, protobuf,
+        "TransportSecurity", "SnapshotStorage", "ObjectStorage", arguments, nioCore, nioSSL, protobuf,
       ],
       path: "Sources/Commands/EtcdTools", swiftSettings: strict + seldom),
     .target(
@@ -431,7 +434,7 @@ let package = Package(
       dependencies: [
         "CLinux", "Diagnostics", "EtcdMessages", "EtcdProto", "EtcdServer", "EtcdTools", "EtcdTransport", "HTTP1Client",
         "Linux", "LoadGenerator", "Primitives", "Replica", "StoreMember", "TextFiles", "TransportSecurity",
-        "ObjectStorage", arguments, logging, nioSSL, protobuf,
+        "SnapshotStorage", arguments, logging, nioSSL, protobuf,
       ],
       path: "Sources/Commands/StoreCommands", swiftSettings: strict + seldom),
     .target(
@@ -440,8 +443,8 @@ let package = Package(
         "APIServer", "ClusterDNS", "Containers", "Controllers", "Diagnostics", "EtcdTransport", "HTTP1Client",
         "HTTPServer", "Images", "Ingress", "KubeAPI", "KubeClient", "Linux", "Machines", "Manifests", "Netfilter",
         "NodeAgent", "PKI", "Primitives", "Prometheus", "ReverseProxy", "Scheduler", "ServiceProxy", "StoreMember",
-        "Supervisor", "TextFiles", "TransportSecurity", "NodeNetwork", "IngressRules", "Reachability", arguments,
-        crypto, logging, nioCore,
+        "Supervisor", "TextFiles", "TransportSecurity", "NodeNetwork", "IngressRules", "Reachability",
+        "SnapshotStorage", arguments, crypto, logging, nioCore,
       ],
       path: "Sources/Commands/OrchestratorCommands", swiftSettings: strict + seldom),
     .target(
@@ -449,12 +452,13 @@ let package = Package(
       dependencies: [
         "APIServer", "Backup", "ClusterPlan", "Diagnostics", "EtcdTransport", "KubeAPI", "KubeClient", "Linux",
         "Machines", "OrchestratorCommands", "Primitives", "StoreCommands", "StoreMember", "Supervisor", "Doctor",
-        "ObjectStorage", arguments, logging,
+        "SnapshotStorage", "EtcdTools", arguments, logging,
       ],
       path: "Sources/Commands/ClusterCommands", swiftSettings: strict + seldom),
     .executableTarget(
       name: "martlet-store", dependencies: ["StoreCommands"], path: "Sources/Commands/martlet-store",
-      swiftSettings: strict, linkerSettings: selfContained),
+      // `sanitize-runtime.c` can only stand in front of a shared Swift runtime.
+      swiftSettings: strict, linkerSettings: Context.environment["SHARED_RUNTIME"] == nil ? selfContained : []),
     .executableTarget(
       name: "martlet", dependencies: ["ClusterCommands"], path: "Sources/Commands/martlet", swiftSettings: strict,
       linkerSettings: selfContained),
@@ -680,10 +684,11 @@ let package = Package(
       ],
       path: "Tests/Cluster/SupervisorTests", swiftSettings: strict),
     .testTarget(
-      name: "BackupTests", dependencies: ["Backup", "ObjectStorage", "TestKit", "Primitives"],
+      name: "BackupTests",
+      dependencies: ["Backup", "SnapshotStorage", "TestKit", "Primitives", "HTTP1Client", "ObjectStorage"],
       path: "Tests/Cluster/BackupTests", swiftSettings: strict),
     .testTarget(
-      name: "DoctorTests", dependencies: ["ClusterPlan", "Doctor", "NodeNetwork", "Primitives"],
+      name: "DoctorTests", dependencies: ["ClusterPlan", "Doctor", "NodeNetwork", "Primitives", "SnapshotStorage"],
       path: "Tests/Cluster/DoctorTests", swiftSettings: strict),
     .testTarget(
       name: "CommandLineTests",
