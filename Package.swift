@@ -288,8 +288,7 @@ let package = Package(
       name: "KubeClient",
       dependencies: [
         "HostEnvironment", "KubeAPI", "KubeYAML", "EventLoops", "HTTP1Client", "Prometheus", "TextFiles", "Linux",
-        "Primitives", nioCore,
-        nioPosix, nioSSL, logging,
+        "Primitives", "HTTPServer", nioCore, nioPosix, nioSSL, logging,
       ],
       path: "Sources/Orchestrator/API/KubeClient", swiftSettings: fastBesideFoundation + optimized),
     .target(
