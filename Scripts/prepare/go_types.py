@@ -14,6 +14,11 @@ WITH_ZERO = {BOOL, STRING, SLICE, *INTS, *FLOATS}
 # Sizes of what precedes: in the description of a type, of a struct, and of a struct's field.
 TYPE, STRUCT_TYPE, FIELD = 48, 80, 24
 RELATIVE_RELOCATION = 8
+# The offset of `types` in runtime.moduledata, which has its own section in newer programs.
+MODULE_TYPES = 296
+# How the description of a pointer type begins: two sizes, hash and flags, two alignments, the kind. Newer programs
+# have no index of their types.
+POINTER_TYPE = re.compile(rb"\x08\0{7}\x08\0{7}.{5}\x08\x08[\x16\x36]", re.S)
 
 
 class GoProgram:
@@ -26,10 +31,14 @@ class GoProgram:
         self.sections = [struct.unpack_from("<IIQQQQ", data, headers + index * size) for index in range(count)]
         texts = self.sections[names][4]
         by_name = {data[texts + s[0]:data.index(b"\0", texts + s[0])].decode(): s for s in self.sections}
+        if ".go.module" in by_name:
+            if ".rela.dyn" in by_name:
+                self.relocate(*by_name[".rela.dyn"][4:6])
+            self.base = self.number("<Q", by_name[".go.module"][4] + MODULE_TYPES)
+            return
         is_movable = ".data.rel.ro.typelink" in by_name
         # Offsets of types and names count from here.
         self.base = by_name[".data.rel.ro" if is_movable else ".rodata"][3]
-        self.links = by_name[".data.rel.ro.typelink" if is_movable else ".typelink"][4:6]
         if is_movable:
             self.relocate(*by_name[".rela"][4:6])
 
@@ -74,12 +83,8 @@ class GoProgram:
 
     def structs(self):
         """(package, name, address) of each named struct that something points to."""
-        start, size = self.links
-        for place in range(start, start + size, 4):
-            link = self.base + self.number("<i", place)
-            if self.kind(link) != POINTER:
-                continue
-            address = self.number("<Q", self.place(link) + TYPE)
+        for pointer in POINTER_TYPE.finditer(self.data, self.place(self.base)):
+            address = self.number("<Q", pointer.start() + TYPE)
             own = self.place(address)
             # The package is told behind the struct, if the type has a name.
             if self.kind(address) == STRUCT and self.data[own + 20] & 1:
@@ -89,6 +94,10 @@ class GoProgram:
 
     def fields(self, address):
         """(name in JSON, whether its zero is left out there) of each field, embedded ones included."""
+        return ((name, is_omitted) for name, is_omitted, _ in self.numbered_fields(address))
+
+    def numbered_fields(self, address, way=()):
+        """As `fields`, with each field's number in protobuf after those of the structs that embed it."""
         own = self.place(address)
         first, count = self.number("<Q", own + 56), self.number("<Q", own + 64)
         for index in range(count):
@@ -99,7 +108,9 @@ class GoProgram:
             if not wanted:
                 continue
             name, *options = wanted[1].split(",")
+            number = re.search(r'protobuf:"\w+,(\d+)', tag)
+            numbers = (*way, number[1] if number else None)
             if name:
-                yield name, "omitempty" in options and self.kind(kind) in WITH_ZERO
+                yield name, "omitempty" in options and self.kind(kind) in WITH_ZERO, numbers
             elif self.kind(kind) == STRUCT:
-                yield from self.fields(kind)
+                yield from self.numbered_fields(kind, numbers)

@@ -1,4 +1,6 @@
 /// A field, kind or behaviour that is newer than the oldest version served, named after Kubernetes' feature gate.
+///
+/// This file is the one place that knows what arrives in which version.
 public struct Feature: Sendable {
   /// The first version in which the gate is on by default.
   public let since: KubernetesVersion
@@ -43,4 +45,70 @@ public struct Feature: Sendable {
   public static let draConsumableCapacity: Feature = Feature(since: .v136)
   public static let draPartitionableDevices: Feature = Feature(since: .v136)
   public static let draDeviceBindingConditions: Feature = Feature(since: .v136)
+
+  // Changes that came without a gate.
+  public static let eventsGroupInStandardRoles: Feature = Feature(since: .v135)
+  public static let preferCloseDeprecation: Feature = Feature(since: .v135)
+  public static let serviceAccountsWithoutSecretsColumn: Feature = Feature(since: .v135)
+  public static let externalIPsDeprecation: Feature = Feature(since: .v136)
+  public static let nodeArchitectureColumn: Feature = Feature(since: .v136)
+  public static let podResizeAdmission: Feature = Feature(since: .v136)
+}
+
+extension Feature {
+  /// The kinds and fields that features bring, by their names in the schema. Before its feature a kind isn't served, and
+  /// a field is dropped from writes. Those without a feature are off by default in every version.
+  ///
+  /// Two gated fields are kept in every version: a StatefulSet's `maxUnavailable`, on which the controller acts, and a
+  /// device request's `tolerations`, as in kube-apiserver 1.34.
+  public static let api: [(feature: Feature?, package: String, names: String)] = [
+    (imageVolume, "core.v1", "Volume.image"),
+    (containerRestartRules, "core.v1", "Container.restartPolicy Container.restartPolicyRules"),
+    (containerRestartRules, "core.v1", "EphemeralContainer.restartPolicyRules"),
+    (envFiles, "core.v1", "EnvVarSource.fileKeyRef"),
+    (hostnameOverride, "core.v1", "PodSpec.hostnameOverride"),
+    (deploymentReplicaSetTerminatingReplicas, "apps.v1", "DeploymentStatus.terminatingReplicas"),
+    (deploymentReplicaSetTerminatingReplicas, "apps.v1", "ReplicaSetStatus.terminatingReplicas"),
+    (hpaConfigurableTolerance, "autoscaling.v2", "HPAScalingRules.tolerance"),
+    (csiServiceAccountTokenSecrets, "storage.v1", "CSIDriverSpec.serviceAccountTokenInSecrets"),
+    (mutableCSINodeAllocatableCount, "storage.v1", "CSIDriverSpec.nodeAllocatableUpdatePeriodSeconds"),
+    (mutableCSINodeAllocatableCount, "storage.v1", "VolumeError.errorCode"),
+
+    (mutatingAdmissionPolicy, "admissionregistration.v1", "MutatingAdmissionPolicy MutatingAdmissionPolicyBinding"),
+    (inPlacePodLevelResourcesVerticalScaling, "core.v1", "PodStatus.allocatedResources PodStatus.resources"),
+    (nodeDeclaredFeatures, "core.v1", "NodeStatus.declaredFeatures"),
+    (resourceHealthStatus, "core.v1", "ContainerStatus.allocatedResourcesStatus"),
+    (resourceHealthStatusMessage, "core.v1", "ResourceHealth.message"),
+    (crdObservedGenerationTracking, "apiextensions.v1", "CustomResourceDefinitionStatus.observedGeneration"),
+    (crdObservedGenerationTracking, "apiextensions.v1", "CustomResourceDefinitionCondition.observedGeneration"),
+    (draExtendedResource, "resource.v1", "DeviceClassSpec.extendedResourceName"),
+    (draExtendedResource, "core.v1", "PodStatus.extendedResourceClaimStatus"),
+    (draDeviceTaints, "resource.v1", "Device.taints"),
+    (draConsumableCapacity, "resource.v1", "Device.allowMultipleAllocations DeviceCapacity.requestPolicy"),
+    (draConsumableCapacity, "resource.v1", "ExactDeviceRequest.capacity DeviceSubRequest.capacity"),
+    (draConsumableCapacity, "resource.v1", "DeviceConstraint.distinctAttribute AllocatedDeviceStatus.shareID"),
+    (draConsumableCapacity, "resource.v1", "DeviceRequestAllocationResult.shareID"),
+    (draConsumableCapacity, "resource.v1", "DeviceRequestAllocationResult.consumedCapacity"),
+    (draPartitionableDevices, "resource.v1", "ResourceSliceSpec.sharedCounters Device.consumesCounters"),
+    (draPartitionableDevices, "resource.v1", "ResourceSliceSpec.perDeviceNodeSelection"),
+    (draPartitionableDevices, "resource.v1", "Device.nodeName Device.nodeSelector Device.allNodes"),
+    (draDeviceBindingConditions, "resource.v1", "Device.bindsToNode"),
+    (draDeviceBindingConditions, "resource.v1", "Device.bindingConditions Device.bindingFailureConditions"),
+
+    (nil, "coordination.v1", "LeaseSpec.strategy LeaseSpec.preferredHolder"),
+    (nil, "core.v1", "Lifecycle.stopSignal PodSpec.workloadRef PodSpec.schedulingGroup"),
+    (nil, "core.v1", "VolumeProjection.clusterTrustBundle VolumeProjection.podCertificate"),
+    (nil, "core.v1", "PodCertificateProjection.userAnnotations VolumeMountStatus.volumeStatus"),
+    (nil, "core.v1", "PodStatus.nodeAllocatableResourceClaimStatuses"),
+    (nil, "meta.v1", "ListMeta.shardInfo"),
+    (nil, "resource.v1", "DeviceAttribute.bools DeviceAttribute.ints DeviceAttribute.strings DeviceAttribute.versions"),
+    (nil, "resource.v1", "Device.nodeAllocatableResourceMappings"),
+    (nil, "storage.v1", "CSIDriverSpec.preventPodSchedulingIfMissing"),
+  ]
+
+  /// The kinds and fields that are off in a version, as `core.v1.Volume.image`.
+  public static func gatedNames(in version: KubernetesVersion) -> Set<String> {
+    let rows = api.filter { $0.feature.map(version.has) != true }
+    return Set(rows.flatMap { row in row.names.split(separator: " ").map { "\(row.package).\($0)" } })
+  }
 }

@@ -37,7 +37,7 @@ public struct OpenAPIDocument: Sendable {
   }
 
   /// The document of one group version, or nil if there is none.
-  public func document(_ groupVersion: GroupVersion, version: String = "v1.34.0") -> Value? {
+  public func document(_ groupVersion: GroupVersion, version: String? = nil) -> Value? {
     guard scheme.groupVersions.contains(groupVersion) else { return nil }
     var schemas = OpenAPISchemas(scheme: scheme)
     var paths = Value.Object()
@@ -48,7 +48,7 @@ public struct OpenAPIDocument: Sendable {
       if let schema = SchemaCatalog.kubernetes.schema(named: name) { _ = schemas.reference(schema) }
     }
     return [
-      "openapi": "3.0.0", "info": ["title": "Kubernetes", "version": Value(version)],
+      "openapi": "3.0.0", "info": ["title": "Kubernetes", "version": Value(version ?? scheme.version.gitVersion)],
       "paths": .object(paths), "components": ["schemas": .object(schemas.finish())],
     ]
   }

@@ -89,10 +89,11 @@ struct OpenAPISchemas {
     var value: Value = [
       "description": Value(Descriptions.type(type)), "type": "object",
     ]
-    let required = type.fields.filter(\.isRequired).map(\.name)
+    let fields: [FieldSchema] = type.fields.filter { $0.exists(in: scheme.version) }
+    let required = fields.filter { $0.requiredIn?.contains(scheme.version) ?? $0.isRequired }.map(\.name)
     if !required.isEmpty { value["required"] = Value(required) }
     var properties = Value.Object()
-    for field in type.fields {
+    for field in fields {
       properties.set(field.name, to: property(field, of: type, schema.catalog))
     }
     if !properties.isEmpty { value["properties"] = .object(properties) }

@@ -2,7 +2,8 @@ import KubeAPI
 
 // Jobs and CronJobs.
 
-struct JobStrategy: ResourceStrategy {
+struct JobStrategy: VersionedStrategy {
+  var version: KubernetesVersion = .oldest
   let hasGeneration = true
   let hasStatus = true
 
@@ -62,7 +63,7 @@ struct JobStrategy: ResourceStrategy {
   }
 
   private func validateSpec(_ job: Value) -> [FieldError] {
-    var validation = PodValidation()
+    var validation = PodValidation(version: version)
     JobStrategy.validate(job["spec"], FieldPath("spec"), &validation)
     validation.errors += SelectorValidation.validate(
       job["spec"], FieldPath("spec"), kind: "job")
@@ -107,10 +108,7 @@ struct JobStrategy: ResourceStrategy {
       "completions", "template", "completionMode", "podFailurePolicy", "backoffLimitPerIndex", "managedBy",
       "successPolicy",
     ] where job["spec"][key] != old["spec"][key] {
-      // Where pods go can change while none of them run.
-      if key == "template", old["spec"]["suspend"] == true, old["status"]["startTime"].isNull,
-        JobStrategy.withoutPlacement(job["spec"][key]) == JobStrategy.withoutPlacement(old["spec"][key])
-      {
+      if key == "template", fixedPart(of: job["spec"][key], in: old) == fixedPart(of: old["spec"][key], in: old) {
         continue
       }
       // An Indexed Job whose pods all run at once may grow and shrink.
@@ -125,6 +123,21 @@ struct JobStrategy: ResourceStrategy {
     return errors
   }
 
+  /// Where pods go and what they ask for can change while a Job is suspended and none of them run.
+  private func fixedPart(of template: Value, in job: Value) -> Value {
+    guard job["spec"]["suspend"] == true else { return template }
+    let isNew: Bool = job["status"]["startTime"].isNull
+    let isIdle: Bool =
+      job["status"]["active"].integer ?? 0 == 0
+      && (isNew || AnyObjectView(job).condition("Suspended")?["status"] == "True")
+    let isMovable: Bool = isNew || isIdle && version.has(.mutableSchedulingDirectivesForSuspendedJobs)
+    var rest: Value = isMovable ? Self.withoutPlacement(template) : template
+    for list in ["containers", "initContainers"] where isIdle && version.has(.mutablePodResourcesForSuspendedJobs) {
+      for index in rest["spec"][list].elements.indices { rest["spec"][list][index].remove("resources") }
+    }
+    return rest
+  }
+
   /// A template without what says where its pods go. Source: Kubernetes, "Mutable Scheduling Directives".
   private static func withoutPlacement(_ template: Value) -> Value {
     var template = template
@@ -137,7 +150,8 @@ struct JobStrategy: ResourceStrategy {
   }
 }
 
-struct CronJobStrategy: ResourceStrategy {
+struct CronJobStrategy: VersionedStrategy {
+  var version: KubernetesVersion = .oldest
   let hasGeneration = true
   let hasStatus = true
 
@@ -145,7 +159,7 @@ struct CronJobStrategy: ResourceStrategy {
   private static let nameLength = 52
 
   func validate(_ object: Value) -> [FieldError] {
-    var validation = PodValidation()
+    var validation = PodValidation(version: version)
     let spec = object["spec"]
     let path = FieldPath("spec")
     if (object["metadata"]["name"].string ?? "").utf8.count > CronJobStrategy.nameLength {

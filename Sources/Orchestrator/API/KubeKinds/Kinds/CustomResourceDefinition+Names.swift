@@ -38,6 +38,12 @@ extension CustomResourceDefinitionStrategy {
     definition.setCondition(
       "NamesAccepted", status: conflict == nil ? "True" : "False", reason: conflict?.reason ?? "NoConflicts",
       message: conflict?.message ?? "no conflicts found", now: now)
+    defer {
+      for (index, condition) in definition["status"]["conditions"].elements.enumerated()
+      where condition["type"] == "NamesAccepted" || condition["type"] == "Established" {
+        definition["status"]["conditions"][index]["observedGeneration"] = definition["status"]["observedGeneration"]
+      }
+    }
     if CustomResourceDefinitionView(definition).isEstablished { return }
     definition.setCondition(
       "Established", status: conflict == nil ? "True" : "False",

@@ -9,6 +9,9 @@ public struct CustomResourceDefinitionStrategy: ResourceStrategy {
   public let hasStatus = true
   public let hasGeneration = true
   public var metadataFixedInStatus: [String] { Self.ownMetadata }
+  var version: KubernetesVersion = .oldest
+
+  public func at(_ version: KubernetesVersion) -> Self { Self(version: version) }
 
   public func applyDefaults(_ definition: inout Value) {
     let kind = definition["spec"]["names"]["kind"].string ?? ""
@@ -20,11 +23,19 @@ public struct CustomResourceDefinitionStrategy: ResourceStrategy {
   public func prepareForCreate(_ definition: inout Value) {
     standardPrepareForCreate(&definition)
     noteStoredVersion(&definition)
+    noteGeneration(&definition)
   }
 
   public func prepareForUpdate(_ definition: inout Value, from old: Value) {
     standardPrepareForUpdate(&definition, from: old)
     noteStoredVersion(&definition)
+    noteGeneration(&definition)
+  }
+
+  /// The write itself does what Kubernetes' controllers do later, so every generation is observed at once.
+  private func noteGeneration(_ definition: inout Value) {
+    guard version.has(.crdObservedGenerationTracking) else { return }
+    definition["status"]["observedGeneration"] = definition["metadata"]["generation"]
   }
 
   /// Objects may be stored in each version that ever was the one to store.

@@ -3,7 +3,8 @@ import Primitives
 
 // Kinds of networking.k8s.io, which controllers of the user's choice act on.
 
-struct IngressStrategy: ResourceStrategy {
+struct IngressStrategy: VersionedStrategy {
+  var version: KubernetesVersion = .oldest
   let hasStatus = true
   let hasGeneration = true
 
@@ -13,7 +14,7 @@ struct IngressStrategy: ResourceStrategy {
   }
 
   func validate(_ ingress: Value) -> [FieldError] {
-    var errors = Self.problems(in: ingress["spec"], FieldPath("spec"))
+    var errors = problems(in: ingress["spec"], FieldPath("spec"))
     let key = "kubernetes.io/ingress.class"
     let (old, new) = (ingress["metadata"]["annotations"][key], ingress["spec"]["ingressClassName"])
     if !old.isNull, !new.isNull, old != new {
@@ -24,10 +25,10 @@ struct IngressStrategy: ResourceStrategy {
   }
 
   func validateUpdate(_ ingress: Value, from old: Value) -> [FieldError] {
-    Self.problems(in: ingress["spec"], FieldPath("spec"))
+    problems(in: ingress["spec"], FieldPath("spec"))
   }
 
-  private static func problems(in spec: Value, _ path: FieldPath) -> [FieldError] {
+  private func problems(in spec: Value, _ path: FieldPath) -> [FieldError] {
     var errors = FieldErrors()
     if spec["rules"].isEmpty, spec["defaultBackend"].isNull {
       errors.append(.invalid(path, .null, "either `defaultBackend` or `rules` must be specified"))
@@ -60,17 +61,17 @@ struct IngressStrategy: ResourceStrategy {
   }
 
   /// Of another object's name, where there is one.
-  private static func problems(ofName name: Value, _ path: FieldPath) -> [FieldError] {
+  private func problems(ofName name: Value, _ path: FieldPath) -> [FieldError] {
     name.isEmpty ? [] : Names.subdomainProblems(name.string ?? "").map { .invalid(path, name, $0) }
   }
 
-  private static func problems(ofHost host: Value, _ path: FieldPath) -> [FieldError] {
+  private func problems(ofHost host: Value, _ path: FieldPath) -> [FieldError] {
     let name = host.string ?? ""
     return (name.contains("*") ? Names.wildcardProblems(name) : Names.subdomainProblems(name))
       .map { .invalid(path, host, $0) }
   }
 
-  private static func problems(ofPath item: Value, _ path: FieldPath) -> [FieldError] {
+  private func problems(ofPath item: Value, _ path: FieldPath) -> [FieldError] {
     let types = ["Exact", "ImplementationSpecific", "Prefix"]
     let text = item["path"].string ?? ""
     var errors: [FieldError] = []
@@ -88,7 +89,7 @@ struct IngressStrategy: ResourceStrategy {
     return errors + problems(ofBackend: item["backend"], path.child("backend"))
   }
 
-  private static func problems(ofBackend backend: Value, _ path: FieldPath) -> [FieldError] {
+  private func problems(ofBackend backend: Value, _ path: FieldPath) -> [FieldError] {
     let (service, resource) = (backend["service"], backend["resource"])
     switch (service.isNull, resource.isNull) {
     case (false, false): return [.invalid(path, "", "cannot set both resource and service backends")]
@@ -108,7 +109,9 @@ struct IngressStrategy: ResourceStrategy {
     if name.isEmpty {
       validation.errors.append(.required(place.child("name")))
     } else {
-      validation.errors += Names.serviceNameProblems(name.string ?? "").map { .invalid(place.child("name"), name, $0) }
+      validation.check(name, place.child("name")) {
+        ServiceStrategy(version: version).nameProblems($0, isPrefix: false)
+      }
     }
     let hasNumber = port["number"].integer ?? 0 != 0
     switch (port["name"].isEmpty, hasNumber) {

@@ -1,20 +1,32 @@
 import KubeAPI
 
 extension ResourceDefinition {
-  static let mutatingPolicies = [
+  static let mutatingPolicies: [ResourceDefinition] = [
     mutating("MutatingAdmissionPolicy", "mutatingadmissionpolicies", .mutatingPolicy, MutatingPolicyStrategy()),
     mutating(
       "MutatingAdmissionPolicyBinding", "mutatingadmissionpolicybindings", .admissionPolicyBinding,
       MutatingPolicyBindingStrategy()),
-  ]
+  ].flatMap { $0 }
 
+  /// Both API versions have the same fields. Objects are stored in the one that every version of Kubernetes serves.
   private static func mutating(
     _ name: String, _ plural: String, _ printer: TablePrinter, _ strategy: any ResourceStrategy
-  ) -> ResourceDefinition {
-    ResourceDefinition(
-      kind: GroupVersionKind(group: webhookGroup, version: "v1beta1", kind: name), plural: plural,
-      categories: ["api-extensions"], isNamespaced: false, schema: schema("admissionregistration.v1beta1.\(name)"),
-      printer: printer, strategy: strategy)
+  ) -> [ResourceDefinition] {
+    func convert(to kind: GroupVersionKind) -> @Sendable (Value) -> Value {
+      { object in
+        var object: Value = object
+        object["apiVersion"] = Value(kind.apiVersion)
+        return object
+      }
+    }
+    let stored: GroupVersionKind = GroupVersionKind(group: webhookGroup, version: "v1beta1", kind: name)
+    return [stored, kind(webhookGroup, name)].map { kind in
+      ResourceDefinition(
+        kind: kind, plural: plural, categories: ["api-extensions"], isNamespaced: false,
+        storage: kind == stored
+          ? nil : StorageForm(kind: stored, encode: convert(to: stored), decode: convert(to: kind)),
+        schema: schema("admissionregistration.\(kind.version).\(name)"), printer: printer, strategy: strategy)
+    }
   }
 }
 

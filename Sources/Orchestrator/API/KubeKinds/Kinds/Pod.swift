@@ -1,7 +1,8 @@
 import KubeAPI
 
 /// Pods: created by people or controllers, bound by the scheduler, run by a node.
-struct PodStrategy: ResourceStrategy {
+struct PodStrategy: VersionedStrategy {
+  var version: KubernetesVersion = .oldest
   let hasGeneration = true
   let hasStatus = true
   let answersDeletedObject = true
@@ -95,6 +96,7 @@ struct PodStrategy: ResourceStrategy {
     pod["metadata"]["resourceVersion"] = .null
     if subresource == "resize" {
       PodResize.apply(spec, to: &pod["spec"])
+      if version.has(.inPlacePodLevelResourcesVerticalScaling) { pod["spec"]["resources"] = spec["resources"] }
     } else {
       pod["spec"]["ephemeralContainers"] = spec["ephemeralContainers"]
     }
@@ -102,7 +104,7 @@ struct PodStrategy: ResourceStrategy {
   }
 
   func validate(_ pod: Value) -> [FieldError] {
-    var validation = PodValidation()
+    var validation = PodValidation(version: version)
     if !pod["spec"]["ephemeralContainers"].isEmpty {
       validation.errors.append(
         .forbidden(FieldPath("spec").child("ephemeralContainers"), "cannot be set on create"))
@@ -203,11 +205,18 @@ struct PodStrategy: ResourceStrategy {
     if pod["spec"]["ephemeralContainers"] != old["spec"]["ephemeralContainers"] {
       return EphemeralContainers.problems(pod["spec"], from: old["spec"])
     }
-    if pod["spec"] != old["spec"] { return PodResize.problems(pod, from: old) }
+    if pod["spec"] != old["spec"] { return PodResize.problems(pod, from: old, at: version) }
     if let observed = pod["status"]["observedGeneration"].integer, observed < 0 {
       return [.invalid(FieldPath("status.observedGeneration"), .integer(observed), "must be a non-negative integer")]
     }
     let node = old["spec"]["nodeName"]
+    if !node.isEmpty, let nominated: Value = pod["status"].find("nominatedNodeName"), !nominated.isEmpty,
+      nominated != old["status"]["nominatedNodeName"], version.has(.clearingNominatedNodeNameAfterBinding)
+    {
+      return [
+        .forbidden(FieldPath("status.nominatedNodeName"), "may not be set on pods that are already bound to a node")
+      ]
+    }
     if node.isEmpty, !pod["status"]["nominatedNodeName"].isEmpty {
       let path = FieldPath("status").child("nominatedNodeName")
       return Names.subdomainProblems(pod["status"]["nominatedNodeName"].string ?? "").map {

@@ -4,7 +4,8 @@ import Primitives
 /// Services. Cluster addresses and node ports are given by the server (`ServiceAllocation`); here is what
 /// needs nothing but the object: which of them belong to which type, what stays on an update, what is
 /// wrong.
-struct ServiceStrategy: ResourceStrategy {
+struct ServiceStrategy: VersionedStrategy {
+  var version: KubernetesVersion = .oldest
   let allowsCreateOnUpdate: Bool = true
   let hasStatus = true
   let answersDeletedObject = true
@@ -26,7 +27,8 @@ struct ServiceStrategy: ResourceStrategy {
   }
 
   func nameProblems(_ name: String, isPrefix: Bool) -> [String] {
-    Names.serviceNameProblems(name, isPrefix: isPrefix)
+    version.has(.relaxedServiceNameValidation)
+      ? Names.labelProblems(name, isPrefix: isPrefix) : Names.serviceNameProblems(name, isPrefix: isPrefix)
   }
 
   // MARK: Allocated fields

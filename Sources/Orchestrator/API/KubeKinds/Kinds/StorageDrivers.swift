@@ -78,6 +78,14 @@ struct CSIDriverStrategy: ResourceStrategy {
     where !Self.lifecycles.contains(mode.string ?? "") {
       errors.append(.notSupported(path.child("volumeLifecycleModes"), mode, Self.lifecycles, keepsOrder: true))
     }
+    let (period, inSecrets): (String, String) = ("nodeAllocatableUpdatePeriodSeconds", "serviceAccountTokenInSecrets")
+    if let seconds: Int64 = spec[period].integer, seconds < 10 {
+      errors.append(.invalid(path.child(period), spec[period], "must be greater than or equal to 10 seconds"))
+    }
+    if spec.has(inSecrets), spec["tokenRequests"].isEmpty {
+      errors.append(
+        .invalid(path.child(inSecrets), spec[inSecrets], "\(inSecrets) is set but no tokenRequests are specified"))
+    }
     return errors.all + problems(ofTokens: spec["tokenRequests"], path.child("tokenRequests"))
   }
 
@@ -115,7 +123,8 @@ struct CSIDriverStrategy: ResourceStrategy {
 }
 
 /// The drivers of a node, by the node's name.
-struct CSINodeStrategy: ResourceStrategy {
+struct CSINodeStrategy: VersionedStrategy {
+  var version: KubernetesVersion = .oldest
   let allowsUnconditionalUpdate = false
   let answersDeletedObject = true
 
@@ -160,9 +169,14 @@ struct CSINodeStrategy: ResourceStrategy {
 
   /// A driver's entry is replaced by taking it out and putting another one in.
   func validateUpdate(_ node: Value, from old: Value) -> [FieldError] {
+    func fixedPart(_ driver: Value) -> Value {
+      var rest: Value = driver
+      if version.has(.mutableCSINodeAllocatableCount) { rest.remove("allocatable") }
+      return rest
+    }
     let before = old["spec"]["drivers"].elements
     let changed = node["spec"]["drivers"].elements.filter { driver in
-      before.contains { $0["name"] == driver["name"] && $0 != driver }
+      before.contains { $0["name"] == driver["name"] && fixedPart($0) != fixedPart(driver) }
     }
     return validate(node)
       + changed.mapErrors { .invalid(FieldPath("spec").child("drivers"), $0, "field is immutable") }

@@ -3,10 +3,10 @@ import KubeAPI
 // Deployments, ReplicaSets (and what was before them), DaemonSets and StatefulSets: a template, a selector and a number.
 
 enum Workload {
-  static func validate(_ object: Value, kind: String) -> PodValidation {
+  static func validate(_ object: Value, kind: String, at version: KubernetesVersion) -> PodValidation {
     let spec = object["spec"]
     let path = FieldPath("spec")
-    var validation = PodValidation()
+    var validation = PodValidation(version: version)
     for key in ["replicas", "minReadySeconds", "revisionHistoryLimit"] {
       validation.notNegative(spec[key], path.child(key))
     }
@@ -71,7 +71,8 @@ enum Workload {
   }
 }
 
-struct DeploymentStrategy: ResourceStrategy {
+struct DeploymentStrategy: VersionedStrategy {
+  var version: KubernetesVersion = .oldest
   let hasGeneration = true
   let hasStatus = true
   let metadataFixedInStatus = ["labels"]
@@ -83,7 +84,7 @@ struct DeploymentStrategy: ResourceStrategy {
   }
 
   func validate(_ deployment: Value) -> [FieldError] {
-    var validation = Workload.validate(deployment, kind: "deployment")
+    var validation = Workload.validate(deployment, kind: "deployment", at: version)
     let spec = deployment["spec"]
     let path = FieldPath("spec")
     validation.errors += validateStrategy(spec["strategy"], path.child("strategy"))
@@ -142,17 +143,18 @@ struct DeploymentStrategy: ResourceStrategy {
       deployment["status"],
       [
         "observedGeneration", "replicas", "updatedReplicas", "readyReplicas", "availableReplicas",
-        "unavailableReplicas",
+        "unavailableReplicas", "terminatingReplicas",
       ], notAbove: [("updatedReplicas", "replicas"), ("readyReplicas", "replicas")])
   }
 }
 
-struct ReplicaSetStrategy: ResourceStrategy {
+struct ReplicaSetStrategy: VersionedStrategy {
+  var version: KubernetesVersion = .oldest
   let hasGeneration = true
   let hasStatus = true
 
   func validate(_ object: Value) -> [FieldError] {
-    Workload.validate(object, kind: "deployment").errors.all
+    Workload.validate(object, kind: "deployment", at: version).errors.all
   }
 
   func validateUpdate(_ object: Value, from old: Value) -> [FieldError] {
@@ -164,13 +166,14 @@ struct ReplicaSetStrategy: ResourceStrategy {
       object["status"],
       [
         "observedGeneration", "replicas", "fullyLabeledReplicas", "readyReplicas",
-        "availableReplicas",
+        "availableReplicas", "terminatingReplicas",
       ], notAbove: [("fullyLabeledReplicas", "replicas"), ("readyReplicas", "replicas")])
   }
 }
 
 /// As a ReplicaSet, but its selector is a map of labels, and those of the template where it isn't given.
-struct ReplicationControllerStrategy: ResourceStrategy {
+struct ReplicationControllerStrategy: VersionedStrategy {
+  var version: KubernetesVersion = .oldest
   let hasGeneration = true
   let hasStatus = true
 
@@ -184,7 +187,7 @@ struct ReplicationControllerStrategy: ResourceStrategy {
   func validate(_ object: Value) -> [FieldError] {
     let spec = object["spec"]
     let path = FieldPath("spec")
-    var validation = PodValidation()
+    var validation = PodValidation(version: version)
     for key in ["replicas", "minReadySeconds"] {
       validation.notNegative(spec[key], path.child(key))
     }
@@ -211,7 +214,8 @@ struct ReplicationControllerStrategy: ResourceStrategy {
   }
 }
 
-struct DaemonSetStrategy: ResourceStrategy {
+struct DaemonSetStrategy: VersionedStrategy {
+  var version: KubernetesVersion = .oldest
   let hasGeneration = true
   let hasStatus = true
 
@@ -236,7 +240,7 @@ struct DaemonSetStrategy: ResourceStrategy {
   }
 
   func validate(_ object: Value) -> [FieldError] {
-    Workload.validate(object, kind: "daemonset").errors.all
+    Workload.validate(object, kind: "daemonset", at: version).errors.all
       + strategyProblems(object["spec"]["updateStrategy"], FieldPath("spec").child("updateStrategy"))
   }
 
@@ -272,7 +276,8 @@ struct DaemonSetStrategy: ResourceStrategy {
   }
 }
 
-struct StatefulSetStrategy: ResourceStrategy {
+struct StatefulSetStrategy: VersionedStrategy {
+  var version: KubernetesVersion = .oldest
   let hasGeneration = true
   let hasStatus = true
 
@@ -302,7 +307,7 @@ struct StatefulSetStrategy: ResourceStrategy {
         whole["spec"]["template"]["spec"]["volumes"].append(["name": name, "emptyDir": [:]])
       }
     }
-    var validation = Workload.validate(whole, kind: "statefulset")
+    var validation = Workload.validate(whole, kind: "statefulset", at: version)
     let path = FieldPath("spec")
     let spec = object["spec"]
     let management = spec["podManagementPolicy"]
@@ -399,7 +404,8 @@ enum StatusCounts {
 }
 
 /// A template by itself, for whoever makes pods of it.
-struct PodTemplateStrategy: ResourceStrategy {
+struct PodTemplateStrategy: VersionedStrategy {
+  var version: KubernetesVersion = .oldest
   let hasGeneration = true
   let answersDeletedObject = true
 
@@ -408,7 +414,7 @@ struct PodTemplateStrategy: ResourceStrategy {
   }
 
   func validate(_ object: Value) -> [FieldError] {
-    var validation = PodValidation()
+    var validation = PodValidation(version: version)
     validation.validate(template: object["template"], FieldPath("template"))
     return validation.errors.all
   }

@@ -1,6 +1,6 @@
 import KubeAPI
 
-/// One line of the Pod Security Standards. Source: Kubernetes, "Pod Security Standards", as of 1.34.
+/// One line of the Pod Security Standards. Source: Kubernetes, "Pod Security Standards", as of 1.36.
 ///
 /// Kubernetes lets pods that say that they are for Windows do without some of it. Nodes here are never of Windows, and
 /// run such pods as any others.
@@ -9,6 +9,8 @@ struct PodSecurityCheck: Sendable {
   let levels: Set<PodSecurityLevel>
   /// The minor version of Kubernetes that brought it, for those that came after 1.32.
   var since = 0
+  /// The level that doesn't ask this of a pod with its own user namespace, whose root is nobody on the node.
+  var waivedForOwnUsers: PodSecurityLevel?
   /// Says what is wrong with a pod: a reason, and in parentheses who does it.
   let judge: @Sendable (PodSecuritySubject) -> String?
 
@@ -23,7 +25,7 @@ struct PodSecurityCheck: Sendable {
     PodSecurityCheck(levels: both, judge: { hostPorts($0) }),
     PodSecurityCheck(levels: both, since: 34, judge: { handlerHosts($0) }),
     PodSecurityCheck(levels: both, judge: { privileged($0) }),
-    PodSecurityCheck(levels: both, judge: { procMount($0) }),
+    PodSecurityCheck(levels: both, waivedForOwnUsers: .baseline, judge: { procMount($0) }),
     PodSecurityCheck(levels: both, judge: { seLinuxOptions($0) }),
     PodSecurityCheck(levels: [.baseline], judge: { seccompProfile($0) }),
     PodSecurityCheck(levels: both, judge: { sysctls($0) }),
@@ -31,8 +33,8 @@ struct PodSecurityCheck: Sendable {
     PodSecurityCheck(levels: [.restricted], judge: { allowPrivilegeEscalation($0) }),
     PodSecurityCheck(levels: [.restricted], judge: { capabilities($0) }),
     PodSecurityCheck(levels: [.restricted], judge: { volumeTypes($0) }),
-    PodSecurityCheck(levels: [.restricted], judge: { runAsNonRoot($0) }),
-    PodSecurityCheck(levels: [.restricted], judge: { runAsUser($0) }),
+    PodSecurityCheck(levels: [.restricted], waivedForOwnUsers: .restricted, judge: { runAsNonRoot($0) }),
+    PodSecurityCheck(levels: [.restricted], waivedForOwnUsers: .restricted, judge: { runAsUser($0) }),
     PodSecurityCheck(levels: [.restricted], judge: { requiredSeccompProfile($0) }),
   ]
 

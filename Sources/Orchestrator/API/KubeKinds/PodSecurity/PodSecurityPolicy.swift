@@ -28,6 +28,8 @@ public struct PodSecurityPolicy: Sendable, Equatable {
   public struct Standard: Sendable, Equatable, CustomStringConvertible {
     public var level = PodSecurityLevel.privileged
     public var version = "latest"
+    /// What `latest` and all later versions mean.
+    var served: KubernetesVersion = .oldest
 
     public init() {}
     public var description: String { "\(level.rawValue):\(version)" }
@@ -41,10 +43,11 @@ public struct PodSecurityPolicy: Sendable, Equatable {
   /// What is wrong with the labels. A level to enforce that can't be read is the strictest one.
   public private(set) var errors: [FieldError] = []
 
-  public init(labels: Value) {
+  public init(labels: Value, version: KubernetesVersion = .oldest) {
     enforced = standard("enforce", labels, unreadable: .restricted)
     _ = standard("audit", labels, unreadable: .privileged)
     warned = standard("warn", labels, unreadable: .privileged)
+    (enforced.served, warned.served) = (version, version)
     let isEnforcedReadable = PodSecurityLevel(rawValue: labels[Self.label("enforce")].string ?? "") != nil
     if labels[Self.label("warn")].isNull, isEnforcedReadable, enforced.level.isStricter(than: warned.level) {
       warned.level = enforced.level
@@ -104,8 +107,10 @@ extension PodSecurityPolicy.Standard {
     if level == .privileged { return [] }
     let subject = PodSecuritySubject(pod)
     let minor = Int(version.dropFirst("v1.".count)) ?? .max
+    let judged: KubernetesVersion = KubernetesVersion(rawValue: min(minor, served.minor)) ?? .oldest
+    let hasOwnUsers: Bool = subject.spec["hostUsers"] == false && judged.has(.userNamespacesPodSecurityStandards)
     return PodSecurityCheck.all.filter { $0.levels.contains(level) && $0.since <= minor }.compactMap {
-      $0.judge(subject)
+      hasOwnUsers && $0.waivedForOwnUsers == level ? nil : $0.judge(subject)
     }
   }
 

@@ -25,8 +25,11 @@ public struct MergeShape: Sendable {
   private let source: Source
   /// The parent's schema names this member. Keys of maps, unknown fields and list elements aren't declared.
   public let isDeclared: Bool
+  /// Decides which fields built-in types have.
+  private let version: KubernetesVersion
 
-  private init(_ source: Source, isDeclared: Bool = false) {
+  private init(_ source: Source, isDeclared: Bool = false, at version: KubernetesVersion = .newest) {
+    self.version = version
     self.source = source
     self.isDeclared = isDeclared
   }
@@ -36,7 +39,7 @@ public struct MergeShape: Sendable {
 
   public init(_ resource: ResourceDefinition) {
     guard let structure = resource.structure else {
-      self.init(resource.schema)
+      self.init(.builtIn(.object(resource.schema.id), nil), at: resource.version)
       return
     }
     self.init(.custom(structure, isResource: true, isOpen: structure.keepsUnknown))
@@ -86,9 +89,10 @@ public struct MergeShape: Sendable {
   public func member(_ name: String) -> MergeShape? {
     switch source {
     case .unknown: return undeclared
-    case .builtIn(.map(let element), _): return MergeShape(.builtIn(element, nil))
+    case .builtIn(.map(let element), _): return MergeShape(.builtIn(element, nil), at: version)
     case .builtIn(.object(let id), _):
-      return SchemaCatalog.kubernetes[id].field(name).map { MergeShape(.builtIn($0.type, $0), isDeclared: true) }
+      guard let field = SchemaCatalog.kubernetes[id].field(name), field.exists(in: version) else { return nil }
+      return MergeShape(.builtIn(field.type, field), isDeclared: true, at: version)
     case .builtIn: return nil
     case .custom(let schema, let isResource, let isOpen):
       if isResource, StructuralSchema.identity.contains(name) {
@@ -127,7 +131,7 @@ public struct MergeShape: Sendable {
 
   public var element: MergeShape {
     switch source {
-    case .builtIn(.array(let element), _): MergeShape(.builtIn(element, nil))
+    case .builtIn(.array(let element), _): MergeShape(.builtIn(element, nil), at: version)
     case .custom(let schema, _, let isOpen): schema.items.map { Self.nested($0, isOpen: isOpen) } ?? undeclared
     default: undeclared
     }
@@ -181,7 +185,7 @@ public struct MergeShape: Sendable {
     "daemonEndpoints", "kubeletEndpoint", "nodeInfo", "acceptedNames", "deprecatedSource", "regarding",
     "limitResponse", "port", "podSelector", "devices",
   ]
-  private static let pointers = ["core.v1.PodSpec", "core.v1.ReplicationControllerSpec"]
+  private static let pointers = ["core.v1.PodSpec", "core.v1.PodStatus", "core.v1.ReplicationControllerSpec"]
 
   private static func zero(of type: FieldType) -> Value {
     switch type {

@@ -35,8 +35,8 @@ extension Schema {
   ///   numbers in place of quantities text. Base64 loses its line ends.
   ///
   /// - Throws: `SchemaError` at the first value of a wrong type.
-  public func decode(_ value: Value) throws(SchemaError) -> Decoded {
-    var decoder = SchemaDecoder(catalog: catalog)
+  public func decode(_ value: Value, at version: KubernetesVersion = .newest) throws(SchemaError) -> Decoded {
+    var decoder = SchemaDecoder(catalog: catalog, version: version)
     let changed = try decoder.decode(value, as: .object(id), in: type)
     return Decoded(value: changed ?? value, unknownFields: decoder.unknownFields)
   }
@@ -46,6 +46,7 @@ extension Schema {
 /// its storage: later steps then compare it with the old object by address.
 private struct SchemaDecoder {
   let catalog: SchemaCatalog
+  let version: KubernetesVersion
   private var keepsZeros = false
   var unknownFields: [String] = []
   private var path: [Step] = []
@@ -56,7 +57,7 @@ private struct SchemaDecoder {
     case index(Int)
   }
 
-  init(catalog: SchemaCatalog) { self.catalog = catalog }
+  init(catalog: SchemaCatalog, version: KubernetesVersion) { (self.catalog, self.version) = (catalog, version) }
 
   /// - Parameter owner: the type whose field this is, for messages.
   mutating func decode(
@@ -174,7 +175,7 @@ private struct SchemaDecoder {
 
   /// - Returns: null for a member that is to be dropped.
   private mutating func decodeMember(_ member: Value.Object.Member, of type: TypeSchema) throws(SchemaError) -> Value? {
-    guard let field = type.field(member.key) else {
+    guard let field = type.field(member.key), field.exists(in: version) else {
       noteUnknown(member.key)
       return .some(.null)
     }

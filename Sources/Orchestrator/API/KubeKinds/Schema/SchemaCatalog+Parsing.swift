@@ -11,7 +11,7 @@ import Primitives
 // q quantity, x int or string, * any, @NAME object, [T array of T, {T map of T.
 // Attributes of fields: Z zero is left out, L list type, K map keys, A map type, M merge key, P patch
 // strategies, N number in protobuf (N2.13: number 13 in the message that is embedded as number 2; there may be
-// more of these).
+// more of these), V the minor versions that have the field, R those that publish it as required.
 
 extension SchemaCatalog {
   /// Reads tables, which may refer to each other's types. They are part of the program, so what is wrong in
@@ -90,6 +90,8 @@ private struct SchemaTableParser {
     var strategies: [String] = []
     var numbers: [UInt32] = []
     var omitsZero = false
+    var versions: [KubernetesVersion]?
+    var requiredIn: [KubernetesVersion]?
     for part in parts.dropFirst() {
       let value = SchemaTableParser.string(part.dropFirst())
       switch part.first {
@@ -100,6 +102,8 @@ private struct SchemaTableParser {
       case UInt8(ascii: "M"): mergeKey = value
       case UInt8(ascii: "P"): strategies = value.split(separator: ",").map(String.init)
       case UInt8(ascii: "N"): numbers = value.split(separator: ".").compactMap { UInt32($0) }
+      case UInt8(ascii: "V"): versions = Self.versions(value)
+      case UInt8(ascii: "R"): requiredIn = Self.versions(value)
       default: invariantFailure("schema table: unknown attribute of a field")
       }
     }
@@ -108,7 +112,11 @@ private struct SchemaTableParser {
       isRequired: isRequired, omitsZero: omitsZero, listType: listType, mapKeys: mapKeys, isAtomic: isAtomic,
       mergeKey: mergeKey, mergesList: strategies.contains("merge"),
       replacesObject: strategies.contains("replace"),
-      retainsKeys: strategies.contains("retainKeys"), numbers: numbers)
+      retainsKeys: strategies.contains("retainKeys"), numbers: numbers, versions: versions, requiredIn: requiredIn)
+  }
+
+  private static func versions(_ minors: String) -> [KubernetesVersion] {
+    minors.split(separator: ",").compactMap { KubernetesVersion("1.\($0)") }
   }
 
   private func fieldType(_ code: Bytes) -> FieldType {

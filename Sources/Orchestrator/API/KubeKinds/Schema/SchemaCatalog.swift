@@ -31,7 +31,7 @@ public final class SchemaCatalog: Sendable {
     self.byKind = byKind
   }
 
-  /// The field set of Kubernetes 1.34, and of what comes with servers of their own there:
+  /// The fields of all served versions of Kubernetes, and of what comes with servers of their own there:
   /// metrics.k8s.io, apiextensions.k8s.io and apiregistration.k8s.io.
   public static let kubernetes = SchemaCatalog(
     tables: [kubernetesTable, metricsTable, extensionsTable, aggregationTable])
@@ -160,6 +160,7 @@ public final class FieldSchema: Sendable {
 
   public let name: String
   public let type: FieldType
+  /// As in the first version that has the field, so that an object has the same form in all versions.
   public let isRequired: Bool
   /// The zero (0, false, an empty text) means nothing more than a field that is missing, and is left out.
   public let omitsZero: Bool
@@ -179,12 +180,16 @@ public final class FieldSchema: Sendable {
   public let retainsKeys: Bool
   /// The number in protobuf, after those of the messages in which the field is embedded. Empty where there is none.
   public let numbers: [UInt32]
+  /// The versions whose schemas have the field; nil for all.
+  let versions: [KubernetesVersion]?
+  /// The versions that publish the field as required; nil where all agree with `isRequired`.
+  let requiredIn: [KubernetesVersion]?
 
   public init(
     name: String, type: FieldType, isRequired: Bool = false, omitsZero: Bool = false,
     listType: ListType = .atomic, mapKeys: [String] = [], isAtomic: Bool = false, mergeKey: String? = nil,
     mergesList: Bool = false, replacesObject: Bool = false, retainsKeys: Bool = false,
-    numbers: [UInt32] = []
+    numbers: [UInt32] = [], versions: [KubernetesVersion]? = nil, requiredIn: [KubernetesVersion]? = nil
   ) {
     self.name = name
     self.type = type
@@ -198,7 +203,11 @@ public final class FieldSchema: Sendable {
     self.replacesObject = replacesObject
     self.retainsKeys = retainsKeys
     self.numbers = numbers
+    self.versions = versions
+    self.requiredIn = requiredIn
   }
+
+  func exists(in version: KubernetesVersion) -> Bool { versions?.contains(version) ?? true }
 }
 
 /// Where a field lies in a protobuf message: its number, after those of the messages around it that are no objects of

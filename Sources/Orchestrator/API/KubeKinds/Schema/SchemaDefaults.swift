@@ -3,7 +3,9 @@ import KubeAPI
 /// The documented defaults of fields that are constants, by type, wherever the type occurs.
 ///
 /// Defaults that depend on other fields or on the kind around them are in the strategies and in
-/// `dependent`. Source: the field descriptions of the Kubernetes API reference, v1.34.
+/// `dependent`. Source: the field descriptions of the Kubernetes API reference.
+///
+/// They are the same in all versions of Kubernetes: a default that came with a version would restart pods.
 public struct SchemaDefaults: Sendable {
   private struct Rule: Sendable {
     let constants: [(field: String, value: Value)]
@@ -181,6 +183,7 @@ extension SchemaDefaults {
       ("cachingMode", "ReadWrite"), ("kind", "Shared"), ("fsType", "ext4"), ("readOnly", false),
     ],
     "core.v1.ScaleIOVolumeSource": scaleIO, "core.v1.ScaleIOPersistentVolumeSource": scaleIO,
+    "core.v1.FileKeySelector": [("optional", false)],
     "core.v1.SleepAction": [("seconds", 0)],
     "core.v1.PersistentVolumeClaimSpec": [("volumeMode", "Filesystem")],
     "core.v1.ServiceSpec": [("sessionAffinity", "None"), ("type", "ClusterIP")],
@@ -217,6 +220,7 @@ extension SchemaDefaults {
       ("matchPolicy", "Equivalent"), ("namespaceSelector", [:]), ("objectSelector", [:]),
     ],
     "admissionregistration.v1.ValidatingAdmissionPolicySpec": [("failurePolicy", "Fail")],
+    "admissionregistration.v1.MutatingAdmissionPolicySpec": [("failurePolicy", "Fail")],
     "admissionregistration.v1beta1.NamedRuleWithOperations": [("scope", "*")],
     "admissionregistration.v1beta1.MatchResources": [
       ("matchPolicy", "Equivalent"), ("namespaceSelector", [:]), ("objectSelector", [:]),
@@ -269,6 +273,9 @@ extension SchemaDefaults {
   private static let dependent: [String: @Sendable (inout Value) -> Void] = [
     "core.v1.Container": defaultPullPolicy,
     "core.v1.EphemeralContainer": defaultPullPolicy,
+    "core.v1.ImageVolumeSource": { source in
+      if source["pullPolicy"].isEmpty { source["pullPolicy"] = pullPolicy(of: source["reference"]) }
+    },
     "resource.v1.ExactDeviceRequest": defaultDeviceCount,
     "resource.v1.DeviceSubRequest": defaultDeviceCount,
     "core.v1.NodeSpec": { spec in
@@ -337,15 +344,18 @@ extension SchemaDefaults {
     if request["allocationMode"] == "ExactCount" { request.setDefault("count", to: 1) }
   }
 
-  /// An image without a tag, or with the tag `latest`, may be another one tomorrow.
   @Sendable private static func defaultPullPolicy(_ container: inout Value) {
-    guard container["imagePullPolicy"].isEmpty else { return }
-    let image = ImageReference(container["image"].string ?? "")
+    if container["imagePullPolicy"].isEmpty { container["imagePullPolicy"] = pullPolicy(of: container["image"]) }
+  }
+
+  /// An image without a tag, or with the tag `latest`, may be another one tomorrow.
+  private static func pullPolicy(of reference: Value) -> Value {
+    let image = ImageReference(reference.string ?? "")
     // A placeholder such as `$IMAGE` is no image name, and has no implied tag.
     let name = image.repository.utf8.reversed().lazy.prefix { $0 != UInt8(ascii: "/") }
     let isLatest =
       image.digest == nil && (image.tag ?? "latest") == "latest" && !name.isEmpty
       && name.allSatisfy { "abcdefghijklmnopqrstuvwxyz0123456789._-".utf8.contains($0) }
-    container["imagePullPolicy"] = isLatest ? "Always" : "IfNotPresent"
+    return isLatest ? "Always" : "IfNotPresent"
   }
 }

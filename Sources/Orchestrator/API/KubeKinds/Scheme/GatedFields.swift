@@ -1,98 +1,106 @@
 import KubeAPI
 
-/// Fields behind feature gates that are off by default in Kubernetes 1.34.
+/// The places in a type's objects where fields lie whose feature gates are off, by `Feature.api`.
 ///
-/// They are in the schema, so a manifest that has them passes strict validation. A write then drops them, unless the
-/// stored object already uses them: it may come from a kube-apiserver with the gate on.
-///
-/// A StatefulSet's `maxUnavailable` is gated too, but stays: the controller here acts on it.
+/// Those fields are in the schema, so a manifest that has them passes strict validation. A write then drops them, unless
+/// the stored object already uses them: it may come from a kube-apiserver with the gate on.
 /// Source: Kubernetes, "Feature Gates".
-enum GatedFields {
-  /// The members to follow, in turn; `*` is every element of a list.
+struct GatedFields: Sendable {
+  /// The members to follow, in turn; `*` is every element of a list or a map.
   private typealias Path = ArraySlice<String>
 
-  private struct Gates: Sendable {
-    var fields: [Path] = []
-    /// Where the kind has a pod's specification.
-    var podSpec: Path?
-  }
+  /// The members that are gated, with nil, and those that contain gated ones.
+  private var members: [(name: String, within: GatedFields?)] = []
 
-  private static func paths(_ text: String) -> [Path] {
-    text.split(whereSeparator: \.isWhitespace).map { $0.split(separator: ".").map(String.init)[...] }
-  }
+  /// Builds the trees of one version. Kinds share those of the types that they have in common.
+  struct Builder {
+    let names: Set<String>
+    private let owners: Set<Substring>
+    private var known: [TypeID: GatedFields] = [:]
 
-  private static let byKind: [String: Gates] = {
-    let fields = [
-      "Deployment": "status.terminatingReplicas", "ReplicaSet": "status.terminatingReplicas",
-      "HorizontalPodAutoscaler": "spec.behavior.scaleUp.tolerance spec.behavior.scaleDown.tolerance",
-      "CSIDriver": "spec.nodeAllocatableUpdatePeriodSeconds", "Lease": "spec.strategy spec.preferredHolder",
-      "VolumeAttachment": "status.attachError.errorCode status.detachError.errorCode",
-      "DeviceClass": "spec.extendedResourceName", "ResourceClaim": claim("spec") + " status.devices.*.shareID",
-      "ResourceClaimTemplate": claim("spec.spec"),
-      "ResourceSlice": "spec.perDeviceNodeSelection spec.sharedCounters "
-        + [
-          "taints", "consumesCounters", "nodeName", "nodeSelector", "allNodes", "bindsToNode", "bindingConditions",
-          "bindingFailureConditions", "allowMultipleAllocations",
-        ].map { "spec.devices.*.\($0)" }.joined(separator: " "),
-    ]
-    var gates = fields.mapValues { Gates(fields: paths($0)) }
-    var specs = ["Pod": "spec", "PodTemplate": "template.spec", "CronJob": "spec.jobTemplate.spec.template.spec"]
-    for kind in ["Deployment", "ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet", "Job"] {
-      specs[kind] = "spec.template.spec"
+    init(_ version: KubernetesVersion) {
+      names = Feature.gatedNames(in: version)
+      owners = Set(names.map { $0[..<($0.lastIndex(of: ".") ?? $0.endIndex)] })
     }
-    for (kind, path) in specs { gates[kind, default: Gates()].podSpec = paths(path)[0] }
-    return gates
-  }()
 
-  private static func claim(_ spec: String) -> String {
-    ["requests.*.exactly.capacity", "requests.*.firstAvailable.*.capacity", "constraints.*.distinctAttribute"]
-      .map { "\(spec).devices.\($0)" }.joined(separator: " ")
-  }
-
-  private static let containerLists = ["containers", "initContainers", "ephemeralContainers"]
-  private static let ofPod = paths(
-    "hostnameOverride volumes.*.projected.sources.*.clusterTrustBundle volumes.*.projected.sources.*.podCertificate")
-  private static let stopSignal: Path = ["*", "lifecycle", "stopSignal"]
-  private static let ofContainers = paths("*.env.*.valueFrom.fileKeyRef *.restartPolicyRules")
-
-  /// - Parameters:
-  ///   - old: null for a new object.
-  ///   - kind: a built-in one.
-  static func drop(from object: inout Value, old: Value, kind: String) {
-    guard let gates = byKind[kind] else { return }
-    drop(gates.fields, from: &object, old: old)
-    guard let path = gates.podSpec, let spec = object.find(path: path) else { return }
-    let before = old.find(path: path) ?? .null
-    // Most updates leave it alone.
-    if spec == before { return }
-    update(path, in: &object) { drop(fromPod: &$0, old: before) }
-  }
-
-  private static func drop(fromPod spec: inout Value, old: Value) {
-    drop(ofPod, from: &spec, old: old)
-    for list in containerLists where spec.has(list) {
-      if has(stopSignal, spec[list]), !has(stopSignal, old[list]) { dropStopSignals(from: &spec[list], old: old[list]) }
-      drop(ofContainers, from: &spec[list], old: old[list])
-    }
-    // Of containers' own restart policies only that of sidecars is not gated.
-    for list in ["containers", "initContainers"] {
-      func isGated(_ container: Value) -> Bool {
-        container.has("restartPolicy") && (list == "containers" || container["restartPolicy"] != "Always")
-      }
-      for index in spec[list].elements.indices
-      where isGated(spec[list][index]) && !old[list].elements.contains(where: isGated) {
-        spec[list][index].remove("restartPolicy")
+    /// - Parameter type: a built-in one. None of those is recursive.
+    mutating func fields(of type: FieldType) -> GatedFields {
+      switch type {
+      case .array(let element), .map(let element):
+        let within: GatedFields = fields(of: element)
+        return within.members.isEmpty ? within : GatedFields(members: [("*", within)])
+      case .object(let id):
+        if let tree: GatedFields = known[id] { return tree }
+        let schema: TypeSchema = SchemaCatalog.kubernetes[id]
+        let isOwner: Bool = owners.contains(schema.name[...])
+        var tree: GatedFields = GatedFields()
+        for field in schema.fields {
+          if isOwner, names.contains("\(schema.name).\(field.name)") {
+            tree.members.append((field.name, nil))
+          } else if case let within = fields(of: field.type), !within.members.isEmpty {
+            tree.members.append((field.name, within))
+          }
+        }
+        known[id] = tree
+        return tree
+      default: return GatedFields()
       }
     }
-    let images: Path = ["volumes", "*", "image"]
-    guard has(images, spec), !has(images, old) else { return }
+  }
+
+  /// - Parameter old: null for a new object.
+  func drop(from object: inout Value, old: Value) {
+    for path in paths(in: object, changedFrom: old) {
+      switch path.last {
+      case "restartPolicy": Self.dropRestartPolicies(of: path.dropLast(2), from: &object, old: old)
+      case _ where Self.has(path, old): break
+      case "image": Self.update(path.dropLast(3), in: &object, Self.dropImageVolumes)
+      case "stopSignal":
+        let list: Path = path.dropLast(3)
+        Self.update(list, in: &object) { Self.dropStopSignals(from: &$0, old: old.find(path: list) ?? .null) }
+      default: Self.update(path, in: &object) { $0 = .null }
+      }
+    }
+  }
+
+  /// The gated fields that a value uses, each once. It allocates nothing where there are none.
+  private func paths(in value: Value, changedFrom old: Value = .null) -> [Path] {
+    var found: [Path] = []
+    for (name, within) in members {
+      func visit(_ member: Value) {
+        for rest in within?.paths(in: member) ?? [[]] where !found.contains([name] + rest) {
+          found.append([name] + rest)
+        }
+      }
+      if name == "*" {
+        for element in value.elements { visit(element) }
+        for member in value.members { visit(member.value) }
+      } else if let member: Value = value.find(name), old.isNull || member != old[name] {
+        visit(member)
+      }
+    }
+    return found
+  }
+
+  /// Of containers' own restart policies only that of sidecars is not gated.
+  private static func dropRestartPolicies(of list: Path, from object: inout Value, old: Value) {
+    func isGated(_ container: Value) -> Bool {
+      container.has("restartPolicy") && (list.last == "containers" || container["restartPolicy"] != "Always")
+    }
+    if old.find(path: list)?.elements.contains(where: isGated) == true { return }
+    update(list + ["*"], in: &object) { if isGated($0) { $0.remove("restartPolicy") } }
+  }
+
+  private static func dropImageVolumes(from spec: inout Value) {
     let names = Set(spec["volumes"].elements.filter { $0.has("image") }.compactMap { $0["name"].string })
     func remove(_ list: inout Value) {
       let rest = list.elements.filter { !names.contains($0["name"].string ?? "") }
       list = rest.isEmpty ? .null : .array(rest)
     }
     remove(&spec["volumes"])
-    for list in containerLists { update([list, "*", "volumeMounts"], in: &spec, remove) }
+    for list in ["containers", "initContainers", "ephemeralContainers"] {
+      update([list, "*", "volumeMounts"], in: &spec, remove)
+    }
   }
 
   /// A `lifecycle` that held nothing else goes too, unless an earlier release stored it empty: a pod's can't change.
@@ -105,13 +113,9 @@ enum GatedFields {
     }
   }
 
-  private static func drop(_ paths: [Path], from value: inout Value, old: Value) {
-    for path in paths where has(path, value) && !has(path, old) { update(path, in: &value) { $0 = .null } }
-  }
-
   private static func has(_ path: Path, _ value: Value) -> Bool {
     guard let step = path.first else { return true }
-    if step == "*" { return value.elements.contains { has(path.dropFirst(), $0) } }
+    if step == "*" { return (value.array ?? value.members.map(\.value)).contains { has(path.dropFirst(), $0) } }
     return value.find(step).map { has(path.dropFirst(), $0) } ?? false
   }
 
@@ -120,6 +124,10 @@ enum GatedFields {
     guard let step = path.first else { return change(&value) }
     if step == "*" {
       for index in value.elements.indices { update(path.dropFirst(), in: &value[index], change) }
+      if case .object(var map) = value {
+        map.mutateValues { _, member in update(path.dropFirst(), in: &member, change) }
+        value = .object(map)
+      }
     } else if value.has(step) {
       update(path.dropFirst(), in: &value[step], change)
     }

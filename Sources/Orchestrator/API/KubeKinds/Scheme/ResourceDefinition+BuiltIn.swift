@@ -3,7 +3,10 @@ import Primitives
 
 extension ResourceDefinition {
   /// The built-in kinds, in discovery's order.
-  public static let builtIn: [ResourceDefinition] =
+  public static var builtIn: [ResourceDefinition] { Scheme.builtIn.resources }
+
+  /// The kinds of all versions of Kubernetes. `Scheme.builtIn(at:)` fits them to one.
+  static let declared: [ResourceDefinition] =
     core + apps + autoscaling + batch + others + networking + access + storageClasses
     + storageDrivers + webhooks + mutatingPolicies + [runtimeClass] + devices + flowControl + [apiService]
 

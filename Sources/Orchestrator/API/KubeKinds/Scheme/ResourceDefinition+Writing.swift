@@ -46,7 +46,7 @@ extension ResourceDefinition {
     }
     do {
       if let structure { return try structure.decode(value) }
-      return try schema.decode(value)
+      return try schema.decode(value, at: version)
     } catch {
       throw refusal?(error) ?? .undecodable(kind, error.message)
     }
@@ -111,7 +111,7 @@ extension ResourceDefinition {
     }
     object["metadata"]["uid"] = Value(creation.uid)
     object["metadata"]["creationTimestamp"] = Value(creation.now)
-    if structure == nil { GatedFields.drop(from: &object, old: .null, kind: kind.kind) }
+    gated?.drop(from: &object, old: .null)
     strategy.prepareForCreate(&object)
     completeStatus(&object)
   }
@@ -148,10 +148,7 @@ extension ResourceDefinition {
     // Deletion can't be undone; only a deletion sets these.
     object["metadata"]["deletionTimestamp"] = before["deletionTimestamp"]
     object["metadata"]["deletionGracePeriodSeconds"] = before["deletionGracePeriodSeconds"]
-    // Pods' statuses are the most frequent writes, and nothing is dropped from them.
-    if structure == nil, subresource != "status" || !isPod {
-      GatedFields.drop(from: &object, old: old, kind: kind.kind)
-    }
+    gated?.drop(from: &object, old: old)
     switch subresource {
     case nil: strategy.prepareForUpdate(&object, from: old)
     case "status": strategy.prepareForStatusUpdate(&object, from: old)

@@ -44,6 +44,9 @@ public final class ResourceDefinition: Sendable {
   public let deprecation: String?
   /// Whether these are the built-in pods: the objects that come by the thousand from one template.
   public let isPod: Bool
+  /// Of a built-in kind: the version of Kubernetes whose fields and rules it has.
+  public let version: KubernetesVersion
+  let gated: GatedFields?
 
   public init(
     kind: GroupVersionKind, plural: String, singular: String? = nil, shortNames: [String] = [],
@@ -76,6 +79,20 @@ public final class ResourceDefinition: Sendable {
     self.structure = structure
     self.deprecation = deprecation
     isPod = kind.group.isEmpty && plural == "pods"
+    (version, gated) = (.oldest, nil)
+  }
+
+  /// A built-in kind as one version of Kubernetes serves it.
+  init(_ other: ResourceDefinition, at version: KubernetesVersion, gated: GatedFields) {
+    (self.version, self.gated) = (version, gated)
+    strategy = other.strategy.at(version)
+    printer = other.printer
+    (kind, apiVersion, listKind, isPod) = (other.kind, other.apiVersion, other.listKind, other.isPod)
+    (plural, singular, shortNames, categories) = (other.plural, other.singular, other.shortNames, other.categories)
+    (storagePrefix, keyPrefix, storage) = (other.storagePrefix, other.keyPrefix, other.storage)
+    (isNamespaced, isStored, deprecation) = (other.isNamespaced, other.isStored, other.deprecation)
+    (verbs, subresources, scale) = (other.verbs, other.subresources, other.scale)
+    (schema, structure, selectableFields) = (other.schema, other.structure, other.selectableFields)
   }
 
   /// In the order in which discovery lists them.

@@ -40,9 +40,26 @@ public protocol ResourceStrategy: Sendable {
   func validateStatusUpdate(_ object: Value, from old: Value) -> [FieldError]
   /// The rule for `metadata.name`; answers what is wrong with a name, or nothing.
   func nameProblems(_ name: String, isPrefix: Bool) -> [String]
+  /// The strategy with the rules of a version of Kubernetes.
+  func at(_ version: KubernetesVersion) -> Self
+}
+
+/// A strategy whose rules differ between versions of Kubernetes. The rules of a gated field need none: a version that
+/// lacks the field drops it first.
+protocol VersionedStrategy: ResourceStrategy {
+  var version: KubernetesVersion { get set }
+}
+
+extension VersionedStrategy {
+  func at(_ version: KubernetesVersion) -> Self {
+    var strategy: Self = self
+    strategy.version = version
+    return strategy
+  }
 }
 
 extension ResourceStrategy {
+  public func at(_ version: KubernetesVersion) -> Self { self }
   public var hasGeneration: Bool { false }
   public var hasStatus: Bool { false }
   public var allowsCreateOnUpdate: Bool { false }

@@ -1,8 +1,11 @@
 import KubeAPI
+import Synchronization
 
 /// The resources that a server knows: a value, so that what is served at one moment (with custom
 /// resources, which come and go) is a snapshot.
 public struct Scheme: Sendable {
+  /// The version of Kubernetes that the built-in kinds follow.
+  public private(set) var version: KubernetesVersion = .oldest
   /// In the order of registration, which is the order of discovery within a group.
   public private(set) var resources: [ResourceDefinition] = []
   /// Group versions in the order of their first registration.
@@ -23,12 +26,28 @@ public struct Scheme: Sendable {
 
   public init() {}
 
-  /// The kinds of the built-in API.
-  public static let builtIn: Scheme = {
-    var scheme = Scheme()
-    for resource in ResourceDefinition.builtIn { scheme.register(resource) }
-    return scheme
-  }()
+  private init(builtInAt version: KubernetesVersion) {
+    self.version = version
+    var gates: GatedFields.Builder = GatedFields.Builder(version)
+    for resource in ResourceDefinition.declared where !gates.names.contains(resource.schema.type.name) {
+      register(ResourceDefinition(resource, at: version, gated: gates.fields(of: .object(resource.schema.id))))
+    }
+  }
+
+  /// The kinds of the built-in API in the oldest version: every server has them, and stores its objects as them.
+  public static let builtIn: Scheme = builtIn(at: .oldest)
+
+  /// A process pays only for the versions that it asks for.
+  private static let builtIns: Mutex<[KubernetesVersion: Scheme]> = Mutex([:])
+
+  /// The kinds of the built-in API, with the fields and rules of a version.
+  public static func builtIn(at version: KubernetesVersion) -> Scheme {
+    builtIns.withLock { schemes in
+      let scheme: Scheme = schemes[version] ?? Scheme(builtInAt: version)
+      schemes[version] = scheme
+      return scheme
+    }
+  }
 
   /// Adds a resource, or replaces the one of the same group, version and plural.
   public mutating func register(_ resource: ResourceDefinition) {

@@ -5,7 +5,7 @@ enum EphemeralContainers {
   /// What only makes sense for containers that a pod is made of.
   private static let forbidden = [
     "lifecycle", "livenessProbe", "ports", "readinessProbe", "resizePolicy", "resources",
-    "restartPolicy", "startupProbe",
+    "restartPolicy", "restartPolicyRules", "startupProbe",
   ]
 
   /// What is wrong with a pod's specification in which they were changed: they can only be added.
@@ -35,7 +35,7 @@ enum EphemeralContainers {
       let name = container["name"].string ?? ""
       if !name.isEmpty, !taken.insert(name).inserted { errors.append(.duplicate(path.child("name"), .string(name))) }
       if known.contains(name) { continue }
-      var validation = PodValidation(hasOwnUsers: spec["hostUsers"] == false, isPod: true)
+      var validation = PodValidation(hasOwnUsers: spec["hostUsers"] == false, isPod: true, podVolumes: spec["volumes"])
       validation.validateContainer(container, volumes, isHost: false, path)
       errors += validation.errors.all
       for key in forbidden where !container[key].isEmpty {

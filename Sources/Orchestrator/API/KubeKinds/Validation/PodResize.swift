@@ -5,9 +5,10 @@ import KubeAPI
 public enum PodResize {
   private static let resizable = ["cpu", "memory"]
 
-  /// Whether a write changes what containers ask for.
+  /// Whether a write changes what a pod or its containers ask for.
   public static func isResize(_ pod: Value, from old: Value) -> Bool {
-    ["containers", "initContainers"].contains { list in
+    if !old.isNull, pod["spec"]["resources"] != old["spec"]["resources"] { return true }
+    return ["containers", "initContainers"].contains { list in
       let (new, before) = (pod["spec"][list].elements, old["spec"][list].elements)
       return new.count == before.count && zip(new, before).contains { $0["resources"] != $1["resources"] }
     }
@@ -29,15 +30,15 @@ public enum PodResize {
     }
   }
 
-  /// What is wrong with a pod that differs from the old one in its containers alone.
-  static func problems(_ pod: Value, from old: Value) -> [FieldError] {
+  /// What is wrong with a pod that differs from the old one in its containers and resources alone.
+  static func problems(_ pod: Value, from old: Value, at version: KubernetesVersion) -> [FieldError] {
     let path = FieldPath("spec")
     let (spec, before) = (pod["spec"], old["spec"])
     for list in ["containers", "initContainers"] where spec[list].elements.count != before[list].elements.count {
       return [.forbidden(path.child(list), "pod updates may not add or remove containers")]
     }
-    if let obstacle = obstacle(old) { return [.forbidden(.root, obstacle)] }
-    var validation = PodValidation()
+    if let obstacle = obstacle(old, at: version) { return [.forbidden(.root, obstacle)] }
+    var validation = PodValidation(version: version)
     validation.validate(spec: spec, path, isPod: true)
     var errors = FieldErrors(validation.errors.all)
     let qosClass = old["status"]["qosClass"].string ?? PodView(old).qosClass.rawValue
@@ -47,9 +48,19 @@ public enum PodResize {
     if !isSupported(old) {
       errors.append(.forbidden(path, "Pod running on node without support for resize"))
     }
+    if spec["resources"].isNull, !before["resources"].isEmpty {
+      errors.append(.forbidden(path.child("resources"), "pod-level resources cannot be removed"))
+    } else {
+      errors += removals(
+        spec["resources"], from: before["resources"], path.child("resources"), of: "pod-level resource")
+    }
+    if fixed(spec)["resources"] != fixed(before)["resources"] {
+      errors.append(.forbidden(path, "only cpu and memory resources are mutable at pod-level"))
+    }
+    let resizesInit: Bool = version.has(.inPlacePodVerticalScalingInitContainers)
     for list in ["initContainers", "containers"] {
       for (index, (container, known)) in zip(spec[list].elements, before[list].elements).enumerated()
-      where list == "containers" || known["restartPolicy"] == "Always" {
+      where list == "containers" || resizesInit || known["restartPolicy"] == "Always" {
         errors += removals(
           container["resources"], from: known["resources"], path.child(list).index(index).child("resources"))
       }
@@ -59,21 +70,22 @@ public enum PodResize {
       errors.append(.forbidden(path, "only cpu and memory resources are mutable"))
     }
     for (container, known) in zip(spec["initContainers"].elements, before["initContainers"].elements) {
-      if known["restartPolicy"] != "Always" {
+      if known["restartPolicy"] != "Always", !resizesInit {
         if container != known {
           errors.append(.forbidden(path, "resources for non-sidecar init containers are immutable"))
         }
       } else if fixed(container) != fixed(known) {
-        errors.append(.forbidden(path, "only cpu and memory resources for sidecar containers are mutable"))
+        let noun: String = resizesInit ? "init or sidecar" : "sidecar"
+        errors.append(.forbidden(path, "only cpu and memory resources for \(noun) containers are mutable"))
       }
     }
     return errors.all
   }
 
   /// Why a pod can't be resized at all; nil if it can.
-  private static func obstacle(_ pod: Value) -> String? {
+  private static func obstacle(_ pod: Value, at version: KubernetesVersion) -> String? {
     let whole = pod["spec"]["resources"]
-    if !whole["requests"].isEmpty || !whole["limits"].isEmpty {
+    if !whole["requests"].isEmpty || !whole["limits"].isEmpty, !version.has(.inPlacePodLevelResourcesVerticalScaling) {
       return "pods with pod-level resources cannot be resized"
     }
     if pod["metadata"]["annotations"].has("kubernetes.io/config.mirror") { return "static pods cannot be resized" }
@@ -90,13 +102,15 @@ public enum PodResize {
     return running.map { $0.has("resources") } ?? true
   }
 
-  private static func removals(_ resources: Value, from old: Value, _ path: FieldPath) -> [FieldError] {
+  private static func removals(_ resources: Value, from old: Value, _ path: FieldPath, of noun: String = "resource")
+    -> [FieldError]
+  {
     ["requests", "limits"].filter { part in
       old[part].members.contains { !resources[part].has($0.key) }
-    }.map { .forbidden(path.child($0), "resource \($0) cannot be removed") }
+    }.map { .forbidden(path.child($0), "\(noun) \($0) cannot be removed") }
   }
 
-  /// What of a container stays as it is.
+  /// What of a container or a pod's specification stays as it is.
   private static func fixed(_ container: Value) -> Value {
     var rest = container
     for part in ["limits", "requests"] {

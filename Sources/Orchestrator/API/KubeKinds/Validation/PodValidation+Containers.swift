@@ -1,7 +1,7 @@
 import KubeAPI
 
 extension PodValidation {
-  private static let pullPolicies = ["Always", "IfNotPresent", "Never"]
+  static let pullPolicies = ["Always", "IfNotPresent", "Never"]
   private static let messagePolicies = ["File", "FallbackToLogsOnError"]
   private static let protocols = ["SCTP", "TCP", "UDP"]
 
@@ -19,11 +19,7 @@ extension PodValidation {
       checkHostPorts(container["ports"], &hostPorts, path.child("ports"))
       validateResizePolicy(
         container["resizePolicy"], restartPolicy: spec["restartPolicy"], path.child("resizePolicy"))
-      if !container["restartPolicy"].isNull {
-        errors.append(
-          .forbidden(
-            path.child("restartPolicy"), "may not be set for non-init containers"))
-      }
+      validateRestart(of: container, isInit: false, path)
     }
     for (index, container) in spec["initContainers"].elements.enumerated() {
       let path = path.child("initContainers").index(index)
@@ -32,20 +28,19 @@ extension PodValidation {
       // Init containers run one after the other, so each has all host ports to itself.
       var ownPorts: Set<String> = []
       checkHostPorts(container["ports"], &ownPorts, path.child("ports"))
+      validateRestart(of: container, isInit: true, path)
       let isSidecar = container["restartPolicy"] == "Always"
-      if !container["restartPolicy"].isNull, !isSidecar {
-        errors.append(
-          .notSupported(path.child("restartPolicy"), container["restartPolicy"], ["Always"]))
+      let (policies, place): (Value, FieldPath) = (container["resizePolicy"], path.child("resizePolicy"))
+      if isSidecar || version.has(.inPlacePodVerticalScalingInitContainers) {
+        validateResizePolicy(policies, restartPolicy: spec["restartPolicy"], place)
+        for (policy, path) in items(policies, place) where !isSidecar && policy["restartPolicy"] == "RestartContainer" {
+          let rule: String = "must not be set to 'RestartContainer' for non-sidecar initContainers"
+          errors.append(.invalid(path.child("restartPolicy"), "RestartContainer", rule))
+        }
+      } else if !policies.isEmpty {
+        errors.append(.invalid(place, policies, "must not be set for init containers"))
       }
-      if isSidecar {
-        validateResizePolicy(
-          container["resizePolicy"], restartPolicy: spec["restartPolicy"], path.child("resizePolicy"))
-        continue
-      }
-      if !container["resizePolicy"].isEmpty {
-        errors.append(
-          .invalid(path.child("resizePolicy"), container["resizePolicy"], "must not be set for init containers"))
-      }
+      if isSidecar { continue }
       for key in ["lifecycle", "livenessProbe", "readinessProbe", "startupProbe"]
       where !container[key].isNull {
         errors.append(
@@ -168,8 +163,8 @@ extension PodValidation {
         errors.append(
           .invalid(
             sourcePath, "",
-            "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or "
-              + "`secretKeyRef`"))
+            "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`"
+              + (version.has(.envFiles) ? ", `secretKeyRef` or `fileKeyRef`" : " or `secretKeyRef`")))
       } else if !variable["value"].isEmpty {
         errors.append(
           .invalid(sourcePath, "", "may not be specified when `value` is not empty"))
@@ -194,7 +189,20 @@ extension PodValidation {
       if let reference = source.find("resourceFieldRef") {
         validateResourceField(reference, sourcePath.child("resourceFieldRef"))
       }
+      if let reference = source.find("fileKeyRef") { validateFileKey(reference, sourcePath.child("fileKeyRef")) }
     }
+  }
+
+  private mutating func validateFileKey(_ reference: Value, _ path: FieldPath) {
+    let (name, place): (Value, FieldPath) = (reference["volumeName"].asText, path.child("volumeName"))
+    required(reference["key"], path.child("key"), rule: Names.environmentNameProblems)
+    required(name, place, rule: TextRule.label)
+    required(reference["path"], path.child("path"), rule: TextRule.noBacksteps)
+    if emptyDirs.isEmpty {
+      for volume in podVolumes.elements { emptyDirs[volume["name"].string ?? ""] = volume.has("emptyDir") }
+    }
+    guard let isEmptyDir: Bool = emptyDirs[name.string ?? ""] else { return errors.append(.notFound(place, name)) }
+    if !isEmptyDir { errors.append(.invalid(place, name, "referenced volume must be of type emptyDir")) }
   }
 
   private static let environmentFields = [

@@ -67,6 +67,10 @@ extension PodValidation {
     }
   }
 
+  mutating func limit(_ text: Value, toBytes limit: Int, _ path: FieldPath) {
+    if text.string?.utf8.count ?? 0 > limit { errors.append(.tooLong(path, limit: limit)) }
+  }
+
   mutating func inRange(_ value: Value, _ range: ClosedRange<Int64>, _ path: FieldPath) {
     guard let number = value.integer, !range.contains(number) else { return }
     errors.append(.invalid(path, value, "must be between \(range.lowerBound) and \(range.upperBound), inclusive"))

@@ -60,6 +60,9 @@ extension PodValidation {
     case "downwardAPI":
       validateMode(value["defaultMode"], path.child("defaultMode"))
       validateDownward(value["items"], path)
+    case "image":
+      if isPod { require(["reference"], of: value, path) }
+      supported(value["pullPolicy"], Self.pullPolicies, path.child("pullPolicy"), isRequired: true)
     case "projected": validateProjected(value, path)
     case "nfs": check(value["path"], path.child("path")) { $0.hasPrefix("/") ? [] : ["must be an absolute path"] }
     case "gitRepo": named(value["directory"], path.child("directory"), rule: TextRule.descendingPath)

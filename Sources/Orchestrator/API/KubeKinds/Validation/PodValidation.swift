@@ -15,6 +15,10 @@ struct PodValidation {
   var isPod = false
   /// The names of the pod's resource claims.
   var claimNames: Set<String> = []
+  var version: KubernetesVersion = .oldest
+  /// Whether each of the pod's volumes is an `emptyDir`, by name. It is filled when a `fileKeyRef` first asks.
+  var emptyDirs: [String: Bool] = [:]
+  var podVolumes: Value = .null
 
   private static let restartPolicies = ["Always", "OnFailure", "Never"]
   private static let dnsPolicies = ["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"]
@@ -35,6 +39,7 @@ struct PodValidation {
     graceSeconds = spec["terminationGracePeriodSeconds"].integer ?? 30
     hasOwnUsers = spec["hostUsers"] == false
     self.isPod = isPod
+    podVolumes = spec["volumes"]
     let volumes = validateVolumes(spec["volumes"], path.child("volumes"))
     validateClaims(spec["resourceClaims"], path.child("resourceClaims"))
     validateContainers(spec, volumes, path)
@@ -60,6 +65,7 @@ struct PodValidation {
     named(spec["runtimeClassName"], path.child("runtimeClassName")) { Names.subdomainProblems($0) }
     named(spec["hostname"], path.child("hostname")) { Names.labelProblems($0) }
     named(spec["subdomain"], path.child("subdomain")) { Names.labelProblems($0) }
+    if spec.has("hostnameOverride") { validateHostnameOverride(spec, path.child("hostnameOverride")) }
     if let seconds = spec["activeDeadlineSeconds"].integer,
       seconds < 1 || seconds > Int64(Int32.max)
     {
@@ -83,6 +89,17 @@ struct PodValidation {
     }
     validateSystem(spec, path)
     validateGates(spec, path)
+  }
+
+  /// Linux's `HOST_NAME_MAX`.
+  private static let hostnameBytes: Int = 64
+
+  private mutating func validateHostnameOverride(_ spec: Value, _ path: FieldPath) {
+    for field in ["setHostnameAsFQDN", "hostNetwork"] where spec[field] == true {
+      errors.append(.forbidden(path, "may not be specified when \(field) is true"))
+    }
+    limit(spec["hostnameOverride"], toBytes: Self.hostnameBytes, path)
+    check(spec["hostnameOverride"], path, rule: TextRule.subdomain)
   }
 
   /// What a resolver's configuration has room for.
