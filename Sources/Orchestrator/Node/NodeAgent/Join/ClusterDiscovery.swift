@@ -74,7 +74,8 @@ public struct ClusterDiscovery: Sendable {
     let text = Self.kubeconfig(server: "\(server)", authority: authority, user: "{}")
     var configuration = try Kubeconfig(text: text, directory: "")
     configuration.token = token
-    return try APIClient(configuration, userAgent: "martlet-join")
+    // The server refuses a build that lacks the cluster's version.
+    return try APIClient(configuration, userAgent: "martlet-join/\(KubernetesVersion.newest)")
   }
 
   static func kubeconfig(server: String, authority: String, user: String) -> String {
