@@ -23,7 +23,7 @@ public enum Allocator {
   public static let threadCacheBytes: Int = 2 << 20
 
   /// Lets each thread keep blocks that it frees, so that most allocations take no lock. See `CThreadCache.c`.
-  public static func cacheFreedBlocks(bytesPerThread: Int = threadCacheBytes) { thread_cache_set_limit(bytesPerThread) }
+  public static func cacheFreedBlocks(bytesPerThread: Int) { thread_cache_set_limit(bytesPerThread) }
 
   /// Lets a member of the store keep what its answers take for the next ones, and use a heap at once.
   ///

@@ -9,7 +9,10 @@
 // are the C library's own, and requests aren't rounded up: realloc, other libraries and other threads may be given any
 // block, and a reused one is at most a sixteenth larger than a new one.
 //
-// What is left out. Blocks don't move between threads. What one thread allocates and another frees takes the lock.
+// Requests and replies are allocated by one thread and freed by another. So a thread puts a long list into the transfer
+// cache, where a thread without a block of that size finds it. A list moves whole, by one atomic operation on a slot.
+//
+// What is left out. Memory that the process needs in addition, such as a growing state, comes from the heap, under its lock.
 
 #include "CThreadCache.h"
 
@@ -31,12 +34,21 @@ enum {
   list_count = small_lists + (largest_bits - small_bits) * 16,
   // A full cache is emptied when it has refused so many blocks: it may be full of sizes that are no longer wanted.
   most_refusals = 256,
+  // A list is offered to other threads at each multiple of this length.
+  transfer_blocks = 64,
+  // Lists of one size in the transfer cache: their pointers fill a cache line.
+  transfer_slots = 8,
 };
 
 struct block {
   struct block *next;
-  size_t size;
+  unsigned size;
+  // Of the list that begins here.
+  unsigned count, bytes;
 };
+
+static _Alignas(64) _Atomic(struct block *) transfers[list_count][transfer_slots];
+static atomic_size_t transfer_bytes;
 
 // The program is never a shared library, so finding this takes no call.
 static _Thread_local __attribute__((tls_model("initial-exec"))) struct {
@@ -58,9 +70,41 @@ static inline size_t list_of(size_t size) {
   return small_lists + (bits - small_bits) * 16 + ((padded >> (bits - 4)) & 15);
 }
 
+static void free_list(struct block *rest) {
+  for (struct block *block; (block = rest); __real_free(block)) rest = block->next;
+}
+
+// Moves one of the thread's lists to the transfer cache, if that has room.
+__attribute__((noinline)) static void offer(size_t list) {
+  size_t bytes = cache.lists[list]->bytes;
+  if (atomic_fetch_add(&transfer_bytes, bytes) + bytes <= thread_cache_transfer_factor * cache.limit)
+    for (size_t slot = 0; slot < transfer_slots; slot++) {
+      struct block *empty = NULL;
+      if (transfers[list][slot] || !atomic_compare_exchange_strong(&transfers[list][slot], &empty, cache.lists[list])) continue;
+      cache.lists[list] = NULL;
+      cache.room += bytes;
+      return;
+    }
+  transfer_bytes -= bytes;
+}
+
+static struct block *take_transfer(size_t list) {
+  for (size_t slot = 0; slot < transfer_slots; slot++) {
+    struct block *first = transfers[list][slot] ? atomic_exchange(&transfers[list][slot], NULL) : NULL;
+    if (!first) continue;
+    transfer_bytes -= first->bytes;
+    return first;
+  }
+  return NULL;
+}
+
 static void reset(size_t limit) {
-  for (size_t list = 0; list < list_count; list++)
-    for (struct block *block; (block = cache.lists[list]); __real_free(block)) cache.lists[list] = block->next;
+  for (size_t list = 0; list < list_count; list++) {
+    free_list(cache.lists[list]);
+    cache.lists[list] = NULL;
+    // The transfer cache may be full of unwanted sizes too.
+    if (cache.limit > 0) free_list(take_transfer(list));
+  }
   cache.limit = cache.room = limit;
   cache.refusals = 0;
   cache.has_limit = true;
@@ -85,9 +129,25 @@ void thread_cache_set_limit(size_t bytes) {
 
 size_t thread_cache_own_bytes(void) { return cache.limit - cache.room; }
 
+void *__wrap_malloc(size_t size);
+
+// Allocates when the thread's list is empty.
+__attribute__((noinline)) static void *refill(size_t size, size_t list) {
+  struct block *first = take_transfer(list);
+  if (!first || first->bytes > cache.room) {
+    free_list(first);
+    return __real_malloc(size);
+  }
+  cache.lists[list] = first;
+  cache.room -= first->bytes;
+  return __wrap_malloc(size);
+}
+
 void *__wrap_malloc(size_t size) {
   size_t list = list_of(size);
-  struct block *block = list < list_count ? cache.lists[list] : NULL;
+  if (list >= list_count) return __real_malloc(size);
+  struct block *block = cache.lists[list];
+  if (!block && cache.room > 0) return refill(size, list);
   if (!block || block->size < size) return __real_malloc(size);
   cache.lists[list] = block->next;
   cache.room += block->size;
@@ -112,7 +172,9 @@ void __wrap_free(void *pointer) {
   if (cache.room == 0) return refuse(pointer);
   size_t size = malloc_usable_size(pointer), list = list_of(size);
   if (list >= list_count || size > cache.room || size < sizeof(struct block)) return refuse(pointer);
-  *(struct block *)pointer = (struct block){cache.lists[list], size};
-  cache.lists[list] = pointer;
+  struct block *block = pointer, *next = cache.lists[list];
+  *block = next ? (struct block){next, size, next->count + 1, next->bytes + size} : (struct block){NULL, size, 1, size};
+  cache.lists[list] = block;
   cache.room -= size;
+  if (block->count % transfer_blocks == 0) offer(list);
 }

@@ -1,9 +1,10 @@
 import CThreadCache
+import Foundation
 import Glibc
 import Primitives
 import Testing
 
-@Suite struct ThreadCacheTests {
+@Suite(.serialized) struct ThreadCacheTests {
   @Test func aFreedBlockServesTheNextRequestOfItsSize() {
     thread_cache_set_own_limit(1 << 20)
     defer { thread_cache_set_own_limit(0) }
@@ -14,6 +15,28 @@ import Testing
     #expect(kept >= 16_500 && second == first && larger != first)
     free(larger)
     free(second)
+  }
+
+  @Test func blocksThatOneThreadFreesServeAnother() {
+    let blocks = (0..<200).map { _ in UInt(bitPattern: malloc(4_200)) }
+    let (freed, taken) = (DispatchSemaphore(value: 0), DispatchSemaphore(value: 0))
+    Thread.detachNewThread {
+      thread_cache_set_own_limit(4 << 20)
+      for block in blocks { free(UnsafeMutableRawPointer(bitPattern: block)) }
+      freed.signal()
+      taken.wait()
+      thread_cache_set_own_limit(0)
+      freed.signal()
+    }
+    freed.wait()
+    thread_cache_set_own_limit(4 << 20)
+    let block = malloc(4_200)
+    let kept = thread_cache_own_bytes()
+    free(block)
+    thread_cache_set_own_limit(0)
+    taken.signal()
+    freed.wait()
+    #expect(blocks.contains(UInt(bitPattern: block)) && kept >= 63 * 4_200)
   }
 
   @Test func blocksDoNotOverlapAndTheLimitHolds() {

@@ -1,3 +1,4 @@
+import CThreadCache
 import NIOCore
 import Replica
 import TextFiles
@@ -22,7 +23,7 @@ public struct ThreadPlan: Sendable, Equatable {
     cores = max(min(wanted, memoryBytes / Self.memoryBytesPerCore), 1)
     clientLoops = max(cores * 3 / 4, 1)
     peerLoops = cores <= 2 ? 0 : min(cores / 2, Self.mostPeerLoops)
-    cacheBytes = min(memoryBytes / 32 / (3 * cores + 6), Allocator.threadCacheBytes)
+    cacheBytes = min(memoryBytes / 32 / (3 * cores + 6 + Int(thread_cache_transfer_factor)), Allocator.threadCacheBytes)
   }
 
   /// Sets what all members of a process share. Once, before any of them runs.

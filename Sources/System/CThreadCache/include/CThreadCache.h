@@ -2,6 +2,9 @@
 
 #include <stddef.h>
 
+/// The blocks on their way between threads take at most this many times one thread's limit.
+enum { thread_cache_transfer_factor = 4 };
+
 /// From now on each thread keeps up to so many bytes of the blocks that it frees. Zero, the default, keeps none.
 void thread_cache_set_limit(size_t bytes);
 
