@@ -96,12 +96,15 @@ public final class ValueFiles: Sendable {
     if isDue { try fileSystem.perform([.syncData(path: path)]) }
   }
 
+  /// Opens a file that has been written to.
+  public func reader(of file: Int) throws(PersistenceError) -> FileReader { try fileSystem.reader(of: path(of: file)) }
+
   /// The contents of a block.
   ///
   /// - Throws: `corrupt`, `missing` or `io`.
-  public func read(_ extent: Extent, of file: Int) throws(PersistenceError) -> [UInt8] {
-    let path = path(of: file)
-    let stored = try fileSystem.read(path, at: extent.offset, count: Int(extent.storedSize))
+  public func read(_ extent: Extent, of file: Int, with opened: FileReader? = nil) throws(PersistenceError) -> [UInt8] {
+    let read: FileReader = if let opened { opened } else { try reader(of: file) }
+    let stored: [UInt8] = try read(extent.offset, Int(extent.storedSize))
     if stored.count == extent.storedSize, CRC32C.checksum(stored) == extent.checksum {
       if extent.storedSize == extent.size { return stored }
       let contents = [UInt8](unsafeUninitializedCapacity: Int(extent.size)) { target, filled in
@@ -112,7 +115,7 @@ public final class ValueFiles: Sendable {
       }
       if contents.count == extent.size { return contents }
     }
-    throw PersistenceError(.corrupt, "a block in a value file is corrupt", path: path, offset: extent.offset)
+    throw PersistenceError(.corrupt, "a block in a value file is corrupt", path: path(of: file), offset: extent.offset)
   }
 
   #if PLANTED_BUGS

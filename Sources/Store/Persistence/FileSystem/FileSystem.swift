@@ -15,7 +15,13 @@ public protocol FileSystem: Sendable {
 
   /// Whether the disk itself, and not only a cache, is known to hold `bytes` at `offset` of a file. Needs no free space.
   func isDurable(_ bytes: [UInt8], at offset: UInt64, of path: String) -> Bool
+
+  /// Opens a file for many threads to read at once. The file stays open while the reader lives.
+  func reader(of path: String) throws(PersistenceError) -> FileReader
 }
+
+/// Reads as `FileOperation.read` does.
+public typealias FileReader = @Sendable (_ offset: UInt64, _ count: Int) throws(PersistenceError) -> [UInt8]
 
 /// One thing to do on disk.
 public enum FileOperation: Sendable {
@@ -103,6 +109,10 @@ extension FileSystem {
     guard case .bytes(let bytes) = try perform(.read(path: path, offset: offset, count: count))
     else { return [] }
     return bytes
+  }
+
+  public func reader(of path: String) throws(PersistenceError) -> FileReader {
+    { offset, count throws(PersistenceError) in try read(path, at: offset, count: count) }
   }
 
   /// The names in a directory, sorted.

@@ -68,7 +68,18 @@ extension LinuxFileSystem {
         .invalid, "a read of \(count) bytes was asked for, at most \(Limits.readBytes) are allowed",
         path: path, offset: offset)
     }
-    let handle = try handle(path, create: false, isForReading: true)
+    return try read(handle(path, create: false, isForReading: true), at: offset, upTo: count, path: path)
+  }
+
+  /// The reader holds the handle, and so spares each read the lock of the open files.
+  public func reader(of path: String) throws(PersistenceError) -> FileReader {
+    let handle: Handle = try handle(path, create: false, isForReading: true)
+    return { offset, count throws(PersistenceError) in try self.read(handle, at: offset, upTo: count, path: path) }
+  }
+
+  private func read(_ handle: Handle, at offset: UInt64, upTo count: Int, path: String) throws(PersistenceError)
+    -> [UInt8]
+  {
     var status = stat()
     try check("fstat", path: path) { fstat(handle.descriptor, &status) }
     let size = UInt64(clamping: status.st_size)

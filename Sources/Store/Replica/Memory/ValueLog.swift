@@ -26,23 +26,25 @@ import Synchronization
 // stops the member, and its next start repairs everything. Blocks that can't be written stay in memory, where they count
 // towards NOSPACE. That holds back neither a start nor a follower that catches up, so they stop at `overflow`.
 //
-// Locks. `state` guards all blocks and files, and is never held during I/O. `writer` is held for a whole step of writing
-// or cleaning, and is taken first. A block's contents change only under its own lock as well, which is taken last; so
-// reading a cached value takes that lock alone.
+// Locks. `writer` is held for a whole step of writing or cleaning, and is taken first. `state` guards the accounts of
+// blocks and files, and is never held during I/O. Readers take neither: a block's contents and place change only under
+// the block's own lock, which is taken last, and the cache is split into shards (`BlockCache`).
 
 /// The external values of one member, for its store and for the one that it loads from its leader's snapshot.
 public final class ValueLog: ValueStore {
-  /// `@unchecked Sendable`: guarded by `state`.
-  private final class Block: @unchecked Sendable {
+  /// `@unchecked Sendable`: see "Locks" above.
+  final class Block: @unchecked Sendable {
     /// The contents (`ValueBlock`); nil while they are in the file only.
     var bytes: [UInt8]?
     let lock: Mutex<Void> = Mutex(())
     var count: UInt8 = 0
+    /// Counts the blocks, and wraps around. It spreads them over the cache's shards.
+    var number: UInt8 = 0
     /// One bit for each value that has not been released, and their bytes. While any is set, `State` holds the block.
     var live: UInt64 = 0
     var liveBytes: Int = 0
-    /// Nil until it is written.
-    var file: File?
+    /// Nil until it is written. Weak, or a dead block in the cache would keep a removed file open.
+    weak var file: File?
     var extent: ValueFiles.Extent = ValueFiles.Extent()
 
     /// What it costs while it is in its file only, with the allocator's share and its place in `File.blocks`.
@@ -50,8 +52,10 @@ public final class ValueLog: ValueStore {
   }
 
   /// `@unchecked Sendable`: guarded by `state`.
-  private final class File: @unchecked Sendable {
+  final class File: @unchecked Sendable {
     let number: Int
+    /// Set once, before any block names this file.
+    var reader: FileReader?
     var blocks: [Block] = []
     /// Bytes of the values that were written to it, and of those that still live in it.
     var valueBytes: Int = 0
@@ -64,11 +68,10 @@ public final class ValueLog: ValueStore {
 
   private struct State {
     var open: Block?
-    /// Both oldest first, with the memory that their contents take.
+    var nextBlock: UInt8 = 0
+    /// Oldest first, with the memory that their contents take.
     var unwritten: [Block] = []
     var unwrittenBytes: Int = 0
-    var cached: [Block] = []
-    var cachedBytes: Int = 0
     var files: [File] = []
     /// The one of `files` that is appended to.
     var newest: File?
@@ -82,6 +85,7 @@ public final class ValueLog: ValueStore {
   private let budget: MemoryBudget
   private let state: Mutex<State> = Mutex(State())
   private let files: ValueFiles
+  private let cache: BlockCache
   private let writer: Mutex<Void> = Mutex(())
   // Copies of what the core asks in every turn, so that it takes no lock.
   private let isDue: Atomic<Bool> = Atomic(false)
@@ -95,12 +99,8 @@ public final class ValueLog: ValueStore {
   /// - Throws: `locked` if another process uses the directory.
   init(directory: String, fileSystem: any FileSystem, budget: MemoryBudget) throws(PersistenceError) {
     self.budget = budget
+    cache = BlockCache(budget: budget)
     files = try ValueFiles(directory: directory, fileSystem: fileSystem)
-  }
-
-  deinit {
-    // Files and their blocks refer to each other.
-    state.withLock { for file in $0.files { file.blocks = [] } }
   }
 
   /// Whether `maintain` has work, or a value was lost.
@@ -134,13 +134,15 @@ public final class ValueLog: ValueStore {
         state.open = nil
         state.unwritten.append(open)
         state.unwrittenBytes += open.bytes!.capacity
-        trimCache(&state)
+        cache.resize(bytes: budget.cacheBytes - state.unwrittenBytes)
         publish(state)
         isBehind = state.unwrittenBytes > budget.cacheBytes && !state.isWriteFailing
       }
       let block = state.open ?? Block()
       if state.open == nil {
         state.open = block
+        block.number = state.nextBlock
+        state.nextBlock &+= 1
         block.bytes = []
         block.bytes!.reserveCapacity(max(size, budget.blockBytes))
       }
@@ -162,11 +164,11 @@ public final class ValueLog: ValueStore {
     }
     if isCached { return true }
     guard readsFiles, let bytes = load(block) else { return false }
-    state.withLock { state in
-      guard block.bytes == nil else { return }
-      block.lock.withLock { _ in block.bytes = bytes }
-      cache(block, &state)
+    let isFirst: Bool = block.lock.withLock { _ in
+      defer { block.bytes = block.bytes ?? bytes }
+      return block.bytes == nil
     }
+    if isFirst { cache.insert(block) }
     if ValueBlock.copy(handle.index, of: bytes, to: &output) { return true }
     lose(PersistenceError(.corrupt, "a value is missing from its block"))
     return false
@@ -187,7 +189,9 @@ public final class ValueLog: ValueStore {
   /// Reads a block from its file; nil if it is lost.
   private func load(_ block: Block) -> [UInt8]? {
     while true {
-      guard let (file, extent) = state.withLock({ _ in block.file.map { ($0, block.extent) } }) else {
+      guard let (file, extent) = block.lock.withLock({ _ in block.file.map { ($0, block.extent) } }),
+        let reader = file.reader
+      else {
         invariantFailure("a block of values is neither in memory nor in a file")
       }
       reads.add(1, ordering: .relaxed)
@@ -195,10 +199,10 @@ public final class ValueLog: ValueStore {
         #if PLANTED_BUGS
           if budget.plantedBug == .unverifiedBlock { return try files.readUnverified(extent, of: file.number) }
         #endif
-        return try files.read(extent, of: file.number)
+        return try files.read(extent, of: file.number, with: reader)
       } catch {
         // Cleaning may have moved the block and removed the file meanwhile.
-        if state.withLock({ _ in block.file !== file }) { continue }
+        if block.lock.withLock({ _ in block.file !== file }) { continue }
         lose(error)
         return nil
       }
@@ -208,26 +212,6 @@ public final class ValueLog: ValueStore {
   private func lose(_ error: PersistenceError) {
     state.withLock { $0.loss = $0.loss ?? error }
     isLost.store(true, ordering: .releasing)
-  }
-
-  private func cache(_ block: Block, _ state: inout State) {
-    state.cached.append(block)
-    state.cachedBytes += block.bytes!.capacity
-    trimCache(&state)
-  }
-
-  private func trimCache(_ state: inout State) {
-    let room = budget.cacheBytes - state.unwrittenBytes
-    guard state.cachedBytes > room else { return }
-    // Many at once, since the rest of the array moves.
-    var count = 0
-    while count < state.cached.count, state.cachedBytes > room - room / 64 {
-      let block: Block = state.cached[count]
-      state.cachedBytes -= block.bytes!.capacity
-      block.lock.withLock { _ in block.bytes = nil }
-      count += 1
-    }
-    state.cached.removeFirst(count)
   }
 
   /// Renews the atomic copies. O(files).
@@ -289,10 +273,9 @@ public final class ValueLog: ValueStore {
     try write(batch)
     state.withLock { state in
       state.unwritten.removeFirst(batch.count)
-      for (block, bytes) in batch {
-        state.unwrittenBytes -= bytes.capacity
-        if block.live != 0 { cache(block, &state) }
-      }
+      for (_, bytes) in batch { state.unwrittenBytes -= bytes.capacity }
+      cache.resize(bytes: budget.cacheBytes - state.unwrittenBytes)
+      for (block, _) in batch where block.live != 0 { cache.insert(block) }
       publish(state)
     }
   }
@@ -350,6 +333,7 @@ public final class ValueLog: ValueStore {
     }
     do {
       try append(output, to: file.number, at: offset)
+      if file.reader == nil { file.reader = try files.reader(of: file.number) }
     } catch {
       // The next attempt overwrites whatever part of this one arrived.
       state.withLock { $0.writeFailure = error }
@@ -360,8 +344,7 @@ public final class ValueLog: ValueStore {
       for (written, extent) in zip(living, extents) {
         let block = written.block
         block.file?.liveBytes -= block.liveBytes
-        block.file = file
-        block.extent = extent
+        block.lock.withLock { _ in (block.file, block.extent) = (file, extent) }
         file.blocks.append(block)
         file.valueBytes += written.liveBytes
         file.liveBytes += block.liveBytes
