@@ -37,6 +37,8 @@
     case commitByCounting = "commit-by-counting"
     /// A member forgets at restart for whom it voted.
     case forgottenVote = "forgotten-vote"
+    /// Only the first in the order of successors gives up on a silent leader.
+    case onlyFirstSuccessor = "only-first-successor"
     /// Learners vote, and count in every quorum.
     case learnersVote = "learners-vote"
     /// In a joint membership the incoming half decides alone.

@@ -59,6 +59,10 @@
           $0.weights = [(.transfer, 1), (.clog, 1)]
           ($0.delayOneIn, $0.longestDelay) = (1, 60_000_000)
         }
+      case .onlyFirstSuccessor:
+        // The first successor must be able to fail together with the leader.
+        options.memberCount = 5
+        adjust { $0.weights = [(.transfer, 1)] }
       case .trustedPageCache:
         adjust { $0.diskErrorOneIn = 40 }
         options.required = [.crash, .kill]

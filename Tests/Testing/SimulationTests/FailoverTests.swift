@@ -19,12 +19,17 @@ import Testing
     }
   }
 
-  @Test("A silent leader has a successor soon after the election timeout, and not before", arguments: [3, 5])
-  func silence(members: Int) throws {
+  @Test(
+    "A silent leader has a successor soon after the election timeout, and not before", arguments: [3, 5], [false, true])
+  func silence(members: Int, isPaused: Bool) throws {
     for seed in 1...30 as ClosedRange<UInt64> {
       var world = try start(seed: seed, members: members)
       let silent = try #require(world.leader)
-      world.blocked[world.nextPartition] = world.members.indices.map { (silent, $0) }
+      if isPaused {
+        world.members[silent].pausedUntil = world.now.advanced(by: .seconds(10))
+      } else {
+        world.blocked[world.nextPartition] = world.members.indices.map { (silent, $0) }
+      }
       try world.advance(until: world.now.advanced(by: .milliseconds(950)))
       #expect(world.leader == silent, "seed \(seed)")
       // Among five, votes may be split once.
@@ -33,11 +38,11 @@ import Testing
     }
   }
 
-  @Test("A leader stays although a fifth of all messages is lost")
-  func loss() throws {
+  @Test("A leader stays although a fifth of all messages is lost", arguments: [0, 40])
+  func loss(clients: Int) throws {
     for seed in 1...10 as ClosedRange<UInt64> {
       // Without clients, only heartbeats keep the followers loyal.
-      var world = try start(seed: seed, members: 3, clients: 0, lossOneIn: 5)
+      var world = try start(seed: seed, members: 3, clients: clients, lossOneIn: 5)
       try world.advance(until: world.now.advanced(by: .seconds(20)))
       let term = world.members[0].running?.core.lastEntry.term
       try world.advance(until: world.now.advanced(by: .seconds(120)))

@@ -39,7 +39,8 @@
     /// What the tests above find is the bug, not the world: without it these worlds are sound.
     @Test(
       "Sound without",
-      arguments: [.stalePersisted, .unverifiedSnapshot, .idleRenewal, .earlierRoundConfirms] as [PlantedBug])
+      arguments: [.stalePersisted, .unverifiedSnapshot, .idleRenewal, .earlierRoundConfirms, .onlyFirstSuccessor]
+        as [PlantedBug])
     func isSoundWithout(bug: PlantedBug) throws {
       var options = SimulationOptions()
       bug.prepare(&options)

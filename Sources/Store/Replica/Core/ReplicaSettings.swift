@@ -92,6 +92,7 @@ extension ReplicaSettings {
         (.commitPastMatch, .commitPastMatch), (.unmatchedAppend, .unmatchedAppend),
         (.promiseBeforeSync, .promiseBeforeSync), (.readBelowPromise, .readBelowPromise),
         (.commitByCounting, .commitOldTerm), (.forgottenVote, .forgottenVote),
+        (.onlyFirstSuccessor, .onlyFirstSuccessor),
         (.learnersVote, .learnersVote), (.incomingHalfAlone, .incomingHalfAlone),
         (.changeWhileUncommitted, .changeWhileUncommitted),
         (.changeBeforeOwnTerm, .changeBeforeOwnTerm),

@@ -47,6 +47,24 @@ extension SimulatedWorld {
     report.simulatedSeconds = Double(now.nanoseconds - 1_000_000_000) / 1_000_000_000
     report.operations = clients.reduce(0) { $0 + $1.completed }
     report.leaders = checks.leaderCount
+    try checkSuccession()
+  }
+
+  /// Any majority must elect a leader by itself. Other faults end in time, so they hide a wait for one certain member.
+  private mutating func checkSuccession() throws {
+    guard let old: Int = leader, let membership: Membership = members[old].running?.core.membership else { return }
+    let followers: [Int] = present.filter { $0 != old && membership.isVoter(members[$0].id) }
+    guard followers.count >= 2 else { return }
+    // The worst minority: the leader and its first successors.
+    let silent: [Int] = [old] + followers.suffix(followers.count / 2 - 1)
+    blocked[nextPartition] = silent.flatMap { from in members.indices.map { (from, $0) } }
+    let deadline: Instant = now.advanced(by: options.settleTime)
+    while leader.map(silent.contains) ?? true {
+      guard now < deadline else {
+        throw Violation("a majority elects no leader while \(silent.map(name)) are silent", now)
+      }
+      try advance(until: now.advanced(by: .milliseconds(200)))
+    }
   }
 
   /// What the administrator had begun comes to its end: who was added votes, who was removed has stopped.

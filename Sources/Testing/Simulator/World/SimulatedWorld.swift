@@ -292,6 +292,9 @@ public struct SimulatedWorld {
     case .client(let client):
       try startOperation(client)
     case .arrival(let client, let operation, let life):
+      if let member: Int = clients[client].running?.member, members[member].pausedUntil > now {
+        return postpone(event, member)
+      }
       try submitOperation(client, operation, life: life)
     case .clientTimeout(let client, let operation):
       giveUp(client, operation)
