@@ -75,6 +75,27 @@ struct LaggingControllerTests {
     }
   }
 
+  @Test("counts terminating pods only where the cluster's version has the field", arguments: KubernetesVersion.allCases)
+  func terminatingReplicas(version: KubernetesVersion) async throws {
+    try await withContext { context, api in
+      api.servedVersion.current = version
+      let labels: Value = ["app": "web"]
+      let template = pod(["labels": labels], node: "n")
+      try await api.create(
+        .deployments, namespace: "default",
+        ["metadata": ["name": "web"], "spec": ["selector": ["matchLabels": labels], "template": template]])
+      let informers = [.pods, .replicaSets, .deployments].map { context.informer($0) }
+      let (sets, deployments) = (ReplicaSetController(context, informers[1]), DeploymentController(context))
+      try await run(informers.map { informer in { await informer.run() } } + [sets.run, deployments.run]) {
+        let pods = try await api.listMetadata(.pods)
+        if pods.count == 1 { try await api.delete(.pods, namespace: "default", name: pods[0].name) }
+        let status = try await api.get(.deployments, namespace: "default", name: "web")["status"]
+        return pods.count == 2 && status["replicas"] == 1
+          && status["terminatingReplicas"] == (version == .oldest ? nil : 1)
+      }
+    }
+  }
+
   @Test("spares a new pod that has the name of the one it judged")
   func sameName() async throws {
     try await withContext { context, api in

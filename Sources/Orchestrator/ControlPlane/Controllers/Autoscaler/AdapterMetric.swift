@@ -37,7 +37,7 @@ struct AdapterMetric: Sendable {
 
   /// - Returns: how many pods the metric wants, what messages call it, and its entry in `status.currentMetrics`.
   func read(
-    _ answer: Answer?, scale: Value, pods: [PodView], now: Timestamp
+    _ answer: Answer?, scale: Value, pods: [PodView], tolerance: ScalingTolerance, now: Timestamp
   ) throws(AutoscalerFailure) -> (replicas: Int64, name: String, value: Value) {
     let items = try items(in: answer)
     let (current, target) = (scale["spec"]["replicas"].integer ?? 0, source["target"])
@@ -58,17 +58,18 @@ struct AdapterMetric: Sendable {
         samples[item.object] = ["containers": [["usage": ["": Value(Quantity(milli: item.milliValue))]]]]
       }
       let estimate = try UsageEstimate.make(
-        "", container: nil, target: .amount(wanted), current: current, pods: pods, metrics: samples, now: now)
+        "", container: nil, target: .amount(wanted), current: current, pods: pods, metrics: samples,
+        tolerance: tolerance, now: now)
       (replicas, title) = (estimate.replicas, "pods metric \(name)")
       amount = Int64(clamping: estimate.average.nanoUnits / 1_000_000)
     } else if isAverage {
       let existing = max(scale["status"]["replicas"].integer ?? 0, 0)
-      let isNear = Self.isTolerated(Double(amount) / (Double(wanted.milliValue) * Double(existing)))
+      let isNear = tolerance.allows(Double(amount) / (Double(wanted.milliValue) * Double(existing)))
       replicas = isNear ? existing : Self.count(Double(amount) / Double(wanted.milliValue))
       let (quotient, remainder) = amount.quotientAndRemainder(dividingBy: max(existing, 1))
       amount = quotient + (remainder > 0 ? 1 : 0)
     } else {
-      replicas = try Self.scaled(current, by: Double(amount) / Double(wanted.milliValue), pods)
+      replicas = try Self.scaled(current, by: Double(amount) / Double(wanted.milliValue), pods, tolerance)
       if kind == .object { title = "\(source["describedObject"]["kind"].string ?? "") metric \(name)" }
     }
     var status = source
@@ -77,9 +78,11 @@ struct AdapterMetric: Sendable {
     return (replicas, title, ["type": Value(kind.rawValue), kind.rawValue.lowercased(): status])
   }
 
-  private static func scaled(_ current: Int64, by ratio: Double, _ pods: [PodView]) throws(AutoscalerFailure) -> Int64 {
+  private static func scaled(_ current: Int64, by ratio: Double, _ pods: [PodView], _ tolerance: ScalingTolerance)
+    throws(AutoscalerFailure) -> Int64
+  {
     if current == 0 { return count(ratio) }
-    if isTolerated(ratio) { return current }
+    if tolerance.allows(ratio) { return current }
     guard !pods.isEmpty else {
       throw AutoscalerFailure(
         "unable to calculate ready pods: no pods returned by selector while calculating replica count")
@@ -87,7 +90,6 @@ struct AdapterMetric: Sendable {
     return count(ratio * Double(pods.count { $0.phase == .running && $0.isReady }))
   }
 
-  private static func isTolerated(_ ratio: Double) -> Bool { ratio >= 0.9 && ratio <= 1.1 }
   private static func count(_ pods: Double) -> Int64 { Int64(min(max(pods, 0), Double(Int32.max)).rounded(.up)) }
 
   /// A value that can't be read is a failure: as zero it would scale the workload down.

@@ -87,6 +87,7 @@ struct AutoscalerPlan: Equatable {
   ) -> (replicas: Int64, metric: String)? {
     let current = scale["spec"]["replicas"].integer ?? 0
     let wanted = autoscaler["spec"]["metrics"].elements
+    let tolerance: ScalingTolerance = ScalingTolerance(behavior: autoscaler["spec"]["behavior"])
     var best: (replicas: Int64, metric: String)?
     var failures: [(reason: String, message: String)] = []
     var values: [Value] = []
@@ -95,9 +96,9 @@ struct AutoscalerPlan: Equatable {
       do throws(AutoscalerFailure) {
         let (replicas, name, value) =
           if let custom = AdapterMetric(metric, namespace: AnyObjectView(autoscaler).namespace) {
-            try custom.read(answers[index], scale: scale, pods: pods, now: now)
+            try custom.read(answers[index], scale: scale, pods: pods, tolerance: tolerance, now: now)
           } else {
-            try Self.read(metric, type, current, pods, now, metrics)
+            try Self.read(metric, type, current, pods, tolerance, now, metrics)
           }
         values.append(value)
         if best.map({ replicas > $0.replicas }) ?? true { best = (replicas, name) }
@@ -127,7 +128,8 @@ struct AutoscalerPlan: Equatable {
   }
 
   private static func read(
-    _ metric: Value, _ type: String, _ current: Int64, _ pods: [PodView], _ now: Timestamp,
+    _ metric: Value, _ type: String, _ current: Int64, _ pods: [PodView], _ tolerance: ScalingTolerance,
+    _ now: Timestamp,
     _ metrics: Result<[String: Value], AutoscalerFailure>
   ) throws(AutoscalerFailure) -> (replicas: Int64, name: String, value: Value) {
     let member: String
@@ -149,7 +151,7 @@ struct AutoscalerPlan: Equatable {
     do throws(AutoscalerFailure) {
       estimate = try UsageEstimate.make(
         resource, container: isContainer ? source["container"].string : nil, target: target, current: current,
-        pods: pods, metrics: try samples(metrics, of: resource), now: now)
+        pods: pods, metrics: try samples(metrics, of: resource), tolerance: tolerance, now: now)
     } catch {
       throw AutoscalerFailure("failed to get \(resource) \(estimateName(target)): \(error.message)").caused(by: error)
     }

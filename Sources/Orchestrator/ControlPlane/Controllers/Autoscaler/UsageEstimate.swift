@@ -22,8 +22,6 @@ struct UsageEstimate: Equatable {
     case amount(Quantity)
   }
 
-  /// Usage this near to the target changes nothing: a tenth.
-  private static let tolerance: Int128 = 10
   /// A new pod may be busy with starting for so long that its use of the processor says nothing.
   private static let startTime = Duration.seconds(300)
   /// A pod that hasn't been ready at all is told from one that is no longer ready by this.
@@ -47,7 +45,7 @@ struct UsageEstimate: Equatable {
   /// - Throws: why nothing can be said.
   static func make(
     _ resource: String, container: String?, target: Target, current: Int64, pods: [PodView],
-    metrics: [String: Value], now: Timestamp
+    metrics: [String: Value], tolerance: ScalingTolerance, now: Timestamp
   ) throws(AutoscalerFailure) -> UsageEstimate {
     var measured: [Share] = []
     var starting: [Share] = []
@@ -82,16 +80,17 @@ struct UsageEstimate: Equatable {
     } else {
       measured += unknown.map { Share(used: full($0, target), wanted: $0.wanted) }
     }
-    estimate.replicas = replicas(for: measured, isMore: isMore, current: current)
+    estimate.replicas = replicas(for: measured, isMore: isMore, current: current, tolerance)
     return estimate
   }
 
-  private static func replicas(for shares: [Share], isMore: Bool, current: Int64) -> Int64 {
+  private static func replicas(for shares: [Share], isMore: Bool, current: Int64, _ tolerance: ScalingTolerance)
+    -> Int64
+  {
     let used = shares.reduce(0) { $0 + $1.used }
     let wanted = shares.reduce(0) { $0 + $1.wanted }
-    let difference = used > wanted ? used - wanted : wanted - used
     // What can't be counted on may not turn more into fewer.
-    guard difference * tolerance > wanted, (used > wanted) == isMore else { return current }
+    guard !tolerance.allows(Double(used) / Double(wanted)), (used > wanted) == isMore else { return current }
     let (quotient, remainder) = (used * Int128(shares.count)).quotientAndRemainder(dividingBy: wanted)
     let count = Int64(clamping: quotient + (remainder > 0 ? 1 : 0))
     return isMore ? max(count, current) : min(count, current)

@@ -29,6 +29,11 @@ extension Rollout {
     ] where count > 0 {
       object["status"][name] = Value(count)
     }
+    // Unknown while a ReplicaSet's status lacks the count, as all do where the API server doesn't serve it.
+    let observed: [Value] = all.map { $0.object["status"] }.filter { $0.has("observedGeneration") }
+    if !observed.isEmpty, observed.allSatisfy({ $0.has("terminatingReplicas") }) {
+      object["status"]["terminatingReplicas"] = Value(Rollout.sum(all, "terminatingReplicas"))
+    }
     if let collisions = before["collisionCount"].integer {
       object["status"]["collisionCount"] = Value(collisions)
     }

@@ -90,6 +90,9 @@ struct ReplicaSetController: Sendable {
       }
     #endif
     if !conditions.isEmpty { plan.status["conditions"] = .array(conditions) }
+    if sets.type == .replicaSets, context.client.servedVersion.has(.deploymentReplicaSetTerminatingReplicas) {
+      plan.status["terminatingReplicas"] = Value(plan.terminating)
+    }
     if plan.status != object["status"] {
       var updated = object
       updated["status"] = plan.status

@@ -13,6 +13,8 @@ public struct ReplicaSetPlan: Sendable, Equatable {
   /// Its pods that the selector no longer matches: they live on without it.
   public var release: [String] = []
   public var status: Value = [:]
+  /// Its pods that are being deleted and still run.
+  public var terminating: Int = 0
   /// Seconds until time alone makes another pod available; nil if only events can.
   public var checkAgainAfter: Int64?
 
@@ -30,9 +32,11 @@ public struct ReplicaSetPlan: Sendable, Equatable {
     let uid = set.uid
     // There may be thousands of pods, and who controls one takes a while to find.
     var active: [PodView] = []
-    for pod in pods where !pod.isBeingDeleted {
+    for pod in pods {
       let controller = pod.controllerUID
-      if !selector.matches(pod.labels) {
+      if pod.isBeingDeleted {
+        if controller == uid, !pod.isFinished, selector.matches(pod.labels) { plan.terminating += 1 }
+      } else if !selector.matches(pod.labels) {
         if controller == uid { plan.release.append(pod.name) }
       } else if !pod.isFinished {
         if controller == uid { active.append(pod) }
