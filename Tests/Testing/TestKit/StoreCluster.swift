@@ -149,8 +149,9 @@ public final class StoreCluster {
   public func start(
     _ index: Int, environment: [String: String]? = nil, flags: [String] = [], program other: Program? = nil
   ) throws {
-    // The second member of this build runs with the threads of a large machine.
-    let threads = index == 1 && (other ?? program).path == Peers.martlet?.path ? ["--cores=16"] : []
+    // The second member of this build runs with the threads of a large machine, unless the environment decides for all.
+    let threads =
+      index == 1 && getenv("ETCD_CORES") == nil && (other ?? program).path == Peers.martlet?.path ? ["--cores=16"] : []
     let process = try (other ?? program).start(
       arguments(of: index) + threads + flags, environment: environment ?? self.environment, directory: folder.path)
     members[index].process = process
