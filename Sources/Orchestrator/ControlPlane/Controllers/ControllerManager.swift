@@ -100,9 +100,13 @@ public struct ControllerManager: Sendable {
       controllers.append(("node-controller", PodCIDRController(context, podCIDRAllocators).run))
     }
     controllers.append((.manager, AddOnController(context, addOnObjects).run))
-    // Last, so that it shares the informers that the others have asked for.
+    // After them, so that it shares the informers that the others have asked for.
     let garbage = GarbageCollector(context)
     controllers.append(("generic-garbage-collector", garbage.run))
+    let devices: DeviceCaches = DeviceCaches(garbage)
+    controllers.append(("resource-claim-controller", PodClaimController(context, devices).run))
+    controllers.append(("resource-claim-controller", ClaimReleaseController(context, devices).run))
+    controllers.append(("device-taint-eviction-controller", DeviceTaintController(context, devices).run))
     await withTaskGroup(of: Void.self) { [controllers] group in
       group.addTask { await garbage.runInformers() }
       group.addTask { await withTaskGroup(of: Void.self) { await context.informers.start(in: &$0) } }

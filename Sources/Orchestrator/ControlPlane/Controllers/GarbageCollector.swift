@@ -118,6 +118,14 @@ struct GarbageCollector: Sendable {
 
   private let ownInformers: [Informer]
 
+  /// The cache of a built-in kind. It stays empty while the API server lacks the kind.
+  func informer(_ type: ResourceType) -> Informer {
+    guard let informer: Informer = kinds.builtIn.first(where: { $0.type == type }) else {
+      preconditionFailure("\(type.plural) is not a built-in kind")
+    }
+    return informer
+  }
+
   func runInformers() async {
     await withTaskGroup(of: Void.self) { group in
       await group.startGradually(ownInformers) { [client] informer, answered in

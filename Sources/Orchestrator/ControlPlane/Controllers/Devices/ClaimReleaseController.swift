@@ -1,0 +1,80 @@
+import KubeAPI
+import KubeClient
+
+/// Takes pods that have ended out of their ResourceClaims, deallocates a claim with its last user, and deletes the claims
+/// that were generated for such pods.
+///
+/// Each write names the claim's version, so it fails if the scheduler has reserved the claim for another pod meanwhile.
+struct ClaimReleaseController: Sendable {
+  private let context: ControllerContext
+  private let claims: Informer
+  private let queue: WorkQueue<ObjectKey>
+
+  init(_ context: ControllerContext, _ caches: DeviceCaches) {
+    (self.context, claims, queue) = (context, caches.claims, caches.makeClaimQueue(context))
+  }
+
+  func run() async {
+    await Reconciler(name: "resource_claim_release", queue: queue, workers: 4, log: context.log) { key in
+      do { try await reconcile(key) } catch let error as StatusError where error.code == 404 {}
+    }.run()
+  }
+
+  /// The claim with only these reservations. An allocation without the scheduler's finalizer is somebody else's to end.
+  static func releasing(_ claim: ResourceClaimView, keeping kept: [Value]) -> Value {
+    var object: Value = claim.object
+    let isReleased: Bool = kept.count < claim.reservedFor.count
+    if isReleased { object["status"]["reservedFor"] = kept.isEmpty ? .null : .array(kept) }
+    if kept.isEmpty, claim.isAllocated, isReleased || claim.isBeingDeleted,
+      claim.finalizers.contains(ResourceClaimView.finalizer)
+    {
+      object["status"] = [:]
+    }
+    return object
+  }
+
+  private func reconcile(_ key: ObjectKey) async throws {
+    guard var claim: ResourceClaimView = claims.get(key).map(ResourceClaimView.init) else { return }
+    var kept: [Value] = []
+    for user in claim.reservedFor {
+      if user["resource"] == "pods", user["apiGroup"].string ?? "" == "" {
+        let pod: PodView? = try await pod(user["name"].string ?? "", uid: user["uid"].string, of: claim)
+        guard let pod, Self.mayUse(pod, claim) else { continue }
+      }
+      kept.append(user)
+    }
+    let wasAllocated: Bool = claim.isAllocated
+    let released: Value = Self.releasing(claim, keeping: kept)
+    if released != claim.object {
+      claim = ResourceClaimView(try await context.client.update(.resourceClaims, released, subresource: "status"))
+    }
+    guard kept.isEmpty else { return }
+    // Any other unallocated claim with the finalizer is about to be allocated.
+    if !claim.isAllocated, wasAllocated || claim.isBeingDeleted, claim.finalizers.contains(ResourceClaimView.finalizer)
+    {
+      return try await context.remove(finalizer: ResourceClaimView.finalizer, from: claim, .resourceClaims)
+    }
+    // The claims of a pod that is gone are the garbage collector's.
+    guard !claim.isBeingDeleted, let owner: OwnerReference = claim.controller,
+      let pod: PodView = context.informer(.pods).get(namespace: claim.namespace, name: owner.name).map(PodView.init),
+      pod.uid == owner.uid, !Self.mayUse(pod, claim)
+    else { return }
+    try await context.client.delete(.resourceClaims, unchanged: claim.object)
+  }
+
+  /// A scheduler that was interrupted can leave a claim for extended resources behind, and bind the pod with another.
+  static func mayUse(_ pod: PodView, _ claim: ResourceClaimView) -> Bool {
+    let isLeftOver: Bool =
+      claim.isForExtendedResources && !pod.nodeName.isEmpty && !pod.resourceClaimNames.contains(claim.name)
+    return !pod.willNeverRun && !isLeftOver
+  }
+
+  /// Nil only if the API server says that the pod is gone.
+  private func pod(_ name: String, uid: String?, of claim: ResourceClaimView) async throws -> PodView? {
+    var found: Value? = context.informer(.pods).get(namespace: claim.namespace, name: name)
+    if found?["metadata"]["uid"].string != uid {
+      found = try await context.findCurrent(.pods, namespace: claim.namespace, name: name)
+    }
+    return found?["metadata"]["uid"].string == uid ? found.map(PodView.init) : nil
+  }
+}

@@ -1,0 +1,51 @@
+import KubeAPI
+import KubeClient
+
+/// The informers of dynamic resource allocation, and their indexes.
+///
+/// They are the garbage collector's: all controllers wait for the shared ones, and API servers before 1.34 lack the kinds.
+struct DeviceCaches: Sendable {
+  /// Claims that are reserved for, or owned by, the pod with this uid.
+  static let byPod: String = "pod"
+  /// Slices of the pool `driver/pool`, and claims that have a device of it.
+  static let byPool: String = "pool"
+
+  let claims: Informer
+  let templates: Informer
+  let slices: Informer
+
+  init(_ garbage: GarbageCollector) {
+    claims = garbage.informer(.resourceClaims)
+    templates = garbage.informer(.resourceClaimTemplates)
+    slices = garbage.informer(.resourceSlices)
+    claims.addIndex(Self.byPod) { object in
+      let claim: ResourceClaimView = ResourceClaimView(object)
+      return Set((claim.reservedFor.map { $0["uid"].string } + [claim.controllerUID]).compactMap(\.self)).sorted()
+    }
+    claims.addIndex(Self.byPool) { Self.pools(of: ResourceClaimView($0)) }
+    slices.addIndex(Self.byPool) { [Self.pool(of: ResourceSliceView($0))] }
+  }
+
+  static func pool(of slice: ResourceSliceView) -> String { "\(slice.driver)/\(slice.pool)" }
+
+  static func pools(of claim: ResourceClaimView) -> [String] {
+    Set(claim.results.map { DeviceID($0) }.map { "\($0.driver)/\($0.pool)" }).sorted()
+  }
+
+  /// A queue that gets a claim's key whenever the claim changes, or one of its pods is bound, ends or goes.
+  func makeClaimQueue(_ context: ControllerContext) -> WorkQueue<ObjectKey> {
+    let queue: WorkQueue<ObjectKey> = WorkQueue()
+    claims.addHandler { queue.add(ObjectKey($0.object)) }
+    context.informer(.pods).addHandler { [claims] change in
+      let pod: PodView = PodView(change.object)
+      if case .updated(let old, _) = change, PodView(old).nodeName == pod.nodeName, !pod.willNeverRun { return }
+      for claim in claims.list(index: Self.byPod, pod.uid) { queue.add(ObjectKey(claim)) }
+    }
+    return queue
+  }
+}
+
+extension PodView {
+  /// Once true it stays true, so a cache may be asked.
+  var willNeverRun: Bool { isFinished || isBeingDeleted && nodeName.isEmpty }
+}
