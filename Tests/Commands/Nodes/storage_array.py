@@ -21,6 +21,7 @@ class StorageArray:
             (self.path / name).mkdir(parents=True)
         for name in "calls", "violations":
             (self.path / name).touch()
+        (self.path / "limit").write_text("7")
         self._stopped = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()

@@ -56,6 +56,10 @@ import Testing
     #expect(wanted.entries(after: [["name": "a", "nodeID": "old"], ["name": "gone"], other]) == [other])
     #expect(wanted.entries(after: [other]) == [other, new])
     #expect(wanted.entries(after: [other, new]) == nil)
+    var (outdated, mutable) = (new, wanted)
+    (outdated["allocatable"], mutable.isLimitMutable) = (["count": 99], true)
+    #expect(wanted.entries(after: [outdated]) == [])
+    #expect(mutable.entries(after: [outdated]) == [new])
     info.topology.segments = ["zone": "b"]
     #expect(throws: MountError.self) {
       try NodeAdvertisement.checkTopology(info, on: ["metadata": ["labels": ["zone": "a"]]])

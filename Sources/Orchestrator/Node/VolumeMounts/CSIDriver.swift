@@ -25,7 +25,7 @@ struct CSIDriver: Sendable {
   let plugin: PluginInfo
   private let client: RPCClient
   private let inProcess: VolumeManager.DriverCall?
-  private(set) var info: Csi_NodeInfo = Csi_NodeInfo()
+  var info: Csi_NodeInfo = Csi_NodeInfo()
 
   init(_ plugin: PluginInfo, socket: String, inProcess: VolumeManager.DriverCall? = nil) async throws {
     self.inProcess = inProcess
@@ -50,6 +50,8 @@ struct CSIDriver: Sendable {
   func call(_ method: String, _ request: some Message) async throws {
     let _: Csi_Empty = try await ask(method, request)
   }
+
+  func volumeLimit() async throws -> Int64 { try await (ask("NodeGetInfo", Csi_Empty()) as Csi_NodeInfo).maxVolumes }
 
   /// Asked each time: a driver can be upgraded without registering again.
   func features() async throws -> Set<Feature> {

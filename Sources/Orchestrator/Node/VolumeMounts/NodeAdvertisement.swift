@@ -7,6 +7,8 @@ struct NodeAdvertisement {
   var drivers: [String: Csi_NodeInfo]
   /// The drivers that have deregistered.
   var withdrawn: Set<String>
+  /// Whether the API lets an entry's volume limit change in place.
+  var isLimitMutable: Bool = false
 
   private static let idsKey: String = "csi.volume.kubernetes.io/nodeid"
 
@@ -36,16 +38,20 @@ struct NodeAdvertisement {
     return change.isEmpty ? nil : ["metadata": change]
   }
 
-  /// The next `spec.drivers` of the CSINode; nil if it is right. An entry is immutable, so a change takes two steps.
+  /// The next `spec.drivers` of the CSINode; nil if it is right. A change of an immutable field takes two steps.
   func entries(after known: [Value]) -> [Value]? {
-    let kept = known.filter { entry in
+    let kept = known.compactMap { (entry: Value) -> Value? in
       let name = entry["name"].string ?? ""
-      guard let info = drivers[name] else { return !withdrawn.contains(name) }
+      guard let info = drivers[name] else { return withdrawn.contains(name) ? nil : entry }
       let wanted = Self.entry(name, info)
-      return entry["nodeID"] == wanted["nodeID"] && entry["allocatable"] == wanted["allocatable"]
-        && entry["topologyKeys"].strings.sorted() == wanted["topologyKeys"].strings
+      guard entry["nodeID"] == wanted["nodeID"],
+        entry["topologyKeys"].strings.sorted() == wanted["topologyKeys"].strings
+      else { return nil }
+      var changed: Value = entry
+      changed["allocatable"] = wanted["allocatable"]
+      return changed == entry || isLimitMutable ? changed : nil
     }
-    if kept.count < known.count { return kept }
+    if kept != known { return kept }
     let missing = drivers.filter { driver in !known.contains { $0["name"].string == driver.key } }
     return missing.isEmpty ? nil : known + missing.sorted { $0.key < $1.key }.map { Self.entry($0.key, $0.value) }
   }

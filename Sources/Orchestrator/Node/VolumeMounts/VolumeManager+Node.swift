@@ -24,6 +24,7 @@ extension VolumeManager: PluginHandler {
       isNodeStale = true
     }
     for mount in mounts.values where mount.record.driver == plugin.name { mount.wait?.cancel() }
+    limitTasks.updateValue(Task { await followLimit(of: plugin.name) }, forKey: plugin.name)?.cancel()
   }
 
   public func deregister(_ plugin: PluginInfo) {
@@ -60,6 +61,7 @@ extension VolumeManager: PluginHandler {
       }
       try? await Task.pause(for: delay)
     }
+    for task in limitTasks.values { task.cancel() }
     for mount in mounts.values {
       mount.task?.cancel()
       mount.wait?.cancel()
@@ -85,11 +87,12 @@ extension VolumeManager: PluginHandler {
     }
   }
 
-  private func advertise() async throws {
+  func advertise() async throws {
     await takeTurn("CSINode")
     defer { endTurn("CSINode") }
     let wanted = NodeAdvertisement(
-      drivers: Dictionary(drivers.map { ($0.plugin.name, $0.info) }) { $1 }, withdrawn: withdrawn)
+      drivers: Dictionary(drivers.map { ($0.plugin.name, $0.info) }) { $1 }, withdrawn: withdrawn,
+      isLimitMutable: client.servedVersion.has(.mutableCSINodeAllocatableCount))
     let node = try await client.get(.nodes, name: nodeName)
     // The labels first: a provisioner fails on a topology key that the Node lacks.
     if let patch = wanted.patch(for: node) { try await client.patch(.nodes, name: nodeName, .merge, patch) }

@@ -12,6 +12,7 @@ extension VolumeManager {
   /// kubelet's words, which clients match.
   public static let takenMessage: String =
     "volume uses the ReadWriteOncePod access mode and is already in use by another pod"
+  private static let tokensKey: String = "csi.storage.k8s.io/serviceAccount.tokens"
 
   func policy(of mount: Mount) async throws -> Value { try await find(.csiDrivers, mount.record.driver)["spec"] }
 
@@ -46,7 +47,10 @@ extension VolumeManager {
       call.readonly = (mount.request ?? request).isReadOnly
       call.secrets = try await secrets("nodePublishSecretRef", request)
       call.volumeContext = request.volumeContext(policy)
-      call.volumeContext["csi.storage.k8s.io/serviceAccount.tokens"] = try await tokens(policy, request)
+      let place: WritableKeyPath<Csi_PublishRequest, [String: String]> =
+        policy["serviceAccountTokenInSecrets"] == true ? \.secrets : \.volumeContext
+      call.volumeContext[Self.tokensKey] = nil
+      call[keyPath: place][Self.tokensKey] = try await tokens(policy, request)
       try await attempt(mount, \.mayBePublished, at: record.target) {
         try record.prepareTarget(node: nodeName, isInline: request.isInline)
         try await driver.call("NodePublishVolume", call)
@@ -66,6 +70,7 @@ extension VolumeManager {
     let name = mount.record.attachmentName(node: nodeName)
     var backoff = Backoff(first: .milliseconds(100), last: .seconds(2))
     var nextEvent = MonotonicTime.now + Limits.quietAttachment
+    var nextLimitCheck: MonotonicTime = nextEvent
     while !mount.isLeaving, !Task.isCancelled {
       let attached = try await reportVolumesInUse()["status"]["volumesAttached"].elements
       if attached.contains(where: { $0["name"].string == mount.record.uniqueName }) {
@@ -73,6 +78,10 @@ extension VolumeManager {
         if attachment["status"]["attached"] == true, attachment["metadata"]["deletionTimestamp"].isNull {
           return attachment["status"]["attachmentMetadata"].texts
         }
+      }
+      if nextLimitCheck <= .now {
+        nextLimitCheck = .now + Limits.check
+        await checkAttachmentLimit(mount, attachment: name)
       }
       if nextEvent <= .now {
         nextEvent = .now + Limits.call

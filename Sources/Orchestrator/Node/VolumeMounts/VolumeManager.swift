@@ -51,6 +51,7 @@ public actor VolumeManager {
     /// Whether the target was a mount point when it became ready. A driver may also just fill a directory.
     var wasMounted: Bool = false
     var isMeasuring: Bool = false
+    var exceedsAttachmentLimit: Bool = false
     /// The size that this node knows the file system to have; nil before the first look.
     var sizeBytes: Int64?
     var changed: @Sendable () -> Void = {}
@@ -73,6 +74,8 @@ public actor VolumeManager {
   /// In the order of registration. During its upgrade a driver may be here twice.
   var drivers: [CSIDriver] = []
   var withdrawn: Set<String> = []
+  /// By driver: the task that keeps its volume limit current.
+  var limitTasks: [String: Task<Void, Never>] = [:]
   /// The staging paths that this agent has set up.
   var staged: Set<String> = []
   /// Who waits for each turn that is taken: at most one task a mount.

@@ -144,6 +144,35 @@ class CSIVolumes(NodeCase):
         self.api.remove("Pod", f"driver-{node.name}", self.namespace)
         wait_until("the driver is withdrawn", lambda: not self.registered(node))
 
+    @only(*MARTLET)
+    def test_tokens_go_into_the_secrets_if_the_driver_asks(self):
+        node = self.install(self.node(), "", volumeLifecycleModes=["Ephemeral"], tokenRequests=[{"audience": "vault"}],
+                            serviceAccountTokenInSecrets=True)
+        source = {"driver": self.driver, "nodePublishSecretRef": {"name": self.secret("own")["name"]}}
+        self.start_writer("inline", node, [{"name": "data", "csi": source}])
+        self.wait_for_pod("inline")
+        (call,) = self.array.calls("NodePublishVolume")
+        self.assertEqual(list(json.loads(call["secrets"].pop("csi.storage.k8s.io/serviceAccount.tokens"))), ["vault"])
+        self.assertEqual((call["secrets"], call.get("context")), ({"key": "own"}, None))
+        self.delete_pod("inline")
+
+    @only(*MARTLET)
+    def test_the_volume_limit_follows_the_driver_and_a_pod_beyond_it_fails(self):
+        node = self.install(self.node(), nodeAllocatableUpdatePeriodSeconds=10)
+        (self.array.path / "limit").write_text("5")
+        wait_until("the limit is 5", lambda: self.registered(node)[0]["allocatable"] == {"count": 5})
+        self.api.patch("CSIDriver", self.driver, {"spec": {"nodeAllocatableUpdatePeriodSeconds": 3600}})
+        (self.array.path / "limit").write_text("1")
+        with self.array.fault("Attach", "disk", "hang"):
+            self.start_writer("late", node, self.claim("disk"))
+            (name,) = wait_until("the volume is to be attached", lambda: [
+                one["metadata"]["name"] for one in self.api.items("VolumeAttachment") if one["spec"]["attacher"] == self.driver])
+            self.api.patch("VolumeAttachment", f"{name}/status", {"status": {"attachError": {"message": "full", "errorCode": 8}}})
+            status = self.wait_for_pod("late", lambda pod: pod["status"]["phase"] == "Failed")["status"]
+            self.assertEqual(status["reason"], "VolumeAttachmentLimitExceeded")
+            self.assertEqual(self.registered(node)[0]["allocatable"], {"count": 1})
+            self.wait_until_released(node)
+
     def test_an_inline_volume_is_republished_with_tokens(self):
         node = self.install(self.node(), "stage group writers", volumeLifecycleModes=["Ephemeral"], requiresRepublish=True,
                             tokenRequests=[{"audience": "vault"}, {"audience": "", "expirationSeconds": 600}])

@@ -5,6 +5,7 @@ All nodes see the storage array at /array:
     volumes/ID/         a volume's files, which are bind-mounted
     attached/ID@NODE    written by the attacher
     faults/METHOD@ID    "hang" while the file exists, "lie" to report success and do nothing, or a gRPC code's name
+    limit               how many volumes a node can have
     calls               a line of JSON for each call, and for the exit
     violations          a line for each call that the specification forbids
 """
@@ -94,6 +95,11 @@ def unpublish(request):
         (os.rmdir if os.path.isdir(request.path) else os.unlink)(request.path)
 
 
+def node_info(_):
+    limit = int((ARRAY / "limit").read_text())
+    return messages.NodeInfo(node_id=f"id-{NODE}", max_volumes=limit, topology={"segments": {f"{NAME}/rack": "one"}})
+
+
 def handler(method, request_type, work):
     def handle(request, context):
         append("calls", json.dumps([NODE, method, MessageToDict(request, preserving_proto_field_name=True)]))
@@ -118,7 +124,6 @@ def serve(socket, service, **methods):
 
 def main():
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
-    node = messages.NodeInfo(node_id=f"id-{NODE}", max_volumes=7, topology={"segments": {f"{NAME}/rack": "one"}})
     features = messages.Features(features=[{"rpc": {"code": CODES[name]}} for name in FEATURES])
     stats = messages.Stats(usage=[{"unit": 1, "total": 1000, "used": 300, "available": 600},
                                   {"unit": 2, "total": 50, "used": 20, "available": 30}])
@@ -126,7 +131,7 @@ def main():
         type="CSIPlugin", name=NAME, endpoint=f"/var/lib/kubelet/plugins/{NAME}/csi.sock", versions=["1.0.0"])
     servers = [
         serve("/csi/csi.sock", "csi.v1.Node",
-              NodeGetInfo=(messages.Empty, lambda _: node), NodeGetCapabilities=(messages.Empty, lambda _: features),
+              NodeGetInfo=(messages.Empty, node_info), NodeGetCapabilities=(messages.Empty, lambda _: features),
               NodeStageVolume=(messages.Stage, stage), NodeUnstageVolume=(messages.Place, unstage),
               NodePublishVolume=(messages.Publish, publish), NodeUnpublishVolume=(messages.Place, unpublish),
               NodeGetVolumeStats=(messages.Place, lambda _: stats), NodeExpandVolume=(messages.Expand, lambda _: None)),
