@@ -40,7 +40,9 @@ struct DeviceLedger: Sendable {
       pod.initContainers.map { ($0, $0["restartPolicy"] == "Always") } + pod.containers.map { ($0, true) }
     return containers.flatMap { container, keepsRunning in
       container["resources"]["limits"].members.compactMap { limit in
-        guard devices[limit.key] != nil, let count = limit.value.quantity?.value, count > 0 else { return nil }
+        guard devices[limit.key] != nil, let count = limit.value.quantity?.value, count > 0,
+          !pod.getsByClaim(limit.key)
+        else { return nil }
         return Request(
           pod: pod.uid, container: container["name"].string ?? "", resource: limit.key, count: Int(count),
           keepsRunning: keepsRunning)

@@ -19,16 +19,27 @@ extension DeviceManager {
   }
 
   private func pods() async -> [WirePod] {
-    (await host?.activePods() ?? []).map { object in
+    let claimed: ClaimLedger = await claims?.ledger ?? ClaimLedger()
+    return (await host?.activePods() ?? []).map { object in
       let pod = PodView(object)
       let held = ledger.assignments.filter { $0.request.pod == pod.uid }
       var result = WirePod.with { ($0.name, $0.namespace) = (pod.name, pod.namespace) }
       for container in pod.initContainers.filter({ $0["restartPolicy"] == "Always" }) + pod.containers {
         let name = container["name"].string ?? ""
         let devices = held.filter { $0.request.container == name }.flatMap { describe($0.ids, of: $0.request.resource) }
-        result.containers.append(.with { ($0.name, $0.devices) = (name, devices) })
+        let claims: [WirePod.Claim] = claimed.uses(of: container, in: pod).map { use in
+          .with { ($0.name, $0.namespace, $0.devices) = (use.claim, pod.namespace, use.devices.map(describe)) }
+        }
+        result.containers.append(.with { ($0.name, $0.devices, $0.claims) = (name, devices, claims) })
       }
       return result
+    }
+  }
+
+  private func describe(_ device: ClaimLedger.Device) -> WirePod.ClaimedDevice {
+    .with {
+      ($0.driver, $0.pool, $0.name) = (device.id.driver, device.id.pool, device.id.device)
+      $0.cdiDevices = device.cdiDevices.map { name in .with { $0.names = [name] } }
     }
   }
 

@@ -23,6 +23,10 @@ extension DeviceManager {
       if one.needsPreStart { try await plugin(of: one.request.resource).preStart(one.ids) }
       try configuration.add(WireAccess(serializedBytes: one.access ?? Data()), of: one.request.resource)
     }
+    for container in pod.initContainers + pod.containers where container["name"].string == configuration.name {
+      for name in try await claims?.cdiDevices(of: container, in: pod) ?? []
+      where !configuration.cdiDevices.contains(name) { configuration.cdiDevices.append(name) }
+    }
     return configuration
   }
 

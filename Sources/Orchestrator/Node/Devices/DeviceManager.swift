@@ -1,5 +1,4 @@
 import Foundation
-import Images
 import KubeAPI
 import Linux
 import Logging
@@ -10,7 +9,7 @@ public protocol DeviceHost: Sendable {
   /// The pods that haven't ended, static ones too.
   func activePods() async -> [Value]
   func hold(ofPod uid: String) async -> DeviceHold
-  /// The Node's status is out of date.
+  /// The Node's status is out of date, and so may be the pods'.
   func devicesChanged()
   /// Records a warning about the Node.
   func warnOfDevices(reason: String, message: String)
@@ -34,9 +33,11 @@ public actor DeviceManager: PluginHandler {
     static let resources: Int = 256
     /// Of one resource. Plug-ins that share out GPU memory list one device for each MiB.
     static let devices: Int = 1 << 20
-    /// One container's response to Allocate, which the checkpoint holds.
+    /// One container's response to Allocate, or one claim's to NodePrepareResources, which the checkpoint holds.
     static let accessBytes: Int = 256 << 10
     static let checkpointBytes: Int = 256 << 20
+    /// The devices of one resource that a container's status lists.
+    static let healthEntries: Int = 256
     /// Until a plug-in that has registered must answer.
     static let connection: Duration = .seconds(10)
     /// For any other call; kubelet's for PreStartContainer.
@@ -56,7 +57,9 @@ public actor DeviceManager: PluginHandler {
   }
 
   private let directory: String
-  private let checkpointPath: String
+  private var checkpoint: CheckpointFile
+  /// The other source of devices, whose results this manager passes on to containers, statuses and exporters.
+  public nonisolated let claims: ClaimManager?
   /// Where a socket that a plug-in names is on this node.
   private let resolve: @Sendable (String) -> String
   private let logger: Logger
@@ -67,29 +70,28 @@ public actor DeviceManager: PluginHandler {
   private var lostSince: [String: ContinuousClock.Instant] = [:]
   /// The resources for which an allocation is under way.
   var busy: Set<String> = []
-  /// The latest write of the checkpoint; each waits for the one before.
-  private var saving: Task<Void, any Error>?
 
   /// - Parameter directory: kubelet's, in which plug-ins look for the sockets.
   public init(
-    directory: String, checkpointPath: String, resolve: @escaping @Sendable (String) -> String, logger: Logger
+    directory: String, checkpointPath: String, resolve: @escaping @Sendable (String) -> String,
+    claims: ClaimManager? = nil, logger: Logger
   ) {
     self.resolve = resolve
     self.directory = directory
-    self.checkpointPath = checkpointPath
+    checkpoint = CheckpointFile(path: checkpointPath)
+    self.claims = claims
     self.logger = logger
   }
 
   /// Reads the checkpoint. Call it before any pod is admitted.
   public func recover(host: any DeviceHost) {
     self.host = host
-    guard Disk.exists(checkpointPath) else { return }
     do {
-      let checkpoint = try Value(json: Disk.read(checkpointPath, limit: Limits.checkpointBytes))
-      ledger = DeviceLedger(checkpoint: checkpoint, bootID: Machine.bootID)
+      guard let content: Value = try checkpoint.read() else { return }
+      ledger = DeviceLedger(checkpoint: content, bootID: Machine.bootID)
       lostSince = ledger.devices.mapValues { _ in .now }
     } catch {
-      warn("DeviceCheckpointLost", "cannot read \(checkpointPath): \(error); recreate the pods that have devices")
+      warn("DeviceCheckpointLost", "cannot read \(checkpoint.path): \(error); recreate the pods that have devices")
     }
   }
 
@@ -177,8 +179,7 @@ public actor DeviceManager: PluginHandler {
     let devices: [String: DeviceLedger.Device] = list.devices.prefix(Limits.devices).reduce(into: [:]) {
       $0[$1.id] = DeviceLedger.Device(isHealthy: $1.health == "Healthy", topology: $1.topology)
     }
-    lostSince[resource] = nil
-    guard devices != before else { return }
+    guard lostSince.removeValue(forKey: resource) != nil || devices != before else { return }
     ledger.devices[resource] = devices
     let failed = devices.filter { !$0.value.isHealthy && before[$0.key]?.isHealthy == true }.keys.sorted()
     if !failed.isEmpty {
@@ -238,14 +239,7 @@ public actor DeviceManager: PluginHandler {
     return node
   }
 
-  func save() async throws {
-    let write = Task { [earlier = saving, checkpoint = ledger.checkpoint(bootID: Machine.bootID), checkpointPath] in
-      _ = await earlier?.result
-      try await Disk.onThread { try Disk.write(checkpoint, to: checkpointPath) }
-    }
-    saving = write
-    try await write.value
-  }
+  func save() async throws { try await checkpoint.write(ledger.checkpoint(bootID: Machine.bootID)).value }
 
   private func warn(_ reason: String, _ message: String) {
     let message = message.keepingEnds(within: 1_000)

@@ -27,6 +27,15 @@ public struct RPCClient: Sendable {
     self.service = service
   }
 
+  /// Whether a process accepts connections at the socket.
+  public func isListening() async -> Bool {
+    let channel: (any Channel)? = try? await withShortPath(socket) { path in
+      try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton).connect(unixDomainSocketPath: path).get()
+    }
+    channel?.close(promise: nil)
+    return channel != nil
+  }
+
   /// Makes a call with one response.
   public func call<Response: Message>(
     _ method: String, _ request: some Message, timeout: Duration

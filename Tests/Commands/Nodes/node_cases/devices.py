@@ -72,6 +72,12 @@ class DeviceCase(NodeCase):
         status = self.wait_for_pod(name, lambda pod: pod["status"]["phase"] == "Failed")["status"]
         return f"{status['reason']}: {status['message']}"
 
+    def wait_for_health(self, name, plugin, device, health):
+        expected = [{"name": plugin.resource, "resources": [{"resourceID": device, "health": health}]}]
+        # kubelet 1.34 reports none by default.
+        if self.kind in MARTLET:
+            self.wait_for_pod(name, lambda pod: pod["status"]["containerStatuses"][0]["allocatedResourcesStatus"] == expected)
+
     def wait_for_node_event(self, reason, word):
         wait_until(f"an event {reason} names {word}", lambda: any(
             event["reason"] == reason and word in event["message"] for event in self.api.items("Event")))
@@ -130,7 +136,11 @@ class DevicePlugins(DeviceCase):
         plugin.wait_for(3, 2)
         self.assertEqual(self.run_pod("second", node, plugin.user(1, SHOW)), "a\n")
         self.assertEqual(plugin.calls("allocated"), ["c", "a"])
+        self.wait_for_health("first", plugin, "c", "Healthy")
+        plugin.change(devices=healthy("ab") | {"c": "Unhealthy"})
+        self.wait_for_health("first", plugin, "c", "Unhealthy")
         plugin.kill()
+        self.wait_for_health("first", plugin, "c", "Unknown")
         plugin.wait_for(3, 0)
         self.assertEqual(self.wait_for_pod("first")["status"]["containerStatuses"][0]["restartCount"], 0)
         if self.kind in MARTLET:

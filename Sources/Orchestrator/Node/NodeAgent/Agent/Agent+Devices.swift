@@ -2,7 +2,29 @@ import Containers
 import Devices
 import KubeAPI
 import KubeClient
+import Linux
+import Logging
 import Synchronization
+
+/// The node's part in dynamic resource allocation.
+extension Agent {
+  /// Before any pod has a worker.
+  package func recoverClaims() async {
+    do {
+      // The directory makes a pod that the API has forgotten a stranger, whose worker unprepares its claims.
+      for uid in try await devices.claims?.recover() ?? [] {
+        try? Disk.makeDirectories(environment.paths.pod(uid), mode: 0o750)
+      }
+    } catch {
+      logger.error("{error}", metadata: ["msg": "the record of prepared claims is lost", "error": "\(error)"])
+      warnOfDevices(reason: "DeviceCheckpointLost", message: "\(error)")
+    }
+  }
+
+  func followDRADrivers() async {
+    await devices.claims?.run { uid in self.workers.withLock { $0[uid]?.worker }?.poke() }
+  }
+}
 
 extension Agent: DeviceHost {
   public func activePods() async -> [Value] {
@@ -26,7 +48,10 @@ extension Agent: DeviceHost {
     return await PodView(worker.pod.object).isFinished ? onceStopped : .ending
   }
 
-  public func devicesChanged() { pressure.wake() }
+  public func devicesChanged() {
+    pressure.wake()
+    for worker in podWorkers { worker.poke() }
+  }
 
   public func warnOfDevices(reason: String, message: String) {
     events.record(nodeReference.withLock { $0 }, .warning, reason: reason, message: message)

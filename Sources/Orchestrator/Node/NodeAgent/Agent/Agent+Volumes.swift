@@ -22,7 +22,8 @@ extension Agent {
   }
 
   func followPlugins() async {
-    let handlers: [String: any PluginHandler] = ["CSIPlugin": volumeManager, "DevicePlugin": devices]
+    var handlers: [String: any PluginHandler] = ["CSIPlugin": volumeManager, "DevicePlugin": devices]
+    handlers["DRAPlugin"] = devices.claims
     let directory = settings.kubeletDirectory + "/plugins_registry"
     await PluginRegistry(directory: directory, handlers: handlers, logger: logger).run()
   }

@@ -1,9 +1,14 @@
 import Containers
 import Devices
 import KubeAPI
+import KubeClient
+import Logging
 
 /// The pod's devices and huge pages.
 extension PodWorker {
+  /// How long after a failure to unprepare the pod's claims the next try comes.
+  private static let unprepareRetry: Duration = .seconds(5)
+
   /// Allocates a new pod's devices. A static pod can't go to another node, so its containers wait for them instead.
   ///
   /// - Throws: while the pod is to wait.
@@ -22,6 +27,58 @@ extension PodWorker {
     }
   }
 
+  /// Returns whether the sandbox may be made. Nothing of the pod runs yet, so the worker can wait for a driver.
+  func prepareClaims() async -> Bool {
+    let view: PodView = PodView(pod.object)
+    guard view.hasResourceClaims else { return true }
+    do {
+      try await environment.devices?.claims?.prepare(view)
+      return true
+    } catch {
+      announce("FailedPrepareDynamicResources", "Failed to prepare dynamic resources: \(error)", isWarning: true)
+      lifecycle.sandboxFailed("\(error)", now: .wallClock())
+      return false
+    }
+  }
+
+  /// Adds the devices' health to a decision, and unprepares the claims of a pod that has ended.
+  ///
+  /// The control plane gives a claim's devices to others once the pod has a final phase or is gone. So both wait.
+  func settleDevices(_ decision: inout PodLifecycle.Decision) async {
+    let view: PodView = PodView(pod.object)
+    guard let devices: DeviceManager = environment.devices, isGone || view.mayHaveDevices else { return }
+    if let status: Value = decision.status { decision.status = await devices.addingHealth(to: status, of: view) }
+    let isFinal: Bool = decision.status.map { PodView(["status": $0]).isFinished } ?? view.isFinished
+    guard isFinal || view.isBeingDeleted, let claims: ClaimManager = devices.claims,
+      await claims.hasClaims(ofPod: pod.uid), await !unprepare(claims)
+    else { return }
+    if isFinal { decision.status?["phase"] = Value(view.phase.rawValue) }
+    // The final status is still to be made from the containers' records.
+    decision.actions.removeAll { if case .removeSandbox = $0 { !isGone } else { $0 == .deleteObject } }
+    let retry: Timestamp = Timestamp.wallClock().adding(Self.unprepareRetry)
+    decision.wakeAt = min(decision.wakeAt ?? retry, retry)
+  }
+
+  private func unprepare(_ claims: ClaimManager) async -> Bool {
+    let sandboxes: [SandboxStatus] = environment.runtime.pods(uid: pod.uid)
+    if sandboxes.contains(where: \.hasRunningContainers) { return false }
+    do {
+      // A network device belongs to the sandbox.
+      for sandbox in sandboxes where sandbox.isReady { try await perform(.stopSandbox(sandbox.id)) }
+      try await claims.unprepare(pod: pod.uid)
+      return true
+    } catch {
+      guard !Task.isCancelled else { return false }
+      announce("FailedUnprepareDynamicResources", "Failed to unprepare dynamic resources: \(error)", isWarning: true)
+      // Once: the driver may be gone for good.
+      if deviceWaits.insert("unprepare").inserted {
+        environment.logger.warning(
+          "cannot unprepare the claims of pod {uid}: {error}", metadata: ["uid": "\(pod.uid)", "error": "\(error)"])
+      }
+      return false
+    }
+  }
+
   func addingDevices(to configuration: ContainerConfiguration) async throws -> ContainerConfiguration {
     guard let devices = environment.devices else { return configuration }
     var configuration = configuration
@@ -36,5 +93,14 @@ extension PodWorker {
     do { return try await devices.equip(configuration, of: PodView(pod.object)) } catch {
       throw PreparationError("\(error)")
     }
+  }
+}
+
+extension PodView {
+  fileprivate var hasResourceClaims: Bool { !resourceClaims.isEmpty || extendedResourceClaimName != nil }
+
+  fileprivate var mayHaveDevices: Bool {
+    hasResourceClaims
+      || (initContainers + containers).contains { $0["resources"]["limits"].members.contains { $0.key.contains("/") } }
   }
 }
