@@ -130,6 +130,7 @@ struct NodeCommand: AsyncParsableCommand {
       valueName: "names"))
   var allowedUnsafeSysctls = ""
 
+  @OptionGroup var containers: ContainerFlags
   @OptionGroup var node: RegistrationFlags
   @OptionGroup var network: NodeNetworkFlags
   @OptionGroup var upstream: ResolverFlags
@@ -176,6 +177,7 @@ struct NodeCommand: AsyncParsableCommand {
     } catch {
       throw UsageFailure("--allowed-unsafe-sysctls", cause: error)
     }
+    let periods: (restart: Duration, cpu: Duration) = try containers.periods()
     let evictionPolicy = try eviction.policy()
     let directory = NodeFiles.absolute(dataDir)
     if shutdown.cleanup { return try await cleanUp(directory) }
@@ -225,10 +227,12 @@ struct NodeCommand: AsyncParsableCommand {
     runtimeSettings.nodeAddress = IPAddress(nodeAddress)
     runtimeSettings.cgroupParent = cgroupRoot
     runtimeSettings.limits = limits
+    runtimeSettings.cpuPeriod = Int64((periods.cpu / .microseconds(1)).rounded())
     var settings = Agent.Settings(
       nodeName: name, directory: directory,
-      address: nodeAddress, port: port, tls: tls,
-      version: "v\(Version.kubernetes).0")
+      address: nodeAddress, port: port, tls: tls)
+    settings.longestRestartDelay = periods.restart
+    settings.verifiesPullCredentials = containers.imagePullCredentialsVerificationPolicy != .never
     settings.rootDirectory = try KubeletDirectory(claiming: node.rootDirectory(), dataDirectory: directory, logger: log)
     settings.currentTLS = { try? credentials.tls() }
     settings.secondAddress = secondAddress(podCIDRs: cni == nil ? podCIDRs : services)

@@ -10,6 +10,9 @@ import Testing
 /// | command | effect |
 /// |---|---|
 /// | `pod a b init=i restart=Never …` | a new pod; `sidecar` comes after `init`, `then` after the sidecar |
+/// | `rule a policy=Never [action=Restart in=42]` | a container's restart policy, and a rule; also `notin=0` |
+/// | `limit cpu=2` | the API gets another pod-level limit, to which the node agrees |
+/// | `step` | the actions of one decision, whose status the API never gets |
 /// | `debug a` | the API gets an ephemeral container |
 /// | `resize a cpu=2 [memory=1Gi]` | the API gets other requests; the node is asked, and agrees |
 /// | `resize a cpu=2 deferred=…` | the node has no room; `infeasible=…`: it never will |
@@ -47,6 +50,15 @@ struct LifecycleWorld {
     case "debug":
       pod["spec"]["ephemeralContainers"].append(
         ["name": Value(command.arguments[0]), "image": "busybox"])
+    case "rule": addRule(command)
+    case "limit":
+      pod["spec"]["resources"]["limits"]["cpu"] = Value(command.value("cpu"))
+      if lifecycle.wantsResize(PodManifest(pod), sandboxes) {
+        _ = lifecycle.resizeJudged(.granted, of: PodManifest(pod))
+      }
+    case "step":
+      return lifecycle.decide(PodManifest(pod), sandboxes, now: now).actions.map { "> " + perform($0) }.joined(
+        separator: "\n")
     case "settle": return settle()
     case "exit": try exit(command)
     case "probe": return try probe(command)
@@ -137,6 +149,20 @@ struct LifecycleWorld {
       "metadata": ["name": "web", "namespace": "default", "uid": "u1"], "spec": spec,
       "status": ["phase": "Pending"],
     ]
+  }
+
+  private mutating func addRule(_ command: GoldenCommand) {
+    for list in ["containers", "initContainers"] {
+      guard let index = pod["spec"][list].elements.firstIndex(where: { $0["name"].string == command.arguments[0] })
+      else { continue }
+      pod["spec"][list][index]["restartPolicy"] = Value(command.value("policy"))
+      for (key, name) in [("in", "In"), ("notin", "NotIn")] {
+        guard let code = command.integer(key) else { continue }
+        pod["spec"][list][index]["restartPolicyRules"].append([
+          "action": Value(command.value("action")), "exitCodes": ["operator": Value(name), "values": [Value(code)]],
+        ])
+      }
+    }
   }
 
   private mutating func changeImage(of name: String, to image: String) {
@@ -232,6 +258,9 @@ struct LifecycleWorld {
           attempt: attempt, backOffStep: step, imageReference: container.image,
           imageID: "busybox@sha256:0", createdAt: now, state: .running(since: now),
           isStopping: false, resources: lifecycle.allocation?.containers[container.name]))
+      change(ContainerID(rawValue: "\(container.name)-\(attempt)")) { [lifecycle] in
+        ($0.round, $0.podResources) = (lifecycle.round, lifecycle.allocation?.podLevel)
+      }
       lifecycle.started(container.name)
       return "start \(container.name)/\(attempt) step \(step)"
     case .prepareStop(let id, let name, let grace):
@@ -248,7 +277,7 @@ struct LifecycleWorld {
         return "resize \(name): failed" + (event.map { "\n" + Self.text($0) } ?? "")
       }
       let promised = lifecycle.allocation?.containers[name]
-      change(id) { $0.resources = promised }
+      change(id) { [lifecycle] in ($0.resources, $0.podResources) = (promised, lifecycle.allocation?.podLevel) }
       return "resize \(name)"
     case .removeContainer(let id):
       for index in sandboxes.indices { sandboxes[index].containers.removeAll { $0.id == id } }

@@ -6,7 +6,7 @@ import Testing
 @testable import NodeAgent
 
 @Suite("What a node says of itself") struct NodeObjectTests {
-  private let node = NodeObject(name: "a", port: 10_250, runtimeVersion: "test://1", version: "v1", images: [])
+  private let node = NodeObject(name: "a", port: 10_250, runtimeVersion: "test://1", version: .oldest, images: [])
   private let facts = MachineFacts(
     processors: 2, memoryBytes: 8 << 30, availableMemoryBytes: 4 << 30, storageBytes: 100 << 30,
     availableStorageBytes: 50 << 30, hostname: "a", addresses: ["10.0.0.1"], kernelVersion: "6", osImage: "Linux",

@@ -1,5 +1,6 @@
 import Foundation
 import HTTPServer
+import Images
 import KubeAPI
 import Netfilter
 import Primitives
@@ -292,10 +293,10 @@ struct ResourceMetricsTests {
   func configuration() {
     var settings = Agent.Settings(
       nodeName: "n", directory: "/d", address: "10.0.0.1", port: 10_250,
-      tls: TLSSettings(certificateChain: "", privateKey: "", clientRoots: "", clientCertificates: .required),
-      version: "v1.32.0")
+      tls: TLSSettings(certificateChain: "", privateKey: "", clientRoots: "", clientCertificates: .required))
     settings.manifestPath = "/manifests"
-    let document = settings.document["kubeletconfig"]
+    let runtime = RuntimeSettings(root: "/d", images: ImageStore(root: "/d"), shimCommand: [])
+    let document = settings.document(runtime)["kubeletconfig"]
     #expect(document["staticPodPath"] == "/manifests")
     #expect(document["imageMinimumGCAge"] == "2m0s")
     #expect(document["containerLogMaxSize"] == "10Mi")

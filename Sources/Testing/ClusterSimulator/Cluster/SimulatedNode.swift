@@ -26,8 +26,7 @@ final class SimulatedNode: RuleKeeper, @unchecked Sendable {
     // Each run has its own working directory, and the paths in its objects must not show which.
     settings = Agent.Settings(
       nodeName: name, directory: "/proc/self/cwd/\(name)", address: address, port: 10_250,
-      tls: TLSSettings(certificateChain: "", privateKey: "", clientRoots: "", clientCertificates: .ignored),
-      version: "v1.34.0")
+      tls: TLSSettings(certificateChain: "", privateKey: "", clientRoots: "", clientCertificates: .ignored))
     settings.resolver = NodeResolver { _ in "" }
     settings.facts = MachineFacts(
       processors: 8, memoryBytes: 4 << 30, availableMemoryBytes: 4 << 30, storageBytes: 100 << 30,

@@ -6,7 +6,8 @@ import Linux
 import Primitives
 import SimulatedMachines
 
-/// A node's containers, as records. One named `task` ends by itself; the others run until they are stopped.
+/// A node's containers, as records. One named `task` ends by itself, and ``RestartRules`` has a trigger. The others
+/// run until they are stopped.
 final class SimulatedRuntime: @unchecked Sendable {
   private let machine: SimulatedMachine
   private let number: Int
@@ -104,6 +105,9 @@ extension SimulatedRuntime: NodeRuntime {
         id: id, name: container.name, attempt: container.attempt, backOffStep: container.backOffStep,
         imageReference: container.imageReference, imageID: container.imageReference, createdAt: now, state: .created,
         isStopping: false, resources: container.resources.specification))
+    let place: Int = sandboxes[index].containers.count - 1
+    sandboxes[index].containers[place].round = container.round
+    sandboxes[index].containers[place].podResources = container.resources.podSpecification
     return id
   }
 
@@ -113,6 +117,8 @@ extension SimulatedRuntime: NodeRuntime {
       container.state = .running(since: now)
       if container.name == "task" {
         world.after(world.duration(.seconds(1) ... .seconds(20))) { self.exit(id, code: 0) }
+      } else if container.name == RestartRules.trigger, container.attempt < RestartRules.exits {
+        world.after(world.duration(.milliseconds(10) ... .seconds(5))) { self.exit(id, code: RestartRules.code) }
       }
     }
     sandbox.map(onStart)
@@ -124,7 +130,7 @@ extension SimulatedRuntime: NodeRuntime {
   }
 
   func updateContainer(_ id: ContainerID, _ resources: ContainerConfiguration.Resources) {
-    change(id) { $0.resources = resources.specification }
+    change(id) { ($0.resources, $0.podResources) = (resources.specification, resources.podSpecification) }
   }
 
   func removeContainer(_ id: ContainerID) {

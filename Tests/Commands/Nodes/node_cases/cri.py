@@ -16,6 +16,22 @@ RUNTIMES = '[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.{}]\nruntim
 REGISTRY = "127.0.0.1:5000"
 
 
+def start_registry(node, *repositories):
+    """Each repository gets another image. The password is "secret"."""
+    hashed = subprocess.check_output([sys.executable, "-Wignore", "-c", "import crypt; print(crypt.crypt("
+                                      "'secret', crypt.mksalt(crypt.METHOD_BLOWFISH, rounds=16)))"], text=True)
+    node.write("/run/users", f"user:{hashed}")
+    node.write("/run/registry.yaml", json.dumps({
+        "version": "0.1", "storage": {"inmemory": {}}, "http": {"addr": REGISTRY},
+        "auth": {"htpasswd": {"realm": "tests", "path": "/run/users"}}}))
+    program = images.REPOSITORY / ".cache/peers/docker-registry"
+    node.registry = node.machine.start([program, "serve", "/run/registry.yaml"], "registry")
+    node.registry.wait_for_text("listening on")
+    push = images.REPOSITORY / "Tests/Commands/ConformanceTests/Orchestrator/Clients/push-image.py"
+    return [node.sh(f"python3 {push} {images.layout('front', number)} {REGISTRY} {name} 1 user secret").strip()
+            for number, name in enumerate(repositories)]
+
+
 class Containerd(NodeCase):
     def wait_until_not_ready(self, node, words):
         def is_told():
@@ -205,25 +221,11 @@ class Containerd(NodeCase):
                 self.create_pod(name, node, **spec)
                 self.wait_for_event(name, "the container runtime does not support")
 
-    def start_registry(self, node, *repositories):
-        """Each repository gets another image. The password is "secret"."""
-        hashed = subprocess.check_output([sys.executable, "-Wignore", "-c", "import crypt; print(crypt.crypt("
-                                          "'secret', crypt.mksalt(crypt.METHOD_BLOWFISH, rounds=16)))"], text=True)
-        node.write("/run/users", f"user:{hashed}")
-        node.write("/run/registry.yaml", json.dumps({
-            "version": "0.1", "storage": {"inmemory": {}}, "http": {"addr": REGISTRY},
-            "auth": {"htpasswd": {"realm": "tests", "path": "/run/users"}}}))
-        program = images.REPOSITORY / ".cache/peers/docker-registry"
-        node.machine.start([program, "serve", "/run/registry.yaml"], "registry").wait_for_text("listening on")
-        push = images.REPOSITORY / "Tests/Commands/ConformanceTests/Orchestrator/Clients/push-image.py"
-        return [node.sh(f"python3 {push} {images.layout('front', number)} {REGISTRY} {name} 1 user secret").strip()
-                for number, name in enumerate(repositories)]
-
     @only("containerd")
     def test_images_are_pulled_imported_and_collected(self):
         node = self.own_node("--extra-config=node.image-credential-provider-config=/etc/provider.json",
                              "--extra-config=node.image-credential-provider-bin-dir=/usr/bin")
-        digests = self.start_registry(node, "private", "provided", "mirrored")
+        digests = start_registry(node, "private", "provided", "mirrored")
         login, version = {"username": "user", "password": "secret"}, "credentialprovider.kubelet.k8s.io/v1"
         node.write("/etc/provider.json", json.dumps({
             "apiVersion": "kubelet.config.k8s.io/v1", "kind": "CredentialProviderConfig", "providers": [

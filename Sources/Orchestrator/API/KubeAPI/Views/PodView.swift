@@ -77,7 +77,12 @@ public struct PodView: ObjectView {
   private func whole(_ part: String, isHeld: Bool) -> ResourceAmounts {
     var total = total(of: part, isHeld: isHeld)
     for member in object["spec"]["resources"][part].members where Self.isPodLevel(member.key) {
-      if let amount = member.value.quantity { total[member.key] = amount }
+      guard let amount = member.value.quantity else { continue }
+      let status: Value = isHeld ? object["status"] : .null
+      let held: Quantity? = [status["resources"][part], part == "requests" ? status["allocatedResources"] : .null]
+        .compactMap { $0[member.key].quantity }.max()
+      let isRefused: Bool = condition("PodResizePending")?["reason"] == "Infeasible"
+      total[member.key] = held.map { isRefused ? $0 : max($0, amount) } ?? amount
     }
     return total
   }

@@ -83,7 +83,8 @@ extension CRIContainerConfig {
       .with {
         ($0.hostPath, $0.containerPath, $0.readOnly) = (mount.source, mount.target, mount.isReadOnly)
         $0.propagation = mount.propagation == .separate ? 0 : mount.propagation == .fromNode ? 1 : 2
-        ($0.uids, $0.gids) = (namespaces.users.uids, namespaces.users.gids)
+        // The kernel can't idmap an overlay.
+        if mount.image == nil { ($0.uids, $0.gids) = (namespaces.users.uids, namespaces.users.gids) }
       }
     }
     devices = container.devices.map { own in
@@ -154,7 +155,7 @@ extension CRIResources {
   init(_ resources: ContainerConfiguration.Resources, _ cgroups: Cgroups, limitsSwap: Bool) {
     self.init()
     cpuShares = resources.cpuShares ?? 0
-    if let quota = resources.cpuQuota { (cpuQuota, cpuPeriod) = (quota, 100_000) }
+    if let quota = resources.quotaPerPeriod { (cpuQuota, cpuPeriod) = (quota, resources.cpuPeriod) }
     memoryLimit = resources.memoryLimitBytes ?? 0
     oomScoreAdjustment = resources.oomScoreAdjustment ?? 0
     hugePages = resources.hugePageLimits.map { size, limit in .with { ($0.size, $0.limit) = (size, limit) } }

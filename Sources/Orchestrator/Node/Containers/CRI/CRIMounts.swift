@@ -1,9 +1,10 @@
 import CLinux
 import Glibc
+import Images
 import Linux
 
-/// Mounts in the node's namespace for what CRI can't ask for: memory volumes, `subPath`, mount options, and recursively
-/// read-only mounts, which containerd 1 lacks. All of it blocks.
+/// Mounts in the node's namespace for what CRI can't ask for: memory volumes, `subPath`, mount options, and image
+/// volumes and recursively read-only mounts, which containerd 1 lacks. All of it blocks.
 enum CRIMounts {
   // Of mount(2). statvfs(3) reports the lowest four bits alike.
   private static let remount: UInt = 32
@@ -31,12 +32,19 @@ enum CRIMounts {
   ///
   /// - Parameter directory: the container's own; it is made again.
   static func prepare(
-    _ container: ContainerConfiguration, in directory: String, hostsFile: String
+    _ container: ContainerConfiguration, in directory: String, hostsFile: String, socket: String
   ) throws -> [ContainerConfiguration.Mount] {
     try remove(directory)
     try Disk.makeDirectories(directory + "/parts", mode: 0o700)
     try Disk.write([], to: directory + "/termination-log", mode: 0o666, isDurable: false)
-    var mounts = try container.mounts.enumerated().map { try prepare($1, at: "\(directory)/parts/\($0)") }
+    var mounts = try container.mounts.enumerated().map { index, mount -> ContainerConfiguration.Mount in
+      let place: String = "\(directory)/parts/\(index)"
+      guard let image: Image = mount.image else { return try prepare(mount, at: place) }
+      try bind(mount.part, of: image, at: place, socket: socket)
+      var result: ContainerConfiguration.Mount = mount
+      result.source = place
+      return result
+    }
     let own: [ContainerConfiguration.Mount] = [
       .init(source: hostsFile, target: "/etc/hosts", isReadOnly: container.security.hasReadOnlyRoot),
       .init(source: directory + "/termination-log", target: container.terminationMessagePath, isReadOnly: false),
@@ -63,6 +71,22 @@ enum CRIMounts {
       result.isReadOnly = false
     }
     return result
+  }
+
+  /// containerd's view of the image goes at once, so that none is left to leak. The bind needs only the layers, which
+  /// stay with the image.
+  private static func bind(_ part: String, of image: Image, at place: String, socket: String) throws {
+    // The path names the view, and ctr would reuse one that a crash has left.
+    let view: String = "\(place)-\(image.id.hex.prefix(16))"
+    func ctr(_ verb: String, _ argument: String) throws {
+      try SystemProgram("ctr").run(CRIRuntime.ctrOptions(socket) + ["images", verb, argument, view])
+    }
+    try Disk.makeDirectories(view, mode: 0o700)
+    do { try ctr("mount", image.id.description) } catch {
+      throw RuntimeError(.system, "cannot mount the image volume \(image.repositoryDigest): \(error)")
+    }
+    defer { try? ctr("unmount", "--rm") }
+    try VolumePart(volume: view, path: part, place: place).mountFromImage()
   }
 
   private static func add(_ flags: UInt, to place: String) throws {

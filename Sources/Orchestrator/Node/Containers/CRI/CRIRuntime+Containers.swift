@@ -19,14 +19,14 @@ extension CRIRuntime {
     let signal = try CrunRuntime.signal(container.image.configuration.stopSignal)
     state.withLock { state in
       state.creating.insert(pod.uid)
-      state.sandboxes[owner]?.resources = container.podResources
-      state.imageUses[container.image.id] = .wallClock()
+      for image in container.images { state.imageUses[image.id] = .wallClock() }
     }
     defer { state.withLock { _ = $0.creating.remove(pod.uid) } }
     let request = try await Disk.onThread { [self] in
       try limitPod(owner, adding: container.resources)
       var container = container
-      container.mounts = try CRIMounts.prepare(container, in: files, hostsFile: directory + "/hosts")
+      container.mounts = try CRIMounts.prepare(
+        container, in: files, hostsFile: directory + "/hosts", socket: runtimeService.socket)
       if let slash = container.logPath.lastIndex(of: "/") {
         try Disk.makeDirectories(String(container.logPath[..<slash]))
       }
@@ -65,6 +65,8 @@ extension CRIRuntime {
 
   private func resources(_ resources: ContainerConfiguration.Resources, in pod: SandboxRecord) -> CRIResources {
     let swap = cgroups == .version2 ? pod.cgroupPath + "/memory.swap.max" : "/memory/memory.memsw.limit_in_bytes"
+    var resources: ContainerConfiguration.Resources = resources
+    resources.cpuPeriod = settings.cpuPeriod
     return CRIResources(resources, cgroups, limitsSwap: Disk.exists(Cgroups.root + swap))
   }
 
@@ -164,13 +166,14 @@ extension CRIRuntime {
     guard let pod = sandbox(of: id)?.record, var record = container(id)?.record else {
       throw RuntimeError(.notFound, "container \(id) is not running")
     }
-    try cgroups.checkUsage(record.name, fits: wanted, record.cgroupPath)
+    try cgroups.checkUsage(of: record, in: pod, fits: wanted)
+    try await Disk.onThread { [self] in try limitPod(pod.id, adding: wanted) }
     let request = CRIUpdateContainer.with { ($0.id, $0.resources) = (id.rawValue, resources(wanted, in: pod)) }
     let _: CRIEmpty = try await runtimeService.call("UpdateContainerResources", request, timeout: Limits.request)
-    record.resources = wanted.specification
+    try await Disk.onThread { [self] in try limitPod(pod.id, adding: wanted, replacing: id) }
+    (record.resources, record.podResources) = (wanted.specification, wanted.podSpecification)
     try await save(record, in: pod.id)
     state.withLock { $0[id]?.record = record }
-    try await Disk.onThread { [self] in try limitPod(pod.id) }
   }
 
   public func removeContainer(_ id: ContainerID) async throws {

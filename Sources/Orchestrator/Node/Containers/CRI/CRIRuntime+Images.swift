@@ -89,6 +89,10 @@ extension CRIRuntime {
     try await task.value
   }
 
+  static func ctrOptions(_ socket: String) -> [String] {
+    ["--address", socket, "--namespace", "k8s.io", "--timeout", "1h"]
+  }
+
   /// CRI has no call for this.
   private func runImport(_ image: Image, as name: String) async throws {
     defer { state.withLock { $0.imports[name] = nil } }
@@ -96,7 +100,7 @@ extension CRIRuntime {
       throw ImageError(.configuration, "copying \(name) to the container runtime needs containerd's 'ctr'")
     }
     let archive = "\(settings.root)/import-\(Digest(of: Array(name.utf8)).hex.prefix(16))"
-    let options = ["--address", runtimeService.socket, "--namespace", "k8s.io", "--timeout", "1h"]
+    let options = Self.ctrOptions(runtimeService.socket)
     do {
       try await Disk.onThread { [store = settings.images] in
         try store.withArchive(of: image, as: name, in: archive) { path in
@@ -149,7 +153,9 @@ extension CRIRuntime {
     let references =
       (try await query("ListContainers") as CRIContainerList).items.map(\.image)
       + pods().filter(\.isReady).flatMap(\.containers).map(\.imageID)
-    let used = Set(references.compactMap { $0.split(separator: "@").last.flatMap { Digest($0) } })
+    let mounts: [ImageMount] = sandboxes.filter(\.isReady).flatMap(\.containers.values).flatMap(\.record.imageMounts)
+    let used = Set(
+      (references + mounts.map(\.imageID)).compactMap { $0.split(separator: "@").last.flatMap { Digest($0) } })
     var unused: [(image: Image, lastUse: Timestamp)] = []
     state.withLock { state in
       let (earlier, pause) = (exchange(&state.imageUses, with: [:]), state.daemon?.sandboxImage)

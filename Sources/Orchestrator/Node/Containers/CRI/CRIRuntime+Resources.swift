@@ -27,12 +27,15 @@ extension CRIRuntime {
   }
 
   /// Sets the node's limits, and gives a pod its own and the weight of its containers. Blocks.
-  func limitPod(_ id: SandboxID, adding new: ContainerConfiguration.Resources? = nil) throws {
+  func limitPod(_ id: SandboxID, adding new: ContainerConfiguration.Resources? = nil, replacing old: ContainerID? = nil)
+    throws
+  {
     guard let pod = sandbox(id), cgroups != .none || settings.limits != NodeLimits() else { return }
-    var resources = pod.resources
-    let shares = pod.containers.values.filter { $0.phase != .exited }
-      .map { ContainerConfiguration.Resources.cpuShares($0.record.resources ?? .null) }
-    resources.cpuShares = resources.cpuShares ?? max(2, min(shares.reduce(new?.cpuShares ?? 0, +), 262_144))
+    var held: [ContainerConfiguration.Resources] = new.map { [$0] } ?? []
+    for (id, container) in pod.containers where id != old && container.phase != .exited {
+      held.append(.init(heldBy: container.record))
+    }
+    let resources: ContainerConfiguration.Resources = .init(ofPodWith: held, cpuPeriod: settings.cpuPeriod)
     if let slice = SystemdSlice(path: pod.record.cgroupPath) {
       try limitParentSlice()
       try slice.limit(to: resources, pids: settings.limits.pidsPerPod, cgroups)

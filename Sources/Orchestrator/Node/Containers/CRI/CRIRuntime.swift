@@ -71,8 +71,6 @@ public final class CRIRuntime: NodeRuntime, CgroupOwner {
     var isLost: Bool = false
     /// Nil if the daemon doesn't tell.
     var process: ProcessIdentity?
-    /// The pod-level resources, as the last container that was made has told.
-    var resources: ContainerConfiguration.Resources = .init()
     var containers: [ContainerID: Container] = [:]
     var stop: Task<Void, any Error>?
   }

@@ -25,12 +25,13 @@ struct SystemdSlice: Sendable {
     guard let resources else { return [tasks] }
     // On version 1 systemd makes 1024 shares of the weight 100.
     let weight = resources.cpuShares.map { cgroups == .version2 ? 1 + ($0 - 2) * 9_999 / 262_142 : $0 * 100 / 1_024 }
+    let period: [String] = resources.cpuPeriod == 100_000 ? [] : ["CPUQuotaPeriodSec=\(resources.cpuPeriod)us"]
     return [
       "CPUWeight=" + (weight.map { "\(max(1, min($0, 10_000)))" } ?? ""),
       "CPUQuota=" + (resources.cpuQuota.map { "\($0 / 1_000).\($0 % 1_000 / 100)%" } ?? ""),
       "MemoryMax=" + (resources.memoryLimitBytes?.description ?? "infinity"),
       tasks,
-    ]
+    ] + period
   }
 
   /// Blocks. Without `resources`, those limits stay as they are.

@@ -36,11 +36,16 @@ extension Cgroups {
         // Shares are 2 through 262,144, weights 1 through 10,000; so does crun.
         settings.append(("\(path)/cpu.weight", "\(1 + (shares - 2) * 9_999 / 262_142)"))
       }
-      if let quota = resources.cpuQuota { settings.append(("\(path)/cpu.max", "\(quota) 100000")) }
+      if let quota = resources.quotaPerPeriod {
+        settings.append(("\(path)/cpu.max", "\(quota) \(resources.cpuPeriod)"))
+      }
       if let bytes = resources.memoryLimitBytes { settings.append(("\(path)/memory.max", "\(bytes)")) }
     case .version1, .hybrid:
       if let shares = resources.cpuShares { settings.append(("/cpu\(path)/cpu.shares", "\(shares)")) }
-      if let quota = resources.cpuQuota { settings.append(("/cpu\(path)/cpu.cfs_quota_us", "\(quota)")) }
+      if let quota = resources.quotaPerPeriod {
+        settings.append(("/cpu\(path)/cpu.cfs_period_us", "\(resources.cpuPeriod)"))
+        settings.append(("/cpu\(path)/cpu.cfs_quota_us", "\(quota)"))
+      }
       if let bytes = resources.memoryLimitBytes {
         settings.append(("/memory\(path)/memory.limit_in_bytes", "\(bytes)"))
       }
@@ -48,21 +53,30 @@ extension Cgroups {
     return settings
   }
 
-  /// - Throws: ``RuntimeError`` where a container uses more memory than it may have, because the kernel would kill it.
-  func checkUsage(_ name: String, fits resources: ContainerConfiguration.Resources, _ path: String) throws {
+  /// - Throws: ``RuntimeError`` where a container or its pod uses more memory than it may have, because the kernel
+  ///   would kill it.
+  func checkUsage(of container: ContainerRecord, in pod: SandboxRecord, fits new: ContainerConfiguration.Resources)
+    throws
+  {
+    if container.podResources?["limits"]["memory"] != new.podSpecification["limits"]["memory"] {
+      try checkUsage("pod", fits: .init(limitsOf: new.podSpecification), pod.cgroupPath)
+    }
+    try checkUsage("container \"\(container.name)\"", fits: new, container.cgroupPath)
+  }
+
+  private func checkUsage(_ subject: String, fits resources: ContainerConfiguration.Resources, _ path: String) throws {
     if let limit = resources.memoryLimitBytes, let used = usage(path, now: .wallClock())?.memoryBytes,
       used >= UInt64(clamping: limit)
     {
       throw RuntimeError(
         .invalidConfiguration,
-        "cannot decrease memory limits: attempting to set container \"\(name)\" memory limit (\(limit)) "
+        "cannot decrease memory limits: attempting to set \(subject) memory limit (\(limit)) "
           + "below current usage (\(used))")
     }
   }
 
-  /// Gives a running container other limits.
-  func limit(_ name: String, to resources: ContainerConfiguration.Resources, _ path: String) throws {
-    try checkUsage(name, fits: resources, path)
+  /// Gives a running container or pod other limits.
+  func limit(_ path: String, to resources: ContainerConfiguration.Resources) throws {
     // It may never be below the limit of memory alone.
     func limitSwap(_ bytes: Int64?) {
       guard let bytes, resources.memoryLimitBytes != nil, let file = swapLimitFile(path) else { return }

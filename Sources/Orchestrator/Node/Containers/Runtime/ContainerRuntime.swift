@@ -218,6 +218,8 @@ public struct ContainerConfiguration: Sendable, Equatable {
     public var propagation: MountPropagation
     /// Further flags of the mount, such as `noexec`.
     public var options: [String] = []
+    /// The image whose files take the place of `source`. It must have `part`.
+    public var image: Image?
     public init(
       source: String, part: String = "", target: String, isReadOnly: Bool, isReadOnlyBelow: Bool = false,
       propagation: MountPropagation = .separate
@@ -249,6 +251,8 @@ public struct ContainerConfiguration: Sendable, Equatable {
     public var cpuShares: Int64?
     /// Microseconds of CPU per 100 ms.
     public var cpuQuota: Int64?
+    /// The period in which the kernel enforces the quota, in microseconds.
+    var cpuPeriod: Int64 = 100_000
     public var memoryLimitBytes: Int64?
     /// Bytes by page size as cgroups spell it: `2MB`, `1GB`.
     public var hugePageLimits: [String: Int64] = [:]
@@ -256,6 +260,8 @@ public struct ContainerConfiguration: Sendable, Equatable {
     public var oomScoreAdjustment: Int64?
     /// The `resources` of the manifest that all this follows from.
     public var specification: Value = [:]
+    /// The pod's `spec.resources`, which hold for all its containers together.
+    public var podSpecification: Value = [:]
     public init() {}
 
     /// The weight that follows from a container's `resources`.
@@ -297,9 +303,9 @@ public struct ContainerConfiguration: Sendable, Equatable {
   public var attempt = 0
   /// Which step of the back-off led to this attempt; the lifecycle's, kept with the container.
   public var backOffStep = 0
+  /// How often all containers of the pod were restarted before; likewise.
+  public var round: Int = 0
   public var image: Image
-  /// What holds for all containers of the pod together (`spec.resources`).
-  public var podResources = Resources()
   /// The reference as the pod gave it.
   public var imageReference: String
   /// Replaces the image's entrypoint; with it the image's command doesn't count either.
@@ -337,7 +343,7 @@ public struct ContainerConfiguration: Sendable, Equatable {
   }
 
   public static func == (a: Self, b: Self) -> Bool {
-    a.name == b.name && a.attempt == b.attempt && a.backOffStep == b.backOffStep
+    a.name == b.name && a.attempt == b.attempt && a.backOffStep == b.backOffStep && a.round == b.round
       && a.image == b.image && a.imageReference == b.imageReference && a.command == b.command
       && a.arguments == b.arguments && a.workingDirectory == b.workingDirectory
       && a.environment.elementsEqual(b.environment, by: ==) && a.mounts == b.mounts
@@ -419,6 +425,7 @@ public struct ContainerStatus: Sendable, Equatable {
   public var name: String
   public var attempt: Int
   public var backOffStep: Int
+  public var round: Int = 0
   public var imageReference: String
   /// Repository and digest, for the pod's status.
   public var imageID: String
@@ -430,6 +437,8 @@ public struct ContainerStatus: Sendable, Equatable {
   public var isInterrupted: Bool = false
   /// The `resources` of the manifest that it has; nil if that was never noted.
   public var resources: Value?
+  /// The same for the pod's `spec.resources`.
+  public var podResources: Value?
   /// Who its first process runs as, in the form of a container status; nil if that was never noted.
   public var user: Value?
   public var runtimeName: String = "crun"

@@ -24,13 +24,13 @@ extension CrunRuntime {
       stopSignal: try Self.signal(configuration.image.configuration.stopSignal))
     let written = try await blocking { [self] in
       try enforceNodeLimits(onPod: record.cgroupPath)
+      if !configuration.resources.podSpecification.isEmpty { try limitPod(sandbox, adding: configuration.resources) }
       let written = try prepare(configuration, container, record, shim)
-      settings.images.noteUse(of: configuration.image)
+      for image in configuration.images { settings.images.noteUse(of: image) }
       return written
     }
     state.withLock { state in
       state.owners[id] = sandbox
-      state.sandboxes[sandbox]?.resources = configuration.podResources
       state.sandboxes[sandbox]?.containers[id] = (written, .created)
     }
     return id
@@ -44,9 +44,16 @@ extension CrunRuntime {
     let directory = SandboxFiles.container(directory(sandbox.id), container.id)
     let images = settings.images
     let layers = configuration.image.layers.map { images.layerPath($0) }
-    for layer in layers where !Disk.exists(layer) {
-      throw RuntimeError(
-        .system, "layer \(layer) of image \(configuration.imageReference) is missing")
+    for image in configuration.images {
+      for layer in image.layers.map(images.layerPath) where !Disk.exists(layer) {
+        throw RuntimeError(.system, "layer \(layer) of image \(image.names.first ?? "\(image.id)") is missing")
+      }
+    }
+    var configuration: ContainerConfiguration = configuration
+    configuration.resources.cpuPeriod = settings.cpuPeriod
+    for mount in container.imageMounts {
+      configuration.mounts[mount.index].source = mount.part(in: directory).place
+      configuration.mounts[mount.index].part = ""
     }
     let lookup = UserLookup(layers: layers)
     let identity = try lookup.resolve(
@@ -157,25 +164,26 @@ extension CrunRuntime {
     }
     if state.withLock({ $0.isShuttingDown }) { await beginShutdown() }
     try await client.perform(.start(id))
-    await shareProcessors(of: id)
+    guard let sandbox: SandboxID = state.withLock({ $0.owners[id] }) else { return }
+    // Again: until the container ran, the end of another sandbox could remove the empty cgroups.
+    try? await blocking { [self] in try limitPod(sandbox) }
   }
 
   /// Gives a pod as much weight among the others as its containers have together; by itself each pod had the same.
-  /// What the pod asks for as a whole counts instead, and its limits are set along.
-  func shareProcessors(of id: ContainerID) async {
-    let pod = state.withLock { state in state.owners[id].flatMap { state.sandboxes[$0] } }
-    guard let pod else { return }
-    var resources = pod.resources
-    let sum: Int64 = pod.containers.values.reduce(0) { sum, container in
-      if case .exited = container.state.state { return sum }
-      return min(sum + ContainerConfiguration.Resources.cpuShares(container.record.resources ?? .null), 262_144)
+  /// What the pod asks for as a whole counts instead, and its limits are set along. Blocks.
+  func limitPod(
+    _ id: SandboxID, adding new: ContainerConfiguration.Resources? = nil, replacing old: ContainerID? = nil
+  ) throws {
+    guard let pod = state.withLock({ $0.sandboxes[id] }), pod.isReady else { return }
+    var held: [ContainerConfiguration.Resources] = new.map { [$0] } ?? []
+    for (id, container) in pod.containers where id != old {
+      if case .exited = container.state.state { continue }
+      held.append(.init(heldBy: container.record))
     }
-    resources.cpuShares = resources.cpuShares ?? sum
-    try? await blocking { [self, resources] in
-      // Again: until the container ran, the end of another sandbox could remove the empty cgroups.
-      try? enforceNodeLimits(onPod: pod.record.cgroupPath)
-      try cgroups.limit(pod.record.name, to: resources, pod.record.cgroupPath)
-    }
+    let resources: ContainerConfiguration.Resources = .init(ofPodWith: held, cpuPeriod: settings.cpuPeriod)
+    try? enforceNodeLimits(onPod: pod.record.cgroupPath)
+    try write(cgroups.settings(resources, pod.record.cgroupPath).filter { !Disk.exists(Cgroups.root + $0.file) })
+    try cgroups.limit(pod.record.cgroupPath, to: resources)
   }
 
   public func stopContainer(_ id: ContainerID, timeout: Duration) async throws {
@@ -194,22 +202,26 @@ extension CrunRuntime {
   ) async throws {
     let known = state.withLock { state in
       state.owners[id].flatMap { sandbox in
-        state.sandboxes[sandbox]?.containers[id].map { (sandbox, $0.record, $0.state) }
+        state.sandboxes[sandbox].flatMap { pod in pod.containers[id].map { (pod.record, $0.record, $0.state) } }
       }
     }
-    guard let (sandbox, old, current) = known, case .running = current.state else {
+    guard let (pod, old, current) = known, case .running = current.state else {
       throw RuntimeError(.notFound, "container \(id) is not running")
     }
     var changed = old
-    changed.resources = resources.specification
+    (changed.resources, changed.podResources) = (resources.specification, resources.podSpecification)
     let record = changed
-    let path = SandboxFiles.container(directory(sandbox), id) + "/container.json"
-    try await blocking { [cgroups] in
-      try cgroups.limit(record.name, to: resources, record.cgroupPath)
+    let path = SandboxFiles.container(directory(pod.id), id) + "/container.json"
+    try await blocking { [self] in
+      var resources: ContainerConfiguration.Resources = resources
+      resources.cpuPeriod = settings.cpuPeriod
+      try cgroups.checkUsage(of: old, in: pod, fits: resources)
+      try limitPod(pod.id, adding: resources)
+      try cgroups.limit(record.cgroupPath, to: resources)
+      try limitPod(pod.id, adding: resources, replacing: id)
       try Disk.write(record.json, to: path)
     }
-    state.withLock { $0.sandboxes[sandbox]?.containers[id]?.record = record }
-    await shareProcessors(of: id)
+    state.withLock { $0.sandboxes[pod.id]?.containers[id]?.record = record }
   }
 
   public func removeContainer(_ id: ContainerID) async throws {

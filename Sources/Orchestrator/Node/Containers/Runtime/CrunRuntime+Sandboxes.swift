@@ -81,7 +81,7 @@ extension CrunRuntime {
           if let process = ProcessIdentity(file: file), process.isAlive { OOMScore.sandbox.apply(to: process.pid) }
         }
         // An earlier release gave all pods the same.
-        if let container = sandbox.containers.keys.first { await shareProcessors(of: container) }
+        if !sandbox.containers.isEmpty { try? await blocking { [self, id = sandbox.record.id] in try limitPod(id) } }
       } catch {
         logger.warning(
           "pod {namespace}/{pod}: sandbox {sandbox} is lost: {error}",

@@ -45,6 +45,8 @@ public final class CrunRuntime: ContainerRuntime {
     /// The cgroup below which all pods' cgroups lie.
     public var cgroupParent = "/martlet"
     public var limits: NodeLimits = NodeLimits()
+    /// The period in which the kernel enforces CPU limits, in microseconds.
+    public var cpuPeriod: Int64 = 100_000
 
     public init(root: String, images: ImageStore, shimCommand: [String]) {
       self.root = root
@@ -99,8 +101,6 @@ public final class CrunRuntime: ContainerRuntime {
     var isEnding = false
     /// When its shim was replaced lately.
     var replacements: [ContinuousClock.Instant] = []
-    /// What holds for its containers together, as the last one that was made has told.
-    var resources = ContainerConfiguration.Resources()
     var containers: [ContainerID: (record: ContainerRecord, state: ContainerState)] = [:]
     /// The containers that had not ended when a shutdown of the node began.
     var interrupted: Set<ContainerID> = []

@@ -234,9 +234,9 @@ struct RuntimeBundle {
       value["hugepageLimits"].append(["pageSize": Value(size), "limit": Value(bytes)])
     }
     if let shares = limits.cpuShares { value["cpu"]["shares"] = Value(shares) }
-    if let quota = limits.cpuQuota {
+    if let quota = limits.quotaPerPeriod {
       value["cpu"]["quota"] = Value(quota)
-      value["cpu"]["period"] = 100_000
+      value["cpu"]["period"] = Value(limits.cpuPeriod)
     }
     return value
   }

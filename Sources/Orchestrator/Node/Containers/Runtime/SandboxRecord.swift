@@ -205,6 +205,7 @@ struct ContainerRecord: Sendable {
   var name: String
   var attempt: Int
   var backOffStep: Int
+  var round: Int
   var imageReference: String
   var imageID: String
   var createdAt: Timestamp
@@ -224,8 +225,11 @@ struct ContainerRecord: Sendable {
   var parts: [VolumePart] = []
   /// The paths of its image's volumes, which the shim fills.
   var imageVolumes: [String] = []
+  var imageMounts: [ImageMount]
   /// The `resources` of the manifest that it has; nil in records of older versions.
   var resources: Value?
+  /// The same for the pod's `spec.resources`.
+  var podResources: Value?
   /// `process.user` of its OCI configuration; nil in records of older versions.
   var user: Value?
 
@@ -239,6 +243,9 @@ struct ContainerRecord: Sendable {
       "speaksByLog": Value(speaksByLog), "parts": .array(parts.map(\.json)),
     ]
     if let resources { value["resources"] = resources }
+    if let podResources { value["podResources"] = podResources }
+    if round > 0 { value["round"] = Value(round) }
+    if !imageMounts.isEmpty { value["imageMounts"] = .array(imageMounts.map(\.json)) }
     if let user { value["user"] = user }
     if !imageVolumes.isEmpty { value["imageVolumes"] = Value(imageVolumes) }
     return value
@@ -269,6 +276,9 @@ struct ContainerRecord: Sendable {
     parts = value["parts"].elements.compactMap { VolumePart($0) }
     imageVolumes = value["imageVolumes"].strings
     resources = value.find("resources")
+    podResources = value.find("podResources")
+    round = value["round"].int ?? 0
+    imageMounts = value["imageMounts"].elements.map { ImageMount($0) }
     user = value.find("user")
   }
 
@@ -292,6 +302,9 @@ struct ContainerRecord: Sendable {
     hasTerminal = configuration.hasTerminal
     speaksByLog = configuration.speaksByLog
     resources = configuration.resources.specification
+    podResources = configuration.resources.podSpecification
+    round = configuration.round
+    imageMounts = configuration.mounts.enumerated().compactMap { ImageMount($1, index: $0) }
   }
 
   func status(_ state: ContainerState) -> ContainerStatus {
@@ -300,6 +313,7 @@ struct ContainerRecord: Sendable {
       imageReference: imageReference, imageID: imageID, createdAt: createdAt, state: state.state,
       isStopping: state.isStopping, resources: resources)
     status.isInterrupted = state.isInterrupted
+    (status.round, status.podResources) = (round, podResources)
     if let user {
       var linux: Value = ["uid": user["uid"], "gid": user["gid"]]
       linux["supplementalGroups"] = user["additionalGids"]

@@ -39,8 +39,16 @@ struct VolumePart: Sendable, Equatable {
   }
 
   /// Mounts the part at its place.
-  func mount() throws(SystemError) {
-    let part = try self.open()
+  func mount() throws(SystemError) { try mount(open()) }
+
+  /// The same where the volume is an image, in which nothing is made. An empty path stands for all of it.
+  func mountFromImage() throws {
+    let root: Descriptor = try Descriptor(opening: volume, CLINUX_OPEN_PATH | O_DIRECTORY)
+    let number: Int32 = clinux_open_in_root(root.number, "./" + path, CLINUX_OPEN_PATH, 0)
+    try mount(Descriptor(owning: SystemError.check(number, "open the image volume's subPath", path)))
+  }
+
+  private func mount(_ part: borrowing Descriptor) throws(SystemError) {
     var info = stat()
     guard fstat(part.number, &info) == 0 else { throw SystemError("stat", path) }
     if let slash = place.lastIndex(of: "/") { try Disk.makeDirectories(String(place[..<slash]), mode: 0o700) }

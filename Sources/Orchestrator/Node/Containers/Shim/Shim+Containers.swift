@@ -77,11 +77,18 @@ extension Shim {
     _ id: ContainerID, _ record: ContainerRecord, _ directory: String
   ) throws -> RunningContainer {
     let users = PodUsers(self.record, in: self.directory)
-    try mountRoot(record, directory, users)
+    try mountRoot(record.layers, directory, users)
     try ImageVolumes.fill(record.imageVolumes, in: directory, firstHostID: users?.firstHostID ?? 0)
     // Once crun has made the container they are mounted there.
     defer { for part in record.parts { part.unmount() } }
     for part in record.parts { try part.mount() }
+    defer { for mount in record.imageMounts { mount.part(in: directory).unmount() } }
+    for mount in record.imageMounts {
+      let part: VolumePart = mount.part(in: directory)
+      try mountRoot(mount.layers, mount.directory(in: directory), users)
+      defer { _ = clinux_unmount_lazily(part.volume) }
+      try part.mountFromImage()
+    }
     let log = try ContainerLog(record.logPath)
     var pipes: [Int32] = [-1, -1]
     var input: Int32 = -1
@@ -160,14 +167,14 @@ extension Shim {
     return RuntimeError(.startFailed, "crun \(step): \(message)")
   }
 
-  /// Mounts the container's root: the image's layers, and a directory for what it writes.
-  private mutating func mountRoot(_ record: ContainerRecord, _ directory: String, _ users: PodUsers?) throws {
+  /// Mounts an image at `rootfs` in a directory: its layers, lowest first, and a directory for what is written.
+  private mutating func mountRoot(_ stack: [String], _ directory: String, _ users: PodUsers?) throws {
     let root = directory + "/rootfs"
     for name in ["rootfs", "upper", "work"] {
       try Disk.makeDirectories("\(directory)/\(name)", mode: 0o755)
     }
     try users?.own(directory + "/upper")
-    if record.layers.isEmpty {
+    if stack.isEmpty {
       // An image without layers is an empty root.
       try SystemError.check(
         clinux_mount(directory + "/upper", root, nil, CLINUX_MOUNT_BIND, nil), "mount", root)
@@ -178,7 +185,7 @@ extension Shim {
     try Disk.makeDirectories(links, mode: 0o700)
     // Uppermost first. An image may have a layer twice, which overlayfs refuses: the upper one hides the other anyway.
     var layers: [String] = []
-    for layer in record.layers.reversed() where !layers.contains(layer) { layers.append(layer) }
+    for layer in stack.reversed() where !layers.contains(layer) { layers.append(layer) }
     for (number, layer) in layers.enumerated() {
       let path = "\(self.record.layersDirectory)/\(layer)"
       hold(layer)

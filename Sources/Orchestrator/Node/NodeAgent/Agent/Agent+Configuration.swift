@@ -5,7 +5,7 @@ import KubeAPI
 extension Agent.Settings {
   /// `/configz`: how the agent is set up, in the words of kubelet's configuration as far as both have the same settings.
   /// Source: Kubernetes, "Kubelet Configuration (v1beta1)".
-  var document: Value {
+  func document(_ runtime: RuntimeSettings) -> Value {
     var configuration: Value = [
       "enableServer": true, "address": Value(address), "port": Value(port), "maxPods": Value(registration.maxPods),
       "clusterDomain": Value(clusterDomain),
@@ -32,6 +32,10 @@ extension Agent.Settings {
       for (kind, amount) in amounts { configuration[key][kind.rawValue] = Value("\(kind.quantity(amount))") }
     }
     configuration["podPidsLimit"] = Value(reservation.pidsPerPod ?? -1)
+    configuration["cpuCFSQuotaPeriod"] = Value(PodLifecycle.text(.microseconds(runtime.cpuPeriod)))
+    configuration["crashLoopBackOff"] = ["maxContainerRestartPeriod": Value(PodLifecycle.text(longestRestartDelay))]
+    configuration["imagePullCredentialsVerificationPolicy"] =
+      verifiesPullCredentials ? "NeverVerifyPreloadedImages" : "NeverVerify"
     if let clusterDNS { configuration["clusterDNS"] = [Value(clusterDNS)] }
     if let manifestPath {
       configuration["staticPodPath"] = Value(manifestPath)

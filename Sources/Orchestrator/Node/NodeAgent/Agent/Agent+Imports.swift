@@ -24,7 +24,7 @@ extension PodWorker {
   fileprivate func retryImported() async {
     for (name, failure) in lifecycle.failures
     where failure.reason == PodLifecycle.pullError || failure.reason == "ErrImageNeverPull" {
-      guard let reference = pod.specification(of: name)["image"].string,
+      guard let reference = failure.image,
         let image = try? await environment.runtime.imageStatus(reference), !image.isPulled,
         let failedAt = lifecycle.failures[name]?.failedAt
       else { continue }

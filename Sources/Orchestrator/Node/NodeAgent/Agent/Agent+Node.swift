@@ -32,7 +32,7 @@ extension Agent {
       let images = (try? await runtime.listImages()) ?? []
       var node = NodeObject(
         name: settings.nodeName, port: port, runtimeVersion: runtime.version,
-        version: settings.version, images: images,
+        version: client.servedVersion.current, images: images,
         podCIDRs: settings.assignedPodCIDR == nil ? runtime.network?.settings.blocks ?? settings.podCIDRs : [],
         pressures: pressure.conditions, registration: settings.registration,
         externalAddresses: settings.externalAddresses, networkOutage: await pathMonitor?.outage)
@@ -54,6 +54,8 @@ extension Agent {
         try await announceServingKey(on: known)
         try await syncNetwork(with: known)
         node.notReadyMessage = notReadyMessage
+        // The client learns it with its first request.
+        node.version = client.servedVersion.current
         let isReady = node.notReadyMessage == nil
         if lastReport == nil {
           events.record(known, .normal, reason: "Starting", message: "Starting kubelet.")

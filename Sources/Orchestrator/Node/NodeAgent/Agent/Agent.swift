@@ -50,8 +50,10 @@ public final class Agent: Sendable {
     public var tls: TLSSettings
     /// What the port is to be encrypted by now; asked every few seconds. Nil where that can't be told.
     public var currentTLS: @Sendable () -> TLSSettings? = { nil }
-    /// The Kubernetes version whose behaviour the agent has, for the Node's status.
-    public var version: String
+    /// Whether a pod needs credentials for a stored image that came by another pod's pull secret.
+    public var verifiesPullCredentials: Bool = false
+    /// Where the back-off of a crashing container ends.
+    public var longestRestartDelay: Duration = .seconds(PodLifecycle.Limits.lastBackOffSeconds)
     /// Whether the end of the agent is the end of its pods.
     public var stopsPodsOnExit = false
     /// The longest that containers then get to stop.
@@ -83,17 +85,13 @@ public final class Agent: Sendable {
     /// Nil to read them from the machine.
     package var facts: MachineFacts?
 
-    public init(
-      nodeName: String, directory: String, address: String, port: Int, tls: TLSSettings,
-      version: String
-    ) {
+    public init(nodeName: String, directory: String, address: String, port: Int, tls: TLSSettings) {
       self.nodeName = nodeName
       self.directory = directory
       rootDirectory = KubeletDirectory(in: directory)
       self.address = address
       self.port = port
       self.tls = tls
-      self.version = version
     }
   }
 
@@ -194,7 +192,9 @@ public final class Agent: Sendable {
         },
         pods: { pods.list() }, pressure: pressure),
       devices: devices,
-      reservation: settings.registration.reservation, logger: logger)
+      reservation: settings.registration.reservation, logger: logger,
+      pullRecords: settings.verifiesPullCredentials ? PullRecords(of: runtime.settings.images) : nil,
+      longestRestartDelay: settings.longestRestartDelay, version: { client.servedVersion.current })
   }
 
   private func publishLogs() {
@@ -251,7 +251,8 @@ public final class Agent: Sendable {
       }, workers: { [weak self] in self?.podWorkers ?? [] })
     CertificateMetrics.follow(client: client) { [weak self] in self?.servedCertificate.withLock { $0 } }
     let server = AgentServer(
-      runtime: runtime, metrics: metrics, logger: logger, pods: pods, configuration: settings.document,
+      runtime: runtime, metrics: metrics, logger: logger, pods: pods,
+      configuration: settings.document(runtime.settings),
       access: PortAccess(nodeName: settings.nodeName, client: client, logger: logger))
     let listener = HTTPListener(
       address: settings.address, port: settings.port, tls: settings.tls, logger: logger

@@ -69,7 +69,7 @@ struct NodeObject: Sendable {
   let port: Int
   let runtimeVersion: String
   /// The Kubernetes version whose behaviour the agent has.
-  let version: String
+  var version: KubernetesVersion
   let images: [Image]
   /// The addresses for the node's pods that a flag has chosen; none where the controllers give them.
   var podCIDRs: [CIDR] = []
@@ -86,6 +86,14 @@ struct NodeObject: Sendable {
     /// Most images that the status lists.
     static let images = 50
   }
+
+  /// What the scheduler and the API server look for before they rely on a node, by Kubernetes' names.
+  private static let declaredFeatures: [String: Feature] = [
+    "ExtendWebSocketsToKubelet": .extendWebSocketsToKubelet,
+    "InPlacePodLevelResourcesVerticalScaling": .inPlacePodLevelResourcesVerticalScaling,
+    "InPlacePodVerticalScalingInitContainers": .inPlacePodVerticalScalingInitContainers,
+    "RestartAllContainersOnContainerExits": .restartAllContainersOnContainerExits,
+  ]
 
   /// Labels that every node has, and the operator's.
   func labels(_ facts: MachineFacts) -> Value {
@@ -125,7 +133,7 @@ struct NodeObject: Sendable {
       allocatable[resource.key] = resource.value
     }
     let external: [Value] = externalAddresses.map { ["type": "ExternalIP", "address": Value($0.description)] }
-    return [
+    var status: Value = [
       "capacity": capacity, "allocatable": allocatable,
       "conditions": conditions(previous: previous, now: now),
       "addresses": .array(
@@ -137,7 +145,8 @@ struct NodeObject: Sendable {
         "machineID": Value(facts.machineID), "systemUUID": Value(facts.machineID),
         "bootID": Value(facts.bootID), "kernelVersion": Value(facts.kernelVersion),
         "osImage": Value(facts.osImage), "containerRuntimeVersion": Value(runtimeVersion),
-        "kubeletVersion": Value(version), "kubeProxyVersion": Value(version),
+        // By the second the cluster knows whether this build can follow it to a newer version.
+        "kubeletVersion": Value(version.gitVersion), "kubeProxyVersion": Value(KubernetesVersion.newest.gitVersion),
         "operatingSystem": "linux", "architecture": Value(facts.architecture),
       ],
       "images": .array(
@@ -147,6 +156,10 @@ struct NodeObject: Sendable {
           ]
         }),
     ]
+    if version.has(.nodeDeclaredFeatures) {
+      status["declaredFeatures"] = Value(Self.declaredFeatures.filter { version.has($0.value) }.keys.sorted())
+    }
+    return status
   }
 
   private func resources(_ facts: MachineFacts, share: (ResourceReservation.Resource, Int64) -> Int64) -> Value {

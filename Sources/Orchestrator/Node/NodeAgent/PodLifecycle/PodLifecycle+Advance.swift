@@ -9,6 +9,7 @@ extension PodLifecycle {
     if let limit = pod.activeDeadlineSeconds {
       plan.wake(at: plan.startTime.adding(.seconds(limit)))
     }
+    if plan.round > 0, !endEarlierRounds(&plan) { return }
     // Before the init containers: they would run again, and for nothing, in a new sandbox.
     if pod.containers.allSatisfy({ isFinished($0, plan) }) {
       plan.hasInitialized = true
@@ -19,28 +20,28 @@ extension PodLifecycle {
     var startable: [(container: PodManifest.Container, attempt: Int, step: Int)] = []
     var initIsDone = true
     let hasStartedMain = pod.containers.contains {
-      plan.latest($0).map(plan.isInCurrentSandbox) ?? false
+      plan.latest($0).map(plan.isCurrent) ?? false
     }
     // How far the initialization has come in this sandbox. What has let another one begin holds nothing up any more,
     // whatever becomes of it.
     let reached =
       hasStartedMain
       ? pod.initContainers.count
-      : pod.initContainers.lastIndex { plan.latest($0).map(plan.isInCurrentSandbox) ?? false } ?? 0
+      : pod.initContainers.lastIndex { plan.latest($0).map(plan.isCurrent) ?? false } ?? 0
     for (index, container) in pod.initContainers.enumerated() {
       guard initIsDone else {
-        if plan.latest(container).map(plan.isInCurrentSandbox) != true {
+        if plan.latest(container).map(plan.isCurrent) != true {
           plan.waiting[container.name] = (plan.waitingReason, "")
         }
         continue
       }
       let latest = plan.latest(container).flatMap { own in
-        plan.isInCurrentSandbox(own) || plan.sandbox == nil ? own : nil
+        plan.isCurrent(own) || plan.sandbox == nil && !plan.isSuperseded(own) ? own : nil
       }
       switch latest?.state {
       case .running:
-        if let latest, container.isSidecar {
-          stopIfDue(container, latest, &plan)
+        if let latest {
+          if container.isSidecar { stopIfDue(container, latest, &plan) }
           resize(container, latest, &plan)
         }
         // A sidecar lets the next one begin once its startup probe has succeeded.
@@ -49,7 +50,7 @@ extension PodLifecycle {
         }
       case .exited(let exit) where !container.isSidecar && exit.code == 0 && plan.sandbox != nil:
         break
-      case .exited(let exit) where !container.isSidecar && pod.restartPolicy == .never:
+      case .exited(let exit) where container.restartPolicy == .never && container.action(after: exit.code) == nil:
         if exit.code != 0 {
           plan.isFinal = true
           return wind(down: &plan)
@@ -73,7 +74,7 @@ extension PodLifecycle {
         }
       }
     } else {
-      for container in pod.containers where plan.latest(container) == nil {
+      for container in pod.containers where plan.latest(container).map(plan.isSuperseded) ?? true {
         plan.waiting[container.name] = (plan.waitingReason, "")
       }
     }
@@ -112,7 +113,8 @@ extension PodLifecycle {
     var startable: [(container: PodManifest.Container, attempt: Int, step: Int)] = []
     for container in plan.pod.ephemeralContainers {
       switch plan.latest(container)?.state {
-      case .running, .exited: continue
+      case .running: if let latest = plan.latest(container) { resize(container, latest, &plan) }
+      case .exited: continue
       case nil where !plan.pod.recordedStatus(container.name)["containerID"].isEmpty: continue
       case .created, nil:
         if let next = next(container, &plan, isInit: false) { startable.append(next) }
@@ -130,21 +132,21 @@ extension PodLifecycle {
   }
 
   /// Whether a container has ended and won't start again.
-  private func isFinished(_ container: PodManifest.Container, _ plan: Plan) -> Bool {
+  func isFinished(_ container: PodManifest.Container, _ plan: Plan) -> Bool {
     guard let latest = plan.latest(container), case .exited(let exit) = latest.state,
-      !outdated.contains(latest.id)
+      !outdated.contains(latest.id), !resizeRestarts.contains(latest.id), !plan.isSuperseded(latest),
+      container.action(after: exit.code) == nil
     else { return false }
-    return switch plan.pod.restartPolicy {
+    return switch container.restartPolicy {
     case .always: false
-    // One that a probe has ended has failed, however politely it went; one that is resized has not ended at all.
-    case .onFailure:
-      exit.code == 0 && probes.failedProbe(latest.id) == nil && !resizeRestarts.contains(latest.id)
+    // One that a probe has ended has failed, however politely it went.
+    case .onFailure: exit.code == 0 && probes.failedProbe(latest.id) == nil
     case .never: true
     }
   }
 
   /// The start that a container which doesn't run needs now; nil if it has to wait, which is noted.
-  private mutating func next(
+  mutating func next(
     _ container: PodManifest.Container, _ plan: inout Plan, isInit: Bool
   ) -> (container: PodManifest.Container, attempt: Int, step: Int)? {
     plan.waiting[container.name] = (plan.waitingReason, "")
@@ -163,7 +165,7 @@ extension PodLifecycle {
         if plan.now < backOffAt {
           plan.wake(at: backOffAt)
         } else {
-          let message = "Back-off pulling image \"\(container.image)\""
+          let message = "Back-off pulling image \"\(failure.image ?? container.image)\""
           plan.waiting[container.name] = (
             "ImagePullBackOff", "\(message): \(failure.reason): \(failure.message)"
           )
@@ -196,13 +198,15 @@ extension PodLifecycle {
       let isInnocent =
         !plan.isInCurrentSandbox(latest) || resizeRestarts.contains(latest.id)
         || latest.imageReference != container.image
+        || plan.isSuperseded(latest) && container.action(after: exit.code) == nil
       let step = hasRecovered || isInnocent ? 0 : latest.backOffStep
       if exit.finishedAt > plan.now, futureEnds[latest.id] == nil { futureEnds[latest.id] = plan.now }
       let end = min(exit.finishedAt, futureEnds[latest.id] ?? exit.finishedAt)
-      let startAt = end.adding(.seconds(Self.backOffSeconds(step: step)))
+      let backOff: Duration = min(.seconds(Self.backOffSeconds(step: step)), node.longestRestartDelay)
+      let startAt = end.adding(backOff)
       if plan.now < startAt {
         plan.wake(at: startAt)
-        let delay = Self.text(.seconds(Self.backOffSeconds(step: step)))
+        let delay = Self.text(backOff)
         let message =
           "back-off \(delay) restarting failed container=\(container.name) pod=\(plan.pod.name)_\(plan.pod.namespace)(\(plan.pod.uid))"
         plan.waiting[container.name] = ("CrashLoopBackOff", message)

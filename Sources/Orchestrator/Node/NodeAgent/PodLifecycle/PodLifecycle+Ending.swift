@@ -106,8 +106,7 @@ extension PodLifecycle {
       return
     }
     guard let (kind, settings) = probes.failedProbe(latest.id) else { return }
-    let consequence =
-      plan.pod.restartPolicy == .never && !container.isSidecar ? "" : ", will be restarted"
+    let consequence = container.restartPolicy == .never ? "" : ", will be restarted"
     plan.act(
       .stopContainer(
         latest.id, name: container.name,

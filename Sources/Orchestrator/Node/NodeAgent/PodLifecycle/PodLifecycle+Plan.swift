@@ -20,6 +20,10 @@ extension PodLifecycle {
     /// A container that the agent itself has ended is started again at once. Its end isn't told, since clients
     /// would take it for the container's own; the status after the start has it as the last state.
     var isReplacing = false
+    /// How often a rule has restarted all containers.
+    var round: Int = 0
+    /// The container whose exit began this round; nil once the round has a container.
+    var trigger: (container: PodManifest.Container, exit: ContainerStatus.Exit)?
     var decision = Decision()
 
     init(
@@ -39,7 +43,7 @@ extension PodLifecycle {
       where attempts[container.name] == nil {
         if let ended = pod.recordedEnd(of: container.name) {
           attempts[container.name] = [ended]
-        } else if pod.restartPolicy == .never,
+        } else if pod.restartPolicy == .never || container.restartPolicy == .never,
           unrecorded.contains(container.name) || pod.recordedStatus(container.name)["state"].has("running")
         {
           // It has begun, and must not run twice.

@@ -68,6 +68,9 @@ extension PodLifecycle {
       if let resources = container.resources { held[container.name] = resources }
     }
     allocation = PodAllocation(askedBy: pod.object, held: held)
+    let newest: [ContainerStatus] = sandboxes.flatMap(\.containers).reversed()
+    let running: ContainerStatus? = newest.first { if case .running = $0.state { true } else { false } }
+    if let podLevel: Value = (running ?? newest.first)?.podResources { allocation?.podLevel = podLevel }
   }
 
   // MARK: Doing
@@ -75,10 +78,19 @@ extension PodLifecycle {
   /// Brings a running container to what it was promised.
   mutating func resize(_ container: PodManifest.Container, _ latest: ContainerStatus, _ plan: inout Plan) {
     guard !latest.isStopping, probes.failedProbe(latest.id) == nil, !outdated.contains(latest.id),
-      let held = latest.resources, let promised = allocation?.containers[container.name], held != promised
+      let held = latest.resources, let allocation
     else { return }
+    // An ephemeral container has only the pod's limits.
+    let promised: Value = allocation.containers[container.name] ?? held
+    // A record of an earlier release gets the pod-level resources by an update that changes no limit.
+    guard held != promised || latest.podResources ?? [:] != allocation.podLevel else { return }
     if let failure = resizeFailure, failure.isWaiting(at: plan.now) { return plan.wake(at: failure.retryAt) }
-    if Self.needsRestart(plan.pod.specification(of: container.name), from: held, to: promised) {
+    if container.isSidecar || plan.pod.containers.contains(container),
+      Self.needsRestart(
+        plan.pod.specification(of: container.name),
+        from: Self.inheritingLimits(held, from: latest.podResources ?? allocation.podLevel),
+        to: Self.inheritingLimits(promised, from: allocation.podLevel))
+    {
       resizeRestarts.insert(latest.id)
       plan.act(
         .stopContainer(
@@ -87,6 +99,12 @@ extension PodLifecycle {
     } else {
       plan.act(.resizeContainer(latest.id, name: container.name))
     }
+  }
+
+  private static func inheritingLimits(_ resources: Value, from podLevel: Value) -> Value {
+    var resources: Value = resources
+    for limit in podLevel["limits"].members { resources["limits"].setDefault(limit.key, to: limit.value) }
+    return resources
   }
 
   private static func needsRestart(_ specification: Value, from held: Value, to promised: Value) -> Bool {
@@ -103,11 +121,12 @@ extension PodLifecycle {
     guard let latest = plan.latest(container) else { return false }
     if resizeRestarts.contains(latest.id) { return true }
     guard case .running = latest.state, let held = latest.resources else { return false }
-    return held != allocation?.containers[container.name]
+    return held != allocation?.containers[container.name] ?? held
+      || latest.podResources.map { $0 != allocation?.podLevel } ?? false
   }
 
   func isResizing(_ plan: Plan) -> Bool {
-    (plan.pod.containers + plan.pod.initContainers.filter(\.isSidecar)).contains { isResizing($0, plan) }
+    (plan.pod.containers + plan.pod.initContainers + plan.pod.ephemeralContainers).contains { isResizing($0, plan) }
   }
 
   /// Tells once that all containers have what they were promised.
@@ -121,6 +140,16 @@ extension PodLifecycle {
   }
 
   // MARK: Telling
+
+  /// Adds the requests that the node has reserved for the whole pod, and the pod-level resources that are in effect.
+  func addPodResources(to status: inout Value, _ plan: Plan) {
+    guard let allocation else { return }
+    var pod: Value = allocation.applied(to: plan.pod.object)
+    pod["spec"].remove("overhead")
+    for (name, amount) in PodView(pod).requests.amounts { status["allocatedResources"][name] = Value("\(amount)") }
+    let held: Value = plan.running.compactMap(\.podResources).first { $0 != allocation.podLevel } ?? allocation.podLevel
+    if !held.isEmpty { status["resources"] = held }
+  }
 
   /// An event with all containers' resources, in Kubernetes' form.
   static func resizeAnnouncement(

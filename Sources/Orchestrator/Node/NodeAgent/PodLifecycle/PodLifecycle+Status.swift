@@ -56,6 +56,7 @@ extension PodLifecycle {
         })
     }
     status["qosClass"] = pod.qosClass
+    if node.version.has(.inPlacePodLevelResourcesVerticalScaling) { addPodResources(to: &status, plan) }
     return status
   }
 
@@ -105,7 +106,10 @@ extension PodLifecycle {
     if let user = latest?.user { status["user"] = user }
     let mounts = plan.pod.specification(of: container.name)["volumeMounts"].elements
     if latest != nil, !mounts.isEmpty { status["volumeMounts"] = .array(mounts.map(Self.mountStatus)) }
-    if let promised = allocation?.containers[container.name], !promised.isEmpty {
+    if let promised = allocation?.containers[container.name],
+      !promised.isEmpty || node.version.has(.inPlacePodLevelResourcesVerticalScaling),
+      !isInit || container.isSidecar || node.version.has(.inPlacePodVerticalScalingInitContainers)
+    {
       status["allocatedResources"] = promised["requests"]
       status["resources"] = promised
       if isRunning, let held = latest?.resources { status["resources"] = held }
@@ -145,19 +149,18 @@ extension PodLifecycle {
   private func phase(
     _ plan: Plan, _ initStatuses: [Value], _ statuses: [Value]
   ) -> (phase: String, reason: String?, message: String?) {
-    if let eviction, !plan.pod.isDeleted, plan.running.isEmpty { return ("Failed", "Evicted", eviction) }
+    if let eviction, !plan.pod.isDeleted, plan.running.isEmpty { return ("Failed", evictionReason, eviction) }
     if plan.isOverdue, !plan.pod.isDeleted, plan.running.isEmpty {
       return ("Failed", Plan.deadlineReason, Plan.deadlineMessage)
     }
-    let policy = plan.pod.restartPolicy
-    if policy == .never, !plan.hasInitialized, plan.isFinal, !plan.pod.isDeleted, plan.running.isEmpty {
+    if !plan.hasInitialized, plan.isFinal, !plan.pod.isDeleted, plan.running.isEmpty {
       return ("Failed", nil, nil)
     }
     var isWaiting = !plan.hasInitialized && !initStatuses.isEmpty && !plan.isFinal
     var running = 0
     var stopped = 0
     var succeeded = 0
-    for status in statuses {
+    for (container, status) in zip(plan.pod.containers, statuses) {
       let state = status["state"]
       if !state["running"].isNull {
         running += 1
@@ -166,7 +169,7 @@ extension PodLifecycle {
         let name = state["terminated"]["containerID"].string?.split(separator: "/").last ?? ""
         let id = ContainerID(rawValue: String(name))
         let startsAgain = probes.failedProbe(id) != nil || resizeRestarts.contains(id)
-        if state["terminated"]["exitCode"].integer == 0, policy == .never || !startsAgain {
+        if state["terminated"]["exitCode"].integer == 0, container.restartPolicy == .never || !startsAgain {
           succeeded += 1
         }
       } else if !status["lastState"]["terminated"].isNull {
@@ -184,9 +187,8 @@ extension PodLifecycle {
     // A sidecar has yet to stop.
     if !plan.running.isEmpty { return ("Running", nil, nil) }
     // A deleted pod's containers will not be restarted, whatever its policy says.
-    if policy == .always, !plan.isFinal { return ("Running", nil, nil) }
-    if stopped == succeeded { return ("Succeeded", nil, nil) }
-    return policy == .never || plan.isFinal ? ("Failed", nil, nil) : ("Running", nil, nil)
+    if !plan.isFinal, !plan.pod.containers.allSatisfy({ isFinished($0, plan) }) { return ("Running", nil, nil) }
+    return (stopped == succeeded ? "Succeeded" : "Failed", nil, nil)
   }
 
   // MARK: Conditions
@@ -219,7 +221,9 @@ extension PodLifecycle {
     let incomplete = initStatuses.filter { $0["ready"].bool != true }
     // Once one of the others has run the pod counts as initialized, whatever becomes of its sidecars.
     let hasBegun = statuses.contains { !$0["state"]["running"].isNull || !$0["state"]["terminated"].isNull }
-    let isInitialized = phase == "Succeeded" || plan.hasInitialized || hasBegun || incomplete.isEmpty
+    let isInitialized =
+      phase == "Succeeded" || plan.hasInitialized || hasBegun || incomplete.isEmpty
+      || plan.round > 0 && known("Initialized")?["status"] == "True"
     let sidecars = Set(plan.pod.initContainers.filter(\.isSidecar).map(\.name))
     let unready =
       (initStatuses.filter { sidecars.contains($0["name"].string ?? "") } + statuses)
@@ -260,11 +264,20 @@ extension PodLifecycle {
     if phase == "Failed", let message = eviction ?? (plan.wasInterrupted ? Plan.shutdownMessage : nil) {
       own.append(condition("DisruptionTarget", true, reason: "TerminationByKubelet", message: message))
     }
+    if let (container, exit) = plan.trigger, !plan.isFinal {
+      let message: String = "Container \(container.name) exited with code \(exit.code), triggering pod restart"
+      own.append(condition("AllContainersRestarting", true, reason: "ContainerExited", message: message))
+    } else if known("AllContainersRestarting") != nil {
+      own.append(condition("AllContainersRestarting", false))
+    }
     if let pendingResize, !isFinal {
       own.append(
         condition("PodResizePending", true, reason: pendingResize.reason, message: pendingResize.message))
     }
-    if isResizing(plan), !isFinal {
+    // A status with the new generation and neither condition would say that the resize is complete.
+    let isUnjudged: Bool =
+      pendingResize == nil && !plan.isFinal && allocation != PodAllocation(askedBy: plan.pod.object)
+    if isResizing(plan) || isUnjudged, !isFinal {
       own.append(
         condition("PodResizeInProgress", true, reason: resizeFailure?.reason, message: resizeFailure?.message))
     }

@@ -74,6 +74,9 @@ public struct PodLifecycle: Sendable {
   public struct Node: Sendable {
     /// The node's addresses, for the pod's `hostIPs`.
     public var addresses: [String]
+    /// Where the back-off of a crashing container ends.
+    var longestRestartDelay: Duration = .seconds(Limits.lastBackOffSeconds)
+    var version: KubernetesVersion = .oldest
     public init(addresses: [String]) { self.addresses = addresses }
   }
 
@@ -101,12 +104,14 @@ public struct PodLifecycle: Sendable {
     var count: Int
     var failedAt: Timestamp
     var retryAt: Timestamp
+    /// The image that is missing: the container's own, or a volume's.
+    var image: String?
 
     /// Whether the next try has to wait. Not where the clock was set back meanwhile: nobody knows how long it has been.
     func isWaiting(at now: Timestamp) -> Bool { failedAt <= now && now < retryAt }
   }
 
-  let node: Node
+  var node: Node
   /// By container name: no image, or no valid configuration.
   var failures: [String: Failure] = [:]
   var sandboxFailure: Failure?
@@ -121,6 +126,7 @@ public struct PodLifecycle: Sendable {
   private var hasAnnouncedDeadline = false
   /// Why the node doesn't keep the pod; nil while it does.
   private(set) var eviction: String?
+  private(set) var evictionReason: String = "Evicted"
   /// What its containers then get to stop, in seconds.
   private(set) var evictionGraceSeconds = Limits.evictionGraceSeconds
   /// The most that its containers get to stop because the node is shutting down, in seconds; nil until it is.
@@ -151,6 +157,10 @@ public struct PodLifecycle: Sendable {
   var hasResizeBegun = false
   /// Containers that were stopped to start with other resources.
   var resizeRestarts: Set<ContainerID> = []
+  /// The round to which the containers belong that the last decision starts.
+  private(set) var round: Int = 0
+  /// Superseded containers that were sent SIGKILL.
+  var killed: Set<ContainerID> = []
 
   public init(node: Node) { self.node = node }
 
@@ -215,8 +225,8 @@ public struct PodLifecycle: Sendable {
   /// The pod has to go, for a reason of the node's.
   ///
   /// - Parameter graceSeconds: what its containers get to stop; nil for next to nothing.
-  public mutating func evicted(_ message: String, graceSeconds: Int64? = nil) {
-    eviction = message
+  public mutating func evicted(_ message: String, reason: String = "Evicted", graceSeconds: Int64? = nil) {
+    (eviction, evictionReason) = (message, reason)
     evictionGraceSeconds = graceSeconds ?? Limits.evictionGraceSeconds
   }
 
@@ -276,6 +286,8 @@ public struct PodLifecycle: Sendable {
       }
     }
     var plan = Plan(pod, sandboxes, now: now, startTime: startTime ?? now, unrecorded: unrecorded)
+    plan.findRound(ignoring: outdated.union(resizeRestarts))
+    round = plan.round
     followProbes(plan)
     noteAllocation(of: pod, sandboxes)
     followResize(&plan)

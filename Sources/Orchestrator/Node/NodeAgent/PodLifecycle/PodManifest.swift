@@ -18,6 +18,10 @@ public struct PodManifest: Sendable {
     case always = "Always"
     case ifNotPresent = "IfNotPresent"
     case never = "Never"
+
+    init(_ given: Value, image: String) {
+      self = given.string.flatMap(Self.init(rawValue:)) ?? (ImageName(image)?.tag == "latest" ? .always : .ifNotPresent)
+    }
   }
 
   public struct Container: Sendable, Equatable {
@@ -33,6 +37,10 @@ public struct PodManifest: Sendable {
     public var postStart: ContainerHandler?
     /// Done before the stop signal, within the grace period.
     public var preStop: ContainerHandler?
+    /// Its own, or else the pod's.
+    var restartPolicy: RestartPolicy
+    /// Its `restartPolicyRules`, which come before the policy.
+    var restartRules: [Value]
   }
 
   public let object: Value
@@ -61,7 +69,8 @@ public struct PodManifest: Sendable {
     name = metadata["name"].string ?? ""
     namespace = metadata["namespace"].string ?? ""
     uid = metadata["uid"].string ?? ""
-    restartPolicy = spec["restartPolicy"].string.flatMap(RestartPolicy.init) ?? .always
+    let policy: RestartPolicy = spec["restartPolicy"].string.flatMap(RestartPolicy.init) ?? .always
+    restartPolicy = policy
     func containers(_ key: String) -> [Container] {
       spec[key].elements.map { container in
         let image = container["image"].string ?? ""
@@ -72,13 +81,14 @@ public struct PodManifest: Sendable {
         }
         return Container(
           name: container["name"].string ?? "", image: image,
-          pullPolicy: container["imagePullPolicy"].string.flatMap(PullPolicy.init)
-            ?? (ImageName(image)?.tag == "latest" ? .always : .ifNotPresent),
+          pullPolicy: PullPolicy(container["imagePullPolicy"], image: image),
           isSidecar: key == "initContainers" && container["restartPolicy"].string == "Always",
           target: container["targetContainerName"].string.flatMap { $0.isEmpty ? nil : $0 },
           probes: probes,
           postStart: ContainerHandler(container["lifecycle"]["postStart"], ports: ports),
-          preStop: ContainerHandler(container["lifecycle"]["preStop"], ports: ports))
+          preStop: ContainerHandler(container["lifecycle"]["preStop"], ports: ports),
+          restartPolicy: container["restartPolicy"].string.flatMap(RestartPolicy.init) ?? policy,
+          restartRules: container["restartPolicyRules"].elements)
       }
     }
     initContainers = containers("initContainers")
@@ -110,6 +120,11 @@ public struct PodManifest: Sendable {
     #endif
     let names = Set(uses.map { $0["name"].string })
     return spec["volumes"].elements.filter { names.contains($0["name"].string) }
+  }
+
+  /// A member of `spec.volumes`; null if none has the name.
+  func volume(_ name: String) -> Value {
+    object["spec"]["volumes"].elements.first { $0["name"].string == name } ?? .null
   }
 
   /// A container by name, of whatever kind.

@@ -10,11 +10,13 @@ struct ContainerPreparation: Sendable {
   let paths: PodPaths
   let api: any PodAPI
   var reservation: ResourceReservation = ResourceReservation()
+  /// As in ``PodVolumes``.
+  var pathInSandbox: @Sendable (_ uid: String, _ directory: String) -> String? = { _, _ in nil }
 
   /// - Throws: ``PreparationError`` for what the pod's author must mend (`CreateContainerConfigError`).
   func configuration(
     _ pod: PodManifest, _ container: PodManifest.Container, image: Image, attempt: Int,
-    backOffStep: Int, addresses: [String], podAddresses: [String]
+    backOffStep: Int, addresses: [String], podAddresses: [String], volumeImages: [String: Image] = [:]
   ) async throws -> ContainerConfiguration {
     let spec = pod.specification(of: container.name)
     var configuration = ContainerConfiguration(
@@ -42,11 +44,10 @@ struct ContainerPreparation: Sendable {
     configuration.hasInput = spec["stdin"].bool ?? false
     configuration.closesInputOnce = spec["stdinOnce"].bool ?? false
     configuration.hasTerminal = spec["tty"].bool ?? false
-    configuration.mounts = try await Disk.onThread { try mounts(pod, spec, environment) }
+    configuration.mounts = try await Disk.onThread { try mounts(pod, spec, environment, volumeImages) }
     if let kubelet = paths.kubelet { configuration.mounts = kubelet.addingRealPaths(to: configuration.mounts) }
     configuration.devices = try PodVolumes.devices(pod, spec, paths: paths)
     configuration.resources = Self.resources(pod, spec)
-    configuration.podResources = Self.resources(of: pod)
     configuration.security = Self.security(pod, spec)
     configuration.security.systemCallProfile = try Self.systemCallProfile(
       pod, spec, from: paths.systemCallProfiles)
@@ -125,6 +126,15 @@ struct ContainerPreparation: Sendable {
     }
     if source.has("resourceFieldRef") {
       return try Self.resourceField(source["resourceFieldRef"], pod, spec, reservation, directory: paths.root)
+    }
+    if let reference: Value = source.find("fileKeyRef") {
+      let name: String = reference["volumeName"].string ?? ""
+      return try await Disk.onThread {
+        guard pod.volume(name).has("emptyDir"), let volume = pathInSandbox(pod.uid, paths.volume(pod.uid, name)) else {
+          throw PreparationError("fileKeyRef: the pod's sandbox has no emptyDir volume \"\(name)\"")
+        }
+        return try EnvironmentFile.value(of: reference, in: volume)
+      }
     }
     for (kind, key) in [("configmap", "configMapKeyRef"), ("secret", "secretKeyRef")]
     where source.has(key) {
@@ -216,7 +226,7 @@ struct ContainerPreparation: Sendable {
   // MARK: Mounts
 
   private func mounts(
-    _ pod: PodManifest, _ spec: Value, _ environment: [(name: String, value: String)]
+    _ pod: PodManifest, _ spec: Value, _ environment: [(name: String, value: String)], _ images: [String: Image]
   ) throws -> [ContainerConfiguration.Mount] {
     let volumes = pod.object["spec"]["volumes"].elements
     return try spec["volumeMounts"].elements.map { mount in
@@ -238,10 +248,11 @@ struct ContainerPreparation: Sendable {
         source: source, part: part, target: target.hasPrefix("/") ? target : "/" + target,
         isReadOnly: (mount["readOnly"].bool ?? false) || options.contains("ro")
           || volume["persistentVolumeClaim"]["readOnly"] == true || volume.has("configMap")
-          || volume.has("secret") || volume.has("projected") || volume.has("downwardAPI"),
+          || volume.has("secret") || volume.has("projected") || volume.has("downwardAPI") || volume.has("image"),
         isReadOnlyBelow: Self.isReadOnlyBelow(mount),
         propagation: mount["mountPropagation"].string.flatMap(ContainerConfiguration.MountPropagation.init)
           ?? .separate)
+      result.image = images[name]
       result.options = options.filter { $0 != "ro" }
       return result
     }
@@ -297,32 +308,14 @@ struct ContainerPreparation: Sendable {
 
   // MARK: Limits and privileges
 
-  /// What a pod's own `spec.resources` say; nil for what they leave open.
-  static func resources(of pod: PodManifest) -> ContainerConfiguration.Resources {
-    let specification = pod.object["spec"]["resources"]
-    var result = limits(specification)
-    if specification["requests"].has("cpu") {
-      result.cpuShares = ContainerConfiguration.Resources.cpuShares(specification)
-    }
-    return result
-  }
-
-  private static func limits(_ specification: Value) -> ContainerConfiguration.Resources {
-    var result = ContainerConfiguration.Resources()
-    let limits = specification["limits"]
-    // A thousandth of a CPU is 100 µs of each 100 ms; below 1 ms the kernel refuses.
-    result.cpuQuota = limits["cpu"].quantity.flatMap { $0.isZero ? nil : max(1_000, min($0.milliValue, 1 << 40) * 100) }
-    result.memoryLimitBytes = limits["memory"].quantity.flatMap { $0.isZero ? nil : $0.value }
-    return result
-  }
-
   static func resources(_ pod: PodManifest, _ spec: Value) -> ContainerConfiguration.Resources {
-    var result = limits(spec["resources"])
+    var result = ContainerConfiguration.Resources(limitsOf: spec["resources"])
     result.specification = spec.find("resources") ?? .object([:])
+    result.podSpecification = pod.object["spec"].find("resources") ?? [:]
     let requests = spec["resources"]["requests"]
     result.cpuShares = ContainerConfiguration.Resources.cpuShares(result.specification)
     // Programs size themselves by the limits of their own cgroup, so it shows those of the pod.
-    let whole = resources(of: pod)
+    let whole = ContainerConfiguration.Resources(limitsOf: result.podSpecification)
     result.cpuQuota = result.cpuQuota ?? whole.cpuQuota
     result.memoryLimitBytes = result.memoryLimitBytes ?? whole.memoryLimitBytes
     switch PodView(pod.object).qosClass {
@@ -331,7 +324,14 @@ struct ContainerPreparation: Sendable {
     case .burstable:
       // The less of the machine's memory it asked for, the sooner it goes.
       let memory = max(1, Machine.memoryBytes)
-      let request = min(max(0, requests["memory"].quantity?.value ?? 0), memory)
+      // What the pod requests beyond its containers counts for them in equal parts.
+      let spare: Int64 = max(
+        0,
+        (result.podSpecification["requests"]["memory"].quantity?.value ?? 0)
+          - PodView(pod.object).containerRequests["memory"].value)
+      let request: Int64 =
+        min(max(0, requests["memory"].quantity?.value ?? 0), memory)
+        + min(spare, memory) / Int64(max(1, pod.containers.count + pod.initContainers.count))
       let share = Int64((Int128(request) * 1_000 / Int128(memory)))
       result.oomScoreAdjustment = min(max(1_000 - share, 3), 999)
     }

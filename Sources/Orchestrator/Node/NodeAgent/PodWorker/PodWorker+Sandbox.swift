@@ -106,6 +106,10 @@ extension PodWorker {
       return
     }
     let spec = pod.object["spec"]
+    if let override: String = spec["hostnameOverride"].string, !override.isEmpty {
+      configuration.hostname = Self.hostname(override)
+      return
+    }
     let own = spec["hostname"].string ?? ""
     configuration.hostname = Self.hostname(own.isEmpty ? pod.name : own)
     if let subdomain = spec["subdomain"].string, !subdomain.isEmpty, let cluster = environment.names {

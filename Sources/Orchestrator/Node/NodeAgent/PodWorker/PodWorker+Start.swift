@@ -12,7 +12,9 @@ extension PodWorker {
   ) async {
     let name = container.name
     // The pod may have been deleted while the container before this one was started.
-    guard !isLeaving, let image = await image(for: container), await checkMounts(), !isLeaving else { return }
+    guard !isLeaving, let image = await image(container.image, container.pullPolicy, for: container),
+      await findVolumeImages(of: container), await checkMounts(), !isLeaving
+    else { return }
     let runtime = environment.runtime
     guard let sandbox = runtime.pods(uid: pod.uid).last(where: \.isReady) else { return }
     let id: ContainerID
@@ -24,7 +26,8 @@ extension PodWorker {
       var configuration = try await preparation.configuration(
         allocated, container, image: image, attempt: attempt, backOffStep: backOffStep,
         addresses: environment.addresses,
-        podAddresses: pod.usesHostNetwork ? environment.addresses : sandbox.addresses)
+        podAddresses: pod.usesHostNetwork ? environment.addresses : sandbox.addresses, volumeImages: volumeImages)
+      configuration.round = lifecycle.round
       configuration.mounts = logs.showingOwnLogs(in: configuration.mounts)
       configuration = try await addingDevices(to: configuration)
       if let target = container.target {
@@ -43,6 +46,8 @@ extension PodWorker {
     } catch let error as RuntimeError where error.code == .invalidConfiguration {
       return failed(container, "CreateContainerConfigError", "\(error)")
     } catch {
+      // One of them may have been collected.
+      volumeImages = [:]
       return failed(container, "CreateContainerError", "\(error)")
     }
     lifecycle.started(name)
@@ -90,8 +95,21 @@ extension PodWorker {
   /// Gets an image from its registry. A deleted pod doesn't wait for it, nor does an agent that ends.
   private func pull(_ reference: String) async throws -> Image {
     let secrets = try await pullSecrets()
-    let task = Task { [runtime = environment.runtime] in
-      try await runtime.pullImage(reference, secrets: secrets)
+    let task = Task { [environment] in
+      let runtime: any ContainerRuntime = environment.runtime
+      guard let records = environment.pullRecords else {
+        return try await runtime.pullImage(reference, secrets: secrets)
+      }
+      let keys: PullRecords.Keys = PullRecords.Keys(for: reference, secrets: secrets)
+      if environment.version().has(.kubeletEnsureSecretPulledImages),
+        try await Disk.onThread({ records.needsProtection(keys) })
+      {
+        let stored: [Image] = try await runtime.listImages()
+        try await Disk.onThread { try records.protect(keys, sparing: stored, now: .now) }
+      }
+      let image: Image = try await runtime.pullImage(reference, secrets: secrets)
+      try await Disk.onThread { try records.notePull(of: image, with: keys) }
+      return image
     }
     imagePull = task
     defer { imagePull = nil }
@@ -99,23 +117,48 @@ extension PodWorker {
     return try await withTaskCancellationHandler { try await task.value } onCancel: { task.cancel() }
   }
 
-  /// Finds or pulls an image by the container's policy; nil if it failed, which is noted then.
-  private func image(for container: PodManifest.Container) async -> Image? {
-    let reference = container.image
+  /// Whether the pod may use a stored image. Its secrets are read only for an image that needs some.
+  private func mayUse(_ image: Image, as reference: String) async throws -> Bool {
+    guard let records = environment.pullRecords else { return true }
+    if try await Disk.onThread({ records.allows(.init(for: reference, secrets: []), toUse: image) }) { return true }
+    let keys: PullRecords.Keys = PullRecords.Keys(for: reference, secrets: try await pullSecrets())
+    return try await Disk.onThread { records.allows(keys, toUse: image) }
+  }
+
+  /// Returns whether the node has the images that a container mounts.
+  private func findVolumeImages(of container: PodManifest.Container) async -> Bool {
+    for mount in pod.specification(of: container.name)["volumeMounts"].elements {
+      let name: String = mount["name"].string ?? ""
+      guard volumeImages[name] == nil, let source: Value = pod.volume(name).find("image") else { continue }
+      let reference: String = source["reference"].string ?? ""
+      volumeImages[name] = await image(reference, .init(source["pullPolicy"], image: reference), for: container)
+      if volumeImages[name] == nil { return false }
+    }
+    return true
+  }
+
+  /// Finds or pulls an image that a container needs; nil if it failed, which is noted then.
+  private func image(_ reference: String, _ policy: PodManifest.PullPolicy, for container: PodManifest.Container) async
+    -> Image?
+  {
     let runtime = environment.runtime
     // Kubernetes tells it twice: in detail, then by the reason alone.
     func failed(_ reason: String, _ message: String, event: String, _ text: String) {
       announce(event, text, container: container.name, isWarning: true)
       self.failed(container, reason, message, told: reason)
+      lifecycle.failures[container.name]?.image = reference
     }
     do {
-      if container.pullPolicy != .always, let image = try await runtime.imageStatus(reference) {
+      if policy != .always, let image = try await runtime.imageStatus(reference), try await mayUse(image, as: reference)
+      {
+        let access: String =
+          environment.version().has(.kubeletEnsureSecretPulledImages) ? " and can be accessed by the pod" : ""
         announce(
-          "Pulled", "Container image \"\(reference)\" already present on machine",
+          "Pulled", "Container image \"\(reference)\" already present on machine\(access)",
           container: container.name)
         return image
       }
-      if container.pullPolicy == .never {
+      if policy == .never {
         let message = "Container image \"\(reference)\" is not present with pull policy of Never"
         failed("ErrImageNeverPull", message, event: "ErrImageNeverPull", message)
         return nil

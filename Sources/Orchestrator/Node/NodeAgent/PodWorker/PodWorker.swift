@@ -39,6 +39,10 @@ actor PodWorker {
     var devices: DeviceManager?
     var reservation: ResourceReservation = ResourceReservation()
     let logger: Logger
+    /// Nil where any pod may use any stored image.
+    var pullRecords: PullRecords?
+    var longestRestartDelay: Duration = .seconds(PodLifecycle.Limits.lastBackOffSeconds)
+    var version: @Sendable () -> KubernetesVersion = { .oldest }
   }
 
   enum Limits {
@@ -76,6 +80,8 @@ actor PodWorker {
   var postStartHook: Task<Void, any Error>?
   /// An image that a container waits for; the same ends the waiting.
   var imagePull: Task<Image, any Error>?
+  /// The images of `image` volumes, by volume name: all containers see the same files, even if the tag moves.
+  var volumeImages: [String: Image] = [:]
   /// Containers whose preStop hook runs.
   var stops: [ContainerID: Task<Void, Never>] = [:]
   /// When to look next at what the pod has written.
@@ -102,14 +108,16 @@ actor PodWorker {
     self.isGone = isGone
     pod = PodManifest(object)
     lifecycle = PodLifecycle(node: .init(addresses: environment.addresses))
+    lifecycle.node.longestRestartDelay = environment.longestRestartDelay
     volumes = PodVolumes(
       paths: environment.paths, api: environment.api, reservation: environment.reservation, mounts: environment.mounts
     ) { [runtime = environment.runtime] uid, path in
       runtime.pods(uid: uid).last(where: \.isReady).flatMap { runtime.path(path, in: $0.id) }
     }
     preparation = ContainerPreparation(
-      paths: environment.paths, api: environment.api, reservation: environment.reservation)
-    handlers = HandlerRunner(runtime: environment.runtime)
+      paths: environment.paths, api: environment.api, reservation: environment.reservation,
+      pathInSandbox: volumes.pathInSandbox)
+    handlers = HandlerRunner(runtime: environment.runtime, version: environment.version)
     // Signals say only "look again": one that waits is as good as many.
     (signals, signal) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
     signal.yield()
@@ -206,7 +214,10 @@ actor PodWorker {
 
   /// A log file tells that a container was started, also where a damaged record no longer does.
   private func findLostRecords() async {
-    guard pod.restartPolicy == .never else { return }
+    guard
+      pod.restartPolicy == .never
+        || (pod.initContainers + pod.containers).contains(where: { $0.restartPolicy == .never })
+    else { return }
     let recorded = Set(environment.runtime.pods(uid: pod.uid).flatMap(\.containers).map(\.name))
     let logged = try? await Disk.onThread { [logs = environment.paths.logs(pod)] in
       Disk.names(in: logs).filter { !Disk.names(in: "\(logs)/\($0)").isEmpty }
@@ -221,6 +232,7 @@ actor PodWorker {
     while await iterator.next() != nil, !Task.isCancelled {
       let began = MonotonicTime.now
       defer { AgentMetrics.observePodSync(.now - began) }
+      lifecycle.node.version = environment.version()
       if hasMountNews { (hasMountNews, lifecycle.volumeFailure) = (false, nil) }
       var hasActed = await settleAdmission()
       let resizeCheck = hasActed ? await settleResize() : nil

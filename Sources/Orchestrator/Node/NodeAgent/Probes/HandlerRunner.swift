@@ -25,9 +25,8 @@ struct HandlerRunner: Sendable {
   }
 
   let runtime: any ContainerRuntime
-  /// What probes and hooks call themselves, after a version of Kubernetes.
-  static let userAgent = "kube-probe/1.34"
-  static let hookUserAgent = "kube-lifecycle/1.34"
+  /// For the `User-Agent` of probes and hooks.
+  var version: @Sendable () -> KubernetesVersion = { .oldest }
 
   // MARK: Probes
 
@@ -102,7 +101,7 @@ struct HandlerRunner: Sendable {
     _ target: HTTPTarget, _ headers: [ContainerHandler.Header], timeout: Duration
   ) async throws -> (status: Int, location: String?, text: String) {
     let response = try await ask(
-      target, headers, userAgent: Self.userAgent, connectTimeout: timeout, timeout: timeout)
+      target, headers, userAgent: "kube-probe/\(version())", connectTimeout: timeout, timeout: timeout)
     let location = response.header("location")
     // Only of a redirect does anybody read the text; one that doesn't end in time is left out.
     let text = location == nil ? [] : await Self.text(of: response, timeout: timeout)
@@ -225,7 +224,7 @@ struct HandlerRunner: Sendable {
         path: Self.requestTarget(get.path))
       for _ in 0...Limits.redirects {
         let response = try await ask(
-          target, get.headers, userAgent: Self.hookUserAgent, connectTimeout: Limits.hookConnection,
+          target, get.headers, userAgent: "kube-lifecycle/\(version())", connectTimeout: Limits.hookConnection,
           timeout: Limits.hook)
         // Any answer will do, as in Kubernetes: the request has been made.
         guard (300..<400).contains(response.status),

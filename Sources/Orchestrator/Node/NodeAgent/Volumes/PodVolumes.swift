@@ -143,6 +143,8 @@ struct PodVolumes: Sendable {
         throw PreparationError("emptyDir medium \"\(medium)\" is not supported")
       }
       try emptyDirectory(at: paths.volume(pod.uid, name), pod)
+    // The runtime mounts it with each container.
+    case "image": break
     case "hostPath": try await hostPath(source)
     case "persistentVolumeClaim", "ephemeral":
       let claim = PodView(pod.object).claims.first { $0.volume == name }?.claim ?? ""

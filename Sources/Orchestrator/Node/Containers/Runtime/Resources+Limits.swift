@@ -1,0 +1,45 @@
+import KubeAPI
+
+/// From a manifest's `resources` to the limits of cgroups. Pure.
+extension ContainerConfiguration.Resources {
+  /// The kernel refuses a smaller quota, in microseconds.
+  private static let leastQuota: Int64 = 1_000
+
+  public init(limitsOf specification: Value) {
+    self.init()
+    let limits: Value = specification["limits"]
+    // A thousandth of a CPU is 100 µs of each 100 ms.
+    cpuQuota = limits["cpu"].quantity.flatMap {
+      $0.isZero ? nil : max(Self.leastQuota, min($0.milliValue, 1 << 40) * 100)
+    }
+    memoryLimitBytes = limits["memory"].quantity.flatMap { $0.isZero ? nil : $0.value }
+  }
+
+  /// The limits and the weight of a pod's cgroup.
+  ///
+  /// During a resize the containers differ in their pod-level resources, and the largest count. So the pod grows before
+  /// its first container and shrinks after its last, as cgroup v1 demands.
+  ///
+  /// - Parameter containers: those that run or are about to.
+  init(ofPodWith containers: [Self], cpuPeriod: Int64) {
+    self.init()
+    func largest(_ amount: (Value) -> Int64?) -> Int64? {
+      let amounts: [Int64] = containers.compactMap { amount($0.podSpecification) }
+      return amounts.count == containers.count ? amounts.max() : nil
+    }
+    self.cpuPeriod = cpuPeriod
+    cpuQuota = largest { Self(limitsOf: $0).cpuQuota }
+    memoryLimitBytes = largest { Self(limitsOf: $0).memoryLimitBytes }
+    let sum: Int64 = containers.reduce(0) { $0 + Self.cpuShares($1.specification) }
+    cpuShares = largest { $0["requests"].has("cpu") ? Self.cpuShares($0) : nil } ?? max(2, min(sum, 262_144))
+  }
+
+  /// The manifest's resources that a container has.
+  init(heldBy record: ContainerRecord) {
+    self.init()
+    (specification, podSpecification) = (record.resources ?? [:], record.podResources ?? [:])
+  }
+
+  /// Microseconds of CPU per ``cpuPeriod``.
+  var quotaPerPeriod: Int64? { cpuQuota.map { max(Self.leastQuota, $0 / 100 * cpuPeriod / 1_000) } }
+}
