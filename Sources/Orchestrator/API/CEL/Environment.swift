@@ -39,6 +39,8 @@ public struct Environment: Sendable {
   public var variables: [(name: String, type: DataType)]
   /// The types whose objects may be written down, as in `Point{x: 1}`, by their names.
   public var objectTypes: @Sendable (String) -> ObjectType? = { _ in nil }
+  /// Whether `cel.bind(name, value, body)` is a macro.
+  public var hasBindings: Bool = false
 
   public init(
     functions: FunctionTable = .standard, variables: [(name: String, type: DataType)] = []
@@ -49,7 +51,7 @@ public struct Environment: Sendable {
 
   /// - Throws: all that is wrong with the expression.
   public func compile(_ source: String) throws(CompilationError) -> Program {
-    let node = try Parser.parse(source)
+    let node = try Parser.parse(source, hasBindings: hasBindings)
     var checker = Checker(self)
     let (step, type) = checker.check(node)
     if !checker.issues.isEmpty { throw CompilationError(checker.issues, in: source) }

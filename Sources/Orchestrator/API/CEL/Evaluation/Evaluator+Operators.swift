@@ -59,7 +59,7 @@ extension Evaluator {
       return false
     case .map(let map):
       try meter.pay(1)
-      return try map.find(element) != nil
+      return try map.contains(element)
     default: throw .noSuchOverload(Operation.contained.rawValue, [element, whole])
     }
   }

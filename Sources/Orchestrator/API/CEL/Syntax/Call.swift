@@ -7,7 +7,12 @@ struct Call {
   let offset: Int
 
   /// - Throws: where a macro's arguments aren't what it takes.
-  func expanded() throws(CompilationError.Issue) -> Node.Kind {
+  func expanded(hasBindings: Bool = false) throws(CompilationError.Issue) -> Node.Kind {
+    if hasBindings, name == "bind", target?.qualifiedName == "cel", arguments.count == 3 {
+      // It stands for `optional.of(value).optMap(name, body).value()`.
+      let value: Node = Node(offset, .call("of", of: Node(offset, .name("optional")), [arguments[1]]))
+      return .call("value", of: Node(offset, try fold(Macro(kind: .optionalMap), over: value)), [])
+    }
     if name == "has", target == nil, arguments.count == 1 {
       guard case .select(let operand, let field, isOptional: false) = arguments[0].kind else {
         throw .init(offset: arguments[0].offset, message: "invalid argument to has() macro")

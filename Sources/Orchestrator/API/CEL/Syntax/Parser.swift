@@ -14,11 +14,12 @@ struct Parser {
   private let tokens: [Token]
   private var position = 0
   private var depth = 0
+  private var hasBindings: Bool = false
 
   private init(_ tokens: [Token]) { self.tokens = tokens }
 
   /// - Throws: what is wrong with the expression's syntax.
-  static func parse(_ source: String) throws(CompilationError) -> Node {
+  static func parse(_ source: String, hasBindings: Bool = false) throws(CompilationError) -> Node {
     let length = source.unicodeScalars.count
     guard length <= Limits.length else {
       let message =
@@ -27,6 +28,7 @@ struct Parser {
     }
     let lexer = Lexer(source)
     var parser = Parser(lexer.tokens)
+    parser.hasBindings = hasBindings
     let node: Node
     do throws(Issue) {
       node = try parser.expression()
@@ -155,7 +157,7 @@ struct Parser {
         if !isOptional, let bracket = take("(") {
           let call = Call(
             name: name, target: node, arguments: try arguments(until: ")"), offset: bracket.offset)
-          node = try makeNode(bracket.offset, try call.expanded())
+          node = try makeNode(bracket.offset, try call.expanded(hasBindings: hasBindings))
         } else {
           node = try makeNode(dot.offset, .select(node, name, isOptional: isOptional))
         }

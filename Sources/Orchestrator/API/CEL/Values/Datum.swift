@@ -58,11 +58,14 @@ public protocol DatumMap: Sendable {
   /// - Returns: nil where there is no such member.
   /// - Throws: where the member has to be computed first, and can't be.
   func find(_ key: Datum) throws(EvaluationError) -> Datum?
+  /// For `in`. A map that finds a default for every key contains only its own.
+  func contains(_ key: Datum) throws(EvaluationError) -> Bool
   /// Whether the maps are equal, where that can be told without looking at each member; nil where it can't.
   func isEqual(to other: any DatumMap) -> Bool?
 }
 
 extension DatumMap {
+  public func contains(_ key: Datum) throws(EvaluationError) -> Bool { try find(key) != nil }
   public func isEqual(to other: any DatumMap) -> Bool? { nil }
 }
 

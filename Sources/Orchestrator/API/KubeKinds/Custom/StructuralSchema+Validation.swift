@@ -1,5 +1,6 @@
 import CEL
 import KubeAPI
+import KubeCEL
 import Patterns
 
 extension StructuralSchema {

@@ -1,12 +1,11 @@
 import CEL
+import KubeCEL
 
 extension FunctionTable {
   /// What rules and policies may call. Source: Kubernetes, "Common Expression Language in Kubernetes", "CEL libraries".
   public static let kubernetes = FunctionTable(kubernetesFunctions)
 
-  static let kubernetesFunctions: [Function] = [
-    standardFunctions, quantities, addresses, addressRanges, urls, formats, semanticVersions, access,
-  ].flatMap { $0 }
+  static let kubernetesFunctions: [Function] = valueFunctions + access
 }
 
 /// Lets expressions name time zones. See `TimeZones.use`.

@@ -120,7 +120,7 @@ extension FunctionTable {
       Function("getQuery", of: type, gives: .map(.string, .strings)) {
         (arguments, _) throws(EvaluationError) in
         let url: URLDatum = try arguments.host(0)
-        return Datum(.object(Value.Object(url.parameters.map { ($0.name, Value($0.values)) })))
+        return .map(TextMap(values: url.parameters.reduce(into: [:]) { $0[$1.name] = .strings($1.values) }))
       },
     ]
   }()

@@ -79,8 +79,7 @@ extension FunctionTable {
 
   /// Source: Kubernetes, "Kubernetes IP address library".
   static let addresses: [Function] = {
-    func question(_ name: String, _ answer: @escaping @Sendable (AddressDatum) -> Bool) -> Function
-    {
+    func question(_ name: String, _ answer: @escaping @Sendable (AddressDatum) -> Bool) -> Function {
       Function(name, of: address, gives: .bool) { (arguments, _) throws(EvaluationError) in
         .bool(answer(try arguments.host(0)))
       }

@@ -1,7 +1,7 @@
 import CEL
 import KubeAPI
 
-private struct QuantityDatum: HostDatum {
+struct QuantityDatum: HostDatum {
   static let name = "kubernetes.Quantity"
 
   let quantity: Quantity

@@ -7,7 +7,7 @@ import Primitives
 ///
 /// Where Go's own readers decide in Kubernetes, what they take in odd cases is taken here, too.
 /// Source: Kubernetes API reference, `CustomResourceDefinition`, `format` of `JSONSchemaProps`.
-enum StringFormat {
+public enum StringFormat {
   /// By names without dashes. Letters may be of either case.
   private static let patterns: [String: String] = {
     func uuid(_ version: String, _ variant: String) -> String {
@@ -25,7 +25,7 @@ enum StringFormat {
     return all.mapValues { "(?i)^(\($0))$" }
   }()
 
-  static func isMet(_ format: String, by text: String) -> Bool {
+  public static func isMet(_ format: String, by text: String) -> Bool {
     let name = format.filter { $0 != "-" }
     if let pattern = patterns[name] { return matches(pattern, text) }
     return switch name {

@@ -2,7 +2,7 @@ import CEL
 import KubeAPI
 
 /// A version as `1.2.3-rc.1+build`. Source: Semantic Versioning 2.0.0; the texts of errors are Kubernetes'.
-private struct VersionDatum: HostDatum {
+struct VersionDatum: HostDatum {
   static let name = "kubernetes.Semver"
   static let parts = ["major", "minor", "patch"]
 
