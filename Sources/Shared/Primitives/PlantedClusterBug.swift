@@ -88,6 +88,10 @@
     case statusHotLoop = "status-hot-loop"
     /// A rollout takes one pod more out of service than `maxUnavailable` allows.
     case hastyRollout = "hasty-rollout"
+    /// The scheduler stops holding a device when the pod is bound, although its cache lacks the claim's allocation.
+    case unheldAllocation = "unheld-allocation"
+    /// The scheduler goes on holding the devices of a claim that was deallocated.
+    case leakedDevice = "leaked-device"
 
     // Written only before any task runs.
     private nonisolated(unsafe) static var planted: [PlantedClusterBug] = []

@@ -1,4 +1,6 @@
 import KubeAPI
+import KubeClient
+import KubeYAML
 import TestKit
 import Testing
 
@@ -18,6 +20,8 @@ import Testing
 /// - `nominate NAME NODE ...` keeps room on a node.
 /// - `explain NAME ...` prints what `martlet explain` prints, and counts the pod nowhere.
 /// - `storage` gives claims, volumes and classes as JSON: `{"claims": [], "volumes": [], "classes": []}`.
+/// - `class NAME`, `slice NAME node=NODE pool=POOL generation=1 of=1 devices=COUNT` and `claim NAME` take a spec as YAML.
+///   A pod uses them by `claim=NAME`. `written POD` carries out and prints its plan; `free CLAIM` deallocates.
 /// - `finish NAME` takes a pod away; `show` prints what each node carries.
 @Suite("Scheduling")
 struct SchedulingTranscripts {
@@ -31,6 +35,7 @@ struct SchedulingTranscripts {
 private struct World {
   var snapshot = ClusterSnapshot()
   var budgets: [Value] = []
+  var inventory = DeviceInventory()
 
   mutating func perform(_ command: GoldenCommand) throws -> String {
     let name = command.arguments.first ?? ""
@@ -48,13 +53,16 @@ private struct World {
         volumes: input["volumes"].elements.map(VolumeView.init),
         classes: input["classes"].elements.map(StorageClassView.init))
       return ""
+    case "class", "slice", "claim", "free", "written": return try performOnDevices(command, name)
     case "finish":
+      inventory.assume(nil, for: PodView(["metadata": ["uid": Value(name)]]))
       snapshot.remove(pod: name)
       return ""
     case "schedule":
       return schedule(PodView(try Self.wholePod(command)))
     case "explain":
       let pod = PodView(try Self.wholePod(command))
+      snapshot.devices = DynamicResources(pod, inventory, version: .newest)
       let explanation = Explanation(pod, snapshot, budgets: budgets)
       let decision = ScheduleResult.decide(pod, snapshot)
       guard explanation.outcome == decision.outcome else {
@@ -88,7 +96,42 @@ private struct World {
     }
   }
 
+  private mutating func performOnDevices(_ command: GoldenCommand, _ name: String) throws -> String {
+    var object: Value = ["metadata": ["name": Value(name), "uid": Value(name)]]
+    var spec = command.input.isEmpty ? [:] : try YAML.parse(Array(command.input.utf8))
+    func number(_ key: String) -> Int? { command.value(key).flatMap { Int($0) } }
+    switch command.name {
+    case "class":
+      object["spec"] = spec
+      inventory.update(.deviceClasses, object)
+    case "slice":
+      (spec["driver"], spec["nodeName"]) = ("gpu.test", Value(command.value("node")))
+      spec["pool"] = [
+        "name": Value(command.value("pool") ?? name), "generation": Value(number("generation") ?? 1),
+        "resourceSliceCount": Value(number("of") ?? 1),
+      ]
+      for index in 0..<(number("devices") ?? 0) {
+        spec["devices"].append(["name": Value("d\(index)"), "attributes": ["index": ["int": Value(index)]]])
+      }
+      object["spec"] = spec
+      inventory.update(.resourceSlices, object, isDeleted: command.has("deleted"))
+    case "claim":
+      object["spec"]["devices"] = spec
+      inventory.update(.resourceClaims, object)
+    case "free":
+      object["spec"] = try #require(inventory.claims[ObjectKey(object)]).object["spec"]
+      inventory.update(.resourceClaims, object)
+    default:
+      let claims = try #require(inventory.plans[name]).toAllocate
+      for claim in claims { inventory.update(.resourceClaims, claim.object) }
+      inventory.assume(nil, for: PodView(object))
+      return claims.map(\.allocation.jsonString).joined(separator: "\n")
+    }
+    return ""
+  }
+
   private mutating func schedule(_ pod: PodView) -> String {
+    snapshot.devices = DynamicResources(pod, inventory, version: .newest)
     let decision = ScheduleResult.decide(pod, snapshot)
     var lines = decision.statuses.map { verdict in
       "  \(verdict.node): "
@@ -99,9 +142,20 @@ private struct World {
     case .bind(let node):
       snapshot.place(pod, on: node)
       lines.append("\(pod.name) -> \(node)")
+      guard let plan = snapshot.takeDevicePlan(on: node) else { break }
+      inventory.assume(plan, for: pod)
+      lines += (plan.toReserve + plan.toAllocate).map { claim in
+        claim.results.reduce("  \(claim.name):") { "\($0) \($1["request"].string ?? "")=\(DeviceID($1).device)" }
+      }
+      lines += plan.extendedStatus["requestMappings"].elements.map {
+        "  \($0["containerName"]) uses \($0["requestName"])"
+      }
     case .unschedulable(let message):
       lines.append(message)
       if !decision.statuses.isEmpty { lines.append(decision.preemptionMessage) }
+      if snapshot.devices != nil {
+        lines = [message] + snapshot.takeDeviceReleases(after: decision).map { "releases \($0.name)" }
+      }
     }
     return lines.joined(separator: "\n")
   }
@@ -120,6 +174,7 @@ private struct World {
       object["metadata"]["labels"][key] = Value(value)
     }
     for taint in values(command, "taint") { object["spec"]["taints"].append(effect(taint)) }
+    object["status"]["declaredFeatures"] = Value(values(command, "feature"))
     if command.has("cordoned") { object["spec"]["unschedulable"] = true }
     return object
   }
@@ -152,6 +207,9 @@ private struct World {
     var object: Value = [
       "metadata": ["name": Value(name), "uid": Value(name)], "spec": ["containers": [container]],
     ]
+    for claim in values(command, "claim") {
+      object["spec"]["resourceClaims"].append(["name": Value(claim), "resourceClaimName": Value(claim)])
+    }
     if let owner = command.value("owner") {
       let (kind, name) = halves(owner, "/")
       object["metadata"]["ownerReferences"] = [

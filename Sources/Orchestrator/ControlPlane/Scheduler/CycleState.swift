@@ -8,6 +8,7 @@ struct CycleState {
   let volumeLimits: NodeVolumeLimits
   let spread: PodTopologySpread
   let podAffinity: InterPodAffinity
+  let devices: DynamicResources?
   /// By slot, with nominated pods.
   let usages: [NodeUsage]
   private let infos: [NodeInfo]
@@ -22,6 +23,7 @@ struct CycleState {
     volumeLimits = NodeVolumeLimits(pod, snapshot.storage.catalog)
     spread = PodTopologySpread(pod, snapshot)
     podAffinity = InterPodAffinity(pod, snapshot)
+    devices = snapshot.devices
     infos = snapshot.infos
     nominated = snapshot.nodesWithNominatedPods(for: pod)
     var usages = snapshot.usages
@@ -31,6 +33,14 @@ struct CycleState {
   }
 
   func node(_ slot: NodeSlot) -> NodeInfo { nominated[slot] ?? infos[slot] }
+
+  /// The pod's requests that a node's allocatable resources must cover: all but those that DRA drivers serve there.
+  func requests(on node: NodeInfo) -> ResourceAmounts {
+    guard let devices else { return pod.requests }
+    var requests: ResourceAmounts = pod.requests
+    for (name, _) in pod.requests.amounts where devices.serves(name, on: node) { requests[name] = .zero }
+    return requests
+  }
 
   /// The first filter that rejects a node, and why; nil where the node is feasible.
   @inline(__always)

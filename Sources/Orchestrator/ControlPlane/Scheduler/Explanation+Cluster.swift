@@ -6,7 +6,7 @@ extension Explanation {
   /// - Parameter claims: those of the pod's namespace.
   public init(
     anew pod: PodView, nodes: [Value], pods: [Value], namespaces: [Value], budgets: [Value], claims: [Value],
-    volumes: [Value], classes: [Value], catalog: StorageCatalog = StorageCatalog()
+    volumes: [Value], classes: [Value], catalog: StorageCatalog = StorageCatalog(), devices: DynamicResources? = nil
   ) {
     func named(_ name: String) -> (Value) -> Bool { { AnyObjectView($0).name == name } }
     var storage = PodStorage(
@@ -17,8 +17,9 @@ extension Explanation {
     var unbound = pod.object
     unbound["spec"]["nodeName"] = .null
     let others = pods.filter { AnyObjectView($0).uid != pod.uid }
-    self.init(
-      PodView(unbound), ClusterSnapshot(nodes: nodes, pods: others, namespaces: namespaces, storage: storage),
-      budgets: budgets)
+    var snapshot: ClusterSnapshot = ClusterSnapshot(
+      nodes: nodes, pods: others, namespaces: namespaces, storage: storage)
+    snapshot.devices = devices
+    self.init(PodView(unbound), snapshot, budgets: budgets)
   }
 }

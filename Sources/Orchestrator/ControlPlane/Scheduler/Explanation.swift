@@ -43,6 +43,8 @@ public struct Explanation: Sendable, Equatable {
   public var gates: [String]
   /// Which pods could make room where no node will do.
   public var preemption: Preemption?
+  /// A line for each device that the pod gets on the chosen node.
+  private var devices: [String] = []
 
   /// - Parameter budgets: disruption budgets, for preemption.
   public init(_ pod: PodView, _ snapshot: ClusterSnapshot, budgets: [Value] = []) {
@@ -52,7 +54,7 @@ public struct Explanation: Sendable, Equatable {
       Node(
         name: snapshot.infos[slot].name,
         filters: filters.map { Node.Filtering(filter: $0.rawValue, reasons: $0.reasons(against: slot, in: cycle)) },
-        scores: [], shortages: Self.shortages(on: cycle.node(slot), for: cycle.pod.requests))
+        scores: [], shortages: Self.shortages(on: cycle.node(slot), for: cycle.requests(on: cycle.node(slot))))
     }
     let feasible = nodes.indices.filter { nodes[$0].isFeasible }
     let candidates = feasible.map { snapshot.order[$0] }
@@ -65,6 +67,13 @@ public struct Explanation: Sendable, Equatable {
     self.nodes = nodes
     gates = pod.object["spec"]["schedulingGates"].elements.compactMap { $0["name"].string }
     outcome = ScheduleResult.decide(pod, snapshot).outcome
+    if case .bind(let name) = outcome, let node: NodeInfo = snapshot.node(named: name),
+      let plan: DevicePlan = try? cycle.devices?.plan(on: node).get()
+    {
+      devices = (plan.toReserve + plan.toAllocate).flatMap { claim in
+        claim.results.map { "  request \($0["request"].string ?? "") of \(claim.name): \(DeviceID($0))" }
+      }
+    }
     if candidates.isEmpty { preemption = Preemption.decide(pod, snapshot, budgets: budgets) }
   }
 
@@ -105,7 +114,7 @@ public struct Explanation: Sendable, Equatable {
       }
     }
     switch outcome {
-    case .bind(let node): lines.append("Chosen: \(node)")
+    case .bind(let node): lines += ["Chosen: \(node)"] + devices
     case .unschedulable(let message):
       lines.append(message)
       if let preemption {

@@ -24,7 +24,7 @@ public struct PlacementSurvey: Sendable {
   private var lower: [String: (count: Int, requests: ResourceAmounts)] = [:]
 
   /// - Parameter namespaces: their labels, by name.
-  public init(anew pod: PodView, namespaces: [String: Value], storage: PodStorage) {
+  public init(anew pod: PodView, namespaces: [String: Value], storage: PodStorage, devices: DynamicResources? = nil) {
     var unbound = pod.object
     unbound["spec"]["nodeName"] = .null
     self.pod = PodView(unbound)
@@ -35,10 +35,12 @@ public struct PlacementSurvey: Sendable {
     unsharedClaims = Set(pod.claims.map(\.claim))
     snapshot = ClusterSnapshot(nodes: [], pods: [], namespaces: [], storage: storage)
     snapshot.namespaceLabels = namespaces
+    snapshot.devices = devices
   }
 
   public mutating func add(node: Value) {
-    let status: Value = ["allocatable": node["status"]["allocatable"], "capacity": node["status"]["capacity"]]
+    var status: Value = [:]
+    for field in ["allocatable", "capacity", "declaredFeatures"] { status[field] = node["status"][field] }
     let metadata: Value = ["name": node["metadata"]["name"], "labels": node["metadata"]["labels"]]
     snapshot.set(node: NodeView(["metadata": metadata, "spec": node["spec"], "status": status]))
   }
@@ -75,7 +77,9 @@ public struct PlacementSurvey: Sendable {
     let requests = pod.requests.amounts.filter { !$0.amount.isZero }
     for status in result.statuses where status.isResolvable {
       guard let (count, freed) = lower[status.node], let node = snapshot.node(named: status.node),
-        requests.allSatisfy({ node.requested[$0.name] - freed[$0.name] + $0.amount <= node.allocatable[$0.name] })
+        requests.filter({ snapshot.devices?.serves($0.name, on: node) != true }).allSatisfy({
+          node.requested[$0.name] - freed[$0.name] + $0.amount <= node.allocatable[$0.name]
+        })
       else { continue }
       left -= count
       guard left >= 0 else { return (names, false) }

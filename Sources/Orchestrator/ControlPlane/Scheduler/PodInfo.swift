@@ -16,7 +16,8 @@ struct PodInfo {
   /// Preferred node affinity.
   let preferences: [Value]
   let isCordonTolerated: Bool
-  let hasResourceClaims: Bool
+  /// What a node must list in `status.declaredFeatures`.
+  let requiredFeatures: [String]
 
   init(_ pod: PodView) {
     view = pod
@@ -28,7 +29,12 @@ struct PodInfo {
     let affinity = pod.object["spec"]["affinity"]["nodeAffinity"]
     self.affinity = affinity["requiredDuringSchedulingIgnoredDuringExecution"]
     preferences = affinity["preferredDuringSchedulingIgnoredDuringExecution"].elements
-    hasResourceClaims = !pod.object["spec"]["resourceClaims"].isEmpty
+    func restartsAll(_ container: Value) -> Bool {
+      container["restartPolicyRules"].elements.contains { $0["action"] == "RestartAllContainers" }
+    }
+    let needsRestarts: Bool =
+      pod.containers.contains(where: restartsAll) || pod.initContainers.contains(where: restartsAll)
+    requiredFeatures = needsRestarts ? ["RestartAllContainersOnContainerExits"] : []
     isCordonTolerated = pod.tolerates([
       "key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule",
     ])

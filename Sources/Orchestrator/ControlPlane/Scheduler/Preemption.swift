@@ -45,7 +45,7 @@ public struct Preemption: Sendable, Equatable {
   ///
   /// - Parameter names: nodes where it may help that others go.
   static func obstacle(for pod: PodView, _ snapshot: ClusterSnapshot, among names: [String]) -> String? {
-    if pod.object["spec"]["preemptionPolicy"] == "Never" { return "not eligible due to preemptionPolicy=Never." }
+    if pod.neverPreempts { return "not eligible due to preemptionPolicy=Never." }
     let nominee = pod.object["status"]["nominatedNodeName"].string ?? ""
     guard names.contains(nominee), let node = snapshot.node(named: nominee) else { return nil }
     let isWaiting = node.pods.values.contains { victim in
@@ -66,7 +66,7 @@ public struct Preemption: Sendable, Equatable {
   public static func decide(
     _ pod: PodView, _ snapshot: ClusterSnapshot, budgets: @autoclosure () -> [Value] = [], among names: [String]? = nil
   ) -> Preemption? {
-    guard pod.object["spec"]["preemptionPolicy"] != "Never", snapshot.hasPods(below: pod.priority) else { return nil }
+    guard !pod.neverPreempts, snapshot.hasPods(below: pod.priority) else { return nil }
     let budgets = budgets()
     var best: (plan: Preemption, cost: Cost)?
     // One copy for all nodes: a cluster has tens of thousands of pods.
@@ -139,4 +139,8 @@ public struct Preemption: Sendable, Equatable {
     }
     return protected
   }
+}
+
+extension PodView {
+  var neverPreempts: Bool { object["spec"]["preemptionPolicy"] == "Never" }
 }

@@ -52,6 +52,7 @@ public struct ScheduleResult: Sendable, Equatable {
     _ pod: PodView, _ snapshot: ClusterSnapshot, sampling: inout NodeSampling?
   ) -> ScheduleResult {
     let cycle = CycleState(pod, snapshot)
+    if let obstacle: String = cycle.devices?.obstacle { return rejectedEverywhere(obstacle, snapshot) }
     let order = snapshot.order
     let wanted = sampling == nil ? order.count : NodeSampling.wanted(of: order.count)
     var position = order.isEmpty ? 0 : (sampling?.start ?? 0) % order.count
@@ -62,6 +63,9 @@ public struct ScheduleResult: Sendable, Equatable {
     for _ in order.indices {
       if feasible.count == wanted { break }
       if let (filter, reasons) = cycle.rejection(of: order[position]) {
+        if filter == .dynamicResources, cycle.devices?.failure(on: cycle.node(order[position]))?.isFatal == true {
+          return rejectedEverywhere(reasons[0], snapshot)
+        }
         let name = snapshot.infos[order[position]].name
         statuses.append(NodeStatus(node: name, reasons: reasons, score: 0, isResolvable: filter.isResolvable(reasons)))
       } else {
@@ -90,6 +94,12 @@ public struct ScheduleResult: Sendable, Equatable {
     let node = snapshot.infos[slots[best]]
     let volumes = cycle.volumes.picks(at: node.object).volumes
     return ScheduleResult(outcome: .bind(node: node.name), statuses: statuses, volumes: volumes)
+  }
+
+  private static func rejectedEverywhere(_ reason: String, _ snapshot: ClusterSnapshot) -> ScheduleResult {
+    ScheduleResult(
+      outcome: .unschedulable(message: "0/\(snapshot.order.count) nodes are available: \(reason)."),
+      statuses: snapshot.nodes.map { NodeStatus(node: $0.name, reasons: [reason], score: 0, isResolvable: false) })
   }
 
   /// Looks at all nodes.

@@ -13,6 +13,8 @@ final class SchedulingLoop: Sendable {
     var unschedulable = UnschedulablePods()
     /// Pods that somebody holds back.
     var gated: Set<ObjectKey> = []
+    /// Pods whose cached version was sent a `nominatedNodeName`.
+    var announced: Set<ObjectKey> = []
     /// Where the next decision begins to look.
     var sampling: ScheduleResult.NodeSampling? = ScheduleResult.NodeSampling(start: 0)
   }
@@ -25,6 +27,7 @@ final class SchedulingLoop: Sendable {
   private let namespaces: Informer
   private let budgets: Informer
   private let volumes: VolumeBinder
+  private let claims: ClaimBinder
   private let state = Mutex(State())
   /// Pods that have been decided and whose binding is to be written.
   private let bindings = WorkQueue<ObjectKey>(firstRetry: .milliseconds(100), lastRetry: .seconds(10))
@@ -38,6 +41,10 @@ final class SchedulingLoop: Sendable {
     static let concurrentBindings = 16
     /// How often a pod's claims are looked at while their volumes are made.
     static let volumeInterval = Duration.milliseconds(100)
+    /// How often a pod is looked at until its ResourceClaims are cached.
+    static let claimInterval: Duration = .milliseconds(100)
+    /// The pause after the API server has refused a write to a pod's ResourceClaims.
+    static let refusalPause: Duration = .seconds(5)
   }
 
   init(client: APIClient, volumeWait: Duration, log: Logger) {
@@ -55,6 +62,7 @@ final class SchedulingLoop: Sendable {
     namespaces = Informer(.namespaces, client: client, log: log)
     budgets = Informer(.disruptionBudgets, client: client, log: log)
     volumes = VolumeBinder(client: client, timeout: volumeWait, log: log)
+    claims = ClaimBinder(client: client, log: log)
     for informer in volumes.informers {
       informer.addHandler { [weak self] _ in self?.retryUnschedulable() }
     }
@@ -85,6 +93,7 @@ final class SchedulingLoop: Sendable {
       for informer in informers { await informer.waitUntilSynced() }
       group.addTask { await reconciler.run() }
       group.addTask { await binder.run() }
+      group.addTask { await self.claims.run { self.retryUnschedulable() } }
       group.addTask {
         while !Task.isCancelled {
           try? await Task.pause(for: Self.retryInterval)
@@ -109,6 +118,7 @@ final class SchedulingLoop: Sendable {
       guard let before else { return true }
       return before.taints != node.taints || before.isUnschedulable != node.isUnschedulable
         || before.labels != node.labels || before.allocatable != node.allocatable
+        || before.object["status"]["declaredFeatures"] != node.object["status"]["declaredFeatures"]
     }
     if mayHelp { retryUnschedulable() }
   }
@@ -119,10 +129,14 @@ final class SchedulingLoop: Sendable {
     let (key, isHeld) = (ObjectKey(pod.object), pod.isGated && !isGone)
     state.withLock { state in
       state.gated.remove(key)
+      if !state.announced.isEmpty { state.announced.remove(key) }
       if isHeld { state.gated.insert(key) }
     }
     if isHeld { return }
-    if isGone || !pod.nodeName.isEmpty { volumes.forget(pod) }
+    if isGone || !pod.nodeName.isEmpty {
+      volumes.forget(pod)
+      claims.forget(pod)
+    }
     if isGone {
       #if PLANTED_BUGS
         if PlantedClusterBug.deletedPodKeepsRoom.isPlanted, pod.nodeName.isEmpty { return }
@@ -146,8 +160,15 @@ final class SchedulingLoop: Sendable {
       }
       retryUnschedulable(onlyWaitingForPods: true)
     } else if pod.schedulerName == PodScheduler.name, !pod.isBeingDeleted {
-      // One that fits nowhere waits for others to change: what is written into its status doesn't help.
+      // The previous leader was about to bind it there.
+      if case .added = change, let nominee: String = pod.object["status"]["nominatedNodeName"].string,
+        client.servedVersion.has(.nominatedNodeNameForExpectation)
+      {
+        state.withLock { $0.snapshot.nominate(pod, for: nominee) }
+      }
+      // One that fits nowhere waits for others to change: of its status, only the names of its claims can help.
       if case .updated(let old, let new) = change, old["spec"] == new["spec"],
+        PodView(old).resourceClaims == pod.resourceClaims,
         PodView(old).labels == pod.labels, state.withLock({ $0.unschedulable.contains(key) })
       {
         return
@@ -167,6 +188,8 @@ final class SchedulingLoop: Sendable {
     guard let object = pods.get(key) else { return }
     let pod = PodView(object)
     guard pod.nodeName.isEmpty, !pod.isGated, !pod.isBeingDeleted, !pod.isFinished else { return }
+    let mayNeedDevices: Bool = DynamicResources.concerns(pod, version: client.servedVersion.current)
+    if mayNeedDevices, !claims.isReady(for: pod) { return queue.add(key, after: Limits.claimInterval) }
     let start = MonotonicTime.now
     let storage = volumes.storage(of: pod)
     let decision = state.withLock { state -> ScheduleResult? in
@@ -177,6 +200,10 @@ final class SchedulingLoop: Sendable {
       guard let current = pods.get(key).map(PodView.init), current.uid == pod.uid, !current.isFinished else {
         return nil
       }
+      if mayNeedDevices {
+        state.snapshot.devices = DynamicResources(
+          pod, claims.inventory.withLock { $0 }, version: client.servedVersion.current)
+      }
       let decision = ScheduleResult.decide(pod, state.snapshot, sampling: &state.sampling)
       state.durations.decided(key, since: start)
       switch decision.outcome {
@@ -185,6 +212,9 @@ final class SchedulingLoop: Sendable {
         state.snapshot.place(pod, on: node)
         state.snapshot.assume(volumes: decision.volumes.values, for: pod)
         volumes.assume(decision.volumes, for: pod)
+        if let plan: DevicePlan = state.snapshot.takeDevicePlan(on: node) {
+          claims.inventory.withLock { $0.assume(plan, for: pod) }
+        }
       // At once: a change that helps may come before the rest is done.
       case .unschedulable: state.unschedulable.add(key, isWaitingForPods: pod.hasPodAffinityOrSpread, now: .now)
       }
@@ -197,6 +227,7 @@ final class SchedulingLoop: Sendable {
       bindings.add(key)
     case .unschedulable(let message):
       let (preemption, obstacle) = preempt(for: pod, among: decision.statuses.filter(\.isResolvable).map(\.node))
+      let releases: [ResourceClaimView] = state.withLock { $0.snapshot.takeDeviceReleases(after: decision) }
       if let preemption { SchedulerMetrics.preempted(preemption.victims.count) }
       let count = decision.statuses.count
       let text =
@@ -204,9 +235,11 @@ final class SchedulingLoop: Sendable {
         ? message : "\(message) \(obstacle.map { "preemption: \($0)" } ?? decision.preemptionMessage)"
       events.record(object, .warning, reason: "FailedScheduling", message: text)
       // One that may not make room now may be waiting for room that it has made.
-      let nominee = obstacle == nil ? preemption?.node : pod.object["status"]["nominatedNodeName"].string
+      let nominee =
+        obstacle == nil || pod.neverPreempts ? preemption?.node : pod.object["status"]["nominatedNodeName"].string
       try await client.markUnschedulable(pod, text, nominated: nominee)
       if let preemption { try await evict(preemption, for: pod) }
+      try await claims.release(releases, of: pod)
     }
   }
 
@@ -218,17 +251,21 @@ final class SchedulingLoop: Sendable {
     else { return }
     do {
       let progress = try await volumes.bind(for: pod, on: node, nodes.get(name: node))
-      if progress == .underWay, nodes.get(name: node) != nil { return bindings.add(key, after: Limits.volumeInterval) }
+      if progress == .underWay, nodes.get(name: node) != nil {
+        await announce(pod, on: node)
+        return bindings.add(key, after: Limits.volumeInterval)
+      }
       if progress != .ready {
         // Its node left before the volumes were there, or can't have them; or nobody makes them.
-        state.withLock { $0.snapshot.remove(pod: pod.uid) }
-        if progress == .timedOut { await tellOfVolumes(pod) }
+        unassume(pod)
+        if progress == .timedOut { await report(pod, .volumeBinding, "binding volumes: context deadline exceeded") }
         return queue.retry(key)
       }
     } catch {
       log.debug("a claim couldn't be written", metadata: ["pod": "\(pod.key)", "error": "\(error)"])
       return bindings.add(key, after: .seconds(1))
     }
+    guard try await bindClaims(of: pod, on: node) else { return }
     do {
       try await client.bind(pod, to: node)
       events.record(
@@ -241,12 +278,7 @@ final class SchedulingLoop: Sendable {
       // The pod may be bound, by this attempt or the one before: it keeps its room until that is known.
       let mayBeBound: Bool = error.leavesOutcomeUnknown || (error as? StatusError)?.code == 409
       if mayBeBound, !pod.isBeingDeleted, nodes.get(name: node) != nil { throw error }
-      state.withLock { state in
-        let isBound = pods.get(key).map { PodView($0) }.map {
-          $0.uid == pod.uid && !$0.nodeName.isEmpty
-        }
-        if isBound != true { state.snapshot.remove(pod: pod.uid) }
-      }
+      unassume(pod)
       if (error as? StatusError)?.code != 404 {
         log.warning("binding failed", metadata: ["pod": "\(pod.key)", "error": "\(error)"])
         queue.retry(key)
@@ -254,9 +286,49 @@ final class SchedulingLoop: Sendable {
     }
   }
 
-  /// Says of a pod that its volumes haven't been made in time, in Kubernetes' words. Its claims say by whom.
-  private func tellOfVolumes(_ pod: PodView) async {
-    let text = "running PreBind plugin \"VolumeBinding\": binding volumes: context deadline exceeded"
+  /// - Returns: false if the pod is to be decided again.
+  private func bindClaims(of pod: PodView, on node: String) async throws -> Bool {
+    var pause: Duration = Limits.claimInterval
+    do {
+      if try await claims.bind(pod, on: nodes.get(name: node)) { return true }
+    } catch let error as StatusError where error.code != 409 {
+      await report(pod, .dynamicResources, error.message)
+      if error.leavesOutcomeUnknown { throw error }
+      pause = Limits.refusalPause
+    }
+    unassume(pod)
+    queue.add(ObjectKey(pod.object), after: pause)
+    retryUnschedulable()
+    return false
+  }
+
+  /// Frees the room and the devices of a pod, unless it is bound after all.
+  private func unassume(_ pod: PodView) {
+    claims.forget(pod)
+    state.withLock { state in
+      let isBound: Bool? = pods.get(ObjectKey(pod.object)).map(PodView.init).map {
+        $0.uid == pod.uid && !$0.nodeName.isEmpty
+      }
+      if isBound != true { state.snapshot.remove(pod: pod.uid) }
+    }
+  }
+
+  /// Shows node autoscalers and the next leader where a pod will go once its volumes are there. Source: KEP-5278.
+  private func announce(_ pod: PodView, on node: String) async {
+    guard client.servedVersion.has(.nominatedNodeNameForExpectation),
+      pod.object["status"]["nominatedNodeName"].string != node,
+      state.withLock({ $0.announced.insert(ObjectKey(pod.object)).inserted })
+    else { return }
+    // The version keeps a late write from a pod that is bound by then. The binding doesn't depend on this hint.
+    let patch: Value = [
+      "metadata": ["resourceVersion": Value(pod.resourceVersion)], "status": ["nominatedNodeName": Value(node)],
+    ]
+    _ = try? await client.patch(.pods, namespace: pod.namespace, name: pod.name, .merge, patch, subresource: "status")
+  }
+
+  /// Says on a pod, in Kubernetes' words, why a step before its binding failed.
+  private func report(_ pod: PodView, _ plugin: FilterPlugin, _ cause: String) async {
+    let text: String = "running PreBind plugin \"\(plugin.rawValue)\": \(cause)"
     events.record(pod.object, .warning, reason: "FailedScheduling", message: text)
     let nominated = pod.object["status"]["nominatedNodeName"].string
     try? await client.markUnschedulable(pod, text, reason: "SchedulerError", nominated: nominated)
@@ -267,6 +339,7 @@ final class SchedulingLoop: Sendable {
   /// Finds room for a pod that fits nowhere, and keeps it for it; or says why the pod may have none made.
   private func preempt(for pod: PodView, among nodes: [String]) -> (found: Preemption?, obstacle: String?) {
     state.withLock { state -> (found: Preemption?, obstacle: String?) in
+      if pod.neverPreempts { state.snapshot.nominate(pod, for: nil) }
       if let obstacle = Preemption.obstacle(for: pod, state.snapshot, among: nodes) { return (nil, obstacle) }
       let found = Preemption.decide(pod, state.snapshot, budgets: budgets.list(), among: nodes)
       // Where no room can be made any more, none is kept from others either.

@@ -13,7 +13,9 @@ enum CachedPod {
     "nodeName", "priority", "affinity", "topologySpreadConstraints", "overhead", "resources", "containers",
     "initContainers", "volumes",
   ]
-  private static let container = ["name", "resources", "allocatedResources", "ports", "restartPolicy"]
+  private static let container = [
+    "name", "resources", "allocatedResources", "ports", "restartPolicy", "restartPolicyRules",
+  ]
   private static let status = ["phase", "startTime"]
 
   /// A pod without a node loses only its mounts, and what else of its containers and volumes decides nothing.

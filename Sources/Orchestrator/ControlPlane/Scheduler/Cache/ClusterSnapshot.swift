@@ -27,6 +27,8 @@ public struct ClusterSnapshot: Sendable {
   public internal(set) var namespaceLabels: [String: Value] = [:]
   /// The storage of the pod that is to be scheduled.
   public internal(set) var storage = PodStorage()
+  /// The devices of the pod that is to be scheduled; nil if it needs none.
+  var devices: DynamicResources?
   /// Free volumes that are meant for placed pods: the pod's uid, by the volume's name.
   private var assumedVolumes: [String: String] = [:]
   /// Pods that preemption made room for, by uid: where they are to go once it is there.

@@ -16,15 +16,16 @@ enum FilterPlugin: String, CaseIterable, Sendable {
   case volumeBinding = "VolumeBinding"
   case podTopologySpread = "PodTopologySpread"
   case interPodAffinity = "InterPodAffinity"
+  case nodeDeclaredFeatures = "NodeDeclaredFeatures"
   case dynamicResources = "DynamicResources"
 
-  /// A pod that ran without the devices of its claims would fail in ways that are harder to see.
-  private static let noDevices = "node(s) can't get the pod's resourceClaims: this scheduler does not allocate devices"
   private static let claimTaken: String =
     "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod"
 
   /// Whether explanations leave the filter out for pods that don't need it.
-  var isRare: Bool { [.volumeRestrictions, .nodeVolumeLimits, .dynamicResources].contains(self) }
+  var isRare: Bool {
+    [.volumeRestrictions, .nodeVolumeLimits, .nodeDeclaredFeatures, .dynamicResources].contains(self)
+  }
 
   /// Whether the filter may reject a node that `NodeUsage.surelyAdmits` the pod.
   func isNeeded(in cycle: CycleState) -> Bool {
@@ -39,7 +40,8 @@ enum FilterPlugin: String, CaseIterable, Sendable {
     case .volumeBinding: cycle.volumes.filters
     case .podTopologySpread: cycle.spread.filters
     case .interPodAffinity: cycle.podAffinity.filters
-    case .dynamicResources: cycle.pod.hasResourceClaims
+    case .nodeDeclaredFeatures: !cycle.pod.requiredFeatures.isEmpty
+    case .dynamicResources: cycle.devices != nil
     }
   }
 
@@ -48,7 +50,8 @@ enum FilterPlugin: String, CaseIterable, Sendable {
   /// - Parameter reasons: the filter's own.
   func isResolvable(_ reasons: [String]) -> Bool {
     switch self {
-    case .nodeUnschedulable, .nodeName, .taintToleration, .nodeAffinity, .volumeBinding, .dynamicResources: false
+    case .nodeUnschedulable, .nodeName, .taintToleration, .nodeAffinity, .volumeBinding: false
+    case .nodeDeclaredFeatures, .dynamicResources: false
     case .nodePorts, .nodeResourcesFit, .volumeRestrictions, .nodeVolumeLimits: true
     case .podTopologySpread: !reasons.contains(PodTopologySpread.missingLabelReason)
     case .interPodAffinity: !reasons.contains(InterPodAffinity.affinityReason)
@@ -66,13 +69,16 @@ enum FilterPlugin: String, CaseIterable, Sendable {
     case .taintToleration: Self.taints(node, cycle.pod.view)
     case .nodeAffinity: Self.affinity(node.object, cycle.pod)
     case .nodePorts: Self.hostPorts(node, cycle.pod)
-    case .nodeResourcesFit: Self.resources(node, cycle.pod.requests)
+    case .nodeResourcesFit: Self.resources(node, cycle.requests(on: node))
     case .volumeRestrictions: cycle.volumes.isClaimTaken ? [Self.claimTaken] : []
     case .nodeVolumeLimits: cycle.volumeLimits.isExceeded(on: node) ? ["node(s) exceed max volume count"] : []
     case .volumeBinding: cycle.volumes.reason(against: node.object).map { [$0] } ?? []
     case .podTopologySpread: cycle.spread.reason(against: slot).map { [$0] } ?? []
     case .interPodAffinity: cycle.podAffinity.reason(against: slot).map { [$0] } ?? []
-    case .dynamicResources: cycle.pod.hasResourceClaims ? [Self.noDevices] : []
+    case .nodeDeclaredFeatures:
+      cycle.pod.requiredFeatures.allSatisfy { node.object.object["status"]["declaredFeatures"].strings.contains($0) }
+        ? [] : ["node(s) didn't match Pod's required features"]
+    case .dynamicResources: cycle.devices?.failure(on: node).map { [$0.reason] } ?? []
     }
   }
 

@@ -9,13 +9,14 @@ enum ScorePlugin: String, CaseIterable, Sendable {
   case nodeAffinity = "NodeAffinity"
   case podTopologySpread = "PodTopologySpread"
   case interPodAffinity = "InterPodAffinity"
+  case dynamicResources = "DynamicResources"
   case nodeResourcesFit = "NodeResourcesFit"
   case balancedAllocation = "NodeResourcesBalancedAllocation"
 
   var weight: Int64 {
     switch self {
     case .taintToleration: 3
-    case .nodeAffinity, .podTopologySpread, .interPodAffinity: 2
+    case .nodeAffinity, .podTopologySpread, .interPodAffinity, .dynamicResources: 2
     case .nodeResourcesFit, .balancedAllocation: 1
     }
   }
@@ -38,6 +39,9 @@ enum ScorePlugin: String, CaseIterable, Sendable {
         })
     case .podTopologySpread: return cycle.spread.scores(of: slots)?.map { weight * $0 }
     case .interPodAffinity: return cycle.podAffinity.scores ? normalized(slots.map(cycle.podAffinity.weight)) : nil
+    case .dynamicResources:
+      guard let devices: DynamicResources = cycle.devices else { return nil }
+      return normalized(slots.map { -Int64((try? devices.plan(on: cycle.node($0)).get().rank) ?? 0) })
     case .nodeResourcesFit: return slots.map { Utilization(cycle.usages[$0], with: cycle.pod.compute).free }
     case .balancedAllocation: return slots.map { Utilization(cycle.usages[$0], with: cycle.pod.compute).balance }
     }

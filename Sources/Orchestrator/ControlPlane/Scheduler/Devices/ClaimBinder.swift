@@ -1,0 +1,169 @@
+import HostEnvironment
+import KubeAPI
+import KubeClient
+import Logging
+import Synchronization
+
+/// Keeps the `DeviceInventory` current, and writes allocations and reservations: the PreBind step of `DynamicResources`.
+///
+/// Its informers start with the first pod that may need devices. So other pods never wait for them, and an API server
+/// that lacks or forbids these kinds is not asked.
+final class ClaimBinder: Sendable {
+  private enum Limits {
+    /// How long after a pod's creation a missing claim is no news: the controller is still making it.
+    static let claimGrace: Duration = .seconds(3)
+    static let settleInterval: Duration = .seconds(5)
+  }
+
+  let inventory: Mutex<DeviceInventory> = Mutex(DeviceInventory())
+  /// The kinds that were never listed, each with its last error.
+  private let unlisted: Mutex<[ResourceType: String?]> = Mutex(
+    Dictionary(uniqueKeysWithValues: DeviceInventory.types.map { ($0, nil) }))
+  private let demand: (stream: AsyncStream<Void>, continuation: AsyncStream<Void>.Continuation) =
+    AsyncStream.makeStream()
+  private let client: APIClient
+  private let log: Logger
+
+  init(client: APIClient, log: Logger) { (self.client, self.log) = (client, log) }
+
+  // MARK: Following the cluster
+
+  /// - Parameter changed: called after anything that may help a waiting pod.
+  func run(changed: @escaping @Sendable () -> Void) async {
+    for await _ in demand.stream {}
+    await withDiscardingTaskGroup { group in
+      for type in DeviceInventory.types { group.addTask { await self.follow(type, changed) } }
+      while (try? await Task.pause(for: Limits.settleInterval)) != nil { await settleAbandonedWrites() }
+    }
+  }
+
+  private func follow(_ type: ResourceType, _ changed: @escaping @Sendable () -> Void) async {
+    let informer: Informer = Informer(type, client: client, log: log)
+    informer.addHandler { [self] change in
+      let isDeleted: Bool = if case .deleted = change { true } else { false }
+      inventory.withLock { $0.update(type, change.object, isDeleted: isDeleted) }
+      changed()
+    }
+    await informer.run {
+      unlisted.withLock { $0[type] = nil }
+      changed()
+    } failed: { error in
+      unlisted.withLock { $0[type]? = DeviceInventory.problem(error) }
+    }
+  }
+
+  /// Starts the informers. False while the first lists or a new pod's claims are on their way.
+  func isReady(for pod: PodView) -> Bool {
+    demand.continuation.finish()
+    let problems: [String?] = unlisted.withLock { Array($0.values) }
+    if problems.contains(nil) { return false }
+    let age: Duration = pod.creationTime.map(Timestamp.now.since) ?? Limits.claimGrace
+    return inventory.withLock { inventory in
+      inventory.problem = problems.compactMap { $0 }.min()
+      return age < .zero || age >= Limits.claimGrace
+        || !pod.resourceClaims.contains(where: \.isPending)
+          && pod.resourceClaimNames.allSatisfy {
+            inventory.claims[ObjectKey(namespace: pod.namespace, name: $0)] != nil
+          }
+    }
+  }
+
+  /// The pod is bound, gone, or to be decided again.
+  func forget(_ pod: PodView) { inventory.withLock { if !$0.plans.isEmpty { $0.assume(nil, for: pod) } } }
+
+  // MARK: Allocating and reserving
+
+  /// Carries out the pod's plan, if it has one. It can be called again after any error.
+  ///
+  /// - Returns: false if the node or a claim has changed so that the pod must be decided again.
+  func bind(_ pod: PodView, on node: @autoclosure () -> Value?) async throws -> Bool {
+    guard let plan: DevicePlan = inventory.withLock({ $0.plans[pod.uid] }) else { return true }
+    guard let node: NodeView = node().map(NodeView.init) else { return false }
+    for (index, planned) in (plan.toReserve + plan.toAllocate).enumerated() {
+      guard var claim: ResourceClaimView = try await current(planned), !claim.isBeingDeleted else { return false }
+      if !claim.isAllocated {
+        guard index >= plan.toReserve.count, try await allocate(&claim, planned.allocation, for: pod) else {
+          return false
+        }
+      } else if !claim.isReserved(for: pod), claim.isAvailable(on: node) {
+        // A patch doesn't conflict with the other pods of a shared claim. Its answer shows the allocation that counts.
+        let patch: Value = [
+          "metadata": ["uid": Value(claim.uid)], "status": ["reservedFor": [ResourceClaimView.reservation(for: pod)]],
+        ]
+        claim = try await ResourceClaimView(
+          client.patch(
+            .resourceClaims, namespace: claim.namespace, name: claim.name, .strategicMerge, patch, subresource: "status"
+          ))
+      }
+      guard claim.isAvailable(on: node) else { return false }
+    }
+    if !plan.extendedStatus.isNull || pod.extendedResourceClaimName != nil {
+      try await client.patchStatus(of: pod, ["extendedResourceClaimStatus": plan.extendedStatus])
+    }
+    return true
+  }
+
+  /// Reads a claim from the store, or creates the one for extended resources. Nil if it is not the planned one.
+  private func current(_ planned: ResourceClaimView) async throws -> ResourceClaimView? {
+    let found: ResourceClaimView? = try await client.find(
+      .resourceClaims, namespace: planned.namespace, name: planned.name
+    )
+    .map(ResourceClaimView.init)
+    guard planned.uid.isEmpty else { return found?.uid == planned.uid ? found : nil }
+    if let found {
+      guard found.controllerUID == planned.controllerUID else { return nil }
+      if found.requests == planned.requests { return found }
+      // It was made for a node that serves other resources by DRA.
+      if !found.isAllocated { try await client.delete(.resourceClaims, unchanged: found.object) }
+      return nil
+    }
+    let object: Value = ["metadata": planned.object["metadata"], "spec": planned.object["spec"]]
+    return try await ResourceClaimView(client.create(.resourceClaims, namespace: planned.namespace, object))
+  }
+
+  private func allocate(_ claim: inout ResourceClaimView, _ allocation: Value, for pod: PodView) async throws -> Bool {
+    var object: Value = claim.object
+    if !claim.finalizers.contains(ResourceClaimView.finalizer) {
+      object["metadata"]["finalizers"].append(Value(ResourceClaimView.finalizer))
+      object = try await client.update(.resourceClaims, object)
+    }
+    object["status"] = ["allocation": allocation, "reservedFor": [ResourceClaimView.reservation(for: pod)]]
+    let write: DeviceInventory.OpenWrite = .init(claim: ResourceClaimView(object), isRelease: false)
+    // If the pod was deleted meanwhile, its devices may be another pod's by now.
+    guard inventory.withLock({ $0.plans[pod.uid] != nil && $0.open(write) }) else { return false }
+    claim = try await ResourceClaimView(client.update(.resourceClaims, object, subresource: "status"))
+    return true
+  }
+
+  // MARK: Releasing
+
+  /// Writes `DynamicResources.releases`, unless the store shows that the pod is bound after all.
+  func release(_ claims: [ResourceClaimView], of pod: PodView) async throws {
+    guard !claims.isEmpty, let current: Value = try await client.find(.pods, namespace: pod.namespace, name: pod.name),
+      PodView(current).nodeName.isEmpty
+    else { return }
+    for claim in claims where inventory.withLock({ $0.open(.init(claim: claim, isRelease: true)) }) {
+      try await client.update(.resourceClaims, claim.object, subresource: "status")
+    }
+  }
+
+  /// A write that was lost leaves its claim unchanged, and would stay open for ever. So this moves the claim to a later
+  /// version: it repeats a release, and takes the finalizer off a claim that never got its allocation.
+  func settleAbandonedWrites() async {
+    for write in inventory.withLock({ $0.abandonedWrites }) {
+      var object: Value = write.claim.object
+      if !write.isRelease {
+        object["metadata"]["finalizers"] = Value(write.claim.finalizers.filter { $0 != ResourceClaimView.finalizer })
+        object["status"] = [:]
+      }
+      do {
+        try await client.update(.resourceClaims, object, subresource: write.isRelease ? "status" : nil)
+      } catch {
+        // A claim that came and went between two lists leaves no trace in the cache.
+        let isGone: Bool? =
+          try? await client.find(.resourceClaims, namespace: write.claim.namespace, name: write.claim.name) == .none
+        if isGone == true { inventory.withLock { $0.close(write) } }
+      }
+    }
+  }
+}

@@ -1,0 +1,154 @@
+import KubeAPI
+import KubeClient
+import Primitives
+
+/// The cluster's devices, and which of them are taken.
+///
+/// # The problem
+/// A device's owner is recorded in a claim, so no compare-and-swap keeps two claims from getting the same device. Only
+/// the scheduler can, although its cache lags and a write without an answer may be applied at any later time.
+///
+/// # The design
+/// A device is held for three reasons, which overlap in time:
+///
+/// ```
+///  a pod's plan     decided ───────────── bound, deleted or given up
+///  an open write            about to be sent ──────── the cache has a later version of the claim
+///  a cached claim                                     allocated ──────── deallocated
+/// ```
+///
+/// Each write names the version of the claim that it replaces. A later version therefore either shows the write, or
+/// proves that it will never be applied. No timeout frees a device. A new leader starts from a fresh list, and the API
+/// server refuses its predecessor's writes (`LeaderTerm`).
+struct DeviceInventory: Sendable {
+  /// A write of a claim's status whose result the cache doesn't show yet.
+  struct OpenWrite: Sendable {
+    /// As it is sent, with the resource version that it replaces.
+    let claim: ResourceClaimView
+    /// It gives up a reservation or an allocation. Otherwise it allocates.
+    let isRelease: Bool
+  }
+
+  static let types: [ResourceType] = [.deviceClasses, .resourceSlices, .resourceClaims]
+
+  /// Why the inventory is incomplete, so that nothing can be allocated.
+  var problem: String?
+  private(set) var classes: [String: DeviceClassView] = [:]
+  private(set) var claims: [ObjectKey: ResourceClaimView] = [:]
+  /// By the pod's uid.
+  private(set) var plans: [String: DevicePlan] = [:]
+  private(set) var openWrites: [ObjectKey: OpenWrite] = [:]
+  private var pools: [String: DevicePool] = [:]
+  /// The keys of `pools`, by each of their `nodeNames`.
+  private var poolsByNode: [String: Set<String>] = [:]
+  /// How many plans, open writes and cached claims hold each device; never zero.
+  private var holds: [DeviceID: Int] = [:]
+  /// The claims that plans allocate, with the number of those plans, by uid.
+  private var planned: [String: (claim: ResourceClaimView, plans: Int)] = [:]
+
+  static func problem(_ error: any Error) -> String {
+    "cannot list the objects of resource.k8s.io/v1: \((error as? StatusError)?.message ?? "\(error)")"
+  }
+
+  // MARK: Following the cluster
+
+  mutating func update(_ type: ResourceType, _ object: Value, isDeleted: Bool = false) {
+    let key: ObjectKey = ObjectKey(object)
+    if type == .deviceClasses {
+      classes[key.name] = isDeleted ? nil : DeviceClassView(object)
+    } else if type == .resourceSlices {
+      update(ResourceSliceView(object), isDeleted: isDeleted)
+    } else {
+      let claim: ResourceClaimView = ResourceClaimView(object)
+      #if PLANTED_BUGS
+        if PlantedClusterBug.leakedDevice.isPlanted, !claim.isAllocated { hold(claims[key], 1) }
+      #endif
+      hold(claims[key], -1)
+      claims[key] = isDeleted ? nil : claim
+      hold(claims[key], 1)
+      if let write: OpenWrite = openWrites[key], claim.revision > write.claim.revision { close(write) }
+    }
+  }
+
+  private mutating func update(_ slice: ResourceSliceView, isDeleted: Bool) {
+    var pool: DevicePool = pools.removeValue(forKey: slice.poolID) ?? DevicePool()
+    for node in pool.nodeNames {
+      poolsByNode[node]?.remove(slice.poolID)
+      if poolsByNode[node]?.isEmpty == true { poolsByNode[node] = nil }
+    }
+    pool.update(slice, isDeleted: isDeleted)
+    for node in pool.nodeNames { poolsByNode[node, default: []].insert(slice.poolID) }
+    if !pool.isEmpty { pools[slice.poolID] = pool }
+  }
+
+  /// The pools that may have devices for a node, in the order of their names.
+  func pools(for node: String) -> [DevicePool] {
+    poolsByNode[node, default: []].union(poolsByNode["", default: []]).sorted().compactMap { pools[$0] }
+  }
+
+  // MARK: Holding devices
+
+  func isHeld(_ device: DeviceID) -> Bool { holds[device] != nil }
+
+  private mutating func hold(_ claim: ResourceClaimView?, _ change: Int) {
+    for device in claim?.heldDevices ?? [] {
+      let count: Int = holds[device, default: 0] + change
+      holds[device] = count > 0 ? count : nil
+    }
+  }
+
+  /// The claim with the allocation that is on its way to it. Pods that share the claim must plan with the same one.
+  func expected(_ claim: ResourceClaimView) -> ResourceClaimView? {
+    planned[claim.uid]?.claim
+      ?? openWrites[ObjectKey(claim.object)].flatMap { $0.claim.uid == claim.uid ? $0.claim : nil }
+  }
+
+  /// - Parameter plan: nil once the pod is bound, deleted or given up.
+  mutating func assume(_ plan: DevicePlan?, for pod: PodView) {
+    for (plan, change) in [(plans[pod.uid], -1), (plan, 1)] {
+      for claim in plan?.toAllocate ?? [] {
+        hold(claim, change)
+        let count: Int = (planned[claim.uid]?.plans ?? 0) + change
+        planned[claim.uid] = count > 0 ? (claim, count) : nil
+      }
+    }
+    plans[pod.uid] = plan
+  }
+
+  /// Notes a write before it is sent.
+  ///
+  /// - Returns: false if it must not be sent: it is outdated, or another write must be settled first.
+  mutating func open(_ write: OpenWrite) -> Bool {
+    let (key, claim): (ObjectKey, ResourceClaimView) = (ObjectKey(write.claim.object), write.claim)
+    guard claims[key]?.revision ?? 0 <= claim.revision else { return false }
+    if let earlier: OpenWrite = openWrites[key] {
+      guard !earlier.isRelease, !write.isRelease, earlier.claim.allocation == claim.allocation,
+        earlier.claim.revision <= claim.revision
+      else { return false }
+      close(earlier)
+    }
+    #if PLANTED_BUGS
+      if PlantedClusterBug.unheldAllocation.isPlanted { return true }
+    #endif
+    openWrites[key] = write
+    hold(claim, 1)
+    return true
+  }
+
+  mutating func close(_ write: OpenWrite) {
+    let key: ObjectKey = ObjectKey(write.claim.object)
+    if openWrites[key]?.claim.revision == write.claim.revision { hold(openWrites.removeValue(forKey: key)?.claim, -1) }
+  }
+
+  /// The open writes that no pod's binding will repeat.
+  var abandonedWrites: [OpenWrite] {
+    let wanted: Set<String> = Set(plans.values.flatMap(\.toAllocate).map(\.key))
+    return openWrites.values.filter { $0.isRelease || !wanted.contains($0.claim.key) }
+  }
+}
+
+extension ResourceClaimView {
+  var revision: Int64 { Int64(resourceVersion) ?? 0 }
+
+  func isAvailable(on node: NodeView) -> Bool { NodeSelector.matches(allocation["nodeSelector"], node) }
+}

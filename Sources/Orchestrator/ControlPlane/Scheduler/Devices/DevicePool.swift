@@ -1,0 +1,91 @@
+import CEL
+import KubeAPI
+import KubeCEL
+
+/// A device of a ResourceSlice, read once.
+final class Device: Sendable {
+  let id: DeviceID
+  let object: Value
+  /// Has `nodeName`, `nodeSelector` or `allNodes`: the slice's spec, or the device itself.
+  let location: Value
+  let variable: Datum
+  /// What a partition takes of the counters that it shares with others, by `driver/pool/set/counter`.
+  let consumption: [(counter: String, amount: Quantity)]
+
+  init(_ object: Value, in slice: ResourceSliceView) {
+    id = slice.id(of: object)
+    self.object = object
+    location = slice.selectsNodesPerDevice ? object : slice.object["spec"]
+    variable = DeviceSelector.variable(for: object, driver: slice.driver)
+    consumption = slice.counters(in: object["consumesCounters"], namedBy: "counterSet")
+  }
+
+  /// - Parameter name: with its domain, which the slice may leave out if it is the driver's.
+  func attribute(_ name: String) -> Value? {
+    object["attributes"].find(name)
+      ?? (name.hasPrefix(id.driver + "/")
+        ? object["attributes"].find(String(name.dropFirst(id.driver.count + 1))) : nil)
+  }
+}
+
+/// The ResourceSlices that a driver publishes under one pool name.
+struct DevicePool: Sendable {
+  private typealias Slice = (view: ResourceSliceView, devices: [Device])
+
+  private var slices: [String: Slice] = [:]
+  /// Those of the highest generation, in the order of their names.
+  private var current: [Slice] = []
+  private(set) var hasRepeatedNames: Bool = false
+
+  var isEmpty: Bool { slices.isEmpty }
+  /// False while the driver is replacing the slices.
+  var isComplete: Bool { current.first?.view.object["spec"]["pool"]["resourceSliceCount"].int == current.count }
+  /// The empty name stands for slices that several nodes may reach.
+  var nodeNames: [String] { current.map(\.view.nodeName) }
+
+  mutating func update(_ slice: ResourceSliceView, isDeleted: Bool) {
+    slices[slice.name] = isDeleted ? nil : (slice, slice.devices.map { Device($0, in: slice) })
+    let generation: Int64? = slices.values.map(\.view.poolGeneration).max()
+    current = slices.values.filter { $0.view.poolGeneration == generation }.sorted { $0.view.name < $1.view.name }
+    let names: [String] = current.flatMap(\.devices).map(\.id.device)
+    hasRepeatedNames = Set(names).count < names.count
+  }
+
+  func devices(reachableFrom node: NodeView) -> [Device] {
+    func reaches(_ location: Value) -> Bool {
+      location["allNodes"] == true || location["nodeName"].string == node.name
+        || !location["nodeSelector"].isNull && NodeSelector.matches(location["nodeSelector"], node)
+    }
+    return current.flatMap { slice -> [Device] in
+      if slice.view.selectsNodesPerDevice { return slice.devices.filter { reaches($0.location) } }
+      return reaches(slice.view.object["spec"]) ? slice.devices : []
+    }
+  }
+
+  /// What the held devices leave of the shared counters. An incomplete pool has none: a missing slice may consume them.
+  func freeCounters(isHeld: (DeviceID) -> Bool) -> [String: Quantity] {
+    var free: [String: Quantity] = [:]
+    for (slice, _) in current where isComplete {
+      for (counter, amount) in slice.counters(in: slice.object["spec"]["sharedCounters"], namedBy: "name") {
+        free[counter] = amount
+      }
+    }
+    for device in free.isEmpty ? [] : current.flatMap(\.devices) where isHeld(device.id) {
+      for (counter, amount) in device.consumption { free[counter]? -= amount }
+    }
+    return free
+  }
+}
+
+extension ResourceSliceView {
+  var poolID: String { "\(driver)/\(pool)" }
+  fileprivate var selectsNodesPerDevice: Bool { object["spec"]["perDeviceNodeSelection"] == true }
+
+  fileprivate func counters(in sets: Value, namedBy key: String) -> [(counter: String, amount: Quantity)] {
+    sets.elements.flatMap { set in
+      set["counters"].members.map {
+        ("\(poolID)/\(set[key].string ?? "")/\($0.key)", $0.value["value"].quantity ?? .zero)
+      }
+    }
+  }
+}
