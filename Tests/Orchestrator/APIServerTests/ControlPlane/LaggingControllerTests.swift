@@ -86,7 +86,9 @@ struct LaggingControllerTests {
         ["metadata": ["name": "web"], "spec": ["selector": ["matchLabels": labels], "template": template]])
       let informers = [.pods, .replicaSets, .deployments].map { context.informer($0) }
       let (sets, deployments) = (ReplicaSetController(context, informers[1]), DeploymentController(context))
-      try await run(informers.map { informer in { await informer.run() } } + [sets.run, deployments.run]) {
+      let watches = informers.map { informer in Task { await informer.run() } }
+      defer { for watch in watches { watch.cancel() } }
+      try await run([sets.run, deployments.run]) {
         let pods = try await api.listMetadata(.pods)
         if pods.count == 1 { try await api.delete(.pods, namespace: "default", name: pods[0].name) }
         let status = try await api.get(.deployments, namespace: "default", name: "web")["status"]
