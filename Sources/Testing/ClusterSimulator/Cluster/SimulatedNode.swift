@@ -1,6 +1,8 @@
 import ClusterDNS
+import Devices
 import HTTPServer
 import KubeClient
+import Linux
 import NodeAgent
 import PluginRPC
 import ServiceProxy
@@ -8,12 +10,16 @@ import SimulatedMachines
 
 /// A worker machine: the shipped kubelet and proxy, and what outlives their crashes.
 final class SimulatedNode: RuleKeeper, @unchecked Sendable {
+  static let deviceDriver: String = "gpu.example.com"
+
   let machine: SimulatedMachine
   let runtime: SimulatedRuntime
   /// What the proxy has put into the kernel.
   private(set) var rules: RuleSet = RuleSet()
   /// The handles of the CSI volumes that are staged, or half unstaged.
   var openDevices: Set<String> = []
+  /// The uids of the ResourceClaims that the DRA driver has prepared.
+  private(set) var preparedClaims: Set<String> = []
   /// Whether the machine is off for good.
   var isLost: Bool = false
   private let cluster: Cluster
@@ -40,6 +46,7 @@ final class SimulatedNode: RuleKeeper, @unchecked Sendable {
     let agent = Agent(settings, client: try client(), runtime: runtime, logger: cluster.story.log)
     runtime.recover()
     await agent.recoverVolumes()
+    try await startDeviceDriver(for: agent)
     Task {
       let plugin = PluginInfo(name: StorageDriver.name, endpoint: "", versions: ["1.0.0"])
       // A registrar tries until the kubelet accepts.
@@ -51,6 +58,16 @@ final class SimulatedNode: RuleKeeper, @unchecked Sendable {
     try await agent.followCluster(port: settings.port)
   }
 
+  private func startDeviceDriver(for agent: Agent) async throws {
+    try Disk.makeDirectories(settings.directory + "/runtime", mode: 0o700)
+    await agent.recoverClaims()
+    let plugin: PluginInfo = PluginInfo(name: Self.deviceDriver, endpoint: "", versions: ["v1.DRAPlugin"])
+    try await agent.claims.register(plugin) { [self] method, uids in
+      if method == "NodePrepareResources" { preparedClaims.formUnion(uids) } else { preparedClaims.subtract(uids) }
+      try await world.sleep(for: .milliseconds(200))
+    }
+  }
+
   func runProxy() async throws {
     var settings = ServiceRouter.Settings(nodeName: machine.name)
     (settings.machineAddresses, settings.followsPaths) = ({ [] }, false)
@@ -59,7 +76,7 @@ final class SimulatedNode: RuleKeeper, @unchecked Sendable {
 
   func losePower() {
     runtime.losePower()
-    (machine.mounts, openDevices) = ([:], [])
+    (machine.mounts, openDevices, preparedClaims) = ([:], [], [])
     remove()
   }
 

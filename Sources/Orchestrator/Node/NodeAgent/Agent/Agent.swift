@@ -119,6 +119,7 @@ public final class Agent: Sendable {
   let staticPods = Mutex<StaticPods?>(nil)
   let pressure: PressureState
   let devices: DeviceManager
+  package let claims: ClaimManager
   /// What events about the node name; its name stands for the uid until that is known, as in kubelet's.
   let nodeReference: Mutex<Value>
   /// What the port shows, in PEM.
@@ -143,9 +144,12 @@ public final class Agent: Sendable {
     self.logger = logger
     let pressure = PressureState()
     self.pressure = pressure
+    claims = ClaimManager(
+      nodeName: settings.nodeName, checkpointPath: settings.directory + "/runtime/claims.json",
+      resolve: settings.rootDirectory.resolve, client: client, logger: logger)
     let devices = DeviceManager(
       directory: settings.kubeletDirectory, checkpointPath: settings.directory + "/runtime/devices.json",
-      resolve: settings.rootDirectory.resolve, logger: logger)
+      resolve: settings.rootDirectory.resolve, claims: claims, logger: logger)
     self.devices = devices
     let name = Value(settings.nodeName)
     nodeReference = Mutex(["apiVersion": "v1", "kind": "Node", "metadata": ["name": name, "uid": name]])
@@ -240,6 +244,7 @@ public final class Agent: Sendable {
     try await runtime.recover()
     publishLogs()
     await devices.recover(host: self)
+    await recoverClaims()
     await recoverVolumes()
     try await prepareNetwork()
     let pods = pods
@@ -270,6 +275,7 @@ public final class Agent: Sendable {
       group.addTask { await DoctorSocket(agent: self).run() }
       group.addTask { await self.followPlugins() }
       group.addTask { await self.devices.run() }
+      group.addTask { await self.followDRADrivers() }
       group.addTask { await sampler.run(every: self.settings.samplingInterval) }
       if runtime.network != nil {
         group.addTask { [pathMonitor, events, runtime] in

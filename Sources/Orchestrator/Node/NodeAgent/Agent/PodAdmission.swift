@@ -1,3 +1,4 @@
+import Devices
 import KubeAPI
 import Synchronization
 
@@ -171,7 +172,7 @@ final class PodAdmission: Sendable {
     }
     var used = ResourceAmounts()
     for other in others { used.add(other.requests) }
-    for (name, amount) in pod.requests.amounts where !amount.isZero {
+    for (name, amount) in pod.requests.amounts where !amount.isZero && !pod.getsByClaim(name) {
       let listed = allocatable.find(name) ?? (name.hasPrefix("hugepages-") ? .zero : nil)
       guard let capacity = listed, used[name] + amount > capacity else { continue }
       return name == "cpu"

@@ -53,7 +53,6 @@ struct Confinement: Sendable {
     if ([spec] + spec["initContainers"].elements + spec["containers"].elements).contains(where: hasLabel) {
       found.append("seLinuxOptions")
     }
-    if !spec["resourceClaims"].isEmpty { found.append("spec.resourceClaims") }
     let limits = ["kubernetes.io/ingress-bandwidth", "kubernetes.io/egress-bandwidth"]
     return found + limits.filter { !usesCNI && pod.object["metadata"]["annotations"].has($0) }
   }

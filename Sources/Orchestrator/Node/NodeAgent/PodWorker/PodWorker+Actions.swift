@@ -12,7 +12,7 @@ extension PodWorker {
     let runtime = environment.runtime
     switch action {
     case .prepareVolumes: await prepareVolumes()
-    case .createSandbox(let attempt): await createSandbox(attempt)
+    case .createSandbox(let attempt): if await prepareClaims() { await createSandbox(attempt) }
     case .startContainer(let container, let attempt, let step):
       await start(container, attempt: attempt, backOffStep: step)
     case .prepareStop(let id, let name, let grace): prepareStop(id, name, graceSeconds: grace)

@@ -242,6 +242,7 @@ actor PodWorker {
         let sandboxes = environment.runtime.pods(uid: pod.uid)
         let isLastDecision = isShuttingDown && !sandboxes.contains(where: \.hasRunningContainers)
         var decision = lifecycle.decide(pod, sandboxes, now: .wallClock())
+        await settleDevices(&decision)
         wakeAt = decision.wakeAt
         if let since = firstSight, decision.status?["phase"] == "Running" {
           AgentMetrics.observePodStart(.now - since)
