@@ -63,7 +63,8 @@ def count(martlet: str, folder: str) -> dict[str, dict[str, float]]:
     """Leaves callgrind's profile of each operation in the folder."""
     found = {}
     with api_servers.Servers(martlet) as servers:
-        server = servers.ours("valgrind", "--tool=callgrind", "--instr-atstart=no", f"--callgrind-out-file={folder}/api")
+        server = servers.ours(
+            "valgrind", "--tool=callgrind", "--instr-atstart=no", f"--callgrind-out-file={folder}/api", like_real=False)
 
         def tell(*command: str) -> None:
             subprocess.run(["vgdb", f"--pid={server.process.pid}", *command], check=True, capture_output=True, timeout=120)

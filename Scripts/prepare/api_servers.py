@@ -109,8 +109,9 @@ class Servers(contextlib.ExitStack):
         wait_until(f"{command[0]} is ready", lambda: server.call("GET", "/readyz")[0] == 200)
         return server
 
-    def ours(self, *wrapper):
-        return self.api_server(*wrapper, self.martlet, "apiserver", "--data-dir=apiserver")
+    def ours(self, *wrapper, like_real=True):
+        flags = ["--emulated-version=1.34"] if like_real else []
+        return self.api_server(*wrapper, self.martlet, "apiserver", "--data-dir=apiserver", *flags)
 
     def real(self, *flags):
         if not (KUBERNETES / "kube-apiserver").exists():

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Diagnostics
+import KubeAPI
 import OrchestratorCommands
 import StoreCommands
 import StoreMember
@@ -23,14 +24,14 @@ struct Martlet: AsyncParsableCommand {
       component can also run separately, as a subcommand.
       """,
     version:
-      "martlet \(Version.martlet) (etcd API \(Version.etcd), Kubernetes API \(Version.kubernetes))",
+      "martlet \(Version.martlet) (etcd API \(Version.etcd), Kubernetes API \(KubernetesVersion.newest))",
     subcommands: cluster + Orchestrator.tools + EntryPoint.storeCommands + Orchestrator.parts)
 
   private static let cluster: [any ParsableCommand.Type] = [
     UpCommand.self, UICommand.self, DoctorCommand.self, DownCommand.self, TokenCommand.self, LeaveCommand.self,
     RemoveCommand.self,
     ClusterSnapshotCommand.self, SecretsEncryptCommand.self, NodeSpaceCommand.self, ServiceCommand.self,
-    CertificateCommand.self,
+    CertificateCommand.self, VersionCommand.self,
   ]
 }
 

@@ -23,6 +23,7 @@ struct UpCommand: AsyncParsableCommand {
         martlet remove NAME       on another machine, if NAME is dead
       Upgrade, machine by machine: install the new package, or replace the program and
         systemctl restart martlet
+        martlet version raise     after the last machine, for a newer Kubernetes
       Back up, and restore on a fresh machine:
         martlet snapshot save
         martlet snapshot restore FILE && martlet up
@@ -43,6 +44,7 @@ struct UpCommand: AsyncParsableCommand {
   @Option(parsing: .unconditionalSingleValue, help: .hidden)
   var nodeArgument: [String] = []
 
+  @OptionGroup var emulation: EmulationFlags
   @OptionGroup var logFormat: LogFormatOption
   @OptionGroup(title: "Node") var node: RegistrationFlags
   @OptionGroup(title: "Network") var network: NodeNetworkFlags

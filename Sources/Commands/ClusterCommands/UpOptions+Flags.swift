@@ -33,6 +33,9 @@ extension UpOptions {
     join = try flags.join.request()
     let isWorker = join.map { !$0.isControlPlane } ?? ((try? MachineState(directory: directory))?.workerOf != nil)
     for word in try flags.access.arguments(isWorker: isWorker) { extra["apiserver", default: []].append(word) }
+    if let version: KubernetesVersion = try flags.emulation.version() {
+      extra["apiserver", default: []].append("--emulated-version=\(version)")
+    }
     self.extra = extra
     if let join, nodeCount > 1 || nodeCount == 0 && !join.isControlPlane {
       throw UsageFailure("a joining machine runs exactly one node; --no-node needs --control-plane")

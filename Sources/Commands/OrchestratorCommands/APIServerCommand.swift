@@ -50,6 +50,10 @@ struct APIServerCommand: AsyncParsableCommand {
   @Option(help: "Directory of certificates and kubeconfig files (default: --cert-dir, or martlet-apiserver).")
   var dataDir: String?
 
+  /// From `martlet up`.
+  @Option(help: .hidden) var ownStoreMember: String?
+
+  @OptionGroup var emulation: EmulationFlags
   @OptionGroup var identity: APIServerIdentityFlags
   @OptionGroup var peers: APIServerPeerFlags
   @OptionGroup var encryption: APIServerEncryptionFlags
@@ -118,6 +122,7 @@ struct APIServerCommand: AsyncParsableCommand {
     guard let level = Logger.Level(rawValue: logLevel) else {
       throw UsageFailure("--log-level '\(logLevel)' is not one of trace, debug, info, warning, error")
     }
+    noteStart()
     OpenFiles.raiseLimit()
     var logger = Logger(label: "martlet.apiserver")
     logger.logLevel = level
@@ -161,6 +166,7 @@ struct APIServerCommand: AsyncParsableCommand {
     let directory = dataDir ?? identity.certDir ?? (files.contains(nil) ? "martlet-apiserver" : nil)
     var configuration = KubeAPIServer.Configuration(dataDirectory: directory, storeEndpoints: endpoints)
     configuration.kubelets.isKubeadmPKI = directory == nil
+    (configuration.emulatedVersion, configuration.ownStoreMember) = (try emulation.version(), ownStoreMember)
     try identity.apply(to: &configuration)
     try peers.apply(to: &configuration)
     configuration.storeTLS = { [etcdCafile, etcdCertfile, etcdKeyfile] in

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Controllers
 import Diagnostics
+import KubeAPI
 import KubeClient
 import Linux
 import Logging
@@ -25,14 +26,16 @@ struct SchedulerCommand: AsyncParsableCommand {
       """)
 
   @OptionGroup var component: ComponentOptions
+  @OptionGroup var emulation: EmulationFlags
   @OptionGroup var election: ElectionOptions
   @OptionGroup var metrics: MetricsOptions
   @OptionGroup var port: SecurePortFlags
 
   func run() async throws {
+    noteStart()
     let election = try election.settings(PodScheduler.election)
-    let (client, log) = try component.connect(as: "scheduler")
-    try await port.start(usual: 10_259, metrics: metrics, client: client, log: log)
+    let (client, log) = try component.connect(as: "scheduler", emulating: emulation.version())
+    try await port.start("kube-scheduler", usual: 10_259, metrics: metrics, client: client, log: log)
     await component.runUntilStopped {
       await PodScheduler(
         client: client, identity: ComponentOptions.identity, election: election, log: log
@@ -59,6 +62,7 @@ struct ControllersCommand: AsyncParsableCommand {
     aliases: ["controller-manager"])
 
   @OptionGroup var component: ComponentOptions
+  @OptionGroup var emulation: EmulationFlags
   @OptionGroup var election: ElectionOptions
   @OptionGroup var metrics: MetricsOptions
   @OptionGroup var port: SecurePortFlags
@@ -75,6 +79,7 @@ struct ControllersCommand: AsyncParsableCommand {
   var addOnObjects: String = "none"
 
   func run() async throws {
+    noteStart()
     let election = try election.settings(ControllerManager.election)
     let monitoring = try monitoring.settings()
     guard manifestsDir?.isEmpty != true else { throw UsageFailure("--manifests-dir is empty") }
@@ -85,10 +90,10 @@ struct ControllersCommand: AsyncParsableCommand {
     let authority = try signing.authority()
     let podCIDRAllocators = try podCIDRs.allocators()
     let loadBalancer = try loadBalancer.settings()
-    let (client, log) = try component.connect(as: "controllers")
+    let (client, log) = try component.connect(as: "controllers", emulating: emulation.version())
     let certificates = try flags.rootCertificates(kubeconfig: component.kubeconfig)
     let accounts = ControllerAccounts { [component] in try component.configuration(component.kubeconfig ?? "") }
-    try await port.start(usual: 10_257, metrics: metrics, client: client, log: log)
+    try await port.start("kube-controller-manager", usual: 10_257, metrics: metrics, client: client, log: log)
     // Not only by the leader: the folder is this machine's own.
     let manifests = manifestsDir.map { directory in
       Task { await ManifestController(directory: directory, client: client, log: log).run() }
@@ -196,15 +201,18 @@ struct ComponentOptions: ParsableArguments {
   }
 
   /// - Parameter own: the kubeconfig where it isn't given by the flag.
-  func connect(as name: String, kubeconfig own: String? = nil) throws -> (APIClient, Logger) {
+  func connect(as name: String, kubeconfig own: String? = nil, emulating limit: KubernetesVersion? = nil) throws -> (
+    APIClient, Logger
+  ) {
     guard let path = own ?? kubeconfig else { throw UsageFailure("--kubeconfig is needed") }
     let log = try logger(for: name)
     let servers = try servers()
     do {
       let known = try configuration(path)
       let file = serverFile.map(ServerFile.init(path:))
-      let client = try APIClient(known, userAgent: "martlet-\(name)")
+      let client = try APIClient(known, userAgent: "martlet-\(name)", servedVersion: .ofProcess)
       // As long as the process.
+      client.followServedVersion(atMost: limit ?? .newest)
       Task {
         guard let file else { return await client.follow(path, known: known, servers: servers, log: log) }
         await file.follow(client, kubeconfig: path, known: known, first: servers, log: log)

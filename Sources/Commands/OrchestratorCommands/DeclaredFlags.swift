@@ -1,4 +1,5 @@
 import ArgumentParser
+import KubeClient
 
 /// Finds a command's flags by reflection, so that no list has to repeat their declarations.
 ///
@@ -19,6 +20,13 @@ extension ParsableArguments {
     declarations.flatMap { name, wrapper in wrapper.values.filter { !$0.isEmpty }.map { "--\(name)=\($0)" } }
   }
 
+  /// Gives `/flagz` the value of every flag, and `/statusz` the time.
+  func noteStart() { StatusPages.noteStart(flags: shownValues) }
+
+  fileprivate var shownValues: [String: String] {
+    declarations.reduce(into: [:]) { $0.merge($1.wrapper.shown(as: $1.name)) { $1 } }
+  }
+
   private var declarations: [(name: String, wrapper: any FlagDeclaration)] {
     Mirror(reflecting: self).children.compactMap { label, value in
       guard let label, let wrapper = value as? any FlagDeclaration else { return nil }
@@ -31,10 +39,12 @@ private protocol FlagDeclaration {
   func flags(named name: String) -> [String: Bool]
   /// Only after parsing.
   var values: [String] { get }
+  func shown(as name: String) -> [String: String]
 }
 
 extension Option: FlagDeclaration {
   fileprivate func flags(named name: String) -> [String: Bool] { [name: true] }
+  fileprivate func shown(as name: String) -> [String: String] { [name: values.joined(separator: ",")] }
 
   fileprivate var values: [String] {
     let mirror = Mirror(reflecting: wrappedValue)
@@ -45,10 +55,12 @@ extension Option: FlagDeclaration {
 
 extension Flag: FlagDeclaration {
   fileprivate func flags(named name: String) -> [String: Bool] { [name: false] }
+  fileprivate func shown(as name: String) -> [String: String] { [name: "\(wrappedValue)"] }
   fileprivate var values: [String] { preconditionFailure("a group that is passed on can hold only options") }
 }
 
 extension OptionGroup: FlagDeclaration {
   fileprivate func flags(named name: String) -> [String: Bool] { Value.declaredFlags }
+  fileprivate func shown(as name: String) -> [String: String] { wrappedValue.shownValues }
   fileprivate var values: [String] { [] }
 }

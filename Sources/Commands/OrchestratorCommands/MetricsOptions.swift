@@ -46,12 +46,12 @@ enum MetricsPort {
   /// Serves until the task is cancelled. A port that is taken is no reason not to work.
   ///
   /// - Parameter place: an address, a colon and a port; empty for none.
-  static func serve(_ place: String, log: Logger) async {
+  static func serve(_ place: String, of component: String, log: Logger) async {
     guard let colon = place.lastIndex(of: ":"), let port = Int(place[place.index(after: colon)...])
     else { return }
     let listener = HTTPListener(
       address: String(place[..<colon]), port: port, tls: nil, logger: log
-    ) { request in answer(request.target.path).compressed(for: request) }
+    ) { request in answer(request, of: component).compressed(for: request) }
     do {
       try await listener.run()
     } catch {
@@ -63,14 +63,16 @@ enum MetricsPort {
     HTTPResponse(status: 200, fields: ["Content-Type": PrometheusText.contentType], body: .bytes(Array(page.text.utf8)))
   }
 
-  static func answer(_ path: String) -> HTTPResponse {
-    switch path {
+  static func answer(_ request: HTTPRequest, of component: String) -> HTTPResponse {
+    switch request.target.path {
     case "/metrics": response(ComponentMetrics.shared.page)
     case "/metrics/slis":
       response(.healthIndicators([("ping", "healthz", true), ("started", "readyz", isReady.load(ordering: .relaxed))]))
     case "/readyz" where !isReady.load(ordering: .relaxed): .text(500, "no API server has accepted this component\n")
     case "/healthz", "/livez", "/readyz": HTTPResponse(status: 200, body: .bytes(Array("ok".utf8)))
-    default: HTTPResponse(status: 404, body: .bytes(Array("404 page not found\n".utf8)))
+    default:
+      StatusPages(component, ServedVersion.ofProcess.current, paths: ["/healthz", "/livez", "/metrics", "/readyz"])
+        .response(to: request) ?? HTTPResponse(status: 404, body: .bytes(Array("404 page not found\n".utf8)))
     }
   }
 }

@@ -69,6 +69,7 @@ struct ProxyCommand: AsyncParsableCommand {
   var cleanup = false
 
   func run() async throws {
+    noteStart()
     guard let pods = clusterCidr.map(CIDR.networks) ?? [] else {
       throw UsageFailure(
         "--cluster-cidr must be a network such as 10.244.0.0/16, or one of each family with a comma between them, "
@@ -126,7 +127,9 @@ struct ProxyCommand: AsyncParsableCommand {
       log.notice("Services are left to another program")
       MetricsPort.markReady()
     }
-    Task { [place = metrics.metricsBindAddress ?? "127.0.0.1:10249"] in await MetricsPort.serve(place, log: log) }
+    Task { [place = metrics.metricsBindAddress ?? "127.0.0.1:10249"] in
+      await MetricsPort.serve(place, of: "kube-proxy", log: log)
+    }
     await component.runUntilStopped { [removeRulesOnExit, services, networkPolicy] in
       await withTaskGroup(of: Void.self) { group in
         if networkPolicy { group.addTask { await enforcer.run(removesRulesOnExit: removeRulesOnExit) } }

@@ -33,13 +33,13 @@ struct SecurePortFlags: ParsableArguments {
   /// Serves this port, the plain one or both, for as long as the process runs.
   ///
   /// - Parameter usual: the component's port.
-  func start(usual: Int, metrics: MetricsOptions, client: APIClient, log: Logger) async throws {
+  func start(_ component: String, usual: Int, metrics: MetricsOptions, client: APIClient, log: Logger) async throws {
     // Whoever names reviewers expects them to be asked, which the plain port never does.
     let hasReviewers = authenticationKubeconfig != nil || authorizationKubeconfig != nil
     let isSecure = bindAddress != nil || securePort != nil || hasReviewers && metrics.metricsBindAddress == nil
     let plain = metrics.metricsBindAddress ?? (isSecure ? "" : "127.0.0.1:\(usual)")
     Task { await MetricsPort.becomeReady(client) }
-    Task { await MetricsPort.serve(plain, log: log) }
+    Task { await MetricsPort.serve(plain, of: component, log: log) }
     let (address, port) = (bindAddress ?? "127.0.0.1", securePort ?? usual)
     guard (0...65_535).contains(port) else { throw UsageFailure("--secure-port \(port) is not a valid port") }
     guard isSecure, port != 0 else { return }
@@ -50,7 +50,7 @@ struct SecurePortFlags: ParsableArguments {
       let (tokens, rights) = (try reviewer(authenticationKubeconfig), try reviewer(authorizationKubeconfig))
       let listener = HTTPListener(address: address, port: port, tls: try Self.selfSigned(), logger: log) { request in
         await Self.refusal(of: request, tokens: tokens, rights: rights)
-          ?? MetricsPort.answer(request.target.path).compressed(for: request)
+          ?? MetricsPort.answer(request, of: component).compressed(for: request)
       }
       try await listener.bind()
       Task { try await listener.run() }

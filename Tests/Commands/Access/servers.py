@@ -79,7 +79,7 @@ class Servers(contextlib.ExitStack):
             mode = command.index("--authorization-mode")
             del command[mode : mode + 2]
             if name == "martlet":
-                command[:1] = [self.martlet, "apiserver"]
+                command[:1] = [self.martlet, "apiserver", "--emulated-version=1.34"]
             self.all.append(self.ready(self.launch(name, *command), Server(name, port, self.kubernetes.pki)))
 
     def ready(self, process, server):

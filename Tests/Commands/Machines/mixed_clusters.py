@@ -194,7 +194,7 @@ def keep_kubelet_from_the_host(worker: Machine) -> None:
 
 def real_node(control: Machine, worker: Machine) -> None:
     data = control.disk / "data"
-    up_command = [MARTLET, "up", "--no-node", "--data-dir", data, "--store-ports", "2379"]
+    up_command = [MARTLET, "up", "--no-node", "--data-dir", data, "--store-ports", "2379", "--emulated-version=1.34"]
     up = control.start(up_command, log="up")
     keep_kubelet_from_the_host(worker)
     start_containerd(worker, "10.244.0.0/24")

@@ -9,10 +9,10 @@ extension ServerFixture {
   /// Runs a server with a real clock for as long as `body` takes.
   static func with(
     _ store: MemoryStore = MemoryStore(), encryptionFile: String? = nil,
-    audit: KubeAPIServer.Configuration.Audit? = nil,
+    audit: KubeAPIServer.Configuration.Audit? = nil, version: KubernetesVersion? = .oldest,
     _ body: (ServerFixture, _ admin: APIClient) async throws -> Void
   ) async throws {
-    let server = try await ServerFixture(store: store, isTimeless: false) { configuration in
+    let server = try await ServerFixture(store: store, isTimeless: false, version: version) { configuration in
       configuration.encryptionFile = encryptionFile
       configuration.audit = audit
     }

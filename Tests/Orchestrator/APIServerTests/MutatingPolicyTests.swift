@@ -62,6 +62,27 @@ struct MutatingPolicyTests {
     await server.stop()
   }
 
+  @Test func `are the same objects at v1 and v1beta1`() async throws {
+    try await ServerFixture.with(version: .newest) { _, client in
+      try await make("old", [Self.label("'a'")], client)
+      for beta in [ResourceType.mutatingPolicies, .mutatingPolicyBindings] {
+        let kind = GroupVersionKind(group: beta.kind.group, version: "v1", kind: beta.kind.kind)
+        let type = ResourceType(kind, plural: beta.plural, isNamespaced: false)
+        var object = try await client.get(type, name: "old")
+        try await client.delete(type, name: "old")
+        object["metadata"] = ["name": "old"]
+        let revision = AnyObjectView(try await client.create(type, object)).resourceVersion
+        let patched = try await client.patch(type, name: "old", .merge, ["metadata": ["labels": ["patched": "true"]]])
+        #expect(try await client.update(type, patched)["apiVersion"].string == kind.apiVersion)
+        #expect(try await client.list(beta, labelSelector: "patched")["items"][0]["spec"] == object["spec"])
+        let events = try await client.text(
+          "/apis/\(kind.apiVersion)/\(type.plural)?watch=1&timeoutSeconds=1&resourceVersion=\(revision)")
+        #expect(events.text.contains("MODIFIED") && !events.text.contains("v1beta1"))
+      }
+      #expect(try await makePod("old", client)["metadata"]["labels"]["a"] == "1")
+    }
+  }
+
   private func mutationsSeeEachOther(_ client: APIClient) async throws {
     let mutations: Value = [
       Self.configuration("Object{spec: Object.spec{containers: [Object.spec.containers{name: 'side', image: 'i'}]}}"),

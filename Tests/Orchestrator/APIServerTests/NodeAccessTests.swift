@@ -250,7 +250,9 @@ struct NodeAccessTests {
 
   @Test("No default binding names a user or a group outside system:")
   func defaultBindings() {
-    let subjects = StandardRoles.objects.flatMap { $0["subjects"].elements }.filter { $0["kind"] != "ServiceAccount" }
+    let subjects = StandardRoles.objects(in: .newest).flatMap { $0["subjects"].elements }.filter {
+      $0["kind"] != "ServiceAccount"
+    }
     #expect(!subjects.isEmpty)
     for subject in subjects { #expect(subject["name"].string?.hasPrefix("system:") == true) }
   }

@@ -16,15 +16,19 @@ final class ServerFixture: Sendable {
   let cache: WatchCache
   private let running: Task<Void, any Error>
 
-  /// - Parameter isTimeless: whether the clock stands still and identifiers count up.
+  /// - Parameters:
+  ///   - isTimeless: whether the clock stands still and identifiers count up.
+  ///   - version: `--emulated-version`. Most expected answers were taken from kube-apiserver 1.34.
   init(
     store: (any ObjectStore)?, endpoints: [StoreClient.Endpoint] = [], isTimeless: Bool = true,
+    version: KubernetesVersion? = .oldest,
     adjust: (inout KubeAPIServer.Configuration) -> Void = { _ in }
   ) async throws {
     directory = TemporaryDirectory()
     var configuration = KubeAPIServer.Configuration(
       dataDirectory: directory.path, storeEndpoints: endpoints)
     configuration.port = 0
+    configuration.emulatedVersion = version
     configuration.nodes = [.init(name: "node-1", addresses: ["127.0.0.1"])]
     // Its renewal would come at any moment and change revisions.
     configuration.publishesAddress = false

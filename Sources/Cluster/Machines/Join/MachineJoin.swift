@@ -113,6 +113,7 @@ public struct MachineJoin: Sendable {
       throw StartFailure(
         "\(request.server) doesn't know the token, or it has expired: 'martlet token create' makes one")
     }
+    try await checkVersion(by: client)
     let server = IPAddress(request.server.host)
     // Beside its control plane, a node finds the cluster's own links and routes.
     let isLocal = server.map(Machine.addresses().contains) ?? false
@@ -131,6 +132,16 @@ public struct MachineJoin: Sendable {
     }
     state.network = network
     return published != nil
+  }
+
+  /// The API server would refuse to start only after the store has got a new member.
+  private func checkVersion(by client: APIClient) async throws {
+    guard
+      let wanted = options.value(of: "--emulated-version", for: "apiserver").flatMap(KubernetesVersion.init(nearest:)),
+      let served = try await client.get("/version")["gitVersion"].string.flatMap(KubernetesVersion.init(nearest:)),
+      served != wanted
+    else { return }
+    throw StartFailure("the cluster serves Kubernetes \(served): join without --emulated-version=\(wanted)")
   }
 
   private func joinControlPlane(_ state: inout MachineState, name: String, key: [UInt8]) async throws {

@@ -14,9 +14,10 @@ struct ResourceQuotaController: Sendable {
   private static let firstCheck = Duration.seconds(10)
 
   private let reconciler: Reconciler<ObjectKey>
+  private let queue: WorkQueue<ObjectKey> = WorkQueue()
 
   init(_ context: ControllerContext) {
-    let queue = WorkQueue<ObjectKey>()
+    let queue: WorkQueue<ObjectKey> = queue
     reconciler = Reconciler(name: "resourcequota", queue: queue, workers: 2, log: context.log) { key in
       try await Self.reconcile(key, context, queue)
     }
@@ -24,6 +25,25 @@ struct ResourceQuotaController: Sendable {
       // Its status changes with every pod that comes and goes.
       if case .updated(let old, let new) = change, old["spec"] == new["spec"] { return }
       queue.add(ObjectKey(change.object))
+    }
+  }
+
+  /// Counts again when what `ExtendedResourceQuota` depends on changes. The delay joins a burst of pods into one count.
+  func follow(claims: Informer, classes: Informer, _ context: ControllerContext) {
+    @Sendable func recount(in namespace: String?) {
+      for quota in context.informer(.resourceQuotas).list().map(QuotaView.init)
+      where namespace ?? quota.namespace == quota.namespace
+        && quota.boundsExtendedResources(in: context.client.servedVersion.current)
+      {
+        queue.add(ObjectKey(quota.object), after: .seconds(1))
+      }
+    }
+    classes.addHandler { _ in recount(in: nil) }
+    claims.addHandler { change in
+      var forms: [Value] = [change.object]
+      if case .updated(let old, _) = change { forms.append(old) }
+      guard forms.contains(where: { ResourceClaimView($0).isForExtendedResources }) else { return }
+      recount(in: AnyObjectView(change.object).namespace)
     }
   }
 
@@ -53,14 +73,22 @@ struct ResourceQuotaController: Sendable {
 
   /// What the objects of a quota's namespace use of what it is to bound.
   private static func usage(_ quota: QuotaView, _ context: ControllerContext) async throws -> ResourceAmounts {
-    var used = ResourceAmounts()
-    for resource in quota.resources {
-      var objects: [Value] = []
+    let isExtended: Bool = quota.boundsExtendedResources(in: context.client.servedVersion.current)
+    var objects: [GroupResource: [Value]] = [:]
+    for resource in quota.resources.union(isExtended ? [QuotaResources.deviceClaims] : []) {
+      objects[resource] = []
       if let type = type(of: resource, context) {
-        objects = try await context.client.list(type, namespace: quota.namespace)["items"].elements
+        objects[resource] = try await context.client.list(type, namespace: quota.namespace)["items"].elements
       }
-      used.add(quota.usage(of: objects, resource))
     }
+    var extended: ExtendedResourceQuota?
+    if isExtended, let claims: [Value] = objects[QuotaResources.deviceClaims], !claims.isEmpty {
+      let pods: [String: [Value]] = Dictionary(grouping: objects[QuotaResources.pods] ?? []) { PodView($0).name }
+      let classes: [Value] = try await context.client.list(.deviceClasses)["items"].elements
+      extended = ExtendedResourceQuota(classes: classes, claims: claims) { pods[$0]?.first }
+    }
+    var used = ResourceAmounts()
+    for (resource, objects) in objects { used.add(quota.usage(of: objects, resource, extended: extended)) }
     return used
   }
 

@@ -12,7 +12,7 @@ from harness import wait_until
 
 from .case import NAMESPACE, Case, quick, wait_for_pod
 
-PROCESS = ["process_cpu_seconds_total", "process_resident_memory_bytes", "kubernetes_build_info git_version=v1.34.0"]
+PROCESS = ["process_cpu_seconds_total", "process_resident_memory_bytes", "kubernetes_build_info git_version=v1.36.0"]
 CLIENT = [*PROCESS, "rest_client_requests_total code=200 method=GET", "rest_client_request_duration_seconds_count verb=GET"]
 # Scheme, port, and the series that must be above zero: a name, then the labels by which rules select.
 JOBS = {
@@ -84,6 +84,14 @@ class Monitoring(Case):
                     self.scrape(job, with_token=False)
                 refusal.exception.close()
         self.assertEqual(total(self.scrape("kubelet"), "kubelet_server_expiration_renew_errors"), 0)
+
+    @quick
+    def test_every_component_shows_its_status_and_flags(self) -> None:
+        self.host.kubectl("create", "clusterrolebinding", "pages", "--clusterrole=system:kubelet-api-admin",
+                          f"--serviceaccount={NAMESPACE}:default")
+        for job in JOBS.keys() - {"store"}:
+            self.assertIn("Emulation version: 1.36\n", self.scrape(job, "/statusz"), job)
+            self.assertIn("\nlog-level=info\n", self.scrape(job, "/flagz"), job)
 
     @quick
     def test_queries_to_both_name_servers_are_counted(self) -> None:

@@ -16,6 +16,13 @@ public enum KubernetesVersion: Int, Sendable, CaseIterable, Comparable, Lossless
     self = version
   }
 
+  /// The version nearest to the one that another program reports, such as `1.36` or `v1.37.2+k3s1`.
+  public init?(nearest text: String) {
+    let digits: Substring? = text.split(separator: ".").dropFirst().first?.prefix(while: \.isNumber)
+    guard let minor: Int = digits.flatMap({ Int($0) }) else { return nil }
+    self = Self.allCases.last { $0.minor <= minor } ?? .oldest
+  }
+
   public var minor: Int { rawValue }
   public var description: String { "1.\(minor)" }
   /// As in `/version` and a node's `kubeletVersion`.

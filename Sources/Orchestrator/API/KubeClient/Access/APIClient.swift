@@ -38,9 +38,10 @@ public final class APIClient: Sendable {
     public static let watchLineBytes = 8 << 20
     /// How often a server may say that it is too busy before that is the answer.
     public static let busyAttempts = 10
+    static let versionBytes: Int = 64 << 10
   }
 
-  public let servedVersion: ServedVersion = ServedVersion()
+  public let servedVersion: ServedVersion
 
   private let servers: ServerPool
   private let userAgent: String
@@ -52,9 +53,11 @@ public final class APIClient: Sendable {
   ///   - responseBytes: the longest answer that is taken.
   /// - Throws: if the configuration's certificates or keys can't be used.
   public convenience init(
-    _ configuration: Kubeconfig, userAgent: String, responseBytes: Int = Limits.responseBytes
+    _ configuration: Kubeconfig, userAgent: String, responseBytes: Int = Limits.responseBytes,
+    servedVersion: ServedVersion = ServedVersion()
   ) throws {
-    self.init(try ServerPool(configuration), userAgent: userAgent, responseBytes: responseBytes)
+    self.init(
+      try ServerPool(configuration), userAgent: userAgent, responseBytes: responseBytes, servedVersion: servedVersion)
     for warning in configuration.warnings {
       Logger(label: "kubeconfig").warning(
         "{warning}", metadata: ["msg": "check the kubeconfig", "warning": "\(warning)"])
@@ -70,7 +73,11 @@ public final class APIClient: Sendable {
     self.init(try ServerPool(Kubeconfig(servers: servers, token: token), connect: connect), userAgent: userAgent)
   }
 
-  private init(_ servers: ServerPool, userAgent: String, responseBytes: Int = Limits.responseBytes) {
+  private init(
+    _ servers: ServerPool, userAgent: String, responseBytes: Int = Limits.responseBytes,
+    servedVersion: ServedVersion = ServedVersion()
+  ) {
+    self.servedVersion = servedVersion
     self.servers = servers
     self.userAgent = userAgent
     self.responseBytes = responseBytes
@@ -199,11 +206,24 @@ public final class APIClient: Sendable {
     return WatchStream(response.body, cache: cache(for: type))
   }
 
+  /// The JSON of a path that names no resource.
+  public func get(_ path: String) async throws -> Value { try await call("GET", path) }
+
   /// The body of any path, as text: `/readyz`, `/version`.
   public func text(_ path: String) async throws -> (status: Int, text: String) {
     let response = try await send("GET", path, isRepeatable: true)
     let body = try await response.body.collect(limit: responseBytes)
     return (response.status, String(decoding: body, as: UTF8.self))
+  }
+
+  /// - Returns: the answer of a server that is starting or refuses the credentials, as it would any request.
+  func readServedVersion() async throws -> IncomingResponse? {
+    let response: IncomingResponse = try await send("GET", "/version", isRepeatable: true)
+    // A server that hides its version must not stop the component.
+    guard [200, 403, 404].contains(response.status) else { return response }
+    let body: [UInt8] = try await response.body.collect(limit: Limits.versionBytes)
+    servedVersion.take((try? Value(json: body)) ?? .null)
+    return nil
   }
 
   // MARK: Writing
@@ -314,6 +334,11 @@ public final class APIClient: Sendable {
     _ method: String, _ target: String, body: [UInt8] = [],
     contentType: String = "application/json", accept: Answer = .object, isRepeatable: Bool
   ) async throws -> IncomingResponse {
+    if servedVersion.isAwaited.load(ordering: .acquiring), target != "/version",
+      let failure: IncomingResponse = try await readServedVersion()
+    {
+      return failure
+    }
     var headers: [(name: String, value: String)] = [("accept", accept.rawValue), ("user-agent", userAgent)]
     if !body.isEmpty { headers.append(("content-type", contentType)) }
     if method != "GET", let term = LeaseMemory.current?.term.withLock({ $0 }) {

@@ -1,14 +1,58 @@
+import HTTP1Client
+import HostEnvironment
 import KubeAPI
 import Synchronization
 
 /// The version of Kubernetes that a component behaves as. It can rise while the component runs, so read it at each use.
 public final class ServedVersion: Sendable {
-  private let version: Mutex<KubernetesVersion> = Mutex(.oldest)
+  /// Shared by the clients of a process that runs one component.
+  public static let ofProcess: ServedVersion = ServedVersion()
+
+  /// How long a raise of the cluster's version may take to reach a component.
+  fileprivate static let interval: Duration = .seconds(10)
+  /// At the newest version only a restored snapshot can bring a change.
+  fileprivate static let settledInterval: Duration = .seconds(60)
+
+  private let state: Mutex<(version: KubernetesVersion, limit: KubernetesVersion)> = Mutex((.oldest, .newest))
+  /// While it is set, a client reads `/version` before any request: so nothing from the API is acted on without it.
+  let isAwaited: Atomic<Bool> = Atomic(false)
+
+  public init() {}
 
   public var current: KubernetesVersion {
-    get { version.withLock { $0 } }
-    set { version.withLock { $0 = newValue } }
+    get { state.withLock { $0.version } }
+    set { state.withLock { $0.version = min(newValue, $0.limit) } }
   }
 
   public func has(_ feature: Feature) -> Bool { current.has(feature) }
+
+  fileprivate func expect(atMost limit: KubernetesVersion) {
+    state.withLock { $0.limit = limit }
+    isAwaited.store(true, ordering: .releasing)
+  }
+
+  /// Takes the answer of `/version`. A kube-apiserver's `gitVersion` is that of its binary, whatever it emulates.
+  func take(_ answer: Value) {
+    let texts: [String] = ["1." + (answer["emulationMinor"].string ?? ""), answer["gitVersion"].string ?? ""]
+    if let version: KubernetesVersion = texts.compactMap(KubernetesVersion.init(nearest:)).first { current = version }
+    isAwaited.store(false, ordering: .releasing)
+  }
+}
+
+extension APIClient {
+  /// Keeps ``servedVersion`` at the API server's version, from the next request on and until the task is cancelled.
+  ///
+  /// - Parameter limit: `--emulated-version`.
+  @discardableResult
+  public func followServedVersion(atMost limit: KubernetesVersion = .newest) -> Task<Void, any Error> {
+    servedVersion.expect(atMost: limit)
+    return Task {
+      while true {
+        // The component's own requests report a server that fails.
+        _ = try? await readServedVersion()?.body.collect(limit: Limits.versionBytes)
+        try await Task.pause(
+          for: servedVersion.current < limit ? ServedVersion.interval : ServedVersion.settledInterval)
+      }
+    }
+  }
 }

@@ -1,15 +1,16 @@
+import KubeAPI
 import Prometheus
 
 /// What every component of Kubernetes reports.
 extension PrometheusText {
-  public mutating func buildInfo() {
+  public mutating func buildInfo(_ served: KubernetesVersion = ServedVersion.ofProcess.current) {
     #if arch(arm64)
       let platform = "linux/arm64"
     #else
       let platform = "linux/amd64"
     #endif
     family("kubernetes_build_info", "gauge", "The version of Kubernetes whose behaviour this component has.")
-    let version = [("git_version", "v1.34.0"), ("major", "1"), ("minor", "34")]
+    let version = [("git_version", served.gitVersion), ("major", "1"), ("minor", String(served.minor))]
     sample("kubernetes_build_info", Self.labels([("compiler", "swift")] + version + [("platform", platform)]), "1")
   }
 

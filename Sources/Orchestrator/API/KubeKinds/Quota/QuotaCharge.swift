@@ -20,12 +20,17 @@ public struct QuotaCharge: Sendable {
   private let isReport: Bool
 
   /// - Parameter isReport: the write is one of the status.
-  public init(of resource: GroupResource, from old: Value, to new: Value, isReport: Bool = false) {
+  public init(
+    of resource: GroupResource, from old: Value, to new: Value, isReport: Bool = false,
+    extended: ExtendedResourceQuota? = nil
+  ) {
     self.resource = resource
     self.old = old
     self.new = new
     self.isReport = isReport
-    usage = (QuotaUsage.of(old, resource), QuotaUsage.of(new, resource))
+    // What a pod's claim was charged is unknown once the pod is gone. The controller releases it.
+    let released: ExtendedResourceQuota? = extended.flatMap { ExtendedResourceQuota.owner(of: old) == nil ? $0 : nil }
+    usage = (QuotaUsage.of(old, resource, extended: released), QuotaUsage.of(new, resource, extended: extended))
   }
 
   /// Whether a quota has a say in the write, be it counted or not.

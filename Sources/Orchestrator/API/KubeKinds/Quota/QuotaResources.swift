@@ -12,10 +12,10 @@ import KubeAPI
 ///
 /// Source: Kubernetes, "Resource Quotas".
 public enum QuotaResources {
-  static let pods = GroupResource(group: "", resource: "pods")
+  public static let pods = GroupResource(group: "", resource: "pods")
   static let claims = GroupResource(group: "", resource: "persistentvolumeclaims")
   static let services = GroupResource(group: "", resource: "services")
-  static let deviceClaims = GroupResource(group: "resource.k8s.io", resource: "resourceclaims")
+  public static let deviceClaims = GroupResource(group: "resource.k8s.io", resource: "resourceclaims")
 
   static let classSuffix = ".storageclass.storage.k8s.io/"
   static let deviceSuffix = ".deviceclass.resource.k8s.io/devices"

@@ -3,7 +3,7 @@ import KubeAPI
 /// What one object uses of what quotas bound.
 ///
 /// The API server counts by it with each write, and the controller when it counts a whole namespace: so that both come
-/// to the same, nothing here depends on anything but the object.
+/// to the same, nothing here depends on anything but the object, except ``ExtendedResourceQuota``.
 public enum QuotaUsage {
   /// Whether quotas count a kind. Events come and go too fast, and by themselves.
   public static func isCounted(_ resource: GroupResource) -> Bool { resource.resource != "events" }
@@ -14,7 +14,9 @@ public enum QuotaUsage {
   }
 
   /// - Parameter object: null for none.
-  public static func of(_ object: Value, _ resource: GroupResource) -> ResourceAmounts {
+  public static func of(_ object: Value, _ resource: GroupResource, extended: ExtendedResourceQuota? = nil)
+    -> ResourceAmounts
+  {
     var usage = ResourceAmounts()
     guard !object.isNull, isCounted(resource) else { return usage }
     usage["count/\(resource)"] = Quantity(1)
@@ -26,6 +28,7 @@ public enum QuotaUsage {
     case QuotaResources.services: add(ServiceView(object), to: &usage)
     case QuotaResources.deviceClaims:
       for request in object["spec"]["devices"]["requests"].elements { usage.add(devices(of: request)) }
+      extended?.add(object, to: &usage)
     default:
       if resource.group.isEmpty, QuotaResources.plurals.contains(resource.resource) {
         usage[resource.resource] = Quantity(1)

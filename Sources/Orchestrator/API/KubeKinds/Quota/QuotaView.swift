@@ -22,10 +22,20 @@ public struct QuotaView: ObjectView {
   /// The kinds whose objects use what is to be bounded.
   public var resources: Set<GroupResource> { Set(wanted.amounts.map { QuotaResources.resource(using: $0.name) }) }
 
+  /// Whether ResourceClaims count too, by ``ExtendedResourceQuota``.
+  public func boundsExtendedResources(in version: KubernetesVersion) -> Bool {
+    version.has(.draExtendedResource)
+      && wanted.amounts.contains { $0.name.hasPrefix("requests.") && $0.name.contains("/") }
+  }
+
   /// What objects of one kind use of what is to be bounded; zero of what they don't use.
-  public func usage(of objects: some Sequence<Value>, _ resource: GroupResource) -> ResourceAmounts {
+  public func usage(of objects: some Sequence<Value>, _ resource: GroupResource, extended: ExtendedResourceQuota? = nil)
+    -> ResourceAmounts
+  {
     var total = ResourceAmounts()
-    for object in objects where concerns(object, resource) { total.add(QuotaUsage.of(object, resource)) }
+    for object in objects where concerns(object, resource) {
+      total.add(QuotaUsage.of(object, resource, extended: extended))
+    }
     var usage = ResourceAmounts()
     for (name, _) in wanted.amounts { usage[name] = total[name] }
     return usage

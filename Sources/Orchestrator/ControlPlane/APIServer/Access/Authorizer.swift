@@ -97,7 +97,7 @@ struct ComponentAuthorizer: Authorizer {
     }
     if info.verb == "create", !user.isAnonymous, Self.questionRules.contains(where: { $0.allows(info) }) { return nil }
     // A component's own rights are all it ever has.
-    if info.verb != "impersonate", rules(for: user).contains(where: { $0.allows(info) }) {
+    if !info.verb.hasPrefix("impersonate"), rules(for: user).contains(where: { $0.allows(info) }) {
       return nil
     }
     if Self.standardRules(of: user).contains(where: { $0.allows(info) }) { return nil }
@@ -158,6 +158,7 @@ struct ComponentAuthorizer: Authorizer {
     Rule(["create", "update", "patch", "delete"], ["nodes"], name: ""),
     Rule(["update", "patch"], ["nodes/status"], name: ""),
     Rule(writes.union(["get"]), ["csinodes"], name: ""),
+    Rule(["create"], ["resourceslices"]),
     Rule(["create", "delete"], ["pods"]),
     Rule(["update", "patch"], ["pods/status"]),
     Rule(["create", "patch", "update"], ["events"]),

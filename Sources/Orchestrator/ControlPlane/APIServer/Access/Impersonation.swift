@@ -8,6 +8,7 @@ import KubeAPI
 /// `impersonate` it. Source: Kubernetes, "User impersonation".
 enum Impersonation {
   private static let prefix = "Impersonate-"
+  private static let nodePrefix: String = "system:node:"
   private static let extraPrefix = "impersonate-extra-"
 
   /// Nil for the usual request, which claims nothing.
@@ -32,6 +33,55 @@ enum Impersonation {
       user.extra[key.removingPercentEncoding ?? key, default: []].append(field.value)
     }
     return user
+  }
+
+  /// Constrained impersonation: the sender needs `impersonate:MODE` on the identity, and `impersonate-on:MODE:VERB` on
+  /// what the request is about.
+  ///
+  /// - Returns: the user and the verb that allowed it; nil where only ``grant(_:to:_:)`` could.
+  static func grant(
+    _ claim: UserInfo, for request: RequestInfo, to sender: UserInfo, _ authorizer: any Authorizer
+  ) async -> (user: UserInfo, constraint: String)? {
+    modes: for (mode, identity) in modes(of: claim, sender) {
+      var action: RequestInfo = request
+      action.verb = "impersonate-on:\(mode):\(request.verb)"
+      guard await authorizer.finalRefusal(of: action, by: sender) == nil else { continue }
+      for var right in identity {
+        (right.verb, right.version) = ("impersonate:" + mode, "v1")
+        guard await authorizer.finalRefusal(of: right, by: sender) == nil else { continue modes }
+      }
+      var user: UserInfo = claim
+      if claim.name.hasPrefix(nodePrefix) { user.groups = ["system:nodes"] }
+      complete(&user)
+      return (user, "impersonate:" + mode)
+    }
+    return nil
+  }
+
+  /// The modes that could allow a claim, each with the objects that the sender needs a right on.
+  private static func modes(of claim: UserInfo, _ sender: UserInfo) -> [(String, [RequestInfo])] {
+    func right(_ resource: String, _ name: String, in namespace: String = "") -> RequestInfo {
+      RequestInfo(impersonating: resource, name: name, group: "authentication.k8s.io", namespace: namespace)
+    }
+    let isNameAlone: Bool = claim.groups.isEmpty && claim.uid.isEmpty && claim.extra.isEmpty
+    if claim.name.hasPrefix(nodePrefix) {
+      let node: String = String(claim.name.dropFirst(nodePrefix.count))
+      guard isNameAlone, Names.subdomainProblems(node).isEmpty else { return [] }
+      return (sender.associatedNode == node ? [("associated-node", [right("nodes", "*")])] : [])
+        + [("arbitrary-node", [right("nodes", node)])]
+    }
+    if let account = serviceAccount(claim.name) {
+      return isNameAlone ? [("serviceaccount", [right("serviceaccounts", account.name, in: account.namespace)])] : []
+    }
+    // No authorizer limits this group.
+    if claim.groups.contains("system:masters") { return [] }
+    var rights: [RequestInfo] = [right("users", claim.name)] + claim.groups.map { right("groups", $0) }
+    if !claim.uid.isEmpty { rights.append(right("uids", claim.uid)) }
+    for (key, values) in claim.extra.sorted(by: { $0.key < $1.key }) {
+      guard key.contains("/") else { return [] }
+      rights += values.map { right("userextras/" + key, $0) }
+    }
+    return rights.contains(where: \.name.isEmpty) ? [] : [("user-info", rights)]
   }
 
   /// - Throws: 403 where the sender mustn't.
@@ -80,5 +130,15 @@ enum Impersonation {
       !parts[3].isEmpty
     else { return nil }
     return (parts[2], parts[3])
+  }
+}
+
+extension UserInfo {
+  /// The node to which a service account's token is bound, by itself or through its pod.
+  var associatedNode: String? {
+    guard name.hasPrefix("system:serviceaccount:"),
+      let names: [String] = extra["authentication.kubernetes.io/node-name"]
+    else { return nil }
+    return names.count == 1 ? names[0] : nil
   }
 }

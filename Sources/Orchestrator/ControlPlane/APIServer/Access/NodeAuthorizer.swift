@@ -13,7 +13,7 @@ import Primitives
 /// | serviceaccounts, resourceclaims | get | those of its pods |
 /// | persistentvolumeclaims/status | get, update, patch | those of its pods |
 /// | volumeattachments | get | its own |
-/// | resourceslices | get, delete; list, watch and deletecollection by `spec.nodeName` | its own |
+/// | resourceslices | get, update, patch, delete; list, watch and deletecollection by `spec.nodeName` | its own |
 ///
 /// Every node also serves Ingresses. So it may read the TLS Secrets that those of our class name: each by its name, or
 /// all of them through `IngressCertificateHandler`. For network policies and local volumes, see `NodeReadFilter`.
@@ -67,7 +67,7 @@ struct NodeAuthorizer: Sendable {
     "/secrets": ["get", "list", "watch"], "/configmaps": ["get", "list", "watch"], "/serviceaccounts": ["get"],
     "/persistentvolumeclaims/status": ["get", "update", "patch"], "storage.k8s.io/volumeattachments": ["get"],
     "resource.k8s.io/resourceclaims": ["get"],
-    "resource.k8s.io/resourceslices": ["get", "delete", "list", "watch", "deletecollection"],
+    "resource.k8s.io/resourceslices": ["get", "update", "patch", "delete", "list", "watch", "deletecollection"],
   ]
 
   private func isNeeded(by node: String, _ info: RequestInfo) async -> Bool {
@@ -146,9 +146,7 @@ struct NodeAuthorizer: Sendable {
           guard volume.has("ephemeral") else { return volume["persistentVolumeClaim"]["claimName"].string }
           return "\(AnyObjectView(pod).name)-\(volume["name"].string ?? "")"
         })
-    default:
-      let claims = spec["resourceClaims"].elements + pod["status"]["resourceClaimStatuses"].elements
-      return Set(claims.compactMap { $0["resourceClaimName"].string })
+    default: return Set(PodView(pod).resourceClaimNames)
     }
   }
 

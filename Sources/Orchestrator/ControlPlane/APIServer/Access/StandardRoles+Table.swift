@@ -1,3 +1,5 @@
+import KubeAPI
+
 extension StandardRoles {
   /// The roles and bindings that kube-apiserver 1.34 makes; a test compares them with a real server's. The first role
   /// is Martlet's own: in Kubernetes metrics-server brings one like it, under names that must stay free.
@@ -486,4 +488,44 @@ extension StandardRoles {
       read,delete core secrets
       events
     """
+
+  /// What later versions add to ClusterRoles, written as in ``table``.
+  static let additions: KeyValuePairs<Feature, String> = [
+    .eventsGroupInStandardRoles: """
+    system:aggregate-to-edit
+      write events. events
+    system:aggregate-to-view
+      read events. events
+    system:node
+      create,patch,update events. events
+    """,
+    .componentFlagz: """
+    system:monitoring
+      get url /flagz
+    """,
+    .componentStatusz: """
+    system:monitoring
+      get url /statusz
+    system:kubelet-api-admin
+      * core nodes/statusz
+    """,
+    .draExtendedResource: """
+    system:kube-scheduler
+      create,delete resource. resourceclaims
+    """,
+    .draResourceClaimGranularStatusAuthorization: """
+    system:kube-scheduler
+      patch,update resource. resourceclaims/binding
+    system:controller:resource-claim-controller
+      patch,update resource. resourceclaims/binding
+    """,
+    .draDeviceTaints: """
+    system:controller:device-taint-eviction-controller
+      controller
+      read,delete core pods
+      patch,update core pods/status
+      read resource. deviceclasses,resourceclaims,resourceslices
+      events
+    """,
+  ]
 }

@@ -12,26 +12,31 @@ enum StandardRoles {
   static let authentication = "extension-apiserver-authentication"
 
   /// ClusterRoles, Roles, and their bindings. They are made anew at each call: only a start needs them.
-  static var objects: [Value] { entries.flatMap { [$0.role] + ($0.binding.map { [$0] } ?? []) } }
+  static func objects(in version: KubernetesVersion) -> [Value] {
+    entries(in: version).flatMap { [$0.role] + ($0.binding.map { [$0] } ?? []) }
+  }
 
   /// The rules of some cluster roles as the table has them, whatever has become of the objects.
   static func rules(of names: String...) -> [AccessRule] {
-    entries.filter { names.contains($0.name) }.flatMap(\.rules).map(AccessRule.init)
+    entries(in: .newest).filter { names.contains($0.name) }.flatMap(\.rules).map(AccessRule.init)
   }
 
-  private static var entries: [Entry] {
+  private static func entries(in version: KubernetesVersion) -> [Entry] {
     var entries: [Entry] = []
     var words: [String] = []
-    for line in table.split(separator: "\n") {
+    var index: Int = 0
+    let tables: [String] = [table] + additions.filter { version.has($0.key) }.map(\.value)
+    for line in tables.flatMap({ $0.split(separator: "\n") }) {
       guard line.first == " " else {
-        entries.append(Entry(line))
+        index = entries.firstIndex { $0.name == line } ?? entries.count
+        if index == entries.count { entries.append(Entry(line)) }
         continue
       }
       var more = line.split(separator: " ").map(String.init)
       if let open = words.popLast() { more[0] = open + more[0] }
       words += more
       if line.last == "," { continue }
-      entries[entries.count - 1].add(words)
+      entries[index].add(words)
       words = []
     }
     return entries

@@ -45,6 +45,8 @@ struct Admission: Sendable {
   var ingressClasses: @Sendable () -> [Value] = { [] }
   /// The priority classes that there are.
   var priorityClasses: @Sendable () -> [Value] = { [] }
+  /// The labels of a node; null where the cache has no such node.
+  var nodeLabels: @Sendable (_ name: String) -> Value = { _ in .null }
 
   /// Namespaces that can't be deleted.
   static let lastingNamespaces: Set<String> = ["default", "kube-public", "kube-system"]
@@ -64,7 +66,10 @@ struct Admission: Sendable {
     case ("", "persistentvolumes"): return Self.add(VolumeView.protection, to: &object)
     case ("storage.k8s.io", "volumeattributesclasses"): return Self.add("kubernetes.io/vac-protection", to: &object)
     case ("resource.k8s.io", "resourceclaims"), ("resource.k8s.io", "resourceclaimtemplates"):
-      return try await admitAdminAccess(object, of: resource, namespace: namespace)
+      let spec: Value = resource.plural == "resourceclaims" ? object["spec"] : object["spec"]["spec"]
+      return try await admitAdminAccess(
+        object, spec["devices"]["requests"].elements.map { $0["exactly"] }, at: "spec.devices.requests", of: resource,
+        namespace: namespace)
     default: return
     }
     if givesServiceAccounts {
@@ -73,6 +78,7 @@ struct Admission: Sendable {
         .mutate(&object, namespace: namespace, random: &source)
     }
     addTolerations(&object)
+    addTopologyLabels(of: object["spec"]["nodeName"].string, to: &object, in: resource.version)
     try await setPriority(&object, resource)
     try await applyRuntimeClass(&object, resource)
     LimitRanges(limitRanges(namespace)).complete(&object)
@@ -89,18 +95,17 @@ struct Admission: Sendable {
 
   /// Admin access reaches devices that others use: only namespaces with a label allow it. Source: Kubernetes, "Dynamic
   /// Resource Allocation", admin access.
-  private func admitAdminAccess(
-    _ object: Value, of resource: ResourceDefinition, namespace: String
+  func admitAdminAccess(
+    _ object: Value, _ entries: [Value], at path: String, of resource: ResourceDefinition, namespace: String
   ) async throws(StatusError) {
-    let spec = resource.plural == "resourceclaims" ? object["spec"] : object["spec"]["spec"]
     let label = "resource.kubernetes.io/admin-access"
-    guard let index = spec["devices"]["requests"].elements.firstIndex(where: { $0["exactly"]["adminAccess"] == true }),
+    guard let index = entries.firstIndex(where: { $0["adminAccess"] == true }),
       try await find("", "namespaces", "", namespace)?["metadata"]["labels"][label].string != "true"
     else { return }
     let rule = "admin access to devices requires the `\(label): true` label on the containing namespace"
     throw .invalid(
       resource.kind, name: Self.nameForRefusals(of: object),
-      [.forbidden(FieldPath("spec.devices.requests").index(index).child("adminAccess"), rule)])
+      [.forbidden(FieldPath(path).index(index).child("adminAccess"), rule)])
   }
 
   /// A claim that names no class gets the default one: of several the newest. Source: Kubernetes, "Storage Classes".
@@ -279,6 +284,8 @@ extension Admission {
       cache.values(prefix: "/registry/ingressclasses/")
     } priorityClasses: {
       cache.values(prefix: "/registry/priorityclasses/")
+    } nodeLabels: { name in
+      cache.get(key: ObjectReader.nodePrefix + name, prefix: ObjectReader.nodePrefix)?.labels ?? .null
     }
   }
 }

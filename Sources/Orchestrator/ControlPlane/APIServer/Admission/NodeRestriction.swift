@@ -7,10 +7,10 @@ import KubeKinds
 /// | what | only |
 /// |---|---|
 /// | pods: create | what shows the node's own static pods, and refers to nothing |
-/// | pods: delete, evict, change the status | its own; no labels, by which others find pods |
+/// | pods: delete, evict, change the status | its own; no labels, by which others find pods, nor ResourceClaims |
 /// | nodes: create, change | itself; no taints, nor labels by which people choose where pods go |
 /// | volumes: create, delete | its own, for claims that were given to it: see `NodeVolume` |
-/// | leases, CSINodes: create | its own |
+/// | leases, CSINodes, ResourceSlices: create | its own |
 /// | claims: change the status | what tells of a resize |
 ///
 /// No role lifts these limits. `NodeAuthorizer` limits what nodes read. Source: Kubernetes, `NodeRestriction` in
@@ -72,6 +72,9 @@ struct NodeRestriction: Sendable {
     case ("storage.k8s.io", "csinodes"):
       if name == node { return }
       why = "can only access CSINode with the same name as the requesting node"
+    case ("resource.k8s.io", "resourceslices"):
+      if object["spec"]["nodeName"].string == node { return }
+      why = "can only create ResourceSlice with the same NodeName as the requesting node"
     case ("", "pods"):
       if !object["metadata"]["annotations"].has(ServiceAccountAdmission.mirrorAnnotation) {
         why =
@@ -113,6 +116,8 @@ struct NodeRestriction: Sendable {
     switch (resource.kind.group, resource.plural) {
     case ("", "pods") where subresource == "status" && !keys.isEmpty:
       why = "node \(quoted(node)) cannot update labels through pod status"
+    case ("", "pods") where claimFields.contains(where: { object["status"][$0] != old["status"][$0] }):
+      why = "node \(quoted(node)) cannot update resource claim statuses"
     case ("", "persistentvolumes") where object["spec"] != old["spec"] || !keys.isEmpty:
       why = "node \(quoted(node)) is not allowed to modify the spec or the labels of a volume"
     case ("", "persistentvolumeclaims") where withoutResize(object["status"]) != withoutResize(old["status"]):
@@ -134,6 +139,16 @@ struct NodeRestriction: Sendable {
     throw .forbidden(resource.groupResource, name: old["metadata"]["name"].string ?? "", why: why)
   }
 
+  /// The fields of a pod's status that name ResourceClaims, which its node may then read.
+  private static let claimFields: [String] = ["resourceClaimStatuses", "extendedResourceClaimStatus"]
+
+  /// A kubelet that doesn't know these fields leaves them out.
+  static func keepClaims(of pod: inout Value, from old: Value) {
+    for field in claimFields where old["status"].has(field) {
+      pod["status"].setDefault(field, to: old["status"][field])
+    }
+  }
+
   private static func withoutResize(_ status: Value) -> Value {
     var status = status
     for key in ["capacity", "conditions", "allocatedResources", "allocatedResourceStatuses"] { status.remove(key) }
@@ -143,6 +158,7 @@ struct NodeRestriction: Sendable {
   /// What a pod refers to that a mirror pod may not; secrets and accounts are refused whoever makes it.
   private static func kindReferred(byMirror spec: Value) -> String? {
     if !PodReferences(spec).configMaps.isEmpty { return "configmaps" }
+    if !spec["resourceClaims"].isEmpty { return "resourceclaims" }
     let claims = spec["volumes"].elements.contains { $0.has("persistentVolumeClaim") || $0.has("ephemeral") }
     return claims ? "persistentvolumeclaims" : nil
   }

@@ -46,11 +46,11 @@ final class ResourceQuotaAdmission: Sendable {
       return QuotaUsage.isCounted(resource)
     }
 
-    func charge(_ resource: GroupResource) -> QuotaCharge {
+    func charge(_ resource: GroupResource, _ extended: ExtendedResourceQuota?) -> QuotaCharge {
       switch self {
-      case .creation(let new): QuotaCharge(of: resource, from: .null, to: new)
+      case .creation(let new): QuotaCharge(of: resource, from: .null, to: new, extended: extended)
       case .update(let old, let new, let isReport): QuotaCharge(of: resource, from: old, to: new, isReport: isReport)
-      case .deletion(let old): QuotaCharge(of: resource, from: old.value, to: .null)
+      case .deletion(let old): QuotaCharge(of: resource, from: old.value, to: .null, extended: extended)
       }
     }
   }
@@ -74,7 +74,12 @@ final class ResourceQuotaAdmission: Sendable {
     guard resource.isNamespaced, counted.matters(to: resource.groupResource) else { return try await write([]) }
     let known = try await quotas(namespace)
     guard !known.isEmpty else { return try await write([]) }
-    let charge = counted.charge(resource.groupResource)
+    let isExtended: Bool =
+      resource.groupResource == QuotaResources.deviceClaims
+      && known.contains { QuotaView($0).boundsExtendedResources(in: resource.version) }
+    // The claim's class, its pod or another claim of that pod may be only a moment old.
+    if isExtended { try await reader.syncCache() }
+    let charge = counted.charge(resource.groupResource, isExtended ? extendedResources(in: namespace) : nil)
     guard known.contains(where: charge.concerns) else { return try await write([]) }
     // Before the lock: if the cache lags, every waiter would add its wait to those behind it.
     if known.contains(where: charge.needsCount) {
@@ -138,13 +143,23 @@ final class ResourceQuotaAdmission: Sendable {
     return complete
   }
 
+  private func extendedResources(in namespace: String) -> ExtendedResourceQuota {
+    ExtendedResourceQuota(
+      classes: reader.cache.values(prefix: "/registry/deviceclasses/"),
+      claims: reader.cache.values(prefix: "/registry/resourceclaims/", namespace: namespace)
+    ) { [cache = reader.cache] in cache.get(key: "/registry/pods/\(namespace)/\($0)", prefix: "/registry/pods/")?.value
+    }
+  }
+
   private func count(_ quota: Value) -> Value {
     let view = QuotaView(quota)
     var used = ResourceAmounts()
-    for resource in view.resources {
+    let extended: ExtendedResourceQuota? =
+      view.boundsExtendedResources(in: reader.scheme().version) ? extendedResources(in: view.namespace) : nil
+    for resource in view.resources.union(extended == nil ? [] : [QuotaResources.deviceClaims]) {
       let prefix = reader.scheme().resource(resource)?.storageKeyPrefix()
       let objects = prefix.map { reader.cache.list(prefix: $0, namespace: view.namespace).objects } ?? []
-      used.add(view.usage(of: objects.lazy.map(\.value), resource))
+      used.add(view.usage(of: objects.lazy.map(\.value), resource, extended: extended))
     }
     return view.counted(used)
   }

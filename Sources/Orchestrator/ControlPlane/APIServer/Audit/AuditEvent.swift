@@ -38,6 +38,8 @@ struct AuditEvent: Sendable {
   /// Nil where authentication failed.
   var user: UserInfo?
   var impersonated: UserInfo?
+  /// The verb that allowed a constrained impersonation.
+  var constraint: String?
   /// Nil before the response.
   var code: Int?
   var requestBody: Body?
@@ -90,6 +92,7 @@ struct AuditEvent: Sendable {
       "user": user?.value ?? [:],
     ]
     if let impersonated { event["impersonatedUser"] = impersonated.value }
+    if let constraint { event["authenticationMetadata"] = ["impersonationConstraint": Value(constraint)] }
     event["sourceIPs"] = Value(sourceAddresses)
     if !userAgent.isEmpty { event["userAgent"] = Value(userAgent) }
     if info.isResource { event["objectRef"] = reference(to: request) }

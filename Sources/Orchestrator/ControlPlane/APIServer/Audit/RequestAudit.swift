@@ -53,7 +53,9 @@ final class RequestAudit: Sendable {
     record(.requestReceived)
   }
 
-  func noteImpersonated(_ user: UserInfo) { state.withLock { $0.event.impersonated = user } }
+  func noteImpersonated(_ user: UserInfo, constraint: String? = nil) {
+    state.withLock { ($0.event.impersonated, $0.event.constraint) = (user, constraint) }
+  }
 
   /// The body counts only of a request that is allowed: nobody else can fill the log with megabytes.
   func noteAuthorization(of request: HTTPRequest, isAllowed: Bool, reason: String) {

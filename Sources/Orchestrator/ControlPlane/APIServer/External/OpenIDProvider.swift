@@ -1,7 +1,9 @@
 import HTTP1Client
 import HostEnvironment
 import KubeAPI
+import KubeClient
 import Logging
+import Prometheus
 import Synchronization
 
 /// Keeps an OpenID provider's discovery document and keys. While the provider is down, the last ones stay in use.
@@ -28,6 +30,9 @@ final class OpenIDProvider: Sendable {
   private struct State {
     var discovery: Value = .null
     var keys: [WebKey] = []
+    /// Of the last key set, and when a fetch last ended in `success` and in `failure`.
+    var hash: String?
+    var times: [String: Timestamp] = [:]
     /// Of the last fetch.
     var failure: AccessFailure?
     /// When the fetch of `keys` began.
@@ -89,6 +94,23 @@ final class OpenIDProvider: Sendable {
     return url
   }
 
+  static func addMetrics(of providers: [OpenIDProvider], to page: inout PrometheusText) {
+    let prefix: String = "apiserver_authentication_jwt_authenticator_jwks_fetch_last_"
+    let metrics: ComponentMetrics = ComponentMetrics()
+    for provider in providers {
+      let state: State = provider.state.withLock { $0 }
+      let issuer: (String, String) = ("jwt_issuer_hash", SecretsKeyFile.hash(of: Array(provider.address.issuer.utf8)))
+      for (result, time) in state.times {
+        metrics.set(
+          .init(prefix + "timestamp_seconds", "When a fetch of the issuer's keys last had this result."),
+          [issuer, ("result", result)], to: Int(time.secondsSinceEpoch))
+      }
+      guard let hash: String = state.hash else { continue }
+      metrics.set(.init(prefix + "key_set_info", "The issuer's keys, by their hash."), [("hash", hash), issuer], to: 1)
+    }
+    metrics.write(to: &page)
+  }
+
   private func fetched() async -> State {
     let fetch = state.withLock { state in
       let fetch = state.fetch ?? Task.detached { [start = state.nextFetch] in await self.fetch(at: start) }
@@ -114,13 +136,15 @@ final class OpenIDProvider: Sendable {
         throw AccessFailure("\(url) is not a JSON Web Key Set")
       }
       let keys = listed.prefix(Limits.keys).compactMap { WebKey($0) }
-      state.withLock { ($0.discovery, $0.keys, $0.lastFetch) = (discovery, keys, began) }
+      let hash: String = SecretsKeyFile.hash(of: Value.array(listed).json)
+      state.withLock { ($0.discovery, $0.keys, $0.lastFetch, $0.hash) = (discovery, keys, began, hash) }
       if keys.isEmpty { throw AccessFailure("\(url) has no EC key, and no RSA key of at least 2048 bits") }
     } catch {
       failure = error
     }
     let before = state.withLock { state in
       defer { (state.failure, state.fetch, state.nextFetch) = (failure, nil, .now + Limits.pause) }
+      state.times[failure == nil ? "success" : "failure"] = .now
       return state.failure
     }
     guard failure?.description != before?.description else { return }

@@ -11,6 +11,7 @@ struct BindingHandler: Sendable {
   let reader: ObjectReader
   let writer: StoreWriter
   let pipeline: WritePipeline
+  let plugins: Admission
   let dynamicAdmission: DynamicAdmission
   let environment: ServerEnvironment
 
@@ -21,7 +22,11 @@ struct BindingHandler: Sendable {
     let options = try WriteOptions(call.request, kind: "CreateOptions")
     let answers = try Answers(call.request, now: environment.now, allowsForms: false)
     let kind = GroupVersionKind(group: "", version: "v1", kind: "Binding")
-    let binding = try await dynamicAdmission.admit(RequestBody.value(of: call.request, kind: kind), call, options)
+    let version: KubernetesVersion = call.resource.version
+    var sent: Value = try RequestBody.value(of: call.request, kind: kind)
+    plugins.addTopologyLabels(of: sent["target"]["name"].string, to: &sent, in: version)
+    let binding = try await dynamicAdmission.admit(sent, call, options)
+    let labels: Value = version.has(.podTopologyLabelsAdmission) ? binding["metadata"]["labels"] : .null
     if let name = binding["metadata"]["name"].string, name != call.info.name {
       throw .badRequest("name in URL does not match name in Binding object")
     }
@@ -33,6 +38,11 @@ struct BindingHandler: Sendable {
         .notSupported(FieldPath("target.kind"), .string(targetKind), ["Node", "<empty>"]))
     }
     if node.isEmpty { errors.append(.required(FieldPath("target.name"))) }
+    for label in labels.members {
+      let problems: [String] =
+        Names.qualifiedNameProblems(label.key) + Names.labelValueProblems(label.value.string ?? "?")
+      errors += problems.map { .invalid(FieldPath("metadata.labels"), Value(label.key), $0) }
+    }
     if !errors.isEmpty { throw .invalid(kind, name: call.info.name, errors) }
     let uid = binding["metadata"]["uid"].string ?? ""
     _ = try await pipeline.retryOnConflict(call, options) { old async throws(StatusError) in
@@ -60,6 +70,8 @@ struct BindingHandler: Sendable {
       for annotation in binding["metadata"]["annotations"].members {
         pod["metadata"]["annotations"][annotation.key] = annotation.value
       }
+      for label in labels.members { pod["metadata"]["labels"][label.key] = label.value }
+      if version.has(.clearingNominatedNodeNameAfterBinding) { pod["status"].remove("nominatedNodeName") }
       Self.setCondition(
         &pod, type: "PodScheduled", status: "True", now: environment.now())
       guard

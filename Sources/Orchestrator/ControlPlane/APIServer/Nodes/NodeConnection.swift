@@ -75,6 +75,8 @@ final class NodeConnector: Sendable {
     var candidates: [SocketAddress]
     /// Whether the node says that it runs another runtime than Martlet's. One that says nothing counts as ours.
     var isKubelet: Bool
+    /// Whether the node declares that it speaks kubectl's WebSocket protocols.
+    var hasWebSockets: Bool
     /// The hash of the key of a certificate that the node has signed itself.
     var servingKey: String?
 
@@ -95,6 +97,7 @@ final class NodeConnector: Sendable {
       let parsed = hosts.prefix(Limits.addresses).map { try? SocketAddress(ipAddress: $0, port: port) }
       candidates = parsed[0] == nil ? [] : parsed.compactMap { $0 }
       isKubelet = NodeView(node).hasMartletAgent == false
+      hasWebSockets = node["status"]["declaredFeatures"].strings.contains("ExtendWebSocketsToKubelet")
       servingKey = node["metadata"]["annotations"][CertificateText.servingKeyAnnotation].string
     }
   }

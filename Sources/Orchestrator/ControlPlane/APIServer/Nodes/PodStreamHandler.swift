@@ -1,10 +1,12 @@
 import HTTPServer
 import KubeAPI
+import KubeKinds
 import Primitives
 
 /// The subresources `pods/exec`, `pods/attach` and `pods/portforward`.
 struct PodStreamHandler: Sendable {
   let reader: ObjectReader
+  let authorizer: NodeAuthorizer
   let dynamicAdmission: DynamicAdmission
   let nodes: NodeConnector
 
@@ -13,6 +15,14 @@ struct PodStreamHandler: Sendable {
   /// What flows on it (WebSocket or SPDY, and what they carry) is between the client and the node; here it
   /// is decided who may, and where to. Only what a kubelet doesn't speak is translated (``StreamTranslation``).
   func connect(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
+    // A WebSocket begins with GET, but whoever may only read must not run programs.
+    if call.info.verb != "create", call.resource.version.has(.authorizePodWebsocketUpgradeCreatePermission) {
+      var right: RequestInfo = call.info
+      right.verb = "create"
+      if let why: String = await authorizer.refusal(of: right, by: call.user) {
+        throw .forbidden(call.resource.groupResource, name: call.info.name, why: why)
+      }
+    }
     guard let pod = try await reader.current(call) else { throw call.notFound }
     try await dynamicAdmission.admitConnect(call)
     let target = call.request.target
@@ -51,7 +61,9 @@ struct PodStreamHandler: Sendable {
     guard let wanted = call.request.fields["Upgrade"], !wanted.isEmpty else {
       throw .badRequest("Upgrade request required")
     }
-    let translation = address.isKubelet ? StreamTranslation(call.request, subresource: call.info.subresource) : nil
+    let needsSPDY: Bool =
+      address.isKubelet && !(address.hasWebSockets && call.resource.version.has(.extendWebSocketsToKubelet))
+    let translation = needsSPDY ? StreamTranslation(call.request, subresource: call.info.subresource) : nil
     let answer: NodeUpgradeAnswer
     do {
       answer = try await nodes.upgrade(call.request, fields: translation?.fields, uri: uri, to: address)

@@ -71,13 +71,10 @@ final class ObjectReader: Sendable {
     return (try? Value(json: record.value)).map { definition.storage.served($0) }
   }
 
-  func node(named name: String) -> Value? {
-    guard let resource = scheme().resource(GroupVersion(group: "", version: "v1"), "nodes") else {
-      return nil
-    }
-    return cache.get(
-      key: resource.storageKey(namespace: "", name: name), prefix: resource.storageKeyPrefix())?.value
-  }
+  static let nodePrefix: String =
+    Scheme.builtIn.resource(GroupResource(group: "", resource: "nodes"))?.storageKeyPrefix() ?? ""
+
+  func node(named name: String) -> Value? { cache.get(key: Self.nodePrefix + name, prefix: Self.nodePrefix)?.value }
 
   /// Waits until the cache is filled and has reached a revision.
   func waitForCache(_ revision: Revision) async throws(StatusError) {

@@ -36,6 +36,7 @@ struct Registry: Sendable {
     admission = AdmissionChain(
       plugins: plugins, dynamicAdmission: dynamicAdmission, nodeRestriction: NodeRestriction(reader: reader),
       certificateSigner: CertificateSignerAdmission(roles: roles),
+      claimStatus: ClaimStatusAdmission(roles: roles, plugins: plugins),
       escalation: EscalationCheck(roles: roles, reader: reader),
       naming: CustomResourceNaming(cache: cache, now: environment.now), allocator: allocator, environment: environment)
 

@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import KubeClient
 import KubeKinds
 import Linux
 import Synchronization
@@ -9,9 +10,6 @@ import Synchronization
 /// Documents are made when first asked for and kept as bytes with the hash of their content, which
 /// clients use as ETag and as part of the address.
 final class APIDocuments: Sendable {
-  /// The version of Kubernetes' API that is served.
-  static let kubernetesVersion = "v1.34.0"
-
   private struct Document: Sendable {
     var bytes: [UInt8]
     var hash: String
@@ -48,9 +46,13 @@ final class APIDocuments: Sendable {
       let platform: Value = "linux/amd64"
     #endif
     let build = BuildStamp.current
+    // Unlike Kubernetes, also where it is emulated: Helm charts choose their manifests by `gitVersion`.
+    let served: KubernetesVersion = scheme().version
+    let minor: Value = Value(String(served.minor))
     return .json([
-      "major": "1", "minor": "34", "emulationMajor": "1", "emulationMinor": "34", "minCompatibilityMajor": "1",
-      "minCompatibilityMinor": "33", "gitVersion": Value(Self.kubernetesVersion), "gitCommit": Value(build.commit),
+      "major": "1", "minor": minor, "emulationMajor": "1", "emulationMinor": minor, "minCompatibilityMajor": "1",
+      "minCompatibilityMinor": Value(String(served.minor - 1)), "gitVersion": Value(served.gitVersion),
+      "gitCommit": Value(build.commit),
       "gitTreeState": Value(build.treeState), "buildDate": Value(build.date), "goVersion": "swift6.3",
       "compiler": "swiftc", "platform": platform,
     ])
@@ -94,6 +96,11 @@ final class APIDocuments: Sendable {
       return openAPI(request, Array(segments.dropFirst(2)), scheme, foreign ?? ForeignOpenAPI())
     case "openapi" where segments.count == 2 && segments[1] == "v2":
       return openAPIVersion2(request, scheme, foreign ?? ForeignOpenAPI())
+    case "flagz", "statusz":
+      return StatusPages(
+        "kube-apiserver", scheme.version, paths: ["/healthz", "/livez", "/metrics", "/readyz", "/version"]
+      )
+      .response(to: request)
     default: return tokenDocument(request.target.path)
     }
   }
@@ -119,7 +126,7 @@ final class APIDocuments: Sendable {
         "/.well-known/openid-configuration", "/api", "/apis", "/healthz", "/livez", "/metrics", "/metrics/slis",
         "/openapi/v2", "/openapi/v3", ServiceAccountTokens.keysPath, "/readyz", "/version",
       ]
-      + groupVersions).sorted()
+      + StatusPages.paths(in: scheme.version) + groupVersions).sorted()
   }
 
   // MARK: Discovery
@@ -158,7 +165,7 @@ final class APIDocuments: Sendable {
     func document(_ groupVersion: GroupVersion) -> Document? {
       guard scheme.groupVersions.contains(groupVersion) else { return nil }
       return self.document("openapi/v3/\(groupVersion)") {
-        openAPI.document(groupVersion, version: Self.kubernetesVersion) ?? .null
+        openAPI.document(groupVersion, version: scheme.version.gitVersion) ?? .null
       }
     }
     if rest.isEmpty {
@@ -196,7 +203,7 @@ final class APIDocuments: Sendable {
       $0.type.hasPrefix("application/com.github.proto-openapi.spec.v2")
     }
     func make() -> Value {
-      var document = OpenAPIVersion2(scheme, patchKinds: Patch.kinds).document(version: Self.kubernetesVersion)
+      var document = OpenAPIVersion2(scheme, patchKinds: Patch.kinds).document(version: scheme.version.gitVersion)
       for other in foreign.documents { OpenAPIVersion2.merge(other, into: &document) }
       return document
     }

@@ -21,7 +21,7 @@ struct Bootstrap: Sendable {
   }
 
   static let systemNamespaces = ["default", "kube-node-lease", "kube-public", "kube-system"]
-  private static let addressPrefix = "/registry/masterleases/"
+  static let addressPrefix = "/registry/masterleases/"
   private static let serviceName = "kubernetes"
 
   let reader: ObjectReader
@@ -33,6 +33,8 @@ struct Bootstrap: Sendable {
   /// Where this server is reached.
   let address: String
   let port: Int
+  /// What the lease says of this server besides: see `ClusterBuilds`.
+  let report: Value
   /// Whether the server's address is one of the endpoints.
   let publishesAddress: Bool
   let makesStandardObjects: Bool
@@ -296,9 +298,19 @@ struct Bootstrap: Sendable {
     }
   }
 
+  /// Adds what a new version brings to the standard roles. It tries until it succeeds or is cancelled.
+  func updateRoles() async {
+    while makesStandardObjects, !Task.isCancelled {
+      do throws(StatusError) { return try await makeRoles() } catch {
+        logger.warning("cannot update the standard roles yet: {error}", metadata: ["error": "\(error.message)"])
+        try? await Task.pause(for: Limits.retryInterval)
+      }
+    }
+  }
+
   /// Makes the standard roles and bindings; at the same time, so that the store syncs few times.
   private func makeRoles() async throws(StatusError) {
-    let objects = StandardRoles.objects
+    let objects = StandardRoles.objects(in: reader.scheme().version)
     try await moveEarlierRules(to: objects)
     let failure = await withTaskGroup(of: StatusError?.self) { group in
       for object in objects {
@@ -369,7 +381,8 @@ struct Bootstrap: Sendable {
   /// Notes this server's address for some seconds.
   private func publish() async throws(StatusError) {
     let (key, store) = (addressKey, reader.store)
-    let note: Value = ["address": Value(address), "port": Value(port)]
+    var note: Value = report
+    (note["address"], note["port"]) = (Value(address), Value(port))
     for _ in 0..<3 {
       let outcome = try await storing { () throws(StoreError) -> StoreSwapOutcome in
         let lease = try await store.grantLease(seconds: Limits.leaseSeconds)

@@ -33,6 +33,10 @@ public final class KubeAPIServer: Sendable {
     public var guardStore: @Sendable (@escaping StoreClient.Connect) -> StoreClient.Connect = { $0 }
     /// How much of its history the store keeps, at least; what is older is compacted. Zero: this server never does.
     public var compactionInterval: Duration = .seconds(300)
+    /// The version that a new cluster gets, and an existing one must have. Nil: the cluster's, or the newest.
+    public var emulatedVersion: KubernetesVersion?
+    /// The client URL of this machine's store member, where each member stands for a control-plane machine.
+    public var ownStoreMember: String?
     public var bindAddress = "127.0.0.1"
     /// 0 takes any free port.
     public var port = 6443
@@ -99,6 +103,8 @@ public final class KubeAPIServer: Sendable {
     /// Whether the server makes what people expect to find and it doesn't need itself: the standard roles and
     /// bindings, the priority levels of requests, the APIServices, and what servers of other groups read.
     public var makesStandardObjects = true
+    /// Adds to `/metrics` what the machine's other parts report.
+    public var addMetrics: @Sendable (inout PrometheusText) -> Void = { _ in }
 
     /// What the audit log records, and where.
     public struct Audit: Sendable {
@@ -135,6 +141,7 @@ public final class KubeAPIServer: Sendable {
   private let encryptionFile: EncryptionFile
   private let auditLog: AuditLog
   private let access: AccessKeeper
+  private let version: VersionKeeper
   let cache: WatchCache
   private let registry: Registry
   private let serviceRanges: [CIDR]
@@ -192,6 +199,7 @@ public final class KubeAPIServer: Sendable {
       fieldIndex: { prefix, value in scheme().storage.fields(of: value, prefix: prefix) },
       executor: EventLoopExecutor(storeLoop), now: environment.now, logger: logger)
     source.follow(cache)
+    version = VersionKeeper(emulated: configuration.emulatedVersion, store: backend, schemes: source, logger: logger)
     let roles = RoleAuthorizer(cache: cache, authorizesNodes: access.authorizesNodes)
     let accountTokens = try credentials.accountTokens(configuration)
     registry = Registry(
@@ -226,6 +234,7 @@ public final class KubeAPIServer: Sendable {
       .init(authenticator: authenticator, roles: roles, tokens: accountTokens, auditLog: auditLog, sessions: sessions))
     let inFlight = MaxInFlightLimiter.Limits(reads: configuration.mostReads, writes: configuration.mostWrites)
     flows = FlowController(inFlight)
+    let survey: StoreSurvey = StoreSurvey(configuration, group: group)
     let router = RequestRouter(
       authenticator: authenticator, authorizer: roles, nodeAuthorizer: nodeAuthorizer,
       resources: ResourceRouter(
@@ -241,7 +250,10 @@ public final class KubeAPIServer: Sendable {
       health: health,
       page: PageEndpoints(
         sessions: sessions, reader: registry.reader, authorizer: roles,
-        store: StoreSurvey(configuration, group: group), nodes: nodes),
+        store: survey, nodes: nodes),
+      version: VersionEndpoint(
+        keeper: version, reader: registry.reader, survey: configuration.ownStoreMember == nil ? nil : survey,
+        own: ["\(Self.advertised(configuration)):\(configuration.port)": ClusterBuilds.report(of: configuration)]),
       cache: cache,
       requestTimeout: configuration.requestTimeout,
       flows: configuration.usesPriorityAndFairness ? flows : nil, maxInFlight: MaxInFlightLimiter(inFlight),
@@ -251,6 +263,7 @@ public final class KubeAPIServer: Sendable {
         accountTokens.addMetrics(to: &page)
         auditLog.addMetrics(to: &page)
         KubeAPIServer.addEncryptionMetrics(of: store, cache, to: &page)
+        configuration.addMetrics(&page)
       },
       logger: logger)
     let webUI = WebUI(sessions: sessions) { await router.handle($0) }
@@ -381,7 +394,7 @@ public final class KubeAPIServer: Sendable {
     do {
       try await withThrowingTaskGroup(of: Void.self) { group in
         group.addTask { [self] in try await serve(with: support) }
-        group.addTask { [self] in await bootstrap().run() }
+        group.addTask { [self] in try await keepSystemObjects() }
         // The listener's end is the server's.
         try await group.next()
         group.cancelAll()
@@ -398,16 +411,27 @@ public final class KubeAPIServer: Sendable {
   /// As `run`, for a caller that brings the requests to `handle` itself.
   package func runWithoutPort() async {
     async let support: Void = runSupport()
-    await bootstrap().run()
+    do { try await keepSystemObjects() } catch { return logger.critical("exiting", metadata: ["error": "\(error)"]) }
     await support
+  }
+
+  /// Runs until cancelled, or until the cluster has a version that this server can't serve.
+  private func keepSystemObjects() async throws {
+    try await version.load()
+    let (bootstrap, first): (Bootstrap, KubernetesVersion) = (bootstrap(), version.current)
+    async let running: Void = bootstrap.run()
+    try await version.follow(from: first) { await bootstrap.updateRoles() }
+    await running
   }
 
   /// What requests need, and what looks after the server, until cancelled.
   private func runSupport() async {
     await withTaskGroup(of: Void.self) { group in
-      group.addTask { [access, cache] in
+      group.addTask { [access, cache, version] in
         // Until the cache is filled the server is not ready, and its refusals are 503.
         await access.load()
+        // `keepSystemObjects` reports the failure.
+        do { try await version.load() } catch { return }
         async let following: Void = access.follow()
         await cache.run()
         await following
@@ -448,7 +472,7 @@ public final class KubeAPIServer: Sendable {
     return Bootstrap(
       reader: registry.reader, pipeline: registry.pipeline, deleter: registry.deleter, serviceRanges: serviceRanges,
       health: health, address: address, port: listener.boundPort ?? configuration.port,
-      publishesAddress: configuration.publishesAddress && isReachable,
+      report: ClusterBuilds.report(of: configuration), publishesAddress: configuration.publishesAddress && isReachable,
       makesStandardObjects: configuration.makesStandardObjects, authorityPEM: credentials.pki?.authorityPEM,
       extensionAuthentication: credentials.extensionAuthentication, now: environment.now, logger: logger)
   }

@@ -176,7 +176,6 @@ final class RequestMetrics: Sendable {
         "apiserver_storage_objects", PrometheusText.labels([("resource", resource)]), "\(count)")
     }
     others(&page)
-    page.buildInfo()
     page.process()
     return HTTPResponse(
       status: 200, fields: ["Content-Type": PrometheusText.contentType],

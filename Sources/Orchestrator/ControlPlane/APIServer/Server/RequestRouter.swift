@@ -20,6 +20,7 @@ final class RequestRouter: Sendable {
   private let aggregation: Aggregation
   private let health: HealthChecks
   private let page: PageEndpoints
+  private let version: VersionEndpoint
   /// For the object counts in `/metrics`.
   private let cache: WatchCache
   private let auditLog: AuditLog
@@ -37,7 +38,7 @@ final class RequestRouter: Sendable {
   init(
     authenticator: Authenticator, authorizer: any Authorizer, nodeAuthorizer: NodeAuthorizer,
     resources: ResourceRouter, documents: APIDocuments, aggregation: Aggregation, health: HealthChecks,
-    page: PageEndpoints, cache: WatchCache, requestTimeout: Duration, flows: FlowController?,
+    page: PageEndpoints, version: VersionEndpoint, cache: WatchCache, requestTimeout: Duration, flows: FlowController?,
     maxInFlight: MaxInFlightLimiter, heartbeats: HeartbeatBatcher, auditLog: AuditLog,
     addMetrics: @escaping @Sendable (inout PrometheusText) -> Void, logger: Logger
   ) {
@@ -51,6 +52,7 @@ final class RequestRouter: Sendable {
     self.aggregation = aggregation
     self.health = health
     self.page = page
+    self.version = version
     self.cache = cache
     self.requestTimeout = requestTimeout
     self.flows = flows
@@ -121,8 +123,7 @@ final class RequestRouter: Sendable {
       audit?.noteSender(sender)
       var user = sender
       if let claim = try Impersonation.claim(of: request) {
-        user = try await Impersonation.grant(claim, to: sender, authorizer)
-        audit?.noteImpersonated(user)
+        user = try await impersonate(claim, for: info, by: sender, audit)
       }
       // A watch has a seat while it starts, other streams have none.
       if let flows, !key.isLongRunning || info.verb == "watch" {
@@ -144,6 +145,20 @@ final class RequestRouter: Sendable {
     } catch {
       return failure(error, of: request)
     }
+  }
+
+  private func impersonate(
+    _ claim: UserInfo, for info: RequestInfo, by sender: UserInfo, _ audit: RequestAudit?
+  ) async throws(StatusError) -> UserInfo {
+    if version.keeper.current.has(.constrainedImpersonation),
+      let (user, constraint) = await Impersonation.grant(claim, for: info, to: sender, authorizer)
+    {
+      audit?.noteImpersonated(user, constraint: constraint)
+      return user
+    }
+    let user: UserInfo = try await Impersonation.grant(claim, to: sender, authorizer)
+    audit?.noteImpersonated(user)
+    return user
   }
 
   private func failure(_ error: StatusError, of request: HTTPRequest) -> HTTPResponse {
@@ -179,11 +194,16 @@ final class RequestRouter: Sendable {
   private func respond(
     _ request: HTTPRequest, _ info: RequestInfo, _ user: UserInfo, _ warnings: Warnings, _ audit: RequestAudit?
   ) async throws(StatusError) -> HTTPResponse {
+    // Only health and metrics are the same at every version. The cache is filled after the version is read.
+    if !version.keeper.isLoaded, !["livez", "readyz", "healthz", "metrics"].contains(request.target.segments.first) {
+      try await nodeAuthorizer.reader.waitForCache(.zero)
+    }
     if let answer = health.answer(request.target) ?? (info.path == "/version" ? documents.version : nil) {
       audit?.noteAuthorization(of: request, isAllowed: true, reason: "")
       return answer
     }
     if request.target.segments.first == "ui" { return try await page.answer(request, of: user) }
+    if user.name.hasPrefix("system:bootstrap:") { try OlderBuild.checkJoin(request, to: version.keeper.current) }
     let refusal: String?
     if let chain = authorizer.chain {
       let selectors = AuthorizationWebhook.selectors(of: request.target, info)
@@ -204,6 +224,7 @@ final class RequestRouter: Sendable {
     }
     if let answer = try await aggregation.answer(request, of: user) { return answer }
     guard info.isResource else {
+      if info.path == VersionEndpoint.path { return try await version.answer(request) }
       guard info.verb == "get" || info.verb == "head" else { throw .methodNotAllowed }
       if info.path == "/metrics/slis" { return health.indicators }
       if info.path == "/metrics" {
@@ -211,6 +232,10 @@ final class RequestRouter: Sendable {
           addMetrics(&page)
           authenticator.addMetrics(to: &page)
           aggregation.metrics.add(to: &page, cache: cache)
+          if version.keeper.current.has(.structuredAuthenticationConfigurationJWKSMetrics) {
+            OpenIDProvider.addMetrics(of: authenticator.external.current?.issuers.map(\.provider) ?? [], to: &page)
+          }
+          page.buildInfo(version.keeper.current)
         }
       }
       let foreign = APIDocuments.isOpenAPI(request.target) ? await aggregation.openAPI() : nil

@@ -47,7 +47,8 @@ final class ResourceRouter: Sendable {
     scales = ScaleHandler(
       reader: reader, pipeline: pipeline, dynamicAdmission: dynamicAdmission, environment: environment)
     bindings = BindingHandler(
-      reader: reader, writer: registry.writer, pipeline: pipeline, dynamicAdmission: dynamicAdmission,
+      reader: reader, writer: registry.writer, pipeline: pipeline, plugins: registry.admission.plugins,
+      dynamicAdmission: dynamicAdmission,
       environment: environment)
     evictions = EvictionHandler(
       reader: reader, lister: lister, pipeline: pipeline, deleter: deleter, dynamicAdmission: dynamicAdmission,
@@ -56,7 +57,7 @@ final class ResourceRouter: Sendable {
       reader: reader, tokens: tokens, restriction: TokenAudienceRestriction(authorizer: authorizer),
       dynamicAdmission: dynamicAdmission, environment: environment)
     logs = PodLogHandler(reader: reader, nodes: nodes)
-    streams = PodStreamHandler(reader: reader, dynamicAdmission: dynamicAdmission, nodes: nodes)
+    streams = PodStreamHandler(reader: reader, authorizer: authorizer, dynamicAdmission: dynamicAdmission, nodes: nodes)
     proxy = ProxyHandler(reader: reader, dynamicAdmission: dynamicAdmission, environment: environment)
     nodeProxy = NodeProxyHandler(reader: reader, dynamicAdmission: dynamicAdmission, nodes: nodes)
     metrics = ResourceMetricsHandler(reader: reader, nodes: nodes, environment: environment)

@@ -1,3 +1,4 @@
+import KubeAPI
 import KubeKinds
 import Primitives
 import Synchronization
@@ -9,8 +10,9 @@ import Synchronization
 final class SchemeSource: Sendable {
   private struct State {
     var source: (cache: WatchCache, change: WatchCache.LastChange)?
-    /// The definitions' last change that the scheme knows.
-    var version = Revision.zero
+    /// The definitions' last change that the scheme knows; nil after the served version has risen.
+    var version: Revision? = .zero
+    var served: KubernetesVersion = .oldest
     var scheme = Scheme.builtIn
     /// What was made of each definition, by its key, while that stays as it is.
     var custom: [String: Custom] = [:]
@@ -31,12 +33,18 @@ final class SchemeSource: Sendable {
     state.withLock { $0.source = (cache, change) }
   }
 
+  var servedVersion: KubernetesVersion { state.withLock { $0.served } }
+
+  func raise(to served: KubernetesVersion) {
+    state.withLock { if served > $0.served { ($0.served, $0.version) = (served, nil) } }
+  }
+
   var current: Scheme {
     state.withLock { state in
       guard let (cache, change) = state.source else { return state.scheme }
       let version = change.revision
       if version == state.version { return state.scheme }
-      var scheme = Scheme.builtIn
+      var scheme = Scheme.builtIn(at: state.served)
       var custom: [String: Custom] = [:]
       var changed: [ResourceDefinition] = []
       for definition in cache.list(prefix: Self.definitions, namespace: nil).objects {
@@ -51,7 +59,7 @@ final class SchemeSource: Sendable {
         changed += resources
       }
       for resource in CustomResource.inDiscoveryOrder(custom.values.map(\.resources)) { scheme.register(resource) }
-      scheme.revision = version.rawValue
+      scheme.revision = state.scheme.revision + 1
       (state.version, state.scheme, state.custom) = (version, scheme, custom)
       // Objects may have come before what their selectable fields are.
       for resource in changed where !resource.selectableFields.isEmpty {

@@ -11,6 +11,7 @@ final class AdmissionChain: Sendable {
   let dynamicAdmission: DynamicAdmission
   let nodeRestriction: NodeRestriction
   let certificateSigner: CertificateSignerAdmission
+  let claimStatus: ClaimStatusAdmission
   let escalation: EscalationCheck
   let naming: CustomResourceNaming
   let allocator: ServiceAllocator
@@ -18,13 +19,15 @@ final class AdmissionChain: Sendable {
 
   init(
     plugins: Admission, dynamicAdmission: DynamicAdmission, nodeRestriction: NodeRestriction,
-    certificateSigner: CertificateSignerAdmission, escalation: EscalationCheck, naming: CustomResourceNaming,
+    certificateSigner: CertificateSignerAdmission, claimStatus: ClaimStatusAdmission, escalation: EscalationCheck,
+    naming: CustomResourceNaming,
     allocator: ServiceAllocator, environment: ServerEnvironment
   ) {
     self.plugins = plugins
     self.dynamicAdmission = dynamicAdmission
     self.nodeRestriction = nodeRestriction
     self.certificateSigner = certificateSigner
+    self.claimStatus = claimStatus
     self.escalation = escalation
     self.naming = naming
     self.allocator = allocator
@@ -49,6 +52,7 @@ final class AdmissionChain: Sendable {
         if write.isCreate {
           try await nodeRestriction.checkCreation(of: state.object, by: node, in: write.resource)
         } else {
+          if write.resource.isPod { NodeRestriction.keepClaims(of: &state.object, from: state.old) }
           try Self.checkUpdate(by: node, write, state)
         }
       case .managedFields:
@@ -78,6 +82,8 @@ final class AdmissionChain: Sendable {
         } else {
           Self.prepareForUpdate(&state.object, from: state.old, write)
         }
+      case .olderBuildTaint:
+        OlderBuild.updateTaint(of: &state.object, in: write.resource.version)
       case .customResourceNaming:
         state.naming = naming.decide(&state.object)
       case .noOpDetection:
@@ -97,6 +103,10 @@ final class AdmissionChain: Sendable {
         guard write.resource.kind.kind == "CertificateSigningRequest" else { continue }
         try await certificateSigner.check(
           state.object, from: state.old, write.resource, subresource: write.subresource, by: write.options.author)
+      case .claimStatus:
+        try await claimStatus.check(state.object, from: state.old, write)
+      case .resize:
+        try await plugins.admitResize(state.object, from: state.old, of: write.resource)
       case .escalationCheck:
         guard let author = write.options.author, escalation.concerns(write.resource, by: author) else { continue }
         try await escalation.check(state.object, from: state.old, of: write.resource, by: author)

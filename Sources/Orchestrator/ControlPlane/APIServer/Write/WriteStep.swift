@@ -1,3 +1,4 @@
+import KubeAPI
 import KubeKinds
 
 /// The steps of a write, in the order in which they run. Create, update, patch, apply and their dry runs all take this
@@ -22,6 +23,8 @@ enum WriteStep: CaseIterable {
 
   // The kind's strategy.
   case prepare
+  /// After the strategy, which discards what a status update does to the spec.
+  case olderBuildTaint
   case customResourceNaming
   /// An update that changes nothing skips to the policies and webhooks, and isn't stored.
   case noOpDetection
@@ -33,6 +36,9 @@ enum WriteStep: CaseIterable {
   // Validating admission.
   /// CertificateApproval and CertificateSigning.
   case certificateSigner
+  case claimStatus
+  /// PodResizeValidator and NodeDeclaredFeatureValidator.
+  case resize
   /// RBAC: nobody grants a permission that they don't have.
   case escalationCheck
   /// LimitRanger and PersistentVolumeClaimResize.
@@ -55,6 +61,9 @@ enum WriteStep: CaseIterable {
     case .nodeRestriction, .mutatingWebhooks, .certificateSigner, .escalationCheck, .policiesAndWebhooks:
       write.options.author != nil
     case .customResourceNaming: CustomResourceNaming.concerns(write.resource, subresource: write.subresource)
+    case .olderBuildTaint: write.resource.plural == "nodes" && write.resource.kind.group.isEmpty
+    case .claimStatus: write.subresource == "status" && write.resource.kind.group == "resource.k8s.io"
+    case .resize: write.subresource == "resize"
     case .noOpDetection: !write.isCreate
     case .serviceAllocation: write.subresource.isEmpty && ServiceAllocation.concerns(write.resource)
     case .managedFields: write.fields != nil

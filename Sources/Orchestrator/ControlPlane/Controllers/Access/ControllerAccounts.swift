@@ -62,7 +62,10 @@ public struct ControllerAccounts: Sendable {
       let failure = "no token for the service account \(name)"
       let first = await persist(failure, context) { () async throws -> (APIClient, String) in
         let (credentials, uid) = try await credentials(of: name, context)
-        return (try APIClient(credentials, userAgent: "martlet-controllers/\(name)"), uid)
+        return (
+          try APIClient(
+            credentials, userAgent: "martlet-controllers/\(name)", servedVersion: context.client.servedVersion), uid
+        )
       }
       guard let (client, firstUID) = first else { return }
       await withDiscardingTaskGroup { group in

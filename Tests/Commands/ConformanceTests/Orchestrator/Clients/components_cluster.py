@@ -114,6 +114,7 @@ class Cluster:
         program = f"{self.folder if is_ours else self.programs}/{name}"
         if is_ours:
             os.symlink(self.martlet, program)
+            flags.append("--emulated-version=1.34")
         self.start(name, program, *(flag.replace("=/etc/", f"={self.folder}/etc/") for flag in flags), *more)
 
     def start_server(self, is_ours):

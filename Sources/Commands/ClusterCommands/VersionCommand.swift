@@ -1,0 +1,70 @@
+import APIServer
+import ArgumentParser
+import Diagnostics
+import KubeAPI
+import KubeClient
+import Linux
+import OrchestratorCommands
+import Primitives
+
+/// `martlet version`: shows and raises the cluster's version of Kubernetes.
+struct VersionCommand: ParsableCommand {
+  static let configuration: CommandConfiguration = CommandConfiguration(
+    commandName: "version", abstract: "Show or raise the version of Kubernetes that the cluster serves.",
+    subcommands: [Show.self, Raise.self], defaultSubcommand: Show.self)
+
+  struct Show: AsyncParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+      abstract: "Print this build's version, the cluster's, and the machines that lack the newest.")
+
+    @OptionGroup var administrator: AdministratorFlags
+
+    func run() async throws {
+      printNow(Martlet.configuration.version)
+      // A worker has no administrator's credentials, and a fresh machine no cluster.
+      let isNamed: Bool = administrator.kubeconfig ?? administrator.dataDir != nil
+      guard isNamed || (try? Disk.exists(administrator.find().kubeconfig)) == true else { return }
+      let report: Value = try await ask(administrator, "cannot read the cluster's version") {
+        try await $0.get(VersionEndpoint.path)
+      }
+      let (served, newest): (String, String) = (report["version"].string ?? "", report["newestVersion"].string ?? "")
+      print("The cluster serves Kubernetes \(served).")
+      if !report["obstacles"].isEmpty {
+        print((["Not ready for \(newest):"] + report["obstacles"].strings).joined(separator: "\n  "))
+      } else if served != newest {
+        print("All machines can serve \(newest): run 'martlet version raise'.")
+      }
+    }
+  }
+
+  struct Raise: AsyncParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+      abstract: "Raise the version for all machines. Nothing restarts.",
+      discussion: """
+        Upgrade all machines first: it refuses while one runs an older build, or a control-plane machine is down. A \
+        version can't be lowered again, so save a snapshot before.
+        """)
+
+    @Argument(help: "The new version.")
+    var version: String = KubernetesVersion.newest.description
+
+    @OptionGroup var administrator: AdministratorFlags
+
+    func run() async throws {
+      let version: KubernetesVersion = try EmulationFlags.parse(version, as: "the version")
+      let answer: Value = try await ask(administrator, "cannot raise the version to \(version)") {
+        try await $0.post("\(VersionEndpoint.path)?to=\(version)")
+      }
+      print("The cluster serves Kubernetes \(answer["version"].string ?? ""). Running nodes follow within 20 seconds.")
+    }
+  }
+
+  private static func ask(
+    _ administrator: AdministratorFlags, _ failure: String, _ request: (APIClient) async throws -> Value
+  ) async throws -> Value {
+    let client: APIClient = try TokenCommand.connect(administrator.find().kubeconfig).0
+    do { return try await request(client) } catch let error as StatusError where [404, 405].contains(error.code) {
+      throw StartFailure("\(failure): the API server runs an older build, or is not Martlet's")
+    } catch { throw StartFailure(failure, cause: error) }
+  }
+}

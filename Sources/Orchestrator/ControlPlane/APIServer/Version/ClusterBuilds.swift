@@ -1,0 +1,50 @@
+import EtcdTransport
+import KubeAPI
+import Primitives
+
+/// Decides whether all of a cluster's machines can serve a version. A machine that has not said so can't.
+struct ClusterBuilds {
+  /// What each running API server has reported with its lease (``report(of:)``), by its address.
+  var servers: [String: Value]
+  /// As in `StoreSurvey`. Each stands for a control-plane machine, also one that is down. Empty for an external store.
+  var members: [Value]
+  var nodes: [NodeView]
+
+  /// An earlier build overwrites the lease, so a report never outlives its build.
+  static func report(of configuration: KubeAPIServer.Configuration) -> Value {
+    var report: Value = ["newestVersion": Value(KubernetesVersion.newest.description)]
+    report["emulatedVersion"] = Value(configuration.emulatedVersion?.description)
+    report["storeMember"] = Value(configuration.ownStoreMember)
+    return report
+  }
+
+  /// One sentence for each machine that is in the way.
+  func obstacles(to version: KubernetesVersion) -> [String] {
+    var obstacles: [String] = []
+    for (address, report) in servers.sorted(by: { $0.key < $1.key }) {
+      if OlderBuild.lacks(version, newest: report["newestVersion"].string) {
+        obstacles.append("the API server \(address) runs an older build: upgrade it")
+      } else if let emulated: String = report["emulatedVersion"].string, emulated != version.description {
+        obstacles.append("the API server \(address) has --emulated-version=\(emulated): restart it without the flag")
+      }
+    }
+    let reported: [String] = servers.values.compactMap { $0["storeMember"].string }
+    for member in members {
+      let urls: [String] = member["urls"].strings
+      // The members of a cluster of one machine are on its loopback.
+      let isLocal: Bool = urls.contains { StoreClient.Endpoint($0).flatMap { IPAddress($0.host) }?.isLoopback == true }
+      if isLocal || urls.contains(where: reported.contains) { continue }
+      obstacles.append(
+        "the control-plane machine of the store member \(urls.first ?? member["id"].string ?? "") is down or runs an "
+          + "older build: start it, upgrade it, or take it out with 'martlet remove'")
+    }
+    for node in nodes {
+      if node.hasMartletAgent == nil {
+        obstacles.append("the node \(node.name) has never reported its build: start it, or delete it")
+      } else if OlderBuild.lacks(version, node) {
+        obstacles.append("the node \(node.name) runs an older build: upgrade it, or take it out with 'martlet remove'")
+      }
+    }
+    return obstacles
+  }
+}
