@@ -33,8 +33,9 @@ extension PodWorker {
     guard view.hasResourceClaims else { return true }
     do {
       try await environment.devices?.claims?.prepare(view)
-      return true
+      return !isLeaving
     } catch {
+      guard !Task.isCancelled else { return false }
       announce("FailedPrepareDynamicResources", "Failed to prepare dynamic resources: \(error)", isWarning: true)
       lifecycle.sandboxFailed("\(error)", now: .wallClock())
       return false
@@ -47,6 +48,13 @@ extension PodWorker {
   func settleDevices(_ decision: inout PodLifecycle.Decision) async {
     let view: PodView = PodView(pod.object)
     guard let devices: DeviceManager = environment.devices, isGone || view.mayHaveDevices else { return }
+    defer {
+      // A newer object may have come during the waits, with a condition such as DisruptionTarget.
+      if let own: Value = decision.status?["conditions"] {
+        decision.status?["conditions"] = KubePodAPI.conditions(
+          own, after: view.object["status"]["conditions"], now: pod.object["status"]["conditions"])
+      }
+    }
     if let status: Value = decision.status { decision.status = await devices.addingHealth(to: status, of: view) }
     let isFinal: Bool = decision.status.map { PodView(["status": $0]).isFinished } ?? view.isFinished
     guard isFinal || view.isBeingDeleted, let claims: ClaimManager = devices.claims,

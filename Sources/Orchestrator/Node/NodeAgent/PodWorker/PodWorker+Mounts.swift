@@ -6,7 +6,13 @@ import VolumeMounts
 extension PodWorker {
   var mountsChanged: @Sendable () -> Void { { [weak self] in Task { await self?.noteMountNews() } } }
 
-  private func noteMountNews() {
+  private func noteMountNews() async {
+    if await environment.mounts?.exceedsAttachmentLimit(pod: pod.uid) == true, !isLeaving {
+      let reason: String = "VolumeAttachmentLimitExceeded"
+      let message: String = "Node has reached its volume attachment limit"
+      announce(reason, message, isWarning: true)
+      lifecycle.evicted("Pod was rejected: \(message)", reason: reason)
+    }
     hasMountNews = true
     poke()
   }
