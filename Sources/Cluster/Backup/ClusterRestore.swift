@@ -7,6 +7,7 @@ import Machines
 import Persistence
 import Primitives
 import Replica
+import SnapshotStorage
 import StoreMember
 
 /// Turns a data directory, fresh or used, into that of the first machine of the cluster in a snapshot.
@@ -52,13 +53,13 @@ public struct ClusterRestore {
     }
     // The store comes last: it never stands beside another cluster's keys.
     let new = (keys == nil ? [] : ["pki"]) + (machine == nil ? [] : [MachineState.fileName]) + ["store"]
-    let outdated = ["api-servers"] + (keys.map(foreignCredentials) ?? [])
+    let outdated = ["api-servers", BackupStatus.fileName] + (keys.map(foreignCredentials) ?? [])
     return (revision, try swap(in: new, from: staging.path, outdated: outdated))
   }
 
   // MARK: Checks
 
-  private func checkNothingRuns() throws {
+  public func checkNothingRuns() throws {
     let members = (try? FileManager.default.contentsOfDirectory(atPath: directory + "/store")) ?? []
     let locks = [DataDirectory.lockFile] + members.map { "store/\($0)/LOCK" }
     if locks.contains(where: { StagingFolder.isLocked("\(directory)/\($0)") }) { throw isRunning }

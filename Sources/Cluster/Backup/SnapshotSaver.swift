@@ -10,6 +10,7 @@ import KubeClient
 import Linux
 import Machines
 import Primitives
+import SnapshotStorage
 import StoreMember
 
 /// Takes a snapshot of a running cluster. The file appears only when it is whole, durable and read back.
@@ -102,4 +103,18 @@ public struct SnapshotSaver: Sendable {
       client.close()
     }
   }
+}
+
+extension SnapshotSaver: BackupSource {
+  /// That of the machine's first member; that of the keys where the store runs elsewhere.
+  public var idDirectory: String {
+    let members: [String] = Disk.names(in: dataDirectory + "/store").map { "\(dataDirectory)/store/\($0)" }
+    return members.filter { Disk.exists($0 + "/LOCK") }.min() ?? dataDirectory + "/pki"
+  }
+
+  public func saveCurrent(to path: String) async throws -> Int64 {
+    try await save(to: path, needsQuorum: true).revision
+  }
+
+  public func verify(_ path: String) throws { try SnapshotArchive(path: path).verify() }
 }

@@ -62,6 +62,7 @@ public struct Checkup: Sendable {
     case .api: try await machine.apiServers().findings
     case .nodes: try await machine.otherNodes().findings
     case .service: try await machine.service()
+    case .backup: try await blocking { try machine.backup().findings }
     }
   }
 

@@ -17,6 +17,8 @@ public enum DataDirectory {
   public static let lockFile = "up.lock"
   /// In the data directory: names the folder that the schedule saves to, where that is not the usual one.
   public static let snapshotFolderFile = "snapshot-dir"
+  /// In the data directory: the schedule's flags about S3, as a JSON list.
+  public static let snapshotBucketFile: String = "snapshot-s3.json"
 
   /// - Parameter given: `--data-dir`.
   /// - Returns: an absolute path.

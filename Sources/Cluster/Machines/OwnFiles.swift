@@ -4,6 +4,7 @@ import Foundation
 import Linux
 import Logging
 import Primitives
+import SnapshotStorage
 
 /// Removes Martlet's files from a data directory, which may also be the user's own, such as `--data-dir .`.
 ///
@@ -13,10 +14,11 @@ public struct OwnFiles {
   private static let noteName = ".martlet-foreign"
   private static let clusterNames: Set<String> = [
     "api-servers", "controller-manager.kubeconfig", "kubeconfig", "node.kubeconfig", "pki", "pod-cidr",
-    "scheduler.kubeconfig", "store", DataDirectory.storeEndpointsFile,
+    "scheduler.kubeconfig", "store", DataDirectory.storeEndpointsFile, BackupStatus.fileName,
   ]
   private static let machineNames: Set<String> = [
     "images", "logs", MachineState.fileName, "manifests", "node", "run", DataDirectory.snapshotFolderFile, "snapshots",
+    DataDirectory.snapshotBucketFile,
   ]
   /// Of a machine that is a node alone, whose folder is the data directory itself.
   private static let nodeNames: Set<String> = ["image-store", "kubelet", "pods", "routes", "runtime", "volumes"]

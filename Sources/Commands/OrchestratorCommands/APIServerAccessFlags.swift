@@ -1,7 +1,7 @@
 import APIServer
 import ArgumentParser
 import Foundation
-import Images
+import HTTP1Client
 
 /// An API server's own ``AccessFlags``, and those that `martlet up` has it publish.
 struct APIServerAccessFlags: ParsableArguments {
@@ -22,7 +22,7 @@ struct APIServerAccessFlags: ParsableArguments {
     configuration.access.local = local.given
     configuration.access.shared = followClusterAccess || !shared.isEmpty ? shared : nil
     configuration.access.proxy = { url in
-      try ProxySettings { $0.hasPrefix("CONTAINERD_") ? nil : ProcessInfo.processInfo.environment[$0] }.proxy(for: url)
+      try ProxySettings { ProcessInfo.processInfo.environment[$0] }.proxy(for: url)
     }
   }
 }

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Foundation
+import HTTP1Client
 import Images
 import Linux
 import Logging
@@ -76,7 +77,10 @@ struct RegistryFlags: ParsableArguments {
     settings.insecure = Set(insecureRegistry.map { $0.lowercased() })
     settings.usesDefaultEndpoint = disablesDefaultEndpoint != true
     do {
-      settings.proxies = try ProxySettings(direct: direct) { name in getenv(name).map { String(cString: $0) } }
+      // The prefix is k3s' for what concerns pulls alone.
+      settings.proxies = try ProxySettings(direct: direct, prefix: "CONTAINERD_") { name in
+        getenv(name).map { String(cString: $0) }
+      }
       if let path = imageCredentialProviderConfig, let programs = imageCredentialProviderBinDir {
         settings.credentialProviders = try CredentialProviderFile.read(
           NodeFiles.absolute(path), programs: NodeFiles.absolute(programs),

@@ -116,6 +116,9 @@ struct StoreCommand: AsyncParsableCommand {
   @OptionGroup(title: "Security")
   var security: StoreSecurityFlags
 
+  @OptionGroup(title: "Backups")
+  var backups: StoreBackupFlags
+
   @OptionGroup(title: "Moving in from a running etcd")
   var move: StoreMoveFlags
 

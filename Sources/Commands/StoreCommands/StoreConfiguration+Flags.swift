@@ -19,6 +19,7 @@ extension StoreConfiguration {
       peers: list("--listen-peer-urls", flags.listenPeerUrls, takesAnyPort: true))
     logDirectory = flags.walDir?.nilIfEmpty
     if flags.move.moveFrom != nil { moveSource = { [move = flags.move] in try move.settings() } }
+    backups = try flags.backups.plan(member: name, dataDirectory: dataDirectory)
     forcesNewCluster = flags.forceNewCluster
     discovery = try StoreDiscovery(flags)
     // Whoever listens on any port may leave it at that.

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Diagnostics
+import EtcdTools
 import Foundation
 import Primitives
 import StoreMember
@@ -20,16 +21,20 @@ enum StoreFlags {
   /// The flags that the argument parser knows.
   private static let kinds = Dictionary(
     uniqueKeysWithValues: flags(of: StoreCommand()) + flags(of: StoreSecurityFlags())
-      + flags(of: StoreOperationFlags()) + flags(of: StoreMoveFlags()))
+      + flags(of: StoreOperationFlags()) + flags(of: StoreMoveFlags()) + flags(of: StoreBackupFlags())
+      + flags(of: S3Flags()))
+
+  /// Booleans that other commands have too, and that the parser takes only without a value.
+  private static let switches: Set<String> = Set(flags(of: S3Flags()).filter { $0.1 == .boolean }.map(\.0))
 
   /// The options that a type declares, by the names that the argument parser gives them.
   private static func flags(of arguments: some ParsableArguments) -> [(String, Kind)] {
     Mirror(reflecting: arguments).children.compactMap { label, value in
       let type = "\(type(of: value))"
-      guard let label, label.hasPrefix("_"), type.hasPrefix("Option<") else { return nil }
+      guard let label, label.hasPrefix("_"), type.hasPrefix("Option<") || value is Flag<Bool> else { return nil }
       let name = label.dropFirst().map { $0.isUppercase ? "-\($0.lowercased())" : "\($0)" }.joined()
       if name == withoutEffect { return nil }
-      return (name, value is Option<Bool> ? .boolean : type.contains("Int") ? .number : .text)
+      return (name, value is Option<Bool> || value is Flag<Bool> ? .boolean : type.contains("Int") ? .number : .text)
     }
   }
 
@@ -66,6 +71,7 @@ enum StoreFlags {
     "client-cert-auth", "trusted-ca-file", "client-crl-file", "client-cert-allowed-cn", "client-cert-allowed-hostname",
     "peer-client-cert-auth", "peer-trusted-ca-file", "peer-crl-file", "peer-cert-allowed-cn",
     "peer-cert-allowed-hostname", "cipher-suites", "tls-min-version", "protected-prefixes",
+    "etcd-s3-encryption-key-file", "etcd-s3-endpoint-ca",
   ]
 
   /// The names of those that rewritten arguments turn on.
@@ -131,6 +137,8 @@ enum StoreFlags {
     }
     guard let value else { return ["--\(name)"] }
     switch kinds[name] {
+    case .boolean where switches.contains(name):
+      return try GoBool.parse(value, flag: name) == "true" ? ["--\(name)"] : []
     case .boolean: return ["--\(name)=\(try GoBool.parse(value, flag: name))"]
     case .number: return ["--\(name)=\(WholeNumber.decimal(value) ?? value)"]
     case .text where value.isEmpty:

@@ -1,2 +1,169 @@
-/// A bucket of S3-compatible storage.
-public struct Bucket: Sendable {}
+import Foundation
+import HTTP1Client
+
+/// A bucket of an S3-compatible server.
+///
+/// An object of any size travels in parts, one request each. So memory stays bounded, one timeout fits all sizes, and a
+/// broken connection costs one part. Every request may be repeated, since its answer may be lost.
+public struct Bucket: Sendable {
+  enum Limits {
+    /// Of an upload's parts, a download's ranges, and any answer. S3 demands at least 5 MiB.
+    static let partBytes: Int = 8 << 20
+    /// S3's limit. Objects above 78 GiB get larger parts.
+    static let parts: Int = 10_000
+    /// For each request. The pause between them doubles.
+    static let attempts: Int = 5
+    static let firstPause: Duration = .milliseconds(250)
+    /// Of one list, so that a server that repeats itself can't keep it going.
+    static let pages: Int = 10_000
+    static let listedObjects: Int = 200_000
+    /// A refusal is put down to the clocks when they differ by more. Servers tolerate 5 to 15 minutes.
+    static let skewSeconds: Int64 = 240
+    /// For aborting an upload, which may hold up the end of the process.
+    static let abortTimeout: Duration = .seconds(2)
+  }
+
+  public struct Settings: Sendable {
+    /// Names the bucket in its host or its path, and ends with a slash.
+    public var url: HTTPTarget
+    public var region: String
+    /// For one request with its answer.
+    public var timeout: Duration
+    /// Replaces the system's CAs.
+    public var caFile: String?
+    public var verifiesCertificate: Bool = true
+    public var proxy: HTTPProxy?
+
+    public init(url: HTTPTarget, region: String, timeout: Duration) {
+      self.url = url
+      self.region = region
+      self.timeout = timeout
+    }
+  }
+
+  public struct Object: Sendable {
+    public let key: String
+    public let size: UInt64
+    /// RFC 3339, by the server's clock.
+    public let modified: String
+  }
+
+  private let client: S3Client
+
+  /// Makes no connection yet.
+  public init(_ settings: Settings, credentials: S3Credentials) throws {
+    client = try S3Client(settings, credentials: credentials)
+  }
+
+  /// All objects whose keys have no further slash behind `prefix`. It throws rather than return a part of them.
+  public func list(prefix: String) async throws -> [Object] {
+    var request: S3Request = S3Request(method: "GET", query: ["list-type": "2", "delimiter": "/", "prefix": prefix])
+    var objects: [String: Object] = [:]
+    for _ in 0..<Limits.pages where objects.count <= Limits.listedObjects {
+      let page: XMLText = try await client.send(request).xml
+      guard page.hasEnd(of: "ListBucketResult") else { throw Self.unexpected("a list of objects") }
+      for entry in page.all("Contents") {
+        guard let key = entry["Key"], key.hasPrefix(prefix), !key.hasSuffix("/") else { continue }
+        objects[key] = Object(key: key, size: UInt64(entry["Size"] ?? "") ?? 0, modified: entry["LastModified"] ?? "")
+      }
+      guard page["IsTruncated"] == "true" else { return objects.values.sorted { $0.key < $1.key } }
+      guard let token = page["NextContinuationToken"],
+        request.query.updateValue(token, forKey: "continuation-token") != token
+      else { throw Self.unexpected("a new token for the next page") }
+    }
+    throw S3Error(description: "the list has more than \(Limits.pages) pages or \(Limits.listedObjects) objects")
+  }
+
+  public func delete(_ key: String) async throws {
+    do { try await client.send(S3Request(method: "DELETE", key: key)) } catch let error as S3Error
+      where error.code == "NoSuchKey"
+    {}
+  }
+
+  /// Hands an object to `receive`, piece by piece.
+  public func download(_ key: String, receive: (Data) throws -> Void) async throws {
+    var offset: Int = 0
+    var version: String?
+    while true {
+      let range: String = "bytes=\(offset)-\(offset + Limits.partBytes - 1)"
+      let answer: S3Client.Answer = try await client.send(S3Request(method: "GET", key: key, headers: ["range": range]))
+      if offset == 0 { version = answer.head.header("etag") }
+      guard answer.head.header("etag") == version else {
+        throw S3Error(description: "it was replaced during the download")
+      }
+      if offset == 0, answer.head.status == 200 { return try receive(Data(answer.body)) }
+      let expected: String = "bytes \(offset)-\(offset + answer.body.count - 1)/"
+      guard !answer.body.isEmpty, let given = answer.head.header("content-range"), given.hasPrefix(expected),
+        let size = Int(given.dropFirst(expected.count))
+      else { throw Self.unexpected("the range \(range)") }
+      try receive(Data(answer.body))
+      offset += answer.body.count
+      if offset >= size { return }
+    }
+  }
+
+  /// Creates or replaces an object. A lost answer can leave the outcome unknown, so read the object back.
+  ///
+  /// - Parameter next: returns the object's `size` bytes in pieces of any length, and then nil.
+  public func upload(_ key: String, size: Int, next: () throws -> Data?) async throws {
+    let partBytes: Int = max(Limits.partBytes, size / Limits.parts + 1)
+    var rest: Data = Data()
+    // Some servers demand that all parts but the last have the same size.
+    func nextPart() throws -> Data {
+      var part: Data = Data(capacity: min(size, partBytes))
+      while part.count < partBytes, let piece = rest.isEmpty ? try next() : rest {
+        rest = piece.dropFirst(partBytes - part.count)
+        part.append(piece.dropLast(rest.count))
+      }
+      return part
+    }
+    if size <= partBytes {
+      try await client.send(S3Request(method: "PUT", key: key, body: nextPart()))
+      return
+    }
+    guard let id = try await client.send(S3Request(method: "POST", key: key, query: ["uploads": ""])).xml["UploadId"]
+    else { throw Self.unexpected("the id of an upload") }
+    do {
+      var parts: String = ""
+      for number in 1...(size + partBytes - 1) / partBytes {
+        let request: S3Request = try S3Request(
+          method: "PUT", key: key, query: ["uploadId": id, "partNumber": "\(number)"], body: nextPart())
+        guard let tag = try await client.send(request).head.header("etag") else { throw Self.unexpected("an ETag") }
+        parts += "<Part><PartNumber>\(number)</PartNumber><ETag>\(tag)</ETag></Part>"
+      }
+      try await complete(key, id: id, parts: parts)
+    } catch {
+      // A task of its own also runs when this one is cancelled.
+      _ = await Task { try await within(Limits.abortTimeout) { try await abort(key, id: id) } }.result
+      throw error
+    }
+  }
+
+  /// Frees the parts of uploads whose process died. One call handles one page of them.
+  public func abortUploads(prefix: String, where isOwn: (String) -> Bool) async throws {
+    for upload in try await client.send(S3Request(method: "GET", query: ["uploads": "", "prefix": prefix])).xml.all(
+      "Upload")
+    {
+      if let key = upload["Key"], isOwn(key), let id = upload["UploadId"], !id.isEmpty { try await abort(key, id: id) }
+    }
+  }
+
+  private func complete(_ key: String, id: String, parts: String) async throws {
+    let body: Data = Data("<CompleteMultipartUpload>\(parts)</CompleteMultipartUpload>".utf8)
+    do {
+      try await client.send(
+        S3Request(
+          method: "POST", key: key, query: ["uploadId": id], headers: ["content-type": "application/xml"], body: body))
+    } catch let error as S3Error where error.code == "NoSuchUpload" {
+      // An earlier attempt, whose answer was lost, may have completed it.
+    }
+  }
+
+  private func abort(_ key: String, id: String) async throws {
+    try await client.send(S3Request(method: "DELETE", key: key, query: ["uploadId": id]))
+  }
+
+  private static func unexpected(_ wanted: String) -> S3Error {
+    S3Error(description: "the answer lacks \(wanted); check that --etcd-s3-endpoint names an S3 API")
+  }
+}

@@ -1,6 +1,7 @@
 import HTTP2
 import NIOCore
 import Primitives
+import Prometheus
 
 /// What an operator sets of the client port, with etcd's defaults.
 public struct EtcdServerSettings: Sendable {
@@ -16,6 +17,8 @@ public struct EtcdServerSettings: Sendable {
   /// `--name` and `--advertise-client-urls`, as this member publishes them.
   public var name = ""
   public var clientURLs: [String] = []
+  /// Adds the metrics of the member's other parts. It may block.
+  public var addMetrics: @Sendable (inout PrometheusText) -> Void = { _ in }
   /// `--max-request-bytes`: the largest request that is proposed.
   public var maxRequestBytes = 1_572_864
   /// `--max-concurrent-streams`

@@ -7,6 +7,7 @@ import PeerTransport
 import Persistence
 import Primitives
 import Replica
+import SnapshotStorage
 
 #if canImport(Glibc)
   import Glibc
@@ -146,6 +147,8 @@ public struct MemberServer {
     settings.bcryptCost = configuration.security.bcryptCost
     settings.namesUsersByCertificate = configuration.security.namesUsersByCertificate
     settings.protectedPrefixes = configuration.security.protectedPrefixes
+    settings.addMetrics = { [directory = configuration.dataDirectory] in BackupStatus.addMetrics(of: directory, to: &$0)
+    }
     let server = try await EtcdListener(
       front: replica, settings: settings, group: group, logger: log, isServing: false)
     let operation = configuration.operation
@@ -181,7 +184,9 @@ public struct MemberServer {
         failed.continuation.yield(ReplicaFailure(cause: error))
       }
     }
+    let backups: Task<Void, Never> = startBackups(of: replica, after: announcement)
     let failure = await waitForEnd(failed.stream, or: stop)
+    backups.cancel()
     announcement.cancel()
     await announcement.value
     let wasRemoved = failure?.isRemoval == true
@@ -196,8 +201,18 @@ public struct MemberServer {
     await server.shutdown()
     await network.stop()
     replica.stop()
+    await backups.value
     if let failure, !wasRemoved { throw StartFailure("the member stopped", cause: failure) }
     return wasRemoved ? .removed : .stopped
+  }
+
+  private func startBackups(of replica: ReplicaService, after announcement: Task<Void, Never>) -> Task<Void, Never> {
+    Task { [plan = configuration.backups, directory = configuration.dataDirectory, log] in
+      guard let plan else { return BackupStatus.remove(in: directory) }
+      await announcement.value
+      if Task.isCancelled { return }
+      await ScheduledSnapshots(plan, source: MemberBackups(replica: replica, dataDirectory: directory), log: log).run()
+    }
   }
 
   /// Lets another member take over before this one falls silent: nobody then waits for an election.

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Backup
+@testable import SnapshotStorage
 
 @Suite struct RetentionTests {
   func expired(keeping count: Int, among times: [Int64], new: Int64, damaged: [Int64] = []) -> [Int64] {

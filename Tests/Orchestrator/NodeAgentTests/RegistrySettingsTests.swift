@@ -1,6 +1,7 @@
 import Foundation
 import HTTP1Client
 import KubeAPI
+import Primitives
 import Testing
 
 @testable import Images
@@ -167,6 +168,6 @@ import Testing
     #expect(direct.filter { proxy("https://" + $0) != nil } == [])
     let proxied = ["known.example", "below.example", "port.example", "11.0.0.1", "127.example"]
     #expect(proxied.filter { proxy("https://" + $0) == nil } == [])
-    #expect(throws: ImageError.self) { try ProxySettings { $0 == "HTTPS_PROXY" ? "socks5://a:1080" : nil } }
+    #expect(throws: UsageFailure.self) { try ProxySettings { $0 == "HTTPS_PROXY" ? "socks5://a:1080" : nil } }
   }
 }

@@ -1,4 +1,5 @@
 import Machines
+import SnapshotStorage
 
 /// The machine's schedulers and controller managers, and its schedule of snapshots.
 struct ControlLoops: Part {
@@ -14,7 +15,7 @@ struct ControlLoops: Part {
       try processes.launch(shape.numbered("scheduler", index), shape.schedulerArguments(index))
       try processes.launch(shape.numbered("controllers", index), shape.controllerArguments(index))
     }
-    guard let flags = shape.options.snapshotFlags else { return }
+    guard let flags = shape.options.snapshotFlags else { return BackupStatus.remove(in: shape.directory) }
     try processes.launch(
       "snapshots", ["snapshot", "schedule", "--data-dir=\(shape.directory)", "--endpoints=\(shape.endpoints)"] + flags)
   }

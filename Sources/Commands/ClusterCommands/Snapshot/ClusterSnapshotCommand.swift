@@ -1,11 +1,13 @@
 import ArgumentParser
 import Backup
 import Diagnostics
+import EtcdTools
 import Foundation
 import KubeAPI
 import KubeClient
 import Linux
 import Primitives
+import SnapshotStorage
 import Supervisor
 
 /// `martlet snapshot`: backups of a whole cluster.
@@ -13,8 +15,8 @@ struct ClusterSnapshotCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "snapshot", abstract: "Back up a cluster, list its snapshots, or restore it from one.",
     discussion: """
-      A snapshot is one tar file with all objects and the cluster's keys: keep it secret, and keep a copy on another \
-      machine. Volume data is not included. 'martlet up' takes a snapshot every twelve hours on each control-plane \
+      A snapshot is one tar file with all objects and the cluster's keys: keep it secret, and keep a copy elsewhere, as \
+      --s3 does. Volume data is not included. 'martlet up' takes a snapshot every twelve hours on each control-plane \
       machine.
 
         martlet snapshot save
@@ -38,9 +40,11 @@ struct ClusterSnapshotCommand: ParsableCommand {
 
     func run() async throws {
       let saver = try place.saver(endpoints: endpoints)
+      let bucket: SnapshotBucket? = try place.bucketFlags().bucketForUploads()
       let path = try target(machine: saver.machine)
       let manifest = try await saver.save(to: path, needsQuorum: false)
-      print("Snapshot saved at \(path) (revision \(manifest.revision))")
+      printNow("Snapshot saved at \(path) (revision \(manifest.revision))")
+      if let url = try await bucket?.upload(path) { print("Snapshot uploaded to \(url)") }
     }
 
     private func target(machine: String) throws -> String {
@@ -61,9 +65,10 @@ struct ClusterSnapshotCommand: ParsableCommand {
     }
   }
 
-  struct List: ParsableCommand {
+  struct List: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "List this machine's snapshots, oldest first, and verify each.", aliases: ["ls"])
+      abstract: "List this machine's snapshots, oldest first, and verify each; with --s3, list the bucket.",
+      aliases: ["ls"])
 
     @OptionGroup var place: SnapshotPlace
 
@@ -80,10 +85,11 @@ struct ClusterSnapshotCommand: ParsableCommand {
       var error: String?
     }
 
-    func run() throws {
+    func run() async throws {
       guard ["table", "json"].contains(output) else {
         throw UsageFailure("--output must be table or json, not '\(output)'")
       }
+      if try place.s3.isOn() { return try await place.bucketFlags().printList(format: output) }
       let rows = try names().map(row).sorted { ($0.created ?? "", $0.name) < ($1.created ?? "", $1.name) }
       if output == "json" {
         let encoder = JSONEncoder()
@@ -124,7 +130,7 @@ struct ClusterSnapshotCommand: ParsableCommand {
     }
   }
 
-  struct Restore: ParsableCommand {
+  struct Restore: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
       abstract: "Restore a cluster from a snapshot, with this machine as its first member.",
       discussion: """
@@ -133,7 +139,7 @@ struct ClusterSnapshotCommand: ParsableCommand {
         store-only snapshot from 'etcdctl snapshot save' works if the data directory still has the cluster's keys.
         """)
 
-    @Argument(help: "The snapshot: a path, or a name in the snapshot directory.")
+    @Argument(help: "The snapshot: a path, or a name in the snapshot directory; with --s3, a name in the bucket.")
     var file: String
 
     @OptionGroup var place: SnapshotPlace
@@ -144,7 +150,7 @@ struct ClusterSnapshotCommand: ParsableCommand {
     @Option(help: "Amount to increase the revision by, so that clients of the old cluster relist.")
     var bumpRevision: Int64 = 1_000_000_000
 
-    func run() throws {
+    func run() async throws {
       guard bumpRevision >= 0 else { throw UsageFailure("--bump-revision must not be negative") }
       let ports = try storePorts.split(separator: ",", omittingEmptySubsequences: false).map { text -> Int in
         guard let port = Int(text), (1...65_534).contains(port) else {
@@ -156,14 +162,13 @@ struct ClusterSnapshotCommand: ParsableCommand {
         throw UsageFailure("the ports overlap: each store port also uses the next port for peers")
       }
       let directory = place.dataDirectory
-      let given = NodeFiles.absolute(file)
-      let candidates: [String] = [given, "\(place.folder)/\(file)"]
-      let path: String = candidates.first { access($0, F_OK) == 0 } ?? given
-      guard access(path, R_OK) == 0 else { throw StartFailure("cannot read \(path): \(errorText(errno))") }
-      guard fileType(path) == .typeRegular else {
-        throw StartFailure("\(path) is not a snapshot: it is not a regular file")
+      let restore: ClusterRestore = ClusterRestore(directory: directory, storePorts: ports, bump: bumpRevision)
+      let snapshot: String = try place.s3.arguments.isEmpty && !file.hasPrefix("s3://") ? localPath() : file
+      // Nobody should wait for a download to learn this.
+      try restore.checkNothingRuns()
+      let outcome = try await place.bucketFlags().withPlainFile(snapshot, in: directory) {
+        try restore.run(from: NodeFiles.absolute($0))
       }
-      let outcome = try ClusterRestore(directory: directory, storePorts: ports, bump: bumpRevision).run(from: path)
       print("Restored \(directory) at revision \(outcome.revision).")
       if let aside = outcome.aside { print("The previous data was moved to \(aside).") }
       let service = directory == SystemService.dataDirectory ? " --service" : ""
@@ -174,6 +179,17 @@ struct ClusterSnapshotCommand: ParsableCommand {
 
           martlet up\(service) --data-dir \(directory)\(portFlag)
         """)
+    }
+
+    private func localPath() throws -> String {
+      let given = NodeFiles.absolute(file)
+      let candidates: [String] = [given, "\(place.folder)/\(file)"]
+      let path: String = candidates.first { access($0, F_OK) == 0 } ?? given
+      guard access(path, R_OK) == 0 else { throw StartFailure("cannot read \(path): \(errorText(errno))") }
+      guard fileType(path) == .typeRegular else {
+        throw StartFailure("\(path) is not a snapshot: it is not a regular file")
+      }
+      return path
     }
   }
 }

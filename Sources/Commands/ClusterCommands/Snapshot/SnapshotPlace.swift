@@ -1,5 +1,6 @@
 import ArgumentParser
 import Backup
+import EtcdTools
 import EtcdTransport
 import Foundation
 import Linux
@@ -17,6 +18,8 @@ struct SnapshotPlace: ParsableArguments {
     help: "The snapshot directory (default: the one that 'martlet up' saves to, DATA-DIR/snapshots).")
   var dir: String?
 
+  @OptionGroup(title: "S3 (--s3 alone means the bucket of 'martlet up')") var s3: S3Flags
+
   /// Absolute. On a fresh machine it is the one that the next `martlet up` most likely takes.
   var dataDirectory: String { DataDirectory.controlPlane(dataDir) }
 
@@ -26,6 +29,27 @@ struct SnapshotPlace: ParsableArguments {
   var folder: String {
     (dir ?? NodeFiles.text("\(dataDirectory)/\(DataDirectory.snapshotFolderFile)")?.nilIfEmpty).map(NodeFiles.absolute)
       ?? usualFolder
+  }
+
+  /// The flags about S3, with those of `martlet up` as their defaults.
+  func bucketFlags() throws -> S3Flags {
+    try s3.completed {
+      let text: String = try SecretFiles(directory: dataDirectory).read(DataDirectory.snapshotBucketFile) ?? "[]"
+      guard let words = try? JSONDecoder().decode([String].self, from: Data(text.utf8)) else {
+        throw StartFailure("\(dataDirectory)/\(DataDirectory.snapshotBucketFile) is damaged: name the bucket by flags")
+      }
+      return words
+    }
+  }
+
+  /// Makes the given flags the defaults of `bucketFlags`.
+  func noteBucket() throws {
+    if s3.etcdS3 {
+      try SecretFiles(directory: dataDirectory).write(
+        DataDirectory.snapshotBucketFile, bytes: Array(JSONEncoder().encode(s3.arguments)))
+    } else {
+      unlink("\(dataDirectory)/\(DataDirectory.snapshotBucketFile)")
+    }
   }
 
   func validate() throws {

@@ -1,12 +1,14 @@
 import ArgumentParser
 import Backup
 import Diagnostics
+import EtcdTools
 import Foundation
 import Linux
 import Logging
 import Machines
 import OrchestratorCommands
 import Primitives
+import SnapshotStorage
 
 /// `martlet snapshot schedule`: the part of a control-plane machine that takes its snapshots.
 struct SnapshotScheduleCommand: AsyncParsableCommand {
@@ -20,10 +22,13 @@ struct SnapshotScheduleCommand: AsyncParsableCommand {
   var endpoints: String?
 
   @Option(help: "Cron schedule for snapshots, in local time.")
-  var cron = SnapshotScheduleFlags.defaultCron
+  var cron = SnapshotSchedule.defaultCron
 
   @Option(help: "Number of snapshots to keep; 0 keeps all.")
-  var retention = SnapshotScheduleFlags.defaultRetention
+  var retention = SnapshotSchedule.defaultRetention
+
+  @Option(help: "Number of snapshots to keep in the bucket (default: --retention).")
+  var s3Retention: Int?
 
   @Option(help: "Machine name used in snapshot file names (default: the host name).")
   var nodeName: String?
@@ -33,22 +38,23 @@ struct SnapshotScheduleCommand: AsyncParsableCommand {
   func run() async throws {
     guard retention >= 0 else { throw UsageFailure("--retention must not be negative") }
     let saver = try place.saver(endpoints: endpoints, machine: nodeName)
-    let snapshots = ScheduledSnapshots(
-      schedule: try SnapshotScheduleFlags.schedule(cron, flag: "--cron"), saver: saver,
+    let folder: String = place.dir.map(NodeFiles.absolute) ?? place.usualFolder
+    let plan: BackupPlan = try BackupPlan(
+      schedule: SnapshotSchedule(cron, flag: "--cron"), folder: folder,
       retention: SnapshotRetention(machine: saver.machine, count: retention),
-      folder: place.dir.map(NodeFiles.absolute) ?? place.usualFolder,
-      log: Logger(label: "snapshot", factory: LogLines.standardError.handler))
+      remote: place.s3.remote(retention: s3Retention))
     if let dir = place.dir {
       // A folder that can't be written is said now, not in twelve hours.
       try StagingFolder(in: NodeFiles.absolute(dir)).remove()
-      try SecretFiles(directory: saver.dataDirectory).write(DataDirectory.snapshotFolderFile, snapshots.folder)
+      try SecretFiles(directory: saver.dataDirectory).write(DataDirectory.snapshotFolderFile, folder)
     } else {
       unlink("\(saver.dataDirectory)/\(DataDirectory.snapshotFolderFile)")
     }
+    try place.noteBucket()
     TerminationSignal.install()
-    snapshots.log.info(
-      "saving snapshots to {folder} at '{cron}'; keeping {retention}",
-      metadata: ["folder": "\(snapshots.folder)", "cron": "\(cron)", "retention": "\(retention)"])
+    let log: Logger = Logger(label: "snapshot", factory: LogLines.standardError.handler)
+    let snapshots: ScheduledSnapshots = ScheduledSnapshots(
+      plan, source: saver, log: log, report: BackupEvents(of: saver, log: log).record)
     await withTaskGroup(of: Void.self) { group in
       group.addTask { await TerminationSignal.wait() }
       group.addTask { await snapshots.run() }

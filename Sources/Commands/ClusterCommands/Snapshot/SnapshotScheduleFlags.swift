@@ -1,20 +1,17 @@
 import ArgumentParser
+import EtcdTools
 import Foundation
-import KubeAPI
-import KubeClient
 import Linux
 import Primitives
+import SnapshotStorage
 
 /// The flags of `martlet up` about scheduled snapshots, by k3s' names and with its defaults.
 struct SnapshotScheduleFlags: ParsableArguments, Sendable {
-  static let defaultCron = "0 */12 * * *"
-  static let defaultRetention = 5
-
   @Option(help: ArgumentHelp("Cron schedule for snapshots, in local time; also '@every 6h'.", valueName: "cron"))
-  var etcdSnapshotScheduleCron = Self.defaultCron
+  var etcdSnapshotScheduleCron = SnapshotSchedule.defaultCron
 
   @Option(help: ArgumentHelp("Number of scheduled snapshots to keep on this machine; 0 keeps all.", valueName: "count"))
-  var etcdSnapshotRetention = Self.defaultRetention
+  var etcdSnapshotRetention = SnapshotSchedule.defaultRetention
 
   @Option(help: ArgumentHelp("The snapshot directory (default: DATA-DIR/snapshots).", valueName: "dir"))
   var etcdSnapshotDir: String?
@@ -22,27 +19,31 @@ struct SnapshotScheduleFlags: ParsableArguments, Sendable {
   @Flag(help: "Disable scheduled snapshots.")
   var etcdDisableSnapshots = false
 
+  @Option(help: .init("Number of scheduled snapshots to keep in the bucket (default: as locally).", valueName: "count"))
+  var etcdS3Retention: Int?
+
+  @OptionGroup var s3: S3Flags
+
   func validate() throws {
-    _ = try Self.schedule(etcdSnapshotScheduleCron, flag: "--etcd-snapshot-schedule-cron")
+    do {
+      _ = try SnapshotSchedule(etcdSnapshotScheduleCron, flag: "--etcd-snapshot-schedule-cron")
+      _ = try s3.remote(retention: etcdS3Retention)
+    } catch { throw ValidationError("\(error)") }
+    if s3.etcdS3, etcdDisableSnapshots {
+      throw ValidationError("--etcd-disable-snapshots leaves --etcd-s3 nothing to upload")
+    }
     guard etcdSnapshotRetention >= 0 else { throw ValidationError("--etcd-snapshot-retention must not be negative") }
   }
 
   /// The flags of the process that takes the snapshots; nil where none are wanted.
   var scheduleFlags: [String]? {
     guard !etcdDisableSnapshots else { return nil }
-    return [
+    let remote: [String] = s3.arguments + (etcdS3Retention.map { ["--s3-retention=\($0)"] } ?? [])
+    return remote + [
       "--cron=\(etcdSnapshotScheduleCron)", "--retention=\(etcdSnapshotRetention)",
     ] + ((etcdSnapshotDir?.nilIfEmpty).map { ["--dir=\(NodeFiles.absolute($0))"] } ?? [])
   }
 
-  static func schedule(_ text: String, flag: String) throws -> CronSchedule {
-    let schedule: CronSchedule
-    do { schedule = try CronSchedule(text) } catch {
-      throw ValidationError("\(flag) '\(text)' is not a schedule such as '\(defaultCron)' or '@every 6h': \(error)")
-    }
-    guard schedule.next(after: Timestamp.now, offset: { _ in 0 }) != nil else {
-      throw ValidationError("\(flag) '\(text)' never matches any date")
-    }
-    return schedule
-  }
+  /// Reports missing credentials or a bad key before any part starts.
+  func checkFiles() throws { _ = try s3.bucketForUploads() }
 }

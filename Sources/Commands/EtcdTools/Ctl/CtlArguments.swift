@@ -12,7 +12,8 @@ public enum CtlArguments {
     "ignore-lease", "range", "interactive", "progress-notify", "physical", "cluster", "once",
     "keys", "learner", "listen", "no-password", "detail", "no-dest-prefix",
     "dest-insecure-transport", "auto-compact", "auto-defrag", "skip-hash-check", "mark-compacted",
-    "stream", "help", "version",
+    "stream", "help", "version", "s3", "s3-insecure", "s3-skip-ssl-verify", "s3-unencrypted",
+    "etcd-s3", "etcd-s3-insecure", "etcd-s3-skip-ssl-verify", "etcd-s3-unencrypted",
   ]
   /// Flags of one letter that take a value.
   private static let valued: Set<String> = ["w", "d"]

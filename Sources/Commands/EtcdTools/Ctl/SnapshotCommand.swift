@@ -51,15 +51,15 @@ struct SnapshotCommand: ParsableCommand {
     }
   }
 
-  struct Restore: ParsableCommand {
+  struct Restore: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
       abstract: "Deprecated: 'martlet util snapshot restore'.", shouldDisplay: false)
     @OptionGroup var options: CtlOptions
     @OptionGroup var restore: SnapshotTool.Restore
 
-    func run() throws {
+    func run() async throws {
       CtlOutput.complain("Deprecated: Use `etcdutl snapshot restore` instead.\n")
-      try restore.run()
+      try await restore.run()
     }
   }
 }

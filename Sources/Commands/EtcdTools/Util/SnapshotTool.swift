@@ -1,9 +1,11 @@
 import ArgumentParser
 import Diagnostics
 import EtcdStorage
+import Foundation
 import Persistence
 import Primitives
 import Replica
+import SnapshotStorage
 import StoreMember
 
 /// `martlet util snapshot`: what `etcdctl snapshot save` wrote of a store.
@@ -20,18 +22,36 @@ struct SnapshotTool: ParsableCommand {
         martlet util snapshot restore backup.snap --data-dir restored
         martlet store --data-dir restored
       """,
-    subcommands: [Save.self, Status.self, Restore.self])
+    subcommands: [Save.self, List.self, Status.self, Restore.self])
 
   struct Save: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Get a snapshot from a running member: 'martlet ctl snapshot save'.")
+      abstract: "Get a snapshot from a running member, and with --s3 upload it.")
 
     @OptionGroup var save: SnapshotCommand.Save
 
-    func run() async throws { try await save.run() }
+    @OptionGroup(title: "S3") var s3: S3Flags
+
+    func run() async throws {
+      let bucket: SnapshotBucket? = try s3.bucketForUploads()
+      try await save.run()
+      if let url = try await bucket?.upload(save.arguments[0]) { CtlOutput.line("Snapshot uploaded to \(url)") }
+    }
   }
 
-  struct Status: ParsableCommand {
+  struct List: AsyncParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+      abstract: "List the snapshots in a bucket, oldest first.", aliases: ["ls"])
+
+    @Option(name: [.short, .long], help: "table or json.")
+    var writeOut: String = "table"
+
+    @OptionGroup(title: "S3") var s3: S3Flags
+
+    func run() async throws { try await s3.printList(format: writeOut) }
+  }
+
+  struct Status: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
       abstract: "Verify a snapshot and print its hash, revision, keys and size.",
       discussion: """
@@ -39,17 +59,21 @@ struct SnapshotTool: ParsableCommand {
         accepted, too.
         """)
 
-    @Argument(help: "The snapshot file.")
+    @Argument(help: "The snapshot file; with --s3, its name in the bucket.")
     var file: String
 
     @Option(name: [.short, .long], help: "simple, fields, table or json.")
     var writeOut = "simple"
 
-    func run() throws {
+    @OptionGroup(title: "S3") var s3: S3Flags
+
+    func run() async throws {
       guard let format = CtlPrinter.Format(rawValue: writeOut), format != .protobuf else {
         throw UsageFailure("--write-out must be simple, fields, table or json, not '\(writeOut)'")
       }
-      try Self.report(file, CtlPrinter(format, isHex: false))
+      try await s3.withPlainFile(file, in: FileManager.default.temporaryDirectory.path) {
+        try Self.report($0, CtlPrinter(format, isHex: false))
+      }
     }
 
     static func report(_ file: String, _ printer: CtlPrinter) throws {
@@ -86,7 +110,7 @@ struct SnapshotTool: ParsableCommand {
     }
   }
 
-  struct Restore: ParsableCommand {
+  struct Restore: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
       abstract: "Create the data directory of a new cluster's member from a snapshot.",
       discussion: """
@@ -96,7 +120,7 @@ struct SnapshotTool: ParsableCommand {
         seen.
         """)
 
-    @Argument(help: "The snapshot file.")
+    @Argument(help: "The snapshot file; with --s3, its name in the bucket.")
     var file: String
 
     @OptionGroup(title: "Member")
@@ -114,13 +138,22 @@ struct SnapshotTool: ParsableCommand {
     @Option(help: .init("Ignored; accepted for etcdutl compatibility.", visibility: .hidden))
     var initialMemoryMapSize: UInt64?
 
-    func run() throws {
+    @OptionGroup(title: "S3") var s3: S3Flags
+
+    func run() async throws {
       guard bumpRevision >= 0 else { throw UsageFailure("--bump-revision must not be negative") }
       guard markCompacted || bumpRevision == 0 else {
         throw UsageFailure(
           "--no-mark-compacted needs --bump-revision 0: the skipped revisions have no history")
       }
       let place = try member.place()
+      // The data's disk has room for a snapshot, while the temporary directory may be in memory.
+      let parent: String = URL(filePath: place.directory).deletingLastPathComponent().path
+      let scratch: String = access(parent, W_OK) == 0 ? parent : FileManager.default.temporaryDirectory.path
+      try await s3.withPlainFile(file, in: scratch) { try restore($0, at: place) }
+    }
+
+    private func restore(_ file: String, at place: FoundingMember.Place) throws {
       // A member's own snapshot has checksums inside, which reading it verifies.
       if (try? SnapshotRestore.isOwnFile(file, fileSystem: LinuxFileSystem())) != true {
         try ClientSnapshotFile(file).verify(skipsHashCheck: skipHashCheck)

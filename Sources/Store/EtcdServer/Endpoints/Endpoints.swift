@@ -6,6 +6,7 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 import Primitives
+import Prometheus
 import Replica
 
 /// etcd's plain HTTP endpoints: version, health checks and metrics, and the way to the JSON gateway.
@@ -212,12 +213,14 @@ struct Endpoints {
 
   private func metrics(_ exchange: any EndpointExchange) {
     let bound = NIOLoopBound((self, exchange), eventLoop: loop.eventLoop)
-    let (front, eventLoop) = (front, loop.eventLoop)
+    let (front, eventLoop, addMetrics) = (front, loop.eventLoop, loop.settings.addMetrics)
     let isPacked = AcceptEncoding.prefersGzip(exchange.request.headers["accept-encoding"])
     server.collectMetrics().hop(to: eventLoop).flatMap { sums in
       // Half a megabyte of text with `--metrics=extensive`: the loop has calls to answer meanwhile.
       NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) {
-        let page = Array(MetricsPage.render(sums, front).utf8)
+        var others: PrometheusText = PrometheusText()
+        addMetrics(&others)
+        let page = Array((MetricsPage.render(sums, front) + others.text).utf8)
         let packed = isPacked ? GzipWriter.compress(page) : nil
         return (bytes: packed ?? page, isPacked: packed != nil)
       }

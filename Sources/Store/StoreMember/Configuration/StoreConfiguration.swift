@@ -3,6 +3,7 @@ import EtcdMessages
 import Foundation
 import Primitives
 import Replica
+import SnapshotStorage
 
 /// All settings of a member. `martlet store` fills them from its flags.
 public struct StoreConfiguration: Sendable {
@@ -42,6 +43,8 @@ public struct StoreConfiguration: Sendable {
   public var operation: StoreOperation = StoreOperation()
   /// Reads the credentials for the etcd that this member follows and replaces; nil without a move.
   public var moveSource: (@Sendable () throws -> MessageClient.Settings)?
+  /// Nil where the member takes no scheduled snapshots.
+  public var backups: BackupPlan?
   /// What should be changed, and keeps nobody from starting.
   public var warnings: [String] = []
 

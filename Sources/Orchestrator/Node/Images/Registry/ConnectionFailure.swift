@@ -1,60 +1,15 @@
-import Glibc
 import HTTP1Client
-import NIOCore
-import NIOPosix
 
 /// Why a server gave no response, in the words of an operator, and what to do about it.
 public struct ConnectionFailure: Error, CustomStringConvertible {
-  public enum Reason: Equatable, Sendable {
-    case unknownHost
-    /// With the kernel's words, such as "connection refused".
-    case unreachable(String)
-    case silent
-    case untrustedCertificate
-    case otherName
-    case clientCertificate
-    /// TLS was spoken to a server that doesn't.
-    case notTLS
-    /// With BoringSSL's words.
-    case handshake(String)
-    case closed
-    case notHTTP
-    case proxyRefused(status: Int?)
-  }
-
-  let reason: Reason
+  let reason: HTTPClientError.Reason
   let url: HTTPTarget
   private let proxy: HTTPProxy?
 
-  init(_ reason: Reason, url: HTTPTarget, proxy: HTTPProxy?) {
+  init(_ reason: HTTPClientError.Reason, url: HTTPTarget, proxy: HTTPProxy?) {
     self.reason = reason
     self.url = url
     self.proxy = proxy
-  }
-
-  public static func reason(of error: HTTPClientError) -> Reason {
-    if error.code == .timedOut { return .silent }
-    guard var cause = error.cause else { return .closed }
-    if let refusal = cause as? HTTPProxy.Refusal { return .proxyRefused(status: refusal.status) }
-    if let attempts = cause as? NIOConnectionError {
-      guard let attempt = attempts.connectionErrors.last else { return .unknownHost }
-      cause = attempt.error
-    }
-    if let failure = cause as? IOError {
-      if [ECONNRESET, EPIPE].contains(failure.errnoCode) { return .closed }
-      return .unreachable(String(cString: strerror(failure.errnoCode)).lowercased())
-    }
-    if case .connectTimeout? = cause as? ChannelError { return .unreachable("connection timed out") }
-    // BoringSSL's reasons are to be had as text only.
-    let text = "\(cause)"
-    if text.contains("CERTIFICATE_VERIFY_FAILED") { return .untrustedCertificate }
-    if text.contains("failedToValidateHostname") { return .otherName }
-    if text.contains("WRONG_VERSION_NUMBER") { return .notTLS }
-    if let word = text.firstMatch(of: #/OPENSSL_internal:(\w+)/#)?.output.1 {
-      let isAboutClient = word.contains("ALERT") && (word.contains("CERTIFICATE") || word.contains("UNKNOWN_CA"))
-      return isAboutClient ? .clientCertificate : .handshake(word.lowercased().replacing("_", with: " "))
-    }
-    return "\(type(of: cause))" == "HTTPParserError" && !text.contains("stream ended") ? .notHTTP : .closed
   }
 
   /// Whether this is how a TLS server treats a plain request.

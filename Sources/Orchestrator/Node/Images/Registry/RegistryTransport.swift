@@ -108,7 +108,7 @@ final class RegistryTransport: Sendable {
       }
       return response
     } catch let error as HTTPClientError {
-      throw ConnectionFailure(ConnectionFailure.reason(of: error), url: url, proxy: proxy)
+      throw ConnectionFailure(error.reason, url: url, proxy: proxy)
     }
   }
 

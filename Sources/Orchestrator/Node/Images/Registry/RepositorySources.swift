@@ -1,3 +1,4 @@
+import HTTP1Client
 import Logging
 import Primitives
 import Synchronization

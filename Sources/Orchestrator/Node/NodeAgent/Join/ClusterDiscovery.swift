@@ -1,6 +1,5 @@
 import Foundation
 import HTTP1Client
-import Images
 import KubeAPI
 import KubeClient
 import NIOCore
@@ -134,7 +133,7 @@ public struct ClusterDiscovery: Sendable {
       return (try Value(json: try await response.body.collect(limit: 1 << 20)), response.header("date"))
     } catch let error as HTTPClientError {
       let reason =
-        switch ConnectionFailure.reason(of: error) {
+        switch error.reason {
         case .unreachable(let reason): reason
         case .unknownHost: "cannot resolve the host name"
         case .notTLS, .notHTTP: "not an API server"

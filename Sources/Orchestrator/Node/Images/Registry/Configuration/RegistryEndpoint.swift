@@ -65,7 +65,3 @@ struct RegistryEndpoint: Sendable {
   /// For messages: `registry example.com`, `mirror example.com:5000`.
   var title: String { "\(mirrored == nil ? "registry" : "mirror") \(Self.canonical(url.authority))" }
 }
-
-extension HTTPTarget {
-  var isLoopback: Bool { host == "localhost" || host == "::1" || host.hasPrefix("127.") && IPAddress(v4: host) != nil }
-}

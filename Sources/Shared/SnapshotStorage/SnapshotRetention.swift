@@ -4,16 +4,25 @@ public struct SnapshotRetention: Sendable {
   public let machine: String
   /// How many sound ones stay; zero keeps all.
   public let count: Int
+  let suffix: String
 
-  public init(machine: String, count: Int) {
+  public init(machine: String, count: Int, suffix: String = ".tar") {
     self.machine = machine
     self.count = count
+    self.suffix = suffix
   }
 
-  private var prefix: String { "etcd-snapshot-\(machine)-" }
+  var prefix: String { "etcd-snapshot-\(machine)-" }
 
   /// As k3s names them.
-  func name(at secondsSinceEpoch: Int64) -> String { "\(prefix)\(secondsSinceEpoch).tar" }
+  func name(at secondsSinceEpoch: Int64) -> String { "\(prefix)\(secondsSinceEpoch)\(suffix)" }
+
+  /// Nil for a name that `name(at:)` doesn't make.
+  func time(of name: String) -> Int64? {
+    Int64(name.dropFirst(prefix.count).dropLast(suffix.count)).flatMap {
+      $0 >= 0 && name == self.name(at: $0) ? $0 : nil
+    }
+  }
 
   /// - Parameters:
   ///   - names: all files of the folder. Only those that `name(at:)` makes can expire.
@@ -21,9 +30,7 @@ public struct SnapshotRetention: Sendable {
   ///   - isSound: a damaged snapshot takes no sound one's place. It goes when it is older than all that stay.
   func expired(among names: [String], new: String, isSound: (String) -> Bool) -> [String] {
     let older = names.compactMap { name -> (time: Int64, name: String)? in
-      guard name != new, let time = Int64(name.dropFirst(prefix.count).dropLast(".tar".count)), time >= 0,
-        name == self.name(at: time)
-      else { return nil }
+      guard name != new, let time = time(of: name) else { return nil }
       return (time, name)
     }
     guard count > 0, older.count >= count else { return [] }

@@ -1,10 +1,7 @@
 import Foundation
-import HTTP1Client
-import KubeAPI
-import Linux
 import Primitives
 
-/// Which proxy pulls go through, by `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` as Go's programs read them.
+/// Which proxy requests go through, by `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` as Go's programs read them.
 public struct ProxySettings: Sendable {
   private var secure: HTTPProxy?
   private var plain: HTTPProxy?
@@ -16,13 +13,15 @@ public struct ProxySettings: Sendable {
 
   /// - Parameters:
   ///   - direct: further exceptions: what lies within the cluster.
+  ///   - prefix: of variables that take precedence over the usual ones.
   ///   - environment: the value of a variable.
-  /// - Throws: ``ImageError`` that names a variable whose value is no proxy's URL.
-  public init(direct: [String] = [], environment: (String) -> String?) throws {
-    // The prefix is k3s' for what concerns pulls alone.
+  /// - Throws: `UsageFailure` that names a variable whose value is no proxy's URL.
+  public init(direct: [String] = [], prefix: String = "", environment: (String) -> String?) throws {
     func variable(_ name: String) -> (name: String, value: String)? {
-      for name in ["CONTAINERD_" + name, name, name.lowercased()] {
-        if let value = environment(name)?.trimmingSpace, !value.isEmpty { return (name, value) }
+      for name in [prefix + name, name, name.lowercased()] {
+        if let value = environment(name)?.trimmingCharacters(in: .whitespacesAndNewlines), !value.isEmpty {
+          return (name, value)
+        }
       }
       return nil
     }
@@ -39,11 +38,11 @@ public struct ProxySettings: Sendable {
     var authorization: String?
     if let at = place.lastIndex(of: "@") {
       let pair = String(place[..<at]) + (place[..<at].contains(":") ? "" : ":")
-      authorization = "Basic " + Base64.encode((pair.removingPercentEncoding ?? pair).utf8)
+      authorization = "Basic " + Data((pair.removingPercentEncoding ?? pair).utf8).base64EncodedString()
       place = place[at...].dropFirst()
     }
     guard let address = HTTPTarget(scheme + String(place)) else {
-      throw ImageError(.configuration, "\(name) must be an http or https URL such as http://proxy.example.com:3128")
+      throw UsageFailure("\(name) must be an http or https URL such as http://proxy.example.com:3128")
     }
     return HTTPProxy(address: address, authorization: authorization)
   }
@@ -74,5 +73,11 @@ public struct ProxySettings: Sendable {
     if name.hasPrefix("*.") { name.removeFirst() }
     // With a dot in front it stands for subdomains alone.
     return host.hasSuffix(name.hasPrefix(".") ? String(name) : ".\(name)")
+  }
+}
+
+extension HTTPTarget {
+  public var isLoopback: Bool {
+    host == "localhost" || host == "::1" || host.hasPrefix("127.") && IPAddress(v4: host) != nil
   }
 }

@@ -4,7 +4,7 @@ import Primitives
 
 /// A hidden folder of mode 0700 in which something is made whole before it is renamed into place.
 public struct StagingFolder {
-  let path: String
+  public let path: String
   /// Held while the folder is in use: one whose lock is free was left by a process that died.
   private let lock: CInt
   private static let prefix = ".martlet-partial-"
@@ -24,13 +24,19 @@ public struct StagingFolder {
     if flock(lock, LOCK_EX) == 0 { rename(path + "/lock.new", path + "/lock") }
   }
 
+  /// Opens a new file of mode 0600 for writing.
+  public func createFile(_ name: String) throws -> (path: String, file: FileHandle) {
+    let descriptor: Descriptor = try Descriptor(opening: "\(path)/\(name)", O_WRONLY | O_CREAT | O_EXCL)
+    return ("\(path)/\(name)", FileHandle(fileDescriptor: descriptor.release(), closeOnDealloc: true))
+  }
+
   public func remove() {
     try? FileManager.default.removeItem(atPath: path)
     close(lock)
   }
 
   /// Whether a process holds flock(2) on a file.
-  static func isLocked(_ path: String) -> Bool {
+  public static func isLocked(_ path: String) -> Bool {
     let file = open(path, O_RDONLY | O_CLOEXEC)
     guard file >= 0 else { return false }
     defer { close(file) }

@@ -1,0 +1,36 @@
+import Primitives
+import SnapshotStorage
+
+struct BackupFacts {
+  /// Nil without a schedule.
+  var status: BackupStatus?
+  var isWorker: Bool
+  /// Seconds since 1970.
+  var now: Int64
+
+  var findings: [Finding] {
+    var found: [Finding] = []
+    if isWorker { return found.orOK("a worker has nothing to back up") }
+    guard let status else {
+      return [
+        .skipped(
+          "NoBackupSchedule", "no backups are scheduled in this data directory",
+          remedy: "give the --data-dir of a control-plane machine or store member that takes snapshots")
+      ]
+    }
+    let last: String =
+      status.lastSuccess.map { "the last good one is of \(CivilTime.text(of: $0))" } ?? "there is none yet"
+    let due: String = CivilTime.text(of: status.due)
+    if let error = status.error {
+      found.append(
+        .warning("BackupFailed", error, remedy: "correct that; the backup is tried again within ten minutes"))
+    }
+    if status.isOverdue(at: now) {
+      found.append(
+        .failure(
+          "BackupOverdue", "the backup that was due at \(due) has not reached \(status.destination); \(last)",
+          remedy: "check that Martlet runs, and read logs/snapshots.log in its data directory, or the store's log"))
+    }
+    return found.orOK("backups go to \(status.destination); \(last), and the next is due at \(due)")
+  }
+}

@@ -1,0 +1,63 @@
+import Diagnostics
+import Foundation
+import Primitives
+import SnapshotStorage
+
+/// What the snapshot commands of the store and of the cluster share.
+extension S3Flags {
+  public func printList(format: String) async throws {
+    guard ["table", "json"].contains(format) else {
+      throw UsageFailure("the format must be table or json, not '\(format)'")
+    }
+    guard try isOn() else { throw UsageFailure("name a bucket with --etcd-s3 and --etcd-s3-bucket") }
+    let bucket: SnapshotBucket = try open()
+    let entries: [SnapshotBucket.Entry] = try await bucket.list()
+    if format == "json" {
+      let encoder: JSONEncoder = JSONEncoder()
+      encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
+      return CtlOutput.line(String(decoding: try encoder.encode(entries), as: UTF8.self))
+    }
+    guard !entries.isEmpty else { return CtlOutput.complain("No snapshots in \(bucket.url).") }
+    let rows: [[String]] = entries.map { [$0.created, GoText.size($0.size), $0.name].map(LogLines.escaped) }
+    CtlOutput.line(TextTable(titles: ["created", "size", "name"], rows: rows).text)
+  }
+
+  /// Calls `body` with the path of a plain snapshot, which is downloaded and decrypted first where it must be.
+  ///
+  /// - Parameters:
+  ///   - snapshot: a path; with `--etcd-s3`, a name in the folder or an `s3://` URL.
+  ///   - directory: holds the temporary copy.
+  public func withPlainFile<Outcome>(_ snapshot: String, in directory: String, _ body: (String) throws -> Outcome)
+    async throws -> Outcome
+  {
+    var (flags, name): (S3Flags, String) = (self, snapshot)
+    if let url = snapshot.wholeMatch(of: #/s3://([^/]+)/(.*)/#) {
+      guard etcdS3 else { throw UsageFailure("\(snapshot) needs --etcd-s3") }
+      (flags.etcdS3Bucket, flags.etcdS3Folder, name) = (String(url.1), nil, String(url.2))
+    } else if !etcdS3 {
+      // These two also apply to a file.
+      (flags.etcdS3EncryptionKeyFile, flags.etcdS3Unencrypted) = (nil, false)
+    }
+    let bucket: SnapshotBucket? = try flags.isOn() ? flags.open() : nil
+    if bucket == nil, etcdS3EncryptionKeyFile == nil, !SnapshotDecoder.isEncrypted(name) { return try body(name) }
+    guard !name.isEmpty, !name.hasSuffix("/") else { throw UsageFailure("'\(snapshot)' names no snapshot") }
+
+    let origin: String = (bucket?.url ?? "") + name
+    let staging: StagingFolder = try StagingFolder(in: directory)
+    defer { staging.remove() }
+    let (path, file): (String, FileHandle) = try staging.createFile("snapshot")
+    do {
+      if let bucket {
+        try await bucket.download(name) { try file.write(contentsOf: $0) }
+      } else {
+        try SnapshotDecoder.decode(file: name, key: key()) { try file.write(contentsOf: $0) }
+      }
+    } catch let error as CocoaError {
+      throw StartFailure("cannot copy \(origin) to \(directory): \(StagingFolder.reason(error))").caused(by: error)
+    } catch { throw StartFailure("cannot read \(origin)", cause: error) }
+    do { return try body(path) } catch let failure as StartFailure {
+      // The copy's name means nothing to the user.
+      throw StartFailure(failure.description.replacing(path, with: origin)).caused(by: failure)
+    }
+  }
+}

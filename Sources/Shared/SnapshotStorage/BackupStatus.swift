@@ -1,0 +1,88 @@
+import Foundation
+import Linux
+import Primitives
+import Prometheus
+
+/// How a machine's scheduled backups are doing. Times are seconds since 1970.
+///
+/// The schedule keeps it in the data directory. Metrics and `martlet doctor` judge that file by their own clock, so a
+/// schedule that hangs or has died shows as overdue.
+public struct BackupStatus: Codable, Equatable, Sendable {
+  public static let fileName: String = "backup-status.json"
+  /// A backup is overdue when the next one is due, but within these bounds of seconds.
+  private static let grace: ClosedRange<Int64> = 5...3600
+
+  /// The folder or the `s3://` URL that a backup must reach.
+  public var destination: String
+  /// When the backup that is still to succeed was, or will be, due.
+  public private(set) var due: Int64 = 0
+  private var overdueAfter: Int64 = 0
+  /// The time of the newest local snapshot.
+  var lastSaved: Int64?
+  /// The time of the newest snapshot that has reached the destination.
+  public private(set) var lastSuccess: Int64?
+  /// Why the last attempt failed; nil if it didn't.
+  public private(set) var error: String?
+  private var failures: Int = 0
+
+  init(destination: String, due: Int64, _ schedule: SnapshotSchedule) {
+    self.destination = destination
+    expect(at: due, schedule)
+  }
+
+  public func isOverdue(at now: Int64) -> Bool { now > overdueAfter }
+
+  mutating func expect(at time: Int64, _ schedule: SnapshotSchedule) {
+    due = time
+    let next: Int64 = schedule.next(after: time)
+    overdueAfter = time + min(max(schedule.next(after: next) - next, Self.grace.lowerBound), Self.grace.upperBound)
+  }
+
+  /// The local snapshot whose upload is still owed, until the schedule calls for a newer one.
+  ///
+  /// A new snapshot for each retry would push all older ones out of the local folder while the bucket is down.
+  func unsent(at now: Int64, _ schedule: SnapshotSchedule) -> Int64? {
+    lastSaved.flatMap { $0 >= due && $0 <= now && now < schedule.next(after: $0) ? $0 : nil }
+  }
+
+  mutating func succeeded(at now: Int64, _ schedule: SnapshotSchedule) {
+    (lastSuccess, error) = (lastSaved, nil)
+    expect(at: schedule.next(after: now), schedule)
+  }
+
+  mutating func failed(_ reason: String) {
+    error = reason
+    failures &+= 1
+  }
+
+  // MARK: The file
+
+  /// Nil where no backups are scheduled.
+  public static func read(in directory: String) throws -> BackupStatus? {
+    guard let text = try SecretFiles(directory: directory).read(fileName) else { return nil }
+    guard let status = try? JSONDecoder().decode(Self.self, from: Data(text.utf8)),
+      [status.due, status.lastSaved ?? 0, status.lastSuccess ?? 0].allSatisfy({ (0..<1 << 60).contains($0) })
+    else { throw StartFailure("\(directory)/\(fileName) is damaged; the next start or backup writes it again") }
+    return status
+  }
+
+  func write(in directory: String) throws {
+    try SecretFiles(directory: directory).write(Self.fileName, bytes: Array(JSONEncoder().encode(self)))
+  }
+
+  /// For a start without a schedule, after which nothing is due.
+  public static func remove(in directory: String) { unlink("\(directory)/\(fileName)") }
+
+  public static func addMetrics(of directory: String, to page: inout PrometheusText) {
+    guard let status = try? read(in: directory) else { return }
+    func add(_ name: String, _ type: String, _ help: String, _ value: Int64) {
+      page.family("martlet_backup_" + name, type, help)
+      page.sample("martlet_backup_" + name, "", "\(value)")
+    }
+    add("last_success_timestamp_seconds", "gauge", "When the last good backup was taken.", status.lastSuccess ?? 0)
+    add("failures_total", "counter", "Failed attempts at a scheduled backup.", Int64(status.failures))
+    add("failing", "gauge", "Whether the last attempt failed.", status.error == nil ? 0 : 1)
+    add(
+      "overdue", "gauge", "Whether a scheduled backup is overdue.", status.isOverdue(at: SnapshotSchedule.now) ? 1 : 0)
+  }
+}
