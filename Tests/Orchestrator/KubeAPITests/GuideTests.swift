@@ -29,7 +29,7 @@ struct GuideTests {
       "| kind | API version | resource names | verbs, if unusual | subresources | field selectors |",
       "|---|---|---|---|---|---|",
     ]
-    for resource in Scheme.builtIn.resources {
+    for resource in Scheme.builtIn(at: .newest).resources {
       let names = ([resource.plural] + resource.shortNames).joined(separator: ", ")
       let missing = ResourceDefinition.allVerbs.filter { !resource.verbs.contains($0) }
       let verbs =

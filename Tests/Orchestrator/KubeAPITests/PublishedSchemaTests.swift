@@ -5,32 +5,33 @@ import TestKit
 import Testing
 
 /// The definitions that Kubernetes publishes; nil where they weren't fetched.
-private let officialSchema: Value? = {
-  let path = Peers.repository + "/.cache/peers/kubernetes-definitions.json"
+private func officialSchema(_ version: KubernetesVersion) -> Value? {
+  let path = Peers.repository + "/.cache/peers/kubernetes-definitions-\(version).json"
   guard let data = FileManager.default.contents(atPath: path) else { return nil }
   return (try? Value(json: Array(data)))?["$defs"]
-}()
+}
 
-/// Our OpenAPI document beside the one that Kubernetes publishes for 1.34. `Scripts/prepare/fetch-peers` fetches it.
+/// Our OpenAPI document beside the one that Kubernetes publishes for each version.
 @Suite(
   "The published schema",
   .enabled(
-    if: officialSchema != nil,
-    "there is no .cache/peers/kubernetes-definitions.json; Scripts/prepare/fetch-peers fetches it"))
+    if: officialSchema(.newest) != nil,
+    "Kubernetes' schemas are not in .cache/peers; Scripts/prepare/fetch-peers fetches them"))
 struct PublishedSchemaTests {
-  private static let ours = OpenAPIVersion2(.builtIn, patchKinds: [.json, .merge, .strategic, .apply])
-    .document(version: "v1.34.3")["definitions"]
-
   /// Scalars, which the other document describes for validators.
   private static let scalars = [
     "Quantity", "IntOrString", "Time", "MicroTime", "Patch", "FieldsV1", "RawExtension",
   ]
 
-  @Test("Every type has Kubernetes' fields, of the same types, merged by the same keys")
-  func types() throws {
-    let official = try #require(officialSchema)
+  @Test(
+    "Every type has Kubernetes' fields, of the same types, merged by the same keys",
+    arguments: KubernetesVersion.allCases)
+  func types(_ version: KubernetesVersion) throws {
+    let ours = OpenAPIVersion2(.builtIn(at: version), patchKinds: [.json, .merge, .strategic, .apply])
+      .document(version: version.gitVersion)["definitions"]
+    let official = try #require(officialSchema(version))
     var differences: [String] = []
-    for definition in Self.ours.members {
+    for definition in ours.members {
       let name = String(definition.key.split(separator: ".").last ?? "")
       // Metrics are another server's.
       if Self.scalars.contains(name) || definition.key.hasPrefix("io.k8s.api.metrics.") { continue }
@@ -41,7 +42,7 @@ struct PublishedSchemaTests {
       }
       compare(definition.value, theirs, definition.key, &differences)
     }
-    #expect(Self.ours.members.count > 290)
+    #expect(ours.members.count > 290)
     #expect(differences.isEmpty, "\(differences.prefix(20).joined(separator: "\n"))")
   }
 

@@ -51,6 +51,7 @@ public struct Feature: Sendable {
   public static let preferCloseDeprecation: Feature = Feature(since: .v135)
   public static let serviceAccountsWithoutSecretsColumn: Feature = Feature(since: .v135)
   public static let externalIPsDeprecation: Feature = Feature(since: .v136)
+  public static let defaultIngressClassMark: Feature = Feature(since: .v136)
   public static let nodeArchitectureColumn: Feature = Feature(since: .v136)
   public static let podResizeAdmission: Feature = Feature(since: .v136)
 }

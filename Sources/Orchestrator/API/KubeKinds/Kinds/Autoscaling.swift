@@ -172,8 +172,8 @@ struct HorizontalPodAutoscalerStrategy: ResourceStrategy {
             : "must be less than or equal to \(range.upperBound)"))
     }
     bound(rules["stabilizationWindowSeconds"], path.child("stabilizationWindowSeconds"), 0...3_600)
-    if rules["tolerance"].quantity?.isNegative == true {
-      errors.append(.invalid(path.child("tolerance"), rules["tolerance"], "must be greater than or equal to 0"))
+    if let tolerance: Quantity = rules["tolerance"].quantity, tolerance.isNegative {
+      errors.append(.invalid(path.child("tolerance"), Value(tolerance), "must be greater than or equal to 0"))
     }
     let select = rules["selectPolicy"]
     if !select.isNull, !["Disabled", "Max", "Min"].contains(select.string) {

@@ -102,7 +102,27 @@ struct NodeStrategy: ResourceStrategy {
       errors.append(
         .duplicate(FieldPath("status").child("addresses").index(index), address))
     }
-    return errors.all
+    return errors.all + validateStatusUpdate(node, from: .null)
+  }
+
+  /// Schedulers rely on a sorted list of features.
+  func validateStatusUpdate(_ node: Value, from old: Value) -> [FieldError] {
+    let (features, path): (Value, FieldPath) = (
+      node["status"]["declaredFeatures"], FieldPath("status.declaredFeatures")
+    )
+    if features == old["status"]["declaredFeatures"] { return [] }
+    var validation: PodValidation = PodValidation()
+    validation.distinct(features, path)
+    var previous: String = ""
+    for (feature, path) in validation.items(features, path) {
+      validation.limit(feature, toBytes: Names.subdomainLength, path)
+      validation.check(feature, path) { name in
+        defer { previous = name }
+        if name.first?.isUppercase != true { return ["must start with an upper-case letter"] }
+        return name < previous ? ["list must be sorted alphabetically"] : []
+      }
+    }
+    return validation.errors.all
   }
 
   func validateUpdate(_ node: Value, from old: Value) -> [FieldError] {

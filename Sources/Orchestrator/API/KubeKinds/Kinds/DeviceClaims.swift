@@ -1,5 +1,5 @@
-import CEL
 import KubeAPI
+import KubeCEL
 
 // Requests for devices, and the classes that they name. Source: Kubernetes, "Dynamic Resource Allocation", and the API
 // reference of resource.k8s.io/v1.
@@ -17,6 +17,21 @@ enum DeviceLimits {
   static let identifierBytes = 32
   /// Of an expression, and of a driver's parameters.
   static let textBytes = 10 * 1024
+  /// Of a slice in which a device has taints or draws from counters.
+  static let complexDevices: Int = 64
+  static let taints: Int = 16
+  static let bindingConditions: Int = 4
+  static let validValues: Int = 10
+  /// Counter sets of a slice and of a device, and the counters in one.
+  static let counterSets: Int = 8
+  static let consumedCounterSets: Int = 2
+  static let counters: Int = 32
+  /// Of what is reported of one device.
+  static let conditions: Int = 8
+  static let addresses: Int = 16
+  static let interfaceBytes: Int = 256
+  static let hardwareAddressBytes: Int = 128
+  static let healthMessageBytes: Int = 1024
 }
 
 struct DeviceClassStrategy: ResourceStrategy {
@@ -28,6 +43,12 @@ struct DeviceClassStrategy: ResourceStrategy {
     let path = FieldPath("spec")
     validation.validate(deviceSelectors: object["spec"]["selectors"], path.child("selectors"))
     validation.validate(deviceConfigurations: object["spec"]["config"], path.child("config"))
+    validation.optional(object["spec"]["extendedResourceName"], path.child("extendedResourceName")) { name in
+      let isExtended: Bool = name.contains("/") && !name.contains("kubernetes.io/") && !name.hasPrefix("requests.")
+      // A quota names the resource with this prefix.
+      return isExtended && Names.qualifiedNameProblems("requests.\(name)").isEmpty
+        ? [] : ["must be a valid extended resource name"]
+    }
     return validation.errors.all
   }
 }
@@ -68,7 +89,7 @@ struct ResourceClaimStrategy: ResourceStrategy {
   }
 
   private static func identity(ofDevice device: Value) -> String {
-    ["driver", "pool", "device"].map { device[$0].string ?? "" }.joined(separator: "/")
+    ["driver", "pool", "device", "shareID"].compactMap { device[$0].string }.joined(separator: "/")
   }
 
   /// What a driver said of a device goes when the claim gives the device back.
@@ -95,10 +116,18 @@ struct ResourceClaimStrategy: ResourceStrategy {
           reserved, "new entries may not be added while `deallocationRequested` or `deletionTimestamp` are set"))
     }
     let allocated = Set(Self.results(claim).map(Self.identity))
-    for (device, path) in validation.items(status["devices"], path.child("devices"), limit: DeviceLimits.entries)
-    where !allocated.contains(Self.identity(ofDevice: device)) {
-      validation.errors.append(
-        .invalid(path, .string(Self.identity(ofDevice: device)), "must be an allocated device in the claim"))
+    var reported: Set<String> = []
+    for (device, path) in validation.items(status["devices"], path.child("devices"), limit: DeviceLimits.entries) {
+      let identity: String = Self.identity(ofDevice: device)
+      if !allocated.contains(identity) {
+        validation.errors.append(.invalid(path, .string(identity), "must be an allocated device in the claim"))
+      }
+      // An earlier release stored reports by fewer rules, and they must not keep a claim from being released.
+      if status["devices"] == before["devices"] { continue }
+      if !reported.insert(identity).inserted {
+        validation.errors.append(.duplicate(path.child("deviceID"), .string(identity)))
+      }
+      validation.validate(deviceStatus: device, path)
     }
     let (allocation, place) = (status["allocation"], path.child("allocation"))
     if !allocation.isNull, !before["allocation"].isNull {
@@ -129,14 +158,17 @@ extension PodValidation {
     let names = Self.requestNames(claim)
     for (constraint, path) in items(claim["constraints"], path.child("constraints"), limit: DeviceLimits.entries) {
       validate(requestNames: constraint["requests"], among: names, path.child("requests"))
-      let path = path.child("matchAttribute")
-      guard let attribute = constraint["matchAttribute"].string else {
-        errors.append(.required(path))
-        continue
+      let fields: [String] = ["matchAttribute", "distinctAttribute"].filter(constraint.has)
+      if fields.isEmpty { errors.append(.required(path.child("matchAttribute"))) }
+      if fields.count > 1 {
+        errors.append(
+          .invalid(
+            path, .null,
+            "exactly one of `matchAttribute` or `distinctAttribute` is required, but multiple fields are set"))
       }
-      validate(attributeName: attribute, path)
-      if !attribute.isEmpty, !attribute.contains("/") {
-        errors.append(.invalid(path, .string(attribute), "must include a domain"))
+      for field in fields {
+        validate(attributeName: constraint[field].string ?? "", path.child(field))
+        named(constraint[field], path.child(field)) { $0.contains("/") ? [] : ["must include a domain"] }
       }
     }
     validate(deviceConfigurations: claim["config"], requests: names, path.child("config"))
@@ -147,7 +179,12 @@ extension PodValidation {
     validate(deviceSelectors: request["selectors"], path.child("selectors"))
     supported(request["allocationMode"], ["All", "ExactCount"], path.child("allocationMode"))
     for (toleration, path) in items(request["tolerations"], path.child("tolerations")) {
+      named(toleration["key"], path.child("key"), rule: Names.qualifiedNameProblems)
       supported(toleration["operator"], ["Equal", "Exists"], path.child("operator"))
+      named(toleration["value"], path.child("value")) {
+        toleration["operator"] == "Exists" ? ["must be empty for operator `Exists`"] : Names.labelValueProblems($0)
+      }
+      if toleration.has("effect") { supported(toleration["effect"], Self.deviceEffects, path.child("effect")) }
     }
     let count = request["count"].integer ?? 0
     if request["allocationMode"] == "All", count != 0 {
@@ -165,6 +202,12 @@ extension PodValidation {
       errors += StorageDriver.problems(ofName: result["driver"], path.child("driver"))
       validate(poolName: result["pool"], path.child("pool"))
       check(result["device"], path.child("device"), rule: TextRule.label)
+      validate(bindingConditionsOf: result, path)
+      optional(result["shareID"], path.child("shareID")) { text in
+        let isUUID: Bool =
+          text.split(separator: "-", omittingEmptySubsequences: false).map(\.count) == [8, 4, 4, 4, 12]
+        return isUUID && text.allSatisfy("0123456789abcdef-".contains) ? [] : ["must be a lowercase UUID"]
+      }
     }
     // Those of the claim and those of its classes.
     validate(
@@ -207,9 +250,6 @@ extension PodValidation {
 
   // MARK: Selectors and configurations
 
-  /// What a device has depends on its driver, so its fields are checked when a scheduler evaluates the expression.
-  private static let deviceEnvironment = Environment(functions: .kubernetes, variables: [("device", .dynamic)])
-
   fileprivate mutating func validate(deviceSelectors list: Value, _ path: FieldPath) {
     for (selector, path) in items(list, path, limit: DeviceLimits.entries) {
       let (source, place) = (selector["cel"]["expression"].string ?? "", path.child("cel", "expression"))
@@ -217,22 +257,11 @@ extension PodValidation {
         errors.append(.required(path.child("cel")))
       } else if source.utf8.count > DeviceLimits.textBytes {
         errors.append(.tooLong(place, limit: DeviceLimits.textBytes))
-      } else if let problem = Self.problem(ofSelector: source) {
-        errors.append(.invalid(place, .string(source), problem))
+      } else {
+        do { _ = try DeviceSelector(source) } catch {
+          errors.append(.invalid(place, .string(source), error.description))
+        }
       }
-    }
-  }
-
-  private static func problem(ofSelector source: String) -> String? {
-    do {
-      let type = try deviceEnvironment.compile(source).type
-      return type == .bool || type == .dynamic ? nil : "must evaluate to bool or the unknown type, not \(type)"
-    } catch {
-      // Only selectors have this macro, and the checker doesn't know the variable that it declares.
-      if source.contains("cel.bind("), !error.issues.contains(where: \.isSyntaxError) {
-        return nil
-      }
-      return "compilation failed: \(error)"
     }
   }
 
@@ -247,14 +276,17 @@ extension PodValidation {
         continue
       }
       errors += StorageDriver.problems(ofName: opaque["driver"], path.child("driver"))
-      let (parameters, place) = (opaque["parameters"], path.child("parameters"))
-      if parameters.isNull {
-        errors.append(.required(place))
-      } else if parameters.object == nil {
-        errors.append(.invalid(place, "<value omitted>", "must be a valid JSON object"))
-      } else if parameters.json.count > DeviceLimits.textBytes {
-        errors.append(.tooLong(place, limit: DeviceLimits.textBytes))
-      }
+      validate(driverData: opaque["parameters"], path.child("parameters"))
+    }
+  }
+
+  mutating func validate(driverData data: Value, _ path: FieldPath) {
+    if data.isNull {
+      errors.append(.required(path))
+    } else if data.object == nil {
+      errors.append(.invalid(path, "<value omitted>", "must be a valid JSON object"))
+    } else if data.json.count > DeviceLimits.textBytes {
+      errors.append(.tooLong(path, limit: DeviceLimits.textBytes))
     }
   }
 

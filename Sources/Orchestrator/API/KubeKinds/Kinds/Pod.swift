@@ -209,6 +209,9 @@ struct PodStrategy: VersionedStrategy {
     if let observed = pod["status"]["observedGeneration"].integer, observed < 0 {
       return [.invalid(FieldPath("status.observedGeneration"), .integer(observed), "must be a non-negative integer")]
     }
+    var validation: PodValidation = PodValidation()
+    validation.validate(devicesOfPod: pod, FieldPath("status"))
+    if !validation.errors.isEmpty { return validation.errors.all }
     let node = old["spec"]["nodeName"]
     if !node.isEmpty, let nominated: Value = pod["status"].find("nominatedNodeName"), !nominated.isEmpty,
       nominated != old["status"]["nominatedNodeName"], version.has(.clearingNominatedNodeNameAfterBinding)

@@ -5,6 +5,20 @@ struct ResourceSliceStrategy: ResourceStrategy {
   let hasGeneration = true
   let answersDeletedObject = true
 
+  /// `tolerationSeconds` count from a taint's `timeAdded`, so a taint that is sent again without it keeps its time.
+  func fillTimes(_ slice: inout Value, from old: Value, now: Timestamp) {
+    for (index, device) in slice["spec"]["devices"].elements.prefix(DeviceLimits.complexDevices).enumerated() {
+      for (position, taint) in device["taints"].elements.prefix(DeviceLimits.taints).enumerated() {
+        let before: Value? = old["spec"]["devices"].elements.first { $0["name"] == device["name"] }
+        let known: Value? = before?["taints"].elements.first { other in
+          ["key", "value", "effect"].allSatisfy { other[$0] == taint[$0] }
+        }
+        slice["spec"]["devices"][index]["taints"][position].setDefault(
+          "timeAdded", to: known?.find("timeAdded") ?? Value(now))
+      }
+    }
+  }
+
   func validate(_ slice: Value) -> [FieldError] {
     var validation = PodValidation()
     let (spec, path) = (slice["spec"], FieldPath("spec"))
@@ -20,11 +34,22 @@ struct ResourceSliceStrategy: ResourceStrategy {
       validation.errors.append(
         .invalid(place.child("generation"), pool["generation"], "must be greater than or equal to zero"))
     }
-    validation.validate(nodesOfSlice: spec, path)
-    for (device, path) in validation.items(
-      spec["devices"], path.child("devices"), limit: DeviceLimits.devices, key: "name")
-    {
+    validation.validate(nodesOf: spec, or: ["perDeviceNodeSelection"], path)
+    validation.validate(
+      counterSets: spec["sharedCounters"], key: "name", limit: DeviceLimits.counterSets, path.child("sharedCounters"))
+    if spec.has("sharedCounters"), spec.has("devices") {
+      validation.errors.append(.invalid(path, "", "only one of `sharedCounters` or `devices` is allowed"))
+    }
+    let isComplex: Bool = spec["devices"].elements.contains { $0.has("taints") || $0.has("consumesCounters") }
+    let limit: Int = isComplex ? DeviceLimits.complexDevices : DeviceLimits.devices
+    for (device, path) in validation.items(spec["devices"], path.child("devices"), limit: limit, key: "name") {
       validation.validate(device: device, path)
+      if spec["perDeviceNodeSelection"] == true {
+        validation.validate(nodesOf: device, path)
+      } else if PodValidation.nodeFields.contains(where: device.has) {
+        let rule: String = "can only be set if `perDeviceNodeSelection` is set to true in the ResourceSlice spec"
+        validation.errors.append(.invalid(path, .null, "`nodeName`, `nodeSelector` and `allNodes` \(rule)"))
+      }
     }
     return validation.errors.all
   }
@@ -42,8 +67,11 @@ struct ResourceSliceStrategy: ResourceStrategy {
 }
 
 extension PodValidation {
-  /// Which nodes reach the devices, said in one way.
-  fileprivate mutating func validate(nodesOfSlice spec: Value, _ path: FieldPath) {
+  static let deviceEffects: [String] = ["NoExecute", "NoSchedule", "None"]
+  fileprivate static let nodeFields: [String] = ["nodeName", "nodeSelector", "allNodes"]
+
+  /// Which nodes reach a slice's devices, or one device, said in one way.
+  fileprivate mutating func validate(nodesOf spec: Value, or flags: [String] = [], _ path: FieldPath) {
     if spec["nodeName"] == "" {
       errors.append(.invalid(path.child("nodeName"), "", "must be either unset or set to a non-empty string"))
     }
@@ -56,11 +84,12 @@ extension PodValidation {
           .invalid(path.child("nodeSelector", "nodeSelectorTerms"), terms, "must have exactly one node selector term"))
       }
     }
-    if spec["allNodes"] == false {
-      errors.append(.invalid(path.child("allNodes"), false, "must be either unset or set to true"))
+    let fields: [String] = Self.nodeFields + flags
+    for flag in fields where spec[flag] == false {
+      errors.append(.invalid(path.child(flag), false, "must be either unset or set to true"))
     }
-    let given = ["nodeName", "nodeSelector", "allNodes"].filter { !spec[$0].isNull && !spec[$0].isZero }
-    let rule = "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is required"
+    let given = fields.filter { !spec[$0].isNull && !spec[$0].isZero }
+    let rule = "exactly one of `\(fields.joined(separator: "`, `"))` is required"
     if given.isEmpty { errors.append(.required(path, rule)) }
     if given.count > 1 {
       errors.append(.invalid(path, "{`\(given.joined(separator: "`, `"))`}", rule + ", but multiple fields are set"))
@@ -69,6 +98,15 @@ extension PodValidation {
 
   fileprivate mutating func validate(device: Value, _ path: FieldPath) {
     check(device["name"], path.child("name"), rule: TextRule.label)
+    for (taint, path) in items(device["taints"], path.child("taints"), limit: DeviceLimits.taints) {
+      check(taint["key"], path.child("key"), rule: Names.qualifiedNameProblems)
+      named(taint["value"], path.child("value"), rule: Names.labelValueProblems)
+      supported(taint["effect"], Self.deviceEffects, path.child("effect"), isRequired: true)
+    }
+    validate(
+      counterSets: device["consumesCounters"], key: "counterSet", limit: DeviceLimits.consumedCounterSets,
+      path.child("consumesCounters"))
+    validate(bindingConditionsOf: device, path)
     let count = device["attributes"].members.count + device["capacity"].members.count
     guard count <= DeviceLimits.attributes else {
       let rule = "the total number of attributes and capacities must not exceed \(DeviceLimits.attributes)"
@@ -76,6 +114,12 @@ extension PodValidation {
     }
     for member in device["capacity"].members {
       validate(attributeName: member.key, path.child("capacity").key(member.key))
+      guard let policy: Value = member.value.find("requestPolicy") else { continue }
+      let path: FieldPath = path.child("capacity").key(member.key).child("requestPolicy")
+      if device["allowMultipleAllocations"] != true {
+        errors.append(.forbidden(path, "allowMultipleAllocations must be true"))
+      }
+      validate(requestPolicy: policy, of: member.value["value"].quantity ?? .zero, path)
     }
     for member in device["attributes"].members {
       let (attribute, path) = (member.value, path.child("attributes").key(member.key))
@@ -88,6 +132,23 @@ extension PodValidation {
       }
       optional(attribute["version"], path.child("version")) {
         Self.isSemanticVersion($0) ? [] : ["must be a string compatible with semver.org spec 2.0.0"]
+      }
+    }
+  }
+
+  /// - Parameter device: in a slice, or in an allocation.
+  mutating func validate(bindingConditionsOf device: Value, _ path: FieldPath) {
+    let (success, failure): (String, String) = ("bindingConditions", "bindingFailureConditions")
+    for (list, other) in [(success, failure), (failure, success)] where device.has(list) {
+      if !device.has(other) {
+        errors.append(.invalid(path.child(other), .null, "\(other) are required to use \(list)"))
+      }
+      distinct(device[list], path.child(list))
+      for (condition, path) in items(device[list], path.child(list), limit: DeviceLimits.bindingConditions) {
+        check(condition, path, rule: Names.qualifiedNameProblems)
+        if list == failure, device[success].elements.contains(condition) {
+          errors.append(.invalid(path, condition, "\(failure) must not overlap with \(success)"))
+        }
       }
     }
   }

@@ -261,6 +261,11 @@ struct VolumeAttachmentStrategy: ResourceStrategy {
     where status[field]["message"].string?.utf8.count ?? 0 > Self.messageLength {
       errors.append(.tooLong(path.child(field).child("message"), limit: Self.messageLength))
     }
+    for field in ["attachError", "detachError"] {
+      var validation: PodValidation = PodValidation()
+      validation.identifier(status[field]["errorCode"], path.child(field, "errorCode"))
+      errors += validation.errors.all
+    }
     return errors
   }
 }

@@ -1,6 +1,30 @@
 import KubeAPI
 
 extension TablePrinter {
+  /// A built-in kind's table as a version of Kubernetes prints it.
+  func at(_ version: KubernetesVersion, kind: String) -> TablePrinter {
+    switch kind {
+    case "ServiceAccount" where version.has(.serviceAccountsWithoutSecretsColumn): .nameAndAge
+    case "Node" where version.has(.nodeArchitectureColumn):
+      remarking(in: "Kernel-Version") { $0["status"]["nodeInfo"]["architecture"].string ?? "" }
+    case "IngressClass" where version.has(.defaultIngressClassMark):
+      remarking(in: "Name") {
+        $0["metadata"]["annotations"]["ingressclass.kubernetes.io/is-default-class"] == "true" ? "default" : ""
+      }
+    default: self
+    }
+  }
+
+  /// The same table with a remark in parentheses behind the cells of one column, where the remark isn't empty.
+  private func remarking(in name: String, _ remark: @escaping @Sendable (Value) -> String) -> TablePrinter {
+    TablePrinter(columns: columns) { object, now in
+      let text: String = remark(object)
+      return zip(columns, cells(object, now)).map { column, cell in
+        column.name == name && !text.isEmpty ? .string("\(cell.string ?? "") (\(text))") : cell
+      }
+    }
+  }
+
   static let configMap = TablePrinter(columns: [
     .name, Column("Data", description: "The number of entries."), .age,
   ]) { object, now in

@@ -112,6 +112,7 @@ extension ResourceDefinition {
     object["metadata"]["uid"] = Value(creation.uid)
     object["metadata"]["creationTimestamp"] = Value(creation.now)
     gated?.drop(from: &object, old: .null)
+    strategy.fillTimes(&object, from: .null, now: creation.now)
     strategy.prepareForCreate(&object)
     completeStatus(&object)
   }
@@ -136,7 +137,7 @@ extension ResourceDefinition {
   ///
   /// - Parameter subresource: `status` for a write of the status; nil for the object itself.
   public func prepareForUpdate(
-    _ object: inout Value, from old: Value, subresource: String? = nil
+    _ object: inout Value, from old: Value, subresource: String? = nil, now: Timestamp? = nil
   ) {
     let before = old["metadata"]
     object["metadata"]["generation"] = before["generation"]
@@ -149,6 +150,7 @@ extension ResourceDefinition {
     object["metadata"]["deletionTimestamp"] = before["deletionTimestamp"]
     object["metadata"]["deletionGracePeriodSeconds"] = before["deletionGracePeriodSeconds"]
     gated?.drop(from: &object, old: old)
+    if let now { strategy.fillTimes(&object, from: old, now: now) }
     switch subresource {
     case nil: strategy.prepareForUpdate(&object, from: old)
     case "status": strategy.prepareForStatusUpdate(&object, from: old)

@@ -86,7 +86,7 @@ public final class ResourceDefinition: Sendable {
   init(_ other: ResourceDefinition, at version: KubernetesVersion, gated: GatedFields) {
     (self.version, self.gated) = (version, gated)
     strategy = other.strategy.at(version)
-    printer = other.printer
+    printer = other.printer.at(version, kind: other.kind.kind)
     (kind, apiVersion, listKind, isPod) = (other.kind, other.apiVersion, other.listKind, other.isPod)
     (plural, singular, shortNames, categories) = (other.plural, other.singular, other.shortNames, other.categories)
     (storagePrefix, keyPrefix, storage) = (other.storagePrefix, other.keyPrefix, other.storage)

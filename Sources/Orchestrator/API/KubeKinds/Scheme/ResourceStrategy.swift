@@ -26,6 +26,8 @@ public protocol ResourceStrategy: Sendable {
   /// Fills in documented defaults that depend on other fields; constant ones are in
   /// `SchemaDefaults`.
   func applyDefaults(_ object: inout Value)
+  /// Fills in the defaults that are the time of the write. `old` is null for a new object.
+  func fillTimes(_ object: inout Value, from old: Value, now: Timestamp)
   func prepareForCreate(_ object: inout Value)
   func prepareForUpdate(_ object: inout Value, from old: Value)
   func prepareForStatusUpdate(_ object: inout Value, from old: Value)
@@ -71,6 +73,7 @@ extension ResourceStrategy {
   public static var ownMetadata: [String] { ["labels", "annotations", "finalizers", "ownerReferences"] }
 
   public func applyDefaults(_ object: inout Value) {}
+  public func fillTimes(_ object: inout Value, from old: Value, now: Timestamp) {}
   public func prepareForCreate(_ object: inout Value) { standardPrepareForCreate(&object) }
   public func prepareForUpdate(_ object: inout Value, from old: Value) {
     standardPrepareForUpdate(&object, from: old)

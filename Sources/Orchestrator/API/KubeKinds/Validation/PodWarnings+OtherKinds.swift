@@ -91,7 +91,7 @@ extension PodWarnings {
   }
 
   /// With bits set behind its prefix, a block may mean a network or one machine.
-  private mutating func checkBlock(_ value: Value, _ path: FieldPath) {
+  mutating func checkBlock(_ value: Value, _ path: FieldPath) {
     guard let text = value.string, let block = CIDR(text), block != block.masked else { return }
     let single = "\(text.prefix { $0 != "/" })/\(block.isV6 ? 128 : 32)"
     add(

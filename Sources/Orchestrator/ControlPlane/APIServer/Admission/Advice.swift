@@ -22,6 +22,7 @@ extension Admission {
             + "with other finalizer writers"
         })
     }
+    if old.isNull || !resource.isPod { warnings.add(resource.warnings(about: object)) }
     if resource.groupResource == GroupResource(group: "", resource: "pods") {
       // Programs change pods, often; people make them.
       guard old.isNull else { return }

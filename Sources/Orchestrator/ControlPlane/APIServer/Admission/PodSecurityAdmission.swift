@@ -19,7 +19,7 @@ extension Admission {
       guard subresource.isEmpty || subresource == "ephemeralcontainers",
         old.isNull || Self.rights(of: object) != Self.rights(of: old)
       else { return }
-      let policy = try await securityPolicy(of: namespace, auditing: object)
+      let policy = try await securityPolicy(of: namespace, auditing: object, at: resource.version)
       RequestAudit.current?.annotate("pod-security.kubernetes.io/enforce-policy", policy.enforced.description)
       if let violations = policy.enforced.violations(by: object) {
         throw .forbidden(
@@ -30,28 +30,31 @@ extension Admission {
     default:
       guard warnings != nil, subresource.isEmpty, let template = Self.template(of: object, resource)
       else { return }
-      Self.warn(of: template, try await securityPolicy(of: namespace, auditing: template), warnings)
+      Self.warn(
+        of: template, try await securityPolicy(of: namespace, auditing: template, at: resource.version), warnings)
     }
   }
 
   /// - Parameter pod: where it violates the namespace's `audit` standard, the audit log is told.
   private func securityPolicy(
-    of namespace: String, auditing pod: Value
+    of namespace: String, auditing pod: Value, at version: KubernetesVersion
   ) async throws(StatusError) -> PodSecurityPolicy {
     let labels = try await find("", "namespaces", "", namespace)?["metadata"]["labels"] ?? .null
     if let audit = RequestAudit.current, audit.isRecorded {
       // The labels of `audit` are read as those of `warn` are.
-      let audited = PodSecurityPolicy(labels: [
-        "pod-security.kubernetes.io/warn": labels["pod-security.kubernetes.io/audit"],
-        "pod-security.kubernetes.io/warn-version": labels["pod-security.kubernetes.io/audit-version"],
-      ]).warned
+      let audited = PodSecurityPolicy(
+        labels: [
+          "pod-security.kubernetes.io/warn": labels["pod-security.kubernetes.io/audit"],
+          "pod-security.kubernetes.io/warn-version": labels["pod-security.kubernetes.io/audit-version"],
+        ], version: version
+      ).warned
       if let violations = audited.violations(by: pod) {
         audit.annotate(
           "pod-security.kubernetes.io/audit-violations",
           "would violate PodSecurity \(quoted(audited.description)): \(violations)")
       }
     }
-    return PodSecurityPolicy(labels: labels)
+    return PodSecurityPolicy(labels: labels, version: version)
   }
 
   private static func warn(of pod: Value, _ policy: PodSecurityPolicy, _ warnings: Warnings?) {
@@ -64,7 +67,7 @@ extension Admission {
     of namespace: Value, from old: Value, _ resource: ResourceDefinition, _ warnings: Warnings?
   ) throws(StatusError) {
     let name = namespace["metadata"]["name"].string ?? ""
-    let policy = PodSecurityPolicy(labels: namespace["metadata"]["labels"])
+    let policy = PodSecurityPolicy(labels: namespace["metadata"]["labels"], version: resource.version)
     let before = PodSecurityPolicy(labels: old["metadata"]["labels"])
     if !policy.errors.isEmpty, policy.errors != before.errors {
       throw .invalid(resource.kind, name: name, policy.errors)

@@ -25,6 +25,8 @@ enum ForeignRecord {
     "admissionregistration.k8s.io/v1beta1 ValidatingAdmissionPolicyBinding": "v1",
     "admissionregistration.k8s.io/v1alpha1 MutatingAdmissionPolicy": "v1beta1",
     "admissionregistration.k8s.io/v1alpha1 MutatingAdmissionPolicyBinding": "v1beta1",
+    "admissionregistration.k8s.io/v1 MutatingAdmissionPolicy": "v1beta1",
+    "admissionregistration.k8s.io/v1 MutatingAdmissionPolicyBinding": "v1beta1",
   ]
 
   static func isOne(_ value: [UInt8]) -> Bool {
