@@ -41,12 +41,13 @@ struct APIServerIdentityFlags: ParsableArguments {
   @Option(help: .hidden) var allowPrivileged = "true"
   @Option(help: .hidden) var enableAdmissionPlugins: [String] = []
 
-  /// The admission plugins that are always on.
+  /// The admission plugins that are always on, from the version that has them.
   private static let plugins = """
     NamespaceLifecycle LimitRanger ServiceAccount NodeRestriction TaintNodesByCondition PodSecurity Priority \
     DefaultTolerationSeconds DefaultStorageClass StorageObjectInUseProtection PersistentVolumeClaimResize RuntimeClass \
     CertificateApproval CertificateSigning DefaultIngressClass MutatingAdmissionWebhook ValidatingAdmissionPolicy \
-    ValidatingAdmissionWebhook ResourceQuota
+    ValidatingAdmissionWebhook ResourceQuota MutatingAdmissionPolicy PodTopologyLabels NodeDeclaredFeatureValidator \
+    PodResizeValidator
     """.split(separator: " ")
 
   func apply(to configuration: inout KubeAPIServer.Configuration) throws {

@@ -11,7 +11,4 @@ public enum Version {
     let build = BuildStamp.current
     return series + "." + (build.commit.allSatisfy { $0 == "0" } ? "0" : build.date.filter(\.isNumber))
   }()
-
-  /// The Kubernetes whose API the API server speaks.
-  public static let kubernetes: String = "1.34"
 }

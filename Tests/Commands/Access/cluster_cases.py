@@ -48,6 +48,8 @@ def attempt(cluster, company):
 
 def another_server_has_the_settings(cluster, other, company, page):
     assert other.user(company.issuers["plain"].token())["username"] == "ann"
+    fetches = [line for line in other.send("/metrics").text.splitlines() if "_jwks_fetch_last_" in line]
+    assert all(any(label in line for line in fetches) for label in ('result="success"', '{hash="sha256:')), fetches
     assert [other.send(maps(name), token="good").status_code for name in ("allow", "audited")] == [200, 403]
     eventually("the audit event", lambda: events(company, "up"))
     token = other.account_token()

@@ -1,5 +1,7 @@
+import Controllers
 import KubeAPI
 import KubeClient
+import Logging
 import Testing
 
 @testable import APIServer
@@ -236,6 +238,19 @@ private struct Cases {
     #expect(try await refusal { try await makeClaim(metadata) }.contains("exceeded quota"))
     try await admin.delete(.resourceClaims, namespace: "default", name: "plain")
     #expect(try await used() == ["1", "1"])
+
+    var log = Logger(label: "test")
+    log.logLevel = .critical
+    admin.servedVersion.current = .newest
+    let manager = ControllerManager(client: admin, identity: "test", rootCertificates: "none", log: log)
+    let running = Task { await manager.run() }
+    defer { running.cancel() }
+    try await makeClaim(["name": "late"], of: "late")
+    try await admin.create(
+      .deviceClasses, ["metadata": ["name": "late"], "spec": ["extendedResourceName": "a.io/gpu"]])
+    try await waitFor("the claim of a new class counts") { try await used() == ["2", "1"] }
+    try await admin.delete(.pods, namespace: "default", name: "gpu")
+    try await waitFor("the pod's claim is released") { try await used() == ["1", "0"] }
   }
 
   func statusPages() async throws {

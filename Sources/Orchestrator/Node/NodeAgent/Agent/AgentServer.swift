@@ -22,6 +22,7 @@ import Logging
 /// | `/runningpods` | the pods that run here, whether the API knows them or not |
 /// | `/logs/PATH` | what the machine's own programs log |
 /// | `/configz` | how the agent is set up |
+/// | `/flagz`, `/statusz` | its flags; its version and uptime |
 /// | `/doctor` | the findings of `martlet doctor` |
 /// | `/containerLogs/NAMESPACE/POD/CONTAINER?follow&tailLines&…` | the container's output |
 /// | `/exec/NAMESPACE/POD/CONTAINER?command&input&output&error&tty` | an upgrade: a program's streams |
@@ -78,7 +79,9 @@ struct AgentServer: Sendable {
     case "exec" where segments.count == 4, "attach" where segments.count == 4:
       return await command(request, segments)
     case "portForward" where segments.count == 3: return forward(request, segments)
-    default: return .text(404, "404 page not found")
+    default:
+      return StatusPages("kubelet", ServedVersion.ofProcess.current, paths: ["/configz", "/healthz", "/metrics"])
+        .response(to: request) ?? .text(404, "404 page not found")
     }
   }
 

@@ -111,7 +111,8 @@ final class PortAccess: Sendable {
     case "stats": (verb, ["stats"])
     case "logs": (verb, ["log"])
     case "healthz": (verb, ["healthz", "proxy"])
-    case "configz": (verb, ["configz", "proxy"])
+    case "configz", "flagz": (verb, ["configz", "proxy"])
+    case "statusz": (verb, ["statusz", "proxy"])
     case "pods", "runningpods": (verb, ["pods", "proxy"])
     // A WebSocket begins with GET, but who may only read must not run programs.
     case "exec", "attach", "portForward": ("create", ["proxy"])
