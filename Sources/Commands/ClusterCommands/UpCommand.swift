@@ -60,6 +60,7 @@ struct UpCommand: AsyncParsableCommand {
     if machine.service {
       return try await SystemService.install(arguments: Array(CommandLine.arguments.dropFirst()), join: options.join)
     }
+    try snapshots.checkFiles()
     try Preflight.checkMachine(options)
     Readiness.keepNotificationsOwn()
     try await MachineSupervisor(options, signals: StopSignals()).run()

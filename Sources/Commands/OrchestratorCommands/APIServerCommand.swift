@@ -5,6 +5,7 @@ import Foundation
 import Linux
 import Logging
 import Primitives
+import SnapshotStorage
 import StoreMember
 import TransportSecurity
 
@@ -166,6 +167,7 @@ struct APIServerCommand: AsyncParsableCommand {
     let directory = dataDir ?? identity.certDir ?? (files.contains(nil) ? "martlet-apiserver" : nil)
     var configuration = KubeAPIServer.Configuration(dataDirectory: directory, storeEndpoints: endpoints)
     configuration.kubelets.isKubeadmPKI = directory == nil
+    if let directory { configuration.addMetrics = { BackupStatus.addMetrics(of: directory, to: &$0) } }
     (configuration.emulatedVersion, configuration.ownStoreMember) = (try emulation.version(), ownStoreMember)
     try identity.apply(to: &configuration)
     try peers.apply(to: &configuration)

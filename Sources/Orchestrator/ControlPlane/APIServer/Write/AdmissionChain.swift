@@ -177,7 +177,7 @@ final class AdmissionChain: Sendable {
     } else {
       object["metadata"]["resourceVersion"] = .null
       write.resource.prepareForUpdate(
-        &object, from: old, subresource: write.subresource.isEmpty ? nil : write.subresource)
+        &object, from: old, subresource: write.subresource.isEmpty ? nil : write.subresource, now: write.now)
     }
   }
 
