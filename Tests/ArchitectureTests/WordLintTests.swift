@@ -39,7 +39,7 @@ import Testing
     ("a.swift", "    let roster = ClusterRoster(authority, patience)  // Made anew."),
     ("a.swift", "if let roster { join(ClusterRoster(authority: ca), \"after \\(patience) s\") }"),
     ("a.md", "Set :authority, certificate-authority-data or `patience` where applicable."),
-    ("a.md", "The UID tells two pods apart."),
+    ("a.md", "The UID tells two pods apart. The CRC tells damage from a wrong key."),
     ("a.py", "# Pull the power cable. lint-words: allow"),
   ])
   func accepts(file: String, line: String) throws {
