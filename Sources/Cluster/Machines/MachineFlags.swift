@@ -4,9 +4,52 @@ import ArgumentParser
 ///
 /// A flag is declared here, and read as `options.flags` where it has its effect. `martlet node --supervise` and the
 /// systemd service take it without further code.
+@dynamicMemberLookup
 public struct MachineFlags: ParsableArguments, Sendable {
+  @OptionGroup(title: "Common") var common: CommonMachineFlags
+  @OptionGroup(title: "Network") var network: MachineNetworkFlags
+
+  @Option(
+    help: ArgumentHelp(
+      "URLs of an external store, separated by commas; no local member is started.", valueName: "urls"))
+  public var storeEndpoints: String?
+
+  @Flag(help: "Serve the metrics of store, scheduler, controllers and proxy on the advertised address.")
+  public var exposeMetrics: Bool = false
+
+  @Flag(help: "Keep pods, their routes, DNS and Ingress running after SIGTERM. The next start adopts them.")
+  public var keepPods: Bool = false
+
+  @Flag(help: "Let every local user and hostNetwork pod read and write the whole store, Secrets included.")
+  public var openStore: Bool = false
+
+  @Option(help: "OCI image layout to import for the node before it starts. May be repeated.")
+  public var preloadImage: [String] = []
+
+  public init() {}
+
+  // The groups only arrange the help, so code reads a flag without naming its group.
+  public subscript<Value>(dynamicMember flag: WritableKeyPath<CommonMachineFlags, Value>) -> Value {
+    get { common[keyPath: flag] }
+    set { common[keyPath: flag] = newValue }
+  }
+
+  public subscript<Value>(dynamicMember flag: WritableKeyPath<MachineNetworkFlags, Value>) -> Value {
+    get { network[keyPath: flag] }
+    set { network[keyPath: flag] = newValue }
+  }
+}
+
+/// The ten flags that `martlet up --help` lists first.
+public struct CommonMachineFlags: ParsableArguments, Sendable {
   @Option(help: "Directory of the cluster's data, logs, certificates and kubeconfig.")
   public var dataDir: String = DataDirectory.local
+
+  @Flag(help: "Run this command as the systemd service 'martlet', now and at boot.")
+  public var service: Bool = false
+
+  @Option(help: "Name of the node (default: the machine's host name); several are called NAME-1, NAME-2, ...")
+  public var nodeName: String?
 
   @Option(
     name: [.long, .customLong("node-ip")],
@@ -14,25 +57,11 @@ public struct MachineFlags: ParsableArguments, Sendable {
   )
   public var advertiseAddress: String?
 
-  @Option(help: "Pod range of a new cluster; one of each family for dual stack (default: 10.244.0.0/16 if free).")
-  public var clusterCidr: String?
-
-  @Option(help: "Service range of a new cluster; one of each family for dual stack (default: 10.96.0.0/12 if free).")
-  public var serviceCidr: String?
-
   @Option(
     help: ArgumentHelp(
       "More names or addresses for the API server's certificate, separated by commas. May be repeated.",
       valueName: "host"))
   public var tlsSan: [String] = []
-
-  @Option(help: "Client ports of the store's members; each also uses the next port for peer traffic.")
-  public var storePorts: String = "2379,22379,32379"
-
-  @Option(
-    help: ArgumentHelp(
-      "URLs of an external store, separated by commas; no local member is started.", valueName: "urls"))
-  public var storeEndpoints: String?
 
   @Option(
     help: """
@@ -41,14 +70,11 @@ public struct MachineFlags: ParsableArguments, Sendable {
       """)
   public var apiPort: String = "6443"
 
-  @Option(help: "Port of each node's kubelet API (logs, exec), on the node's address.")
-  public var nodePort: Int = 10250
+  @Option(help: "Client ports of the store's members; each also uses the next port for peer traffic.")
+  public var storePorts: String = "2379,22379,32379"
 
   @Option(help: "Number of nodes. All but the first run in network namespaces reachable only from this machine.")
   public var nodes: Int = 1
-
-  @Option(help: "Name of the node (default: the machine's host name); several are called NAME-1, NAME-2, ...")
-  public var nodeName: String?
 
   @Flag(help: "Run no node: store and control plane only. Needs neither root nor crun.")
   public var noNode: Bool = false
@@ -56,29 +82,27 @@ public struct MachineFlags: ParsableArguments, Sendable {
   @Flag(help: "Run no Ingress controller on this machine: ports 80 and 443 stay free.")
   public var noIngress: Bool = false
 
+  public init() {}
+}
+
+public struct MachineNetworkFlags: ParsableArguments, Sendable {
+  @Option(help: "Pod range of a new cluster; one of each family for dual stack (default: 10.244.0.0/16 if free).")
+  public var clusterCidr: String?
+
+  @Option(help: "Service range of a new cluster; one of each family for dual stack (default: 10.96.0.0/12 if free).")
+  public var serviceCidr: String?
+
+  @Option(help: "Port of each node's kubelet API (logs, exec), on the node's address.")
+  public var nodePort: Int = 10250
+
   @Flag(help: "Route no Services on this machine: kube-proxy or a CNI plugin does.")
   public var noProxy: Bool = false
 
   @Flag(help: "Enforce no network policies on this machine: a CNI plugin does.")
   public var noNetworkPolicy: Bool = false
 
-  @Flag(help: "Serve the metrics of store, scheduler, controllers and proxy on the advertised address.")
-  public var exposeMetrics: Bool = false
-
   @Flag(help: "Give the first node a network namespace too, so that it uses none of this machine's ports.")
   public var isolateNetwork: Bool = false
-
-  @Flag(help: "Keep pods, their routes, DNS and Ingress running after SIGTERM. The next start adopts them.")
-  public var keepPods: Bool = false
-
-  @Flag(help: "Let every local user and hostNetwork pod read and write the whole store, Secrets included.")
-  public var openStore: Bool = false
-
-  @Flag(help: "Run this command as the systemd service 'martlet', now and at boot.")
-  public var service: Bool = false
-
-  @Option(help: "OCI image layout to import for the node before it starts. May be repeated.")
-  public var preloadImage: [String] = []
 
   public init() {}
 }
