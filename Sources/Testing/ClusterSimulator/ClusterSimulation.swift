@@ -58,6 +58,8 @@ package final class ClusterSimulation {
     world.install()
     cluster = try Cluster(directory: directory)
     try world.run(for: Limits.boot)
+    cluster.endEmulation()
+    try world.run(for: Limits.boot)
     cluster.startOutside("user") { client in
       for (type, object) in Manifest.fixtures {
         do {
@@ -78,6 +80,8 @@ package final class ClusterSimulation {
     let (requests, data) = (RequestChecker(cluster.story), DataChecker(cluster))
     addChecks(requests, data)
     let end: Duration = world.uptime + options.faultyTime
+    // Most runs have the newest version from their start, some get it among the faults, and some never.
+    if !oneIn(6) { world.at(oneIn(5) ? end - options.faultyTime / 2 : world.uptime, cluster.raiseVersion) }
     startWorkload(until: end, options, requests)
     var outcome = Outcome(failure: nil)
     do {
@@ -100,9 +104,10 @@ package final class ClusterSimulation {
   private func addChecks(_ requests: RequestChecker, _ data: DataChecker) {
     let (state, story) = (cluster.state, cluster.story)
     let uniqueness = UniquenessChecker(cluster)
+    let devices: DeviceChecker = DeviceChecker(cluster: cluster)
     cluster.observers += [
       DecisionChecker(state: state, story: story).check, OwnerChecker(state: state, story: story).check,
-      CountChecker(cluster).check, requests.check, data.check, uniqueness.check(_:),
+      CountChecker(cluster).check, requests.check, data.check, uniqueness.check(_:), devices.check,
       { if !$0.isHeartbeat { self.lastChange = $0 } },
     ]
     cluster.storage.onRelease = data.checkWriters
@@ -110,6 +115,8 @@ package final class ClusterSimulation {
       node.runtime.onStart = {
         uniqueness.check(started: $0)
         data.checkWriters()
+        devices.checkRunningPods()
+        RestartRules.check(started: $0, state, story)
       }
     }
     for watches in [WatchChecker(.pods, cluster), WatchChecker(Manifest.widgets, cluster)] {

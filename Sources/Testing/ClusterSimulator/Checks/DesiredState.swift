@@ -5,6 +5,7 @@ struct DesiredState {
   let cluster: Cluster
 
   private var state: ClusterState { cluster.state }
+  private var devices: DeviceChecker { DeviceChecker(cluster: cluster) }
   private var nodes: [SimulatedNode] { cluster.nodes.filter { !$0.isLost } }
 
   var difference: (object: AnyObjectView, text: String)? {
@@ -20,6 +21,9 @@ struct DesiredState {
 
   private func difference(of object: AnyObjectView, _ kind: String) -> String? {
     if isStranded(object, kind) { return nil }
+    if kind == "ResourceClaim", object.status.has("allocation") {
+      return devices.leak(in: ResourceClaimView(object.object))
+    }
     if object.isBeingDeleted {
       let isHeld: Bool = kind == "PersistentVolumeClaim" && !users(of: object).isEmpty
       return isHeld ? nil : "is still being deleted"
@@ -82,6 +86,7 @@ struct DesiredState {
       return "is not usable"
     }
     guard nodes.contains(where: { $0.machine.name == node.name }) else { return "is ready, and its machine is off" }
+    if let leak: String = nodes.first(where: { $0.machine.name == node.name }).flatMap(devices.leak) { return leak }
     let sandboxes = nodes.first { $0.machine.name == node.name }?.runtime.pods() ?? []
     return sandboxes.first { state.find(uid: $0.podUID) == nil }.map { "still has the deleted pod \($0.podName)" }
   }
@@ -96,6 +101,7 @@ struct DesiredState {
     if pod.nodeName.isEmpty, state.all("Node").allSatisfy({ state.freeMemory(on: $0) < pod.requests["memory"].value }) {
       return nil
     }
+    if pod.nodeName.isEmpty, devices.lacksDevices(pod) { return nil }
     if let name = pod.claims.first?.claim {
       // Its user has asked for the impossible.
       guard let claim = state.find("PersistentVolumeClaim", pod.namespace, named: name), !claim.isBeingDeleted,

@@ -53,6 +53,8 @@ final class Cluster: @unchecked Sendable {
   private(set) var components: [Component] = []
   /// Each is called for every write, once the whole transaction is in `state`.
   var observers: [(Write) -> Void] = []
+  /// The cluster is founded at the oldest version, so that each seed can choose whether to raise it.
+  private var emulatedVersion: KubernetesVersion? = .oldest
 
   /// Starts the control plane.
   ///
@@ -70,6 +72,8 @@ final class Cluster: @unchecked Sendable {
       .compactMap { PodCIDRAllocator(cluster: $0, prefixLength: 24) } ?? []
     for machine in controlPlane {
       add(.apiserver, on: machine) { [self] in
+        var configuration: KubeAPIServer.Configuration = configuration
+        configuration.emulatedVersion = emulatedVersion
         let server = try KubeAPIServer(configuration, store: StoreConnection(to: store, on: network), logger: story.log)
         network.listen(server.handle)
         await server.runWithoutPort()
@@ -87,6 +91,21 @@ final class Cluster: @unchecked Sendable {
         let client: APIClient = try client(as: "system:kube-scheduler")
         await PodScheduler(client: client, identity: world.current.identity, log: story.log).run()
       }
+    }
+  }
+
+  /// Restarts the API servers without the flag that would forbid a raise.
+  func endEmulation() {
+    emulatedVersion = nil
+    for server in components where server.program == .apiserver { server.crash(until: world.uptime, network) }
+  }
+
+  func raiseVersion() {
+    startOutside("operator") { [story] client in
+      while (try? await client.post("\(VersionEndpoint.path)?to=\(KubernetesVersion.newest)")) == nil {
+        try await world.sleep(for: .seconds(1))
+      }
+      story.trace("the cluster serves Kubernetes \(KubernetesVersion.newest)")
     }
   }
 
@@ -114,9 +133,11 @@ final class Cluster: @unchecked Sendable {
       .init(host: $0.name, port: 6443)
     }
     let program: String = world.current.program == Program.kubelet.rawValue ? "node" : world.current.program
-    return try APIClient(servers: servers, token: user, userAgent: "martlet-\(program)") { [network] in
+    let client: APIClient = try APIClient(servers: servers, token: user, userAgent: "martlet-\(program)") { [network] in
       SimulatedTransport($0, on: network)
     }
+    if user != "admin" { client.followServedVersion() }
+    return client
   }
 
   /// Components have the rights of their real users. A user's token is its name.

@@ -7,13 +7,13 @@ import SimulatedMachines
 struct User {
   enum Activity: CaseIterable {
     case deployment, statefulSet, daemonSet, job, cronJob, service, deletePod, evict, drain, taint, resize
-    case largePod, claim, owners, journal, namespace
+    case largePod, claim, owners, journal, namespace, devices, restartRules
   }
 
   let client: APIClient
   let state: ClusterState
   let requests: RequestChecker
-  private let namespace: String = Manifest.namespaces[oneIn(4) ? 1 : 0]
+  let namespace: String = Manifest.namespaces[oneIn(4) ? 1 : 0]
 
   func carryOut(_ activity: Activity) async throws {
     if [.service, .deletePod, .evict, .drain, .taint, .resize].contains(activity),
@@ -73,6 +73,10 @@ struct User {
       try await client.patch(.pods, namespace: pod.namespace, name: pod.name, .json, [change], subresource: "resize")
     case .largePod: try await runLargePods()
     case .claim: try await useClaim()
+    case .devices: try await useDevices()
+    case .restartRules:
+      guard state.all("Node").contains(where: { $0.status.has("declaredFeatures") }) else { return }
+      try await manage(.deployments, RestartRules.deployment)
     case .owners: try await buildFamily()
     case .journal: await writeJournal()
     case .namespace:
@@ -88,7 +92,7 @@ struct User {
   }
 
   /// Creates an object that is missing. One that exists may be deleted, and may be created again at once.
-  private func toggle(_ type: ResourceType, _ manifest: Value, deletesOneIn: UInt64 = 2) async throws {
+  func toggle(_ type: ResourceType, _ manifest: Value, deletesOneIn: UInt64 = 2) async throws {
     let namespace: String? = type.isNamespaced ? namespace : nil
     if let found = find(type, manifest) {
       guard !found.isBeingDeleted, oneIn(deletesOneIn) else { return }
