@@ -86,6 +86,7 @@ struct ExplainCommand: AsyncParsableCommand {
   }
 
   private func explain(_ name: String, _ client: APIClient) async throws -> String {
+    client.followServedVersion()
     let wanted = PodView(try await client.get(.pods, namespace: namespace, name: name))
     func all(_ type: ResourceType, in namespace: String? = nil) async throws -> [Value] {
       try await client.list(type, namespace: namespace)["items"].elements
@@ -96,10 +97,13 @@ struct ExplainCommand: AsyncParsableCommand {
     } catch let error as StatusError where error.code == 403 {
       (storage, note) = ([:], "\nVolume limits and storage capacity were not checked: \(error.message)")
     }
+    let devices: DynamicResources? = await DynamicResources.read(for: wanted, version: client.servedVersion.current) {
+      try await client.list($0)["items"].elements
+    }
     let explanation = try await Explanation(
       anew: wanted, nodes: all(.nodes), pods: all(.pods), namespaces: all(.namespaces),
       budgets: all(.disruptionBudgets), claims: all(.volumeClaims, in: namespace), volumes: all(.volumes),
-      classes: all(.storageClasses), catalog: StorageCatalog(storage))
+      classes: all(.storageClasses), catalog: StorageCatalog(storage), devices: devices)
     var text = explanation.text + note
     if !wanted.nodeName.isEmpty { text += "\nThe pod is on \(wanted.nodeName)." }
     if wanted.isFinished { text += "\nThe pod has ended (\(wanted.phase.rawValue))." }

@@ -252,7 +252,7 @@ struct PageEndpoints: Sendable {
         claims: try list("persistentvolumeclaims", in: namespace, by: user).objects,
         volumes: try list("persistentvolumes", by: user).objects,
         classes: try list("storageclasses.storage.k8s.io", by: user).objects,
-        list: { try await self.list($0, by: user).objects }))
+        version: reader.scheme().version, list: { try await self.list($0, by: user).objects }))
   }
 }
 

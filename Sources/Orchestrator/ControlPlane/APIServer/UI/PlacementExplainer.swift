@@ -12,6 +12,7 @@ final class PlacementExplainer: Sendable {
 
   struct Objects: Sendable {
     let nodes, pods, namespaces, budgets, claims, volumes, classes: ArraySlice<StoredObject>
+    let version: KubernetesVersion
     /// Lists a resource, as `csinodes.storage.k8s.io`, in all namespaces; throws if the user may not.
     let list: @Sendable (String) async throws -> ArraySlice<StoredObject>
   }
@@ -28,7 +29,10 @@ final class PlacementExplainer: Sendable {
     let namespaces = Dictionary(objects.namespaces.map { ($0.name, $0.labels) }) { first, _ in first }
     var storage = Self.storage(of: pod, objects)
     if !pod.claims.isEmpty, let catalog = try? await Self.catalog(objects) { storage.catalog = catalog }
-    var survey = PlacementSurvey(anew: pod, namespaces: namespaces, storage: storage)
+    let devices: DynamicResources? = await DynamicResources.read(for: pod, version: objects.version) {
+      try await objects.list("\($0.plural).\($0.kind.group)").map(\.valueWithoutManagers)
+    }
+    var survey = PlacementSurvey(anew: pod, namespaces: namespaces, storage: storage, devices: devices)
     await objects.nodes.parse { survey.add(node: $0) }
     await objects.pods.parse { survey.add(pod: $0) }
     let victimNodes = survey.victimNodes()
