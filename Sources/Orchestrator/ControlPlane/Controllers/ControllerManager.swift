@@ -63,6 +63,7 @@ public struct ControllerManager: Sendable {
     _ context: ControllerContext, _ podCIDRAllocators: [PodCIDRAllocator], _ loadBalancer: LoadBalancerSettings,
     _ addOnObjects: [AddOnObject], _ accounts: ControllerAccounts?
   ) async {
+    let quotas: ResourceQuotaController = ResourceQuotaController(context)
     var controllers: [(ControllerAccounts.Identity, @Sendable () async -> Void)] = [
       ("deployment-controller", DeploymentController(context).run),
       ("replicaset-controller", ReplicaSetController(context, context.informer(.replicaSets)).run),
@@ -89,7 +90,7 @@ public struct ControllerManager: Sendable {
       ("volumeattributesclass-protection-controller", AttributesClassController(context).run),
       ("ephemeral-volume-controller", EphemeralVolumeController(context).run),
       ("horizontal-pod-autoscaler", AutoscalerController(context).run),
-      ("resourcequota-controller", ResourceQuotaController(context).run),
+      ("resourcequota-controller", quotas.run),
       ("service-controller", LoadBalancerController(context, loadBalancer).run),
       ("clusterrole-aggregation-controller", RoleAggregationController(context).run),
       ("bootstrap-signer", BootstrapSigner(context).run), ("token-cleaner", TokenCleaner(context).run),
@@ -104,6 +105,7 @@ public struct ControllerManager: Sendable {
     let garbage = GarbageCollector(context)
     controllers.append(("generic-garbage-collector", garbage.run))
     let devices: DeviceCaches = DeviceCaches(garbage)
+    quotas.follow(claims: devices.claims, classes: garbage.informer(.deviceClasses), context)
     controllers.append(("resource-claim-controller", PodClaimController(context, devices).run))
     controllers.append(("resource-claim-controller", ClaimReleaseController(context, devices).run))
     controllers.append(("device-taint-eviction-controller", DeviceTaintController(context, devices).run))
