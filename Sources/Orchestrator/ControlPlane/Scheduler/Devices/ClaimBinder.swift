@@ -80,7 +80,9 @@ final class ClaimBinder: Sendable {
     guard let plan: DevicePlan = inventory.withLock({ $0.plans[pod.uid] }) else { return true }
     guard let node: NodeView = node().map(NodeView.init) else { return false }
     for (index, planned) in (plan.toReserve + plan.toAllocate).enumerated() {
-      guard var claim: ResourceClaimView = try await current(planned), !claim.isBeingDeleted else { return false }
+      guard var claim: ResourceClaimView = try await current(planned) else { return false }
+      // With its reservation the pod may be bound already, by an attempt whose answer was lost.
+      if claim.isBeingDeleted, !claim.isReserved(for: pod) { return false }
       if !claim.isAllocated {
         guard index >= plan.toReserve.count, try await allocate(&claim, planned.allocation, for: pod) else {
           return false

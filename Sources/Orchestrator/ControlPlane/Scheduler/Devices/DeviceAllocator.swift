@@ -9,7 +9,7 @@ struct DeviceAllocator {
     /// What every node gets, so that hard nodes don't keep a pod from an easy one.
     static let workPerNode: Int = 10_000
     /// What all nodes together may take beyond that. One node may take half of what is left.
-    static let extraWork: Int = 8_000_000
+    static let extraWork: Int = 2_000_000
   }
 
   private struct Match: Hashable {
