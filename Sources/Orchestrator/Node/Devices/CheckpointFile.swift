@@ -11,7 +11,8 @@ struct CheckpointFile {
 
   /// Nil if there is no file.
   func read() throws -> Value? {
-    Disk.exists(path) ? try Value(json: Disk.read(path, limit: DeviceManager.Limits.checkpointBytes)) : nil
+    guard Disk.exists(path) else { return nil }
+    return try Value(json: Disk.read(path, limit: DeviceManager.Limits.checkpointBytes))
   }
 
   mutating func write(_ content: Value) -> Task<Void, any Error> {

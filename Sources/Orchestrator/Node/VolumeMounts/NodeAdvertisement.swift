@@ -40,16 +40,16 @@ struct NodeAdvertisement {
 
   /// The next `spec.drivers` of the CSINode; nil if it is right. A change of an immutable field takes two steps.
   func entries(after known: [Value]) -> [Value]? {
-    let kept = known.compactMap { (entry: Value) -> Value? in
+    let kept = known.flatMap { (entry: Value) -> [Value] in
       let name = entry["name"].string ?? ""
-      guard let info = drivers[name] else { return withdrawn.contains(name) ? nil : entry }
+      guard let info = drivers[name] else { return withdrawn.contains(name) ? [] : [entry] }
       let wanted = Self.entry(name, info)
       guard entry["nodeID"] == wanted["nodeID"],
         entry["topologyKeys"].strings.sorted() == wanted["topologyKeys"].strings
-      else { return nil }
+      else { return [] }
       var changed: Value = entry
       changed["allocatable"] = wanted["allocatable"]
-      return changed == entry || isLimitMutable ? changed : nil
+      return changed == entry || isLimitMutable ? [changed] : []
     }
     if kept != known { return kept }
     let missing = drivers.filter { driver in !known.contains { $0["name"].string == driver.key } }
