@@ -7,7 +7,7 @@ import Testing
 /// What a start of the server makes of the standard roles and bindings that are there.
 @Suite("Standard roles", .timeLimit(.minutes(2)))
 struct StandardRolesTests {
-  private static let all = StandardRoles.objects(in: .newest)
+  private static let all = StandardRoles.objects(in: .oldest)
 
   private func standard(_ name: String, kind: String = "ClusterRole") throws -> Value {
     try #require(Self.all.first { $0["kind"].string == kind && $0["metadata"]["name"].string == name })
