@@ -12,7 +12,7 @@ extension Agent {
   package func recoverClaims() async {
     do {
       // The directory makes a pod that the API has forgotten a stranger, whose worker unprepares its claims.
-      for uid in try await devices.claims?.recover() ?? [] {
+      for uid in try await claims.recover() {
         try? Disk.makeDirectories(environment.paths.pod(uid), mode: 0o750)
       }
     } catch {
@@ -22,7 +22,7 @@ extension Agent {
   }
 
   func followDRADrivers() async {
-    await devices.claims?.run { uid in self.workers.withLock { $0[uid]?.worker }?.poke() }
+    await claims.run { uid in self.workers.withLock { $0[uid]?.worker }?.poke() }
   }
 }
 

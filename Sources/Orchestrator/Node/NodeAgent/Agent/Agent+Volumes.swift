@@ -22,8 +22,9 @@ extension Agent {
   }
 
   func followPlugins() async {
-    var handlers: [String: any PluginHandler] = ["CSIPlugin": volumeManager, "DevicePlugin": devices]
-    handlers["DRAPlugin"] = devices.claims
+    let handlers: [String: any PluginHandler] = [
+      "CSIPlugin": volumeManager, "DevicePlugin": devices, "DRAPlugin": claims,
+    ]
     let directory = settings.kubeletDirectory + "/plugins_registry"
     await PluginRegistry(directory: directory, handlers: handlers, logger: logger).run()
   }
