@@ -70,7 +70,7 @@ extension ClusterShape {
       "--follow-cluster-access",
     ]
     if !options.flags.openStore, options.foreignStore == nil { arguments.append("--etcd-verify-listener") }
-    if let storeURL { arguments += ["--own-store-member", storeURL] }
+    if let peerURL { arguments += ["--own-store-member", peerURL] }
     if isReachable {
       arguments += ["--bind-address", network.hasV6 ? "::" : "0.0.0.0"]
       arguments += ["--advertise-address", "\(externalAPIAddress ?? address)"]

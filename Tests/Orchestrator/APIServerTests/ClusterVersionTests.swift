@@ -42,19 +42,19 @@ struct ClusterVersionTests {
   @Test func `waits for every machine that has not reported a new build`() {
     let builds = ClusterBuilds(
       servers: [
-        "new": ["newestVersion": "1.99", "storeMember": "https://10.0.0.1:2379"], "old": ["port": 6443],
+        "new": ["newestVersion": "1.99", "storeMember": "https://10.0.0.1:2380"], "old": ["port": 6443],
         "pinned": ["newestVersion": "1.36", "emulatedVersion": "1.34"],
       ],
       members: [
-        ["urls": ["https://10.0.0.1:2379"]], ["urls": ["http://127.0.0.1:2379"]], ["urls": ["https://10.0.0.2:2379"]],
-        ["id": "7"],
+        ["peerURLs": ["https://10.0.0.1:2380"]], ["peerURLs": ["http://127.0.0.1:2380"]],
+        ["peerURLs": ["https://10.0.0.2:2380"]],
       ],
       nodes: [
         NodeView(["metadata": ["name": "silent"]]), NodeView(["status": status(newest: "v1.36.0")]),
         NodeView(["status": status(runtime: "containerd://2", newest: "")]),
       ])
     let expected = [
-      "old runs an older", "pinned has --emulated", "10.0.0.2:2379 is down", "7 is down", "silent has never",
+      "old runs an older", "pinned has --emulated", "10.0.0.2:2380 is down", "silent has never",
     ]
     let found = builds.obstacles(to: .v136)
     #expect(found.count == expected.count && zip(found, expected).allSatisfy { $0.contains($1) }, "\(found)")

@@ -31,7 +31,7 @@ class Versions(Case):
         run_back(a.api, "back", "worker", 30080)
         self.assertIn(f"{a.address}:6443 has --emulated-version=1.34", command(b, "version", "raise"))
         a.stop(signal.SIGTERM)
-        self.assertIn(f"{a.address}:2379 is down", command(b, "version", "raise"))
+        self.assertIn(f"{a.address}:2380 is down", command(b, "version", "raise"))
         a.flags.pop()
         a.up()
         self.assertIn("serves Kubernetes 1.34.\nAll machines can serve 1.36", command(a, "version"))

@@ -35,7 +35,7 @@ public final class KubeAPIServer: Sendable {
     public var compactionInterval: Duration = .seconds(300)
     /// The version that a new cluster gets, and an existing one must have. Nil: the cluster's, or the newest.
     public var emulatedVersion: KubernetesVersion?
-    /// The client URL of this machine's store member, where each member stands for a control-plane machine.
+    /// The peer URL of this machine's store member, where each member stands for a control-plane machine.
     public var ownStoreMember: String?
     public var bindAddress = "127.0.0.1"
     /// 0 takes any free port.

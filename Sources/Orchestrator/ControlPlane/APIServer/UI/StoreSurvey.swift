@@ -77,7 +77,8 @@ actor StoreSurvey {
     let members = roster.map { member -> Value in
       var value: Value = [
         "id": Value(String(member.number(1), radix: 16)), "name": Value(member.texts(2).first),
-        "urls": Value(member.texts(4)), "role": "silent", "learner": Value(member.number(5) != 0),
+        "urls": Value(member.texts(4)), "peerURLs": Value(member.texts(3)), "role": "silent",
+        "learner": Value(member.number(5) != 0),
       ]
       guard let report = report(of: member) else { return value }
       let (status, leader) = (report.status, report.status.number(4))

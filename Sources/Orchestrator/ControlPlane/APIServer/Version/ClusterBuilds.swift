@@ -30,12 +30,13 @@ struct ClusterBuilds {
     }
     let reported: [String] = servers.values.compactMap { $0["storeMember"].string }
     for member in members {
-      let urls: [String] = member["urls"].strings
+      // Not the client URLs: the founder advertises its loopback until it restarts.
+      let urls: [String] = member["peerURLs"].strings
       // The members of a cluster of one machine are on its loopback.
       let isLocal: Bool = urls.contains { StoreClient.Endpoint($0).flatMap { IPAddress($0.host) }?.isLoopback == true }
       if isLocal || urls.contains(where: reported.contains) { continue }
       obstacles.append(
-        "the control-plane machine of the store member \(urls.first ?? member["id"].string ?? "") is down or runs an "
+        "the control-plane machine of the store member \(urls.first ?? "") is down or runs an "
           + "older build: start it, upgrade it, or take it out with 'martlet remove'")
     }
     for node in nodes {
