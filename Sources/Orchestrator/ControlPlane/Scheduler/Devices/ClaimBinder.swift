@@ -88,14 +88,7 @@ final class ClaimBinder: Sendable {
           return false
         }
       } else if !claim.isReserved(for: pod), claim.isAvailable(on: node) {
-        // A patch doesn't conflict with the other pods of a shared claim. Its answer shows the allocation that counts.
-        let patch: Value = [
-          "metadata": ["uid": Value(claim.uid)], "status": ["reservedFor": [ResourceClaimView.reservation(for: pod)]],
-        ]
-        claim = try await ResourceClaimView(
-          client.patch(
-            .resourceClaims, namespace: claim.namespace, name: claim.name, .strategicMerge, patch, subresource: "status"
-          ))
+        claim = try await ResourceClaimView(reserve(claim, for: pod))
       }
       guard claim.isAvailable(on: node) else { return false }
     }
@@ -126,8 +119,7 @@ final class ClaimBinder: Sendable {
   private func allocate(_ claim: inout ResourceClaimView, _ allocation: Value, for pod: PodView) async throws -> Bool {
     var object: Value = claim.object
     if !claim.finalizers.contains(ResourceClaimView.finalizer) {
-      object["metadata"]["finalizers"].append(Value(ResourceClaimView.finalizer))
-      object = try await client.update(.resourceClaims, object)
+      object = try await setFinalizers(claim.finalizers + [ResourceClaimView.finalizer], of: claim)
     }
     object["status"] = ["allocation": allocation, "reservedFor": [ResourceClaimView.reservation(for: pod)]]
     let write: DeviceInventory.OpenWrite = .init(claim: ResourceClaimView(object), isRelease: false)
@@ -135,6 +127,29 @@ final class ClaimBinder: Sendable {
     guard inventory.withLock({ $0.plans[pod.uid] != nil && $0.open(write) }) else { return false }
     claim = try await ResourceClaimView(client.update(.resourceClaims, object, subresource: "status"))
     return true
+  }
+
+  /// A patch doesn't conflict with the other pods of a shared claim. Its answer shows the allocation that counts.
+  private func reserve(_ claim: ResourceClaimView, for pod: PodView) async throws -> Value {
+    let entry: Value = ResourceClaimView.reservation(for: pod)
+    do {
+      return try await client.patch(
+        .resourceClaims, namespace: claim.namespace, name: claim.name, .strategicMerge,
+        ["metadata": ["uid": Value(claim.uid)], "status": ["reservedFor": [entry]]], subresource: "status")
+    } catch let error as StatusError where error.code == 422 {
+      // The claim has changed, which an update reports as a conflict. Or kube-apiserver has sorted the keys of a
+      // driver's parameters while it patched, and takes that for a change of the allocation.
+      var object: Value = claim.object
+      object["status"]["reservedFor"].append(entry)
+      return try await client.update(.resourceClaims, object, subresource: "status")
+    }
+  }
+
+  /// It doesn't send the spec, in which kube-apiserver compares a driver's parameters byte by byte.
+  private func setFinalizers(_ finalizers: [String], of claim: ResourceClaimView) async throws -> Value {
+    try await client.patch(
+      .resourceClaims, namespace: claim.namespace, name: claim.name, .merge,
+      ["metadata": ["resourceVersion": Value(claim.resourceVersion), "finalizers": Value(finalizers)]])
   }
 
   // MARK: Releasing
@@ -153,13 +168,13 @@ final class ClaimBinder: Sendable {
   /// version: it repeats a release, and takes the finalizer off a claim that never got its allocation.
   func settleAbandonedWrites() async {
     for write in inventory.withLock({ $0.abandonedWrites }) {
-      var object: Value = write.claim.object
-      if !write.isRelease {
-        object["metadata"]["finalizers"] = Value(write.claim.finalizers.filter { $0 != ResourceClaimView.finalizer })
-        object["status"] = [:]
-      }
       do {
-        try await client.update(.resourceClaims, object, subresource: write.isRelease ? "status" : nil)
+        if write.isRelease {
+          try await client.update(.resourceClaims, write.claim.object, subresource: "status")
+        } else {
+          _ = try await setFinalizers(
+            write.claim.finalizers.filter { $0 != ResourceClaimView.finalizer }, of: write.claim)
+        }
       } catch {
         // A claim that came and went between two lists leaves no trace in the cache.
         let isGone: Bool? =
