@@ -24,7 +24,7 @@ import Testing
 
   @Test func `a claim is deallocated with its last user, or by its deletion`() {
     func staysAllocated(_ claim: Value, keeping kept: [Value] = []) -> Bool {
-      ResourceClaimView(ClaimReleaseController.releasing(ResourceClaimView(claim), keeping: kept)).isAllocated
+      !ClaimReleaseController.deallocates(ResourceClaimView(claim), keeping: kept)
     }
     var (used, deleted) = (claim(), claim())
     used["status"]["reservedFor"] = [["uid": "1"], ["uid": "2"]]

@@ -140,6 +140,8 @@ class DynamicResources(NodeCase):
         # No scheduler reserves the claim for this pod.
         self.create_pod("second", node, user("shared"), resourceClaims=[shared], nodeName=node.name)
         self.assert_devices(driver, "second", main="d")
+        described = {"driver": driver.name, "pool": node.name, "device": "d", "data": {"serial": 7}}
+        self.api.patch("ResourceClaim", "shared/status", {"status": {"devices": [described]}}, self.namespace)
         self.delete_pod("first")
         self.assertCountEqual(driver.calls(), [f"prepare {generated}", "prepare shared", f"unprepare {generated}"])
         self.delete_pod("second")

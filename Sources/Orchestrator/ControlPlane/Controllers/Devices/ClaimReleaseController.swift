@@ -20,17 +20,10 @@ struct ClaimReleaseController: Sendable {
     }.run()
   }
 
-  /// The claim with only these reservations. An allocation without the scheduler's finalizer is somebody else's to end.
-  static func releasing(_ claim: ResourceClaimView, keeping kept: [Value]) -> Value {
-    var object: Value = claim.object
-    let isReleased: Bool = kept.count < claim.reservedFor.count
-    if isReleased { object["status"]["reservedFor"] = kept.isEmpty ? .null : .array(kept) }
-    if kept.isEmpty, claim.isAllocated, isReleased || claim.isBeingDeleted,
-      claim.finalizers.contains(ResourceClaimView.finalizer)
-    {
-      object["status"] = [:]
-    }
-    return object
+  /// An allocation without the scheduler's finalizer is somebody else's to end.
+  static func deallocates(_ claim: ResourceClaimView, keeping kept: [Value]) -> Bool {
+    kept.isEmpty && claim.isAllocated && (!claim.reservedFor.isEmpty || claim.isBeingDeleted)
+      && claim.finalizers.contains(ResourceClaimView.finalizer)
   }
 
   private func reconcile(_ key: ObjectKey) async throws {
@@ -43,15 +36,13 @@ struct ClaimReleaseController: Sendable {
       }
       kept.append(user)
     }
-    let wasAllocated: Bool = claim.isAllocated
-    let released: Value = Self.releasing(claim, keeping: kept)
-    if released != claim.object {
-      claim = ResourceClaimView(try await context.client.update(.resourceClaims, released, subresource: "status"))
+    let deallocates: Bool = Self.deallocates(claim, keeping: kept)
+    if deallocates || kept != claim.reservedFor {
+      claim = ResourceClaimView(try await context.client.reserve(claim, for: kept, deallocating: deallocates))
     }
     guard kept.isEmpty else { return }
     // Any other unallocated claim with the finalizer is about to be allocated.
-    if !claim.isAllocated, wasAllocated || claim.isBeingDeleted, claim.finalizers.contains(ResourceClaimView.finalizer)
-    {
+    if deallocates || claim.isBeingDeleted, claim.finalizers.contains(ResourceClaimView.finalizer) {
       return try await context.remove(finalizer: ResourceClaimView.finalizer, from: claim, .resourceClaims)
     }
     // The claims of a pod that is gone are the garbage collector's.

@@ -45,6 +45,20 @@ struct DeviceCaches: Sendable {
   }
 }
 
+extension APIClient {
+  /// Sets a claim's reservations, unless the claim has changed. The API server drops the status of deallocated devices.
+  ///
+  /// It is a patch because kube-apiserver compares the opaque parameters in an allocation byte by byte.
+  @discardableResult
+  func reserve(_ claim: ResourceClaimView, for users: [Value], deallocating: Bool = false) async throws -> Value {
+    var change: Value = ["metadata": ["resourceVersion": Value(claim.resourceVersion)]]
+    change["status"].set("reservedFor", to: users.isEmpty ? .null : .array(users))
+    if deallocating { change["status"].set("allocation", to: .null) }
+    return try await patch(
+      .resourceClaims, namespace: claim.namespace, name: claim.name, .merge, change, subresource: "status")
+  }
+}
+
 extension PodView {
   /// Once true it stays true, so a cache may be asked.
   var willNeverRun: Bool { isFinished || isBeingDeleted && nodeName.isEmpty }

@@ -108,7 +108,7 @@ struct PodClaimController: Sendable {
   }
 
   private func reserve(_ entry: PodResourceClaim, for pod: PodView) async throws {
-    guard var object: Value = entry.claimName.flatMap({ claims.get(namespace: pod.namespace, name: $0) }) else {
+    guard let object: Value = entry.claimName.flatMap({ claims.get(namespace: pod.namespace, name: $0) }) else {
       return
     }
     let claim: ResourceClaimView = ResourceClaimView(object)
@@ -121,7 +121,6 @@ struct PodClaimController: Sendable {
         NodeSelector.matches(claim.allocation["nodeSelector"], NodeView(node))
       else { return Recheck.request() }
     }
-    object["status"]["reservedFor"].append(ResourceClaimView.reservation(for: pod))
-    try await context.client.update(.resourceClaims, object, subresource: "status")
+    try await context.client.reserve(claim, for: claim.reservedFor + [ResourceClaimView.reservation(for: pod)])
   }
 }
