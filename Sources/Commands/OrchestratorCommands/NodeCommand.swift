@@ -139,6 +139,7 @@ struct NodeCommand: AsyncParsableCommand {
   @OptionGroup var shutdown: NodeShutdownOptions
 
   func run() async throws {
+    noteStart()
     JoinCredential.hideInThisProcess()
     // Containers of any user must be able to enter their roots and volumes. Private files have explicit modes.
     umask(0o022)

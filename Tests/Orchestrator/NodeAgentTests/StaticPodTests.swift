@@ -14,6 +14,16 @@ import Testing
 /// Pods from files, and the mirrors that show them.
 @Suite("Static pods")
 struct StaticPodTests {
+  @Test func `a manifest may use the newest fields`() {
+    let rule: Value = ["action": "RestartAllContainers", "exitCodes": ["operator": "In", "values": [42]]]
+    let container: Value = ["name": "a", "image": "a", "restartPolicy": "Never", "restartPolicyRules": [rule]]
+    let pod: Value = [
+      "apiVersion": "v1", "kind": "Pod", "metadata": ["name": "web"], "spec": ["containers": [container]],
+    ]
+    let found = StaticManifest.pods(in: pod.json, path: "/web", nodeName: "n", seenAt: Timestamp(secondsSinceEpoch: 1))
+    #expect(found.pods.map { PodManifest($0.object).containers[0].action(after: 42) } == ["RestartAllContainers"])
+  }
+
   private let now = Timestamp(secondsSinceEpoch: 1_767_225_600)
   private let text = """
     apiVersion: v1

@@ -220,7 +220,7 @@ extension PodLifecycle {
         return nil
       }
       // It starts at once: until then its end is what there is to say, unless a start has failed since.
-      if failure == nil { plan.waiting[container.name] = nil }
+      if failure == nil, !plan.isSuperseded(latest) { plan.waiting[container.name] = nil }
       return (container, latest.attempt + 1, step + 1)
     }
   }

@@ -58,7 +58,8 @@ extension PodManifest.Container {
   /// The action of the first rule that matches an exit code.
   func action(after code: Int) -> String? {
     restartRules.first { rule in
-      rule["exitCodes"]["values"].elements.contains { $0.int == code } == (rule["exitCodes"]["operator"] == "In")
+      let isListed: Bool = rule["exitCodes"]["values"].elements.contains { $0.int == code }
+      return rule["exitCodes"]["operator"].string == (isListed ? "In" : "NotIn")
     }?["action"].string
   }
 }

@@ -88,7 +88,7 @@ extension PodLifecycle {
     }
     status["lastState"] = last.map { ["terminated": Self.terminated($0)] } ?? .object([:])
     let hasSucceeded =
-      isInit && !container.isSidecar && latest.map { Self.exit($0)?.code == 0 } ?? false
+      isInit && !container.isSidecar && latest.map { Self.exit($0)?.code == 0 && !plan.isSuperseded($0) } ?? false
     let isReady = isRunning && shutdownGraceSeconds == nil && (latest.map { probes.isReady($0.id) } ?? false)
     status["ready"] = Value(isReady && (!isInit || container.isSidecar) || hasSucceeded)
     status["restartCount"] = Value(

@@ -36,8 +36,10 @@ struct StaticManifest: Sendable {
   }
 
   /// - Parameter identity: what the uid is a digest of.
-  private init(_ parsed: Value, identity: [UInt8], nodeName: String, seenAt: Timestamp) throws(Failure) {
-    guard let definition = Scheme.builtIn.resource(GroupVersion(group: "", version: "v1"), "pods")
+  private init(_ parsed: Value, identity: [UInt8], nodeName: String, seenAt: Timestamp, version: KubernetesVersion)
+    throws(Failure)
+  {
+    guard let definition = Scheme.builtIn(at: version).resource(GroupVersion(group: "", version: "v1"), "pods")
     else { throw Failure(description: "the Pod resource is not registered") }
     do {
       guard parsed["kind"].string == "Pod", parsed["apiVersion"].string == "v1" else {
@@ -94,7 +96,15 @@ struct StaticManifest: Sendable {
     for (index, document) in documents.prefix(Limits.files).enumerated() {
       let identity = bytes + Array("host:\(nodeName)file:\(path)\(index == 0 ? "" : "document:\(index)")".utf8)
       do throws(Failure) {
-        pods.append(try StaticManifest(document.value, identity: identity, nodeName: nodeName, seenAt: seenAt))
+        // The cluster's version may be unknown, and what an earlier release took must go on running.
+        func read(as version: KubernetesVersion) throws(Failure) -> StaticManifest {
+          try StaticManifest(document.value, identity: identity, nodeName: nodeName, seenAt: seenAt, version: version)
+        }
+        if let pod: StaticManifest = try? read(as: .oldest) {
+          pods.append(pod)
+        } else {
+          pods.append(try read(as: .newest))
+        }
       } catch {
         problems.append("line \(document.line): \(error)")
       }
