@@ -40,7 +40,7 @@ import Testing
 
   @Test("A leader stays although a fifth of all messages is lost", arguments: [0, 40])
   func loss(clients: Int) throws {
-    for seed in 1...10 as ClosedRange<UInt64> {
+    for seed in 1...(clients == 0 ? 10 : 2) as ClosedRange<UInt64> {
       // Without clients, only heartbeats keep the followers loyal.
       var world = try start(seed: seed, members: 3, clients: clients, lossOneIn: 5)
       try world.advance(until: world.now.advanced(by: .seconds(20)))

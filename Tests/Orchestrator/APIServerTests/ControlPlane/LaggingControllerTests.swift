@@ -11,8 +11,10 @@ import Testing
 struct LaggingControllerTests {
   private let store = MemoryStore()
 
-  private func withContext(_ body: (ControllerContext, APIClient) async throws -> Void) async throws {
-    try await ServerFixture.with(store) { _, api in
+  private func withContext(
+    version: KubernetesVersion = .oldest, _ body: (ControllerContext, APIClient) async throws -> Void
+  ) async throws {
+    try await ServerFixture.with(store, version: version) { _, api in
       var log = Logger(label: "test")
       log.logLevel = .critical
       try await body(ControllerContext(client: api, log: log), api)
@@ -77,7 +79,7 @@ struct LaggingControllerTests {
 
   @Test("counts terminating pods only where the cluster's version has the field", arguments: KubernetesVersion.allCases)
   func terminatingReplicas(version: KubernetesVersion) async throws {
-    try await withContext { context, api in
+    try await withContext(version: version) { context, api in
       api.servedVersion.current = version
       let labels: Value = ["app": "web"]
       let template = pod(["labels": labels], node: "n")
