@@ -71,6 +71,7 @@ public struct S3Credentials: Sendable, Equatable {
     }
     let lines: [String] = text.split(whereSeparator: \.isNewline).map { $0.trimmingCharacters(in: .whitespaces) }
       .filter { !$0.hasPrefix("#") }
+    guard !lines.contains(where: { $0.hasPrefix("{") }) else { throw StartFailure("\(path) is not valid JSON") }
     // The table that AWS' console saves, perhaps after a spreadsheet has saved it again.
     let rows: [[Substring]] = lines.map { $0.split(omittingEmptySubsequences: false) { ",;\t".contains($0) } }
     if let head = rows.firstIndex(where: { $0.count { Field(named: $0) != nil } >= 2 }) {

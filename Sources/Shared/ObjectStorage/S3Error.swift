@@ -25,6 +25,7 @@ extension S3Error {
       case (507, _), (_, "QuotaExceeded"): "; the storage is full"
       case (300..<400, _), (_, "AuthorizationHeaderMalformed"):
         "; check --etcd-s3-endpoint and --etcd-s3-region" + (region.map { ": the bucket is in \($0)" } ?? "")
+      case (416, _): "; the object is empty or truncated"
       case (_, "NoSuchBucket"): "; create the bucket, or check --etcd-s3-bucket"
       case (401, _), (403, _), (_, "ExpiredToken"): "; check the credentials and their permissions"
       default: ""

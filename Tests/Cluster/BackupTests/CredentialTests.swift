@@ -36,6 +36,7 @@ import Testing
     #expect(read(two, profile: "b") == "3 4 -")
     #expect(read(two).contains("choose one with AWS_PROFILE"))
     #expect(read("access_key=1\naccess_key=2") == "file has two values for AWS_ACCESS_KEY_ID; keep one")
+    #expect(read(#"{"accessKey":"a""#) == "file is not valid JSON")
     #expect(read("access_key=1") == "file lacks AWS_SECRET_ACCESS_KEY=VALUE")
     #expect(read(#"{"accessKey":"a\r\nb: c","secretKey":"d"}"#).contains("has a space"))
     #expect("\(Result { try S3Credentials(file: nil, environment: [:]) })".contains("no credentials"))

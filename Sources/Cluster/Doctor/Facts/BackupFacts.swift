@@ -31,6 +31,9 @@ struct BackupFacts {
           "BackupOverdue", "the backup that was due at \(due) has not reached \(status.destination); \(last)",
           remedy: "check that Martlet runs, and read logs/snapshots.log in its data directory, or the store's log"))
     }
+    if found.isEmpty, status.lastSuccess == nil, status.due <= now {
+      return [.skipped("BackupPending", "the first backup is under way", remedy: "run the check again shortly")]
+    }
     return found.orOK("backups go to \(status.destination); \(last), and the next is due at \(due)")
   }
 }

@@ -162,6 +162,7 @@ class Cases:
             return member, wait_for("part 2", lambda: re.search(r"partNumber=2&uploadId=(\S+)", str(gateway.calls)))[1]
 
         member, upload = hanging()
+        assert "BackupPending" in run(MARTLET, "doctor", "backup", "--data-dir=crash")
         member.process.kill()
         member.process.wait()
         assert upload in self.weed.names(".uploads")
@@ -188,9 +189,11 @@ class Cases:
         Path("fetched").write_bytes(self.weed.get(f"{folder}/one.db.enc"))
         assert snapshot("status", "fetched", ENCRYPTED) == snapshot("status", "plain.db", *flags)
         self.weed.put(f"{folder}/cut", Path("fetched").read_bytes()[:-1])
+        self.weed.put(f"{folder}/empty", b"")
         Path("other").write_text(os.urandom(32).hex())
         for reason, *words in [
             ("it is truncated", "cut", ENCRYPTED),
+            ("truncated", "empty", ENCRYPTED),
             ("wrong key", url, "--s3-encryption-key-file=other"),
             ("it is encrypted", url),
             ("it is not encrypted", "plain.db", ENCRYPTED),
