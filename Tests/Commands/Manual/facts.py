@@ -80,11 +80,11 @@ def is_spelled(metric, pieces, count=3):
 
 
 def said_to_be_missing(page):
-    """Yields the names in a table "metric | why", after the word "no", and in the list of metrics that only etcd has."""
+    """Yields the names in a table "metric | why", after a denial, and in the list of metrics that only etcd has."""
     for heading, *rows in tables(page):
         if "metric" in heading[0] and heading[1] == "why":
             yield from (row[0] for row in rows if row[0].startswith("`"))
-    yield from re.findall(r"\bno\s(`.*?`)", page)
+    yield from re.findall(r"\b(?:no|without the label)\s(`.*?`)", page)
     yield from re.findall(r"(?m)^- (`[^:]*):", page.partition("# What etcd's page has besides")[2].split("\n#")[0])
 
 
@@ -127,6 +127,16 @@ class Facts(unittest.TestCase):
             missing.update(METRIC.findall(" ".join(said_to_be_missing(page))))
         self.assertEqual({name for name in mentioned if not any(is_spelled(name, pieces) for pieces in files)}, missing)
         self.assertGreater(len(mentioned - missing), 80)
+
+    def test_every_feature_gate_is_listed_with_its_version(self):
+        gated = source("Feature").split("without a gate")[0]
+        in_code = {name.lower(): f"1.{minor}" for name, minor in re.findall(r"let (\w+): Feature =\s+Feature\(\s*since: \.v1(\d+)", gated)}
+        rows = [row for page in PAGES.values() for heading, *rows in tables(page) if heading[:2] == ["gate", "since"] for row in rows]
+        listed = {name.lower(): since for names, since, *_ in rows for name in re.findall(r"\w+", names)}
+        # 1.35 removed this gate, so the page lists its effect among the changes without one.
+        in_code.pop("usernamespacespodsecuritystandards", None)
+        self.assertEqual(in_code.items() - listed.items(), set())
+        self.assertGreater(len(in_code), 20)
 
     def test_the_plot_is_current(self):
         plot = subprocess.check_output(ROOT / "Scripts/measure/plot-headline")
