@@ -48,10 +48,10 @@ class Client:
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         if not hasattr(self.connections, "own"):
             self.connections.own = http.client.HTTPSConnection(*self.place, context=self.context, timeout=60)
+        # Compact, as client-go sends it: kube-apiserver compares opaque parameters byte by byte.
+        sent = body and json.dumps(body, separators=(",", ":"))
         try:
-            self.connections.own.request(
-                method, path, body and json.dumps(body), {"Content-Type": kind, **self.headers}
-            )
+            self.connections.own.request(method, path, sent, {"Content-Type": kind, **self.headers})
             response = self.connections.own.getresponse()
             text = response.read().decode()
         except OSError:
