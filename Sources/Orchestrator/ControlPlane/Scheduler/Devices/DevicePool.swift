@@ -22,9 +22,8 @@ final class Device: Sendable {
 
   /// - Parameter name: with its domain, which the slice may leave out if it is the driver's.
   func attribute(_ name: String) -> Value? {
-    object["attributes"].find(name)
-      ?? (name.hasPrefix(id.driver + "/")
-        ? object["attributes"].find(String(name.dropFirst(id.driver.count + 1))) : nil)
+    let short: String = String(name.dropFirst(name.hasPrefix(id.driver + "/") ? id.driver.count + 1 : 0))
+    return object["attributes"].find(name) ?? object["attributes"].find(short)
   }
 }
 
