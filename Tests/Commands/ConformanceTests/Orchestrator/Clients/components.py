@@ -1,7 +1,8 @@
 """Martlet's parts beside Kubernetes' own: components.py MARTLET KUBEADM CASE, in namespaces of its own.
 
 CI runs the cases their_parts and our_parts. `mixed SERVER PARTS CHECK...` runs checks on any mix: SERVER and PARTS are
-ours or theirs; a CHECK is storage, autoscalers, exchange, or the path of an earlier martlet to upgrade from.
+ours or theirs; a CHECK is storage, autoscalers, allocation, exchange, or the path of an earlier martlet to upgrade
+from.
 """
 
 import base64
@@ -12,6 +13,7 @@ import sys
 import tempfile
 
 
+from components_allocation import check_allocation
 from components_autoscaler import check_autoscalers
 from components_cluster import ADDRESS, NODE, Client, Cluster, until
 from components_exchange import MANAGER, check_exchange
@@ -192,6 +194,7 @@ def their_parts(cluster):
     check_strangers(cluster)
     check_legacy_token(cluster.admin)
     check_kubelet(cluster.admin, kubelet)
+    check_allocation(cluster)
     remove_workloads(cluster)
     check_exchange(cluster, [None, cluster.martlet, f"{cluster.programs}/{MANAGER}"])
     Storage(cluster).check_node_rights()
@@ -218,7 +221,7 @@ def check_roles(cluster):
     )
     cluster.start("own-store", cluster.martlet, "store", "--data-dir=own-store", *urls)
     flags = (f"--etcd-servers={store}", "--data-dir=own", "--secure-port=7443", "--anonymous-auth=false")
-    cluster.start("own", cluster.martlet, "apiserver", *flags)
+    cluster.start("own", cluster.martlet, "apiserver", "--emulated-version=1.34", *flags)
     until("401 for strangers", lambda: Client(host="127.0.0.1", port=7443).status("/livez") == 401)
     admin = Client(token=cluster.read("own/pki/admin.token").strip(), host="127.0.0.1", port=7443)
     cluster.wait_for("own", admin, "/readyz")
@@ -251,6 +254,7 @@ def our_parts(cluster):
         lease = cluster.admin.must("GET", f"/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{name}")
         assert f"_{cluster.processes[name].pid}_" in lease["spec"]["holderIdentity"], lease
     check_metrics_port(cluster.admin)
+    check_allocation(cluster)
     remove_workloads(cluster)
     check_autoscalers(cluster)
     check_storage(cluster)
@@ -268,7 +272,7 @@ def mixed(cluster, server, parts, *checks):
         elif os.path.isabs(check):
             check_exchange(cluster, [check, *turns], has_old_revisions=True)
         else:
-            {"storage": check_storage, "autoscalers": check_autoscalers}[check](cluster)
+            {"storage": check_storage, "autoscalers": check_autoscalers, "allocation": check_allocation}[check](cluster)
         print(f"{check}: passed", flush=True)
 
 
