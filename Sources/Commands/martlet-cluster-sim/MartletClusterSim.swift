@@ -47,6 +47,9 @@ struct MartletClusterSim: ParsableCommand {
   @Option(help: "Start no seed after this many seconds.")
   var limit: UInt32?
 
+  @Flag(help: "Start at the oldest version of Kubernetes, not the newest. Half of the seeds raise it halfway.")
+  var oldest: Bool = false
+
   @Flag(help: "Run each seed twice, and fail if the runs differ.")
   var twice: Bool = false
 
@@ -80,6 +83,7 @@ struct MartletClusterSim: ParsableCommand {
   private var runFlags: String {
     var flags: String = "--seconds \(seconds) --pods \(pods) --sparseness \(sparseness)"
     if !only.isEmpty { flags += " --only " + only.joined(separator: " ") }
+    if oldest { flags += " --oldest" }
     if let nodes { flags += " --nodes \(nodes)" }
     #if PLANTED_BUGS
       for bug in plant { flags += " --plant \(bug.rawValue)" }
@@ -107,7 +111,7 @@ struct MartletClusterSim: ParsableCommand {
     let directory: String = (access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp") + "/martlet-sim-\(UUID())"
     try Disk.makeDirectories(directory, mode: 0o700)
     defer { try? Disk.removeTree(directory) }
-    let simulation = try ClusterSimulation(directory: directory)
+    let simulation = try ClusterSimulation(directory: directory, startsOldest: oldest)
     let outcomes = try runSeries(SeedProcesses(simulation: simulation, options: options, directory: directory))
     let failed: Int = outcomes.count { $0.failure != nil }
     func sum(_ part: (ClusterSimulation.Outcome) -> Int) -> Int { outcomes.map(part).reduce(0, &+) }

@@ -50,16 +50,22 @@ package final class ClusterSimulation {
   /// The names of all activities and faults.
   package static let kinds: [String] = User.Activity.allCases.map { "\($0)" } + Faults.Kind.allCases.map { "\($0)" }
   private let cluster: Cluster
+  private let startsOldest: Bool
   /// The last write that a cluster at rest doesn't make.
   private var lastChange: Write?
 
-  /// - Parameter directory: for the API servers' keys.
-  package init(directory: String) throws {
+  /// - Parameters:
+  ///   - directory: for the API servers' keys.
+  ///   - startsOldest: whether the cluster is founded at the oldest version. Half of the seeds then raise it.
+  package init(directory: String, startsOldest: Bool) throws {
+    self.startsOldest = startsOldest
     world.install()
-    cluster = try Cluster(directory: directory)
+    cluster = try Cluster(directory: directory, emulatedVersion: startsOldest ? .oldest : nil)
     try world.run(for: Limits.boot)
-    cluster.endEmulation()
-    try world.run(for: Limits.boot)
+    if startsOldest {
+      cluster.endEmulation()
+      try world.run(for: Limits.boot)
+    }
     cluster.startOutside("user") { client in
       for (type, object) in Manifest.fixtures {
         do {
@@ -80,8 +86,7 @@ package final class ClusterSimulation {
     let (requests, data) = (RequestChecker(cluster.story), DataChecker(cluster))
     addChecks(requests, data)
     let end: Duration = world.uptime + options.faultyTime
-    // Most runs have the newest version from their start, some get it among the faults, and some never.
-    if !oneIn(6) { world.at(oneIn(5) ? end - options.faultyTime / 2 : world.uptime, cluster.raiseVersion) }
+    if startsOldest, oneIn(2) { world.at(end - options.faultyTime / 2, cluster.raiseVersion) }
     startWorkload(until: end, options, requests)
     var outcome = Outcome(failure: nil)
     do {

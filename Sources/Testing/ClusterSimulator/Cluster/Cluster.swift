@@ -53,13 +53,12 @@ final class Cluster: @unchecked Sendable {
   private(set) var components: [Component] = []
   /// Each is called for every write, once the whole transaction is in `state`.
   var observers: [(Write) -> Void] = []
-  /// The cluster is founded at the oldest version, so that each seed can choose whether to raise it.
-  private var emulatedVersion: KubernetesVersion? = .oldest
+  /// The flag of API servers that start from now on.
+  private var emulatedVersion: KubernetesVersion?
 
-  /// Starts the control plane.
-  ///
-  /// - Parameter directory: for the API servers' keys.
-  init(directory: String) throws {
+  /// Starts the control plane, with the API servers' keys in `directory`.
+  init(directory: String, emulatedVersion: KubernetesVersion?) throws {
+    self.emulatedVersion = emulatedVersion
     store.onCommit = { [self] changes, request in
       for write in changes.compactMap({ state.apply($0, for: request) }) {
         story.note(write)
@@ -73,7 +72,7 @@ final class Cluster: @unchecked Sendable {
     for machine in controlPlane {
       add(.apiserver, on: machine) { [self] in
         var configuration: KubeAPIServer.Configuration = configuration
-        configuration.emulatedVersion = emulatedVersion
+        configuration.emulatedVersion = self.emulatedVersion
         let server = try KubeAPIServer(configuration, store: StoreConnection(to: store, on: network), logger: story.log)
         network.listen(server.handle)
         await server.runWithoutPort()
