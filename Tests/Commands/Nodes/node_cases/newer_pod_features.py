@@ -39,7 +39,7 @@ def conditions(pod):
 
 
 def size(millicores, mebibytes):
-    return dict.fromkeys(("limits", "requests"), {"cpu": f"{millicores}m", "memory": f"{mebibytes}Mi"})
+    return {part: {"cpu": f"{millicores}m", "memory": f"{mebibytes}Mi"} for part in ("limits", "requests")}
 
 
 class NewerPodFeatures(NodeCase):
@@ -59,7 +59,8 @@ class NewerPodFeatures(NodeCase):
     @only(*BOTH)
     def test_restart_rules_env_files_and_hostname(self):
         node = self.node()
-        setup = container("""echo >>/data/runs; echo "RUNS='$(wc -l </data/runs)'" >/data/env""", "setup", volumeMounts=DATA)
+        setup = container("""echo >>/data/runs; echo "RUNS='$(wc -l </data/runs)'" >/data/env""", "setup",
+                          volumeMounts=DATA)
         main = container(env=[from_file("RUNS"), from_file("OTHER", optional=True)])
         trigger = container(f"mkdir /data/once && exit 42; {IDLE}", "trigger", volumeMounts=DATA,
                             **rule("RestartAllContainers", 42))
@@ -98,7 +99,8 @@ class NewerPodFeatures(NodeCase):
     @only(*BOTH)
     def test_pods_and_init_containers_are_resized(self):
         node = self.node()
-        restarted = container(name="restarted", resizePolicy=[{"resourceName": "cpu", "restartPolicy": "RestartContainer"}])
+        restarted = container(name="restarted",
+                              resizePolicy=[{"resourceName": "cpu", "restartPolicy": "RestartContainer"}])
         self.create_pod("whole", node, container(), restarted, resources=size(300, 64))
         self.create_pod("early", node, initContainers=[container(name="setup", resources=size(200, 32))])
         self.assertEqual(first(self.wait_for_pod("whole"))["resources"], {})
@@ -164,7 +166,8 @@ class NewerPodFeatures(NodeCase):
     def test_imported_images_and_what_is_missing(self):
         node, volumes = self.node(), image_volume(images.reference("ledger"), "Never")
         owner = container("stat -c %u /app/start", volumeMounts=[mount("image", "/app", subPath="app")])
-        self.create_pod("waiting", node, owner, volumes=volumes, restartPolicy="Never", hostUsers=self.kind != "embedded")
+        self.create_pod("waiting", node, owner, volumes=volumes, restartPolicy="Never",
+                        hostUsers=self.kind != "embedded")
         self.wait_for_reason("waiting", "ErrImageNeverPull")
         node.martlet("image", "import", images.layout("ledger"), "--data-dir", node.data)
         self.wait_for_pod("waiting", lambda pod: pod["status"]["phase"] == "Succeeded")
@@ -183,7 +186,8 @@ class NewerPodFeatures(NodeCase):
         node.start()
         self.create_pod("crasher", node, container("exit 1"))
         self.create_pod("limited", node, resources=size(500, 64))
-        self.create_pod("probed", node, container("sleep 1000 | nc -lp 80", readinessProbe={"httpGet": {"port": 80}, "periodSeconds": 1}))
+        probe = {"httpGet": {"port": 80}, "periodSeconds": 1}
+        self.create_pod("probed", node, container("sleep 1000 | nc -lp 80", readinessProbe=probe))
         self.assertIn("back-off 2s", str(self.wait_for_reason("crasher", "CrashLoopBackOff")))
         self.wait_for_pod("crasher", lambda pod: first(pod)["restartCount"] >= 6)
         self.wait_for_pod("limited")
