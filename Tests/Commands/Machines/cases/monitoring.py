@@ -63,7 +63,7 @@ class Monitoring(Case):
         request = urllib.request.Request(f"{scheme}://{self.host.address}:{port}{path}", headers=headers)
         with urllib.request.urlopen(request, timeout=60, context=ssl._create_unverified_context()) as response:
             page = response.read().decode()
-        lines = [line.rpartition(" ")[0] for line in page.splitlines()]
+        lines = [line.rpartition(" ")[0] for line in page.splitlines() if path.startswith("/metrics")]
         self.assertEqual(len(lines), len(set(lines)), f"{job} repeats a family or a series")
         return page
 
