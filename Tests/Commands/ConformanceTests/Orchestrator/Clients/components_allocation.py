@@ -4,6 +4,7 @@ Each case has one slice, since kube-scheduler takes slices in no fixed order.
 """
 
 from components_cluster import NODE, until
+from ingress_cluster import run
 
 API = "/apis/resource.k8s.io/v1"
 PODS, CLAIMS = "/api/v1/namespaces/default/pods", f"{API}/namespaces/default/resourceclaims"
@@ -85,7 +86,7 @@ def check_outcome(admin, case, pod, claim, expected):
     settings = [(one["source"], one["opaque"]["parameters"]["name"]) for one in allocation["devices"]["config"]]
     assert settings[0] == ("FromClass", case), found
     assert results + [name for source, name in settings if source == "FromClaim"] == expected.split(), found
-    assert allocation.get("nodeSelector") == (LOCATIONS[case].get("nodeSelector") if case in LOCATIONS else LOCAL), found
+    assert allocation.get("nodeSelector") == LOCATIONS.get(case, {"nodeSelector": LOCAL}).get("nodeSelector"), found
     assert pod in [one["name"] for one in found["status"]["reservedFor"]], found
     assert found["metadata"]["finalizers"] == ["resource.kubernetes.io/delete-protection"], found
 
@@ -110,6 +111,10 @@ def check_allocation(cluster):
             outcomes.append((case, pod, claim, expected))
         for outcome in outcomes:
             check_outcome(admin, *outcome)
+    kubeconfig = f"--kubeconfig={cluster.folder}/etc/kubernetes/super-admin.conf"
+    for pod, line in [("counts-0", "request r0 of counts-0: counts.test/pool/b"), ("counts-1", "devices are in use")]:
+        text = run(cluster.martlet, "explain", pod, kubeconfig).decode()
+        assert line in text, text
     admin.must("DELETE", f"{PODS}/counts-0")
     check_outcome(admin, "counts", "counts-1", "counts-1", "r0=a r0=b")
     admin.must("DELETE", PODS)
