@@ -158,6 +158,8 @@ public struct BoltWriter {
   }
 
   private mutating func flush() throws {
+    // The last page may have filled the buffer. A snapshot's sender needs bytes in its last piece.
+    if output.isEmpty { return }
     try write(written, output)
     written += UInt64(output.count)
     output.removeAll(keepingCapacity: true)

@@ -14,6 +14,16 @@ import Testing
     #expect(try writer.finish() < (valueBytes + 40) * 1_100)
   }
 
+  @Test("No write is empty, also where the last page fills the buffer")
+  func lastWrite() throws {
+    for pages in 55...65 {
+      var writer = BoltWriter { _, bytes in #expect(!bytes.isEmpty) }
+      try writer.beginBucket("key")
+      try [UInt8](repeating: 1, count: pages * 4_096).withUnsafeBytes { try writer.add(key: "k".utf8, value: $0) }
+      _ = try writer.finish()
+    }
+  }
+
   @Test("Buckets come back whole, from none to thousands of entries", arguments: [512, 4096])
   func roundTrip(pageBytes: Int) throws {
     var random = RandomSource(seed: UInt64(pageBytes))
