@@ -226,7 +226,7 @@ let package = Package(
       dependencies: [
         "CMalloc", "DNS", "Diagnostics", "EtcdMessages", "EtcdMove", "EtcdProto", "EtcdServer", "EtcdStorage",
         "EtcdTransport", "Linux", "MVCC", "PeerTransport", "Persistence", "Primitives", "Replica", "TextFiles",
-        "TransportSecurity", "CThreadCache", "SnapshotStorage", "Prometheus", crypto, logging, nioCore, nioPosix, yams,
+        "TransportSecurity", "CThreadCache", "SnapshotStorage", crypto, logging, nioCore, nioPosix, yams,
       ],
       path: "Sources/Store/StoreMember", swiftSettings: strict + seldom),
 
@@ -300,7 +300,7 @@ let package = Package(
         "HostEnvironment", "Primitives", "KubeAPI", "KubeYAML", "PKI", "HTTP1Client", "EtcdTransport", "HTTPServer",
         "ClusterSettings", "Compression", "Prometheus", "IngressRules", "CWebPage", "EtcdWire", "Scheduler", "SPDY",
         "EventLoops", "CLZ4", "TextFiles", "KubeKinds", "Linux", "Reachability", "ZoneInfo", "CEL", "KubeClient",
-        "KubeCEL", certificates, asn1, crypto, cryptoExtras, nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS, logging,
+        certificates, asn1, crypto, cryptoExtras, nioCore, nioPosix, nioHTTP1, nioSSL, nioTLS, logging,
       ],
       path: "Sources/Orchestrator/ControlPlane/APIServer", swiftSettings: fastInside + staysOnExecutor + optimized),
     .target(
@@ -611,7 +611,7 @@ let package = Package(
       swiftSettings: strict),
     .testTarget(
       name: "KubeAPITests",
-      dependencies: ["Primitives", "CEL", "KubeAPI", "KubeYAML", "TestKit", "KubeKinds", "KubeCEL"],
+      dependencies: ["Primitives", "CEL", "KubeAPI", "KubeYAML", "TestKit", "KubeKinds"],
       path: "Tests/Orchestrator/KubeAPITests", exclude: ["Golden"], swiftSettings: strict),
     .testTarget(
       name: "KubeClientTests",
@@ -684,10 +684,10 @@ let package = Package(
       path: "Tests/Cluster/SupervisorTests", swiftSettings: strict),
     .testTarget(
       name: "BackupTests",
-      dependencies: ["Backup", "SnapshotStorage", "TestKit", "Primitives", "HTTP1Client", "ObjectStorage"],
+      dependencies: ["Backup", "SnapshotStorage", "TestKit", "ObjectStorage"],
       path: "Tests/Cluster/BackupTests", swiftSettings: strict),
     .testTarget(
-      name: "DoctorTests", dependencies: ["ClusterPlan", "Doctor", "NodeNetwork", "Primitives", "SnapshotStorage"],
+      name: "DoctorTests", dependencies: ["ClusterPlan", "Doctor", "NodeNetwork", "Primitives"],
       path: "Tests/Cluster/DoctorTests", swiftSettings: strict),
     .testTarget(
       name: "CommandLineTests",

@@ -106,7 +106,9 @@ import Testing
 
   @Test(arguments: ["Scheduler", "ServiceProxy", "Ingress", "ClusterDNS", "Images", "Containers", "Manifests"])
   func aChangeInValidationDoesNotRebuild(target: String) {
-    #expect(Self.closure(of: target).intersection(["KubeAPI", "KubeKinds", "CEL"]) == ["KubeAPI"])
+    // The scheduler evaluates the selectors of devices.
+    let needed: Set = target == "Scheduler" ? ["KubeAPI", "CEL"] : ["KubeAPI"]
+    #expect(Self.closure(of: target).intersection(["KubeAPI", "KubeKinds", "CEL"]) == needed)
   }
 
   @Test func theStoresProgramBuildsNoOrchestrator() {

@@ -26,7 +26,7 @@ extension StoreConformance {
         ["store", "--config-file", file, "--name", "other"], environment: ["ETCD_LOG_LEVEL": "debug"])
       defer { process.kill() }
       let isNamed = waitUntil(seconds: 15) {
-        process.errors.contains("--name, ETCD_LOG_LEVEL: only the configuration file is used")
+        process.errors.contains(/--name, (ETCD_CORES, )?ETCD_LOG_LEVEL: only the configuration file is used/)
       }
       #expect(isNamed, "\(process.errors)")
     }
