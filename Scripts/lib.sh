@@ -110,10 +110,10 @@ build_release() {
   precompile_headers
   for product in "$@"; do
     if [ -e ".build/release/$product" ]; then
-      say "building $product: what changed"
+      say "building $product incrementally"
     else
       if [ "$product" = martlet-store ]; then minutes=20; else minutes=36; fi
-      say "building $product: the first time some $((minutes / $(nproc) + 1)) minutes on $(nproc) cores, less if others were built"
+      say "building $product: a first build takes about $((minutes / $(nproc) + 1)) minutes on $(nproc) cores, or less"
     fi
     swift build -c release --product "$product"
     case $product in martlet | martlet-store) Scripts/prepare/stamp-build ".build/release/$product" ;; esac

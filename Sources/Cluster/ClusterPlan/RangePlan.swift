@@ -82,7 +82,8 @@ public struct RangePlan: Sendable {
           !taken.contains(where: range.overlaps) && !used.contains { $0.collides(with: range) }
         }
         guard let free else {
-          throw StartFailure("every default range overlaps a network of this machine: name an unused one with \(flag)")
+          throw StartFailure(
+            "every default range overlaps a network of this machine: give an unused range with \(flag)")
         }
         taken.append(free)
         return free
@@ -94,7 +95,7 @@ public struct RangePlan: Sendable {
         pods: pods ?? pick("--cluster-cidr", override: podOverride, v4: standard.pods, v6: (0x100, 56)),
         services: services ?? pick("--service-cidr", override: serviceOverride, v4: standard.services, v6: (0, 112))))
     if let collision = collisions(of: network, with: used).first {
-      throw StartFailure("\(collision): give another range, or none to get a free one")
+      throw StartFailure("\(collision): give another range, or omit the flag to get a free one")
     }
     return network
   }
@@ -129,9 +130,9 @@ public struct RangePlan: Sendable {
         "If no host behind that route lies in the range, confirm it by adding --cluster-cidr "
         + "\(network.pods.flagValue) --service-cidr \(network.services.flagValue)"
     } else if published == nil {
-      remedy += ". The cluster doesn't publish its ranges: if it has others, name them with these flags"
+      remedy += ". The cluster doesn't publish its ranges: if they differ from these, give the actual ranges"
     }
-    throw StartFailure("cannot join: \(collision), which this machine would lose. \(remedy)")
+    throw StartFailure("cannot join: \(collision), which this machine could no longer reach. \(remedy)")
   }
 
   /// The network of a machine that belongs to a cluster.

@@ -84,6 +84,6 @@ extension Finding {
   init(_ error: any Error) {
     self =
       error as? Finding
-      ?? .failure("CheckFailed", TLSFailure.plain("\(error)"), remedy: "correct that, and run the check again")
+      ?? .failure("CheckFailed", TLSFailure.plain("\(error)"), remedy: "fix this error, and run the check again")
   }
 }

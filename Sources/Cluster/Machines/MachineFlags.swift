@@ -95,10 +95,10 @@ public struct MachineNetworkFlags: ParsableArguments, Sendable {
   @Option(help: "Port of each node's kubelet API (logs, exec), on the node's address.")
   public var nodePort: Int = 10250
 
-  @Flag(help: "Route no Services on this machine: kube-proxy or a CNI plugin does.")
+  @Flag(help: "Don't route Services on this machine; leave that to kube-proxy or a CNI plugin.")
   public var noProxy: Bool = false
 
-  @Flag(help: "Enforce no network policies on this machine: a CNI plugin does.")
+  @Flag(help: "Don't enforce network policies on this machine; leave that to a CNI plugin.")
   public var noNetworkPolicy: Bool = false
 
   @Flag(help: "Give the first node a network namespace too, so that it uses none of this machine's ports.")

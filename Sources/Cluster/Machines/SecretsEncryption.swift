@@ -74,7 +74,7 @@ public struct SecretsEncryption {
     for (server, report) in reports
     where !(isShared && report.isSharing) && !report.hash.isEmpty && report.hash != file.hash {
       throw StartFailure(
-        "\(server) uses another encryption configuration than \(file.path). Give all control-plane machines the "
+        "\(server) uses a different encryption configuration than \(file.path). Give all control-plane machines the "
           + "file that has every key. A file named by --encryption-provider-config has to be edited instead")
     }
   }
@@ -94,7 +94,7 @@ public struct SecretsEncryption {
         printNow("The Secret \(key) was not rewritten: \(error.message)")
       }
     }
-    printNow("\(count) Secrets are stored by \(file.providers.first ?? "identity").")
+    printNow("\(count) Secrets are stored with the provider \(file.providers.first ?? "identity").")
     guard failures == 0 else {
       throw StartFailure("\(failures) Secrets were not rewritten; `martlet secrets-encrypt reencrypt` tries again")
     }

@@ -35,7 +35,7 @@ extension ClusterShape {
   func obstacles() async -> String? {
     // The other members connect to this one.
     let own = (sharesStore ? firewallCommands : nil).map {
-      "\($0.firewall) is active here, and must admit the cluster: \($0.commands.joined(separator: " && "))"
+      "\($0.firewall) is active here, and must allow the cluster's traffic: \($0.commands.joined(separator: " && "))"
     }
     let all = [await absentMachines(), own].compactMap { $0 }
     return all.isEmpty ? nil : all.joined(separator: "; ")

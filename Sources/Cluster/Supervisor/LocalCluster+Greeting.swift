@@ -105,7 +105,7 @@ extension LocalCluster {
     var lines = ["Who can reach what:", ""]
     lines += exposures.map { "  \($0.part.padded(to: part))  \($0.place.padded(to: place))  \($0.admitted)" }
     if shape.nodes.isEmpty, shape.isReachable, !shape.sharesStore {
-      lines += ["", "  --advertise-address 127.0.0.1 keeps these on the loopback; no machine can join then."]
+      lines += ["", "  --advertise-address 127.0.0.1 keeps these ports on loopback; no machine can join then."]
     }
     if let (firewall, commands) = shape.firewallCommands {
       lines += ["", "\(firewall) is active, and Martlet opens no port in it. Other machines of the cluster need:", ""]

@@ -159,7 +159,9 @@ public final class MachineSupervisor {
           metadata: ["collision": "\(collision)"])
       }
       if options.nodeCount > 0, let remedy = options.networks(foreignTo: network).leftoverRemedy(in: network) {
-        say("warning: {remedy}", metadata: ["msg": "a CNI add-on has left links", "remedy": "\(remedy)"])
+        say(
+          "warning: {remedy}",
+          metadata: ["msg": "a CNI add-on has left network interfaces behind", "remedy": "\(remedy)"])
       }
     }
     try options.checkAddresses(for: network)
@@ -210,7 +212,7 @@ public final class MachineSupervisor {
     guard address.isLoopback || addresses.contains(address) else {
       throw StartFailure(
         "--advertise-address \(address) is not an address of this machine, which has "
-          + addresses.map(\.description).joined(separator: ", ") + "; for one in front of a NAT use --node-external-ip")
+          + addresses.map(\.description).joined(separator: ", ") + "; for a public NAT address, use --node-external-ip")
     }
   }
 }

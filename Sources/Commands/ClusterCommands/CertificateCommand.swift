@@ -20,12 +20,12 @@ struct CertificateCommand: ParsableCommand {
     @OptionGroup var place: SecretsEncryptCommand.Place
 
     @Option(
-      help: ArgumentHelp("Stop after this long without progress, and name what is missing.", valueName: "seconds"))
+      help: ArgumentHelp("Stop after this long without progress, and report what is missing.", valueName: "seconds"))
     var timeout: Int = 180
 
     @Option(
       help: ArgumentHelp(
-        "Go on without this worker; after 'rotate-ca' it has to join again. May be repeated.", valueName: "node"))
+        "Continue without this worker; after 'rotate-ca' it has to join again. May be repeated.", valueName: "node"))
     var skip: [String] = []
 
     func rotate(to goal: RotationPlan.Step) async throws {
@@ -79,7 +79,7 @@ struct CertificateCommand: ParsableCommand {
 
   struct RotateCA: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      commandName: "rotate-ca", abstract: "As 'rotate', then replace the CAs, which revokes all earlier certificates.",
+      commandName: "rotate-ca", abstract: "Run 'rotate', then replace the CAs, which revokes all earlier certificates.",
       discussion: """
         Programs in pods that read ca.crt only once lose the API until they restart. To avoid that, run it with \
         --prepare, restart them, and run it again without.
@@ -100,13 +100,13 @@ struct CertificateCommand: ParsableCommand {
 
   struct RenewCA: ParsableCommand {
     private static let nextSteps: String = """
-      If the cluster runs, 'martlet certificate rotate' takes the renewed CAs to all machines. If a CA had expired, \
+      If the cluster runs, 'martlet certificate rotate' sends the renewed CAs to all machines. If a CA had expired, \
       run 'renew-ca' on every control-plane machine and restart 'martlet up' there; then start each worker with a new \
       join command.
       """
     static let configuration = CommandConfiguration(
       commandName: "renew-ca",
-      abstract: "Give this machine's CAs ten more years with the same keys, even expired ones.",
+      abstract: "Renew this machine's CAs for ten years with the same keys, even if they have expired.",
       discussion: nextSteps)
     @OptionGroup var place: SecretsEncryptCommand.Place
 

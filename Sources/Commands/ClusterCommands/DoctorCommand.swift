@@ -31,7 +31,7 @@ struct DoctorCommand: AsyncParsableCommand {
   @Option(help: ArgumentHelp("Before joining: an API server to reach and to compare clocks with.", valueName: "url"))
   var server: String?
 
-  @Option(help: ArgumentHelp("How long each check may take. They run side by side.", valueName: "seconds"))
+  @Option(help: ArgumentHelp("How long each check may take. Checks run in parallel.", valueName: "seconds"))
   var timeout: Int = Checkup().timeoutSeconds
 
   @Flag(help: "Print the findings as JSON.")

@@ -8,7 +8,7 @@ import Primitives
 /// `martlet token`: what machines join a cluster with.
 struct TokenCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "token", abstract: "Create, list and delete the tokens by which machines join.",
+    commandName: "token", abstract: "Create, list and delete the tokens that machines use to join.",
     discussion: """
       A token lets its bearer ask for a node's certificate; it expires after --ttl. Each is a Secret of the type \
       bootstrap.kubernetes.io/token in the namespace kube-system, as kubeadm's are.

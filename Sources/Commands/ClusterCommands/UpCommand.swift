@@ -51,7 +51,7 @@ struct UpCommand: AsyncParsableCommand {
   @OptionGroup(title: "DNS") var upstream: ResolverFlags
   @OptionGroup(title: "Joining a cluster") var join: JoinFlags
   @OptionGroup(title: "Snapshots") var snapshots: SnapshotScheduleFlags
-  @OptionGroup(title: "Access (give these on one control-plane machine, for all)") var access: ClusterAccessFlags
+  @OptionGroup(title: "Access (cluster-wide; set on one control-plane machine)") var access: ClusterAccessFlags
 
   func run() async throws {
     JoinCredential.hideInThisProcess()

@@ -15,7 +15,7 @@ struct VersionCommand: ParsableCommand {
 
   struct Show: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
-      abstract: "Print this build's version, the cluster's, and the machines that lack the newest.")
+      abstract: "Print this build's version, the cluster's version, and the machines that need an upgrade.")
 
     @OptionGroup var administrator: AdministratorFlags
 
@@ -41,8 +41,8 @@ struct VersionCommand: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
       abstract: "Raise the version for all machines. Nothing restarts.",
       discussion: """
-        Upgrade all machines first: it refuses while one runs an older build, or a control-plane machine is down. A \
-        version can't be lowered again, so save a snapshot before.
+        Upgrade all machines first: this fails if one runs an older build, or a control-plane machine is down. A \
+        version can't be lowered, so save a snapshot first.
         """)
 
     @Argument(help: "The new version.")

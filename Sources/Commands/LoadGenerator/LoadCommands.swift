@@ -98,7 +98,7 @@ struct Mixed: ParsableCommand {
 
 struct Txn: ParsableCommand {
   static let configuration = CommandConfiguration(
-    abstract: "Updates objects as Kubernetes does: put if the revision is as known, else get.")
+    abstract: "Updates objects as Kubernetes does: put if the revision is unchanged, else get.")
   @OptionGroup var options: RunOptions
 
   func validate() throws {
@@ -144,7 +144,7 @@ struct Scan: ParsableCommand {
 struct KeepAlive: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "keep-alive",
-    abstract: "Renews leases, granted before, on streams that stay open.")
+    abstract: "Renews previously granted leases on streams that stay open.")
   @OptionGroup var options: RunOptions
 
   func run() throws {

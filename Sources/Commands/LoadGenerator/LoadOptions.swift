@@ -104,7 +104,8 @@ struct RunOptions: ParsableArguments {
     }
     try require(!endpoints.isEmpty, "at least one endpoint is needed")
     try require(
-      cert == nil ? key == nil : key != nil && authorities != nil, "--cert and --key need each other and --cacert")
+      cert == nil ? key == nil : key != nil && authorities != nil,
+      "--cert and --key must be given together, and need --cacert")
     try require((1...10_000).contains(connections), "--connections must be 1 to 10,000")
     try require((1...10_000).contains(outstanding), "--outstanding must be 1 to 10,000")
     try require((1...256).contains(threads), "--threads must be 1 to 256")

@@ -10,7 +10,7 @@ import Histogram
 /// blocking calls. A store's latency for a lone client can be judged beside it.
 struct Probe: ParsableCommand {
   static let configuration = CommandConfiguration(
-    abstract: "Measures the bare chain client, leader, first follower, with a sync on each member.")
+    abstract: "Measures baseline latency from client to leader to first follower, with a sync on each member.")
 
   @Option(name: .long, help: "A directory on the disk to measure.")
   var directory = "."
@@ -21,7 +21,7 @@ struct Probe: ParsableCommand {
   @Option(name: .long, help: "Bytes passed on and synced for each request.")
   var size = 300
 
-  @Option(name: .long, help: "Followers, of which the first answer counts: 1, or 2 as a cluster has.")
+  @Option(name: .long, help: "Number of followers (2 in a three-member cluster); the first response counts.")
   var followers = 1
 
   @Option(name: .long, help: "Also write the result as JSON to this file.")

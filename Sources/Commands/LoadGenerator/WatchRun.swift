@@ -450,7 +450,7 @@ struct Watch: ParsableCommand {
   @Flag(name: .long, help: "Overwrite one key of each prefix, and watch with prev_kv.")
   var prevKv: Bool = false
 
-  @Option(name: .long, help: "Put so many keys first, then watch from revision 1. Needs a new store.")
+  @Option(name: .long, help: "Put this many keys first, then watch from revision 1. Needs a new store.")
   var past: Int?
 
   func validate() throws {

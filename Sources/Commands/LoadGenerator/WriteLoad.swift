@@ -26,7 +26,8 @@ package struct WriteLoad: ParsableArguments, Sendable {
   @Option(help: "Value size in bytes (default: 256, for the pods of kubernetes 4096).")
   var valueSize: Int?
 
-  @Option(help: "Requests a second, with latency counted from when each was due (default: as many as the store takes).")
+  @Option(
+    help: "Requests per second, with latency counted from when each was due (default: as many as the store accepts).")
   var rate: Double?
 
   /// A number of puts, not a time: a fast store keeps all that it is sent in memory until the next compaction.
@@ -113,7 +114,7 @@ package struct WriteLoad: ParsableArguments, Sendable {
     let puts: Workload.Mode = .put(random: false)
     var report = try isKubernetes ? run.execute(.kubernetes(plan), fill: puts) : run.execute(puts, fill: nil)
     if hasStalled {
-      report.errors["given up: no \(isKubernetes ? "request" : "put") succeeded for \(Int(stallSeconds)) s"] = 1
+      report.errors["aborted: no \(isKubernetes ? "request" : "put") succeeded for \(Int(stallSeconds)) s"] = 1
     }
     return report
   }

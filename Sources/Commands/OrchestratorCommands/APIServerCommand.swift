@@ -41,7 +41,7 @@ struct APIServerCommand: AsyncParsableCommand {
   @Option(help: "Private key (PEM) for --etcd-certfile.")
   var etcdKeyfile: String?
 
-  @Flag(help: "Use an http:// URL of the store only while root or this process's user listens there, on this machine.")
+  @Flag(help: "Connect to an http:// store URL only if its listener is local and owned by root or this process's user.")
   var etcdVerifyListener: Bool = false
 
   @Option(
@@ -67,7 +67,7 @@ struct APIServerCommand: AsyncParsableCommand {
   @Option(help: "Port to listen on.")
   var securePort = 6443
 
-  @Option(help: "Address that clients reach this server by (default: the one listened on).")
+  @Option(help: "Address advertised to clients (default: the listen address).")
   var advertiseAddress: String?
 
   @Option(help: "Additional name or address for the certificate; may be repeated.")

@@ -34,7 +34,7 @@ struct APIServerIdentityFlags: ParsableArguments {
   @Option(help: "Make pods' tokens valid for a year, for programs that read their token only once.")
   var serviceAccountExtendTokenExpiration = true
 
-  @Option(help: "Admission plugins to disable. Only ServiceAccount can be, for use without controllers.")
+  @Option(help: "Admission plugins to disable. Only ServiceAccount is accepted, for use without controllers.")
   var disableAdmissionPlugins = ""
 
   // What is always so here. Lists add up when they are repeated, as kube-apiserver's do.
@@ -69,7 +69,7 @@ struct APIServerIdentityFlags: ParsableArguments {
     configuration.givesServiceAccounts = disabled.isEmpty
     let enabled = enableAdmissionPlugins.flatMap { $0.split(separator: ",") }
     if let other = enabled.first(where: { !Self.plugins.contains($0) }) {
-      throw UsageFailure("--enable-admission-plugins: there is no plugin \(other) here")
+      throw UsageFailure("--enable-admission-plugins: the plugin \(other) is not supported")
     }
     if let both = enabled.first(where: disabled.contains) {
       throw UsageFailure("\(both) is in both --enable-admission-plugins and --disable-admission-plugins")

@@ -52,7 +52,8 @@ struct APIServerPeerFlags: ParsableArguments {
     }
     let types = list(kubeletPreferredAddressTypes)
     guard !types.isEmpty, types.allSatisfy(Self.addressTypes.contains) else {
-      throw UsageFailure("--kubelet-preferred-address-types takes some of \(Self.addressTypes.joined(separator: ","))")
+      throw UsageFailure(
+        "--kubelet-preferred-address-types must list one or more of \(Self.addressTypes.joined(separator: ","))")
     }
     configuration.kubelets.preferredAddressTypes = types
 

@@ -39,7 +39,7 @@ public struct AccessFlags: ParsableArguments {
   @Option(help: "The web UI's client ID (default: the provider's first audience).")
   var uiOidcClientId: String?
 
-  @Option(help: "File with that client's secret (default: a public client).")
+  @Option(help: "File with the web UI's client secret (default: a public client).")
   var uiOidcClientSecretFile: String?
 
   @Option(help: "Scopes that the web UI asks for (default: email,profile,groups,offline_access where offered).")
@@ -48,10 +48,10 @@ public struct AccessFlags: ParsableArguments {
   @Option(help: "Kubeconfig of a webhook that authenticates bearer tokens.")
   var authenticationTokenWebhookConfigFile: String?
 
-  @Option(help: "Version of its TokenReviews: v1 or v1beta1 (default).")
+  @Option(help: "TokenReview version for the token webhook: v1 or v1beta1 (default).")
   var authenticationTokenWebhookVersion: String?
 
-  @Option(help: "How long its answers are cached (default: 2m).")
+  @Option(help: "How long the token webhook's responses are cached (default: 2m).")
   var authenticationTokenWebhookCacheTtl: String?
 
   @Option(help: "AuthorizationConfiguration: the authorizers in their order. Reloaded when it changes.")
@@ -63,13 +63,13 @@ public struct AccessFlags: ParsableArguments {
   @Option(help: "Kubeconfig of the webhook in --authorization-mode.")
   var authorizationWebhookConfigFile: String?
 
-  @Option(help: "Version of its SubjectAccessReviews: v1 or v1beta1 (default).")
+  @Option(help: "SubjectAccessReview version for the authorization webhook: v1 or v1beta1 (default).")
   var authorizationWebhookVersion: String?
 
-  @Option(help: "How long its permissions are cached (default: 5m).")
+  @Option(help: "How long the authorization webhook's 'allowed' responses are cached (default: 5m).")
   var authorizationWebhookCacheAuthorizedTtl: String?
 
-  @Option(help: "How long its refusals are cached (default: 30s).")
+  @Option(help: "How long the authorization webhook's 'denied' responses are cached (default: 30s).")
   var authorizationWebhookCacheUnauthorizedTtl: String?
 
   @Option(help: "Policy (audit.k8s.io/v1) that says which requests are recorded.")
@@ -90,10 +90,10 @@ public struct AccessFlags: ParsableArguments {
   @Option(help: "How long a batch waits to fill (default: 30s).")
   var auditWebhookBatchMaxWait: String?
 
-  @Option(help: "Pause before a failed batch is first sent again (default: 10s).")
+  @Option(help: "Delay before the first retry of a failed batch (default: 10s).")
   var auditWebhookInitialBackoff: String?
 
-  @Option(help: "Audiences that service account tokens need one of, separated by commas (default: the issuers).")
+  @Option(help: "Accepted audiences of service account tokens, separated by commas (default: the issuers).")
   var apiAudiences: [String] = []
 
   @Option(help: "Issuer URL of service account tokens. If repeated, tokens of all issuers are accepted.")

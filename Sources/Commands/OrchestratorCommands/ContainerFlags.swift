@@ -14,7 +14,7 @@ struct ContainerFlags: ParsableArguments {
   @Option(help: "The period in which the kernel enforces CPU limits, from 1ms to 1s.")
   var cpuCfsQuotaPeriod: String = "100ms"
 
-  @Option(help: "Whether a pod needs credentials for a stored image that came by another pod's pull secret.")
+  @Option(help: "Whether a pod needs credentials for a cached image that was pulled with another pod's pull secret.")
   var imagePullCredentialsVerificationPolicy: VerificationPolicy = .unlessPreloaded
 
   func periods() throws -> (restart: Duration, cpu: Duration) {

@@ -19,7 +19,7 @@ struct ControllerFlags: ParsableArguments {
     let names = controllers.flatMap { $0.split(separator: ",") }
     guard names.contains("*"), !names.contains(where: { $0.hasPrefix("-") }) else {
       let given = controllers.joined(separator: ",")
-      throw UsageFailure("--controllers \(given): all controllers always run, so it takes * and no exceptions")
+      throw UsageFailure("--controllers \(given): controllers can't be disabled; give * and no -NAME entries")
     }
   }
 

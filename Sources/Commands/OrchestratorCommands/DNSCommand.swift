@@ -15,7 +15,7 @@ struct DNSCommand: AsyncParsableCommand {
     abstract: "Answer the DNS queries of this node's pods, even while the node agent is down.",
     discussion: """
       It serves the same names as the node agent, on the same address: the pods' gateway. Either of them may \
-      stop, and the other answers. Once it serves it needs no API server.
+      stop, and the other answers. After startup it needs no API server.
 
         martlet dns --kubeconfig martlet-node/node.kubeconfig --handover-socket martlet-node/dns.sock
       """)
@@ -31,10 +31,11 @@ struct DNSCommand: AsyncParsableCommand {
   @Option(help: "This node's pod CIDRs; the first one's first address is the gateway (default: the Node's).")
   var podCidr: String?
 
-  @Option(help: "Address to serve instead. With CNI plugins: the Service range's network address, such as 10.96.0.0.")
+  @Option(
+    help: "Address to serve instead of the gateway. With CNI, the Service range's network address, such as 10.96.0.0.")
   var address: String?
 
-  @Option(help: "Port to serve. Pods query port 53, which nftables leads to a socket on 10253.")
+  @Option(help: "Port to serve. Pods query port 53, which nftables redirects to port 10253.")
   var port = 53
 
   @Option(

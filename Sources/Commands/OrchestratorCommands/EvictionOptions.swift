@@ -4,13 +4,13 @@ import Primitives
 
 /// When `martlet node` is short of disk, memory or processes: kubelet's flags.
 struct EvictionOptions: ParsableArguments {
-  @Option(help: "Below these amounts pods are evicted at once. Signals that aren't named are off.")
+  @Option(help: "Thresholds below which pods are evicted immediately. Signals that aren't listed are disabled.")
   var evictionHard = EvictionPolicy.defaultHard
 
-  @Option(help: "Below these amounts pods are evicted after a grace period, such as nodefs.available<10Gi.")
+  @Option(help: "Thresholds below which pods are evicted after a grace period, such as nodefs.available<10Gi.")
   var evictionSoft = ""
 
-  @Option(help: "How long each soft threshold may be met, such as nodefs.available=1m30s.")
+  @Option(help: "Grace period for each soft eviction threshold, such as nodefs.available=1m30s.")
   var evictionSoftGracePeriod = ""
 
   @Option(

@@ -17,14 +17,14 @@ enum ImageImportReport {
     if !stopped.isEmpty { lines.append("imported for the next start of \(list(stopped.map(\.name))), not running now") }
     for store in stores where store.readers().isEmpty {
       lines.append(
-        "warning: no node is known to read \(store.root): none has started with it yet, or only one of an earlier "
+        "warning: no node is known to read \(store.root): none has started with it yet, or only a node of an earlier "
           + "release. To reach the running nodes, give their --data-dir")
     }
     let kubeconfigs = (clusters.map { $0 + "/kubeconfig" } + (running + stopped).compactMap(\.kubeconfig))
       .compactMap { try? Kubeconfig(path: $0) }
     guard !kubeconfigs.isEmpty || !readers.isEmpty else { return lines }
     guard let all = await nodeNames(asking: kubeconfigs) else {
-      return lines + ["not imported for nodes on other machines, if there are any: no API server answered to name them"]
+      return lines + ["not imported for nodes on other machines, if there are any: no API server listed the nodes"]
     }
     let others = all.filter { name in !readers.contains { $0.name == name } }
     guard !others.isEmpty else { return lines }

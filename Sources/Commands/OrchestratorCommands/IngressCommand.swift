@@ -35,7 +35,7 @@ struct IngressCommand: AsyncParsableCommand {
   @Option(help: "IP address to listen at (default: all, IPv4 and IPv6).")
   var bindAddress: String?
 
-  @Option(help: ArgumentHelp("Unix socket by which one process gives the ports to the next.", valueName: "path"))
+  @Option(help: ArgumentHelp("Unix socket used to hand over the ports to a new process.", valueName: "path"))
   var handoverSocket: String?
 
   @Option(help: "How long requests and streams may continue in the old process after a handover.")
@@ -48,7 +48,7 @@ struct IngressCommand: AsyncParsableCommand {
   var threads: Int?
 
   @Option(
-    help: ArgumentHelp("Addresses of HTTP proxies whose X-Forwarded-* headers are believed.", valueName: "cidr,…"))
+    help: ArgumentHelp("Addresses of HTTP proxies whose X-Forwarded-* headers are trusted.", valueName: "cidr,…"))
   var trustedProxies: [String] = []
 
   @Option(
@@ -58,7 +58,7 @@ struct IngressCommand: AsyncParsableCommand {
   @Option(help: "Redirect HTTP to HTTPS for every host with TLS, unless its Ingress says otherwise: true or false.")
   var sslRedirect: Bool = false
 
-  @Option(help: "Drop request headers whose names have other characters than letters, digits and '-': true or false.")
+  @Option(help: "Drop request headers whose names have characters other than letters, digits and '-': true or false.")
   var ignoreInvalidHeaders: Bool = true
 
   @Option(help: "The cluster's DNS domain, for Services in an auth-url annotation.")

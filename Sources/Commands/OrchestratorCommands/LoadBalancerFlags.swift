@@ -4,7 +4,8 @@ import Primitives
 
 /// The flags of the controller that gives Services of type LoadBalancer the nodes' addresses.
 struct LoadBalancerFlags: ParsableArguments {
-  @Option(help: "Whether Services of type LoadBalancer get the nodes' addresses; false for another controller.")
+  @Option(
+    help: "Whether Services of type LoadBalancer get the nodes' addresses; false if another controller serves them.")
   var loadBalancer = true
 
   @Option(

@@ -91,10 +91,10 @@ struct NodeCommand: AsyncParsableCommand {
   @Option(help: "How long an image stays after its last use, unless an eviction threshold is met.")
   var minimumImageTtlDuration = "2m"
 
-  @Option(help: "Addresses for this node's pods (default: those that the cluster's controllers choose).")
+  @Option(help: "Pod CIDR of this node (default: allocated by the cluster's controllers).")
   var podCidr: String?
 
-  @Option(help: "Addresses of services, which 'martlet proxy' on this node serves.")
+  @Option(help: "Service CIDR that 'martlet proxy' on this node serves.")
   var serviceCidr = "10.96.0.0/12"
 
   @Option(help: "DNS server address for pods (default: this agent's built-in cluster DNS).")
@@ -169,7 +169,7 @@ struct NodeCommand: AsyncParsableCommand {
       nodeStatusUpdateFrequency, "--node-status-update-frequency")
     guard (0...100).contains(imageGcLowThreshold), (imageGcLowThreshold...100).contains(imageGcHighThreshold) else {
       throw UsageFailure(
-        "--image-gc-low-threshold and --image-gc-high-threshold must be percentages, the low one below the other")
+        "--image-gc-low-threshold and --image-gc-high-threshold must be percentages, with low not above high")
     }
     let sysctls: SysctlAllowlist
     do {
@@ -322,7 +322,7 @@ struct NodeCommand: AsyncParsableCommand {
     do {
       return try await assigned.obtain()
     } catch {
-      throw StartFailure("no addresses for pods", cause: error)
+      throw StartFailure("cannot get a pod CIDR", cause: error)
     }
   }
 

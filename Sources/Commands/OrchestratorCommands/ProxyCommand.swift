@@ -47,7 +47,7 @@ struct ProxyCommand: AsyncParsableCommand {
   @Option(help: "Whether node ports and load balancers answer at 127.0.0.1, which needs route_localnet.")
   var localhostNodeports = true
 
-  @Option(help: "TCP ports of this machine that no service takes over, separated by commas.")
+  @Option(help: "TCP ports of this machine that no Service may use, separated by commas.")
   var reservedPorts = ""
 
   @Option(
@@ -56,10 +56,10 @@ struct ProxyCommand: AsyncParsableCommand {
       valueName: "address"))
   var healthzBindAddress: String?
 
-  @Option(help: "Whether to route Services. Turn it off beside kube-proxy or a CNI plugin that replaces it.")
+  @Option(help: "Whether to route Services. Set to false if kube-proxy or a CNI plugin routes them.")
   var services: Bool = true
 
-  @Option(help: "Whether to enforce network policies. Turn it off beside a CNI plugin that enforces them.")
+  @Option(help: "Whether to enforce network policies. Set to false if a CNI plugin enforces them.")
   var networkPolicy: Bool = true
 
   @Flag(help: "Remove the nftables rules on exit. By default they stay, and Services keep working.")

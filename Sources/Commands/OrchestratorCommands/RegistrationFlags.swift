@@ -20,11 +20,11 @@ public struct RegistrationFlags: ParsableArguments, Sendable {
 
   @Option(
     help: ArgumentHelp(
-      "What pods must leave for the operating system, such as cpu=200m,memory=500Mi,ephemeral-storage=1Gi,pid=1000.",
+      "Resources reserved for the operating system, such as cpu=200m,memory=500Mi,ephemeral-storage=1Gi,pid=1000.",
       valueName: "resources"))
   var systemReserved: [String] = []
 
-  @Option(help: ArgumentHelp("What pods must leave for Martlet; adds to --system-reserved.", valueName: "resources"))
+  @Option(help: ArgumentHelp("Resources reserved for Martlet; adds to --system-reserved.", valueName: "resources"))
   var kubeReserved: [String] = []
 
   @Option(parsing: .unconditional, help: "Maximum processes and threads in each pod (default: -1, no limit).")
@@ -38,7 +38,7 @@ public struct RegistrationFlags: ParsableArguments, Sendable {
 
   @Option(
     help: ArgumentHelp(
-      "Run pods by this CRI runtime, such as unix:///run/containerd/containerd.sock (default: the embedded runtime).",
+      "Run pods with this CRI runtime, such as unix:///run/containerd/containerd.sock (default: the embedded runtime).",
       valueName: "socket"))
   var containerRuntimeEndpoint: String?
 

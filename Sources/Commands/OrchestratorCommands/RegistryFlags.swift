@@ -62,7 +62,8 @@ struct RegistryFlags: ParsableArguments {
       ("--image-credential-provider-config", imageCredentialProviderConfig),
     ]
     guard (imageCredentialProviderConfig == nil) == (imageCredentialProviderBinDir == nil) else {
-      throw StartFailure("--image-credential-provider-config and --image-credential-provider-bin-dir need each other")
+      throw StartFailure(
+        "--image-credential-provider-config and --image-credential-provider-bin-dir must be given together")
     }
     for (flag, path) in paths {
       guard let path, access(path, R_OK) != 0 else { continue }

@@ -15,7 +15,9 @@ struct StoreBackupFlags: ParsableArguments, Sendable {
   @Option(help: .init("Directory of the scheduled snapshots (default: DATA-DIR/snapshots).", valueName: "dir"))
   var etcdSnapshotDir: String?
 
-  @Option(help: .init("Number of scheduled snapshots to keep in the bucket (default: as locally).", valueName: "count"))
+  @Option(
+    help: .init(
+      "Number of scheduled snapshots to keep in the bucket (default: --etcd-snapshot-retention).", valueName: "count"))
   var etcdS3Retention: Int?
 
   @OptionGroup var s3: S3Flags

@@ -9,10 +9,10 @@ struct StoreMoveFlags: ParsableArguments, Sendable {
   @Option(help: "Client URLs of a running etcd to follow, and to replace on 'martlet util move cut-over'.")
   var moveFrom: String?
 
-  @Option(help: "The CA that etcd's certificates are verified by.")
+  @Option(help: "CA bundle that verifies etcd's certificates.")
   var moveFromCacert: String?
 
-  @Option(help: "The client certificate shown to etcd.")
+  @Option(help: "The client certificate presented to etcd.")
   var moveFromCert: String?
 
   @Option(help: "Private key for --move-from-cert.")

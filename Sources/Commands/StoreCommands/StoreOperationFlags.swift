@@ -16,7 +16,7 @@ struct StoreOperationFlags: ParsableArguments {
       """)
   var autoCompactionRetention = "0"
 
-  @Option(help: "Refuse changes of members that would endanger the quorum.")
+  @Option(help: "Refuse membership changes that would endanger the quorum.")
   var strictReconfigCheck = true
 
   @Option(help: "Maximum learners in the cluster.")
@@ -64,10 +64,10 @@ struct StoreOperationFlags: ParsableArguments {
   var logOutputs = "default"
 
   /// `LogFormat.choose` reads it.
-  @Option(help: "console for text, or json for one object a line with etcd's keys.")
+  @Option(help: "console for text, or json for one object per line with etcd's keys.")
   var logFormat: String = "console"
 
-  @Option(help: "Log a warning when applying writes or answering reads takes longer.")
+  @Option(help: "Log a warning when applying writes or answering reads takes longer than this.")
   var warningApplyDuration: String = "100ms"
 
   @Option(help: "Rotate the log file by size.")

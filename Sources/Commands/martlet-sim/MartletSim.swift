@@ -42,7 +42,7 @@ struct MartletSim: ParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "Let all clients ask at one moment, every this many milliseconds: for long runs.", valueName: "milliseconds"))
+      "Send all clients' requests in bursts at this interval, for long runs.", valueName: "milliseconds"))
   var bursts: Int?
 
   @Option(help: "How many clients there are. (default: 8)")
@@ -51,7 +51,7 @@ struct MartletSim: ParsableCommand {
   @Option(help: "Members of the cluster; without it most seeds have three, some one or five.")
   var members: Int?
 
-  @Option(help: "Stop after this many seconds, wherever the series stands.")
+  @Option(help: "Stop after this many seconds, even if seeds remain.")
   var limit: Int?
 
   @Flag(help: "Stop at the first seed that fails.")
@@ -77,7 +77,7 @@ struct MartletSim: ParsableCommand {
     if let clients, !(1...1_000).contains(clients) { throw ValidationError("--clients must be 1 to 1000") }
     if !(1...3_600).contains(seconds) { throw ValidationError("--seconds must be 1 to 3600") }
     if seed != nil, hours != nil || seeds != nil {
-      throw ValidationError("--seed runs one seed; --seeds and --hours say how many")
+      throw ValidationError("--seed runs one seed, and can't be combined with --seeds or --hours")
     }
     if let hours, !(hours > 0 && hours < 1e6) { throw ValidationError("--hours must be more than 0") }
   }

@@ -121,7 +121,7 @@ public final class HTTPConnectionPool: Sendable {
     close()
     for channel in open.withLock({ Array($0.values) }) {
       // An error ends the exchange at once. A close would wait for TLS's closing alert, which a hung server doesn't send.
-      channel.pipeline.fireErrorCaught(HTTPClientError(.connectionLost, "the client left the server"))
+      channel.pipeline.fireErrorCaught(HTTPClientError(.connectionLost, "the client disconnected from the server"))
     }
   }
 

@@ -243,7 +243,7 @@ final class HandshakeGuard: ChannelInboundHandler {
     if !options.allowedHostnames.isEmpty,
       !options.allowedHostnames.contains(where: { identity.isValid(for: $0) })
     {
-      throw TransportSecurityError("the certificate is for none of the allowed host names")
+      throw TransportSecurityError("the certificate matches none of the allowed host names")
     }
     onIdentity?(context.channel, identity.commonName)
   }

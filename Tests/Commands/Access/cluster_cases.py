@@ -88,7 +88,7 @@ def one_server_renews_an_expired_token(cluster, other, company, page):
 
 def the_browser_signs_in_with_pkce(cluster, other, company, page):
     page.open(f"{PAGE}?code=foreign&state=foreign")
-    page.see("it was not begun in this tab")
+    page.see("it was not started in this tab")
     company.issuers["plain"].changes = {"aud": "wiki"}
     press(page, "Sign in with 127.0.0.1")
     page.see("expected an audience")

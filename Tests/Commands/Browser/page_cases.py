@@ -119,7 +119,7 @@ def edits_yaml_after_a_dry_run(cluster, page):
     page.see("-   replicas: 2", "+   replicas: 1", within=".diff")
     assert cluster.call("GET", WEB)["spec"]["replicas"] == 2
     page.click("Apply")
-    page.see("web is changed")
+    page.see("web was updated")
     assert cluster.call("GET", WEB)["spec"]["replicas"] == 1
     page.click("History")
     page.see("-   replicas: 2", "by martlet-ui", within=".history")
@@ -278,7 +278,7 @@ def drains_a_node(cluster, page):
     page.see("node is drained", "Cordoned")
     assert not cluster.call("GET", f"{PODS}?fieldSelector=spec.nodeName%3Dnode")["items"]
     page.click("Uncordon")
-    page.see("takes pods again")
+    page.see("accepts pods again")
     assert not cluster.call("GET", "/api/v1/nodes/node")["spec"].get("unschedulable")
 
 

@@ -32,11 +32,11 @@ import Testing
     expectRefusal("\(oidc) oidc-ca-file=file", "has no certificate")
     expectRefusal("\(oidc) oidc-required-claim=site", "must be KEY=VALUE")
     expectRefusal("\(oidc) ui-oidc-client-id=b", "--ui-oidc-client-id: must be a")
-    expectRefusal("\(oidc) service-account-issuer=https://id.invalid", "also that of service accounts")
+    expectRefusal("\(oidc) service-account-issuer=https://id.invalid", "also the service account issuer")
     expectRefusal("authorization-webhook-config-file=hook", "no effect without Webhook in --authorization-mode")
     expectRefusal("authorization-mode=Node,Webhook authorization-webhook-config-file=hook", "RBAC can't be disabled")
     expectRefusal("authorization-mode=RBAC", "must include Node")
-    expectRefusal("authorization-mode=RBAC authorization-config=file", "it excludes --authorization-mode")
+    expectRefusal("authorization-mode=RBAC authorization-config=file", "can't be combined with --authorization-mode")
     expectRefusal("audit-webhook-config-file=hook", "needs --audit-policy-file")
     expectRefusal(
       "audit-webhook-config-file=hook audit-policy-file=file audit-webhook-mode=blocking-strict",

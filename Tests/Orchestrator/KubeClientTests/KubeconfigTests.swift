@@ -62,7 +62,7 @@ struct KubeconfigTests {
   @Test(
     "says what is wrong with it",
     arguments: [
-      ("- a", "not a kubeconfig: no mapping at the top"),
+      ("- a", "not a kubeconfig: the top level is not a mapping"),
       ("kind: Config", "no current-context"),
       (text(current: "y"), "no context named 'y'"),
       (text(context: "{cluster: d, user: u}"), "no cluster named 'd'"),

@@ -19,11 +19,12 @@ struct BackupFacts {
       ]
     }
     let last: String =
-      status.lastSuccess.map { "the last good one is of \(CivilTime.text(of: $0))" } ?? "there is none yet"
+      status.lastSuccess.map { "the last successful backup is from \(CivilTime.text(of: $0))" }
+      ?? "no backup has succeeded yet"
     let due: String = CivilTime.text(of: status.due)
     if let error = status.error {
       found.append(
-        .warning("BackupFailed", error, remedy: "correct that; the backup is tried again within ten minutes"))
+        .warning("BackupFailed", error, remedy: "fix this error; the backup is tried again within ten minutes"))
     }
     if status.isOverdue(at: now) {
       found.append(

@@ -21,7 +21,7 @@ struct StoreFacts {
     if !hasQuorum {
       found.append(
         .failure(
-          "NoQuorum", "the store commits nothing through this machine: \(tally)",
+          "NoQuorum", "the store cannot commit writes through this machine: \(tally)",
           remedy: answering >= quorum
             ? "open the peer port, usually TCP 2380, between the control-plane machines, and check their disks"
             : "bring the members back; if they are lost for good, see 'martlet snapshot restore --help'"))
@@ -36,7 +36,7 @@ struct StoreFacts {
     if voters.count == 2 {
       found.append(
         .warning(
-          "TwoMembers", "the store has two members, and stops when either does",
+          "TwoMembers", "the store has two members, and stops if either one fails",
           remedy: "join a third control-plane machine"))
     }
     return found.orOK(tally)
@@ -71,7 +71,7 @@ struct APIFacts {
         case nil:
           (
             "APIServerUnreachable", "can't be reached: \(server.text)",
-            "start Martlet there and open that port; after a TLS error, see the checks clock and certificates"
+            "start Martlet there and open that port; after a TLS error, see the 'clock' and 'certificates' checks"
           )
         case 401, 403:
           (
@@ -124,7 +124,7 @@ struct NodeFacts {
           .failure(
             "NodeUnreachable", "node \(node.name) at \(node.place) \(contact)",
             remedy: node.isReady
-              ? "if Martlet still runs there, open that port in its firewall and in those on the way"
+              ? "if Martlet still runs there, open that port in its firewall and in any firewall in between"
               : "start that machine and Martlet on it, or run 'martlet remove \(node.name)'"))
       } else if !node.isReady {
         found.append(.failure("NodeNotReady", "node \(node.name) isn't Ready", remedy: "run 'martlet doctor' there"))
@@ -132,7 +132,7 @@ struct NodeFacts {
     }
     if case let untried = nodes.count(where: { $0.contact == nil }), untried > 0 {
       found.append(
-        .skipped("NodesNotTried", "no time was left for \(untried) nodes", remedy: "raise --timeout"))
+        .skipped("NodesNotTried", "timed out before \(untried) nodes were checked", remedy: "raise --timeout"))
     }
     for report in reports {
       for path in report.paths {
@@ -144,8 +144,8 @@ struct NodeFacts {
         } else if path.state == .unknown {
           found.append(
             .skipped(
-              "PathUnknown", "\(name) has answered no probe yet",
-              remedy: "try again in a few seconds, and let both nodes send and answer probes"))
+              "PathUnknown", "\(name) has not answered a probe yet",
+              remedy: "try again in a few seconds, and check that both nodes can send and answer probes"))
         }
       }
     }
@@ -168,13 +168,13 @@ struct ServiceFacts {
   var isFromPod: Bool = true
 
   var findings: [Finding] {
-    let pod = isFromPod ? "from a pod on \(node)" : "from node \(node) itself (the CNI plugins' network isn't tried)"
+    let pod = isFromPod ? "from a pod on \(node)" : "from node \(node) itself (the CNI plugins' network isn't tested)"
     var found: [Finding] = []
     if service != .answered {
       found.append(
         .failure(
           "ServiceUnreachable", "\(pod), the Service kubernetes at \(address) \(service)",
-          remedy: "if the check api passes, read logs/proxy-\(node).log, and look in 'nft list ruleset' for a rule "
+          remedy: "if the 'api' check passes, read logs/proxy-\(node).log, and look in 'nft list ruleset' for a rule "
             + "that drops pods' packets"))
     }
     if lookup != .answered || !resolved.contains(address) {
@@ -189,7 +189,7 @@ struct ServiceFacts {
       found.append(
         .failure(
           "PodTrafficDropped", "\(pod), the pod network of \(peer.node) \(peer.contact), though the node reaches it",
-          remedy: "see the check firewall, and look in 'nft list ruleset' for a rule that drops forwarded packets"))
+          remedy: "see the 'firewall' check, and look in 'nft list ruleset' for a rule that drops forwarded packets"))
     }
     let others = peers.isEmpty ? "" : ", and so does the pod network of \(Set(peers.map(\.node)).sorted().listed)"
     return found.orOK("\(pod), the Service kubernetes resolves and answers\(others)")

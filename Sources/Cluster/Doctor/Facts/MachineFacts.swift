@@ -58,7 +58,7 @@ struct CgroupFacts {
     }
     return Self.needed.filter { !controllers.contains($0) }.map {
       Finding.failure(
-        "CgroupControllerMissing", "the \($0) controller is missing, so pods' \($0) limits don't hold",
+        "CgroupControllerMissing", "the \($0) controller is missing, so pods' \($0) limits are not enforced",
         remedy: "boot without cgroup_disable=\($0) (Raspberry Pi: with cgroup_enable=\($0)); "
           + "in a container, delegate the controller")
     }.orOK("version \(version) with \(Self.needed.listed)")
@@ -146,10 +146,10 @@ struct ClockFacts {
         Finding(
           status: abs(skew) > Self.harmfulSeconds ? .failure : .warning, reason: "ClockSkew",
           cause: "the clock is \(Int(abs(skew))) s \(skew > 0 ? "ahead of" : "behind") that of \(reading.server)",
-          remedy: "on the machine that is wrong, " + Self.remedy))
+          remedy: "on the machine whose clock is wrong, " + Self.remedy))
     }
     if isSynchronized == false {
-      found.append(.warning("ClockNotSynchronized", "no time service sets the clock", remedy: Self.remedy))
+      found.append(.warning("ClockNotSynchronized", "no time service synchronizes the clock", remedy: Self.remedy))
     }
     if found.isEmpty, readings.isEmpty, isSynchronized == nil {
       found.append(
@@ -157,7 +157,8 @@ struct ClockFacts {
           "NoReferenceClock", "neither 'timedatectl' nor another machine's API server has answered",
           remedy: "compare \(now.ISO8601Format()) with a clock that you trust"))
     }
-    return found.orOK(readings.isEmpty ? "a time service sets it" : "agrees with \(readings.map(\.server).listed)")
+    return found.orOK(
+      readings.isEmpty ? "a time service synchronizes the clock" : "agrees with \(readings.map(\.server).listed)")
   }
 }
 
@@ -184,7 +185,8 @@ struct CertificateFacts {
     var found: [Finding] = unreadable.map {
       .failure(
         "CertificateUnreadable", "cannot read a certificate in \($0)",
-        remedy: isWorker ? rejoin : "restore a CA's file from a snapshot; delete any other and restart Martlet")
+        remedy: isWorker
+          ? rejoin : "restore a CA file from a snapshot; delete any other certificate and restart Martlet")
     }
     let sorted = certificates.sorted { ($0.end, $0.path) < ($1.end, $1.path) }
     for certificate in sorted {
@@ -215,6 +217,7 @@ struct CertificateFacts {
         "NoCertificates", "the data directory has no certificates", remedy: "give the --data-dir of 'martlet up'")
       return found.isEmpty ? [none] : found
     }
-    return found.orOK("\(sorted.count) are valid; \(first.path) expires first, at \(first.end.ISO8601Format())")
+    return found.orOK(
+      "\(sorted.count) certificates are valid; \(first.path) expires first, at \(first.end.ISO8601Format())")
   }
 }

@@ -30,15 +30,15 @@ struct FirewallFacts {
     var found = [obstacle].compactMap(\.self) + reports.findings(of: .firewall)
     found += disabledForwarding.map {
       .failure(
-        "ForwardingOff", "\($0) is 0, so pods reach nothing but their node",
+        "ForwardingOff", "\($0) is 0, so pods can reach only their own node",
         remedy: "run 'sysctl \($0)=1', and remove the setting from /etc/sysctl.d")
     }
     if let active {
       found.append(
         .warning(
           "FirewallActive",
-          "\(active.name) filters incoming packets; 'martlet doctor' on another machine shows whether it gets through",
-          remedy: "unless you have, open the ports: " + active.commands.joined(separator: "; ")))
+          "\(active.name) filters incoming packets; 'martlet doctor' on another machine shows whether ports are open",
+          remedy: "if you haven't yet, open the ports: " + active.commands.joined(separator: "; ")))
     }
     return found.orOK("no firewall was found that drops incoming packets by default")
   }
@@ -61,7 +61,7 @@ struct RangeFacts {
         ]
       }
       let ranges = lacksIPv4 ? "random IPv6 ranges" : "\(free.pods.flagValue) and \(free.services.flagValue)"
-      return [Finding(status: .ok, cause: "a new cluster would take \(ranges), which are free")]
+      return [Finding(status: .ok, cause: "a new cluster would use \(ranges), which are free")]
     }
     // A plan that is given the ranges lets a wider route pass, such as 10.0.0.0/8: the operator may have confirmed it.
     let confirmed = try? RangePlan(pods: network.pods.flagValue, services: network.services.flagValue)
@@ -94,14 +94,14 @@ struct MTUFacts {
       found.append(
         .warning(
           "MTUTooSmall", "the machine's link has MTU \(linkMTU); IPv6 in VXLAN needs \(Self.least)",
-          remedy: "raise it if the network allows: ip link set LINK mtu \(Self.least)"))
+          remedy: "raise the MTU if the network allows: ip link set LINK mtu \(Self.least)"))
     }
     for report in reports {
       for path in report.paths {
         let name = "the path from \(report.node) to \(path.node)"
         let carried = "\(name) carries packets of \(path.mtu) bytes"
         if path.state != .up {
-          found.append(.skipped("PathNotMeasured", "\(name) answers no probe", remedy: "see the check nodes"))
+          found.append(.skipped("PathNotMeasured", "\(name) doesn't answer probes", remedy: "see the 'nodes' check"))
         } else if path.mtu < path.expectedMTU {
           found.append(
             .warning(
@@ -120,7 +120,7 @@ struct DNSFacts {
 
   var findings: [Finding] {
     let remedy = "correct /etc/resolv.conf, or the file of --resolv-conf"
-    let effect = "pods resolve no names outside the cluster"
+    let effect = "pods cannot resolve names outside the cluster"
     if servers.isEmpty { return [.warning("NoNameServer", "no name server is configured: \(effect)", remedy: remedy)] }
     let down = servers.filter { $0.contact != .answered }.map { "name server \($0.address) \($0.contact)" }
     if down.count == servers.count { return [.failure("NameServersDown", "\(down.listed): \(effect)", remedy: remedy)] }

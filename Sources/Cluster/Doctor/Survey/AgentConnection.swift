@@ -40,7 +40,7 @@ final class AgentConnection: Sendable {
     case .failed(let error):
       throw Finding.failure(
         "PodFailed", "node \(settings.name) can't start a pod: \(error)",
-        remedy: "see the checks kernel and disk, and read logs/node-\(settings.name).log")
+        remedy: "see the 'kernel' and 'disk' checks, and read logs/node-\(settings.name).log")
     }
   }
 

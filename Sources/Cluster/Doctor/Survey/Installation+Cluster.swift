@@ -131,7 +131,7 @@ extension Installation {
       let list = try await Self.answer(within: timeout * 0.6) { try await client.list(.nodes, resourceVersion: "0") }
       return list["items"].elements.map(NodeView.init)
     } catch {
-      throw Finding.skipped("NoAPI", TLSFailure.plain("cannot list the nodes: \(error)"), remedy: "see the check api")
+      throw Finding.skipped("NoAPI", TLSFailure.plain("cannot list the nodes: \(error)"), remedy: "see the 'api' check")
     }
   }
 

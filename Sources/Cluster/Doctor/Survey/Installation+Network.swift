@@ -17,7 +17,7 @@ extension Installation {
     let firewall = try await blocking {
       // Rules that can't be read must not pass for none.
       do { try SystemProgram("nft").run(["list", "tables"]) } catch {
-        throw Finding.skipped("NoRules", "cannot read the firewall's rules: \(error)", remedy: "see the check kernel")
+        throw Finding.skipped("NoRules", "cannot read the firewall's rules: \(error)", remedy: "see the 'kernel' check")
       }
       return MachineFirewall.detect()
     }
@@ -44,7 +44,7 @@ extension Installation {
       guard (try? nodes.get()) == nil, server == nil else {
         throw Finding.skipped(
           "RangesUnknown", "\(directory) has no record of the cluster's ranges",
-          remedy: "join by the printed command, which refuses a collision")
+          remedy: "run the printed join command, which checks for overlapping ranges")
       }
       return RangeFacts(used: used, lacksIPv4: MachineNetwork.lacksIPv4)
     }
@@ -73,7 +73,8 @@ extension Installation {
   func service() async throws -> [Finding] {
     let nodes = try nodes.get()
     guard !nodes.isEmpty else {
-      throw Finding.skipped("NoNode", "this machine runs no node", remedy: "run 'martlet doctor' on one that does")
+      throw Finding.skipped(
+        "NoNode", "this machine runs no node", remedy: "run 'martlet doctor' on a machine that runs a node")
     }
     return await nodes.concurrentMap { node in
       do { return try await service(from: node).findings } catch { return [Finding(error)] }
@@ -95,7 +96,8 @@ extension Installation {
           + "containerd's bin_dir), and read the add-on's logs")
     }
     guard let address = settings.serviceAddress.flatMap({ IPAddress($0) }), let nameServer = settings.nameServer else {
-      throw Finding.skipped("NoAPI", "node \(settings.name) knows no Services yet", remedy: "see the check api")
+      throw Finding.skipped(
+        "NoAPI", "node \(settings.name) has not loaded any Services yet", remedy: "see the 'api' check")
     }
     // Paths that are down belong to the check of the nodes.
     let paths = (PathFiles(ofProcess: "\(settings.pid)").report()?.paths ?? []).filter { $0.state == .up }

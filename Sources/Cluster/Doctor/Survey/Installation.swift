@@ -70,7 +70,7 @@ struct Installation: Sendable {
         return [Node(name: name ?? Machine.hostname, directory: directory)]
       }
       throw Finding.skipped(
-        "NotStarted", "Martlet doesn't run in \(directory)", remedy: "run 'martlet up', or give its --data-dir")
+        "NotStarted", "Martlet is not running in \(directory)", remedy: "run 'martlet up', or give its --data-dir")
     }
     guard let all = try? JSONDecoder().decode([Node].self, from: Data(Disk.read(path))) else {
       throw Finding.failure("CheckFailed", "\(path) is damaged", remedy: "restart Martlet, which writes it again")
@@ -78,7 +78,8 @@ struct Installation: Sendable {
     guard let name else { return all }
     guard let node = all.first(where: { $0.name == name }) else {
       throw Finding.failure(
-        "CheckFailed", "this machine has no node \(name)", remedy: "give a --node-name of: \(all.map(\.name).listed)")
+        "CheckFailed", "this machine has no node \(name)",
+        remedy: "set --node-name to one of: \(all.map(\.name).listed)")
     }
     return [node]
   }
@@ -101,7 +102,7 @@ struct Installation: Sendable {
         guard let report = PathFiles(ofProcess: "\(settings.pid)").report() else {
           throw Finding.skipped(
             "NoPathReport", "node \(settings.name) has not reported its paths to other nodes",
-            remedy: "see the check api, and try again in a few seconds")
+            remedy: "see the 'api' check, and try again in a few seconds")
         }
         agents.reports.append(report)
       } catch { agents.obstacles.append(Finding(error)) }

@@ -149,8 +149,8 @@ public final class CertificateRotation {
       return machines.map { machine in
         switch machine.state {
         case .silent:
-          "\(name(machine.address)) is away or runs an earlier release\(risk): start it, upgrade it, or take it out "
-            + "with 'martlet remove'"
+          "\(name(machine.address)) is unreachable or runs an earlier release\(risk): start or upgrade it, or "
+            + "remove it with 'martlet remove'"
         case .failed(let reason): "\(name(machine.address)) has failed\(risk): \(reason)"
         case .waiting, .done: "\(name(machine.address)) has not finished its restart"
         }

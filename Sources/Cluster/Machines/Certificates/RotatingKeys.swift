@@ -75,7 +75,7 @@ public struct RotatingKeys: Codable, Equatable, Sendable {
           })
         else {
           throw StartFailure(
-            "pki/\(folder)\(Self.nextKey) is missing or fits no CA: copy it from another control-plane machine")
+            "pki/\(folder)\(Self.nextKey) is missing or matches no CA: copy it from another control-plane machine")
         }
         certificates.insert(certificates.remove(at: index), at: 0)
         next.files[folder + "ca.key"] = key
@@ -97,7 +97,7 @@ public struct RotatingKeys: Codable, Equatable, Sendable {
   func open(_ sealed: Data) throws -> RotatingKeys {
     guard let plain = try? ownSeal().decrypt(sealed),
       let next = try? JSONDecoder().decode(Self.self, from: plain), next.serial > serial
-    else { throw StartFailure("the new keys don't follow from this machine's pki/ca.key") }
+    else { throw StartFailure("the new keys are outdated, or can't be decrypted with this machine's pki/ca.key") }
     return next
   }
 

@@ -67,8 +67,8 @@ final class RotationObjects {
       }
       let cause =
         view.isReady
-        ? "doesn't confirm (it runs an earlier release, was not started with --join, or logs an error)" : "is away"
-      obstacles.append("the node \(view.name) \(cause): mend that, or go on without it by --skip \(view.name)")
+        ? "doesn't confirm (it runs an earlier release, was not started with --join, or logs an error)" : "is not Ready"
+      obstacles.append("the node \(view.name) \(cause): fix that, or continue without it with --skip \(view.name)")
     }
     return obstacles
   }

@@ -36,7 +36,8 @@ struct SnapshotPlace: ParsableArguments {
     try s3.completed {
       let text: String = try SecretFiles(directory: dataDirectory).read(DataDirectory.snapshotBucketFile) ?? "[]"
       guard let words = try? JSONDecoder().decode([String].self, from: Data(text.utf8)) else {
-        throw StartFailure("\(dataDirectory)/\(DataDirectory.snapshotBucketFile) is damaged: name the bucket by flags")
+        throw StartFailure(
+          "\(dataDirectory)/\(DataDirectory.snapshotBucketFile) is damaged: give the bucket with the --etcd-s3 flags")
       }
       return words
     }

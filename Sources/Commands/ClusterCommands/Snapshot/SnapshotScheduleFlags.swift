@@ -19,7 +19,9 @@ struct SnapshotScheduleFlags: ParsableArguments, Sendable {
   @Flag(help: "Disable scheduled snapshots.")
   var etcdDisableSnapshots = false
 
-  @Option(help: .init("Number of scheduled snapshots to keep in the bucket (default: as locally).", valueName: "count"))
+  @Option(
+    help: .init(
+      "Number of scheduled snapshots to keep in the bucket (default: --etcd-snapshot-retention).", valueName: "count"))
   var etcdS3Retention: Int?
 
   @OptionGroup var s3: S3Flags

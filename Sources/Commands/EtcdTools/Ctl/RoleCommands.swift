@@ -177,7 +177,7 @@ struct RoleCommand: ParsableCommand {
     static let configuration = CommandConfiguration(abstract: "Grant a role access to keys.")
     @OptionGroup var options: CtlOptions
     @OptionGroup var range: Range
-    @Argument(help: "The role, read, write or readwrite, the key, and where the range ends.")
+    @Argument(help: "The role, the permission (read, write or readwrite), the key, and the range end.")
     var arguments: [String] = []
 
     func run() async throws {

@@ -179,7 +179,7 @@ struct UserCommand: ParsableCommand {
   struct GrantRole: AsyncParsableCommand {
     static let configuration = CommandConfiguration(abstract: "Grant a role to a user.")
     @OptionGroup var options: CtlOptions
-    @Argument(help: "The user's name and the role's.") var arguments: [String] = []
+    @Argument(help: "The user name and the role name.") var arguments: [String] = []
 
     func run() async throws {
       guard arguments.count == 2 else {
@@ -204,7 +204,7 @@ struct UserCommand: ParsableCommand {
   struct RevokeRole: AsyncParsableCommand {
     static let configuration = CommandConfiguration(abstract: "Revoke a role from a user.")
     @OptionGroup var options: CtlOptions
-    @Argument(help: "The user's name and the role's.") var arguments: [String] = []
+    @Argument(help: "The user name and the role name.") var arguments: [String] = []
 
     func run() async throws {
       guard arguments.count == 2 else {

@@ -43,7 +43,7 @@ extension S3Flags {
   private func bucketName() throws -> String {
     guard let name = etcdS3Bucket else { throw UsageFailure("--etcd-s3 needs --etcd-s3-bucket") }
     guard name.wholeMatch(of: /[A-Za-z0-9][A-Za-z0-9._-]*/) != nil else {
-      throw UsageFailure("--etcd-s3-bucket '\(name)' is not a bucket's name alone; a folder is --etcd-s3-folder")
+      throw UsageFailure("--etcd-s3-bucket '\(name)' must be only a bucket name; give a folder with --etcd-s3-folder")
     }
     return name
   }

@@ -37,12 +37,12 @@ public struct S3Flags: ParsableArguments, Sendable {
   var etcdS3Folder: String?
 
   @Option(
-    name: Self.names("-proxy"), help: .init("An HTTP proxy (default: by HTTPS_PROXY and NO_PROXY).", valueName: "url"))
+    name: Self.names("-proxy"), help: .init("HTTP proxy (default: from HTTPS_PROXY and NO_PROXY).", valueName: "url"))
   var etcdS3Proxy: String?
 
   @Option(
     name: Self.names("-timeout"),
-    help: .init("Time for each request, of up to 8 MiB (default: 5m).", valueName: "duration"))
+    help: .init("Timeout for each request, which carries up to 8 MiB (default: 5m).", valueName: "duration"))
   var etcdS3Timeout: String?
 
   @Option(
@@ -52,7 +52,7 @@ public struct S3Flags: ParsableArguments, Sendable {
 
   @Option(
     name: Self.names("-encryption-key-file"),
-    help: .init("The snapshots' key: openssl rand -base64 32.", valueName: "file"))
+    help: .init("Encryption key file; create it with 'openssl rand -base64 32'.", valueName: "file"))
   var etcdS3EncryptionKeyFile: String?
 
   @Flag(name: Self.names("-unencrypted"), help: "Store snapshots without encryption.")

@@ -37,7 +37,7 @@ struct CutOverCommand: ParsableCommand {
     let connection = try member.connect()
     let (revision, etcd) = try waitForCommit(connection)
     let start = ContinuousClock.now
-    CtlOutput.line("etcd is fenced, and Martlet is equal to it at revision \(revision); stopping etcd")
+    CtlOutput.line("etcd is fenced, and Martlet has the same data at revision \(revision); stopping etcd")
     try stop(etcd, by: [program] + stopCommand.dropFirst())
     while let status = try connection.nextStatus() {
       if status.phase == .failed { throw StartFailure("\(status)") }
@@ -92,7 +92,8 @@ struct CutOverCommand: ParsableCommand {
         status.phase == nil
         ? "\(status)"
         : status.waitingFor.isEmpty || status.phase == .confirming
-          ? "comparing with etcd" : "waiting for this command beside \(status.waitingFor.joined(separator: ", "))"
+          ? "comparing with etcd"
+          : "waiting for this command on the machines of \(status.waitingFor.joined(separator: ", "))"
       if progress != printed { CtlOutput.line(progress) }
       printed = progress
     }

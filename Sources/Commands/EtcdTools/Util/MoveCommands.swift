@@ -17,7 +17,7 @@ struct MoveCommands: ParsableCommand {
 
     func connect() throws -> MoveConnection {
       do { return try MoveConnection(directory: dataDir) } catch {
-        throw StartFailure("no member follows an etcd here, or its move is done (\(error))").caused(by: error)
+        throw StartFailure("no member is following etcd here, or its move is done (\(error))").caused(by: error)
       }
     }
   }
@@ -85,7 +85,7 @@ struct MoveCommands: ParsableCommand {
 
   struct Retire: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
-      abstract: "Keep a stopped etcd from starting again, where the cut-over could not. Deletes nothing.")
+      abstract: "Keep a stopped etcd from starting again, if the cut-over failed to do so. Deletes nothing.")
 
     @Option(help: "The data directory of the etcd that Martlet has replaced.")
     var etcdDataDir: String

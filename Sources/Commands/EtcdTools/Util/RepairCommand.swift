@@ -16,7 +16,7 @@ import SwiftProtobuf
 struct RepairCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "repair",
-    abstract: "Replace a stopped member, whose files are damaged, by a new one with the same peer URLs.",
+    abstract: "Replace a stopped member whose files are damaged with a new one that has the same peer URLs.",
     discussion: """
       Moves the files aside (into damaged-0, in the same directory), removes the member from the cluster and adds it \
       again; then start it with --initial-cluster-state existing, and it gets everything from the others. Does nothing \

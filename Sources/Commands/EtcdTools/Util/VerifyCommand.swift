@@ -64,7 +64,7 @@ struct VerifyCommand: ParsableCommand {
         report.problem(path, nil, "\(error)")
       }
     }
-    if files == 0 { report.problem(directory, nil, "there is no snapshot; every member has one") }
+    if files == 0 { report.problem(directory, nil, "there is no snapshot; every member needs one") }
     return newest
   }
 

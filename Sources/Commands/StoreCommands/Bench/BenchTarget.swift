@@ -84,7 +84,8 @@ struct BenchTarget {
     }
     progress.clear()
     do { try await keys.remove(client) } catch {
-      CtlOutput.complain("Cleanup failed (\(error)). To delete them: martlet ctl del --prefix \(prefix)")
+      CtlOutput.complain(
+        "Cleanup failed (\(error)). To delete the benchmark's keys: martlet ctl del --prefix \(prefix)")
     }
     guard !progress.isInterrupted else { throw CtlFailure(.interrupted, "interrupted") }
     return report

@@ -133,7 +133,7 @@ public struct ControllerManager: Sendable {
       group.cancelAll()
     }
     if !secrets.isSynced, !Task.isCancelled {
-      context.log.error("Secrets can't be listed: garbage collection and token Secrets wait for them")
+      context.log.error("Secrets can't be listed: garbage collection and token Secrets are paused")
     }
   }
 }

@@ -67,7 +67,7 @@ struct ManifestFolder: Sendable {
     for name in names.sorted() where !name.hasPrefix(".") && !all.contains(name + ".skip") {
       listing.entries += 1
       guard listing.entries <= Limits.entries else {
-        listing.problems.insert("\(path) has more than \(Limits.entries) entries; the rest is left out")
+        listing.problems.insert("\(path) has more than \(Limits.entries) entries; the rest are ignored")
         return
       }
       let isManifest = [".yaml", ".yml", ".json"].contains { name.lowercased().hasSuffix($0) }

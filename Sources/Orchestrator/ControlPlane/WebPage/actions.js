@@ -41,7 +41,7 @@ function restart(kind, { metadata }) {
       const annotations = { 'kubectl.kubernetes.io/restartedAt': new Date().toISOString() };
       const body = { spec: { template: { metadata: { annotations } } } };
       await call(objectPath(kind, metadata), { method: 'PATCH', type: MERGE, body });
-      return `${metadata.name} restarts.`;
+      return `${metadata.name} is restarting.`;
     },
   });
 }
@@ -102,7 +102,7 @@ function remove(kind, object) {
   const { name, uid } = object.metadata;
   const owner = controllerOf(object);
   const consequence = knownKind(object) === Namespace ? 'Everything in it is deleted too.'
-    : owner ? `The ${owner.kind} ${owner.name} may make a new one.` : 'What it owns is deleted too.';
+    : owner ? `The ${owner.kind} ${owner.name} may make a new one.` : 'The objects that it owns are deleted too.';
   ask({
     title: `Delete the ${kind.kind} ${name}?`,
     verb: 'Delete',
@@ -139,7 +139,7 @@ export function actions(kind, object, { isRow = false } = {}) {
   };
   const cordon = async () => {
     await setCordon(name, !isCordoned);
-    toast(isCordoned ? `${name} takes pods again.` : `${name} gets no new pods.`);
+    toast(isCordoned ? `${name} accepts pods again.` : `${name} gets no new pods.`);
   };
   return [
     scales && may('patch', kind, target, 'scale') && offer('Scale', scale),

@@ -19,7 +19,7 @@ export function openSearch() {
       .catch((error) => ({ items: [], error }));
     if (text !== latest) return;
     [items, chosen] = [answer.items, 0];
-    status = answer.error?.message ?? (items.length ? '↑ ↓ to choose, Enter to open.' : 'Nothing has such a name.');
+    status = answer.error?.message ?? (items.length ? '↑ ↓ to choose, Enter to open.' : 'No object has this name.');
     draw();
   };
   const oninput = ({ target }) => {

@@ -43,7 +43,7 @@ async function returnFromProvider(answer) {
   try {
     // Some providers leave the state out of a refusal.
     if (attempt && answer.has('error')) throw new Error(answer.get('error_description') ?? answer.get('error'));
-    if (!attempt || answer.get('state') !== attempt.state) throw new Error('it was not begun in this tab');
+    if (!attempt || answer.get('state') !== attempt.state) throw new Error('it was not started in this tab');
     await signIn({ code: answer.get('code'), verifier: attempt.verifier });
   } catch (error) {
     session.notice = `Signing in failed: ${error.message}`;

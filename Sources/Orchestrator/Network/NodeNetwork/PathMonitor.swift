@@ -191,7 +191,8 @@ public actor PathMonitor {
     if next != report {
       next.logChanges(since: report, to: logger)
       do { try files.write(next) } catch {
-        logger.warning("proxy and Ingress won't learn of lost nodes: {error}", metadata: ["error": "\(error)"])
+        logger.warning(
+          "proxy and Ingress won't be notified of unreachable nodes: {error}", metadata: ["error": "\(error)"])
       }
     }
     report = next

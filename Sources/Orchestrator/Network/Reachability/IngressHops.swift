@@ -85,7 +85,7 @@ struct IngressHops {
     if let ranges = nginx.allowed { needs.append("an address in \(listed(ranges.map(\.description)))") }
     if !nginx.denied.isEmpty { needs.append("an address outside \(listed(nginx.denied.map(\.description)))") }
     if nginx.passwords != nil { needs.append("a password") }
-    if nginx.externalAuth != nil { needs.append("the consent of the auth-url") }
+    if nginx.externalAuth != nil { needs.append("approval from the auth-url service") }
     if !needs.isEmpty {
       return Hop(.warning, "Clients need \(needs.joined(separator: nginx.isAnyEnough ? " or " : " and ")).")
     }
@@ -186,7 +186,7 @@ struct IngressHops {
       var object = try readings.get(.services, backend.service, in: ingress.namespace)
       if !isOurs {
         guard !backend.service.isEmpty, object?["spec"]["type"] != "ExternalName" else {
-          throw Unread(cause: "the backend has no pods, and the other controller decides what it means")
+          throw Unread(cause: "the backend has no pods, and the other controller decides how to handle it")
         }
         // Only Martlet refuses a Service for its annotations.
         object?["metadata"]["annotations"] = .null

@@ -136,7 +136,7 @@ struct PolicyHops {
       return isolation.hop(
         byGateway ? .warning : .broken, "drop",
         "requests from node \(listed(others.map(\.name))) to \(target.text)\(byGateway ? ", unless they go by VXLAN" : "")",
-        advice: " The Ingress calls from the nodes' addresses: allow them with an ipBlock.")
+        advice: " The Ingress connects from the nodes' addresses: allow them with an ipBlock.")
     }
   }
 

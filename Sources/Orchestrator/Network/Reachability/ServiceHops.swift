@@ -126,7 +126,7 @@ struct ServiceHops {
     let name = status["name"].string ?? ""
     if let reason = status["state"]["waiting"]["reason"].string { return "waits for container \(name): \(reason)" }
     if let code = status["state"]["terminated"]["exitCode"].integer {
-      return "lost container \(name): exit code \(code)"
+      return "has a terminated container \(name): exit code \(code)"
     }
     let container = (pod.containers + pod.initContainers).first { $0["name"] == status["name"] } ?? .null
     let kind = status["started"] == false ? "startup" : "readiness"

@@ -35,7 +35,8 @@ extension DeviceManager {
       let deadline = ContinuousClock.now + Limits.turn
       while !busy.insert(request.resource).inserted {
         guard .now < deadline else {
-          throw DeviceError("device plugin \(request.resource) has not answered for another pod yet", isTemporary: true)
+          throw DeviceError(
+            "device plugin \(request.resource) is still busy with a call for another pod", isTemporary: true)
         }
         try await Task.sleep(for: .milliseconds(20))
       }

@@ -135,7 +135,7 @@ public actor DeviceManager: PluginHandler {
       guard Self.isExtendedResource(name) else { throw DeviceError("the ResourceName \"\(name)\" is invalid") }
       let plugin = try await DevicePlugin(resource: name, socket: resolve(info.endpoint))
       guard ledger.devices[name] != nil || ledger.devices.count < Limits.resources else {
-        throw DeviceError("the node has \(Limits.resources) resources of plug-ins already")
+        throw DeviceError("the node has reached its limit of \(Limits.resources) device plugin resources")
       }
       disconnect(name)
       connections[name] = Connection(plugin: plugin, watch: Task { await watch(plugin) })

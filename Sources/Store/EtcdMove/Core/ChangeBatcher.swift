@@ -26,7 +26,8 @@ struct ChangeBatcher {
     MoveCommand.Changes.appendRecord(keyValue, revision: revision, isDeletion: isDeletion, to: &records)
     let limit = MoveCommand.partBytes * MoveCommand.mostParts
     guard records.count - complete.bytes < limit else {
-      throw MoveFailure("etcd's revision \(revision) changes more than \(limit >> 20) MiB: compact etcd beyond it")
+      throw MoveFailure(
+        "etcd's revision \(revision) changes more than \(limit >> 20) MiB: compact etcd past that revision")
     }
   }
 

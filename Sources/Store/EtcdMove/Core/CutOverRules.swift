@@ -75,12 +75,12 @@ enum CutOverRules {
       return "etcd's member \(NodeID(learner.id)) is a learner: promote or remove it"
     }
     guard members.count == etcd.count else {
-      return "etcd has \(etcd.count) members and Martlet \(members.count): start one beside each of etcd's"
+      return "etcd has \(etcd.count) members and Martlet \(members.count): start one beside each etcd member"
     }
     var unmatched = members
     for member in etcd {
       guard let match = unmatched.firstIndex(where: { !Set($0.clientURLs).isDisjoint(with: member.clientUrls) }) else {
-        return "no member takes over from etcd's member \(NodeID(member.id)): one needs "
+        return "no member takes over from etcd's member \(NodeID(member.id)): start one with "
           + "--advertise-client-urls=\(member.clientUrls.joined(separator: ","))"
       }
       unmatched.remove(at: match)

@@ -37,7 +37,7 @@ public struct MoveStatus: Sendable, Equatable, Codable, CustomStringConvertible 
         + (reason.isEmpty ? "" : "; the last cut-over was aborted: \(reason)")
     case .confirming: return "cutting over at revision \(revision)"
     case .committed:
-      return "etcd is fenced at revision \(revision); waiting until etcd is stopped beside "
+      return "etcd is fenced at revision \(revision); waiting until etcd is stopped on the machines of "
         + waitingFor.joined(separator: ", ")
     case .done: return hasClientURLs ? "serving clients" : "the other members serve clients; stop etcd on this machine"
     case .failed:

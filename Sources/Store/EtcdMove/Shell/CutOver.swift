@@ -39,7 +39,9 @@ struct CutOver: Sendable {
     let start = ContinuousClock.now
     let revision: Int64
     do {
-      revision = try await within(MoveLimits.fenceTimeout, "the last steps took too long") { try await fenceAndCopy() }
+      revision = try await within(MoveLimits.fenceTimeout, "fencing etcd and copying its last changes timed out") {
+        try await fenceAndCopy()
+      }
     } catch {
       // Only this task could have committed the attempt. So the fence can go without waiting for the log, even if the
       // task was cancelled. Should this fail, the fence is lifted after the abort.
@@ -82,7 +84,7 @@ struct CutOver: Sendable {
   }
 
   private func catchUp() async throws {
-    try await within(MoveLimits.catchUpTimeout, "the store does not catch up with etcd") {
+    try await within(MoveLimits.catchUpTimeout, "the store did not catch up with etcd in time") {
       while true {
         let revision = try await etcd.head().revision
         let start = ContinuousClock.now

@@ -123,7 +123,7 @@ final class AuthService {
     if password.isEmpty, !givenHash.isEmpty {
       guard let decoded = Data(base64Encoded: givenHash), PasswordHash.isHash(Array(decoded)) else {
         return responder.fail(
-          call, GRPCStatus(.invalidArgument, "etcdserver: hashedPassword is no bcrypt hash in base 64"))
+          call, GRPCStatus(.invalidArgument, "etcdserver: hashedPassword is not a base64-encoded bcrypt hash"))
       }
       return propose(command(Array(decoded)), call, caller)
     }

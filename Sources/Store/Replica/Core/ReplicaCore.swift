@@ -311,7 +311,7 @@ public struct ReplicaCore {
     for peer in ready.forgetfulPeers {
       effects.warnings.append(
         ReplicaWarning(
-          "member {member} has lost entries of its log that it had acknowledged, and gets them again; its votes may "
+          "member {member} has lost log entries that it had acknowledged, which are being resent; its votes may "
             + "be lost, too: replace the member, and check its disk", ["member": peer]))
     }
     for read in ready.reads {

@@ -47,7 +47,7 @@ public enum StoreFlagTable {
   public static let renamed = ["snapshot-catch-up-entries": "snapshot-catchup-entries"]
 
   private static let noBackend = "there is no backend: changes are durable when they are acknowledged"
-  private static let noFragments = "nothing becomes fragmented"
+  private static let noFragments = "Martlet's data needs no defragmentation"
   private static let slices = "compaction is incremental and doesn't block requests"
   private static let noAddressCheck =
     "client certificate SANs are checked only if allowed names are set"
@@ -62,7 +62,7 @@ public enum StoreFlagTable {
     "max-snapshots": .withoutEffect("the newest two snapshots are kept"),
     "max-wals": .withoutEffect(
       "log files are recycled as soon as a snapshot makes them superfluous"),
-    "snapshot-catchup-entries": .withoutEffect("the log that is kept is bounded by its size"),
+    "snapshot-catchup-entries": .withoutEffect("log retention is limited by size"),
     "memory-mlock": .always(false, "the state is not a mapped file; lock memory with the service manager"),
     "backend-batch-interval": .withoutEffect(noBackend),
     "backend-batch-limit": .withoutEffect(noBackend),
@@ -93,7 +93,7 @@ public enum StoreFlagTable {
       "etcd's gated features are either always on or don't apply"),
 
     // MARK: Network
-    "socket-reuse-port": .always(false, "one process serves a port"),
+    "socket-reuse-port": .always(false, "ports are not shared between processes"),
     "socket-reuse-address": .withoutEffect("addresses are always reused", isSwitch: true),
     "cors": .only("*", "", because: "all origins are allowed; put a proxy in front to be stricter"),
     "host-whitelist": .only(
@@ -130,10 +130,11 @@ public enum StoreFlagTable {
     // MARK: Observing
     "enable-pprof": .withoutEffect("there is no Go runtime to profile; use perf", isSwitch: true),
     "logger": .only("zap", "capnslog", because: "--log-format chooses the form of the log"),
-    "log-package-levels": .withoutEffect("--log-level is for all of the log"),
-    "debug": .withoutEffect("the level is that of --log-level", isSwitch: true),
-    "log-output": .withoutEffect("the log goes where --log-outputs says"),
-    "disable-log-sampling": .withoutEffect("only repeated warnings are left out, and counted", isSwitch: true),
+    "log-package-levels": .withoutEffect("--log-level applies to all components"),
+    "debug": .withoutEffect("use --log-level", isSwitch: true),
+    "log-output": .withoutEffect("use --log-outputs"),
+    "disable-log-sampling": .withoutEffect(
+      "only repeated warnings are suppressed, and they are counted", isSwitch: true),
     "warning-unary-request-duration": .withoutEffect("request latency is reported in /metrics"),
     "enable-distributed-tracing": .always(false, noTraces),
     "distributed-tracing-address": .withoutEffect(noTraces),

@@ -95,7 +95,7 @@ public struct CutOverChecks {
     if kept(etcd) > .zero, kept(member) > .zero,
       etcd.values[mode] ?? "periodic" != member.values[mode] ?? "periodic"
     {
-      addDifference(mode, etcd, "the retention would have another unit")
+      addDifference(mode, etcd, "the retention would have a different unit")
     }
   }
 

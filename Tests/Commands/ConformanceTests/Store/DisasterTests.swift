@@ -69,7 +69,7 @@ extension StoreConformance {
       try cluster.start(follower)
       #expect(waitUntil(seconds: 20) { revision() == 21 }, "\(cluster.log(of: follower))")
       let logs = cluster.members.indices.map { cluster.log(of: $0) }.joined()
-      #expect(logs.contains("has lost entries of its log"), "\(logs)")
+      #expect(logs.contains("has lost log entries"), "\(logs)")
     }
 
     @Test("With a majority lost, one member's data becomes a cluster of one that grows again")

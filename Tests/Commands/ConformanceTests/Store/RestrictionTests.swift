@@ -55,12 +55,12 @@ extension StoreConformance {
         ("apiserver --authorization-mode=Webhook --authorization-mode=RBAC", "Webhook needs"),
         (
           "apiserver --enable-admission-plugins=AlwaysPullImages --enable-admission-plugins=NodeRestriction",
-          "there is no plugin AlwaysPullImages"
+          "the plugin AlwaysPullImages is not supported"
         ),
         ("apiserver --enable-admission-plugins=ServiceAccount --disable-admission-plugins=ServiceAccount", "in both"),
         ("apiserver --etcd-cafile=ca.crt", "don't secure http:// URLs"),
         ("apiserver --tls-min-version=VersionTLS13", "Unknown option"),
-        ("controllers --controllers=*,-csrapproving --controllers=*", "all controllers always run"),
+        ("controllers --controllers=*,-csrapproving --controllers=*", "controllers can't be disabled"),
         ("proxy --proxy-mode=userspace --localhost-nodeports=false", "needs nftables"),
         ("store --client-cert-auth", "don't protect http:// URLs"),
         ("store --peer-trusted-ca-file=ca.crt", "don't protect http:// URLs"),

@@ -122,7 +122,7 @@ class ClosedPorts(PodCase):
 
         service = member.launch(first.join_command("--control-plane"))
         service.wait_for_text("dport 8472 accept")
-        member.machine.run(["sh", "-c", service.text.split("must admit the cluster: ")[1].split(";")[0]])
+        member.machine.run(["sh", "-c", service.text.split("must allow the cluster's traffic: ")[1].split(";")[0]])
         service.wait_for_text(CLUSTER_READY)
 
 

@@ -1,6 +1,6 @@
 """Dynamic resource allocation, from a claim's template to its release. What is expected is what kubelet does.
 
-containerd 1.6 has no CDI. There the pod-resources socket alone tells which devices a container has.
+containerd 1.6 has no CDI. There the pod-resources socket alone reports which devices a container has.
 """
 
 import itertools

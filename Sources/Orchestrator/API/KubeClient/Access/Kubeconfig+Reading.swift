@@ -27,7 +27,7 @@ extension Kubeconfig {
     do throws(YAML.FileFailure) { document = try YAML.document(in: Array(text.utf8), scalars: .text) } catch {
       throw Failure(description: "not YAML: \(error)").caused(by: error)
     }
-    guard document.object != nil else { throw Failure(description: "not a kubeconfig: no mapping at the top") }
+    guard document.object != nil else { throw Failure(description: "not a kubeconfig: the top level is not a mapping") }
     let root = Section(value: document, name: "the file", directory: directory)
     guard let current = try root.text("current-context") else { throw Failure(description: "no current-context") }
     let context = try root.entry("context", named: current)

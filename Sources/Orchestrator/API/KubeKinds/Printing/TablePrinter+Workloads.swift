@@ -75,7 +75,7 @@ extension TablePrinter {
   static let daemonSet = TablePrinter(columns: [
     .name,
     Column("Desired", type: "integer", description: "Nodes that should run the pod."),
-    Column("Current", type: "integer", description: "Nodes that run the pod and should."),
+    Column("Current", type: "integer", description: "Nodes that should run the pod and do."),
     Column("Ready", type: "integer", description: "Nodes on which the pod is ready."),
     Column("Up-to-date", type: "integer", description: "Nodes that run the newest template."),
     Column(
@@ -96,7 +96,7 @@ extension TablePrinter {
     .name,
     Column("Status", description: "The job's status."),
     Column("Completions", description: "Succeeded pods out of those desired."),
-    Column("Duration", description: "How long the job took, or runs."),
+    Column("Duration", description: "How long the job took, or has been running."),
     .age, containers, images, selector,
   ]) { job, now in
     let status = job["status"]

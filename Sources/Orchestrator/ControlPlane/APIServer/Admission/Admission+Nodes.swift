@@ -22,7 +22,7 @@ extension Admission {
     if resource.version.has(.podResizeAdmission), let (cause, why) = Self.obstacle(to: PodView(pod), on: NodeView(node))
     {
       var error: StatusError = refusal(why)
-      // Autoscalers tell by the cause that the pod has to move.
+      // The cause shows autoscalers that the pod has to move.
       error.details?.causes = [StatusError.Cause(reason: cause, message: why)]
       throw error
     }

@@ -150,7 +150,7 @@ struct EncryptionConfiguration: Sendable {
       throw entry.error("\(quoted(text)) is not a resource name such as secrets or deployments.apps")
     }
     if resource.group == "*", resource.resource != "*" {
-      throw entry.error("\(quoted(text)): one resource can't be named across all groups")
+      throw entry.error("\(quoted(text)): the group '*' is allowed only in '*.*'")
     }
     if resource.group == "events.k8s.io" { throw entry.error("\(quoted(text)) are stored as 'events': use that name") }
     // The core group has no custom resources: such a rule would never encrypt anything.

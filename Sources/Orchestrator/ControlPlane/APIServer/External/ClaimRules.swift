@@ -69,7 +69,9 @@ struct ClaimRules: Sendable {
     try hasPrefix ? field.allow("claim", "expression", "prefix") : field.allow("claim", "expression")
     let (claim, prefix) = (try field["claim"].text(), field["prefix"])
     if try !field["expression"].text().isEmpty {
-      guard claim.isEmpty, prefix.value.isNull else { throw field.error("an expression excludes claim and prefix") }
+      guard claim.isEmpty, prefix.value.isNull else {
+        throw field.error("an expression can't be combined with claim or prefix")
+      }
       return .expression(try AccessExpression(field["expression"], over: .claims))
     }
     if claim.isEmpty { return nil }

@@ -18,7 +18,7 @@ struct EvictionHandler: Sendable {
     let answers = try Answers(call.request, now: environment.now, allowsForms: false)
     let kind = GroupVersionKind(group: "policy", version: "v1", kind: "Eviction")
     var eviction = try RequestBody.value(of: call.request, kind: kind)
-    guard case .object = eviction else { throw .undecodable(kind, "it is no object") }
+    guard case .object = eviction else { throw .undecodable(kind, "the body is not an object") }
     let name = eviction["metadata"]["name"].string ?? call.info.name
     if name != call.info.name {
       throw .badRequest("name in URL does not match name in Eviction object")

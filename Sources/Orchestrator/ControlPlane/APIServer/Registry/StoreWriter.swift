@@ -122,7 +122,7 @@ final class StoreWriter: Sendable {
       }
       if case .taken(let keys)? = outcome, keys.contains(CreationEpoch.key) {
         guard attempts < WritePipeline.Limits.attempts, await epochs.end(epoch) else {
-          throw .serviceUnavailable("the store keeps losing answers")
+          throw .serviceUnavailable("responses from the store keep getting lost")
         }
         continue
       }

@@ -109,7 +109,7 @@ final class HealthChecks: Sendable {
     let store = Self.storeFailure(state)
     let unfilled = cache.isReady ? nil : "the cache is not filled yet"
     var checks: [Check] = [
-      ("ping", nil), ("log", isLogBlocked ? "nothing reads the log" : nil), ("etcd", store), ("watch-cache", unfilled),
+      ("ping", nil), ("log", isLogBlocked ? "log output is blocked" : nil), ("etcd", store), ("watch-cache", unfilled),
     ]
     if endpoint == "readyz" { checks += [("etcd-readiness", store), ("informer-sync", unfilled)] }
     func add(hooks: [String], _ failure: String?) { checks += hooks.map { ("poststarthook/" + $0, failure) } }

@@ -13,7 +13,7 @@ extension AccessReader {
         try TokenIssuer($0, algorithms: WebKey.algorithms, provider: provider)
       }
       if !issuers.isEmpty, flags.keys.contains(where: { $0.hasPrefix("oidc-") }) {
-        throw root["jwt"].error("excludes the --oidc flags")
+        throw root["jwt"].error("can't be combined with the --oidc flags")
       }
       settings.anonymousPaths = try Self.anonymousPaths(root["anonymous"])
     }
@@ -21,7 +21,7 @@ extension AccessReader {
     // As a provider's, the token of a deleted service account would count.
     var taken = Set(settings.tokens.issuers.isEmpty ? [ServiceAccountTokens.usualIssuer] : settings.tokens.issuers)
     for issuer in issuers where !taken.insert(issuer.url).inserted {
-      throw ConfigurationError("the issuer \(issuer.url) is given twice, or is also that of service accounts")
+      throw ConfigurationError("the issuer \(issuer.url) is given twice, or is also the service account issuer")
     }
     if !issuers.isEmpty { settings.signIn = try signIn(issuers) }
 

@@ -127,7 +127,7 @@ final class AccessReader {
     let modes = list("authorization-mode")
     let listed = try file("authorization-config") { text in
       if flags.keys.count(where: { AccessGroup(flag: $0) == .authorization }) > 1 {
-        throw ConfigurationError("it excludes --authorization-mode and the --authorization-webhook flags")
+        throw ConfigurationError("it can't be combined with --authorization-mode or the --authorization-webhook flags")
       }
       return try authorizers(in: try Self.document(text, kind: "AuthorizationConfiguration"))
     }

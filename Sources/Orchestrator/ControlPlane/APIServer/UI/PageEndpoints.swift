@@ -91,7 +91,9 @@ struct PageEndpoints: Sendable {
     case "data/search": return .json(await search(text("text").lowercased(), in: namespace, by: user))
     case "data/explain": return .json(try await explain(text("name"), in: namespace, by: user))
     case "data/reach":
-      guard let subject = Trace.Subject(rawValue: text("kind")) else { throw .badRequest("kind is service or ingress") }
+      guard let subject = Trace.Subject(rawValue: text("kind")) else {
+        throw .badRequest("kind must be service or ingress")
+      }
       return .json(try await trace(subject, text("name"), in: namespace, from: text("from"), by: user))
     case "data/doctor": return .json(try await doctor(on: text("name"), by: user))
     default: throw .unknownPath

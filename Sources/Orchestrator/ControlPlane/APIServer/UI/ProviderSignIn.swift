@@ -75,7 +75,9 @@ struct ProviderSignIn: Sendable {
       throw AccessFailure("the provider sent no ID token")
     }
     let user = try await issuer.user(of: token, now: now)
-    guard token.claims[name] == expected else { throw AccessFailure("the ID token's \(name) is of another sign-in") }
+    guard token.claims[name] == expected else {
+      throw AccessFailure("the ID token's \(name) belongs to another sign-in")
+    }
     let life = min(token.time("exp") ?? now, now.adding(WebSessions.Limits.session)).since(now)
     let renewal = (answer["refresh_token"].string ?? fields["refresh_token"]).map {
       WebSessions.Renewal(refreshToken: $0, due: now.adding(life * 3 / 4))

@@ -27,7 +27,7 @@ public struct VersionEndpoint: Sendable {
     guard request.method == "POST" else { throw .methodNotAllowed }
     guard let version: KubernetesVersion = request.target.value(of: "to").flatMap({ KubernetesVersion($0) }) else {
       throw .badRequest(
-        "this API server's build has Kubernetes \(KubernetesVersion.oldest) to \(KubernetesVersion.newest)")
+        "this API server's build supports Kubernetes \(KubernetesVersion.oldest) to \(KubernetesVersion.newest)")
     }
     guard version >= keeper.current else {
       throw .badRequest(

@@ -56,7 +56,7 @@ const quota = ({ spec, status }) => ({
 });
 
 const limitRange = ({ spec }) => ({
-  cards: tableCard('Limits', ['For each', 'Minimum', 'Maximum', 'Default request', 'Default limit'],
+  cards: tableCard('Limits', ['Type', 'Minimum', 'Maximum', 'Default request', 'Default limit'],
     spec?.limits?.map((each) => [each.type, ...[each.min, each.max, each.defaultRequest, each.default].map(pairs)])),
 });
 

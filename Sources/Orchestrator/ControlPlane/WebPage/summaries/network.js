@@ -63,7 +63,7 @@ function ingress(object) {
           to?.port?.name ?? to?.port?.number,
         ])),
       tableCard('TLS', ['Hosts', 'Secret'], spec.tls?.map(({ hosts, secretName }) =>
-        [stack(hosts) || 'Those of the rules', refer('Secret', secretName, namespace) || 'The default certificate'])),
+        [stack(hosts) || 'The rules’ hosts', refer('Secret', secretName, namespace) || 'The default certificate'])),
     ],
   };
 }

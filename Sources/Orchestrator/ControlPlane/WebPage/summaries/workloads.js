@@ -135,7 +135,7 @@ function autoscaler({ metadata: { namespace }, spec, status = {} }) {
   const title = ({ name, metric, container, describedObject }) =>
     [name ?? metric?.name, container ?? describedObject?.name].filter(Boolean).join(' of ');
   const level = ({ averageUtilization, averageValue, value } = {}) => (averageUtilization !== undefined
-    ? `${averageUtilization}% of requests` : averageValue ? `${averageValue} a pod` : value ?? 'Unknown');
+    ? `${averageUtilization}% of requests` : averageValue ? `${averageValue} per pod` : value ?? 'Unknown');
   const target = spec.scaleTargetRef;
   return {
     facts: [
@@ -155,7 +155,7 @@ function autoscaler({ metadata: { namespace }, spec, status = {} }) {
 const budget = ({ metadata, spec = {}, status = {} }) => ({
   facts: [
     ['Selector', spec.selector ? selection(spec.selector, 'All pods') : 'No pods'],
-    ['Least available', spec.minAvailable], ['Most unavailable', spec.maxUnavailable],
+    ['Min available', spec.minAvailable], ['Max unavailable', spec.maxUnavailable],
     ['Healthy pods', `${status.currentHealthy ?? 0}, and ${status.desiredHealthy ?? 0} needed`],
     ['Evictions allowed', status.disruptionsAllowed],
   ],

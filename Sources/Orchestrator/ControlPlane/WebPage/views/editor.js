@@ -63,7 +63,7 @@ function editor(kind, draft, close) {
   });
   const apply = step(async () => {
     await write(kind, draft);
-    toast(`${draft.base.metadata.name} is changed.`);
+    toast(`${draft.base.metadata.name} was updated.`);
     close();
   });
   if (draft.review) {
@@ -107,7 +107,7 @@ export function yamlTab({ kind, object }) {
     }
   };
   return h('section.card', null, drafts.has(key) ? editor(kind, drafts.get(key), close) : [
-    h('div.toolbar', null, h('p', null, 'As it is now, without managedFields.'),
+    h('div.toolbar', null, h('p', null, 'The current object, without managedFields.'),
       kind.verbs.includes('update') && may('update', kind, { namespace, name }) && button('Edit', edit)),
     h('pre.code.yaml', null, keep(['yaml', uid, resourceVersion], () => coloured(objectYAML(object)))),
   ]);

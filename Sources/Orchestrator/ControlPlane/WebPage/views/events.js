@@ -47,7 +47,7 @@ export function eventsView(_, query) {
   if (namespace === undefined) return [heading('Events'), loaded({})];
   const isShown = ({ type }) => !query.warnings || type === 'Warning';
   return [
-    heading('Events', `The newest ${KEPT}, as they come.`,
+    heading('Events', `The newest ${KEPT}, updated live.`,
       checkbox('Only warnings', query.warnings, (warnings) => setQuery({ warnings })),
       namespacePicker(namespace, (name) => setQuery({ namespace: name }), { offersAll: may('list', Event) })),
     h('section.card', null, loaded(newestEvents(namespace), ({ items }) => eventList(items.filter(isShown)))),

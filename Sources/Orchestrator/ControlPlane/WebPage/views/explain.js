@@ -10,7 +10,7 @@ import { conditionOf } from '../states.js';
 import { badge, button, card, link, loaded, note, table } from '../widgets.js';
 
 const SCORES = new Map([
-  ['NodeResourcesFit', 'free room'], ['NodeResourcesBalancedAllocation', 'balance of CPU and memory'],
+  ['NodeResourcesFit', 'free resources'], ['NodeResourcesBalancedAllocation', 'balance of CPU and memory'],
   ['TaintToleration', 'taints'], ['NodeAffinity', 'node affinity'], ['InterPodAffinity', 'pod affinity'],
   ['PodTopologySpread', 'spreading'], ['ImageLocality', 'image locality'],
 ]);
@@ -40,7 +40,7 @@ function decision(pod, { total, feasible, nodes, chosen, objections, preemption,
   const row = ({ name, points, scores, filters, shortages }) => ({
     key: name,
     cells: [
-      [link(nodeReference(name)), name === nodeName && h('small', null, ' has it')],
+      [link(nodeReference(name)), name === nodeName && h('small', null, ' (current node)')],
       badge(filters.length ? { tone: 'bad', word: 'Does not fit' }
         : name === chosen ? { tone: 'good', word: 'Chosen' } : { tone: 'info', word: 'Fits' }),
       filters.length ? '' : number(points),

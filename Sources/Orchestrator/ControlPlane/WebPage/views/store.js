@@ -43,7 +43,7 @@ export function writesTile(label, { rates }, caption) {
   const recent = rates.slice(-5);
   const rate = recent.length ? number(recent.reduce((sum, each) => sum + each) / recent.length) : '…';
   return tile(label, [rate, h('small', null, ' writes/s')],
-    sparkline(rates, `Writes a second in the last minute, at most ${number(Math.max(0, ...rates))}`),
+    sparkline(rates, `Writes per second in the last minute, at most ${number(Math.max(0, ...rates))}`),
     h('p.why', null, caption));
 }
 

@@ -57,7 +57,7 @@ actor AuthClient {
       let response = try await pool.send(request, headTimeout: .seconds(Int64(min(seconds, 3_600))), isRepeatable: true)
       _ = try? await within(.seconds(1)) { try await response.body.collect(limit: Limits.bodyBytes) }
       if response.status / 100 == 2 || response.status == 401 || response.status == 403 { return response }
-      throw Failure(description: "status \(response.status), and only 2xx, 401 and 403 are understood")
+      throw Failure(description: "status \(response.status); expected 2xx, 401 or 403")
     } catch {
       guard !Task.isCancelled, .now >= nextWarning else { return nil }
       nextWarning = .now + .seconds(1)

@@ -11,12 +11,13 @@ extension PathHealth {
   private func diagnosis(vxlanPort: UInt16) -> PathReport.Problem {
     let machine = "\(peer.node) (\(peer.address))"
     let opening = "allow UDP port \(vxlanPort) between the machines, in their firewalls and security groups"
-    let remedy = transport == .vxlan ? opening : "let the network carry \(peer.podCIDR), or let both nodes use VXLAN"
+    let remedy =
+      transport == .vxlan ? opening : "route \(peer.podCIDR) between the machines, or use VXLAN on both nodes"
     func problem(_ cause: String, _ remedy: String) -> PathReport.Problem {
       PathReport.Problem(reason: "PathDown", cause: cause, remedy: remedy)
     }
     if misses < Limits.misses {
-      return problem("\(machine) answers again after a loss", "wait: it is used again once it has kept answering")
+      return problem("\(machine) answers again after an outage", "wait: the path is used again once it is stable")
     }
     guard machineAnswers else {
       return problem(

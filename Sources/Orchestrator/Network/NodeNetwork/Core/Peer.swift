@@ -43,7 +43,7 @@ struct Peer: Hashable, Sendable {
     for node in [own, other] where node.options?.mode == .routes { return "\(node.name) has --pod-network routes" }
     if options.vxlanPort != own.options?.vxlanPort { return "the two nodes differ in --vxlan-port" }
     return own.addresses.first?.isV6 == other.addresses.first?.isV6
-      ? nil : "the two nodes differ in the family of their first address"
+      ? nil : "the two nodes have different primary IP families"
   }
 
   /// Nil where probes decide.

@@ -182,7 +182,7 @@ extension CRIRuntime {
       // The answer to its start may have been lost. It must not run a second time.
       try await refresh(id)
       guard container(id)?.phase == .created else {
-        throw RuntimeError(.system, "container \(id) has started after all")
+        throw RuntimeError(.system, "container \(id) has already started")
       }
       try await end("RemoveContainer", id.rawValue)
     }

@@ -113,7 +113,9 @@ extension CRIRuntime {
     // Its CRI plug-in learns of the image by an event.
     let deadline = ContinuousClock.now + Limits.query
     while try await daemonImage(name)?.id != image.id {
-      guard ContinuousClock.now < deadline else { throw ImageError(.system, "containerd has not taken \(name)") }
+      guard ContinuousClock.now < deadline else {
+        throw ImageError(.system, "containerd has not registered the image \(name)")
+      }
       try await Task.sleep(for: .milliseconds(20))
     }
   }

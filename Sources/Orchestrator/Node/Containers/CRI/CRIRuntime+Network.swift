@@ -73,7 +73,7 @@ extension CRIRuntime {
           _ = try BridgePlugin.connect(record.id, namespace, link)
         }
       } catch {
-        warn("cannot restore its veth pair", record, error)
+        warn("cannot restore the pod's veth pair", record, error)
         state.withLock { $0.sandboxes[record.id]?.isLost = true }
       }
     }
@@ -87,7 +87,7 @@ extension CRIRuntime {
       do {
         try await Disk.onThread { try PodNetwork.setMTU(mtu, of: link, namespace: namespace) }
       } catch {
-        warn("cannot change its MTU", record, error)
+        warn("cannot change the pod's MTU", record, error)
       }
     }
   }

@@ -166,7 +166,7 @@ extension CRIRuntime {
         state.withLock { $0.sandboxes[record.id]?.isLost = true }
         Task {
           do { try await stopPodSandbox(record.id) } catch {
-            if !sandbox.isLost { warn("cannot stop its lost sandbox", record, error) }
+            if !sandbox.isLost { warn("cannot stop the pod's lost sandbox", record, error) }
           }
         }
         continue

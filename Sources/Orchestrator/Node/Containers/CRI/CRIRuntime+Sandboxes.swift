@@ -46,7 +46,7 @@ extension CRIRuntime {
       let sandbox = try await describe(id, pod, request)
       if address != nil {
         guard Set(sandbox.record.addresses) == Set(addresses) else {
-          throw RuntimeError(.network, "the container runtime gave the pod another network than Martlet's")
+          throw RuntimeError(.network, "the container runtime gave the pod a network other than Martlet's")
         }
         try await hostPorts.open(pod.hostPorts, to: addresses, for: id)
       }
@@ -222,7 +222,7 @@ extension CRIRuntime {
             await wait(grace) { pods(uid: record.uid).contains(where: \.hasRunningContainers) }
             try await stopPodSandbox(record.id)
           } catch {
-            warn("killing its processes without the container runtime", record, error)
+            warn("killing the pod's processes without the container runtime", record, error)
             cgroups.killAll(record.cgroupPath)
             await wait(Limits.pollInterval) { sandbox.process?.isAlive == true }
             try? await release(sandbox)

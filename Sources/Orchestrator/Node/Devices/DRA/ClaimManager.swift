@@ -137,7 +137,7 @@ public actor ClaimManager {
     let start: MonotonicTime = .now
     while let taken: ClaimLedger.Claim = claims.first(where: { busy.contains($0.uid) }) {
       guard .now - start < Limits.call else {
-        throw DeviceError("the driver of ResourceClaim \(taken.name) has not answered for another pod yet")
+        throw DeviceError("the driver of ResourceClaim \(taken.name) is still busy with a call for another pod")
       }
       try await Task.pause(for: .milliseconds(50))
     }

@@ -33,7 +33,7 @@ public struct ConnectionFailure: Error, CustomStringConvertible {
       let remedy = proxy == nil ? "configure a mirror in registries.yaml or set \(variable)" : "correct \(variable)"
       return "cannot connect to \(peer): \(words); check that it runs and that the node reaches it, or \(remedy)"
     case .silent:
-      return "\(server) did not answer in time; check the server and \(proxy == nil ? "firewalls on the way" : peer)"
+      return "\(server) did not answer in time; check the server and \(proxy == nil ? "firewalls in between" : peer)"
     case .untrustedCertificate:
       return
         """

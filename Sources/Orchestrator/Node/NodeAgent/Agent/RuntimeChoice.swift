@@ -62,7 +62,7 @@ public enum RuntimeChoice {
       let names = left.prefix(namedPods).map { "\(ObjectKey($0))" } + (left.count > namedPods ? ["…"] : [])
       reason = "pods still run (\(names.joined(separator: ", ")))"
     } catch {
-      reason = "pods still run, and the API server can't tell which (\(error))"
+      reason = "pods still run, and the API server can't list them (\(error))"
     }
     throw RuntimeError(
       .invalidConfiguration,

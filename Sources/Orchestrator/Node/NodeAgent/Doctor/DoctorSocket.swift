@@ -98,7 +98,7 @@ public struct DoctorSocket: Sendable {
       switch await Task(operation: { try await runtime.runPodSandbox(sandbox) }).result {
       case .failure(let error): try await send(Pod.failed("\(error)"))
       case .success(let id):
-        try? await send(runtime.process(in: id).map(Pod.running) ?? .failed("its shim has ended"))
+        try? await send(runtime.process(in: id).map(Pod.running) ?? .failed("the pod's shim has exited"))
         _ = try? await requests.next()
         try await Task { try await runtime.removePodSandbox(id) }.value
       }

@@ -50,7 +50,7 @@ public struct ClusterDiscovery: Sendable {
     guard confirmed?["data"]["kubeconfig"] == map["data"]["kubeconfig"] else {
       throw NodeJoin.Failure(
         description:
-          "\(server) publishes several CAs, and shows no certificate from the one of --ca-cert-hash: the CA is being "
+          "\(server) publishes several CAs, and presents no certificate from the CA in --ca-cert-hash: the CA is being "
           + "replaced just now, or the connection is being intercepted")
     }
     return pem

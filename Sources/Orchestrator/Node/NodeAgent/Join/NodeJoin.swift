@@ -215,7 +215,7 @@ public struct NodeJoin: Sendable {
     defer { own.reconnect() }
     try await obtain(.client, by: own, order.bundle, for: Limits.renewalPatience)
     guard isCurrent(credentials.clientCertificate) else {
-      throw Failure(description: "the controllers sign with another CA than the cluster's")
+      throw Failure(description: "the controllers sign with a CA other than the cluster's")
     }
     if !rotatesServerCertificates {
       try await obtain(.serving, by: own, order.bundle, for: Limits.renewalPatience)

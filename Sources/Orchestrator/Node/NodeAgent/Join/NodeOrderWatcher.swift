@@ -37,7 +37,7 @@ struct NodeOrderWatcher: Sendable {
       do {
         if try await follow(node) { continue }
         refused = text
-        logger.warning("ignoring a certificate order that is outdated, or not signed by this node's CA")
+        logger.warning("ignoring a certificate rotation request that is outdated, or not signed by this node's CA")
       } catch {
         if Task.isCancelled { break }
         logger.warning("cannot rotate the node's certificates yet: {error}", metadata: ["error": "\(error)"])

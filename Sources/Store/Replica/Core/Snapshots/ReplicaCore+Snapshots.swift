@@ -56,7 +56,7 @@ extension ReplicaCore {
     case .snapshotVerified(let index, let damage):
       guard let damage, index == snapshots.newest.metadata.index else { return }
       effects.warnings.append(
-        ReplicaWarning("the newest snapshot was damaged and is written again: {error}", ["error": damage]))
+        ReplicaWarning("the newest snapshot was damaged and is being rewritten: {error}", ["error": damage]))
       snapshots.mustReplace = true
     case .valuesMaintained(let failure):
       valuesMaintained(failure: failure)

@@ -174,7 +174,7 @@ class Cases:
         wait_for("the abort", lambda: not {upload, interrupted} & self.weed.names(".uploads"))
         (local,), (remote,) = Path("crash/snapshots").iterdir(), self.weed.names("crash")
         assert decrypt(self.weed.get(f"crash/{remote}")) == local.read_bytes()
-        assert "the last good one" in run(MARTLET, "doctor", "backup", "--data-dir=crash")
+        assert "the last successful backup" in run(MARTLET, "doctor", "backup", "--data-dir=crash")
         member.stop()
         Member("crash").stop()
         assert "NoBackupSchedule" in run(MARTLET, "doctor", "backup", "--data-dir=crash")
