@@ -17,7 +17,7 @@ let strictBesideFoundation: [SwiftSetting] = [
 let strict: [SwiftSetting] = strictBesideFoundation + [.enableUpcomingFeature("MemberImportVisibility")]
 
 // On the write path a quarter of a request went to exclusivity checks and to unspecialised generics
-// across module borders (`Docs/Decisions/0001-compiler-flags.md`). What only executables import is not
+// across module borders (`Docs/Internals/Decisions/0001-compiler-flags.md`). What only executables import is not
 // offered to them for inlining: that gains nothing, and takes them minutes.
 let fastInside: [SwiftSetting] =
   strict + [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
@@ -713,7 +713,7 @@ let package = Package(
       path: "Tests/Commands/LoadGeneratorTests", swiftSettings: strict),
     .testTarget(
       name: "ArchitectureTests", dependencies: ["TestKit"], path: "Tests/ArchitectureTests", swiftSettings: strict),
-    // The example of `Docs/ClientLibrary.md`.
+    // The example of `Docs/Store/SwiftClient.md`.
     .executableTarget(
       name: "martlet-client-example", dependencies: ["EtcdClient"], path: "Docs/Examples/EtcdClient/Sources/Worker",
       swiftSettings: strict),

@@ -16,7 +16,23 @@ import Testing
       .map { folder.appending(path: $0) }
   }
 
-  @Test(arguments: [".", "Docs", "Docs/Decisions", "Docs/Formats", "Docs/Testing", "Benchmarks"])
+  static let parts = ["Start", "Store", "Cluster", "Reference", "Internals"].map { "Docs/" + $0 }
+  static let folders =
+    parts + [".", "Docs", "Benchmarks", "Scripts"] + ["Decisions", "Formats", "Testing"].map { "Docs/Internals/" + $0 }
+
+  @Test(arguments: folders)
+  func linksNameHeadingsThatExist(folder: String) throws {
+    for page in try Self.pages(in: folder) {
+      for link in try String(contentsOf: page, encoding: .utf8).matches(of: /\]\(([\w.\/-]*)#([^)]+)\)/) {
+        let target = link.1.isEmpty ? page : page.deletingLastPathComponent().appending(path: link.1)
+        let anchors = try String(contentsOf: target, encoding: .utf8).split(separator: "\n").filter { $0.first == "#" }
+          .map { $0.lowercased().replacing(/^#+ |[^\w -]/, with: "").replacing(" ", with: "-") }
+        #expect(anchors.contains(String(link.2)), "\(page.lastPathComponent) links \(link.1)#\(link.2)")
+      }
+    }
+  }
+
+  @Test(arguments: folders)
   func linksLeadSomewhere(folder: String) throws {
     for page in try Self.pages(in: folder) {
       for link in try Self.links(in: page) {
@@ -27,6 +43,6 @@ import Testing
 
   @Test func theIndexListsEveryPage() throws {
     let listed = try Self.links(in: URL(filePath: Peers.repository + "/Docs/README.md")).map(\.path)
-    #expect(try Self.pages(in: "Docs").filter { !listed.contains($0.path) }.map(\.lastPathComponent) == ["README.md"])
+    #expect(try Self.parts.flatMap(Self.pages).filter { !listed.contains($0.path) }.map(\.lastPathComponent) == [])
   }
 }

@@ -1,6 +1,6 @@
 /// What a simulator gives a process in place of the machine's clocks, timers, random numbers and mounts.
 ///
-/// Everything runs on the simulator's one thread. See `Docs/Decisions/0015-simulated-control-plane.md`.
+/// Everything runs on the simulator's one thread. See `Docs/Internals/Decisions/0015-simulated-control-plane.md`.
 package protocol SimulatedHost: AnyObject {
   /// The monotonic clock.
   var uptime: Duration { get }

@@ -2,7 +2,7 @@ import Crypto
 import Foundation
 import Primitives
 
-/// Encrypts or decrypts one snapshot, chunk by chunk. `Docs/Formats/EncryptedSnapshot.md` specifies the bytes.
+/// Encrypts or decrypts one snapshot, chunk by chunk. `Docs/Internals/Formats/EncryptedSnapshot.md` specifies the bytes.
 ///
 /// Each snapshot has a key of its own, derived from the operator's key and the whole header, which holds a random salt and
 /// the length. A chunk's nonce is its number. So no chunk can be changed, moved, dropped or taken from another snapshot.

@@ -9,7 +9,7 @@ import HTTP2
 /// 3. If the JSON gateway serves it, add its path to `Gateway/GatewayRoute.swift`.
 ///
 /// Learners refuse a new method and alarms don't stop it, unless `RestrictionCheck` says otherwise. `MethodTableTests`
-/// holds the cases to the `.proto` files and to `Docs/Compatibility.md`.
+/// holds the cases to the `.proto` files and to `Docs/Reference/EtcdCompatibility.md`.
 enum EtcdMethod: Int, CaseIterable {
   case range, put, deleteRange, txn, compact, rangeStream
   case watch

@@ -1,6 +1,6 @@
 import Primitives
 
-// The byte forms of memberships and of what carries them. Tables in Docs/Formats/Raft.md.
+// The byte forms of memberships and of what carries them. Tables in Docs/Internals/Formats/Raft.md.
 
 extension Membership {
   static let formatVersion: UInt8 = 1

@@ -1,6 +1,6 @@
 import Primitives
 
-// The wire form of messages. The table is in Docs/Formats/Raft.md; the frame around a message, with
+// The wire form of messages. The table is in Docs/Internals/Formats/Raft.md; the frame around a message, with
 // its length, cluster and checksum, belongs to the transport.
 
 extension Message {

@@ -6,7 +6,7 @@ import SimulatedMachines
 /// One run of the shipped control plane and kubelets: users and faults for a while, and then time to converge.
 ///
 /// `init` boots the control plane, which is the same for all seeds. `run` can be called once, so a series of seeds forks
-/// the process in between. See `Docs/Testing/ClusterSimulator.md`.
+/// the process in between. See `Docs/Internals/Testing/ClusterSimulator.md`.
 package final class ClusterSimulation {
   package struct Options {
     /// How long users and faults go on.

@@ -2,7 +2,7 @@ import KubeAPI
 import Logging
 import SimulatedMachines
 
-/// The promises of `Docs/Guarantees.md`.
+/// The promises of `Docs/Reference/Guarantees.md`.
 enum Guarantee: String {
   case oneEffect = "One request, one effect"
   case dataStays = "Data stays"

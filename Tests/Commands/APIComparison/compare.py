@@ -2,7 +2,7 @@
 
     compare.py MARTLET
 
-Fails on a difference that is of no kind in Docs/API.md, and on a kind there that no longer occurs.
+Fails on a difference that is of no kind in Docs/Reference/APIFields.md, and on a kind there that no longer occurs.
 """
 
 import collections
@@ -42,7 +42,7 @@ def real_answers():
 
 
 def documented_kinds():
-    section = (ROOT / "Docs/API.md").read_text().split("## Differences in responses\n")[1].split("\n## ")[0]
+    section = (ROOT / "Docs/Reference/APIFields.md").read_text().split("## Differences in responses\n")[1].split("\n## ")[0]
     return set(re.findall(r"^\| (.+?) \|", section, re.MULTILINE)[1:])
 
 
@@ -58,7 +58,7 @@ def main():
                 print(f"{label}: {path}\n  kube-apiserver {json.dumps(theirs):.400}\n  Martlet        {json.dumps(mine):.400}")
     print(f"{len(real)} requests; differences: {dict(seen)}")
     if set(seen) != documented:
-        sys.exit(f"not in Docs/API.md: {set(seen) - documented}; documented, but not seen: {documented - set(seen)}")
+        sys.exit(f"not in Docs/Reference/APIFields.md: {set(seen) - documented}; documented, but not seen: {documented - set(seen)}")
 
 
 main()

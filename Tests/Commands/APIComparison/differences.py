@@ -1,4 +1,4 @@
-"""Finds the differences between two answers, and gives each its kind in Docs/API.md."""
+"""Finds the differences between two answers, and gives each its kind in Docs/Reference/APIFields.md."""
 
 import re
 

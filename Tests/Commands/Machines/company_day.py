@@ -2,7 +2,7 @@
 
 Installs Martlet, joins the machines and deploys an application. Then: rolling update, upgrade, kill -9 of the parts,
 loss and return of each machine, drain, backup, and restore on fresh machines. Prints a row for each step, and exits
-with 1 where a mark is missed. Docs/Testing.md explains the marks.
+with 1 where a mark is missed. Docs/Internals/Testing.md explains the marks.
 """
 
 import argparse

@@ -1,6 +1,6 @@
 """Installs the package on stock Debian machines under QEMU's software emulation, and tests it there. Needs root.
 
-Prints a row for each step, and exits with 1 if one fails. Docs/Testing/StockMachines.md explains the steps.
+Prints a row for each step, and exits with 1 if one fails. Docs/Internals/Testing/StockMachines.md explains the steps.
 """
 
 import argparse

@@ -66,33 +66,33 @@ class Procedures(unittest.TestCase):
         run_pages(machine, "Docs/Start/StoreTutorial.md:clone")
         (machine.disk / "backup.snap").unlink()
         store = start_store(machine)
-        run_pages(machine, "Docs/StoreMembers.md", "Docs/StoreBackup.md:save")
+        run_pages(machine, "Docs/Store/Members.md", "Docs/Store/Backup.md:save")
         store.send(signal.SIGINT)
         store.wait()
 
         peers = {"m1": "http://127.0.0.1:2380", "m2": "http://127.0.0.1:22380", "m3": "http://127.0.0.1:32380"}
         cluster = ",".join(f"{name}={url}" for name, url in peers.items())
         for name, url in peers.items():
-            run_pages(machine, "Docs/StoreBackup.md:restore", NAME=name, DATA_DIR=f"restored/{name}", PEER_URL=url, CLUSTER=cluster)
+            run_pages(machine, "Docs/Store/Backup.md:restore", NAME=name, DATA_DIR=f"restored/{name}", PEER_URL=url, CLUSTER=cluster)
         start_store(machine, "--data-dir", "restored")
         self.assertEqual(machine.run(["etcdctl", "get", "greeting"]).output, "greeting\nstill here\n")
 
     def test_cluster(self):
         old, new = self.machine("old"), self.machine("node-1")
         (old.disk / "martlet-data").symlink_to("martlet-tutorial")
-        run_pages(old, "Docs/Start/ClusterTutorial.md", "Docs/Backup.md:save")
+        run_pages(old, "Docs/Start/ClusterTutorial.md", "Docs/Cluster/Backup.md:save")
         old.lose_power()
 
         shutil.copy(old.disk / "backup.tar", new.disk)
         write_script(new.programs / "martlet", WITHOUT_SYSTEMD)
-        run_pages(new, "Docs/Backup.md:restore")
+        run_pages(new, "Docs/Cluster/Backup.md:restore")
         restored = new.run("kubectl --kubeconfig /var/lib/martlet/kubeconfig set env deployment/web --list".split())
         self.assertIn("VERSION=2", restored.output)
         self.check_ports(new)
 
     def check_ports(self, machine):
         """The table has exactly the ports that a machine listens on or announces."""
-        cells = re.findall(r"^\| (\d[^|]*)", (ROOT / "Docs/Ports.md").read_text(), re.M)
+        cells = re.findall(r"^\| (\d[^|]*)", (ROOT / "Docs/Reference/Ports.md").read_text(), re.M)
         log = machine.disk / "service.log"
         harness.wait_until("the greeting is complete", lambda: "Logs are in" in log.read_text())
         announced = re.findall(r":(\d[\d,-]*)(?:/udp)?  ", log.read_text().split(CLUSTER_READY)[1])

@@ -4,10 +4,10 @@ import KubeKinds
 import TestKit
 import Testing
 
-/// `Docs/Orchestrator.md` has a table of the kinds, which is made of their declarations. `REWRITE=1` writes it anew.
+/// `Docs/Reference/Kinds.md` has a table of the kinds, which is made of their declarations. `REWRITE=1` writes it again.
 @Suite("The guide to the orchestrator")
 struct GuideTests {
-  private static let path = Peers.repository + "/Docs/Orchestrator.md"
+  private static let path = Peers.repository + "/Docs/Reference/Kinds.md"
   private static let marks = ("<!-- kinds: made by GuideTests -->\n", "<!-- end of kinds -->\n")
 
   @Test("tells of the kinds what their declarations say")

@@ -3,7 +3,7 @@ import Foundation
 import TestKit
 import Testing
 
-/// The example of `Docs/ClientLibrary.md`: compiled with the tests, or by `Scripts/find-bugs/client-library`, outside, as
+/// The example of `Docs/Store/SwiftClient.md`: compiled with the tests, or by `Scripts/find-bugs/client-library`, outside, as
 /// `CLIENT_EXAMPLE`.
 @Suite("The client library's example")
 struct ExampleTests {

@@ -4,7 +4,7 @@ import Testing
 
 @testable import EtcdServer
 
-/// The calls that the protocol files declare, the server has, and `Docs/Compatibility.md` lists, are the same.
+/// The calls that the protocol files declare, the server has, and `Docs/Reference/EtcdCompatibility.md` lists, are the same.
 @Suite struct MethodTableTests {
   static let root = URL(fileURLWithPath: Peers.repository)
 
@@ -41,9 +41,9 @@ import Testing
   @Test("The documents list every call")
   func documents() throws {
     let text = try String(
-      contentsOf: Self.root.appendingPathComponent("Docs/Compatibility.md"), encoding: .utf8)
-    let listed = text.split(separator: "\n").filter { $0.hasPrefix("| `/") }.map { line in
-      String(line.dropFirst(3).prefix { $0 != "`" })
+      contentsOf: Self.root.appendingPathComponent("Docs/Reference/EtcdCompatibility.md"), encoding: .utf8)
+    let listed = text.split(separator: "\n").filter { $0.hasPrefix("| `/") }.flatMap { line in
+      line.split(separator: "`").filter { $0.hasPrefix("/") }.map(String.init)
     }
     #expect(listed.count == Set(listed).count)
     #expect(Set(listed) == (try Self.declared()))

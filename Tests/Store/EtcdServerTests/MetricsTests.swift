@@ -9,7 +9,7 @@ import Testing
 @testable import EtcdServer
 @testable import Replica
 
-/// The metrics that `Docs/Compatibility.md` lists, which are those of etcd's dashboard and alerts, are served.
+/// The metrics that `Docs/Reference/EtcdCompatibility.md` lists, which are those of etcd's dashboard and alerts, are served.
 @Suite struct MetricsTests {
   /// A front whose members and timings are there to be shown.
   private func page() -> String {

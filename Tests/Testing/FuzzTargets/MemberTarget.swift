@@ -89,7 +89,7 @@ private final class FuzzedMember {
 }
 
 func memberSeeds() -> [[UInt8]] {
-  /// An entry about the cluster itself, as `Docs/Formats.md` has it.
+  /// An entry about the cluster itself, as `Docs/Internals/Formats.md` has it.
   func entry(_ kind: UInt8, member: UInt64? = nil, _ rest: [UInt8] = []) -> [UInt8] {
     var payload: [UInt8] = [2, kind]
     if let member { payload.append(littleEndian: member) }

@@ -47,7 +47,7 @@ func fuzzLog(_ bytes: [UInt8]) {
   let body = bytes.dropFirst().prefix(content.count - 128)
   content.replaceSubrange(128..<(128 + body.count), with: body)
   if first & 1 != 0 {
-    // As `Docs/Formats/WAL.md` has it: over the batch behind the checksum, seeded with where it stands.
+    // As `Docs/Internals/Formats/WAL.md` has it: over the batch behind the checksum, seeded with where it stands.
     let length = Int(content[136]) | Int(content[137]) << 8
     if length >= 16, 128 + length <= content.count {
       var place: [UInt8] = []

@@ -6,7 +6,7 @@ import Primitives
 
 /// What it takes to undo one pod's mount of one volume, when the API no longer knows either.
 ///
-/// The paths are kubelet's, because drivers mount and parse them: see `Docs/CSI.md`.
+/// The paths are kubelet's, because drivers mount and parse them: see `Docs/Cluster/Storage.md`.
 struct MountRecord: Sendable, Equatable {
   /// The kubelet directory.
   let root: String

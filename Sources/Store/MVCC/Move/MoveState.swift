@@ -5,7 +5,7 @@ import Primitives
 ///     following ──▶ confirming ──▶ committed ──▶ done
 ///         ▲─── abort ───┘
 ///
-/// Until `done` the store takes only ``MoveCommand``s, and no lease expires. `Docs/Decisions` has the design.
+/// Until `done` the store takes only ``MoveCommand``s, and no lease expires. `Docs/Internals/Decisions` has the design.
 public struct MoveState: Sendable, Hashable {
   public enum Phase: UInt8, Sendable, Codable {
     /// The store copies etcd. A member acknowledges when its operator has asked for the cut-over.
@@ -57,7 +57,7 @@ public struct MoveState: Sendable, Hashable {
 }
 
 extension MoveState {
-  /// The section of a snapshot: `Docs/Formats.md`.
+  /// The section of a snapshot: `Docs/Internals/Formats.md`.
   public func encoded() -> [UInt8] {
     var output: [UInt8] = [phase.rawValue]
     output.append(littleEndian: source)

@@ -6,7 +6,7 @@ import Synchronization
 //
 // With three members on one drive, `pwrite` and `fdatasync` of a small batch took 560 to 670 µs and 125 to 155 µs of
 // CPU; one write that is direct and synchronous (`O_DIRECT | O_DSYNC`) took 390 to 490 µs and 85 to 105 µs
-// (Docs/Formats/WAL.md). Such a write takes whole blocks, and the log goes on within one. So the last block is kept here:
+// (Docs/Internals/Formats/WAL.md). Such a write takes whole blocks, and the log goes on within one. So the last block is kept here:
 // what the log had there before is written again, and what stands behind the new bytes is lost, as `writeEnd` says.
 
 extension LinuxFileSystem {

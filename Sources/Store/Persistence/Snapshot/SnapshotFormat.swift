@@ -26,7 +26,7 @@ import Primitives
 //
 // Left out: encryption, and random access within a section (each is read from its start).
 
-/// Numbers of the snapshot format. `Docs/Formats/Snapshot.md` has the tables.
+/// Numbers of the snapshot format. `Docs/Internals/Formats/Snapshot.md` has the tables.
 enum SnapshotFormat {
   static let version: UInt32 = 1
   static let magic: UInt64 = 0x0A50_4E53_4C54_524D  // "MRTLSNP\n" read little-endian

@@ -2,7 +2,7 @@ import CLZ4
 import Primitives
 import Raft
 
-/// The 16 bytes in front of every batch. `Docs/Formats/WAL.md` has the tables.
+/// The 16 bytes in front of every batch. `Docs/Internals/Formats/WAL.md` has the tables.
 enum BatchHeader {
   static let size = 16
   static let magic: UInt8 = 0xB5

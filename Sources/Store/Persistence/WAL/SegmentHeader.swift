@@ -1,7 +1,7 @@
 import Primitives
 import Raft
 
-/// The first 128 bytes of a segment. `Docs/Formats/WAL.md` has the table.
+/// The first 128 bytes of a segment. `Docs/Internals/Formats/WAL.md` has the table.
 struct SegmentHeader: Equatable, Sendable {
   static let size = 128
   static let magic: UInt64 = 0x0A4C_4157_4C54_524D  // "MRTLWAL\n" read little-endian

@@ -51,7 +51,7 @@ import Raft
 //   recovered: 1 2 (term 1), 3 (term 2); writing goes on over the torn batch.
 //
 // Partly filled pages are written again, not padded: batches follow each other at multiples of 8 bytes.
-// Padding each batch to 4 KiB showed no gain (Docs/Formats/WAL.md) and would make the log of single puts
+// Padding each batch to 4 KiB showed no gain (Docs/Internals/Formats/WAL.md) and would make the log of single puts
 // eleven times as long. Bytes that are written again are the same bytes, so tearing that page can't hurt
 // the batches before. What stands behind the log's end is nobody's, so a file system may write whole
 // pages, directly to the disk (`writeEnd`).

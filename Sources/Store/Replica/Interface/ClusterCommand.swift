@@ -3,7 +3,7 @@ import Primitives
 /// A change of what the cluster agrees on about itself: members and alarms.
 ///
 /// It stands in a log entry whose first byte is `ClusterCommand.marker`, or, if it changes who takes part, in
-/// the context of a Raft membership entry. `Docs/Formats.md` gives the bytes.
+/// the context of a Raft membership entry. `Docs/Internals/Formats.md` gives the bytes.
 public enum ClusterCommand: Sendable, Equatable {
   /// A member tells its name and where clients reach it, at each start.
   case publish(id: NodeID, name: String, clientURLs: [String])

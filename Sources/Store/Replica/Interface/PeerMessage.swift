@@ -91,7 +91,7 @@ extension PeerMessage {
     case forwardInTerm = 13
   }
 
-  /// Appends the message in the form that `Docs/Formats.md` gives under "Between members".
+  /// Appends the message in the form that `Docs/Internals/Formats.md` gives under "Between members".
   public func encode(into bytes: inout [UInt8]) {
     switch self {
     case .raft(let message):

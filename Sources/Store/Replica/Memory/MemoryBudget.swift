@@ -1,7 +1,7 @@
 import MVCC
 import Raft
 
-/// The memory that a member may use, and the share of each thing that grows. `Docs/StoreOperations.md` has the table.
+/// The memory that a member may use, and the share of each thing that grows. `Docs/Store/Running.md` has the table.
 ///
 /// What the shares leave is for connections, writes on their way, and the allocator's own use.
 public struct MemoryBudget: Sendable {

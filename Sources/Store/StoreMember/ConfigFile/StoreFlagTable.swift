@@ -2,7 +2,7 @@ import Primitives
 
 /// What becomes of those of etcd's flags that the argument parser doesn't know.
 ///
-/// `Docs/Compatibility.md` lists all flags; a test holds the binary to it. What an existing unit file or manifest may
+/// `Docs/Reference/EtcdCompatibility.md` lists all flags; a test holds the binary to it. What an existing unit file or manifest may
 /// give is taken, and a line of the log says what was left out. What would change durability, security or identity is
 /// refused, and the sentence says why.
 public enum StoreFlagTable {

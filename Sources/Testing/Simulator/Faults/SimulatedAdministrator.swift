@@ -6,7 +6,7 @@ import Replica
 ///
 /// A step is asked of some member again and again until the cluster shows that it is done: answers get lost, leaders
 /// change, and members refuse what would put the quorum at risk. A member whose disk is lost is removed, and a new
-/// one is added with an empty disk, as `Docs/StoreMembers.md` has it.
+/// one is added with an empty disk, as `Docs/Store/Members.md` has it.
 struct SimulatedAdministrator {
   enum Step: Equatable {
     case add(NodeID, isLearner: Bool)

@@ -2,11 +2,11 @@ import Foundation
 import TestKit
 import Testing
 
-/// Holds `Docs/Hardening.md` true.
+/// Holds `Docs/Cluster/Hardening.md` true.
 @Suite struct HardeningAudit {
   /// The cells of every row of the page's tables.
   static func rows() throws -> [[String]] {
-    let page = try String(contentsOfFile: Peers.repository + "/Docs/Hardening.md", encoding: .utf8)
+    let page = try String(contentsOfFile: Peers.repository + "/Docs/Cluster/Hardening.md", encoding: .utf8)
     return page.split(separator: "\n").filter { $0.hasPrefix("| ") }.map { line in
       line.split(separator: "|").map { $0.trimmingCharacters(in: .whitespaces) }
     }

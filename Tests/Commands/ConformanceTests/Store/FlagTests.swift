@@ -3,7 +3,7 @@ import TestKit
 import Testing
 
 extension StoreConformance {
-  /// Every flag of etcd's is in the table of `Docs/Compatibility.md`, and the binary does with it what that says.
+  /// Every flag of etcd's is in the table of `Docs/Reference/EtcdCompatibility.md`, and the binary does with it what that says.
   @Suite(.serialized) struct Flags {
     struct Row {
       var name: String
@@ -14,23 +14,23 @@ extension StoreConformance {
       var isSame: Bool
     }
 
-    /// The rows of the table: a flag, an example of its value, and "taken", "without effect" or "refused".
+    /// The rows of the table: flags with examples of their values, and "taken", "without effect" or "refused".
     static let rows: [Row] = {
       let text = try? String(
-        contentsOfFile: "\(Peers.repository)/Docs/Compatibility.md", encoding: .utf8)
-      return (text ?? "").split(separator: "\n").compactMap { line in
-        guard line.hasPrefix("| `--") else { return nil }
+        contentsOfFile: "\(Peers.repository)/Docs/Reference/EtcdCompatibility.md", encoding: .utf8)
+      return (text ?? "").split(separator: "\n").flatMap { line -> [Row] in
+        guard line.hasPrefix("| `--") else { return [] }
         let cells = line.split(separator: "|").map { cell in
           String(cell.drop { $0 == " " }.reversed().drop { $0 == " " }.reversed())
         }
         guard cells.count >= 3, ["taken", "without effect", "refused"].contains(cells[1]) else {
-          return nil
+          return []
         }
-        let flag = cells[0].replacing("`", with: "").dropFirst(2)
-        let parts = flag.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-        return Row(
-          name: String(parts[0]), example: parts.count > 1 ? "=\(parts[1])" : "",
-          isTaken: cells[1] != "refused", isSame: cells[2].hasPrefix("same"))
+        return cells[0].matches(of: /`--([^`=]+)([^`]*)`/).map {
+          Row(
+            name: String($0.1), example: String($0.2), isTaken: cells[1] != "refused",
+            isSame: cells[2].hasPrefix("same"))
+        }
       }
     }()
 

@@ -5,10 +5,10 @@ import Testing
 extension StoreConformance {
   /// Dashboards and alerts that were made for etcd find what they ask for.
   @Suite(.serialized) struct MetricNames {
-    /// The names in the table of `Docs/Compatibility.md`: those of etcd's own dashboard and alerts.
+    /// The names in the table of `Docs/Reference/EtcdCompatibility.md`: those of etcd's own dashboard and alerts.
     static func listed() throws -> [String] {
       let text = try String(
-        contentsOfFile: "\(Peers.repository)/Docs/Compatibility.md", encoding: .utf8)
+        contentsOfFile: "\(Peers.repository)/Docs/Reference/EtcdCompatibility.md", encoding: .utf8)
       let section = text.components(separatedBy: "\n## Metrics").last?.components(separatedBy: "\n### ").first ?? ""
       return section.split(separator: "\n").filter { $0.hasPrefix("| `") }.flatMap { line in
         line.split(separator: "|")[0].split(separator: "`", omittingEmptySubsequences: false)
@@ -19,7 +19,7 @@ extension StoreConformance {
     /// The table of what etcd serves and we don't: names, in which `*` stands for anything.
     static func missing() throws -> [String] {
       let text = try String(
-        contentsOfFile: "\(Peers.repository)/Docs/Compatibility.md", encoding: .utf8)
+        contentsOfFile: "\(Peers.repository)/Docs/Reference/EtcdCompatibility.md", encoding: .utf8)
       let section = text.components(separatedBy: "### What etcd's page has besides").last ?? ""
       return section.split(separator: "\n").filter { $0.hasPrefix("| `") }.flatMap { line in
         line.split(separator: "|")[0].split(separator: "`", omittingEmptySubsequences: false)

@@ -3,7 +3,7 @@ import TestKit
 import Testing
 
 extension StoreConformance {
-  /// Every flag that `Docs/Compatibility.md` calls "same" has a test that sees its effect.
+  /// Every flag that `Docs/Reference/EtcdCompatibility.md` calls "same" has a test that sees its effect.
   @Suite struct SameFlags {
     /// For each test, as file and function, the flags whose effect it sees.
     private static let tests: [String: [String]] = [

@@ -6,7 +6,7 @@ extension StoreConformance {
   /// The same requests, made to the real etcd and to us, get the same answers, field by field.
   ///
   /// Each section of `Clients/surface.py` runs against a fresh store. What may differ (ids, terms, times) is masked
-  /// there. Where we are other than etcd 3.5 on purpose, a row of the table in `Docs/Compatibility.md` says
+  /// there. Where we are other than etcd 3.5 on purpose, a row of the table in `Clients/differences.md` says
   /// so; a row that nothing differs by is wrong, too.
   @Suite(
     .serialized, .enabled(if: Peers.python != nil, Missing.python),
@@ -66,7 +66,7 @@ extension StoreConformance {
           Issue.record("\(difference)")
         }
       }
-      for row in unused { Issue.record("Docs/Compatibility.md: nothing differs by \(row)") }
+      for row in unused { Issue.record("Clients/differences.md: nothing differs by \(row)") }
     }
   }
 }
@@ -170,7 +170,8 @@ struct DocumentedDifference: CustomStringConvertible {
   /// The rows that have six cells, of which the first is a section in code quotes.
   static func all() throws -> [DocumentedDifference] {
     let text = try String(
-      contentsOfFile: "\(Peers.repository)/Docs/Compatibility.md", encoding: .utf8)
+      contentsOfFile: "\(Peers.repository)/Tests/Commands/ConformanceTests/Store/Clients/differences.md",
+      encoding: .utf8)
     return text.split(separator: "\n").compactMap { line in
       guard line.hasPrefix("| `"), line.hasSuffix("|") else { return nil }
       let cells = line.dropFirst().dropLast().split(separator: "|", omittingEmptySubsequences: false)

@@ -1,7 +1,7 @@
 import HTTP1Client
 import Logging
 
-/// The flags that say who gets in, who decides, and where requests are recorded. `Docs/Authentication.md` lists them.
+/// The flags that say who gets in, who decides, and where requests are recorded. `Docs/Cluster/Authentication.md` lists them.
 public struct AccessOptions: Sendable {
   /// The values of each flag, by its name without dashes in front.
   public typealias Flags = [String: [String]]

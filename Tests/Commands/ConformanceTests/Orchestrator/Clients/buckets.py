@@ -74,7 +74,7 @@ def bucket(server, folder, origin="http://127.0.0.1"):
 
 
 def decrypt(data):
-    """By Docs/Formats/EncryptedSnapshot.md alone."""
+    """By Docs/Internals/Formats/EncryptedSnapshot.md alone."""
     magic, version, key_id, _, length, _ = struct.unpack("<8sI8s32sQI", data[:64])
     assert (magic, version, key_id) == (b"MARTLENC", 1, HKDF(SHA256(), 8, None, b"martlet snapshot key id").derive(KEY))
     cipher, step = AESGCM(HKDF(SHA256(), 32, data[:64], b"martlet snapshot chunks").derive(KEY)), (1 << 20) + 16
