@@ -158,7 +158,7 @@ public struct BoltWriter {
   }
 
   private mutating func flush() throws {
-    // The last page may have filled the buffer. A snapshot's sender needs bytes in its last piece.
+    // The last page may have filled the buffer.
     if output.isEmpty { return }
     try write(written, output)
     written += UInt64(output.count)

@@ -67,7 +67,7 @@ final class SnapshotTransfer {
     let size: Int = EtcdServerLimits.snapshotMessageBytes
     var rest: ArraySlice<UInt8> = piece[...]
     // All messages but the last are full, however large the pieces are.
-    while unsent.count + rest.count >= size || nextPiece == export.pieceCount && !rest.isEmpty {
+    while unsent.count + rest.count >= (nextPiece == export.pieceCount ? 1 : size) {
       let part: ArraySlice<UInt8> = rest.prefix(size - unsent.count)
       rest = rest.dropFirst(part.count)
       sentBytes += UInt64(unsent.count + part.count)
