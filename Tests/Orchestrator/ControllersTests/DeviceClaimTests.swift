@@ -45,6 +45,17 @@ import Testing
     #expect(ClaimReleaseController.mayUse(PodView(pod), ResourceClaimView(extended)))
   }
 
+  @Test(arguments: ["own", "other"]) func `only the device's own node can taint it`(node: String) {
+    var claim = claim()
+    let field: Value = ["key": "metadata.name", "operator": "In", "values": ["own"]]
+    claim["status"]["allocation"]["nodeSelector"] = ["nodeSelectorTerms": [["matchFields": [field]]]]
+    var spec: Value = ["driver": "d", "pool": ["name": "n"], "nodeName": Value(node)]
+    spec["devices"] = [["name": "a", "taints": [["key": "hot", "effect": "NoExecute"]]]]
+    let left = DeviceTaintController.secondsLeft(
+      ResourceClaimView(claim), slices: [ResourceSliceView(["spec": spec])], now: Timestamp(secondsSinceEpoch: 1))
+    #expect(left == (node == "own" ? 0 : nil))
+  }
+
   @Test func `a toleration counts from the taint's time, in the pool's newest generation`() throws {
     let added: Value = "2026-01-01T00:00:00Z"
     let now = try #require(added.timestamp).adding(.seconds(10))

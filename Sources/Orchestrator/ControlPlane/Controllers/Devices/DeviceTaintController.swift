@@ -25,7 +25,14 @@ struct DeviceTaintController: Sendable {
 
   /// How long the claim's pods may stay; nil for ever.
   static func secondsLeft(_ claim: ResourceClaimView, slices: [ResourceSliceView], now: Timestamp) -> Int64? {
-    claim.results.flatMap { (result: Value) -> [Int64] in
+    // A node may publish a slice under any pool's name, but must not evict the pods of another node.
+    let slices: [ResourceSliceView] = slices.filter {
+      $0.nodeName.isEmpty
+        || claim.allocation.has("nodeSelector")
+          && NodeSelector.matches(
+            claim.allocation["nodeSelector"], NodeView(["metadata": ["name": Value($0.nodeName)]]))
+    }
+    return claim.results.flatMap { (result: Value) -> [Int64] in
       taints(of: DeviceID(result), in: slices).filter { $0["effect"] == "NoExecute" }.compactMap { taint in
         let times: [Int64?] = result["tolerations"].elements.filter { Taint.isTolerated(taint, by: $0) }
           .map { $0["tolerationSeconds"].integer }
