@@ -16,6 +16,13 @@ struct SnapshotTests {
     ])
   }
 
+  @Test func `a cached pod holds its pod-level resources until the node has resized it`() {
+    var pod = Self.pod("a", cpu: 100).object
+    (pod["spec"]["nodeName"], pod["spec"]["resources"]) = ("n", ["requests": ["cpu": "1"]])
+    pod["status"]["allocatedResources"] = ["cpu": "4"]
+    #expect(PodView(CachedPod.trim(pod)).heldRequests["cpu"] == Quantity(milli: 4_000))
+  }
+
   @Test("A pod counts on its node also when the node becomes known later")
   func podBeforeNode() {
     var snapshot = ClusterSnapshot()

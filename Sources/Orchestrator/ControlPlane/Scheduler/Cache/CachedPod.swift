@@ -35,6 +35,7 @@ enum CachedPod {
     }
     spec["containers"] = interner.intern(spec["containers"], for: template)
     var status = keeping(Self.status, of: pod["status"])
+    if spec.has("resources") { for name in ["resources", "allocatedResources"] { status[name] = pod["status"][name] } }
     for name in ["containerStatuses", "initContainerStatuses"] {
       status[name] = list(
         pod["status"][name].elements.filter { $0.has("resources") }.map { keeping(container, of: $0) })
