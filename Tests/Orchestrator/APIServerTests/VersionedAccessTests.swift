@@ -127,6 +127,13 @@ private struct Cases {
     try await grant("impersonate:user-info", "groups", in: group)
     #expect(try await allows("pods", as: scheduler, group: "team"))
     #expect(try await !allows("pods", as: scheduler, group: "system:masters"))
+    try await grant("impersonate:user-info", "users", in: group, names: ["system:kube-controller-manager"])
+    for (verb, status) in [("get", 403), ("create", 404)] {
+      try await grant("impersonate-on:user-info:" + verb, "pods/attach")
+      let headers = "-H 'Authorization: Bearer \(token)' -H 'Impersonate-User: system:kube-controller-manager'"
+      #expect(
+        try await server.ask("/api/v1/namespaces/default/pods/none/attach", headers, isAdmin: false).status == status)
+    }
     try await grant("impersonate:associated-node", "nodes", in: group)
     try await grant("impersonate-on:associated-node:list", "services")
     #expect(try await allows("services", as: "system:node:node-1"))

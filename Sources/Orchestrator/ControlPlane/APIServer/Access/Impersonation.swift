@@ -42,10 +42,16 @@ enum Impersonation {
   static func grant(
     _ claim: UserInfo, for request: RequestInfo, to sender: UserInfo, _ authorizer: any Authorizer
   ) async -> (user: UserInfo, constraint: String)? {
+    // A WebSocket begins with GET, but a sender that may only read must not run programs.
+    let opensStream: Bool =
+      request.verb == "get" && request.resource == "pods"
+      && ["exec", "attach", "portforward"].contains(request.subresource)
     modes: for (mode, identity) in modes(of: claim, sender) {
-      var action: RequestInfo = request
-      action.verb = "impersonate-on:\(mode):\(request.verb)"
-      guard await authorizer.finalRefusal(of: action, by: sender) == nil else { continue }
+      for verb in [request.verb] + (opensStream ? ["create"] : []) {
+        var action: RequestInfo = request
+        action.verb = "impersonate-on:\(mode):\(verb)"
+        guard await authorizer.finalRefusal(of: action, by: sender) == nil else { continue modes }
+      }
       for var right in identity {
         (right.verb, right.version) = ("impersonate:" + mode, "v1")
         guard await authorizer.finalRefusal(of: right, by: sender) == nil else { continue modes }
