@@ -24,6 +24,13 @@ struct StaticPodTests {
     #expect(found.pods.map { PodManifest($0.object).containers[0].action(after: 42) } == ["RestartAllContainers"])
   }
 
+  @Test func `an invalid newer field is reported, and the pod runs without it`() {
+    let bytes = Array((text + "\n  hostNetwork: true\n  hostnameOverride: other").utf8)
+    let (pods, problem) = StaticManifest.pods(in: bytes, path: "/web", nodeName: "n", seenAt: now)
+    #expect(pods.map { $0.object["spec"].has("hostnameOverride") } == [false])
+    #expect(problem?.contains("hostnameOverride") == true)
+  }
+
   private let now = Timestamp(secondsSinceEpoch: 1_767_225_600)
   private let text = """
     apiVersion: v1

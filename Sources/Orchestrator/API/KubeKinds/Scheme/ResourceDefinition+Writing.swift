@@ -111,11 +111,14 @@ extension ResourceDefinition {
     }
     object["metadata"]["uid"] = Value(creation.uid)
     object["metadata"]["creationTimestamp"] = Value(creation.now)
-    gated?.drop(from: &object, old: .null)
+    dropGatedFields(from: &object)
     strategy.fillTimes(&object, from: .null, now: creation.now)
     strategy.prepareForCreate(&object)
     completeStatus(&object)
   }
+
+  /// Removes the fields that this version has turned off.
+  public func dropGatedFields(from object: inout Value) { gated?.drop(from: &object, old: .null) }
 
   /// Fills in the numbers and flags of a status that Kubernetes always tells, zero or not: typed clients insist on them.
   private func completeStatus(_ object: inout Value) {

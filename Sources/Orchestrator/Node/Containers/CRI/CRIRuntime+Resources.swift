@@ -33,7 +33,7 @@ extension CRIRuntime {
     guard let pod = sandbox(id), cgroups != .none || settings.limits != NodeLimits() else { return }
     var held: [ContainerConfiguration.Resources] = new.map { [$0] } ?? []
     for (id, container) in pod.containers where id != old && container.phase != .exited {
-      held.append(.init(heldBy: container.record))
+      held.append(.init(heldBy: container.record, sibling: new))
     }
     let resources: ContainerConfiguration.Resources = .init(ofPodWith: held, cpuPeriod: settings.cpuPeriod)
     if let slice = SystemdSlice(path: pod.record.cgroupPath) {

@@ -58,7 +58,7 @@ extension Cgroups {
   func checkUsage(of container: ContainerRecord, in pod: SandboxRecord, fits new: ContainerConfiguration.Resources)
     throws
   {
-    if container.podResources?["limits"]["memory"] != new.podSpecification["limits"]["memory"] {
+    if let held = container.podResources, held["limits"]["memory"] != new.podSpecification["limits"]["memory"] {
       try checkUsage("pod", fits: .init(limitsOf: new.podSpecification), pod.cgroupPath)
     }
     try checkUsage("container \"\(container.name)\"", fits: new, container.cgroupPath)

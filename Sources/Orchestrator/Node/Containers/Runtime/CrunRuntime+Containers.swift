@@ -178,7 +178,7 @@ extension CrunRuntime {
     var held: [ContainerConfiguration.Resources] = new.map { [$0] } ?? []
     for (id, container) in pod.containers where id != old {
       if case .exited = container.state.state { continue }
-      held.append(.init(heldBy: container.record))
+      held.append(.init(heldBy: container.record, sibling: new))
     }
     let resources: ContainerConfiguration.Resources = .init(ofPodWith: held, cpuPeriod: settings.cpuPeriod)
     try? enforceNodeLimits(onPod: pod.record.cgroupPath)

@@ -35,9 +35,13 @@ extension ContainerConfiguration.Resources {
   }
 
   /// The manifest's resources that a container has.
-  init(heldBy record: ContainerRecord) {
+  ///
+  /// - Parameter sibling: has the pod-level resources for a record of an earlier release, which lacks them.
+  init(heldBy record: ContainerRecord, sibling: Self?) {
     self.init()
-    (specification, podSpecification) = (record.resources ?? [:], record.podResources ?? [:])
+    (specification, podSpecification) = (
+      record.resources ?? [:], record.podResources ?? sibling?.podSpecification ?? [:]
+    )
   }
 
   /// Microseconds of CPU per ``cpuPeriod``.

@@ -36,7 +36,10 @@ struct StaticManifest: Sendable {
   }
 
   /// - Parameter identity: what the uid is a digest of.
-  private init(_ parsed: Value, identity: [UInt8], nodeName: String, seenAt: Timestamp, version: KubernetesVersion)
+  private init(
+    _ parsed: Value, identity: [UInt8], nodeName: String, seenAt: Timestamp, version: KubernetesVersion,
+    dropsGatedFields: Bool = false
+  )
     throws(Failure)
   {
     guard let definition = Scheme.builtIn(at: version).resource(GroupVersion(group: "", version: "v1"), "pods")
@@ -46,6 +49,7 @@ struct StaticManifest: Sendable {
         throw Failure(description: "not a v1 Pod")
       }
       var pod = try definition.decode(parsed).value
+      if dropsGatedFields { definition.dropGatedFields(from: &pod) }
       let name = pod["metadata"]["name"].string ?? ""
       guard !name.isEmpty else { throw Failure(description: "metadata.name is missing") }
       let uid = Insecure.MD5.hash(data: identity).map { byte in
@@ -107,6 +111,11 @@ struct StaticManifest: Sendable {
         }
       } catch {
         problems.append("line \(document.line): \(error)")
+        // Earlier releases ignored the newer fields, valid or not.
+        try? pods.append(
+          StaticManifest(
+            document.value, identity: identity, nodeName: nodeName, seenAt: seenAt, version: .oldest,
+            dropsGatedFields: true))
       }
     }
     if problems.isEmpty, pods.isEmpty, (try? TextFile.decode(bytes))?.allSatisfy(\.isWhitespace) == true {
