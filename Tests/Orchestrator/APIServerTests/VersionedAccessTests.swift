@@ -54,7 +54,7 @@ private struct Cases {
       "verbs": Value([verb]), "apiGroups": Value([group]), "resources": Value([resource]),
       "resourceNames": Value(names),
     ]
-    let name = verb + resource.filter(\.isLetter)
+    let name = verb + resource.filter(\.isLetter) + names.joined()
     try await server.post(
       rbac + "clusterroles",
       #"{"metadata":{"name":"\#(name)"},"rules":[\#(String(decoding: rule.json, as: UTF8.self))]}"#)
