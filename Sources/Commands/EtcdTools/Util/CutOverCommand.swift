@@ -48,10 +48,12 @@ struct CutOverCommand: ParsableCommand {
   }
 
   private func stop(_ etcd: EtcdProcess?, by command: [String]) throws {
+    var isRetired: Bool = false
     do {
       guard let directory = try etcd?.dataDirectory.get() else { throw StartFailure("etcd's process was not found") }
       // Before the stop: a supervisor may restart etcd at once.
       try directory.retire()
+      isRetired = true
       CtlOutput.line("etcd can no longer start from \(directory.path)")
     } catch {
       CtlOutput.complain(
@@ -59,9 +61,13 @@ struct CutOverCommand: ParsableCommand {
           + "run 'martlet util move retire --etcd-data-dir DIRECTORY'")
     }
     let status = try CtlProcess.run(command)
-    guard status == 0 else {
-      throw StartFailure(
-        "\(stopCommand[0]) exited with status \(status). etcd stays fenced: stop it now, and the member takes over")
+    if status != 0 {
+      let failure: String = "\(stopCommand[0]) exited with status \(status)"
+      // A retired etcd exits when it next purges old files, which leaves the command nothing to kill.
+      guard isRetired, etcd?.isRunning == false else {
+        throw StartFailure("\(failure). etcd stays fenced: stop it now, and the member takes over")
+      }
+      CtlOutput.complain("warning: \(failure), but etcd has stopped")
     }
     // The command may only have asked for the stop, which waits for open watches, and for ever if etcd hangs.
     etcd?.kill()
