@@ -52,9 +52,15 @@ extension StoreConformance {
       // What is in bytes, or full of ids, from one cluster.
       for line in Self.reads.split(separator: "\n") {
         let command = GoldenCommand(text: String(line))
-        let (expected, actual) = try atOnce(
-          { try CtlSide(theirs.program, [], ours.cluster).outcome(command) }, { try ours.outcome(command) })
-        #expect(actual.output == expected.output && actual.status == expected.status, "\(line)")
+        var printed = ""
+        // The leases' checkpoints raise the Raft index every few seconds, at times between the two calls.
+        let agree = try (0..<3).contains { _ in
+          let (expected, actual) = try atOnce(
+            { try CtlSide(theirs.program, [], ours.cluster).outcome(command) }, { try ours.outcome(command) })
+          printed = "etcdctl: \(expected), ours: \(actual)"
+          return actual.output == expected.output && actual.status == expected.status
+        }
+        #expect(agree, "\(line): \(printed)")
       }
     }
 
