@@ -112,6 +112,7 @@ let package = Package(
     .systemLibrary(name: "CMalloc", path: "Sources/System/CMalloc", providers: [.apt(["libc6-dev"])]),
     .target(name: "CProcessor", path: "Sources/System/CProcessor"),
     .systemLibrary(name: "CResolve", path: "Sources/System/CResolve", providers: [.apt(["libc6-dev"])]),
+    .target(name: "CStateHeap", path: "Sources/System/CStateHeap"),
     .target(
       name: "CThreadCache", path: "Sources/System/CThreadCache",
       linkerSettings: [.unsafeFlags(["malloc", "posix_memalign", "free"].flatMap { ["-Xlinker", "--wrap=" + $0] })]),
@@ -192,7 +193,7 @@ let package = Package(
     .target(name: "Bolt", dependencies: ["Primitives"], path: "Sources/Store/Bolt", swiftSettings: strict + small),
     .target(name: "Raft", dependencies: ["Primitives"], path: "Sources/Store/Raft", swiftSettings: core),
     .target(
-      name: "MVCC", dependencies: ["CProcessor", "Primitives", "EtcdWire"], path: "Sources/Store/MVCC",
+      name: "MVCC", dependencies: ["CProcessor", "CStateHeap", "Primitives", "EtcdWire"], path: "Sources/Store/MVCC",
       swiftSettings: core),
     .target(
       name: "Persistence", dependencies: ["Primitives", "Raft", "CLZ4"], path: "Sources/Store/Persistence",
@@ -226,7 +227,8 @@ let package = Package(
       dependencies: [
         "CMalloc", "DNS", "Diagnostics", "EtcdMessages", "EtcdMove", "EtcdProto", "EtcdServer", "EtcdStorage",
         "EtcdTransport", "Linux", "MVCC", "PeerTransport", "Persistence", "Primitives", "Replica", "TextFiles",
-        "TransportSecurity", "CThreadCache", "SnapshotStorage", crypto, logging, nioCore, nioPosix, yams,
+        "TransportSecurity", "CStateHeap", "CThreadCache", "Prometheus", "SnapshotStorage", crypto, logging, nioCore,
+        nioPosix, yams,
       ],
       path: "Sources/Store/StoreMember", swiftSettings: strict + seldom),
 
@@ -568,7 +570,7 @@ let package = Package(
       name: "StoreMemberTests",
       dependencies: [
         "EtcdMessages", "EtcdProto", "EtcdTransport", "Persistence", "Primitives", "StoreMember", "TestKit",
-        "CThreadCache", logging, protobuf,
+        "CStateHeap", "CThreadCache", logging, protobuf,
       ],
       path: "Tests/Store/StoreMemberTests", swiftSettings: strict),
     .testTarget(

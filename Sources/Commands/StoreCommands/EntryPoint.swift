@@ -24,7 +24,6 @@ public enum EntryPoint {
     // A peer that went away must be an error of that connection, never a signal to the process.
     signal(SIGPIPE, SIG_IGN)
     let given = givenArguments()
-    if given.first == "store" { Allocator.shareHeap() }
     if given.first == "apiserver" { Allocator.cacheFreedBlocks(bytesPerThread: Allocator.threadCacheBytes / 4) }
     Supervision.follow()
     LogFormat.choose(arguments: given, environment: ProcessInfo.processInfo.environment)

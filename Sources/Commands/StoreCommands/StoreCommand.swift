@@ -122,10 +122,14 @@ struct StoreCommand: AsyncParsableCommand {
   @OptionGroup(title: "Moving in from a running etcd")
   var move: StoreMoveFlags
 
-  func run() async throws {
-    Allocator.keepBuffers()
+  /// Begins on the main thread, so that no other thread has taken an arena before their number is set.
+  @MainActor func run() async throws {
     let configuration = try StoreConfiguration(self)
     configuration.threads.configureProcess()
+    try await serve(configuration)
+  }
+
+  private func serve(_ configuration: StoreConfiguration) async throws {
     let outputs = try StoreLogOutputs(operation)
     guard let level = Self.logLevels[logLevel.lowercased()] else {
       throw UsageFailure(

@@ -1,21 +1,20 @@
 import CMalloc
+import CStateHeap
 import CThreadCache
 import Glibc
+import Prometheus
 import Synchronization
 
-/// How a member of the store gets its memory from the C library's allocator.
+/// How a member of the store gets its memory: buffers from the C library's allocator, the state from `CStateHeap.c`.
 public enum Allocator {
-  /// How much the heap grows by at a time.
-  private static let stepBytes: Int32 = 60 << 20
-  /// The part of the heap that is to have large pages.
+  /// The freed memory that an arena may keep, however many there are: the buffers of a few large responses.
+  static let leastKeptBytes: Int = 8 << 20
+  /// The part of the main arena that is to have large pages.
   private static let largePages: Mutex<(start: UInt, end: UInt)> = Mutex((0, 0))
 
-  /// Makes all threads share one heap. To be called before a second thread allocates.
-  ///
-  /// Any of several threads may load or change the state. With a heap each, what is freed of one thread's records is of
-  /// no use to the next, and a state that has been overwritten once takes twice its size.
-  public static func shareHeap() {
-    if getenv("MALLOC_ARENA_MAX") == nil { mallopt(M_ARENA_MAX, 1) }
+  /// Makes all threads share so many arenas. Threads that have allocated already keep theirs.
+  public static func shareHeap(arenas: Int = 1) {
+    if getenv("MALLOC_ARENA_MAX") == nil { mallopt(M_ARENA_MAX, Int32(clamping: arenas)) }
     largePages.withLock { $0 = (heapEnd, heapEnd) }
   }
 
@@ -32,17 +31,36 @@ public enum Allocator {
   /// larger than any such buffer (tables that have doubled) still goes back at once.
   ///
   /// By default a heap is also made usable page by page, with a system call for every ten puts.
-  public static func keepBuffers() {
-    mallopt(M_TRIM_THRESHOLD, 64 << 20)
+  public static func keepBuffers(arenas: Int = 1) {
+    let keptBytes: Int32 = Int32(max((64 << 20) / arenas, leastKeptBytes))
+    mallopt(M_TRIM_THRESHOLD, keptBytes)
     mallopt(M_MMAP_THRESHOLD, 4 << 20)
-    mallopt(M_TOP_PAD, stepBytes)
+    mallopt(M_TOP_PAD, keptBytes / 16 * 15)
   }
 
-  /// Asks the kernel for large pages in the heap, as far as it has grown.
+  /// From now on, returns the arenas' free pages whenever the process has grown by so many bytes.
+  ///
+  /// What is free in one arena is of no use to another. So bursts on one event loop after the other would add up,
+  /// although each stays within the budget.
+  static func trimArenas(afterGrowthOf bytes: Int) {
+    Task.detached {
+      var lowest: Int = residentBytes
+      while (try? await Task.sleep(for: .milliseconds(250))) != nil {
+        let resident: Int = residentBytes
+        lowest = min(lowest, resident)
+        guard resident - lowest >= bytes else { continue }
+        releaseBuffers()
+        lowest = residentBytes
+      }
+    }
+  }
+
+  /// Asks the kernel for large pages in the state's heap and the main arena, as far as they have grown.
   ///
   /// A state that grows takes its memory in order, so nearly all of a large page gets used, and is faulted in at once: that
   /// and the system calls spared by `keepBuffers` are about a tenth of a put's CPU time.
   @Sendable static func preferLargePages() {
+    state_heap_prefer_large_pages()
     largePages.withLock { part in
       guard part.end != heapEnd else { return }
       part.end = heapEnd
@@ -50,8 +68,13 @@ public enum Allocator {
     }
   }
 
-  /// Gives all free pages back to the system. Whoever allocates meanwhile waits, a tenth of a second for each GB.
+  /// Gives all free pages back to the system. Writes wait meanwhile, a tenth of a second for each GB.
   @Sendable static func release() {
+    state_heap_release()
+    releaseBuffers()
+  }
+
+  private static func releaseBuffers() {
     // Or the kernel would soon make large pages of the small ones that are left.
     largePages.withLock { part in
       advise(part, Int32(MADV_NOHUGEPAGE))
@@ -59,6 +82,8 @@ public enum Allocator {
       part = (heapEnd, heapEnd)
     }
   }
+
+  private static var residentBytes: Int { Int(ProcessStatistics.memoryBytes?.resident ?? 0) }
 
   /// Rounded down to a page of any size.
   private static var heapEnd: UInt { UInt(bitPattern: sbrk(0)) & ~0xFFFF }

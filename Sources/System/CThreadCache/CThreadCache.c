@@ -1,7 +1,7 @@
 // A cache of freed blocks for each thread, in front of the C library's allocator.
 //
-// The problem. A member's threads share one heap, so that any of them can reuse what another has freed. That heap has
-// one lock. glibc's own thread cache holds seven blocks of each size up to 1 KiB, and only the environment can change
+// The problem. Each of glibc's arenas has a lock, which every thread takes that frees one of the arena's
+// blocks. glibc's own thread cache holds seven blocks of each size up to 1 KiB, and only the environment can change
 // that. So every TLS record, and every batch of more than seven requests, would take the lock.
 //
 // The design. The linker sends the program's calls of malloc and free here (--wrap). A freed block goes on its thread's
@@ -12,7 +12,7 @@
 // Requests and replies are allocated by one thread and freed by another. So a thread puts a long list into the transfer
 // cache, where a thread without a block of that size finds it. A list moves whole, by one atomic operation on a slot.
 //
-// What is left out. Memory that the process needs in addition, such as a growing state, comes from the heap, under its lock.
+// What is left out. Memory that the process needs in addition, such as a longer log, comes from an arena, under its lock.
 
 #include "CThreadCache.h"
 

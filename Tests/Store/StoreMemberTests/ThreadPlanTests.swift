@@ -25,4 +25,9 @@ import Testing
     #expect(plans.map(\.peerLoops) == [0, 0, 2, 8, 8])
     #expect(ThreadPlan(cores: 64, memoryBytes: 128 << 20).cores == 4)
   }
+
+  @Test func eachThreadHasAnArenaAsFarAsMemoryAllows() {
+    #expect([1, 2, 4, 16].map { ThreadPlan(cores: $0, memoryBytes: 8 << 30).arenas } == [1, 1, 18, 54])
+    #expect([128, 512, 2048].map { ThreadPlan(cores: 16, memoryBytes: $0 << 20).arenas } == [1, 4, 16])
+  }
 }

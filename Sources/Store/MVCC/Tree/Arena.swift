@@ -1,3 +1,4 @@
+import CStateHeap
 import Primitives
 
 // Who frees what, and when
@@ -46,8 +47,8 @@ import Primitives
 // revision instead, which orders them among views just as well: no record above the revision at which a view was sealed
 // can be reached from it.
 //
-// What is left out: compaction of memory. Records are allocated one by one, and the system's
-// allocator gets them back one by one.
+// What is left out: compaction of memory. Records are allocated one by one, and the state's
+// heap gets them back one by one.
 
 /// The memory of one store's trees: allocates nodes, and frees what no view shows any more.
 ///
@@ -122,12 +123,10 @@ final class Arena {
   func makeNode(height: Int) -> Node {
     let address: UnsafeMutableRawPointer
     if height == 0 {
-      address =
-        freeLeaves.popLast() ?? .allocate(byteCount: Node.leafSize, alignment: 8)
+      address = freeLeaves.popLast() ?? state_allocate(Node.leafSize)
       allocatedBytes &+= Node.leafSize
     } else {
-      address =
-        freeInners.popLast() ?? .allocate(byteCount: Node.innerSize, alignment: 8)
+      address = freeInners.popLast() ?? state_allocate(Node.innerSize)
       allocatedBytes &+= Node.innerSize
     }
     return Node.initialize(address, height: height, epoch: epoch)
@@ -147,7 +146,7 @@ final class Arena {
         return
       }
     }
-    node.address.deallocate()
+    state_free(node.address)
   }
 
   func limit(to memory: StoreMemory) {
@@ -225,7 +224,7 @@ final class Arena {
 
   private func free(_ lease: LeaseEntry) {
     allocatedBytes &-= LeaseEntry.size
-    lease.address.deallocate()
+    state_free(lease.address)
   }
 
   // MARK: Changing
@@ -364,15 +363,15 @@ final class Arena {
       remains.tombstones.forEachElement { Record(address: $0).deallocate() }
       remains.leases.forEachElement { address in
         let lease = LeaseEntry(address: address)
-        lease.keys.forEachNode { $0.address.deallocate() }
-        address.deallocate()
+        lease.keys.forEachNode { state_free($0.address) }
+        state_free(address)
       }
       for tree in [remains.live, remains.tombstones, remains.events, remains.leases] {
-        tree.forEachNode { $0.address.deallocate() }
+        tree.forEachNode { state_free($0.address) }
       }
     }
-    for address in freeLeaves { address.deallocate() }
-    for address in freeInners { address.deallocate() }
+    for address in freeLeaves { state_free(address) }
+    for address in freeInners { state_free(address) }
   }
 
   /// Hands out the records that are neither live nor tombstones, each once and after all that lead to it, so that it may be freed.
@@ -390,8 +389,8 @@ final class Arena {
   }
 
   private func freeAll(in retired: Retired) {
-    for node in retired.nodes { node.address.deallocate() }
+    for node in retired.nodes { state_free(node.address) }
     for record in retired.records { free(record) }
-    for lease in retired.leases { lease.address.deallocate() }
+    for lease in retired.leases { state_free(lease.address) }
   }
 }

@@ -1,3 +1,5 @@
+import CStateHeap
+
 /// A lease as it lies in memory, by its address. `Arena` says how long.
 ///
 /// ```
@@ -14,7 +16,7 @@ struct LeaseEntry {
   init(address: UnsafeMutableRawPointer) { self.address = address }
 
   static func make(id: Int64, granted: Int64, remaining: Int64, epoch: UInt64) -> LeaseEntry {
-    let address = UnsafeMutableRawPointer.allocate(byteCount: size, alignment: 8)
+    let address = state_allocate(size)
     address.storeBytes(of: epoch, as: UInt64.self)
     address.storeBytes(of: id, toByteOffset: 8, as: Int64.self)
     address.storeBytes(of: granted, toByteOffset: 16, as: Int64.self)

@@ -1,3 +1,4 @@
+import CStateHeap
 import EtcdWire
 import Primitives
 
@@ -137,7 +138,7 @@ struct Record: Equatable {
   func makeExternal(in values: any ValueStore) -> Record {
     let handle = values.add(UnsafeRawBufferPointer(rebasing: encoded[encodedSizeWithoutValue...]))
     let kept = linksSize + Record.headerSize + encodedSizeWithoutValue
-    let start = UnsafeMutableRawPointer.allocate(byteCount: kept + 8, alignment: 8)
+    let start = state_allocate(kept + 8)
     start.copyMemory(from: address - linksSize, byteCount: kept)
     start.storeBytes(of: handle.block, toByteOffset: kept, as: UnsafeRawPointer.self)
     let copy = Record(address: start + linksSize)
@@ -148,7 +149,7 @@ struct Record: Equatable {
 
   /// A copy of all its bytes. That of an external record has the same handle.
   func makeCopy() -> Record {
-    let start = UnsafeMutableRawPointer.allocate(byteCount: allocatedSize, alignment: 8)
+    let start = state_allocate(allocatedSize)
     start.copyMemory(from: address - linksSize, byteCount: allocatedSize)
     return Record(address: start + linksSize)
   }
@@ -225,8 +226,7 @@ extension Record {
     var total = withoutValue
     if !value.isEmpty { total &+= 1 &+ varintSize(UInt64(value.count)) &+ value.count }
 
-    var address = UnsafeMutableRawPointer.allocate(
-      byteCount: (links == nil ? 0 : Links.size) &+ headerSize &+ total, alignment: 8)
+    var address = state_allocate((links == nil ? 0 : Links.size) &+ headerSize &+ total)
     var flags = isTombstone ? tombstoneFlag : 0
     if let links {
       address.storeBytes(of: links, as: Links.self)
@@ -259,7 +259,7 @@ extension Record {
   }
 
   /// Frees the memory. Only `Arena` may.
-  @inline(__always) func deallocate() { (address - linksSize).deallocate() }
+  @inline(__always) func deallocate() { state_free(address - linksSize) }
 
   @inline(__always) private static func size(of number: Int64) -> Int {
     number == 0 ? 0 : 1 &+ varintSize(UInt64(bitPattern: number))

@@ -1,3 +1,4 @@
+import CStateHeap
 import CThreadCache
 import NIOCore
 import Replica
@@ -7,6 +8,8 @@ import TextFiles
 public struct ThreadPlan: Sendable, Equatable {
   /// Each core's threads have buffers of a few megabytes, so a small memory budget allows for fewer cores.
   private static let memoryBytesPerCore: Int = 32 << 20
+  /// An arena keeps some freed memory. All together keep 64 MiB, or a sixteenth of the budget, at most.
+  private static let memoryBytesPerArena: Int = 16 * Allocator.leastKeptBytes
   /// One for each direction to each other member of five.
   private static let mostPeerLoops: Int = 8
 
@@ -18,12 +21,19 @@ public struct ThreadPlan: Sendable, Equatable {
   let peerLoops: Int
   /// What each thread may keep of the blocks that it frees. All together keep about a thirty-second of the budget at most.
   let cacheBytes: Int
+  /// Arenas of the C library's allocator: one for each thread, as far as the budget allows. A single event loop has
+  /// nobody to contend with, so it shares one with the other threads.
+  let arenas: Int
+  private let memoryBytes: Int
 
   init(cores wanted: Int, memoryBytes: Int) {
     cores = max(min(wanted, memoryBytes / Self.memoryBytesPerCore), 1)
     clientLoops = max(cores * 3 / 4, 1)
     peerLoops = cores <= 2 ? 0 : min(cores / 2, Self.mostPeerLoops)
-    cacheBytes = min(memoryBytes / 32 / (3 * cores + 6 + Int(thread_cache_transfer_factor)), Allocator.threadCacheBytes)
+    let threads: Int = 3 * cores + 6
+    cacheBytes = min(memoryBytes / 32 / (threads + Int(thread_cache_transfer_factor)), Allocator.threadCacheBytes)
+    arenas = clientLoops == 1 ? 1 : max(min(threads, memoryBytes / Self.memoryBytesPerArena), 1)
+    self.memoryBytes = memoryBytes
   }
 
   /// Sets what all members of a process share. Once, before any of them runs.
@@ -31,6 +41,10 @@ public struct ThreadPlan: Sendable, Equatable {
     // With one thread, a slow read of a value file would hold up all others.
     NIOSingletons.blockingPoolThreadCountSuggestion = max(cores, 2)
     Allocator.cacheFreedBlocks(bytesPerThread: cacheBytes)
+    state_heap_enable()
+    Allocator.shareHeap(arenas: arenas)
+    Allocator.keepBuffers(arenas: arenas)
+    if arenas > 1 { Allocator.trimArenas(afterGrowthOf: memoryBytes / 16) }
   }
 
   static var availableCores: Int { cores(atMost: System.coreCount) { try? TextFile.read($0) } }

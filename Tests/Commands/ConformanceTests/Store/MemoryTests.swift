@@ -25,6 +25,15 @@ extension StoreConformance {
       #expect(try stretches(of: process, with: "hg") == 0)
     }
 
+    @Test("With many cores each event loop has an arena of its own", arguments: [(2, 0...3), (16, 20...57)])
+    func arenas(cores: Int, expected: ClosedRange<Int>) throws {
+      let cluster = try StoreCluster(flags: ["--cores=\(cores)", "--memory-budget-bytes=\(8 << 30)"])
+      // glibc aligns all arenas but the first to 64 MiB. Other mappings may lie so by chance.
+      let arenas = try mappings(of: try #require(cluster.members[0].process))
+        .count { $0.prefixMatch(of: /\w+[048c]000000-\w+ rw-p/) != nil }
+      #expect(expected.contains(arenas))
+    }
+
     @Test("Past its budget a member answers gets, ranges, watches and snapshots from files, also after a kill")
     func pastTheBudget() throws {
       let folder = TestFolder()
@@ -72,10 +81,13 @@ extension StoreConformance {
 
     /// How many stretches of a process's memory have a flag. Source: proc_pid_smaps(5).
     private func stretches(of process: RunningProgram, with flag: String) throws -> Int {
+      try mappings(of: process).count { $0.hasPrefix("VmFlags:") && $0.split(separator: " ").contains(Substring(flag)) }
+    }
+
+    private func mappings(of process: RunningProgram) throws -> [Substring] {
       // Foundation's shorter ways read such a file's first 4 KB.
       let file = try #require(FileHandle(forReadingAtPath: "/proc/\(process.processID)/smaps"))
       return try String(decoding: file.readToEnd() ?? Data(), as: UTF8.self).split(separator: "\n")
-        .count { $0.hasPrefix("VmFlags:") && $0.split(separator: " ").contains(Substring(flag)) }
     }
   }
 }

@@ -1,0 +1,29 @@
+#pragma once
+
+#include <stddef.h>
+
+#pragma clang assume_nonnull begin
+
+/// Makes `state_allocate` use the state's heap. To be called before the first `state_allocate`.
+///
+/// Programs that don't call it, and sanitized ones, use malloc, where sanitizers and allocation counts see each block.
+void state_heap_enable(void);
+
+/// Memory for a store's record or node, aligned to 16 bytes. Aborts if there is none.
+void *state_allocate(size_t size);
+void state_free(void *pointer);
+
+/// The same, always from the state's heap.
+void *state_heap_allocate(size_t size);
+void state_heap_free(void *pointer);
+
+/// Asks the kernel for large pages in the regions that were added since the last call or release.
+void state_heap_prefer_large_pages(void);
+
+/// Gives the free pages back to the system.
+void state_heap_release(void);
+
+/// The address space of all regions, used or free.
+size_t state_heap_mapped_bytes(void);
+
+#pragma clang assume_nonnull end
