@@ -40,8 +40,8 @@ public enum Allocator {
 
   /// From now on, returns the arenas' free pages whenever the process has grown by so many bytes.
   ///
-  /// What is free in one arena is of no use to another. So bursts on one event loop after the other would add up,
-  /// although each stays within the budget.
+  /// What is free in one arena is of no use to another, or to the state. So bursts on one event loop after the other
+  /// would add up, although each stays within the budget.
   static func trimArenas(afterGrowthOf bytes: Int) {
     Task.detached {
       var lowest: Int = residentBytes
@@ -74,7 +74,8 @@ public enum Allocator {
     releaseBuffers()
   }
 
-  private static func releaseBuffers() {
+  /// Gives the arenas' free pages back to the system.
+  static func releaseBuffers() {
     // Or the kernel would soon make large pages of the small ones that are left.
     largePages.withLock { part in
       advise(part, Int32(MADV_NOHUGEPAGE))

@@ -100,6 +100,8 @@ public struct MemberServer {
     let network = PeerNetwork(
       settings: peerSettings, eventLoop: threads.peerLoops == 0 ? group.next() : nil, threads: threads.peerLoops,
       log: log)
+    // The state can't grow into the buffers that the recovery has freed.
+    Allocator.releaseBuffers()
     onRecovery()
     var random = SystemRandomNumberGenerator()
     // Proposals of this life must not be taken for those of an earlier one, whose entries may still be in the log. No
