@@ -2,7 +2,7 @@
   /// Faults that can be put into the shipped code, to prove that the checks find them.
   ///
   /// They exist in debug builds only, and at most one is planted in a process, before anything runs: what looks
-  /// like global state is a constant of the process. `Docs/Internals/Testing/PlantedBugs.md` has the table of who catches which.
+  /// like global state is a constant of the process. See `Docs/Internals/Testing/PlantedBugs.md`.
   public enum PlantedBug: String, CaseIterable, Sendable {
     // MARK: Raft
 

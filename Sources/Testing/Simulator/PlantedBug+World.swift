@@ -4,7 +4,7 @@
   import Replica
 
   extension PlantedBug {
-    /// A seed that catches it, as `Docs/Internals/Testing/PlantedBugs.md` has it.
+    /// A seed that catches it, as found by `Scripts/find-bugs/planted-bugs`.
     public var knownSeed: UInt64 {
       switch self {
       case .voteForShorterLog, .learnersVote, .staleSnapshotMembership, .retriedForward, .staleLeaseRevoke,

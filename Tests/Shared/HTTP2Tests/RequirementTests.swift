@@ -3,7 +3,7 @@ import Testing
 @testable import HTTP2
 
 /// What RFC 9113 and RFC 7541 demand of a server beyond single frames (`ConnectionTests`): what follows from
-/// several frames, what must be ignored, what we must not send. `Docs/Internals/Testing/HTTP2.md` has the table of demands and tests.
+/// several frames, what must be ignored, what we must not send. Each case's name begins with its section.
 @Suite struct RequirementTests {
   typealias F = FrameBuilder
 
