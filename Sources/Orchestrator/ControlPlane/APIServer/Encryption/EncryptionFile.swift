@@ -19,7 +19,8 @@ struct EncryptionFile: Sendable {
 
   /// Empty where there is neither a flag nor a data directory.
   private let path: String
-  /// Of the data directory's file, which need not be there, is always followed, and is shared with the other machines.
+  /// The folder of the default configuration file; nil if a flag names a file, or without a data directory.
+  /// The default file may be missing. It is always reloaded, and shared with the other machines.
   private let folder: KeyFolder?
   private let isFollowed: Bool
   private let logger: Logger
