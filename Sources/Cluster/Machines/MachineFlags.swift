@@ -53,8 +53,10 @@ public struct CommonMachineFlags: ParsableArguments, Sendable {
 
   @Option(
     name: [.long, .customLong("node-ip")],
-    help: "Address advertised to other machines, or one of each family (default: the last one, or the default route's)."
-  )
+    help: """
+      Address advertised to other machines, or one of each family (default: that of the previous start, or of the \
+      default route).
+      """)
   public var advertiseAddress: String?
 
   @Option(

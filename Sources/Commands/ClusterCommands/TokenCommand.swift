@@ -115,7 +115,7 @@ struct TokenCommand: ParsableCommand {
 
     @OptionGroup var administrator: AdministratorFlags
 
-    @Argument(help: "The token, or the six letters before its dot.")
+    @Argument(help: "The token, or its ID: the six characters before the dot.")
     var token: String
 
     func run() async throws {

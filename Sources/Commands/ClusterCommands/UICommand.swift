@@ -6,7 +6,7 @@ import Supervisor
 /// `martlet ui`: a link that signs a browser in.
 struct UICommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "ui", abstract: "Print a link that opens the cluster's live page in a browser.",
+    commandName: "ui", abstract: "Print a link that opens the cluster's web UI in a browser.",
     discussion: """
       The link works once, within 10 minutes. Whoever opens it has the rights of the kubeconfig's user for 8 hours, or \
       until that user's token or certificate expires.

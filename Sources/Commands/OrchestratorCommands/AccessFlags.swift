@@ -33,7 +33,7 @@ public struct AccessFlags: ParsableArguments {
   @Option(help: "Accepted signature algorithms, separated by commas (default: RS256).")
   var oidcSigningAlgs: [String] = []
 
-  @Option(help: "Provider that the web UI signs in at, or none (default: the first).")
+  @Option(help: "Issuer URL of the web UI's OpenID provider, or 'none' (default: the first provider).")
   var uiOidcIssuerUrl: String?
 
   @Option(help: "The web UI's client ID (default: the provider's first audience).")

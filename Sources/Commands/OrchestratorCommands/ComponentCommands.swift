@@ -51,9 +51,8 @@ struct ControllersCommand: AsyncParsableCommand {
     abstract:
       "Run the controllers: workloads, services' endpoints, nodes, namespaces, garbage collection.",
     discussion: """
-      Deployment, ReplicaSet, DaemonSet, StatefulSet, Job (and removal after they finish), CronJob, Endpoints, \
-      EndpointSlice (and mirroring), disruption budgets, namespaces, default service accounts, root certificates, node \
-      lifecycle, taint eviction, pod and object garbage collection.
+      It replaces kube-controller-manager, so it also handles volumes, device claims, autoscalers, quotas, \
+      disruption budgets, service accounts and certificates.
 
       Several may run; the one that holds the Lease kube-system/kube-controller-manager is active.
 

@@ -35,7 +35,7 @@ struct DNSCommand: AsyncParsableCommand {
     help: "Address to serve instead of the gateway. With CNI, the Service range's network address, such as 10.96.0.0.")
   var address: String?
 
-  @Option(help: "Port to serve. Pods query port 53, which nftables redirects to port 10253.")
+  @Option(help: "Port that clients query. For 53, the server listens on 10253 and nftables redirects queries there.")
   var port = 53
 
   @Option(

@@ -20,7 +20,7 @@ struct NodeCommand: AsyncParsableCommand {
     abstract: "Run pods on this machine: register it, and start what the scheduler binds to it.",
     discussion: """
       Pods run as Linux containers through crun, and keep running while the agent is restarted. Needs root and crun \
-      (apt-get install crun). Images come from the node's own store: see 'martlet image --help'.
+      (apt-get install crun). Images are pulled from registries, or imported with 'martlet image import'.
 
         martlet node --kubeconfig node-a.kubeconfig --node-name a \\
           --data-dir /var/lib/martlet/node --client-ca-file ca.crt \\

@@ -17,7 +17,7 @@ struct StoreCommand: AsyncParsableCommand {
     commandName: "store",
     abstract: "Run one member of the replicated key-value store (etcd's v3 API).",
     discussion: """
-      With --config-file FILE all flags come from etcd's YAML form instead.
+      With --config-file FILE, the member reads etcd's YAML file and ignores other flags and the environment.
 
       Flags are etcd's, with one dash or two, with a space or '='; each is also read from the environment (--data-dir \
       from ETCD_DATA_DIR). A single member:

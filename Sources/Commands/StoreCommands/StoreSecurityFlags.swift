@@ -87,7 +87,7 @@ struct StoreSecurityFlags: ParsableArguments {
   @Option(help: "Years that certificates made by --auto-tls and --peer-auto-tls are valid.")
   var selfSignedCertValidity = 1
 
-  @Option(help: "TLS 1.2 cipher suites, separated by commas (default: the usual ones).")
+  @Option(help: "TLS 1.2 cipher suites, separated by commas (default: the TLS library's).")
   var cipherSuites = ""
 
   @Option(help: "Minimum TLS version: TLS1.2 or TLS1.3.")

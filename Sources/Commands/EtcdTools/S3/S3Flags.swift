@@ -47,7 +47,7 @@ public struct S3Flags: ParsableArguments, Sendable {
 
   @Option(
     name: Self.names("-credentials-file"),
-    help: .init("The access key (default: AWS_ACCESS_KEY_ID and so on).", valueName: "file"))
+    help: .init("File with the S3 credentials (default: the AWS_ variables).", valueName: "file"))
   var etcdS3CredentialsFile: String?
 
   @Option(
