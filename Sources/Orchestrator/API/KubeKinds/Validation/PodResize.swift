@@ -34,8 +34,17 @@ public enum PodResize {
   static func problems(_ pod: Value, from old: Value, at version: KubernetesVersion) -> [FieldError] {
     let path = FieldPath("spec")
     let (spec, before) = (pod["spec"], old["spec"])
-    for list in ["containers", "initContainers"] where spec[list].elements.count != before[list].elements.count {
-      return [.forbidden(path.child(list), "pod updates may not add or remove containers")]
+    for list in ["containers", "initContainers"] {
+      let (new, known): ([Value], [Value]) = (spec[list].elements, before[list].elements)
+      if new.count != known.count {
+        return [.forbidden(path.child(list), "\(list) may not be added or removed on resize")]
+      }
+      var renamed: FieldErrors = FieldErrors()
+      for index in new.indices where new[index]["name"] != known[index]["name"] {
+        renamed.append(
+          .forbidden(path.child(list).index(index).child("name"), "\(list) may not be renamed or reordered on resize"))
+      }
+      if !renamed.isEmpty { return renamed.all }
     }
     if let obstacle = obstacle(old, at: version) { return [.forbidden(.root, obstacle)] }
     var validation = PodValidation(version: version)
