@@ -101,6 +101,28 @@ import Testing
         == .deferred("Node didn't have enough resource: cpu, requested: 600, used: 1500, capacity: 2000"))
   }
 
+  @Test func `deferred resizes get room by priority, then by how long they have waited`() async throws {
+    func waiting(_ name: String, cpu: String, since second: Int, priority: Int = 0) -> Value {
+      var object: Value = pod(name, cpu: cpu, hasBegun: true, ["priority": Value(priority)])
+      object["status"]["containerStatuses"] = [["name": "c", "allocatedResources": ["cpu": "100m"]]]
+      let since: Value = Value("2026-11-23T12:00:0\(second)Z")
+      object["status"]["conditions"] = [["type": "PodResizePending", "reason": "Deferred", "lastTransitionTime": since]]
+      return object
+    }
+    func isGranted(_ asking: Value, beside other: Value) async throws -> Bool {
+      let pods: [Value] = [asking, other]
+      let admission: PodAdmission = PodAdmission(sysctls: SysctlAllowlist(), node: { _ in Self.node }, pods: { pods })
+      return try await admission.resize(of: PodManifest(asking)) == .granted
+    }
+    let asking: Value = waiting("p", cpu: "1500m", since: 2)
+    #expect(try await isGranted(asking, beside: waiting("q", cpu: "1500m", since: 3)))
+    #expect(try await isGranted(asking, beside: waiting("q", cpu: "1500m", since: 1)) == false)
+    #expect(try await isGranted(asking, beside: waiting("q", cpu: "1500m", since: 3, priority: 1)) == false)
+    // An earlier resize blocks nothing if it doesn't fit, or if it leaves enough room.
+    #expect(try await isGranted(asking, beside: waiting("q", cpu: "2", since: 1)))
+    #expect(try await isGranted(asking, beside: waiting("q", cpu: "500m", since: 1)))
+  }
+
   @Test func `sysctls`() throws {
     func objection(
       _ name: String, _ list: SysctlAllowlist = SysctlAllowlist(), _ spec: Value = [:]

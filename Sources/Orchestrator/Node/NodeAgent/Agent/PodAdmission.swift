@@ -87,10 +87,47 @@ final class PodAdmission: Sendable {
     guard let node else { return .granted }
     let view = NodeView(try await node(pod.object["metadata"]["resourceVersion"].string ?? ""))
     return admitted.withLock { admitted in
-      let verdict = Self.resize(of: PodView(pod.object), on: view, beside: others(than: pod.uid, &admitted))
+      let asking: PodView = PodView(pod.object)
+      let taken: [PodView] = others(than: pod.uid, &admitted)
+      var verdict: PodLifecycle.ResizeVerdict = Self.resize(of: asking, on: view, beside: taken)
+      if verdict == .granted {
+        let promised: PodAllocation = admitted[pod.uid] ?? PodAllocation(reportedBy: pod.object)
+        let later: [PodView] = grantingResizes(before: PodView(promised.applied(to: pod.object)), on: view, to: taken)
+        verdict = Self.resize(of: asking, on: view, beside: later)
+      }
       if verdict == .granted { admitted[pod.uid] = PodAllocation(askedBy: pod.object) }
       return verdict
     }
+  }
+
+  /// The other pods as they will be once the deferred resizes that rank before a pod's, and fit, are granted. Each
+  /// worker retries on its own timer, so without this the first to ask would get the room.
+  ///
+  /// - Parameter pod: as if it asked for what it was promised.
+  private func grantingResizes(before pod: PodView, on node: NodeView, to taken: [PodView]) -> [PodView] {
+    let all: [PodView] = pods().map { PodView($0) }
+    let earlier: [PodView] = all.filter {
+      Self.deferral(of: $0) != nil && !$0.isBeingDeleted && Self.resizeRank($0) < Self.resizeRank(pod)
+    }
+    var result: [PodView] = taken
+    for rival in earlier.sorted(by: { Self.resizeRank($0) < Self.resizeRank($1) }) {
+      guard let index: Int = result.firstIndex(where: { $0.uid == rival.uid }) else { continue }
+      var rest: [PodView] = result
+      rest[index] = pod
+      if Self.resize(of: rival, on: node, beside: rest) == .granted { result[index] = rival }
+    }
+    return result
+  }
+
+  /// Since when a pod's resize has waited for room; nil if it doesn't.
+  private static func deferral(of pod: PodView) -> Timestamp? {
+    guard let pending: Value = pod.condition("PodResizePending"), pending["reason"] == "Deferred" else { return nil }
+    return pending["lastTransitionTime"].timestamp
+  }
+
+  /// The lowest comes first: higher priority, then Guaranteed pods, then the longest wait. Source: KEP-1287.
+  private static func resizeRank(_ pod: PodView) -> (Int64, Int, Int64, String) {
+    (-pod.priority, pod.qosClass == .guaranteed ? 0 : 1, deferral(of: pod)?.secondsSinceEpoch ?? Int64.max, pod.key)
   }
 
   /// The other pods that the node has taken, as if they asked for what they were promised.
