@@ -43,8 +43,11 @@ public struct BackupPlan: Sendable {
       id = UUID().uuidString.suffix(12).lowercased()
       try files.write("backup-id", id)
     }
-    return SnapshotRetention(
+    var series: SnapshotRetention = SnapshotRetention(
       machine: "\(retention.machine)-\(id)", count: remote?.retention ?? retention.count,
       suffix: retention.suffix + bucket.suffix)
+    // Plaintext snapshots must expire after the operator has turned encryption on.
+    series.otherSuffixes = [retention.suffix, retention.suffix + SnapshotBucket.encryptedSuffix]
+    return series
   }
 }

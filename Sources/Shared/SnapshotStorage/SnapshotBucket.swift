@@ -29,8 +29,10 @@ public struct SnapshotBucket: Sendable {
     url = "s3://\(name)/\(folder)"
   }
 
+  static let encryptedSuffix: String = ".enc"
+
   /// What an object's name has beyond that of its file.
-  var suffix: String { key == nil ? "" : ".enc" }
+  var suffix: String { key == nil ? "" : Self.encryptedSuffix }
 
   /// Oldest first.
   public func list(prefix: String = "") async throws -> [Entry] {

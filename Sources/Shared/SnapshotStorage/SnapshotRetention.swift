@@ -5,6 +5,8 @@ public struct SnapshotRetention: Sendable {
   /// How many sound ones stay; zero keeps all.
   public let count: Int
   let suffix: String
+  /// Names with one of these in place of `suffix` belong to the series too.
+  var otherSuffixes: [String] = []
 
   public init(machine: String, count: Int, suffix: String = ".tar") {
     self.machine = machine
@@ -17,15 +19,17 @@ public struct SnapshotRetention: Sendable {
   /// As k3s names them.
   func name(at secondsSinceEpoch: Int64) -> String { "\(prefix)\(secondsSinceEpoch)\(suffix)" }
 
-  /// Nil for a name that `name(at:)` doesn't make.
+  /// Nil for a name that doesn't belong to the series.
   func time(of name: String) -> Int64? {
-    Int64(name.dropFirst(prefix.count).dropLast(suffix.count)).flatMap {
-      $0 >= 0 && name == self.name(at: $0) ? $0 : nil
+    for ending in [suffix] + otherSuffixes {
+      guard let time = Int64(name.dropFirst(prefix.count).dropLast(ending.count)), time >= 0 else { continue }
+      if name == "\(prefix)\(time)\(ending)" { return time }
     }
+    return nil
   }
 
   /// - Parameters:
-  ///   - names: all files of the folder. Only those that `name(at:)` makes can expire.
+  ///   - names: all files of the folder. Only those of the series can expire.
   ///   - new: the snapshot that was just made. It stays, even where the clock went back.
   ///   - isSound: a damaged snapshot takes no sound one's place. It goes when it is older than all that stay.
   func expired(among names: [String], new: String, isSound: (String) -> Bool) -> [String] {

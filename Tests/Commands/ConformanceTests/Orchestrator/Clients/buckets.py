@@ -150,6 +150,15 @@ class Cases:
         assert foreign < self.weed.names("kept") and len(own) == 2, own
         snapshot("status", max(own), *bucket(self.weed, "kept"), ENCRYPTED)
 
+    def test_plaintext_snapshots_expire_once_there_is_a_key(self):
+        flags = [*bucket(self.weed, "keyed"), "--etcd-snapshot-schedule-cron=@every 1s", "--etcd-s3-retention=1"]
+        member = Member("keyed", *flags, "--etcd-s3-unencrypted")
+        member.says("uploaded")
+        member.stop()
+        member = Member("keyed", *flags, ENCRYPTED)
+        wait_for("only encrypted objects", lambda: {Path(name).suffix for name in self.weed.names("keyed")} == {".enc"})
+        member.stop()
+
     def test_a_restart_sends_the_same_snapshot_and_aborts_what_the_crash_left(self):
         release = threading.Event()
         gateway = self.gateway(lambda call: (release.wait(90) and None) if "partNumber=2" in call.path else call.forward())
