@@ -122,6 +122,8 @@ public actor ScheduledSnapshots {
     guard let bucket = try plan.remote?.open() else { return succeeded(path(at: time)) }
     let series: SnapshotRetention = try plan.series(in: bucket, idDirectory: source.idDirectory)
     let name: String = series.name(at: time)
+    // The parts of failed uploads may be what fills the bucket.
+    if status.error != nil { try? await bucket.abortUploads(of: series) }
     succeeded(try await bucket.upload(path(at: time), as: name))
     log.info("uploaded {url}", metadata: ["url": "\(bucket.url + name)"])
     do {

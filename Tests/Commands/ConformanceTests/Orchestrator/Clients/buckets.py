@@ -188,6 +188,19 @@ class Cases:
         Member("crash").stop()
         assert "NoBackupSchedule" in run(MARTLET, "doctor", "backup", "--data-dir=crash")
 
+    def test_a_retry_first_frees_the_parts_that_fill_the_bucket(self):
+        def full(call):
+            is_refused = "partNumber=2" in call.path or (call.command == "DELETE" and call.is_first)
+            return error(507, "Full") if is_refused else call.forward()
+
+        gateway = self.gateway(full)
+        snapshot("restore", "large.db", "--data-dir=parts")
+        member = Member("parts", *bucket(gateway, "parts"), ENCRYPTED, "--etcd-snapshot-schedule-cron=@every 5s")
+        member.says("the storage is full")
+        upload = re.search(r"partNumber=2&uploadId=(\S+)", str(gateway.calls))[1]
+        wait_for("the abort", lambda: upload not in self.weed.names(".uploads"))
+        member.stop()
+
     def test_a_store_comes_back_only_from_a_whole_snapshot_with_its_key(self):
         folder = "a b+c/ü&<d>"
         flags = bucket(self.weed, folder)
