@@ -6,13 +6,16 @@ public struct BackupPlan: Sendable {
   /// The copies in a bucket.
   public struct Remote: Sendable {
     let url: String
+    /// Host and port, which `url` doesn't show.
+    let server: String
     /// Nil for as many as are kept locally.
     let retention: Int?
     /// Reads the credentials and the key. It is called for each attempt, so that they can be replaced.
     let open: @Sendable () throws -> SnapshotBucket
 
-    public init(url: String, retention: Int?, open: @escaping @Sendable () throws -> SnapshotBucket) {
+    public init(url: String, server: String, retention: Int?, open: @escaping @Sendable () throws -> SnapshotBucket) {
       self.url = url
+      self.server = server
       self.retention = retention
       self.open = open
     }

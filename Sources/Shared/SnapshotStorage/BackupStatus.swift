@@ -14,6 +14,8 @@ public struct BackupStatus: Codable, Equatable, Sendable {
 
   /// The folder or the `s3://` URL that a backup must reach.
   public var destination: String
+  /// The bucket's server; nil for a folder.
+  var server: String?
   /// When the backup that is still to succeed was, or will be, due.
   public private(set) var due: Int64 = 0
   private var overdueAfter: Int64 = 0

@@ -52,12 +52,16 @@ public actor ScheduledSnapshots {
     self.source = source
     self.log = log
     self.report = report
-    if let earlier = try? BackupStatus.read(in: source.dataDirectory), earlier.destination == plan.destination {
+    if let earlier = try? BackupStatus.read(in: source.dataDirectory), earlier.destination == plan.destination,
+      earlier.server == plan.remote?.server
+    {
       status = earlier
     } else {
       // A new bucket is tried at once, while the operator still watches.
       let due: Int64 = plan.remote == nil ? plan.schedule.next(after: SnapshotSchedule.now) : SnapshotSchedule.now
-      status = BackupStatus(destination: plan.destination, due: due, plan.schedule)
+      var fresh: BackupStatus = BackupStatus(destination: plan.destination, due: due, plan.schedule)
+      fresh.server = plan.remote?.server
+      status = fresh
     }
   }
 

@@ -15,14 +15,15 @@ extension S3Flags {
       guard retention == nil else { throw UsageFailure("--etcd-s3-retention needs --etcd-s3") }
       return nil
     }
-    _ = try settings()
+    let host: String = try settings().url.authority
     guard retention ?? 0 >= 0 else { throw UsageFailure("--etcd-s3-retention must not be negative") }
     guard etcdS3EncryptionKeyFile != nil || etcdS3Unencrypted else {
       throw UsageFailure(
         "a snapshot holds all secrets: give --etcd-s3-encryption-key-file (make it by 'openssl rand -base64 32', and "
           + "keep a copy elsewhere), or --etcd-s3-unencrypted")
     }
-    return try BackupPlan.Remote(url: "s3://\(bucketName())/\(folder())", retention: retention) { try open() }
+    let url: String = try "s3://\(bucketName())/\(folder())"
+    return BackupPlan.Remote(url: url, server: host, retention: retention) { try open() }
   }
 
   /// - Throws: where other flags would be ignored, and their user would believe in backups that aren't made.

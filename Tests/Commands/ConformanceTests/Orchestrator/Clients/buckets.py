@@ -159,6 +159,16 @@ class Cases:
         wait_for("only encrypted objects", lambda: {Path(name).suffix for name in self.weed.names("keyed")} == {".enc"})
         member.stop()
 
+    def test_the_same_bucket_name_on_another_server_is_tried_at_once(self):
+        flags = [ENCRYPTED, "--etcd-snapshot-schedule-cron=@every 999999h"]
+        member = Member("moved", *bucket(self.weed, "moved"), *flags)
+        member.says("uploaded")
+        member.stop()
+        member = Member("moved", *bucket(self.gateway(lambda _: error(404, "NoSuchBucket")), "moved"), *flags)
+        member.says("create the bucket")
+        assert "martlet_backup_last_success_timestamp_seconds 0" in member.metrics()
+        member.stop()
+
     def test_a_restart_sends_the_same_snapshot_and_aborts_what_the_crash_left(self):
         release = threading.Event()
         gateway = self.gateway(lambda call: (release.wait(90) and None) if "partNumber=2" in call.path else call.forward())
