@@ -1,4 +1,5 @@
 import ClusterPlan
+import EtcdTools
 import KubeAPI
 import Machines
 import OrchestratorCommands
@@ -32,6 +33,9 @@ extension UpOptions {
     extra["dns", default: []].insert(contentsOf: Self.values(of: shared, in: extra["node"] ?? []), at: 0)
     join = try flags.join.request()
     let isWorker = join.map { !$0.isControlPlane } ?? ((try? MachineState(directory: directory))?.workerOf != nil)
+    if isWorker, flags.snapshots.s3.etcdS3 {
+      throw UsageFailure("--etcd-s3 has no effect on a worker: give it on the control-plane machines")
+    }
     for word in try flags.access.arguments(isWorker: isWorker) { extra["apiserver", default: []].append(word) }
     if let version: KubernetesVersion = try flags.emulation.version() {
       extra["apiserver", default: []].append("--emulated-version=\(version)")
