@@ -8,6 +8,10 @@ import Primitives
 public struct ServiceSettings: Codable, Equatable, Sendable {
   static let folder = "/etc/martlet"
   static let path = folder + "/service.json"
+  /// The proxies, and the choice among credentials for S3, but not the credentials.
+  private static let keptVariables: Set<String> = [
+    "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE",
+  ]
   /// For a unit that was started without `--service`.
   public static let standard = ServiceSettings(commandLine: ["up"], workingDirectory: "/", environment: [:])
 
@@ -15,14 +19,14 @@ public struct ServiceSettings: Codable, Equatable, Sendable {
   public private(set) var arguments: [String]
   /// Where the command was typed: relative paths among the arguments begin here.
   public let workingDirectory: String?
-  /// The proxy variables that the command had. Those of the unit come first.
+  /// Those of the command's variables that are in `keptVariables`. Those of the unit come first.
   public let environment: [String: String]?
 
   /// Adds `--keep-pods` and a data directory where they are missing.
   init(commandLine: [String], workingDirectory: String, environment: [String: String]) {
     arguments = commandLine.filter { $0 != "--service" }
     self.workingDirectory = workingDirectory
-    self.environment = environment.filter { ["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"].contains($0.key.uppercased()) }
+    self.environment = environment.filter { Self.keptVariables.contains($0.key.uppercased()) }
     if !arguments.contains("--keep-pods") { arguments.append("--keep-pods") }
     if givenDataDirectory == nil { arguments += ["--data-dir", DataDirectory.system] }
   }
