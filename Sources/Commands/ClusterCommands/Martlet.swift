@@ -1,5 +1,6 @@
 import ArgumentParser
 import Diagnostics
+import EtcdTools
 import KubeAPI
 import OrchestratorCommands
 import StoreCommands
@@ -36,5 +37,7 @@ struct Martlet: AsyncParsableCommand {
 }
 
 @MainActor public func runMartlet() async {
-  await EntryPoint.run(Martlet.self) { Orchestrator.normalise(SupervisedNode.normalise($0) { MachineNetwork.hasNode }) }
+  await EntryPoint.run(Martlet.self) {
+    S3Flags.normalise(Orchestrator.normalise(SupervisedNode.normalise($0) { MachineNetwork.hasNode }))
+  }
 }

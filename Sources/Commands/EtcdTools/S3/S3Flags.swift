@@ -71,6 +71,24 @@ public struct S3Flags: ParsableArguments, Sendable {
     [.customLong("etcd-s3" + ending), .customLong("s3" + ending)]
   }
 
+  /// Rewrites `--etcd-s3=true` and the like, which k3s takes, for `martlet up` and `martlet snapshot`.
+  public static func normalise(_ arguments: [String]) -> [String] {
+    guard arguments.first == "up" || arguments.first == "snapshot" else { return arguments }
+    var result: [String] = arguments
+    for ending in ["", "-insecure", "-skip-ssl-verify", "-unencrypted"] {
+      let names: [String] = ["--etcd-s3\(ending)", "--s3\(ending)"]
+      let on: [String] = names + names.map { "\($0)=true" }
+      let off: [String] = names.map { "\($0)=false" }
+      // The last one counts.
+      let isOn: Bool = result.last(where: { on.contains($0) || off.contains($0) }).map { on.contains($0) } ?? false
+      result = result.compactMap { (word: String) -> String? in
+        guard on.contains(word) || off.contains(word) else { return word }
+        return isOn ? names[0] : nil
+      }
+    }
+    return result
+  }
+
   public func validate() throws {
     guard etcdS3AccessKey == nil else {
       throw ValidationError(

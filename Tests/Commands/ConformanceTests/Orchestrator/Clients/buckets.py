@@ -304,6 +304,9 @@ class Cases:
         snapshot("list", *flags, fails="unknown CA")
         snapshot("list", *bucket(secure, "tls", "127.0.0.1"), ca, fails="another name")
         snapshot("list", *bucket(self.weed, "tls", "127.0.0.1"), fails="--etcd-s3-insecure")
+        listing = MARTLET, "snapshot", "list", "--etcd-s3=true", *flags[1:], "--etcd-s3-skip-ssl-verify=true"
+        run(*listing)
+        run(*listing, "--s3-skip-ssl-verify=false", fails="unknown CA")
         proxy = Gateway(secure.port)
         self.small.save("tls.db", *flags, ca, ENCRYPTED, "--s3-bucket-lookup-type=dns", f"--s3-proxy=127.0.0.1:{proxy.port}")
         assert proxy.calls[0] == f"CONNECT backups.localhost:{secure.port}"
