@@ -5,6 +5,7 @@ Two commands have stand-ins: `Scripts/run`, which would build a release, and `ma
 Scripts/find-bugs/bare-debian runs the tutorials with the real `Scripts/run`.
 """
 
+import json
 import re
 import shutil
 import signal
@@ -74,8 +75,27 @@ class Procedures(unittest.TestCase):
         cluster = ",".join(f"{name}={url}" for name, url in peers.items())
         for name, url in peers.items():
             run_pages(machine, "Docs/Store/Backup.md:restore", NAME=name, DATA_DIR=f"restored/{name}", PEER_URL=url, CLUSTER=cluster)
-        start_store(machine, "--data-dir", "restored")
+        store = start_store(machine, "--data-dir", "restored")
         self.assertEqual(machine.run(["etcdctl", "get", "greeting"]).output, "greeting\nstill here\n")
+        self.recover(machine, store, peers, cluster)
+
+    def recover(self, machine, store, peers, cluster):
+        def member(name, port):
+            return {"DATA_DIR": f"restored/{name}", "FLAGS": (
+                f"--name {name} --data-dir restored/{name} --listen-client-urls http://127.0.0.1:{port} --initial-cluster {cluster} "
+                f"--listen-peer-urls {peers[name]} --initial-advertise-peer-urls {peers[name]}")}
+
+        written = json.loads(machine.run(["etcdctl", "put", "old/a", "1", "-w", "json"]).output)
+        run_pages(machine, "Docs/Store/Recovery.md:quota", PREFIX="old/", REVISION=str(written["header"]["revision"]))
+        machine.run(["bash", "-c", "pid=$(cat restored/m3.pid); kill $pid; timeout 60 tail --pid $pid -f /dev/null"])
+        run_pages(machine, "Docs/Store/Recovery.md:inspect", **member("m3", 32379))
+        for snapshot in (machine.disk / "restored/m3/snap").glob("*.snapshot"):
+            snapshot.write_bytes(b"damaged")
+        run_pages(machine, "Docs/Store/Recovery.md:repair", OTHER_MEMBERS="127.0.0.1:2379,127.0.0.1:22379", **member("m3", 32379))
+        self.assertTrue((machine.disk / "restored/m3/damaged-0").is_dir())
+        store.send(signal.SIGINT)
+        store.wait()
+        run_pages(machine, "Docs/Store/Recovery.md:majority", **member("m1", 2379))
 
     def test_cluster(self):
         old, new = self.machine("old"), self.machine("node-1")
