@@ -296,6 +296,14 @@ class Cases:
         snapshot("list", *bucket(self.gateway(lambda _: page("same")), ""), fails="a new token")
         snapshot("list", *bucket(self.gateway(lambda _: (200, {}, b"<html></html>")), ""), fails="a list of objects")
 
+    def test_the_real_servers_pages(self):
+        names = [f"{number:04} a+b.db" for number in range(1_005)]
+        for name in names:
+            self.weed.put(f"many/{name}", b"x")
+        gateway = self.gateway(None)
+        assert sorted(each["name"] for each in json.loads(snapshot("list", "-w", "json", *bucket(gateway, "many")))) == names
+        assert "continuation-token=" in gateway.calls[-1], gateway.calls
+
     def test_tls_proxies_and_the_bucket_in_the_host_name(self):
         make = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=s3 -keyout tls.key -out tls.crt"
         run(*make.split(), "-addext", "subjectAltName=DNS:localhost,DNS:backups.localhost")
