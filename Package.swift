@@ -113,6 +113,7 @@ let package = Package(
     .target(name: "CProcessor", path: "Sources/System/CProcessor"),
     .systemLibrary(name: "CResolve", path: "Sources/System/CResolve", providers: [.apt(["libc6-dev"])]),
     .target(name: "CStateHeap", path: "Sources/System/CStateHeap"),
+    .systemLibrary(name: "CSwiftRuntime", path: "Sources/System/CSwiftRuntime"),
     .target(
       name: "CThreadCache", path: "Sources/System/CThreadCache",
       linkerSettings: [.unsafeFlags(["malloc", "posix_memalign", "free"].flatMap { ["-Xlinker", "--wrap=" + $0] })]),
@@ -435,7 +436,7 @@ let package = Package(
       dependencies: [
         "CLinux", "Diagnostics", "EtcdMessages", "EtcdProto", "EtcdServer", "EtcdTools", "EtcdTransport", "HTTP1Client",
         "Linux", "LoadGenerator", "Primitives", "Replica", "StoreMember", "TextFiles", "TransportSecurity",
-        "SnapshotStorage", arguments, logging, nioSSL, protobuf,
+        "SnapshotStorage", "CSwiftRuntime", arguments, logging, nioSSL, protobuf,
       ],
       path: "Sources/Commands/StoreCommands", swiftSettings: strict + seldom),
     .target(

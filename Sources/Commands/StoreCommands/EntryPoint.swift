@@ -1,4 +1,5 @@
 import ArgumentParser
+import CSwiftRuntime
 import Diagnostics
 import EtcdTools
 import Foundation
@@ -24,7 +25,13 @@ public enum EntryPoint {
     // A peer that went away must be an error of that connection, never a signal to the process.
     signal(SIGPIPE, SIG_IGN)
     let given = givenArguments()
-    if given.first == "apiserver" { Allocator.cacheFreedBlocks(bytesPerThread: Allocator.threadCacheBytes / 4) }
+    if given.first == "apiserver" {
+      Allocator.cacheFreedBlocks(bytesPerThread: Allocator.threadCacheBytes / 4)
+      #if !DEBUG
+        // Its own modules are built without the checks, and SwiftNIO's take 4% of a small write.
+        skip_exclusivity_checks()
+      #endif
+    }
     Supervision.follow()
     LogFormat.choose(arguments: given, environment: ProcessInfo.processInfo.environment)
     // A member's flags say where its log goes.

@@ -34,6 +34,8 @@ public enum StoreMessages {
   /// If the key is at the expected revision, change it; else, read it.
   static func swap(_ swap: StoreSwap) -> [UInt8] {
     var output: [UInt8] = []
+    // Growing would copy the value again.
+    if case .put(let value, _) = swap.change { output.reserveCapacity(value.count + 3 * swap.key.count + 256) }
     swap.key.withUnsafeBytes { key in
       var compare = Compare()
       compare.relation = .equal

@@ -25,18 +25,21 @@ enum HTTP1Framing: Equatable {
   /// - Parameter body: what is to leave with the head.
   /// - Returns: nil where a field has a byte that could end it, and begin a field or a response of somebody else's making.
   func head(of response: HTTPResponse, version: HTTPVersion, closes: Bool, body: [UInt8] = []) -> ByteBuffer? {
-    var buffer = ByteBufferAllocator().buffer(capacity: 512 + body.count)
+    // Each write to a `ByteBuffer` costs several times as much as one to an array.
+    var head: [UInt8] = []
+    head.reserveCapacity(512)
+    func add(_ text: String) { head.append(contentsOf: text.utf8) }
     func add(_ name: String, _ value: String) {
-      buffer.writeString(name)
-      buffer.writeStaticString(": ")
-      buffer.writeString(value)
-      buffer.writeStaticString("\r\n")
+      add(name)
+      add(": ")
+      add(value)
+      add("\r\n")
     }
-    buffer.writeStaticString(version == .http1_0 ? "HTTP/1.0 " : "HTTP/1.1 ")
-    buffer.writeString(String(response.status))
-    buffer.writeStaticString(" ")
-    buffer.writeString(HTTPResponseStatus(statusCode: response.status).reasonPhrase)
-    buffer.writeStaticString("\r\n")
+    add(version == .http1_0 ? "HTTP/1.0 " : "HTTP/1.1 ")
+    add(String(response.status))
+    add(" ")
+    add(HTTPResponseStatus(statusCode: response.status).reasonPhrase)
+    add("\r\n")
     for field in response.fields.fields where !replaces(field.name, closes: closes) {
       guard field.isWellFormed else { return nil }
       add(field.name, field.value)
@@ -45,7 +48,9 @@ enum HTTP1Framing: Equatable {
     if case .length(let length) = self { add("Content-Length", String(length)) }
     if closes { add("Connection", "close") }
     if self == .chunked { add("transfer-encoding", "chunked") }
-    buffer.writeStaticString("\r\n")
+    add("\r\n")
+    var buffer: ByteBuffer = ByteBufferAllocator().buffer(capacity: head.count + body.count)
+    buffer.writeBytes(head)
     if self != .noBody { buffer.writeBytes(body) }
     return buffer
   }

@@ -75,15 +75,15 @@ public struct HTTPFields: Sendable, Equatable, ExpressibleByDictionaryLiteral {
 
 extension String {
   /// Equality over ASCII letters of either case; other bytes must match exactly.
-  func isEqual(ignoringCaseTo other: String) -> Bool {
-    guard utf8.count == other.utf8.count else { return false }
-    var left = utf8.makeIterator()
-    var right = other.utf8.makeIterator()
-    while let a = left.next(), let b = right.next() {
-      if a == b { continue }
-      let lowered = a | 0x20
-      guard lowered == b | 0x20, lowered >= 0x61, lowered <= 0x7A else { return false }
+  @inline(__always)
+  func isEqual(ignoringCaseTo other: String) -> Bool { utf8.count == other.utf8.count && hasLetters(of: other) }
+
+  private func hasLetters(of other: String) -> Bool {
+    var (one, other): (String, String) = (self, other)
+    return one.withUTF8 { one in
+      other.withUTF8 { other in
+        one.elementsEqual(other) { $0 == $1 || $0 | 0x20 == $1 | 0x20 && (0x61...0x7A).contains($0 | 0x20) }
+      }
     }
-    return true
   }
 }

@@ -178,6 +178,24 @@ struct WatchCacheTests {
     }
   }
 
+  @Test("sends the object of a deletion's response in its event, at that revision alone", arguments: [true, false])
+  func anticipatedDeletion(isAtThatRevision: Bool) async throws {
+    try await withCache { cache in
+      let key = "/registry/pods/ns/a"
+      try await write(cache, "a")
+      let before = cache.revision
+      let json = Array(pod("a", node: "responded").utf8)
+      let record = StoreRecordView(value: json, revision: isAtThatRevision ? before.next : before)
+      cache.anticipate(try #require(StoredObject(key: key, record: record, fields: { _ in [:] })))
+      try await store.set(key, nil)
+      try await settle(cache)
+      let event = try #require(cache.events(below: prefix, after: before)?.last)
+      #expect(event.isDeletion && cache.get(key: key, prefix: prefix) == nil)
+      #expect(event.object.value["spec"]["nodeName"].string == (isAtThatRevision ? "responded" : ""))
+      #expect(event.object.value["metadata"]["resourceVersion"].string == "\(before.next.rawValue)")
+    }
+  }
+
   @Test("takes up what this server wrote, at that revision alone")
   func anticipation() async throws {
     try await withCache { cache in

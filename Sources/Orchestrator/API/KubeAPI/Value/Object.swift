@@ -24,7 +24,7 @@ extension Value {
     }
 
     /// An empty object with room for so many members.
-    init(capacity: Int) {
+    public init(capacity: Int) {
       members = []
       members.reserveCapacity(capacity)
     }

@@ -363,7 +363,7 @@ public struct StrategicMergePatch {
     switch value {
     case .object(let object):
       if object.find(directive) == "delete" { return nil }
-      var result = Value.Object()
+      var result = Value.Object(capacity: object.count)
       for member in object.members {
         if member.value.isNull || member.key == directive || member.key == retainKeys
           || member.key.hasPrefix(deletePrefix) || member.key.hasPrefix(orderPrefix)

@@ -51,7 +51,7 @@ final class Authenticator: Sendable {
   /// Finds the user of a token that isn't in a list: a service account's.
   typealias Lookup = @Sendable (String) async -> UserInfo?
 
-  private let tokens: [Data: UserInfo]
+  private let tokens: [SHA256.Digest: UserInfo]
   private let lookUp: Lookup
   /// Who shows nothing; nil where nobody may.
   private let anonymous: UserInfo?
@@ -73,7 +73,7 @@ final class Authenticator: Sendable {
     (self.audiences, self.now) = (audiences, now)
     anonymous = allowsAnonymous ? .anonymous : nil
     self.lookUp = lookUp
-    var digests: [Data: UserInfo] = [:]
+    var digests: [SHA256.Digest: UserInfo] = [:]
     for (token, user) in tokens { digests[Self.digest(token)] = user }
     self.tokens = digests
     generation = tokens.values.compactMap(Administrator.generation).max() ?? 0
@@ -85,7 +85,11 @@ final class Authenticator: Sendable {
     generation > 0 && Administrator.generation(of: user).map { $0 < generation } == true
   }
 
-  private static func digest(_ token: String) -> Data { Data(SHA256.hash(data: Data(token.utf8))) }
+  private static func digest(_ token: String) -> SHA256.Digest {
+    var (token, hash): (String, SHA256) = (token, SHA256())
+    token.withUTF8 { hash.update(bufferPointer: UnsafeRawBufferPointer($0)) }
+    return hash.finalize()
+  }
 
   /// - Returns: nil where the request shows a token that is not known, or nothing where it must.
   func authenticate(_ request: HTTPRequest) async -> UserInfo? {

@@ -34,7 +34,10 @@ struct ObjectDeleter: Sendable {
         if let removed = try await pipeline.remove(old, of: resource, options) {
           guard resource.isPod else { return .deleted(removed) }
           object["metadata"]["resourceVersion"] = Value(String(removed.revision.rawValue))
-          return .deleted(StoredObject(removed, as: object))
+          let last: StoredObject = StoredObject(removed, as: object)
+          // The DELETED event shares these bytes. A dry run and a lost answer have no revision of their own.
+          if last.revision > max(old.revision, reader.cache.revision) { reader.cache.anticipate(last) }
+          return .deleted(last)
         }
         continue
       }

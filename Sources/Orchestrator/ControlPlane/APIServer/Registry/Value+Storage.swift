@@ -25,7 +25,7 @@ extension Value {
     }
     var metadata = self["metadata"].object ?? Value.Object()
     metadata.remove("resourceVersion")
-    var form = Value.Object()
+    var form = Value.Object(capacity: members.count + 2)
     form.set("kind", to: self["kind"])
     form.set("apiVersion", to: self["apiVersion"])
     form.set("metadata", to: .object(metadata))

@@ -81,13 +81,16 @@ struct CachedResource {
   ///
   /// O(log n) and a move of what lies behind; then one look-up for each place where a watcher may wait.
   ///
-  /// - Parameter ended: gets the watchers that are too far behind.
+  /// - Parameters:
+  ///   - last: for a deletion by this server, the object that its response had.
+  ///   - ended: gets the watchers that are too far behind.
   /// - Returns: the bytes that the new event holds.
   mutating func apply(
-    key: String, object: StoredObject?, revision: Revision, now: () -> Timestamp, ended: inout [Watcher]
+    key: String, object: StoredObject?, last: StoredObject? = nil, revision: Revision, now: () -> Timestamp,
+    ended: inout [Watcher]
   ) -> Int {
     let previous = replace(key, by: object)
-    guard let told = object ?? previous?.removed(at: revision, now: now) else { return 0 }
+    guard let told = object ?? previous?.removed(at: revision, as: last, now: now) else { return 0 }
     // No write begins with that version any more, and its value is still in the processor's cache.
     previous?.forgetValue()
     let event = WatchCache.Event(revision: revision, object: told, previous: previous, isDeletion: object == nil)

@@ -69,8 +69,10 @@ public final class StoredObject: Sendable {
 
   /// A copy of an object at another revision: what a deletion's event carries.
   ///
-  /// - Parameter packs: false for a copy that is only sent.
-  init(_ other: StoredObject, revision: Revision, changedTo changed: Value? = .none, packs: Bool = true) {
+  /// - Parameters:
+  ///   - json: the copy's text, where it differs in more than the resourceVersion.
+  ///   - packs: false for a copy that is only sent.
+  init(_ other: StoredObject, revision: Revision, json: [UInt8]? = nil, packs: Bool = true) {
     key = other.key
     name = other.name
     namespace = other.namespace
@@ -78,14 +80,8 @@ public final class StoredObject: Sendable {
     self.revision = revision
     labels = other.labels
     fields = other.fields
-    let json: [UInt8]
-    if case .none = changed, let respliced = Self.respliced(other.json, from: other.revision, to: revision) {
-      json = respliced
-    } else {
-      var value: Value = changed ?? other.value
-      value["metadata"]["resourceVersion"] = Value(String(revision.rawValue))
-      json = value.json
-    }
+    let json: [UInt8] =
+      json ?? Self.respliced(other.json, from: other.revision, to: revision) ?? Self.json(of: other.value, at: revision)
     packed = packs && other.packed.isPacked ? PackedJSON(json, like: other.packed) : PackedJSON(plain: json)
   }
 
@@ -119,11 +115,21 @@ public final class StoredObject: Sendable {
   ///
   /// Kubernetes stores a pod's last deletionTimestamp before it removes the pod, and watchers use the field to tell a
   /// deletion from a pod that has left their selector. Setting it here saves that write.
-  func removed(at revision: Revision, now: () -> Timestamp) -> StoredObject {
-    guard key.hasPrefix("/registry/pods/") else { return StoredObject(self, revision: revision) }
+  ///
+  /// - Parameter last: the object that the deletion's response had, if this server sent it.
+  func removed(at revision: Revision, as last: StoredObject? = nil, now: () -> Timestamp) -> StoredObject {
+    guard last == nil, key.hasPrefix("/registry/pods/") else {
+      return StoredObject(self, revision: revision, json: last?.json)
+    }
     var pod = value
     pod.scheduleDeletion(graceSeconds: 0, now: now())
-    return StoredObject(self, revision: revision, changedTo: pod)
+    return StoredObject(self, revision: revision, json: Self.json(of: pod, at: revision))
+  }
+
+  private static func json(of value: Value, at revision: Revision) -> [UInt8] {
+    var value: Value = value
+    value["metadata"]["resourceVersion"] = Value(String(revision.rawValue))
+    return value.json
   }
 
   /// Whether the object has exactly this record's revision and bytes.
@@ -166,11 +172,14 @@ public final class StoredObject: Sendable {
   static func splice(_ json: [UInt8], at offset: Int, revision: Revision) -> [UInt8] {
     if revision == .zero { return json }
     let isEmpty = json[offset...].first { $0 != 0x20 } == UInt8(ascii: "}")
-    let text = versionText(revision) + (isEmpty ? "" : ",")
+    let number: String = String(revision.rawValue)
     var bytes: [UInt8] = []
-    bytes.reserveCapacity(json.count + text.utf8.count)
+    bytes.reserveCapacity(json.count + versionKey.utf8.count + number.utf8.count + 2)
     bytes.append(contentsOf: json[..<offset])
-    bytes.append(contentsOf: text.utf8)
+    bytes.append(contentsOf: versionKey.utf8)
+    bytes.append(contentsOf: number.utf8)
+    bytes.append(UInt8(ascii: "\""))
+    if !isEmpty { bytes.append(UInt8(ascii: ",")) }
     bytes.append(contentsOf: json[offset...])
     return bytes
   }
@@ -188,7 +197,9 @@ public final class StoredObject: Sendable {
     return bytes
   }
 
-  private static func versionText(_ revision: Revision) -> String { "\"resourceVersion\":\"\(revision.rawValue)\"" }
+  private static let versionKey: String = #""resourceVersion":""#
+
+  private static func versionText(_ revision: Revision) -> String { "\(versionKey)\(revision.rawValue)\"" }
 
   /// The offset behind the brace that opens the top-level member `metadata`.
   ///

@@ -167,7 +167,7 @@ extension WatchCache {
     expected.withLock { _ = $0.removeValue(forKey: key) }
   }
 
-  /// Notes an object that this server has just written, so that the watch's event needn't be read anew.
+  /// Notes an object that this server has just written or removed, so that the watch's event can reuse it.
   func anticipate(_ object: StoredObject) {
     written.withLock { written in
       // A store whose watch lies this far behind is told of every object by the watch alone.
@@ -197,7 +197,7 @@ extension WatchCache {
   private func apply(_ changes: [StoreChange]) {
     let layout = layout()
     // Parsing happens before the lock is taken.
-    var prepared: [(change: StoreChange, key: String, prefix: String, object: StoredObject?)] = []
+    var prepared: [(change: StoreChange, key: String, prefix: String, object: StoredObject?, last: StoredObject?)] = []
     prepared.reserveCapacity(changes.count)
     for change in changes {
       guard let key = String(validating: change.record.key, as: UTF8.self),
@@ -206,12 +206,12 @@ extension WatchCache {
       let written = takeWritten(key, change.record.modRevision)
       let object =
         change.kind == .put ? written ?? makeObject(change.record, key, prefix, subtrees) : nil
-      prepared.append((change, key, prefix, object))
+      prepared.append((change, key, prefix, object, change.kind == .put ? nil : written))
     }
     var ended: [Watcher] = []
     let waiters = state.withLock { state in
       let beginning = state.beginning
-      for (change, key, prefix, object) in prepared {
+      for (change, key, prefix, object, last) in prepared {
         let revision = change.record.modRevision
         guard revision > state.revision else { continue }
         let failure = object == nil ? change.record.decryptionFailure : nil
@@ -222,7 +222,7 @@ extension WatchCache {
             .interrupt(key: key, revision: revision, ended: &ended)
         }
         let bytes: Int = state.resources[prefix, default: CachedResource(oldest: beginning)].apply(
-          key: key, object: object, revision: revision, now: now, ended: &ended)
+          key: key, object: object, last: last, revision: revision, now: now, ended: &ended)
         state.eventBytes += bytes
         state.limitEvents(ended: &ended)
         state.followed[prefix]?.note(state.lastChange(below: prefix))

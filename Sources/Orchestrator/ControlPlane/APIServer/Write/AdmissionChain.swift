@@ -78,7 +78,10 @@ final class AdmissionChain: Sendable {
             state.object["metadata"]["resourceVersion"] = Value(revision)
             state.createsWithRevision = true
           }
-          if write.resource.isPod { try state.object.checkGrowth("with the selectors of its matchLabelKeys") }
+          let spec: Value = state.object["spec"]
+          if write.resource.isPod, spec.has("affinity") || spec.has("topologySpreadConstraints") {
+            try state.object.checkGrowth("with the selectors of its matchLabelKeys")
+          }
         } else {
           Self.prepareForUpdate(&state.object, from: state.old, write)
         }

@@ -93,9 +93,10 @@ struct FieldSet: Sendable, Equatable {
 
   /// The published form: an object whose keys are path elements.
   var value: Value {
-    var object = Value.Object()
-    if isMember && !children.isEmpty { object.set(".", to: [:]) }
-    for (key, child) in children { object.set(key, to: child.value) }
+    if children.isEmpty { return .object(Value.Object()) }
+    var object = Value.Object(capacity: children.count + 1)
+    if isMember { object.appendNew(".", .object(Value.Object())) }
+    for (key, child) in children { object.appendNew(key, child.value) }
     return .object(object)
   }
 
@@ -129,6 +130,7 @@ struct FieldSet: Sendable, Equatable {
     private var entries: [Entry] = []
 
     var isEmpty: Bool { entries.isEmpty }
+    var count: Int { entries.count }
 
     private func place(of key: String) -> (index: Int, isFound: Bool) {
       let index = entries.partitioningIndex { $0.key >= key }
