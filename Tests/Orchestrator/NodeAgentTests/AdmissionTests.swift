@@ -106,7 +106,9 @@ import Testing
       var object: Value = pod(name, cpu: cpu, hasBegun: true, ["priority": Value(priority)])
       object["status"]["containerStatuses"] = [["name": "c", "allocatedResources": ["cpu": "100m"]]]
       let since: Value = Value("2026-11-23T12:00:0\(second)Z")
-      object["status"]["conditions"] = [["type": "PodResizePending", "reason": "Deferred", "lastTransitionTime": since]]
+      object["status"]["conditions"] = [
+        ["type": "PodResizePending", "reason": "Deferred", "lastTransitionTime": since]
+      ]
       return object
     }
     func isGranted(_ asking: Value, beside other: Value) async throws -> Bool {
