@@ -341,7 +341,7 @@ class Cases:
         self.small.save("never.db", *flags[1:], ENCRYPTED, fails="needs --etcd-s3")
         assert not Path("never.db").exists()
         join = f"--join=https://127.0.0.1:{self.weed.port}", "--token=abcdef.0123456789abcdef", "--ca-cert-hash=sha256:" + "0" * 64
-        run(MARTLET, "up", "--data-dir=worker", *join, *flags, ENCRYPTED, fails="no effect on a worker")
+        run(MARTLET, "up", "--data-dir=worker", *join, *bucket(self.weed, "worker"), ENCRYPTED, fails="no effect on a worker")
 
 
 def main():
