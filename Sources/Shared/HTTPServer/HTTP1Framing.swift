@@ -25,7 +25,7 @@ enum HTTP1Framing: Equatable {
   /// - Parameter body: what is to leave with the head.
   /// - Returns: nil where a field has a byte that could end it, and begin a field or a response of somebody else's making.
   func head(of response: HTTPResponse, version: HTTPVersion, closes: Bool, body: [UInt8] = []) -> ByteBuffer? {
-    // Each write to a `ByteBuffer` costs several times as much as one to an array.
+    // Small writes to an array take fewer instructions than those to a `ByteBuffer`.
     var head: [UInt8] = []
     head.reserveCapacity(512)
     func add(_ text: String) { head.append(contentsOf: text.utf8) }

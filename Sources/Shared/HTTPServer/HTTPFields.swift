@@ -76,9 +76,9 @@ public struct HTTPFields: Sendable, Equatable, ExpressibleByDictionaryLiteral {
 extension String {
   /// Equality over ASCII letters of either case; other bytes must match exactly.
   @inline(__always)
-  func isEqual(ignoringCaseTo other: String) -> Bool { utf8.count == other.utf8.count && hasLetters(of: other) }
+  func isEqual(ignoringCaseTo other: String) -> Bool { utf8.count == other.utf8.count && matchesLetters(of: other) }
 
-  private func hasLetters(of other: String) -> Bool {
+  private func matchesLetters(of other: String) -> Bool {
     var (one, other): (String, String) = (self, other)
     return one.withUTF8 { one in
       other.withUTF8 { other in
