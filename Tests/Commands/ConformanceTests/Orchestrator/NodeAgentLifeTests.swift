@@ -192,8 +192,10 @@ struct NodeAgentLifeTests {
       return try node.kubectl("get", "node", "n", "-o", "jsonpath=\(path)")
     }
     func reasons() throws -> String { try node.kubectl("get", "events", "-o", "jsonpath={.items[*].reason}") }
-    // Logs go first, and nobody notices.
-    try node.shell("cd \(node.data)/logs/default_web_*/main && fallocate -l 40M 2.log.1")
+    // Logs go first, and nobody notices, even though a reader keeps the removed file open for a moment.
+    try node.shell(
+      "cd \(node.data)/logs/default_web_*/main && exec 3>2.log.1 && fallocate -l 40M 2.log.1 "
+        + "&& timeout 15 sh -c 'while [ -e 2.log.1 ]; do sleep 0.1; done; sleep 0.5'")
     try node.eventually("the rotated log is removed") { try reasons().contains("FreedDiskSpace") }
     #expect(try pressure() == "False ")
     #expect(try !reasons().contains("Evict"))

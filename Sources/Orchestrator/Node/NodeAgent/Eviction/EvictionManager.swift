@@ -20,9 +20,13 @@ struct EvictionManager: Sendable {
     static let podEnd: Duration = .seconds(30)
     /// How long a shortage spares an image after its last use: a container may be about to get it.
     static let imageAge: Duration = .seconds(5)
+    /// How long the space of removed files may take to become free: a log shipper may have one open, and some file
+    /// systems free blocks in the background.
+    static let release: Duration = .seconds(5)
   }
 
   private typealias Shortage = PressureTracker.Shortage
+  private typealias Measurements = [EvictionSignal: PressureTracker.Measurement]
 
   let agent: Agent
 
@@ -39,8 +43,8 @@ struct EvictionManager: Sendable {
       if let due = nextEnforcement, due <= .now {
         nextEnforcement = await enforceNodeLimits() ? nil : .now + Limits.helplessInterval
       }
-      await collectImages(last: &lastCollection)
-      let measurements = await reclaim(tracker)
+      let hasCollected: Bool = await collectImages(last: &lastCollection)
+      let measurements = await reclaim(tracker, hasRemoved: hasCollected)
       let decision = tracker.decide(measurements, now: .now - start)
       let shortages = tracker.shortages(measurements)
       for shortage in shortages where told.insert(shortage.signal).inserted { tell(shortage) }
@@ -64,10 +68,10 @@ struct EvictionManager: Sendable {
     }
   }
 
-  private func measure() async -> [EvictionSignal: PressureTracker.Measurement] {
+  private func measure() async -> Measurements {
     let (directory, images) = (agent.settings.directory, runtime.imageDirectory)
     let measured = try? await Disk.onThread {
-      var measured: [EvictionSignal: PressureTracker.Measurement] = [:]
+      var measured: Measurements = [:]
       let memory = min(Machine.availableMemoryBytes, runtime.memoryLeftForPods ?? .max)
       measured[.memory] = .init(available: memory, capacity: Machine.memoryBytes)
       if let disk = Disk.capacity(of: directory) {
@@ -89,21 +93,25 @@ struct EvictionManager: Sendable {
   // MARK: Freeing the disk
 
   /// Image garbage collection, which begins long before there is a shortage.
-  private func collectImages(last: inout MonotonicTime?) async {
+  ///
+  /// - Returns: whether an image was removed.
+  private func collectImages(last: inout MonotonicTime?) async -> Bool {
     let rules = agent.settings.imageGarbageCollection
     let disk = try? await Disk.onThread { [root = runtime.imageDirectory] in Disk.capacity(of: root) }
     let isFull = disk.map { rules.isDue(total: $0.total, available: $0.available) } ?? false
     let interval = isFull ? ImageGarbageCollection.fullInterval : ImageGarbageCollection.interval
-    if let last, MonotonicTime.now - last < interval { return }
+    if let last, MonotonicTime.now - last < interval { return false }
     last = .now
     do {
       let count = try await runtime.garbageCollectImages(rules)
       if count > 0 {
         logger.info("the disk is nearly full: removed {count} unused images", metadata: ["count": "\(count)"])
       }
+      return count > 0
     } catch {
       logger.warning("unused images can't be removed: {error}", metadata: ["error": "\(error)"])
       record("ImageGCFailed", "\(error)")
+      return false
     }
   }
 
@@ -111,8 +119,10 @@ struct EvictionManager: Sendable {
 
   /// Removes what no pod needs while a disk is short, first what can be had again.
   ///
+  /// - Parameter hasRemoved: whether files were removed just before.
   /// - Returns: how the node stands afterwards.
-  private func reclaim(_ tracker: PressureTracker) async -> [EvictionSignal: PressureTracker.Measurement] {
+  private func reclaim(_ tracker: PressureTracker, hasRemoved: Bool) async -> Measurements {
+    var hasRemoved: Bool = hasRemoved
     var measurements = await measure()
     // Images twice: on a disk without a free block their index can't be written.
     for remedy in [Remedy.images, .rotatedLogs, .endedContainers, .images] {
@@ -121,7 +131,13 @@ struct EvictionManager: Sendable {
       let isOneDisk = await hasOneDisk()
       let shortages = all.filter { isOneDisk || $0.signal.isOfImages == (remedy == .images) }
       if shortages.isEmpty { continue }
-      await apply(remedy, to: shortages)
+      if await apply(remedy, to: shortages) { hasRemoved = true }
+      measurements = await measure()
+    }
+    // No pod goes for space that is about to be free. A shortage of memory or PIDs can't wait.
+    let deadline: MonotonicTime = .now + Limits.release
+    while hasRemoved, Set(tracker.shortages(measurements).map(\.signal.pressure)) == [.disk], .now < deadline {
+      guard (try? await Task.pause(for: .milliseconds(100))) != nil else { break }
       measurements = await measure()
     }
     return measurements
@@ -136,7 +152,8 @@ struct EvictionManager: Sendable {
     return isSame ?? true
   }
 
-  private func apply(_ remedy: Remedy, to shortages: [Shortage]) async {
+  /// - Returns: whether anything was removed.
+  private func apply(_ remedy: Remedy, to shortages: [Shortage]) async -> Bool {
     let (count, what): (Int, String)
     do {
       switch remedy {
@@ -152,12 +169,14 @@ struct EvictionManager: Sendable {
         (count, what) = (removed, "logs and directories of exited containers")
       }
     } catch {
-      return logger.warning("cannot free disk space: {error}", metadata: ["error": "\(error)"])
+      logger.warning("cannot free disk space: {error}", metadata: ["error": "\(error)"])
+      return false
     }
-    guard count > 0 else { return }
+    guard count > 0 else { return false }
     let message = "Removed \(count) \(what) for \(shortages[0].signal.rawValue)"
     logger.info("{details}", metadata: ["msg": "freed disk space", "details": "\(message)"])
     record("FreedDiskSpace", message, .normal)
+    return true
   }
 
   // MARK: Evicting
