@@ -54,7 +54,7 @@ struct ObjectGrowthTests {
   }
 
   private func writes(_ client: APIClient) async {
-    let tooLarge = "413 Request entity too large: with its defaults the object is larger than 3145728 bytes"
+    let tooLarge = "413 Request entity too large: with its defaults, the object is larger than 3145728 bytes"
     let box: Value = [
       "kind": "Box", "apiVersion": "example.com/v1", "metadata": ["name": "a"], "items": empties(1_000),
     ]

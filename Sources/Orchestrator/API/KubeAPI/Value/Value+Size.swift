@@ -45,7 +45,7 @@ extension Value {
   /// - Throws: 413 for an object that has become larger than a request may be.
   public func checkGrowth(_ cause: @autoclosure () -> String) throws(StatusError) {
     guard isLonger(than: Limits.requestBytes) else { return }
-    throw .tooLarge("\(cause()) the object is larger than \(Limits.requestBytes) bytes")
+    throw .tooLarge("\(cause()), the object is larger than \(Limits.requestBytes) bytes")
   }
 }
 

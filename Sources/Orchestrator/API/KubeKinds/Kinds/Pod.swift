@@ -19,8 +19,8 @@ struct PodStrategy: VersionedStrategy {
     if pod["spec"]["hostNetwork"] == true { PodDefaults.hostPorts(&pod["spec"]) }
   }
 
-  func prepareForCreate(_ pod: inout Value) {
-    PodStrategy.resolveLabelKeys(&pod)
+  func prepareForCreate(_ pod: inout Value) throws(StatusError) {
+    try PodStrategy.resolveLabelKeys(&pod)
     pod["metadata"]["generation"] = 1
     pod["status"] = ["phase": "Pending", "qosClass": Value(PodView(pod).qosClass.rawValue)]
     let gates = pod["spec"]["schedulingGates"].elements
@@ -37,9 +37,9 @@ struct PodStrategy: VersionedStrategy {
 
   /// Adds the pod's own labels to the selectors of its affinity terms and spread constraints.
   /// Source: Kubernetes, "Assigning Pods to Nodes", matchLabelKeys.
-  private static func resolveLabelKeys(_ pod: inout Value) {
+  private static func resolveLabelKeys(_ pod: inout Value) throws(StatusError) {
     let labels = pod["metadata"]["labels"]
-    // `Value.checkGrowth` refuses a pod that has used this up.
+    // Bounds the work for a pod that will be refused anyway.
     var budget = Value.Limits.requestBytes
     func resolve(_ term: inout Value) {
       guard !term["labelSelector"].isNull else { return }
@@ -66,6 +66,7 @@ struct PodStrategy: VersionedStrategy {
         resolve(&pod["spec"]["affinity"][kind][preferred][index]["podAffinityTerm"])
       }
     }
+    if budget < Value.Limits.requestBytes { try pod.checkGrowth("with the selectors of its matchLabelKeys") }
   }
 
   func prepareForStatusUpdate(_ pod: inout Value, from old: Value) {

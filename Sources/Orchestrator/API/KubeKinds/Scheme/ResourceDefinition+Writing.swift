@@ -93,7 +93,8 @@ extension ResourceDefinition {
   /// Sets what belongs to the server in a new object: identity, creation time, generation, an empty
   /// status, a generated name.
   ///
-  /// - Throws: 400 if the object names another namespace than the request, or a resourceVersion.
+  /// - Throws: 400 if the object names another namespace than the request, or a resourceVersion; 413 if it has
+  ///   grown too large.
   public func prepareForCreate(
     _ object: inout Value, _ creation: Creation
   ) throws(StatusError) {
@@ -113,7 +114,7 @@ extension ResourceDefinition {
     object["metadata"]["creationTimestamp"] = Value(creation.now)
     dropGatedFields(from: &object)
     strategy.fillTimes(&object, from: .null, now: creation.now)
-    strategy.prepareForCreate(&object)
+    try strategy.prepareForCreate(&object)
     completeStatus(&object)
   }
 

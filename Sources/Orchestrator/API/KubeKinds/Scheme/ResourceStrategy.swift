@@ -28,7 +28,7 @@ public protocol ResourceStrategy: Sendable {
   func applyDefaults(_ object: inout Value)
   /// Fills in the defaults that are the time of the write. `old` is null for a new object.
   func fillTimes(_ object: inout Value, from old: Value, now: Timestamp)
-  func prepareForCreate(_ object: inout Value)
+  func prepareForCreate(_ object: inout Value) throws(StatusError)
   func prepareForUpdate(_ object: inout Value, from old: Value)
   func prepareForStatusUpdate(_ object: inout Value, from old: Value)
   /// A write through a subresource of the kind's own, neither `status` nor `scale`.

@@ -83,7 +83,7 @@ struct Admission: Sendable {
     try await applyRuntimeClass(&object, resource)
     LimitRanges(limitRanges(namespace)).complete(&object)
     // Each container has got a mount and amounts.
-    try object.checkGrowth("after admission plugins ran,")
+    try object.checkGrowth("after admission plugins ran")
   }
 
   /// An update of a pod keeps what admission gave it, where the client sends the pod as it once created it.

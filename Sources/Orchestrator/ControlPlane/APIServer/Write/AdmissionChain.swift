@@ -78,10 +78,6 @@ final class AdmissionChain: Sendable {
             state.object["metadata"]["resourceVersion"] = Value(revision)
             state.createsWithRevision = true
           }
-          let spec: Value = state.object["spec"]
-          if write.resource.isPod, spec.has("affinity") || spec.has("topologySpreadConstraints") {
-            try state.object.checkGrowth("with the selectors of its matchLabelKeys")
-          }
         } else {
           Self.prepareForUpdate(&state.object, from: state.old, write)
         }
