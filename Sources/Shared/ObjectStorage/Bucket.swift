@@ -75,10 +75,11 @@ public struct Bucket: Sendable {
   }
 
   public func delete(_ key: String) async throws {
-    do { try await client.send(S3Request(method: "DELETE", key: key)) } catch let error as S3Error
-      where error.code == "NoSuchKey"
-    {}
+    do { try await client.send(S3Request(method: "DELETE", key: key)) } catch  where Self.isMissing(error) {}
   }
+
+  /// Whether an error says that the object doesn't exist.
+  public static func isMissing(_ error: any Error) -> Bool { (error as? S3Error)?.code == "NoSuchKey" }
 
   /// Hands an object to `receive`, piece by piece.
   public func download(_ key: String, receive: (Data) throws -> Void) async throws {
@@ -86,7 +87,12 @@ public struct Bucket: Sendable {
     var version: String?
     while true {
       let range: String = "bytes=\(offset)-\(offset + Limits.partBytes - 1)"
-      let answer: S3Client.Answer = try await client.send(S3Request(method: "GET", key: key, headers: ["range": range]))
+      let answer: S3Client.Answer
+      do {
+        answer = try await client.send(S3Request(method: "GET", key: key, headers: ["range": range]))
+      } catch  where offset > 0 && Self.isMissing(error) {
+        throw S3Error(description: "it was deleted during the download")
+      }
       if offset == 0 { version = answer.head.header("etag") }
       guard answer.head.header("etag") == version else {
         throw S3Error(description: "it was replaced during the download")

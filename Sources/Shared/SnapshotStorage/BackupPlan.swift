@@ -50,7 +50,7 @@ public struct BackupPlan: Sendable {
       machine: "\(retention.machine)-\(id)", count: remote?.retention ?? retention.count,
       suffix: retention.suffix + bucket.suffix)
     // Plaintext snapshots must expire after the operator has turned encryption on.
-    series.otherSuffixes = [retention.suffix, retention.suffix + SnapshotBucket.encryptedSuffix]
+    series.otherSuffix = retention.suffix + (bucket.suffix.isEmpty ? SnapshotBucket.encryptedSuffix : "")
     return series
   }
 }

@@ -46,10 +46,10 @@ public struct SnapshotBucket: Sendable {
 
   /// Uploads a file, and reads it back as a restore would: older snapshots are deleted on the strength of this one.
   ///
-  /// - Parameter name: nil for the file's own.
+  /// - Parameter uniqueName: a name that no other process uploads to; nil for the file's own.
   /// - Returns: the object's URL.
-  public func upload(_ path: String, as name: String? = nil) async throws -> String {
-    let name: String = name ?? URL(filePath: path).lastPathComponent + suffix
+  public func upload(_ path: String, as uniqueName: String? = nil) async throws -> String {
+    let name: String = uniqueName ?? URL(filePath: path).lastPathComponent + suffix
     let sent: SHA256.Digest
     do { sent = try await send(path, as: name) } catch {
       throw StartFailure("cannot upload \(url + name): \(StagingFolder.reason(error))").caused(by: error)
@@ -57,10 +57,13 @@ public struct SnapshotBucket: Sendable {
     do {
       var stored: SHA256 = SHA256()
       try await download(name) { stored.update(data: $0) }
-      guard stored.finalize() == sent else { throw StartFailure("its SHA-256 is not that of \(path)") }
+      guard stored.finalize() == sent else {
+        throw StartFailure("its SHA-256 is not that of \(path): it is damaged, or another upload has replaced it")
+      }
     } catch {
-      // A copy that is known to be bad must not count as a backup. One that merely can't be fetched stays.
-      if error is StartFailure { try? await delete(name) }
+      // A copy that is known to be bad must not count as a backup. One that merely can't be fetched stays, and so does
+      // one that may be another machine's upload of the same name.
+      if error is StartFailure, uniqueName != nil { try? await delete(name) }
       throw StartFailure("cannot read \(url + name) back", cause: error)
     }
     return url + name
@@ -68,10 +71,14 @@ public struct SnapshotBucket: Sendable {
 
   /// Hands the plain snapshot to `emit`.
   ///
+  /// - Parameter name: the object's, or that of the file that was uploaded.
   /// - Throws: `StartFailure` for bad content, and other errors for a request that failed.
   public func download(_ name: String, emit: (Data) throws -> Void) async throws {
     var decoder: SnapshotDecoder = SnapshotDecoder(key: key)
-    try await bucket.download(folder + name) { try decoder.receive($0, emit: emit) }
+    do { try await bucket.download(folder + name) { try decoder.receive($0, emit: emit) } } catch {
+      guard Bucket.isMissing(error), !name.hasSuffix(suffix) else { throw error }
+      return try await download(name + suffix, emit: emit)
+    }
     try decoder.finish()
   }
 

@@ -31,7 +31,7 @@ public struct SnapshotDecoder {
         if case .plain = state { try emit(header) }
       case .encrypted(var cipher):
         guard cipher.nextBytes > 0 else {
-          throw StartFailure("it is damaged: it goes on after its \(cipher.sealedBytes) bytes")
+          throw StartFailure("it is damaged: it is longer than the \(cipher.sealedBytes) bytes that its header states")
         }
         guard let chunk = take(cipher.nextBytes + SnapshotCipher.tagBytes, from: &rest) else { return }
         try emit(cipher.open(chunk))

@@ -5,8 +5,8 @@ public struct SnapshotRetention: Sendable {
   /// How many sound ones stay; zero keeps all.
   public let count: Int
   let suffix: String
-  /// Names with one of these in place of `suffix` belong to the series too.
-  var otherSuffixes: [String] = []
+  /// Names with this in place of `suffix` belong to the series too.
+  var otherSuffix: String?
 
   public init(machine: String, count: Int, suffix: String = ".tar") {
     self.machine = machine
@@ -21,7 +21,7 @@ public struct SnapshotRetention: Sendable {
 
   /// Nil for a name that doesn't belong to the series.
   func time(of name: String) -> Int64? {
-    for ending in [suffix] + otherSuffixes {
+    for case let ending? in [suffix, otherSuffix] {
       guard let time = Int64(name.dropFirst(prefix.count).dropLast(ending.count)), time >= 0 else { continue }
       if name == "\(prefix)\(time)\(ending)" { return time }
     }

@@ -52,7 +52,7 @@ import Testing
     let (own, other) = (try sealed(2 * Self.chunk), try sealed(2 * Self.chunk))
     let cases: [([Data], String)] = [
       ([own[0], own[2], own[1]], "in chunk 0"), ([own[0], own[1], other[2]], "in chunk 1"),
-      ([own[0], own[1]], "truncated"), (own + [own[2]], "goes on after"),
+      ([own[0], own[1]], "truncated"), (own + [own[2]], "is longer than"),
     ]
     for (pieces, reason) in cases { #expect("\(Result { try opened(pieces) })".contains(reason)) }
   }

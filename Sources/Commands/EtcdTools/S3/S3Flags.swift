@@ -1,5 +1,6 @@
 import ArgumentParser
 import Linux
+import StoreMember
 
 /// The flags that name a bucket. As in k3s, each has two names: `--etcd-s3-bucket` and `--s3-bucket`.
 public struct S3Flags: ParsableArguments, Sendable {
@@ -77,14 +78,15 @@ public struct S3Flags: ParsableArguments, Sendable {
     var result: [String] = arguments
     for ending in ["", "-insecure", "-skip-ssl-verify", "-unencrypted"] {
       let names: [String] = ["--etcd-s3\(ending)", "--s3\(ending)"]
-      let on: [String] = names + names.map { "\($0)=true" }
-      let off: [String] = names.map { "\($0)=false" }
-      // The last one counts.
-      let isOn: Bool = result.last(where: { on.contains($0) || off.contains($0) }).map { on.contains($0) } ?? false
-      result = result.compactMap { (word: String) -> String? in
-        guard on.contains(word) || off.contains(word) else { return word }
-        return isOn ? names[0] : nil
+      // Nil for another argument, and for a bad value, which the parser then refuses.
+      func value(_ word: String) -> String? {
+        if names.contains(word) { return "true" }
+        guard let name: String = names.first(where: { word.hasPrefix($0 + "=") }) else { return nil }
+        return try? GoBool.parse(String(word.dropFirst(name.count + 1)), flag: name)
       }
+      // The last one counts.
+      let isOn: Bool = result.compactMap(value).last == "true"
+      result = result.compactMap { value($0) == nil ? $0 : isOn ? names[0] : nil }
     }
     return result
   }

@@ -220,6 +220,7 @@ class Cases:
         assert self.weed.get(f"{folder}/plain.db") == Path("plain.db").read_bytes()
         Path("fetched").write_bytes(self.weed.get(f"{folder}/one.db.enc"))
         assert snapshot("status", "fetched", ENCRYPTED) == snapshot("status", "plain.db", *flags)
+        assert snapshot("status", "fetched", ENCRYPTED) == snapshot("status", "one.db", *flags, ENCRYPTED)
         self.weed.put(f"{folder}/cut", Path("fetched").read_bytes()[:-1])
         self.weed.put(f"{folder}/empty", b"")
         Path("other").write_text(os.urandom(32).hex())
@@ -230,6 +231,7 @@ class Cases:
             ("it is encrypted", url),
             ("it is not encrypted", "plain.db", ENCRYPTED),
             ("NoSuchKey", "absent"),
+            ("NoSuchKey", "absent", ENCRYPTED),
         ]:
             snapshot("restore", "--data-dir=back", *words, *flags, fails=reason)
             assert not Path("back").exists()
@@ -260,12 +262,25 @@ class Cases:
         def in_the_bucket(call):
             answer = call.forward()
             if call.command == "PUT":
-                self.weed.put("rot/rot.db", call.body[::-1])
+                self.weed.put(call.path.removeprefix("/backups/"), call.body[::-1])
             return answer
 
         self.small.save("way.db", *bucket(self.gateway(on_the_way), "rot"), ENCRYPTED)
-        self.small.save("rot.db", *bucket(self.gateway(in_the_bucket), "rot"), "--s3-unencrypted", fails="SHA-256")
-        assert self.weed.names("rot") == {"way.db.enc"}
+        flags = [*bucket(self.gateway(in_the_bucket), "rot"), "--etcd-s3-unencrypted"]
+        member = Member("rot", *flags, "--etcd-snapshot-schedule-cron=@every 999999h")
+        member.says("SHA-256")
+        wait_for("the removal", lambda: self.weed.names("rot") == {"way.db.enc"})
+        member.stop()
+
+    def test_a_save_spares_another_machines_snapshot_of_its_name(self):
+        def overtake(call):
+            answer = call.forward()
+            if call.command == "PUT":
+                self.weed.put("twice/twice.db", Path("large.db").read_bytes())
+            return answer
+
+        self.small.save("twice.db", *bucket(self.gateway(overtake), "twice"), "--s3-unencrypted", fails="another upload has replaced it")
+        assert self.weed.get("twice/twice.db") == Path("large.db").read_bytes()
 
     def test_a_server_that_is_down(self):
         gateway = self.gateway(None)
@@ -312,9 +327,10 @@ class Cases:
         snapshot("list", *flags, fails="unknown CA")
         snapshot("list", *bucket(secure, "tls", "127.0.0.1"), ca, fails="another name")
         snapshot("list", *bucket(self.weed, "tls", "127.0.0.1"), fails="--etcd-s3-insecure")
-        listing = MARTLET, "snapshot", "list", "--etcd-s3=true", *flags[1:], "--etcd-s3-skip-ssl-verify=true"
+        listing = MARTLET, "snapshot", "list", "--etcd-s3=true", *flags[1:], "--etcd-s3-skip-ssl-verify=1"
         run(*listing)
-        run(*listing, "--s3-skip-ssl-verify=false", fails="unknown CA")
+        run(*listing, "--s3-skip-ssl-verify=False", fails="unknown CA")
+        run(*listing, "--s3-skip-ssl-verify=never", fails="never")
         proxy = Gateway(secure.port)
         self.small.save("tls.db", *flags, ca, ENCRYPTED, "--s3-bucket-lookup-type=dns", f"--s3-proxy=127.0.0.1:{proxy.port}")
         assert proxy.calls[0] == f"CONNECT backups.localhost:{secure.port}"
