@@ -140,7 +140,7 @@ public struct SecretsEncryption {
 
   private func difference(_ report: EncryptionReport) -> String? {
     if let failure = report.failure { return "doesn't answer (\(failure))" }
-    return report.hash == file.hash ? nil : "has another configuration"
+    return report.hash == file.hash ? nil : "has another encryption configuration"
   }
 
   /// Of this machine's API server, and of all behind the Service `kubernetes`.

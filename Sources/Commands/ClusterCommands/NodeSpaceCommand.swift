@@ -22,7 +22,7 @@ struct NodeSpaceCommand: AsyncParsableCommand {
     let own = address.commaSeparated.compactMap { CIDR($0) }
     let gateways = gateway.commaSeparated.compactMap { IPAddress($0) }
     guard !own.isEmpty, own.map(\.isV6) == gateways.map(\.isV6) else {
-      throw UsageFailure("--address and --gateway must be addresses")
+      throw UsageFailure("--address must be in CIDR notation, and --gateway an IP address of the same family")
     }
     do {
       try NodeSpace.configure(

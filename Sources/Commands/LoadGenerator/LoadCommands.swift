@@ -104,7 +104,7 @@ struct Txn: ParsableCommand {
   func validate() throws {
     if options.keyCount < UInt64(options.connections * options.outstanding * 2) {
       throw ValidationError(
-        "--key-count must be twice the requests in flight, so that no two update one object")
+        "--key-count must be at least twice the requests in flight, so that no two update the same object")
     }
   }
 

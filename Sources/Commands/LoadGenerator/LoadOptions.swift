@@ -110,7 +110,9 @@ struct RunOptions: ParsableArguments {
     try require((1...10_000).contains(outstanding), "--outstanding must be 1 to 10,000")
     try require((1...256).contains(threads), "--threads must be 1 to 256")
     try require(rate.map { $0 > 0 } ?? true, "--rate must be above 0")
-    try require(duration > 0 && duration < 1e6 && warmUp >= 0 && warmUp < 1e6, "durations must be positive")
+    try require(
+      duration > 0 && duration < 1e6 && warmUp >= 0 && warmUp < 1e6,
+      "--duration must be positive and --warm-up not negative, both below 1,000,000")
     try require((1...16_384).contains(keySize), "--key-size must be 1 to 16,384")
     try require((0...(16 << 20)).contains(valueSize), "--value-size must be 0 to 16 MiB")
     try require(keyCount > 0, "--key-count must be above 0")

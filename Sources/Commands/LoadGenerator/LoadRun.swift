@@ -74,7 +74,7 @@ final class LoadRun {
     try awaitConnections(connections.map { $0.connect() })
     defer { shutDown() }
     if let fill {
-      progress("filling the store, \(keyCount) times")
+      progress("filling the store with \(keyCount) requests")
       let filled = run(fill, seconds: nil, limit: keyCount, rate: nil, name: "fill")
       if filled.recorder.failed > 0 {
         throw GeneratorError("the store could not be filled: \(filled.recorder.errors)")
@@ -106,7 +106,7 @@ final class LoadRun {
     connected.whenComplete { _ in done.signal() }
     if done.wait(timeout: .now() + Self.connectTime) == .timedOut {
       let names = Set(options.endpoints.map(\.authority)).sorted()
-      throw GeneratorError("no connection to all of \(names.joined(separator: ", ")) in time")
+      throw GeneratorError("timed out connecting to one or more of \(names.joined(separator: ", "))")
     }
     try connected.wait()
   }

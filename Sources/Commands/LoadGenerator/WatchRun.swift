@@ -116,7 +116,7 @@ final class WatchRun {
     while try eventCount() < expected {
       if Date() > giveUp {
         throw GeneratorError(
-          "of \(expected - received) events \(try eventCount() - received) came in \(Self.patience) s; "
+          "only \(try eventCount() - received) of \(expected - received) events arrived within \(Self.patience) s; "
             + "\(try putter.refusals().wait()) puts were refused")
       }
       usleep(2_000)

@@ -220,7 +220,7 @@ final class Workload {
     case .put, .compact: break
     case .grant:
       guard let response = try? LeaseGrantResponse(message), response.timeToLive > 0 else {
-        recorder.record(error: "a lease that was not granted")
+        recorder.record(error: "a lease was not granted")
         return
       }
     case .keepAlive:

@@ -7,7 +7,7 @@ import HTTP1Client
 struct APIServerAccessFlags: ParsableArguments {
   @OptionGroup var local: AccessFlags
 
-  @Flag(help: "Also use the sign-in, webhook and token flags that 'martlet up' was given on any machine.")
+  @Flag(help: "Also use the authentication, authorization and audit flags given to 'martlet up' on any machine.")
   var followClusterAccess: Bool = false
 
   /// `FLAG=VALUE`.

@@ -121,7 +121,7 @@ struct APIServerCommand: AsyncParsableCommand {
 
   func run() async throws {
     guard let level = Logger.Level(rawValue: logLevel) else {
-      throw UsageFailure("--log-level '\(logLevel)' is not one of trace, debug, info, warning, error")
+      throw UsageFailure("--log-level '\(logLevel)' is not trace, debug, info, notice, warning, error or critical")
     }
     noteStart()
     OpenFiles.raiseLimit()

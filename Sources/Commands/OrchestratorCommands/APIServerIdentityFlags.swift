@@ -75,7 +75,7 @@ struct APIServerIdentityFlags: ParsableArguments {
       throw UsageFailure("\(both) is in both --enable-admission-plugins and --disable-admission-plugins")
     }
     guard allowPrivileged == "true" else {
-      throw UsageFailure("--allow-privileged \(allowPrivileged): use Pod Security labels on namespaces")
+      throw UsageFailure("--allow-privileged \(allowPrivileged) is unsupported: use Pod Security labels on namespaces")
     }
   }
 }

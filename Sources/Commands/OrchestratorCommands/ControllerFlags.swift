@@ -4,7 +4,7 @@ import Primitives
 
 /// kube-controller-manager's flags that say which controllers run, and as whom.
 struct ControllerFlags: ParsableArguments {
-  @Option(help: "Whether each controller acts as its own service account, with the rights of Kubernetes' role for it.")
+  @Option(help: "Whether each controller acts as its own service account, with its standard Kubernetes RBAC role.")
   var useServiceAccountCredentials = false
 
   @Option(help: "Root CA bundle (PEM) given to pods (default: the kubeconfig's).")

@@ -74,7 +74,7 @@ struct NodeCommand: AsyncParsableCommand {
   @Option(help: "Hash of the cluster's CA certificate for --join: sha256: and 64 hexadecimal digits.")
   var caCertHash: String?
 
-  @Flag(help: "With --join: ask for a certificate with this node's name and address, which a person must approve.")
+  @Flag(help: "With --join: request a serving certificate for this node's name and address; approve its CSR by hand.")
   var rotateServerCertificates = false
 
   @Option(help: "Directory of the image store (default: DATA-DIR/images).")
@@ -383,7 +383,7 @@ struct NodeCommand: AsyncParsableCommand {
     } catch let failure as UsageFailure {
       throw failure
     } catch {
-      throw StartFailure("joining the cluster", cause: error)
+      throw StartFailure("cannot join the cluster", cause: error)
     }
   }
 

@@ -37,7 +37,7 @@ struct NodeMonitoringFlags: ParsableArguments {
     guard nodeEvictionRate >= 0, secondaryNodeEvictionRate >= 0, largeClusterSizeThreshold >= 0,
       (0...1).contains(unhealthyZoneThreshold)
     else {
-      throw UsageFailure("eviction rates must not be negative, and --unhealthy-zone-threshold at most 1")
+      throw UsageFailure("eviction rates and thresholds must not be negative, and --unhealthy-zone-threshold at most 1")
     }
     settings.evictionRate = nodeEvictionRate
     settings.secondaryEvictionRate = secondaryNodeEvictionRate

@@ -38,7 +38,7 @@ struct NodeShutdownOptions: ParsableArguments {
     do {
       try await NodeCleanup.run(directory: directory, settings, grace: grace, logger: logger)
     } catch {
-      throw StartFailure("cleaning up \(directory)", cause: error)
+      throw StartFailure("cannot clean up \(directory)", cause: error)
     }
   }
 }

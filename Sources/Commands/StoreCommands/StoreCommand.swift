@@ -94,7 +94,7 @@ struct StoreCommand: AsyncParsableCommand {
   var logLevel = "info"
 
   @Option(
-    help: "Bytes of state after which writes are refused (0: 2 GiB, as in etcd; below 0: no limit)."
+    help: "Store size in bytes above which writes are refused (0: 2 GiB, as in etcd; below 0: no limit)."
   )
   var quotaBackendBytes: Int64 = 0
 

@@ -51,7 +51,7 @@ enum StoreFlags {
     guard arguments.first == "store" else { return arguments }
     if let program = arguments.dropFirst().first, proxies.contains(program) {
       throw UsageFailure(
-        "'\(program)' is not included; etcd's works in front of this store: etcd \(program) start --endpoints=...")
+        "'\(program)' is not included; run etcd's in front of this store: etcd \(program) start --endpoints=...")
     }
     if let path = configFile(arguments, environment) {
       let flags = try StoreConfigFile.arguments(in: path).map(withPlainValue)

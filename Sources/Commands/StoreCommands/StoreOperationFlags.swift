@@ -40,7 +40,7 @@ struct StoreOperationFlags: ParsableArguments {
   @Option(help: "How long a restarted member waits for a leader before serving its local state.")
   var waitClusterReadyTimeout = "5s"
 
-  @Option(help: "How often members compare their states (0: never).")
+  @Option(help: "How often members compare hashes of their data to detect corruption (0: never).")
   var corruptCheckTime = "5s"
 
   @Option(help: "Serve the JSON gateway under /v3.")

@@ -35,7 +35,7 @@ struct StoreSecurityFlags: ParsableArguments {
   @Option(help: "CA bundle that verifies client certificates; clients are asked to present one.")
   var trustedCaFile = ""
 
-  @Option(help: "Require clients' certificates; their common names are users.")
+  @Option(help: "Require client certificates; a certificate's common name is the user name.")
   var clientCertAuth = false
 
   @Option(help: "Revoked client certificates (PEM or DER).")

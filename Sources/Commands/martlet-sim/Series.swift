@@ -47,7 +47,7 @@ struct Series {
       """)
     if total.undecided > 0 {
       print(
-        "of the passed, \(total.undecided) have histories with too many unknown outcomes to be decided; "
+        "of the passed seeds, \(total.undecided) have histories with too many unknown outcomes to be decided; "
           + (hasTooManyUndecided ? "that is too many" : "up to 2% is allowed"))
     }
   }

@@ -76,7 +76,7 @@ struct APIFacts {
         case 401, 403:
           (
             "APIServerRefuses", "refuses this machine's credentials",
-            "restart Martlet on a control-plane machine; run a new join command on a worker"
+            "if this is a control-plane machine, restart Martlet; if it is a worker, run a new join command"
           )
         case let code?:
           (

@@ -69,7 +69,7 @@ struct RangeFacts {
     let links = used.leftoverLinks(in: network)
     let lasting = RangePlan().collisions(of: network, with: used.filter { !links.contains($0.interface) })
     let renumber =
-      "if hosts there use these addresses, renumber them, or create the cluster again with another "
+      "if hosts on that network use these addresses, renumber them, or create the cluster again with another "
       + "--cluster-cidr and --service-cidr"
     return RangePlan().collisions(of: network, with: used).map {
       Finding(
@@ -111,7 +111,7 @@ struct MTUFacts {
       }
     }
     let pods = reports.map(\.podMTU).min().map { ", pods get \($0)" } ?? "; paths are measured once a node runs"
-    return found.orOK("the machine's link carries \(linkMTU) bytes\(pods)")
+    return found.orOK("the machine's link has MTU \(linkMTU)\(pods)")
   }
 }
 

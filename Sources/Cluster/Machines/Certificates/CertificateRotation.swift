@@ -145,7 +145,7 @@ public final class CertificateRotation {
       try await save(order)
       return ["\(name(address)) has not finished its restart"]
     case .wait(let machines):
-      let risk = order.step == .renew ? ", and may still accept the former administrator" : ""
+      let risk = order.step == .renew ? ", and may still accept the former administrator's credentials" : ""
       return machines.map { machine in
         switch machine.state {
         case .silent:

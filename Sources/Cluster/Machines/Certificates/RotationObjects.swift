@@ -67,7 +67,8 @@ final class RotationObjects {
       }
       let cause =
         view.isReady
-        ? "doesn't confirm (it runs an earlier release, was not started with --join, or logs an error)" : "is not Ready"
+        ? "hasn't confirmed this step (it runs an earlier release, was not started with --join, or logs an error)"
+        : "is not Ready"
       obstacles.append("the node \(view.name) \(cause): fix that, or continue without it with --skip \(view.name)")
     }
     return obstacles

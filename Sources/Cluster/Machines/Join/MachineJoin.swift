@@ -50,7 +50,7 @@ public struct MachineJoin: Sendable {
     }
     if state.hasJoined(directory: directory), state.workerOf == nil { return }
     if state.workerOf != nil, request.isControlPlane {
-      throw StartFailure("this machine is a node of the cluster: run 'martlet leave' before it joins the control plane")
+      throw StartFailure("this machine is already a worker: run 'martlet leave' before it joins the control plane")
     }
     if state.workerOf == nil { try request.checkSecrets() }
     let known = state.firstNode.flatMap { NodeName.isValid($0.name) || state.workerOf != nil ? $0.name : nil }
@@ -69,7 +69,7 @@ public struct MachineJoin: Sendable {
       }
       try ServerFile(directory: directory).add([request.server])
     } catch let error where !(error is StartFailure || error is CancellationError) {
-      throw StartFailure("joining the cluster", cause: error)
+      throw StartFailure("cannot join the cluster", cause: error)
     }
     try state.save(directory: directory)
   }
@@ -216,7 +216,7 @@ public struct MachineJoin: Sendable {
         .secrets, namespace: BootstrapToken.namespace, name: BootstrapToken.prefix + token.prefix(6))
     } catch let error as StatusError where [401, 403].contains(error.code) {
       throw StartFailure(
-        (error.code == 401 ? "\(request.server) doesn't know the token, or it has expired" : "this token is for nodes")
+        (error.code == 401 ? "\(request.server) doesn't know the token, or it has expired" : "the token is for workers")
           + ": create another with 'martlet token create --control-plane --print-join-command'")
     }
     guard let opened = secret["data"][JoinSecret.field].string.flatMap({ JoinSecret.open($0, key: key) }) else {

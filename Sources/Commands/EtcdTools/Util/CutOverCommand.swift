@@ -15,7 +15,7 @@ struct CutOverCommand: ParsableCommand {
       Flags, certificates and all keys are compared with etcd's. Then etcd is fenced, and the last changes are copied. \
       etcd's data directory is retired, so that etcd can't start again, and the command after '--' stops etcd on this \
       machine. Writes pause until etcd is gone, so kill it: a graceful stop waits for watches. Only root and etcd's user \
-      can read etcd's flags and retire it; others get a warning.
+      can read etcd's flags and retire its data directory; others get a warning.
 
         martlet util move cut-over --data-dir /var/lib/martlet-store/data -- \\
           sh -c 'systemctl kill -s KILL etcd; systemctl disable --now etcd'

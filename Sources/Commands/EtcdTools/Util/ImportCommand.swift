@@ -78,7 +78,7 @@ struct ImportCommand: ParsableCommand {
       """)
     if summary.keysWithoutTheirLease > 0 {
       print(
-        "note: \(summary.keysWithoutTheirLease) keys named leases that the snapshot doesn't have; they are "
+        "note: \(summary.keysWithoutTheirLease) keys refer to leases that the snapshot doesn't have; they are "
           + "kept, and don't expire")
     }
     for alarm in summary.alarms {

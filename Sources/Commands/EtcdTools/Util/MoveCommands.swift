@@ -35,7 +35,7 @@ struct MoveCommands: ParsableCommand {
   }
 
   struct Checks: ParsableArguments {
-    @Option(help: "Names of checks that only warn, separated by commas.")
+    @Option(help: "Checks whose errors are treated as warnings, separated by commas.")
     var ignoreChecks: String = ""
 
     /// Prints the findings.
