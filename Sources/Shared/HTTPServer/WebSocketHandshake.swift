@@ -7,7 +7,7 @@ import Foundation
 public struct WebSocketHandshake: Sendable {
   /// Why a client that wants a WebSocket can't have one.
   public struct Malformed: Error, CustomStringConvertible {
-    public var description: String { "a WebSocket needs a key, and version 13" }
+    public var description: String { "a WebSocket needs Sec-WebSocket-Key and Sec-WebSocket-Version: 13" }
   }
 
   /// The subprotocols that the client speaks, in its order; empty where it names none.

@@ -77,7 +77,7 @@ struct SPDYReader: ~Copyable {
         return .data(stream: first, Array(payload), isLast: flags & 1 != 0)
       }
       guard first >> 16 & 0x7FFF == 3 else {
-        throw SPDYError(description: "a frame of version \(first >> 16 & 0x7FFF)")
+        throw SPDYError(description: "a frame has the unsupported SPDY version \(first >> 16 & 0x7FFF)")
       }
       if let event = try control(UInt16(truncatingIfNeeded: first), flags, payload) { return event }
     }
@@ -89,7 +89,7 @@ struct SPDYReader: ~Copyable {
   ) throws(SPDYError) -> SPDYEvent? {
     func need(_ count: Int) throws(SPDYError) {
       guard payload.count >= count else {
-        throw SPDYError(description: "a frame of type \(type) with \(payload.count) bytes")
+        throw SPDYError(description: "a frame of type \(type) is too short: \(payload.count) bytes")
       }
     }
     let start = payload.startIndex

@@ -16,7 +16,7 @@ extension HTTP2Connection {
     }
     if frame.flags & FrameFlags.priority != 0 { start += 5 }
     if start > payload.count {
-      throw HTTP2Error(.frameSizeError, "HEADERS too short for what it announces")
+      throw HTTP2Error(.frameSizeError, "HEADERS too short for its priority fields")
     }
     if start > end { throw HTTP2Error(.protocolError, "padding longer than its frame") }
     let fragment = UnsafeRawBufferPointer(rebasing: payload[start..<end])

@@ -333,7 +333,7 @@ extension HTTP2Connection {
   /// Resets a stream over the peer's mistake and reports it if the user knows the stream.
   func streamError(_ id: UInt32, _ code: HTTP2ErrorCode) throws(HTTP2Error) -> Event? {
     if !streamErrorBudget.spend(now: now) {
-      throw HTTP2Error(.enhanceYourCalm, "too many broken streams")
+      throw HTTP2Error(.enhanceYourCalm, "too many stream errors")
     }
     let slot = streams.find(id)
     let isKnown = slot >= 0 && (role == .client || streams.slots[slot].headReceived)

@@ -90,7 +90,7 @@ public struct RouteSocket: ~Copyable {
     message.append(Attribute.protocolInfo | Attribute.isNested) { port in
       port.append(Attribute.portHairpin, bytes: [1])
     }
-    try send(message, "allow hairpins at link \(index)")
+    try send(message, "enable hairpin mode on link \(index)")
   }
 
   /// Removes a link, and with a cable its other end; succeeds if it is gone already.
