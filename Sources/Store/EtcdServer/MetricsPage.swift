@@ -110,7 +110,7 @@ enum MetricsPage {
       [("", timings.commit)])
     addPeers(front, to: &page)
     page.counter(
-      "martlet_log_writes_total", "Writes to the log, each one sync.", counters.logWrites)
+      "martlet_log_writes_total", "WAL writes; each includes one sync.", counters.logWrites)
     page.counter("martlet_snapshots_taken_total", "Snapshots taken.", counters.snapshotsTaken)
     page.counter(
       "martlet_snapshots_installed_total", "Snapshots from leaders that replaced this member's state.",
@@ -123,7 +123,7 @@ enum MetricsPage {
       "etcd_debugging_lease_granted_total", "Leases granted.", counters.leasesGranted)
     page.counter(
       "etcd_debugging_lease_revoked_total", "Leases revoked or expired.", counters.leasesRevoked)
-    page.counter("etcd_debugging_lease_renewed_total", "Renewals answered.", sums.renewals)
+    page.counter("etcd_debugging_lease_renewed_total", "Lease renewals answered.", sums.renewals)
     page.histogram(
       "etcd_debugging_lease_ttl_total", "TTLs of granted leases, in seconds.", bounds: LeaseTimes.bounds,
       [("", counters.leaseTimes.counts, counters.leaseTimes.sum)])
@@ -149,7 +149,7 @@ enum MetricsPage {
       "etcd_server_slow_apply_total", "Commits that took longer than 100 ms to apply.",
       timings.commit.slow)
     page.counter(
-      "martlet_read_rounds_total", "Rounds of messages for linearizable reads.", counters.readRounds
+      "martlet_read_rounds_total", "Leadership confirmations for linearizable reads.", counters.readRounds
     )
 
     page.counter(

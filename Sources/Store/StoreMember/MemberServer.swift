@@ -261,7 +261,7 @@ public struct MemberServer {
         onGrowth: Allocator.preferLargePages)
     } catch let error as PersistenceError where error.code == .corrupt {
       throw StartFailure(
-        "\(error): 'martlet util repair --data-dir \(configuration.dataDirectory) --endpoints OTHERS' does that"
+        "\(error); to repair: 'martlet util repair --data-dir \(configuration.dataDirectory) --endpoints OTHERS'"
       ).caused(by: error)
     } catch {
       throw StartFailure(cause: error)

@@ -20,7 +20,7 @@ struct RevocationList {
     let root = try DER.parse(der)
     (issuer, serialNumbers) = try DER.sequence(root, identifier: .sequence) { list in
       guard let content = list.next() else {
-        throw TransportSecurityError("a revocation list without contents")
+        throw TransportSecurityError("a certificate revocation list is malformed")
       }
       // The signature's algorithm and the signature.
       while list.next() != nil {}
@@ -28,7 +28,7 @@ struct RevocationList {
         var node = nodes.next()
         if node?.identifier == .integer { node = nodes.next() }  // The version.
         guard node != nil, let name = nodes.next() else {
-          throw TransportSecurityError("a revocation list without an issuer")
+          throw TransportSecurityError("a certificate revocation list has no issuer")
         }
         let issuer = try DistinguishedName(derEncoded: name)
         var revoked: Set<[UInt8]> = []

@@ -72,7 +72,7 @@ struct CutOver: Sendable {
       throw MoveFailure(mismatch)
     }
     if let alarm = try await etcd.alarms().first {
-      throw MoveFailure("etcd has an alarm of member \(NodeID(alarm.memberID)): see 'etcdctl alarm list'")
+      throw MoveFailure("etcd has an alarm on member \(NodeID(alarm.memberID)): see 'etcdctl alarm list'")
     }
   }
 

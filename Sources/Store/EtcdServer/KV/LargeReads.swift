@@ -202,7 +202,7 @@ final class LargeReads {
       transfers[key] = nil
       fail(
         transfer.call,
-        GRPCStatus(.aborted, "etcdserver: the client did not read for a minute; its revision is not kept"))
+        GRPCStatus(.aborted, "etcdserver: range aborted: the client did not read for a minute"))
     }
   }
 

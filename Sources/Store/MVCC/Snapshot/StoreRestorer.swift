@@ -247,13 +247,13 @@ public struct StoreRestorer {
     let modRevision = keyValue.modRevision
     if kind == .base {
       guard !isPastBase, modRevision > 0, modRevision < compactRevision, existing == nil else {
-        throw error(.corrupt, "a record out of place")
+        throw error(.corrupt, "a record from before the compaction is misplaced or repeated")
       }
     } else {
       isPastBase = true
       guard modRevision > 1, modRevision >= compactRevision, modRevision >= lastRevision,
         modRevision <= revision
-      else { throw error(.corrupt, "an event out of place") }
+      else { throw error(.corrupt, "an event's revision is out of order or out of range") }
       lastRevision = modRevision
     }
 

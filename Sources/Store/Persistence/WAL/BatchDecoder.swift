@@ -164,14 +164,14 @@ enum BatchDecoder {
   private static func decompress(
     _ body: UnsafeRawBufferPointer
   ) throws(PersistenceError) -> [UInt8] {
-    guard body.count > 4 else { throw malformed("a compressed body of \(body.count) bytes") }
+    guard body.count > 4 else { throw malformed("a compressed body of \(body.count) bytes is too short") }
     let size = Int(UInt32(littleEndian: body.loadUnaligned(as: UInt32.self)))
     let packed = UnsafeRawBufferPointer(rebasing: body[4...])
     // LZ4 can't expand a byte to more than 255: a damaged size isn't worth an allocation.
     guard packed.count <= WriteAheadLog.Limits.batchBytes,
       size <= WriteAheadLog.Limits.batchBytes, size / 255 <= packed.count
     else {
-      throw malformed("a compressed body of \(packed.count) bytes claims \(size)")
+      throw malformed("a compressed body of \(packed.count) bytes claims an impossible size of \(size) bytes")
     }
     var outcome: Int32 = -1
     let plain = [UInt8](unsafeUninitializedCapacity: size) { buffer, filled in

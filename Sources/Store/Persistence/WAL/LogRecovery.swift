@@ -139,7 +139,7 @@ struct LogRecovery {
     _ path: String, size: UInt64, _ fileSystem: some FileSystem
   ) throws(PersistenceError) -> [UInt8] {
     guard size <= UInt64(WriteAheadLog.Limits.batchBytes) * 2 else {
-      throw PersistenceError(.corrupt, "a segment of \(size) bytes", path: path)
+      throw PersistenceError(.corrupt, "a segment of \(size) bytes is too large", path: path)
     }
     var bytes = try fileSystem.read(
       path, at: 0, count: Int(min(size, UInt64(WriteAheadLog.Limits.batchBytes))))

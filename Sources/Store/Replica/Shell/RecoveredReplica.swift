@@ -138,7 +138,7 @@ public struct RecoveredReplica {
     let metadata = loaded.summary.metadata
     if !isNoted {
       // A full disk must not keep a member from starting; the next start tries again.
-      let text = "This member has voted and written to its log. It must not start without that.\n"
+      let text = "This member has voted and written to its log. It must not start without that log.\n"
       try? fileSystem.perform([
         .write(path: note, offset: 0, bytes: .array([UInt8](text.utf8))), .syncData(path: note),
         .syncDirectory(path: directory),

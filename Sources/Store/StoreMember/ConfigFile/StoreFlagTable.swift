@@ -71,7 +71,7 @@ public enum StoreFlagTable {
     "stop-grpc-service-on-defrag": .withoutEffect(noFragments, isSwitch: true),
     "compaction-batch-limit": .withoutEffect(slices),
     "compaction-sleep-interval": .withoutEffect(slices),
-    "txn-mode-write-with-shared-buffer": .withoutEffect("there is no such buffer", isSwitch: true),
+    "txn-mode-write-with-shared-buffer": .withoutEffect("there is no bbolt read buffer to share", isSwitch: true),
 
     // MARK: Raft
     "initial-election-tick-advance": .withoutEffect(

@@ -25,7 +25,7 @@ public struct MemoryBudgetFlag: Sendable {
       budget = limit?.budget
       source = limit?.source ?? "none"
       warning =
-        limit == nil ? "no memory limit could be read: all values stay in memory without --memory-budget-bytes" : nil
+        limit == nil ? "no memory limit could be read: values stay in memory unless --memory-budget-bytes is set" : nil
       return
     }
     budget = MemoryBudget(bytes: bytes)
