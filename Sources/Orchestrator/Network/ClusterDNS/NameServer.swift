@@ -91,7 +91,7 @@ final class NameServer: Sendable {
     } catch {
       if let opened { for socket in [opened.stream, opened.datagram] { Glibc.close(socket) } }
       logger.warning(
-        "cannot redirect cluster DNS to port {port}, so it needs port 53 itself: {error}",
+        "cannot redirect cluster DNS to port {port}, so it must listen on port 53: {error}",
         metadata: ["port": "\(PortRedirect.port)", "error": "\(error)"])
       return false
     }

@@ -42,7 +42,7 @@ public struct ExternalAuth: Sendable {
     if let value = reader.template("auth-request-redirect") { headers.append(("X-Auth-Request-Redirect", value)) }
     headers += reader.read("auth-snippet") { try ForeignAnnotations.statements($0).map(Self.header) } ?? []
     if let name = responseHeaders.first(where: { Self.hopHeaders.contains($0.lowercased()) }) {
-      reader.reject("auth-response-headers", "\(name) can't be copied")
+      reader.reject("auth-response-headers", "the header \(name) can't be copied to the backend request")
     }
   }
 

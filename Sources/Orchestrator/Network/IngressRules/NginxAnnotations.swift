@@ -78,7 +78,7 @@ public struct NginxAnnotations: Sendable {
     if reader.peek("auth-secret") ?? reader.peek("auth-url") != nil, let snippet = reader.peek("configuration-snippet"),
       ForeignAnnotations.statements(snippet).contains(where: { $0.hasPrefix("proxy_set_header") })
     {
-      reader.reject("configuration-snippet", "snippets aren't run, so a client could forge the headers that it sets")
+      reader.reject("configuration-snippet", "snippets aren't run, so clients could forge this snippet's headers")
     }
     replacedHeaders = ForeignAnnotations.statements(reader.peek("configuration-snippet") ?? "")
       .compactMap(Self.replacedHeader)
@@ -124,7 +124,7 @@ public struct NginxAnnotations: Sendable {
   private static func size(_ text: String) throws -> Int64 {
     let shift = ["k": 10, "m": 20, "g": 30][text.suffix(1).lowercased()] ?? 0
     guard let number = Int64(text.dropLast(shift == 0 ? 0 : 1)), (0...Int64.max >> shift).contains(number) else {
-      throw InvalidValue("\"\(text)\" is not a size such as 512k, 8m or 1g; the limit is 1m")
+      throw InvalidValue("\"\(text)\" is not a size such as 512k, 8m or 1g; using the default, 1m")
     }
     return number << shift
   }

@@ -46,11 +46,11 @@ struct IngressHops {
 
   private func ingressClass() throws -> Hop {
     _ = try readings.all(.ingressclasses)
-    if isOurs { return Hop(.ok, "Martlet's ingress controller serves it.") }
+    if isOurs { return Hop(.ok, "Martlet's ingress controller serves this Ingress.") }
     // A controller that has written an address serves the Ingress, with or without an IngressClass.
     if ingress.className.map(classes.contains) ?? classes.hasForeignDefault || !ingress.object.balancerAddresses.isEmpty
     {
-      throw Unread(cause: "another controller serves it, and may read its rules and annotations differently")
+      throw Unread(cause: "another controller serves this Ingress, and may read its rules and annotations differently")
     }
     let problem = ingress.className.map { IngressProblem.missingClass($0).message }
     return Hop(.broken, (problem ?? "The Ingress names no class, and no IngressClass is the default") + ".")

@@ -157,7 +157,7 @@ public final class ProxyServer: Sendable {
     let count = clients.add(1, ordering: .relaxed).newValue
     channel.closeFuture.whenComplete { _ in self.clients.subtract(1, ordering: .relaxed) }
     guard count <= settings.maxClients else {
-      loop.warn("refused a connection: the limit of {count} is reached", metadata: ["count": "\(settings.maxClients)"])
+      loop.warn("refused a client: reached the {count}-connection limit", metadata: ["count": "\(settings.maxClients)"])
       throw ChannelError.ioOnClosedChannel
     }
     let pipeline = channel.pipeline.syncOperations

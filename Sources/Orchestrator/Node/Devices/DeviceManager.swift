@@ -160,7 +160,7 @@ public actor DeviceManager: PluginHandler {
   }
 
   private func watch(_ plugin: DevicePlugin) async {
-    var cause = "it ended ListAndWatch"
+    var cause = "it closed its ListAndWatch stream"
     do {
       try await plugin.client.stream("ListAndWatch", WireEmpty()) { (list: WireDeviceList) in
         await self.update(plugin.resource, list)

@@ -32,7 +32,7 @@ extension ImageStore {
     var missing: [(digest: Digest, size: Int64)] = []
     for descriptor in descriptors {
       guard let digest = Digest(descriptor["digest"].string ?? ""), let size = descriptor["size"].integer, size >= 0
-      else { throw ImageError(.corrupt, "a blob without a sha256 digest or a size") }
+      else { throw ImageError(.corrupt, "the manifest lists a blob without a sha256 digest or a size") }
       if !Disk.exists(blobPath(digest)), !missing.contains(where: { $0.digest == digest }) {
         missing.append((digest, size))
       }

@@ -175,7 +175,7 @@ extension ImageStore {
     let platform = ImagePlatform(architecture: architecture)
     guard platform.rank(descriptor["platform"]) != nil else { return }
     guard let digest = Digest(descriptor["digest"].string ?? "") else {
-      throw ImageError(.corrupt, "a descriptor without a sha256 digest")
+      throw ImageError(.corrupt, "the image has a descriptor without a sha256 digest")
     }
     let type = descriptor["mediaType"].string ?? ""
     if type.hasSuffix("image.index.v1+json") || type.hasSuffix("manifest.list.v2+json") {
@@ -206,7 +206,7 @@ extension ImageStore {
   /// Copies a blob while verifying its size and digest.
   private func copyBlob(_ descriptor: Value, from source: String) throws {
     guard let digest = Digest(descriptor["digest"].string ?? "") else {
-      throw ImageError(.corrupt, "a descriptor without a sha256 digest")
+      throw ImageError(.corrupt, "the image has a descriptor without a sha256 digest")
     }
     if Disk.exists(blobPath(digest)) { return }
     let path = "\(source)/blobs/sha256/\(digest.hex)"
@@ -220,7 +220,7 @@ extension ImageStore {
       try output.writeAll(piece)
     }
     if let size = descriptor["size"].integer, size != input.count {
-      throw ImageError(.corrupt, "\(path): \(input.count) bytes instead of \(size)")
+      throw ImageError(.corrupt, "\(path): \(input.count) bytes instead of \(size), the size in its descriptor")
     }
     guard input.digest == digest else {
       throw ImageError(.corrupt, "\(path): the content does not match its digest")
@@ -235,7 +235,7 @@ extension ImageStore {
     _ descriptor: Value, _ diffID: Digest, as name: Digest, above lower: ArraySlice<Digest>
   ) throws {
     guard let digest = Digest(descriptor["digest"].string ?? "") else {
-      throw ImageError(.corrupt, "a layer without a sha256 digest")
+      throw ImageError(.corrupt, "the manifest lists a layer without a sha256 digest")
     }
     if Disk.exists(layerPath(name)) { return }
     let temporary = "\(staging)/layer-\(name.hex)"

@@ -194,7 +194,7 @@ struct LayerUnpacker: ~Copyable {
   private func link(_ entry: TarEntry, _ name: RawName, in directory: Int32) throws {
     let target = try Self.components(entry.target, of: entry)
     guard let targetName = target.last else {
-      throw ImageError(.refused, "\(entry.name): a hard link to the root")
+      throw ImageError(.refused, "\(entry.name): a hard link to the root directory is not allowed")
     }
     let source = try open(Self.path(target.dropLast()))
     guard linkat(source.number, targetName, directory, name, 0) == 0 else {

@@ -58,7 +58,7 @@ public struct PluginRegistry: Sendable {
   /// Runs until the task is cancelled.
   public func run() async {
     do { try Disk.makeDirectories(directory, mode: 0o750) } catch {
-      logger.error("plug-ins can't register", metadata: ["error": "\(error)"])
+      logger.error("cannot create the plug-in registration directory", metadata: ["error": "\(error)"])
     }
     // A task's result is the socket that it has stopped following; the timer's is nil.
     await withTaskGroup(of: String?.self) { group in

@@ -36,7 +36,7 @@ struct CSIDriver: Sendable {
       throw MountError("\"\(plugin.name)\" is not a valid name for a CSI driver")
     }
     guard plugin.versions.contains(where: { $0.trimmingPrefix("v").hasPrefix("1.") }) else {
-      throw MountError("driver \(plugin.name) supports the CSI versions \(plugin.versions), and this node only 1.x")
+      throw MountError("driver \(plugin.name) supports the CSI versions \(plugin.versions), but this node needs 1.x")
     }
     info = try await ask("NodeGetInfo", Csi_Empty())
     guard !info.nodeID.isEmpty else { throw MountError("driver \(plugin.name) returned an empty node ID") }

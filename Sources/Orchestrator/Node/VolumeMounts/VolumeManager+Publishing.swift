@@ -173,7 +173,7 @@ extension VolumeManager {
       let secret = try await client.get(.secrets, namespace: namespace, name: name)
       return try secret["data"].texts.mapValues { encoded in
         guard let text = Base64.decode(encoded).flatMap({ String(validating: $0, as: UTF8.self) }) else {
-          throw MountError("a value is not UTF-8 text")
+          throw MountError("a value in the Secret is not UTF-8 text")
         }
         return text
       }

@@ -70,7 +70,7 @@ actor AuthClient {
   private func pool(for server: HTTPTarget, isOwnHost: Bool) async throws -> HTTPConnectionPool {
     let inCluster = isOwnHost ? nil : service(server.host.lowercased())
     guard let address = await resolve(inCluster ?? server.host) else {
-      throw Failure(description: "the name has no address")
+      throw Failure(description: "cannot resolve the host name")
     }
     guard ExternalAuth.mayCall(address) else {
       throw Failure(description: "\(address) is a loopback or link-local address, which is not allowed")

@@ -186,7 +186,7 @@ public final class PolicyEnforcer: Sendable {
       complain(
         of: rules.policies.subtracting(old?.policies ?? []),
         "Enforced on node \(nodeName) for routed packets only: its kernel lacks br_netfilter, so pods on a CNI "
-          + "plugin's bridge reach each other")
+          + "plugin's bridge can reach each other despite the policy")
     }
     do {
       try await NftCommand.run(script)
@@ -197,7 +197,7 @@ public final class PolicyEnforcer: Sendable {
       complain(
         of: rules.policies,
         "Enforced on node \(nodeName) for routed packets only: its kernel lacks nftables' bridge family, so its pods "
-          + "reach each other by broadcasts and IPv6 link-local addresses")
+          + "can still reach each other by broadcasts and IPv6 link-local addresses")
     }
   }
 

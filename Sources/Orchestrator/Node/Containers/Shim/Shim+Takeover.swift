@@ -32,7 +32,7 @@ extension Shim {
         throw error
       }
     } catch {
-      complain("the pod will not outlive this shim: \(error)")
+      complain("cannot start the pause process, so the pod will stop if this shim exits: \(error)")
     }
   }
 

@@ -14,7 +14,7 @@ struct DRADriver: Sendable {
 
   init(_ plugin: PluginInfo, socket: String, inProcess: ClaimManager.DriverCall?) throws {
     guard let service: String = Self.services.first(where: plugin.versions.contains) else {
-      throw DeviceError("DRA driver \(plugin.name) supports \(plugin.versions), and this node only \(Self.services)")
+      throw DeviceError("DRA driver \(plugin.name) supports \(plugin.versions); this node needs \(Self.services)")
     }
     (self.plugin, self.inProcess) = (plugin, inProcess)
     client = RPCClient(socket: socket, service: "k8s.io.kubelet.pkg.apis.dra." + service)

@@ -91,7 +91,7 @@ public final class ImagePuller: Sendable {
     let manifest = try await ownManifest(root, from: sources)
     let blobs = [manifest.content["config"]] + manifest.content["layers"].elements
     guard blobs.count <= ImageStore.Limits.layers + 1 else {
-      throw ImageError(.refused, "more than \(ImageStore.Limits.layers) layers")
+      throw ImageError(.refused, "the image has more than \(ImageStore.Limits.layers) layers")
     }
     let missing = try await ImageStore.onThread {
       try store.add(manifest.bytes, manifest.digest)
@@ -125,7 +125,7 @@ public final class ImagePuller: Sendable {
     for _ in 0..<Limits.candidates where !candidates.isEmpty {
       let entry = candidates.removeFirst()
       guard let digest = Digest(entry["digest"].string ?? "") else {
-        throw ImageError(.corrupt, "an index without digests")
+        throw ImageError(.corrupt, "an entry of the image index has no sha256 digest")
       }
       let manifest = try await sources.manifest(digest.description)
       if manifest.content.has("manifests") {

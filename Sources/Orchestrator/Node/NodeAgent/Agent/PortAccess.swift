@@ -99,7 +99,7 @@ final class PortAccess: Sendable {
         metadata: ["client": "\(request.connection.peerAddress)", "error": "\(error)"])
       // The reason may name servers, and the client is a stranger so far.
       let code = (error as? StatusError).map { " (status \($0.code))" } ?? ""
-      return .text(503, "Service Unavailable: the node can't have the request reviewed by the API server\(code)")
+      return .text(503, "Service Unavailable: the node can't check access with the API server\(code)")
     }
   }
 

@@ -21,7 +21,7 @@ public enum RuntimeChoice {
       let lock = try await AgentLock(directory: agent.directory)
       defer { withExtendedLifetime(lock) {} }
       let sandboxes = settings.unfinishedSandboxes()
-      let change = "from \(earlier ?? "the embedded one") to \(socket ?? "the embedded one")"
+      let change = "from \(earlier ?? "the embedded runtime") to \(socket ?? "the embedded runtime")"
       try await checkDrained(Set(sandboxes.filter(\.isRunning).map(\.podUID)), agent.nodeName, change, client)
       if earlier != nil || !sandboxes.isEmpty {
         logger.notice("changing the container runtime {change}", metadata: ["change": "\(change)"])

@@ -313,7 +313,7 @@ public struct NodeJoin: Sendable {
   ) async {
     do {
       try await obtain(purpose, by: client, authority, for: patience)
-      logger.info("renewed the certificate", metadata: ["signer": "\(purpose.signer)"])
+      logger.info("renewed the node's certificate", metadata: ["signer": "\(purpose.signer)"])
     } catch {
       if Task.isCancelled { return }
       CertificateMetrics.countRenewalErrors(1, isClient: purpose == .client)

@@ -235,7 +235,7 @@ struct ContainerPreparation: Sendable {
         throw PreparationError("volume \"\(name)\" of a volumeMount does not exist")
       }
       let target = mount["mountPath"].string ?? ""
-      guard !target.isEmpty else { throw PreparationError("a volumeMount without mountPath") }
+      guard !target.isEmpty else { throw PreparationError("the volumeMount of volume \"\(name)\" has no mountPath") }
       guard var source = path(of: volume, pod) else {
         throw PreparationError("volume \"\(name)\" no longer exists")
       }

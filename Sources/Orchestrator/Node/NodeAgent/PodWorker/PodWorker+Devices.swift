@@ -95,7 +95,7 @@ extension PodWorker {
       configuration.resources.hugePageLimits = limits
     } else if limits.values.contains(where: { $0 > 0 }) {
       announce(
-        "HugePagesNotLimited", "The node's cgroups lack the hugetlb controller: only volumes of huge pages are limited",
+        "HugePagesNotLimited", "The node's cgroups lack the hugetlb controller: huge pages are limited only in volumes",
         container: configuration.name, isWarning: true)
     }
     do { return try await devices.equip(configuration, of: PodView(pod.object)) } catch {

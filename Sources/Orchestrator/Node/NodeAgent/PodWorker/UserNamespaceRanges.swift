@@ -18,7 +18,7 @@ enum UserNamespaceRanges {
       let lists = ["/etc/subuid", "/etc/subgid"].map { String(decoding: (try? Disk.read($0)) ?? [], as: UTF8.self) }
       let taken = Set(Disk.names(in: paths.pods).compactMap(recorded))
       guard let first = firstFree(taken: taken, subordinateIDs: lists.joined(separator: "\n")) else {
-        throw RuntimeError(.unavailable, "no ids are free for a user namespace: see the user kubelet in /etc/subuid")
+        throw RuntimeError(.unavailable, "no ids are free for a user namespace: check kubelet's range in /etc/subuid")
       }
       try Disk.makeDirectories(paths.pod(uid))
       try Disk.write(Array("\(first)".utf8), to: file(uid))

@@ -110,7 +110,7 @@ actor StaticPods {
         }
         continue
       }
-      logger.info("static pod {pod}", metadata: ["pod": "\(manifest.key)"])
+      logger.info("starting static pod {pod}", metadata: ["pod": "\(manifest.key)"])
       let worker = start(manifest.object) { [weak self] in
         Task { await self?.ended(manifest) }
       }

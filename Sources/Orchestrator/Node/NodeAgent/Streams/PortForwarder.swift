@@ -112,7 +112,7 @@ struct PortForwarder: Sendable {
       try? await spdy.send(SPDYWriter.data(id, [], isLast: true))
     }
     guard let number = UInt16(port), number > 0 else {
-      await end("error forwarding port \(port) to pod \(sandbox.podUID): not a port")
+      await end("error forwarding port \(port) to pod \(sandbox.podUID): invalid port number")
       return nil
     }
     let connection: ByteStream

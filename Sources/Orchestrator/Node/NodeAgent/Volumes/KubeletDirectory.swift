@@ -37,7 +37,7 @@ public struct KubeletDirectory: Sendable {
     } catch {
       guard given == nil else { throw StartFailure("--root-dir", cause: error) }
       logger.notice(
-        "plug-ins of this node use {path}: {error}", metadata: ["path": "\(own.path)", "error": "\(error)"])
+        "plug-ins must use the fallback {path}: {error}", metadata: ["path": "\(own.path)", "error": "\(error)"])
       self = own
     }
   }

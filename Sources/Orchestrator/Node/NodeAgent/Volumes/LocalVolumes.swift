@@ -224,7 +224,7 @@ public final class LocalVolumes: Sendable {
     guard let volume = volumes.get(key).map(VolumeView.init) else {
       if Disk.exists(path(of: key.name)) {
         log.warning(
-          "keeping {path}: its PersistentVolume is gone, and may have been retained",
+          "keeping {path}: its PersistentVolume is gone, but its reclaim policy may have been Retain",
           metadata: ["path": "\(path(of: key.name))"])
       }
       return false

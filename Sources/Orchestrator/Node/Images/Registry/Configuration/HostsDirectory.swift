@@ -63,7 +63,7 @@ struct HostsDirectory {
     }
     let capabilities = try entry["capabilities"].elements.map { try $0.text()?.lowercased() ?? "" }
     guard Set(capabilities).isSubset(of: ["pull", "resolve", "push", "referrers"]) else {
-      throw entry["capabilities"].fault("may hold \"pull\", \"resolve\", \"push\" and \"referrers\"")
+      throw entry["capabilities"].fault("may hold only \"pull\", \"resolve\", \"push\" and \"referrers\"")
     }
     endpoint.pulls = capabilities.isEmpty || capabilities.contains("pull")
     endpoint.resolves = capabilities.isEmpty || capabilities.contains("resolve")
