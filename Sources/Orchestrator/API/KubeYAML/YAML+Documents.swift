@@ -74,7 +74,7 @@ extension YAML {
   /// The one document of a file of settings; null where it has none.
   public static func document(in file: [UInt8], scalars: Scalars = .typed) throws(FileFailure) -> Value {
     let all = try documents(in: file, scalars: scalars)
-    guard all.count <= 1 else { throw FileFailure(line: all[1].line, problem: "a second document") }
+    guard all.count <= 1 else { throw FileFailure(line: all[1].line, problem: "a second document is not allowed") }
     return all.first?.value ?? .null
   }
 

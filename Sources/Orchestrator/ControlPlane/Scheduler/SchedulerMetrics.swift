@@ -8,7 +8,7 @@ enum SchedulerMetrics {
   private static let attempts = ComponentMetrics.Family(
     "scheduler_schedule_attempts_total", "Attempts to place pods, by their result.")
   private static let duration = ComponentMetrics.Family(
-    "scheduler_scheduling_attempt_duration_seconds", "How long a decision took.")
+    "scheduler_scheduling_attempt_duration_seconds", "Duration of a scheduling attempt.")
   private static let preemptions = ComponentMetrics.Family(
     "scheduler_preemption_attempts_total", "Preemption attempts.")
   private static let victims = ComponentMetrics.Family(
@@ -34,10 +34,12 @@ enum SchedulerMetrics {
   }
 
   static func followDurations(_ read: @escaping @Sendable () -> Durations) {
-    metrics.followHistogram(.init("scheduler_scheduling_algorithm_duration_seconds", "Filtering and scoring.")) {
+    metrics.followHistogram(.init("scheduler_scheduling_algorithm_duration_seconds", "Time to choose a node.")) {
       read().decisions
     }
-    metrics.followHistogram(.init("scheduler_pod_scheduling_sli_duration_seconds", "First attempt to binding.")) {
+    metrics.followHistogram(
+      .init("scheduler_pod_scheduling_sli_duration_seconds", "Time from a pod's first attempt to its binding.")
+    ) {
       read().pods
     }
   }

@@ -80,7 +80,7 @@ extension TablePrinter {
     Column("Up-to-date", type: "integer", description: "Nodes that run the newest template."),
     Column(
       "Available", type: "integer", description: "Nodes on which the pod is available."),
-    Column("Node Selector", description: "The labels of the nodes."),
+    Column("Node Selector", description: "The labels that a node needs to run the pod."),
     .age, containers, images, selector,
   ]) { object, now in
     let status = object["status"]

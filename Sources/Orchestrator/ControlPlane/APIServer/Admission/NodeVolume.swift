@@ -35,7 +35,7 @@ enum NodeVolume {
       return "that have their claim's UID in claimRef and the name pvc-UID"
     }
     if spec["local"]["path"].string?.hasSuffix("/volumes/\(name)") != true || spec["volumeMode"] == "Block" {
-      return "that are the directory volumes/\(name) in its data directory"
+      return "whose local path ends in /volumes/\(name) and whose volumeMode is not Block"
     }
     return VolumeView(volume).className == claim.className ? nil : "of their claim's storage class"
   }

@@ -155,7 +155,7 @@ struct EncryptionConfiguration: Sendable {
     if resource.group == "events.k8s.io" { throw entry.error("\(quoted(text)) are stored as 'events': use that name") }
     // The core group has no custom resources: such a rule would never encrypt anything.
     if resource.group.isEmpty, resource.resource != "*", Scheme.builtIn.resource(resource) == nil {
-      throw entry.error("the core group has no resource \(quoted(text)); others are written as deployments.apps")
+      throw entry.error("the core group has no resource \(quoted(text)); add the group, as in deployments.apps")
     }
     return resource
   }

@@ -100,7 +100,7 @@ final class EncryptionKeys: Sendable {
       } catch {
         state.current.failure =
           "the cluster's encryption configuration at \(record.key) can't be used: \(error). "
-          + "After 'martlet ctl del \(record.key)' the machines' files replace it"
+          + "Run 'martlet ctl del \(record.key)' to have it recreated from the machines' files"
       }
       return (before, state.current)
     }

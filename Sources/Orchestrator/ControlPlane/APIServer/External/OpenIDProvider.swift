@@ -102,7 +102,7 @@ final class OpenIDProvider: Sendable {
       let issuer: (String, String) = ("jwt_issuer_hash", SecretsKeyFile.hash(of: Array(provider.address.issuer.utf8)))
       for (result, time) in state.times {
         metrics.set(
-          .init(prefix + "timestamp_seconds", "When a fetch of the issuer's keys last had this result."),
+          .init(prefix + "timestamp_seconds", "Time of the last fetch of the issuer's keys, by result."),
           [issuer, ("result", result)], to: Int(time.secondsSinceEpoch))
       }
       guard let hash: String = state.hash else { continue }

@@ -22,7 +22,7 @@ struct DeleteOptions: Sendable {
   /// For an eviction that has spent no budget: it fails with ``turnedReady`` if the pod serves by now.
   var sparesReadyPod: Bool = false
 
-  static let turnedReady: StatusError = .tooManyRequests("the pod became ready meanwhile", retryAfterSeconds: 1)
+  static let turnedReady: StatusError = .tooManyRequests("the pod became ready during eviction", retryAfterSeconds: 1)
   private static let kind: GroupVersionKind = GroupVersionKind(group: "", version: "v1", kind: "DeleteOptions")
   private static let schema: Schema? = SchemaCatalog.kubernetes.schema(named: "meta.v1.DeleteOptions")
 

@@ -43,7 +43,7 @@ public struct VersionEndpoint: Sendable {
   private func obstacles(to version: KubernetesVersion) async throws(StatusError) -> [String] {
     let members: [Value]? = await survey?.members()["members"].elements
     if members?.allSatisfy({ $0["latency"].isNull }) == true {
-      throw .serviceUnavailable("the store has not listed its members")
+      throw .serviceUnavailable("cannot check the store's members: none of them answered")
     }
     let nodes: String = ObjectReader.nodePrefix
     try await reader.syncCache()

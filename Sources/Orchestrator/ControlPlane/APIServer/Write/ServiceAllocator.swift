@@ -36,7 +36,7 @@ struct ServiceAllocator: Sendable {
   ) async throws(StatusError) {
     let errors = keys.compactMap { progress.requested[String(decoding: $0, as: UTF8.self)] }
     guard errors.isEmpty else { throw .invalid(resource.kind, name: name, errors) }
-    if isLastAttempt { throw .serviceUnavailable("no free address or port could be claimed") }
+    if isLastAttempt { throw .serviceUnavailable("concurrent requests took each cluster IP or node port tried") }
     progress.taken = try await takenKeys()
   }
 

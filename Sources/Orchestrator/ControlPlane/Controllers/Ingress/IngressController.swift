@@ -175,8 +175,9 @@ final class IngressController: Sendable {
     for holder in outcome.holders {
       warn(
         holder, reason: "IngressPortTaken",
-        "\(holder.object["kind"] == "Node" ? "A program takes" : "Takes") port \(holder.port) from the built-in Ingress: "
-          + "requests to that port no longer reach Ingress \(ingress.key), nor any other that Martlet serves")
+        "\(holder.object["kind"] == "Node" ? "A program on this node" : "This object") takes port \(holder.port) "
+          + "from the built-in Ingress: requests to that port no longer reach Ingress \(ingress.key), "
+          + "nor any other that Martlet serves")
     }
     for pod in outcome.blocked {
       warn(

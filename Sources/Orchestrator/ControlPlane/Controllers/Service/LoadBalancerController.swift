@@ -62,7 +62,7 @@ struct LoadBalancerController: Sendable {
       for (port, pod) in change.takers {
         context.events.record(
           pod, .warning, reason: "LoadBalancerPortTaken",
-          message: "Host port \(port) takes that port on this node from Service \(ObjectKey(change.service))")
+          message: "This pod's hostPort takes \(port) on its node from Service \(ObjectKey(change.service))")
       }
     }
     if let failure { throw failure }

@@ -67,7 +67,7 @@ function body(kind, object, tab, query) {
   const tabs = tabsOf(kind, object);
   const draw = tabs.find(([name]) => name === tab)?.[2];
   return [
-    h('nav.tabs', { 'aria-label': 'Aspects' }, tabs.map(([name, label]) =>
+    h('nav.tabs', { 'aria-label': 'Object views' }, tabs.map(([name, label]) =>
       h('a', { key: label, href: objectAddress(object, name), 'aria-current': name === tab && 'page' }, label))),
     h('div.view', { key: `${object.metadata.uid} ${tab}` },
       draw ? draw({ kind, object, query })
@@ -83,7 +83,7 @@ export function objectView([group = '', kindName = '', space = '-', name = '', t
   const object = source.value;
   const state = object && stateOf(object);
   return [
-    h('nav.crumbs', { 'aria-label': 'Place' },
+    h('nav.crumbs', { 'aria-label': 'Breadcrumb' },
       namespace && [h('a', { href: address(['workloads', namespace]) }, namespace), ' / '],
       h('a', { href: address([sectionOf(group, kindName), group, kindName], { namespace }) }, kindName)),
     heading(short(name, 260), state && h('span.verdict', null, badge(state), state.why),
