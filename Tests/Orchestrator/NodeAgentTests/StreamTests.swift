@@ -1,6 +1,7 @@
 import Glibc
 import HTTPServer
 import KubeAPI
+import Linux
 import NIOCore
 import NIOPosix
 import Testing
@@ -102,6 +103,18 @@ import Testing
     return try opening.stream
   }
 
+  private let sandbox = SandboxStatus(
+    id: SandboxID(rawValue: "s"), podUID: "u", podName: "web", podNamespace: "default", attempt: 0,
+    isReady: true, createdAt: .wallClock(), address: nil, containers: [])
+
+  @Test(arguments: [(ECONNREFUSED, "connect: connection refused"), (EMFILE, "Too many open files")])
+  func `a failed connection names its cause`(number: Int32, cause: String) async {
+    let runtime = NoRuntime(connection: { throw SystemError("connect", number: number) })
+    let outcome = await PortForwarder(runtime: runtime, sandbox: sandbox).connect(80)
+    let refusal = #expect(throws: PortForwarder.Refusal.self) { try outcome.get() }
+    #expect(refusal?.message.hasSuffix(cause) == true)
+  }
+
   @Test func `connections that have ended make room for others`() async throws {
     let (client, server) = try await Self.pair()
     let runtime = NoRuntime(connection: {
@@ -109,9 +122,6 @@ import Testing
       theirs.close()
       return ours
     })
-    let sandbox = SandboxStatus(
-      id: SandboxID(rawValue: "s"), podUID: "u", podName: "web", podNamespace: "default", attempt: 0,
-      isReady: true, createdAt: .wallClock(), address: nil, containers: [])
     let serving = Task { await PortForwarder(runtime: runtime, sandbox: sandbox).run(server) }
     var writer = SPDYWriter()
     var reader = SPDYReader()

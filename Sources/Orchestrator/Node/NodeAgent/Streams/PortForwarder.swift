@@ -1,4 +1,5 @@
 import Containers
+import Glibc
 import HTTPServer
 import Linux
 import SPDY
@@ -91,8 +92,7 @@ struct PortForwarder: Sendable {
     do {
       return .success(try await runtime.connect(to: sandbox.id, port: port))
     } catch {
-      let reason =
-        (error as? SystemError).map { _ in "connect: connection refused" } ?? "\(error)"
+      let reason: String = (error as? SystemError)?.number == ECONNREFUSED ? "connect: connection refused" : "\(error)"
       return .failure(
         Refusal(
           message:
