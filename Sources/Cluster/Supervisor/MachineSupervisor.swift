@@ -54,7 +54,7 @@ public final class MachineSupervisor {
       if let request { try await join(request) }
       if let cause = try await LocalCluster(nextShape(), signals: signals).run() { return (cause, nil) }
     } catch is CancellationError {
-      say("stopped before it was ready")
+      say("stopped before this machine was ready")
     } catch is Reconfigured {
       return (.reconfigured, nil)
     } catch is MachineRemoved {

@@ -26,6 +26,6 @@ struct DownCommand: AsyncParsableCommand {
     guard purge else { return say("stopped; the data is in \(directory)") }
     let left = try OwnFiles(in: directory).purge()
     say(left.isEmpty ? "removed \(directory)" : "emptied \(directory), except for \(left.joined(separator: ", "))")
-    if hasPeers { say("the rest of the cluster still counts this store member: run 'martlet remove NAME' there") }
+    if hasPeers { say("this machine is still a store member: run 'martlet remove NAME' on another machine") }
   }
 }

@@ -49,7 +49,7 @@ final class HealthCheckPorts: Sendable {
       do { return try await listener.run() } catch {
         // Another proxy that is about to leave may have it.
         log.warning(
-          "load balancers get no answer on port {port} yet: {error}",
+          "cannot serve load balancers' health checks on port {port} yet: {error}",
           metadata: ["port": "\(port)", "error": "\(error)"])
         try? await Task.sleep(for: .seconds(5))
       }

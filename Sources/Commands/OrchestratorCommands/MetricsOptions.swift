@@ -55,7 +55,7 @@ enum MetricsPort {
     do {
       try await listener.run()
     } catch {
-      log.warning("no metrics on {address}: {error}", metadata: ["address": "\(place)", "error": "\(error)"])
+      log.warning("cannot serve metrics on {address}: {error}", metadata: ["address": "\(place)", "error": "\(error)"])
     }
   }
 

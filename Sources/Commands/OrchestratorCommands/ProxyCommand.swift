@@ -112,7 +112,7 @@ struct ProxyCommand: AsyncParsableCommand {
     case .userspace:
       if proxyMode == nil {
         log.warning(
-          "no privilege for nftables, so services are served in userspace: node ports, and addresses of this machine")
+          "no privilege for nftables: the userspace proxy serves only node ports and this machine's addresses")
       }
       keeper = UserspaceProxy(openFiles: OpenFiles.raiseLimit(), log: log)
     }

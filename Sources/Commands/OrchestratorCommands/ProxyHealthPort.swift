@@ -46,7 +46,7 @@ struct ProxyHealthPort: Sendable {
       do { return try await listener.run() } catch {
         if !hasWarned {
           log.warning(
-            "no health port at {address}:{port} yet (--healthz-bind-address): {error}",
+            "cannot open the health port at {address}:{port} yet (--healthz-bind-address): {error}",
             metadata: ["address": "\(address)", "port": "\(port)", "error": "\(error)"])
         }
         hasWarned = true

@@ -40,7 +40,8 @@ struct SnapshotCipher {
       throw StartFailure("it has format \(number(8..<12)), which a newer release wrote; use that release")
     }
     guard Array(header[12..<20]) == key.id else {
-      throw StartFailure("wrong key: it was encrypted with a different key from the one in --etcd-s3-encryption-key-file")
+      throw StartFailure(
+        "wrong key: it was encrypted with a different key from the one in --etcd-s3-encryption-key-file")
     }
     self.header = header
     self.key = key.derive("martlet snapshot chunks", salt: header)

@@ -412,7 +412,7 @@ final class PeerAcceptor: ChannelInboundHandler, RemovableChannelHandler {
       refuse(refusal, context: context)
     } catch {
       log.error(
-        "bad bytes from a peer; closing the connection",
+        "malformed message from a peer; closing the connection",
         metadata: ["peer": "\(peer.map(\.description) ?? "unknown")", "error": "\(error)"])
       context.close(promise: nil)
     }

@@ -86,7 +86,7 @@ public final class TransportSecurityContext: Sendable {
         options: options, revoked: files.revoked, verifies: !options.isSelfSigned, use: .server(host: host),
         onFailure: { [log] remote, reason in
           log.warning(
-            "no TLS connection",
+            "a TLS handshake failed",
             metadata: ["remote": remote.map { .stringConvertible($0) } ?? "unknown", "reason": "\(reason)"])
         }, onIdentity: nil))
   }

@@ -47,7 +47,7 @@ struct APIServers: Part {
     var state = try MachineState(directory: shape.directory)
     state.network = network
     try state.save(directory: shape.directory)
-    say("the store's cluster has the ranges {ranges}; restarting", metadata: ["ranges": "\(network.ranges.flagValue)"])
+    say("restarting with the cluster's stored ranges {ranges}", metadata: ["ranges": "\(network.ranges.flagValue)"])
     throw Reconfigured()
   }
 

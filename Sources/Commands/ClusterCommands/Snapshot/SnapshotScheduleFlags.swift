@@ -32,7 +32,7 @@ struct SnapshotScheduleFlags: ParsableArguments, Sendable {
       _ = try s3.remote(retention: etcdS3Retention)
     } catch { throw ValidationError("\(error)") }
     if s3.etcdS3, etcdDisableSnapshots {
-      throw ValidationError("--etcd-disable-snapshots leaves --etcd-s3 nothing to upload")
+      throw ValidationError("--etcd-disable-snapshots can't be combined with --etcd-s3")
     }
     guard etcdSnapshotRetention >= 0 else { throw ValidationError("--etcd-snapshot-retention must not be negative") }
   }

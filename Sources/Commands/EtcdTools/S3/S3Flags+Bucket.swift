@@ -19,8 +19,8 @@ extension S3Flags {
     guard retention ?? 0 >= 0 else { throw UsageFailure("--etcd-s3-retention must not be negative") }
     guard etcdS3EncryptionKeyFile != nil || etcdS3Unencrypted else {
       throw UsageFailure(
-        "a snapshot holds all secrets: give --etcd-s3-encryption-key-file (make it by 'openssl rand -base64 32', and "
-          + "keep a copy elsewhere), or --etcd-s3-unencrypted")
+        "a snapshot holds all secrets: give --etcd-s3-encryption-key-file (create it with 'openssl rand -base64 32', "
+          + "and keep a copy elsewhere), or --etcd-s3-unencrypted")
     }
     let url: String = try "s3://\(bucketName())/\(folder())"
     return BackupPlan.Remote(url: url, server: host, retention: retention) { try open() }
@@ -94,7 +94,7 @@ extension S3Flags {
       case "auto": url.host.hasSuffix(".amazonaws.com") && !name.contains(".")
       case "path": false
       case "dns" where !IPAddress.isValid(url.host): true
-      default: throw UsageFailure("--etcd-s3-bucket-lookup-type must be auto, path or, with a host name, dns")
+      default: throw UsageFailure("--etcd-s3-bucket-lookup-type must be auto, path or dns (dns needs a host name)")
       }
     if isInHost { url.host = "\(name).\(url.host)" } else { url.path = "/\(name)/" }
     return url

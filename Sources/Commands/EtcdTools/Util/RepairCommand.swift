@@ -124,7 +124,7 @@ struct RepairCommand: AsyncParsableCommand {
         }
       }
       if inspection.summary.identity == nil, try fileSystem.size(RecoveredReplica.note(in: data)) != nil {
-        return "the member has run, but there is no log in \(log) (is its disk mounted?)"
+        return "the member has run before, but there is no log in \(log) (is its disk mounted?)"
       }
       return inspection.problems.first.map { "\($0)" } ?? unreadable
     } catch {

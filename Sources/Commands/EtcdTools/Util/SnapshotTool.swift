@@ -55,7 +55,7 @@ struct SnapshotTool: ParsableCommand {
     static let configuration = CommandConfiguration(
       abstract: "Verify a snapshot and print its hash, revision, keys and size.",
       discussion: """
-        The keys are the entries of all buckets, as etcdutl counts them. A copy of an etcd member's member/snap/db is \
+        As in etcdutl, the keys include old versions and metadata. A copy of an etcd member's member/snap/db is \
         accepted, too.
         """)
 
@@ -129,7 +129,7 @@ struct SnapshotTool: ParsableCommand {
     @Option(help: "Amount to increase the revision by.")
     var bumpRevision: Int64 = 1_000_000_000
 
-    @Flag(inversion: .prefixedNo, help: "Compact all earlier revisions (needed with a bump).")
+    @Flag(inversion: .prefixedNo, help: "Compact all earlier revisions (needed unless --bump-revision is 0).")
     var markCompacted = true
 
     @Flag(help: "Ignore the SHA-256 at the snapshot's end.")

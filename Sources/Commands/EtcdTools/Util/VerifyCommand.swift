@@ -97,7 +97,7 @@ struct VerifyCommand: ParsableCommand {
       guard try LinuxFileSystem().size(RecoveredReplica.note(in: dataDir)) != nil else {
         return report.sound(directory, [("segments", "0")])
       }
-      return report.problem(directory, nil, "the member has run, but there is no log")
+      return report.problem(directory, nil, "the member has run before, but there is no log")
     }
     let begin = summary.first ?? summary.begin.next
     if begin > snapshot.next {

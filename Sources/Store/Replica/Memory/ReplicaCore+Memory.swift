@@ -65,7 +65,7 @@ extension ReplicaCore {
         "the database has reached the quota of {quota} bytes: \(remedy)", ["quota": settings.quotaBytes ?? 0])
     }
     return ReplicaWarning(
-      "keys, versions and the values that can't leave memory take {bytes} bytes, their share of "
+      "keys, versions and the values that can't leave memory take {bytes} bytes and fill their share of "
         + "the memory budget of {budget}: \(remedy), or the member is restarted with more memory",
       ["bytes": memory.residentBytes(store), "budget": memory.budget.bytes])
   }

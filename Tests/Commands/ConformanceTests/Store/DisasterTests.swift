@@ -150,7 +150,7 @@ extension StoreConformance {
       try FileManager.default.createDirectory(atPath: "\(data)/wal", withIntermediateDirectories: true)
       for command in ["verify", "repair"] {
         let outcome = try Peers.martlet!.run(["util", command, "--data-dir", data])
-        #expect(outcome.status == 1 && outcome.output.contains("the member has run, but there is no log"), "\(outcome)")
+        #expect(outcome.status == 1 && outcome.output.contains("has run before, but there is no log"), "\(outcome)")
       }
     }
 

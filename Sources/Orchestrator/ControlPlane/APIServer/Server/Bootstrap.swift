@@ -49,7 +49,7 @@ struct Bootstrap: Sendable {
   func run() async {
     if publishesAddress, !isOfPrimaryFamily(address) {
       logger.error(
-        "pods can't reach this server: --advertise-address {address} and the Service range {range} differ in family",
+        "pods can't reach this server: --advertise-address {address} and the Service range {range} differ in IP family",
         metadata: ["address": "\(address)", "range": "\(serviceRanges[0])"])
     }
     while !Task.isCancelled {
@@ -79,7 +79,7 @@ struct Bootstrap: Sendable {
       for await _ in requests {
         do throws(StatusError) { try await writeEndpoints() } catch {
           if Task.isCancelled { break }
-          logger.warning("can't write the API's endpoints", metadata: ["error": "\(error.message)"])
+          logger.warning("can't write the endpoints of the Service kubernetes", metadata: ["error": "\(error.message)"])
           try? await Task.pause(for: Limits.retryInterval)
           request.yield()
         }
@@ -98,7 +98,7 @@ struct Bootstrap: Sendable {
         onRenewal()
         pause = Limits.renewInterval
       } catch {
-        logger.warning("can't renew the API's address", metadata: ["error": "\(error.message)"])
+        logger.warning("can't renew this API server's address lease", metadata: ["error": "\(error.message)"])
         pause = Limits.retryInterval
         continue
       }

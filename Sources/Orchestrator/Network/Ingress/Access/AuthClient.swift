@@ -52,7 +52,9 @@ actor AuthClient {
     calls[name, default: 0] += 1
     defer { calls[name] = calls[name].flatMap { $0 > 1 ? $0 - 1 : nil } }
     do {
-      guard calls[name] ?? 0 <= Limits.calls else { throw Failure(description: "\(Limits.calls) calls are waiting") }
+      guard calls[name] ?? 0 <= Limits.calls else {
+        throw Failure(description: "\(Limits.calls) requests already wait for the authentication service")
+      }
       let pool = try await pool(for: server, isOwnHost: name == ExternalAuth.ownHost)
       let response = try await pool.send(request, headTimeout: .seconds(Int64(min(seconds, 3_600))), isRepeatable: true)
       _ = try? await within(.seconds(1)) { try await response.body.collect(limit: Limits.bodyBytes) }

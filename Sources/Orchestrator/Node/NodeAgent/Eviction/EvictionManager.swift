@@ -173,7 +173,7 @@ struct EvictionManager: Sendable {
       return false
     }
     guard count > 0 else { return false }
-    let message = "Removed \(count) \(what) for \(shortages[0].signal.rawValue)"
+    let message = "Removed \(count) \(what) because \(shortages[0].signal.rawValue) is low"
     logger.info("{details}", metadata: ["msg": "freed disk space", "details": "\(message)"])
     record("FreedDiskSpace", message, .normal)
     return true
@@ -247,8 +247,8 @@ struct EvictionManager: Sendable {
   private func tell(_ shortage: Shortage) {
     let signal = shortage.signal
     var message =
-      "\(signal.rawValue) is \(signal.text(shortage.available)), below the \(signal.text(shortage.threshold)) of "
-      + (shortage.isHard ? "--eviction-hard" : "--eviction-soft")
+      "\(signal.rawValue) is \(signal.text(shortage.available)), below the "
+      + "--eviction-\(shortage.isHard ? "hard" : "soft") threshold of \(signal.text(shortage.threshold))"
     if signal.pressure == .disk {
       let path = signal.isOfImages ? runtime.imageDirectory : agent.settings.directory
       message += ", and no unused images or logs are left to remove: free disk space on \(path)"
