@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Runs the tutorials and the main procedures as the manual prints them, on test machines with the debug build.
 
-Two commands have stand-ins: `Scripts/run`, which would build a release, and `martlet up --service`, which needs systemd.
-Scripts/find-bugs/bare-debian runs the tutorials with the real `Scripts/run`.
+Three commands have stand-ins: `Scripts/run`, which would build a release, and `martlet up --service` and `systemctl`, which need systemd.
+Scripts/find-bugs/bare-debian runs the tutorials with the real `Scripts/run`, and package-life the live migration with systemd.
 """
 
 import json
@@ -28,6 +28,10 @@ WITHOUT_SYSTEMD = f"""
 .build/bin/martlet up --keep-pods --data-dir /var/lib/martlet --expose-metrics {" ".join(SHORT_TIMEOUTS.flags)} >service.log 2>&1 &
 until grep -q '{CLUSTER_READY}' service.log; do kill -0 $! || {{ cat service.log; exit 1; }}; sleep 0.2; done
 """
+SYSTEMCTL = """
+[ "$*" = "disable --now etcd" ] || { [ "$*" = "kill -s KILL etcd" ] && kill -s KILL "$MAIN_PID"; }
+"""
+MIGRATION = "Docs/Store/MigratingFromEtcd.md"
 
 
 def write_script(path, text):
@@ -46,6 +50,42 @@ def start_store(machine, *flags):
     return store
 
 
+def plain_block(page, text):
+    """Returns the command that runs a page's first code block with this text. Such blocks have no prompts: package-life runs them too."""
+    return ["sh", "-ec", next(block for block in (ROOT / page).read_text().split("```")[1::2] if text in block)]
+
+
+def member_flags(host, peer_port=2380):
+    """Returns the flags, for etcd or Martlet, of a cluster's only member."""
+    client, peer = f"http://{host}:2379", f"http://{host}:{peer_port}"
+    return (f"--listen-client-urls {client} --advertise-client-urls {client} --listen-peer-urls {peer} "
+            f"--initial-advertise-peer-urls {peer} --initial-cluster m1={peer}")
+
+
+def start_member(machine, program, directory, host):
+    member = machine.start(f"{program} --name m1 --data-dir {directory} {member_flags(host)}".split(), log=directory)
+    harness.wait_until(f"{program} serves", lambda: etcdctl(machine, host, "get a -w json"), tolerate=(harness.CommandFailed,))
+    return member
+
+
+def etcdctl(machine, host, words):
+    return machine.run(f"etcdctl --endpoints {host}:2379 --dial-timeout 60s --command-timeout 60s {words}".split()).output
+
+
+def fill(machine, host):
+    """Writes a key with history, a leased key, and a user with a role."""
+    lease = etcdctl(machine, host, "lease grant 3600").split()[1]
+    for words in "put a 1", "put a 2", f"put b 1 --lease {lease}", "role add reader", "user add ann:secret", "user grant-role ann reader":
+        etcdctl(machine, host, words)
+
+
+def contents(machine, host):
+    """Returns what a migration keeps: the revision, keys, history, leases, users and roles."""
+    now, first = (json.loads(etcdctl(machine, host, f"get a --from-key --rev {revision} -w json")) for revision in (0, 2))
+    lists = [etcdctl(machine, host, words) for words in ("lease list", "user get ann", "role list")]
+    return now["header"]["revision"], now["kvs"], first["kvs"], lists
+
+
 class Procedures(unittest.TestCase):
     def setUp(self):
         self.site = self.enterContext(harness.Site())
@@ -57,8 +97,9 @@ class Procedures(unittest.TestCase):
         write_script(machine.disk / "Scripts/run", RUN)
         tools = machine.disk / ".build/bin"
         tools.mkdir(parents=True)
-        for path in ".build/debug/martlet", ".build/debug/martlet-store", ".cache/peers/etcdctl", ".cache/peers/kubectl":
-            (tools / Path(path).name).symlink_to(ROOT / path)
+        for folder, names in (".build/debug", "martlet martlet-store"), (".cache/peers", "etcd etcdctl etcdutl kubectl"):
+            for tool in names.split():
+                (tools / tool).symlink_to(ROOT / folder / tool)
         machine.environment["PATH"] = f"{machine.programs}:{tools}:{machine.environment['PATH']}"
         return machine
 
@@ -96,6 +137,75 @@ class Procedures(unittest.TestCase):
         store.send(signal.SIGINT)
         store.wait()
         run_pages(machine, "Docs/Store/Recovery.md:majority", **member("m1", 2379))
+
+    def test_import_and_way_back(self):
+        machine, old, new = self.machine("import"), "127.0.0.1", "127.0.0.2"
+
+        def member(host):
+            return {"NAME": "m1", "PEER_URL": f"http://{host}:2380", "CLUSTER": f"m1=http://{host}:2380"}
+
+        etcd = start_member(machine, "etcd", "old", old)
+        fill(machine, old)
+        run_pages(machine, f"{MIGRATION}:import", ETCD=old, FLAGS=member_flags(new), **member(new))
+        start_member(machine, "martlet store", "m1.martlet", new)
+        self.assertEqual(contents(machine, new), contents(machine, old))
+        etcd.send(signal.SIGKILL)
+        etcd.wait()
+
+        etcdctl(machine, new, "put a 3")
+        run_pages(machine, f"{MIGRATION}:back", MARTLET=new, **member(old))
+        start_member(machine, "etcd", "m1.etcd", old)
+        self.assertEqual(contents(machine, old), contents(machine, new))
+
+    def test_live_migration(self):
+        machine, host = self.machine("live"), "127.0.0.1"
+        write_script(machine.programs / "systemctl", SYSTEMCTL)
+        etcd = start_member(machine, "etcd", "old", host)
+        flags = f"--name m1 --data-dir /var/lib/martlet-store/data --move-from http://{host}:2379 {member_flags(host, peer_port=2382)}"
+        machine.start(["martlet-store", "store", *flags.split()], log="store")
+        check = plain_block(MIGRATION, "move check")
+        harness.wait_until("the checks pass", lambda: machine.run(check), tolerate=(harness.CommandFailed,))
+        fill(machine, host)
+        before = contents(machine, host)
+
+        cut_over = machine.run(plain_block(MIGRATION, "disable --now etcd"), environment={"MAIN_PID": str(etcd.pid)})
+        self.assertIn("etcd can no longer start", cut_over.output)
+        self.assertEqual(etcd.wait(), -signal.SIGKILL)
+        self.assertEqual(contents(machine, host), before)
+        etcdctl(machine, host, "put a 3")
+        self.assertIn("invalid datadir", machine.run("etcd --data-dir old".split(), check=False).errors)
+
+    def test_version_and_ca(self):
+        """The tutorial's cluster has the newest version already, and a rotation's four restarts would take it a minute."""
+        machine = self.machine("control-plane")
+        machine.environment["KUBECONFIG"] = "martlet-data/kubeconfig"
+
+        def served():
+            return json.loads(machine.run("kubectl get --raw /version".split()).output)["minor"]
+
+        up = "martlet up --no-node --store-ports 2379".split()
+        # The first start stands in for an earlier release.
+        earlier = machine.start([*up, "--emulated-version=1.35"], log="up")
+        earlier.wait_for_text(CLUSTER_READY)
+        earlier.send(signal.SIGINT)
+        earlier.wait()
+        machine.start(up, log="up").wait_for_text(CLUSTER_READY)
+        self.assertEqual(served(), "35")
+        run_pages(machine, "Docs/Cluster/Upgrading.md:raise")
+        newest = re.search(r"A new cluster serves Kubernetes 1\.(\d+)", (ROOT / "Docs/Cluster/Upgrading.md").read_text())[1]
+        harness.wait_until(f"the cluster serves 1.{newest}", lambda: served() == newest)
+        self.assertEqual(len(list(machine.disk.glob("martlet-data/snapshots/on-demand-*.tar"))), 1)
+        self.replace_ca(machine)
+
+    def replace_ca(self, machine):
+        ca = machine.disk / "martlet-data/pki/ca.crt"
+        former_ca = ca.read_text()
+        shutil.copy(machine.disk / "martlet-data/kubeconfig", machine.disk / "former")
+        machine.run("kubectl --kubeconfig former create deployment web --image busybox".split())
+        run_pages(machine, "Docs/Cluster/Certificates.md:replace", NAME="web")
+        self.assertNotIn(former_ca, ca.read_text())
+        self.assertIn("restartedAt", machine.run("kubectl get deployment web -o yaml".split()).output)
+        self.assertIn("unknown authority", machine.run("kubectl --kubeconfig former get --raw /version".split(), check=False).errors)
 
     def test_cluster(self):
         old, new = self.machine("old"), self.machine("node-1")
