@@ -150,7 +150,8 @@ extension StoreConformance {
       try FileManager.default.createDirectory(atPath: "\(data)/wal", withIntermediateDirectories: true)
       for command in ["verify", "repair"] {
         let outcome = try Peers.martlet!.run(["util", command, "--data-dir", data])
-        #expect(outcome.status == 1 && outcome.output.contains("has run before, but there is no log"), "\(outcome)")
+        let problem = "the member has run before, but there is no log"
+        #expect(outcome.status == 1 && outcome.output.contains(problem), "\(outcome)")
       }
     }
 

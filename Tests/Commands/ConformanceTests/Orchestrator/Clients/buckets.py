@@ -327,9 +327,10 @@ class Cases:
         snapshot("list", *flags, fails="unknown CA")
         snapshot("list", *bucket(secure, "tls", "127.0.0.1"), ca, fails="another name")
         snapshot("list", *bucket(self.weed, "tls", "127.0.0.1"), fails="--etcd-s3-insecure")
-        listing = MARTLET, "snapshot", "list", "--etcd-s3=true", *flags[1:], "--etcd-s3-skip-ssl-verify=1"
-        run(*listing)
-        run(*listing, "--s3-skip-ssl-verify=False", fails="unknown CA")
+        for on, off in ("true", "false"), ("1", "False"):
+            listing = MARTLET, "snapshot", "list", "--etcd-s3=true", *flags[1:], f"--etcd-s3-skip-ssl-verify={on}"
+            run(*listing)
+            run(*listing, f"--s3-skip-ssl-verify={off}", fails="unknown CA")
         run(*listing, "--s3-skip-ssl-verify=never", fails="never")
         proxy = Gateway(secure.port)
         self.small.save("tls.db", *flags, ca, ENCRYPTED, "--s3-bucket-lookup-type=dns", f"--s3-proxy=127.0.0.1:{proxy.port}")
