@@ -2,8 +2,10 @@ import CMalloc
 import CStateHeap
 import CThreadCache
 import Glibc
+import NIOPosix
 import Prometheus
 import Synchronization
+import TextFiles
 
 /// How a member of the store gets its memory: buffers from the C library's allocator, the state from `CStateHeap.c`.
 public enum Allocator {
@@ -38,14 +40,23 @@ public enum Allocator {
     mallopt(M_TOP_PAD, keptBytes / 16 * 15)
   }
 
-  /// From now on, returns the arenas' free pages whenever the process has grown by so many bytes.
+  /// From now on, returns all free pages when ``ReleasePolicy`` says so, and the arenas' whenever the process has grown
+  /// by so many bytes.
   ///
   /// What is free in one arena is of no use to another, or to the state. So bursts on one event loop after the other
   /// would add up, although each stays within the budget.
-  static func trimArenas(afterGrowthOf bytes: Int) {
+  static func releaseUnusedMemory(trimmingAfterGrowthOf bytes: Int) {
     Task.detached {
       var lowest: Int = residentBytes
-      while (try? await Task.sleep(for: .milliseconds(250))) != nil {
+      var policy: ReleasePolicy = ReleasePolicy()
+      while (try? await Task.sleep(for: ReleasePolicy.tick)) != nil {
+        switch policy.ticked(stateBytes: state_heap_used_bytes(), cpuTime: cpuTime, unusedBytes: unusedBytes) {
+        case .release:
+          try? await NIOThreadPool.singleton.runIfActive { release() }
+          policy.released(unusedBytes: unusedBytes)
+        case .restoreLargePages: state_heap_restore_large_pages()
+        case nil: break
+        }
         let resident: Int = residentBytes
         lowest = min(lowest, resident)
         guard resident - lowest >= bytes else { continue }
@@ -61,14 +72,15 @@ public enum Allocator {
   /// and the system calls spared by `keepBuffers` are about a tenth of a put's CPU time.
   @Sendable static func preferLargePages() {
     state_heap_prefer_large_pages()
-    largePages.withLock { part in
+    // The core calls this, and must not wait for a trim.
+    _ = largePages.withLockIfAvailable { part in
       guard part.end != heapEnd else { return }
       part.end = heapEnd
       advise(part, Int32(MADV_HUGEPAGE))
     }
   }
 
-  /// Gives all free pages back to the system. Writes wait meanwhile, a tenth of a second for each GB.
+  /// Gives all free pages back to the system. The state can change meanwhile, but glibc locks each arena in turn.
   @Sendable static func release() {
     state_heap_release()
     releaseBuffers()
@@ -85,6 +97,17 @@ public enum Allocator {
   }
 
   private static var residentBytes: Int { Int(ProcessStatistics.memoryBytes?.resident ?? 0) }
+
+  /// Resident memory that belongs to no file and no allocated block. glibc walks its free lists for this, under their locks.
+  private static var unusedBytes: Int {
+    let pages: [Int] = (try? TextFile.read("/proc/self/statm"))?.split(separator: " ").compactMap { Int($0) } ?? []
+    guard pages.count > 2 else { return 0 }
+    let buffers: mallinfo2 = mallinfo2()
+    return max(
+      (pages[1] - pages[2]) * Int(getpagesize()) - state_heap_used_bytes() - buffers.uordblks - buffers.hblkhd, 0)
+  }
+
+  private static var cpuTime: Duration { .microseconds(clock()) }
 
   /// Rounded down to a page of any size.
   private static var heapEnd: UInt { UInt(bitPattern: sbrk(0)) & ~0xFFFF }

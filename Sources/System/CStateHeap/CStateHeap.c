@@ -14,7 +14,11 @@
 //
 // No two free blocks are adjacent. Each is on the list for its size, and a bitmap says which lists have a block.
 //
-// What is left out. Regions are never unmapped, and blocks never move. `state_heap_release` returns the free pages.
+// A release returns the free pages, which takes a tenth of a second for each GB, so it calls the kernel without the lock. It
+// *holds* one free block at a time, which counts as used meanwhile, and empties it step by step from its end. An allocation
+// that finds no other block takes its bytes from the held one, on either side of the current step.
+//
+// What is left out. Regions are never unmapped, and blocks never move.
 
 #include "CStateHeap.h"
 
@@ -41,6 +45,8 @@ enum {
   list_count = exact_lists + ((region_bits - exact_bits) << step_bits),
   // How many blocks of a list with mixed sizes are tried before a larger block is split.
   most_tries = 8,
+  // One large page. During a step of a release the kernel may keep other threads from mapping memory.
+  release_step_bytes = 2 << 20,
 };
 
 // The low bits of a header; the others are the block's size.
@@ -58,12 +64,24 @@ _Static_assert((sizeof(struct region) + header_bytes) % alignment == 0, "the fir
 
 static bool is_enabled;
 
+// Allows one release or change of page size at a time, and guards `newest_advised`. Taken before `lock`.
+static pthread_mutex_t advice_lock = PTHREAD_MUTEX_INITIALIZER;
+static struct region *newest_advised;
+
 // Guards all that follows.
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct block *lists[list_count];
 // A bit for each list that has a block, and a bit for each of those words that isn't zero.
 static uint64_t filled[list_count / 64 + 1], filled_words;
-static struct region *newest, *newest_advised;
+static struct region *newest;
+// Of the regions' blocks that callers have, with their headers.
+static size_t used_bytes;
+static struct {
+  // The free block that the release visits next, and the block that it holds. Null outside of a release.
+  struct block *next, *held;
+  // The pages of `held` that the kernel may be emptying.
+  uintptr_t start, end;
+} release;
 
 _Noreturn static void fail(const char *cause) {
   fprintf(stderr, "martlet: the state's heap: %s\n", cause);
@@ -104,6 +122,7 @@ static inline void remove_free(struct block *block) {
   struct block **link = block->previous ? &block->previous->next : &lists[list];
   if (*link != block) fail("a free block was overwritten");
   *link = block->next;
+  if (__builtin_expect(block == release.next, false)) release.next = block->next;
   if (block->next) block->next->previous = block->previous;
   if (lists[list]) return;
   filled[list / 64] &= ~(1ull << list % 64);
@@ -121,6 +140,23 @@ static struct block *add_region(void) {
   return block;
 }
 
+static inline struct block *merge(struct block *block);
+
+// Returns a free block of at least this size when the lists have none.
+__attribute__((noinline)) static struct block *make_free(size_t size) {
+  struct block *first = release.held;
+  if (!first) return add_region();
+  size_t whole = size_of(first);
+  bool fits_before = (uintptr_t)first + size + header_bytes <= release.start;
+  if (!fits_before && release.end + size > (uintptr_t)first + whole) return add_region();
+  size_t cut = fits_before ? size : whole - size;
+  struct block *second = at(first, cut);
+  first->header = cut | (first->header & follows_free);
+  second->header = whole - cut;
+  release.held = fits_before ? second : first;
+  return merge(fits_before ? first : second);
+}
+
 static inline struct block *find_free(size_t size) {
   size_t list = list_of(size), word = list / 64, tries = 0;
   for (struct block *block = lists[list]; block && tries++ < most_tries; block = block->next)
@@ -128,7 +164,7 @@ static inline struct block *find_free(size_t size) {
   uint64_t larger = filled[word] & ~1ull << list % 64;
   if (!larger) {
     uint64_t words = filled_words & ~1ull << word;
-    if (!words) return add_region();
+    if (!words) return make_free(size);
     word = __builtin_ctzll(words);
     larger = filled[word];
   }
@@ -154,11 +190,13 @@ void *state_heap_allocate(size_t wanted) {
     at(block, size)->header &= ~(size_t)follows_free;
   }
   block->header = size;
+  used_bytes += size;
   pthread_mutex_unlock(&lock);
   return (char *)block + header_bytes;
 }
 
-static inline void merge(struct block *block) {
+// Frees a block. Returns the free block that it has become part of.
+__attribute__((always_inline)) static inline struct block *merge(struct block *block) {
   if (block->header & is_free) fail("a block was freed twice");
   // Stays in place if the block merges with the one before it, for the check above.
   block->header |= is_free;
@@ -174,6 +212,7 @@ static inline void merge(struct block *block) {
     size += size_of(block);
   }
   add_free(block, size);
+  return block;
 }
 
 void state_heap_free(void *pointer) {
@@ -181,37 +220,90 @@ void state_heap_free(void *pointer) {
   // Even a used block's header changes with its neighbour.
   pthread_mutex_lock(&lock);
   if (block->header & is_from_malloc) {
-    free((char *)pointer - alignment);
-  } else {
-    merge(block);
+    pthread_mutex_unlock(&lock);
+    return free((char *)pointer - alignment);
   }
+  used_bytes -= size_of(block);
+  merge(block);
   pthread_mutex_unlock(&lock);
 }
 
 // Advises the regions that are newer than `end`. A hint only: nothing depends on whether the kernel takes it.
 static void advise(struct region *end, int advice) {
-  for (struct region *region = newest; region != end; region = region->older) madvise(region, region_bytes, advice);
+  pthread_mutex_lock(&lock);
   newest_advised = newest;
+  pthread_mutex_unlock(&lock);
+  for (struct region *region = newest_advised; region != end; region = region->older) madvise(region, region_bytes, advice);
 }
 
 void state_heap_prefer_large_pages(void) {
-  pthread_mutex_lock(&lock);
+  if (pthread_mutex_trylock(&advice_lock) != 0) return;
   advise(newest_advised, MADV_HUGEPAGE);
+  pthread_mutex_unlock(&advice_lock);
+}
+
+void state_heap_restore_large_pages(void) {
+  if (pthread_mutex_trylock(&advice_lock) != 0) return;
+  advise(NULL, MADV_HUGEPAGE);
+  pthread_mutex_unlock(&advice_lock);
+}
+
+// The first page boundary behind a block's header and links.
+static inline uintptr_t first_page(struct block *block, uintptr_t page) { return ((uintptr_t)(block + 1) + page - 1) & -page; }
+
+// Returns the pages of `release.next`, and advances that. Called with the lock, which it gives up at least once.
+static void release_next(uintptr_t page) {
+  struct block *block = release.next, *after = at(block, size_of(block));
+  uintptr_t end = (uintptr_t)size_before(after) & -page;
+  if (first_page(block, page) >= end) {
+    release.next = block->next;
+    pthread_mutex_unlock(&lock);
+    // The lock isn't fair: without a pause, a long run of such blocks would starve a waiting thread. This call does nothing.
+    madvise((void *)end, 0, MADV_NORMAL);
+    pthread_mutex_lock(&lock);
+    return;
+  }
+  remove_free(block);
+  block->header &= ~(size_t)is_free;
+  after->header &= ~(size_t)follows_free;
+  release.held = block;
+  for (uintptr_t start; (start = first_page(release.held, page)) < end; end = start) {
+    uintptr_t boundary = (end - 1) / release_step_bytes * release_step_bytes;
+    if (start < boundary) start = boundary;
+    release.start = start;
+    release.end = end;
+    pthread_mutex_unlock(&lock);
+    madvise((void *)start, end - start, MADV_DONTNEED);
+    pthread_mutex_lock(&lock);
+  }
+  merge(release.held);
+  release.held = NULL;
+}
+
+// Blocks join a list at its head, behind the walk, so the walk ends under any load.
+static void release_blocks(size_t least_bytes, uintptr_t page) {
+  pthread_mutex_lock(&lock);
+  for (size_t list = list_of(least_bytes); list < list_count; list++)
+    for (release.next = lists[list]; release.next;) release_next(page);
   pthread_mutex_unlock(&lock);
 }
 
 void state_heap_release(void) {
   uintptr_t page = sysconf(_SC_PAGESIZE);
-  pthread_mutex_lock(&lock);
+  pthread_mutex_lock(&advice_lock);
   // Or the kernel would soon make large pages of the small ones that are left.
   advise(NULL, MADV_NOHUGEPAGE);
-  for (size_t list = list_of(page); list < list_count; list++)
-    for (struct block *block = lists[list]; block; block = block->next) {
-      uintptr_t start = ((uintptr_t)(block + 1) + page - 1) / page * page;
-      uintptr_t end = (uintptr_t)size_before(at(block, size_of(block))) / page * page;
-      if (start < end) madvise((void *)start, end - start, MADV_DONTNEED);
-    }
+  release_blocks(page, page);
+  // The walk may miss a block that is split or merged meanwhile. A second one over the large blocks is short.
+  release_blocks(release_step_bytes, page);
+  pthread_mutex_unlock(&advice_lock);
+}
+
+size_t state_heap_used_bytes(void) {
+  pthread_mutex_lock(&lock);
+  size_t bytes = used_bytes;
   pthread_mutex_unlock(&lock);
+  return bytes;
 }
 
 size_t state_heap_mapped_bytes(void) {

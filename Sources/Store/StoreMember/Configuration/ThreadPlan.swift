@@ -44,7 +44,7 @@ public struct ThreadPlan: Sendable, Equatable {
     state_heap_enable()
     Allocator.shareHeap(arenas: arenas)
     Allocator.keepBuffers(arenas: arenas)
-    Allocator.trimArenas(afterGrowthOf: memoryBytes / 16)
+    Allocator.releaseUnusedMemory(trimmingAfterGrowthOf: memoryBytes / 16)
   }
 
   static var availableCores: Int { cores(atMost: System.coreCount) { try? TextFile.read($0) } }

@@ -18,10 +18,17 @@ void *state_heap_allocate(size_t size);
 void state_heap_free(void *pointer);
 
 /// Asks the kernel for large pages in the regions that were added since the last call or release.
+/// Does nothing during a release.
 void state_heap_prefer_large_pages(void);
 
-/// Gives the free pages back to the system.
+/// The same for all regions, also those that a release has set to small pages.
+void state_heap_restore_large_pages(void);
+
+/// Gives the free pages back to the system. Other threads allocate and free meanwhile.
 void state_heap_release(void);
+
+/// The bytes in use in all regions.
+size_t state_heap_used_bytes(void);
 
 /// The address space of all regions, used or free.
 size_t state_heap_mapped_bytes(void);

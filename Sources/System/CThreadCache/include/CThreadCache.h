@@ -6,6 +6,7 @@
 enum { thread_cache_transfer_factor = 4 };
 
 /// From now on each thread keeps up to so many bytes of the blocks that it frees. Zero, the default, keeps none.
+/// No thread keeps more than 64 MiB.
 void thread_cache_set_limit(size_t bytes);
 
 /// The same for the calling thread alone. Frees what the thread keeps.

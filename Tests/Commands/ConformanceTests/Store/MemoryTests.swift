@@ -25,6 +25,33 @@ extension StoreConformance {
       #expect(try stretches(of: process, with: "hg") == 0)
     }
 
+    @Test("After its data has shrunk, a member gives the memory back without a defragmentation")
+    func memoryReturnsUnasked() throws {
+      let cluster: StoreCluster = try StoreCluster(flags: ["--cores=2", "--memory-budget-bytes=\(2 << 30)"])
+      let process: RunningProgram = try #require(cluster.members[0].process)
+      func ctl(_ arguments: String..., input: String = "") throws {
+        let outcome = try martlet.run(["ctl", "--endpoints", cluster.endpoints] + arguments, input: input)
+        try #require(outcome.status == 0, "\(outcome.errors)")
+      }
+      func mebibytes() throws -> Int {
+        let lines: [Substring] = try mappings(of: process).filter { $0.hasPrefix("Anonymous:") }
+        return lines.compactMap { Int($0.split(separator: " ")[1]) }.reduce(0, +) >> 10
+      }
+      let empty: Int = try mebibytes()
+      let value: String = String(repeating: "v", count: 1 << 20)
+      for key in 1...94 { try ctl("put", "key-\(key)", input: value) }
+      try #require(try mebibytes() > empty + 90)
+      try ctl("del", "key-", "--prefix")
+      try ctl("put", "kept", input: value)
+      try ctl("compaction", "97")
+      var held: Int = 0
+      _ = try waitUntil(seconds: 60, every: 0.25) {
+        held = try mebibytes() - empty
+        return held < 40
+      }
+      #expect(held < 40)
+    }
+
     @Test("With many cores each event loop has an arena of its own", arguments: [(2, 0...3), (16, 20...57)])
     func arenas(cores: Int, expected: ClosedRange<Int>) throws {
       let cluster = try StoreCluster(flags: ["--cores=\(cores)", "--memory-budget-bytes=\(8 << 30)"])
