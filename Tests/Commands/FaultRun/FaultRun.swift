@@ -57,6 +57,7 @@ struct FaultRun {
     report(checked.description(of: recorder.counts))
     let made = injector.made.sorted { $0.key.rawValue < $1.key.rawValue }
     report("faults: " + made.map { "\($0.key.rawValue) \($0.value)" }.joined(separator: ", "))
+    report("repairs: \(injector.repairs)")
     report(String(format: "slowest recovery: %.1f s; checks took %.1f s", injector.slowestRecovery, checked.seconds))
     for (fault, reason) in injector.skipped.sorted(by: { $0.key.rawValue < $1.key.rawValue }) {
       report("skipped: \(fault.rawValue): \(reason)")

@@ -9,9 +9,11 @@ import Synchronization
 public final class LoopbackConnection {
   private let handle: Int32
 
-  public init(port: Int) throws {
+  /// - Parameter host: an IPv4 address, for a server in one of the test's network namespaces.
+  public init(host: String = "127.0.0.1", port: Int) throws {
     handle = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
     var address = Loopback.address(port)
+    address.sin_addr.s_addr = inet_addr(host)
     let status = withUnsafePointer(to: &address) {
       $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
         connect(handle, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
@@ -111,8 +113,8 @@ public enum Loopback {
   }
 
   /// The answer to a GET, head and body, or nil if there was none.
-  public static func get(port: Int, path: String, seconds: Double = 20) -> String? {
-    guard let connection = try? LoopbackConnection(port: port) else { return nil }
+  public static func get(host: String = "127.0.0.1", port: Int, path: String, seconds: Double = 20) -> String? {
+    guard let connection = try? LoopbackConnection(host: host, port: port) else { return nil }
     connection.send("GET \(path) HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
     let answer = connection.receiveAll(seconds: seconds)
     return answer.bytes.isEmpty ? nil : String(decoding: answer.bytes, as: UTF8.self)

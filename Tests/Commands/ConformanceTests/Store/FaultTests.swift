@@ -13,6 +13,13 @@ extension StoreConformance {
       #expect(outcome.status == 0, "\(outcome.output)\(outcome.errors)")
       print(outcome.output)
     }
+
+    @Test func damagedMembersRepairThemselves() throws {
+      let flags: [String] = ["--seconds", "15", "--seed", "1", "--faults", "damage-log,damage-snapshots", "--verbose"]
+      let outcome = try FaultRunProgram.program.run(flags, seconds: 300)
+      #expect(outcome.status == 0, "\(outcome.output)\(outcome.errors)")
+      #expect(outcome.output.contains(/\nrepairs: [1-9]/), "\(outcome.output)")
+    }
   }
 }
 

@@ -28,6 +28,9 @@ enum Fault: String, CaseIterable, Sendable {
   /// Every sync takes long, or fails.
   case slowDisk = "slow-disk"
   case failSync = "fail-sync"
+  /// Killed, and 512 bytes are overwritten in its log, or in each of its snapshots.
+  case damageLog = "damage-log"
+  case damageSnapshots = "damage-snapshots"
 
   /// Whether it is the network's, so that another fault can come on top.
   var isWeather: Bool {

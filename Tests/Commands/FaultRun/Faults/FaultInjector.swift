@@ -30,6 +30,8 @@ final class FaultInjector {
   let smallDiskMember = 0
   /// How long the cluster took at worst to take writes again after a fault.
   private(set) var slowestRecovery = 0.0
+  /// How often a member repaired its damaged files from the others.
+  private(set) var repairs: Int = 0
 
   init(_ options: FaultRunOptions, recorder: Recorder, random: RandomSource) throws {
     self.options = options
@@ -111,6 +113,9 @@ final class FaultInjector {
     case .loseAllPower: try losePower(Array(cluster.members.indices))
     case .slowDisk: try slowDisk()
     case .failSync: try failSync()
+    case .damageLog, .damageSnapshots:
+      try damageFiles(of: oneIn(2) ? leader() : any(), inSnapshots: fault == .damageSnapshots)
+      repairs += 1
     }
   }
 

@@ -22,6 +22,13 @@ struct Operator: Sendable {
     }
   }
 
+  /// The value of a metric without labels.
+  func metric(_ name: String, of member: Int) -> Double? {
+    Loopback.get(host: MemberNetwork.address(member), port: 2379, path: "/metrics", seconds: 5)?
+      .split(whereSeparator: \.isNewline).first { $0.hasPrefix(name + " ") }
+      .flatMap { Double($0.dropFirst(name.count + 1)) }
+  }
+
   /// The one among `members` that leads with the highest term.
   func leader(among members: [Int]) -> Int? {
     members.compactMap { member in status(of: member).map { (member, $0) } }
