@@ -21,11 +21,13 @@ extension Etcd {
     public var username: String?
     /// The password of ``username``. Setting a password without a username is an error.
     public var password: String?
-    /// The timeout for one connection attempt to one endpoint.
+    /// The timeout for one connection attempt to one endpoint. It grows up to fourfold while all endpoints exceed it.
     public var dialTimeout: Duration = .seconds(2)
     /// The initial timeout for one request, including retries on other endpoints.
     public var requestTimeout: Duration = .seconds(5)
     /// How long a member may send no response data before the client fails over to the next endpoint.
+    ///
+    /// A response that still arrives from the first member is used.
     public var silenceTimeout: Duration = .seconds(3)
 
     /// Creates a configuration with default timeouts and no credentials.

@@ -97,6 +97,8 @@ final class AuthenticatedTransport: CallTransport {
 
   func close() { transport.close() }
 
+  func drain() { transport.drain() }
+
   func call(
     _ method: String, _ request: [UInt8], timeout: Duration, silence: Duration
   ) async throws(StoreError) -> [UInt8] {

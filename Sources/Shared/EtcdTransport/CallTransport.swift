@@ -29,6 +29,9 @@ public protocol CallTransport: Sendable {
 
   /// False once the connection broke or was closed: it never becomes usable again.
   var isUsable: Bool { get }
+
+  /// Ends the streams and takes no new calls. The connection closes when the other calls have ended.
+  func drain()
 }
 
 extension CallTransport {
@@ -39,6 +42,8 @@ extension CallTransport {
   public func open(_ method: String, timeout: Duration) async throws(StoreError) -> any CallStream {
     try await open(method, requiresLeader: false, timeout: timeout)
   }
+
+  public func drain() { close() }
 
   /// For connections without a login.
   public func renewLogin(after error: StoreError) async throws(StoreError) -> Bool { false }

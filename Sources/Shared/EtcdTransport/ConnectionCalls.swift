@@ -16,7 +16,8 @@ final class ConnectionCalls: GRPCClientDelegate {
     var stream: StreamID
     var answer: [UInt8]?
     let deadline: NIODeadline
-    let silence: Duration
+    let timeout: Duration
+    var silence: Duration
     /// How much of the answer had come when that was last looked at.
     var received = 0
     var nextLook = NIODeadline.distantFuture
@@ -33,6 +34,8 @@ final class ConnectionCalls: GRPCClientDelegate {
   /// Set to the earliest `nextLook` of all calls, or earlier.
   private let timer: DeadlineTimer
   private var isFlushScheduled = false
+  /// The connection closes with its last call.
+  private var isDraining: Bool = false
   private var templates: [String: HeaderTemplate] = [:]
   /// Told of the server's first settings, which come before anything else it says.
   private var greeting: EventLoopPromise<Void>?
@@ -56,6 +59,21 @@ final class ConnectionCalls: GRPCClientDelegate {
   }
 
   func close() { client?.close() }
+
+  func drain() {
+    for case (let tag, .stream) in calls {
+      end(tag, StoreError(.unknownOutcome, "the connection to \(authority) was lost"))
+    }
+    isDraining = true
+    closeIfDrained()
+  }
+
+  /// Closes in a task of its own: the caller may be in the midst of a read.
+  private func closeIfDrained() {
+    guard isDraining, calls.isEmpty, let loop = client?.handler.eventLoop else { return }
+    let bound: NIOLoopBound<ConnectionCalls> = NIOLoopBound(self, eventLoop: loop)
+    loop.execute { bound.value.close() }
+  }
 
   /// Succeeds when the server has sent its settings. Asked for once, before anything is read.
   func greeting(within timeout: Duration) -> EventLoopFuture<Void> {
@@ -112,7 +130,7 @@ final class ConnectionCalls: GRPCClientDelegate {
     }
     let call = UnaryCall(
       stream: stream, deadline: .now() + .nanoseconds(Int64(clamping: timeout.wholeNanoseconds)),
-      silence: min(silence, timeout), complete: complete)
+      timeout: timeout, silence: min(silence, timeout), complete: complete)
     lookAgain(at: tag, call)
     flushSoon(client)
   }
@@ -150,10 +168,31 @@ final class ConnectionCalls: GRPCClientDelegate {
       } else if received > call.received || call.answer != nil, now < call.deadline {
         call.received = received
         lookAgain(at: tag, call)
+      } else if now < call.deadline, let loop = client.handler.eventLoop {
+        reportSilence(of: tag, call, on: loop)
       } else {
-        end(tag, StoreError(.unknownOutcome, "\(authority) gave no answer within \(call.silence)"))
+        end(tag, silenceError(call))
       }
     }
+  }
+
+  private func silenceError(_ call: UnaryCall) -> StoreError {
+    StoreError(.unknownOutcome, "\(authority) gave no answer within \(call.silence)")
+  }
+
+  /// Fails a call for its caller, and keeps it open as a ``LateAnswer``.
+  private func reportSilence(of tag: UInt64, _ call: UnaryCall, on loop: any EventLoop) {
+    let (outcomes, sink) = AsyncStream<LateAnswer.Outcome>.makeStream()
+    let bound: NIOLoopBound<ConnectionCalls> = NIOLoopBound(self, eventLoop: loop)
+    sink.onTermination = { if case .cancelled = $0 { loop.execute { bound.value.cancel(tag) } } }
+    var open: UnaryCall = call
+    open.silence = call.timeout
+    open.complete = { outcome in
+      sink.yield(outcome)
+      sink.finish()
+    }
+    lookAgain(at: tag, open)
+    call.complete(.failure(silenceError(call).caused(by: LateAnswer(outcomes: outcomes))))
   }
 
   private static let hasLeader = HeaderField("hasleader", "true", indexing: .plain)
@@ -208,6 +247,7 @@ final class ConnectionCalls: GRPCClientDelegate {
       stream.finish(.failure(error))
     }
     client?.flush()
+    closeIfDrained()
   }
 
   // MARK: GRPCClientDelegate
@@ -245,6 +285,7 @@ final class ConnectionCalls: GRPCClientDelegate {
     case .stream(_, let stream):
       stream.finish(error.map { .failure($0) } ?? .success(()))
     }
+    closeIfDrained()
   }
 
   func grpcAvailabilityChanged(_ client: GRPCClientConnection) {

@@ -150,6 +150,11 @@ public final class HTTP2Transport: CallTransport {
     loop.execute { [calls] in calls.value.close() }
   }
 
+  public func drain() {
+    usability.end()
+    loop.execute { [calls] in calls.value.drain() }
+  }
+
   public func call(
     _ method: String, _ request: [UInt8], timeout: Duration, silence: Duration
   ) async throws(StoreError) -> [UInt8] {

@@ -17,6 +17,10 @@ import Synchronization
 /// `.unknownOutcome` and decides, as only the caller can: a compare-and-swap can be tried again after
 /// reading, another write maybe not.
 ///
+/// A silent member may only be slow. So the connection that is left is drained, not closed, and its calls stay open:
+/// a read takes whichever attempt answers first, and a write waits until another endpoint has proved faster. Timers
+/// that all endpoints have exceeded double, so that work which needs longer than its timer gets done.
+///
 /// A watch lives on a stream of its own. When the stream breaks, it is opened again, on whichever
 /// endpoint is then in use, from the revision after the last one delivered: nothing is lost or doubled
 /// (Resumable). What can't be resumed is a revision that was compacted away: `.compacted`.
@@ -111,6 +115,15 @@ public final class StoreClient: Sendable {
   private let endpoints: [Endpoint]
   private let connect: Connect
   private let connector = Connector()
+  /// When a call that had been silent was last answered after all; nil after `slowPeriod`.
+  private let lateAnswer: Mutex<ContinuousClock.Instant?> = Mutex(nil)
+  /// Attempts to connect that have timed out since the last success.
+  private let slowConnects: Atomic<Int> = Atomic(0)
+
+  /// For how long after a late answer the store counts as slow.
+  private static let slowPeriod: Duration = .seconds(30)
+  /// How often a timer may double.
+  private static let doublings: Int = 2
 
   /// - Parameter first: which endpoint to begin with; several clients should begin at different ones.
   public init(
@@ -205,7 +218,14 @@ public final class StoreClient: Sendable {
     _ method: String, _ request: [UInt8], isSafe: Bool, timeout: Duration? = nil
   ) async throws(StoreError) -> [UInt8] {
     let timeout = timeout ?? limits.requestTimeout
-    let deadline = ContinuousClock.now + timeout
+    return try await call(method, request, isSafe: isSafe, timeout: timeout, deadline: .now + timeout, silences: 0)
+  }
+
+  /// - Parameter silences: how many earlier attempts have been silent.
+  private func call(
+    _ method: String, _ request: [UInt8], isSafe: Bool, timeout: Duration, deadline: ContinuousClock.Instant,
+    silences: Int
+  ) async throws(StoreError) -> [UInt8] {
     var failures = 0
     // Tells more than that the time is over.
     var reason: StoreError?
@@ -226,8 +246,25 @@ public final class StoreClient: Sendable {
       }
       do throws(StoreError) {
         let left = max(deadline - ContinuousClock.now, .milliseconds(1))
-        return try await transport.call(method, request, timeout: left, silence: limits.attemptTimeout)
-      } catch {
+        return try await transport.call(method, request, timeout: left, silence: silence(after: silences))
+      } catch var error {
+        if let late = error.cause as? LateAnswer {
+          error.cause = nil
+          connector.discard(transport)
+          let (outcome, isLate) = await late.race(isSafe: isSafe) { [self, error] in
+            guard isSafe else { return await isServedElsewhere(until: deadline) ? .failure(error) : nil }
+            return await Self.result { () throws(StoreError) in
+              try await call(
+                method, request, isSafe: true, timeout: timeout, deadline: deadline, silences: silences + 1)
+            }
+          }
+          switch outcome {
+          case .success(let answer):
+            if isLate { lateAnswer.withLock { $0 = .now } }
+            return answer
+          case .failure(let failure): error = failure
+          }
+        }
         switch error.code {
         case .unavailable, .unknownOutcome:
           connector.discard(transport)
@@ -244,6 +281,31 @@ public final class StoreClient: Sendable {
     }
   }
 
+  /// Whether the next endpoint answers a linearizable read, be it with a refusal.
+  private func isServedElsewhere(until deadline: ContinuousClock.Instant) async -> Bool {
+    guard endpoints.count > 1 else { return false }
+    let request: [UInt8] = StoreMessages.range(StoreQuery(.key([0])))
+    do throws(StoreError) {
+      _ = try await call("/etcdserverpb.KV/Range", request, isSafe: true, timeout: deadline - .now)
+      return true
+    } catch { return error.code == .refused }
+  }
+
+  /// How long an attempt may be silent. A slow store gets longer, but a third of a request's time is left to fail over.
+  private func silence(after silences: Int) -> Duration {
+    let isSlow: Bool = lateAnswer.withLock { last in
+      if let time = last, .now - time > Self.slowPeriod { last = nil }
+      return last != nil
+    }
+    let usual: Duration = stretched(limits.attemptTimeout, after: silences)
+    return isSlow ? max(usual, min(limits.attemptTimeout * 2, limits.requestTimeout * 2 / 3)) : usual
+  }
+
+  /// A timer that has expired so often in a row: doubled for each round of the endpoints.
+  func stretched(_ timer: Duration, after expiries: Int) -> Duration {
+    expiries < endpoints.count ? timer : timer * (1 << min(expiries / endpoints.count, Self.doublings))
+  }
+
   private func pause(after failures: Int) async throws(StoreError) {
     // One pause each round, so that the first fail-over costs no wait.
     guard failures % endpoints.count == 0 else { return }
@@ -256,18 +318,25 @@ public final class StoreClient: Sendable {
   ///
   /// - Throws: `.unavailable` when the time is over, `.cancelled` as soon as the caller is.
   func connection(within timeout: Duration) async throws(StoreError) -> any CallTransport {
-    try await connector.connection(within: timeout) { [endpoints, connect, limits] index in
-      await Self.result { () throws(StoreError) in
-        try await connect(endpoints[index % endpoints.count], limits.connectTimeout)
+    try await connector.connection(within: timeout) { [self] index in
+      let expiries: Int = slowConnects.load(ordering: .relaxed)
+      let timeout: Duration = stretched(limits.connectTimeout, after: expiries)
+      let deadline: ContinuousClock.Instant = .now + timeout
+      let result: Result<any CallTransport, StoreError> = await Self.result { () throws(StoreError) in
+        try await connect(endpoints[index % endpoints.count], timeout)
       }
+      if case .success = result {
+        slowConnects.store(0, ordering: .relaxed)
+      } else if .now >= deadline {
+        slowConnects.store(expiries + 1, ordering: .relaxed)
+      }
+      return result
     }
   }
 
   func discard(_ transport: any CallTransport) { connector.discard(transport) }
 
-  private static func result(
-    _ body: () async throws(StoreError) -> any CallTransport
-  ) async -> Result<any CallTransport, StoreError> {
+  private static func result<Value>(_ body: () async throws(StoreError) -> Value) async -> Result<Value, StoreError> {
     do throws(StoreError) { return .success(try await body()) } catch { return .failure(error) }
   }
 }
@@ -339,7 +408,7 @@ private final class Connector: Sendable {
       position.endpoint += 1
       return true
     }
-    if isCurrent { transport.close() }
+    if isCurrent { transport.drain() }
   }
 
   func replace(with transport: (any CallTransport)?) {

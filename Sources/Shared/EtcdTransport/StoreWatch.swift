@@ -15,6 +15,8 @@ public struct StoreWatch: Sendable {
   private var stream: OpenStream?
   /// Streams that broke since anything was heard.
   private var failures = 0
+  /// Streams that the watchdog has cut since a member last sent more than a confirmation.
+  private var silences: Int = 0
   /// A login was renewed, and nothing was heard since.
   private var hasRenewedLogin = false
 
@@ -119,6 +121,7 @@ public struct StoreWatch: Sendable {
       return try take(try StoreMessages.watchMessage(bytes))
     } catch {
       if open.watchdog.hasCut {
+        silences += 1
         client.discard(open.transport)
         throw StoreError(.unavailable, "the member stopped responding")
       }
@@ -128,7 +131,9 @@ public struct StoreWatch: Sendable {
   }
 
   private func open(until deadline: ContinuousClock.Instant?) async throws(StoreError) -> OpenStream {
-    let limits = client.limits
+    var limits: StoreClient.Limits = client.limits
+    limits.attemptTimeout = client.stretched(limits.attemptTimeout, after: silences)
+    limits.watchSilence = client.stretched(limits.watchSilence, after: silences)
     let timeout = deadline.map { max($0 - ContinuousClock.now, .milliseconds(1)) } ?? limits.requestTimeout
     let transport = try await client.connection(within: timeout)
     do throws(StoreError) {
@@ -163,6 +168,7 @@ public struct StoreWatch: Sendable {
       if nextRevision == nil { nextRevision = message.revision.next }
       return .created
     }
+    silences = 0
     // An answer to the watchdog.
     if message.isRequestedProgress { return .nothing }
     guard let last = message.changes.last else {
