@@ -58,7 +58,7 @@ public struct Checkup: Sendable {
     case .ranges: try await machine.ranges().findings
     case .mtu: await machine.mtu().findings
     case .dns: try await machine.dns().findings
-    case .store: try await machine.store()
+    case .store: try await machine.storeAndRepairs()
     case .api: try await machine.apiServers().findings
     case .nodes: try await machine.otherNodes().findings
     case .service: try await machine.service()

@@ -29,6 +29,38 @@ import Testing
     return [PathReport(node: "a", podMTU: podMTU, paths: [path], problems: problems)]
   }
 
+  @Test func repairs() {
+    var facts: RepairFacts = RepairFacts(directory: "/m1", now: 1_800_000_000)
+    facts.history = "1799000000 too old\n\nnonsense\n\(Int64.min) a\n\(Int64.max) b\n1799999999\n"
+    #expect(facts.findings.isEmpty)
+    facts.history += "1799500000 a bad checksum\n"
+    expect(facts.findings, "warning StoreFilesDamaged", saying: "a bad checksum check the disk")
+    facts.history += "1799990000 second\n1799990001 third\n"
+    expect(facts.findings, "warning StoreFilesDamaged", saying: "3 times in 7 days")
+    #expect(!facts.findings[0].cause.contains("no longer"))
+    facts.history += "1799990002 fourth\n"
+    expect(facts.findings, "warning StoreFilesDamaged", saying: "fourth; after 3 times in 24 hours it no longer")
+    facts.isRepairing = true
+    expect(facts.findings, "warning StoreMemberRepairing, warning StoreFilesDamaged", saying: "doesn't vote")
+  }
+
+  @Test(arguments: ["", "/store/m2"]) func repairsAreReadWhileNoMemberRuns(below: String) async throws {
+    let root: String = FileManager.default.temporaryDirectory.path + "/doctor-\(UUID())"
+    defer { try? FileManager.default.removeItem(atPath: root) }
+    let member: String = root + "/store/m2"
+    for folder in [root + "/store/m1", member + "/damaged-1", member + "/wal/damaged-1"] {
+      try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+    }
+    try Data("\(Int(Date.now.timeIntervalSince1970)) torn\n".utf8).write(to: URL(filePath: member + "/repairs"))
+    try Data().write(to: URL(filePath: member + "/repairing"))
+    var checkup: Checkup = Checkup()
+    checkup.directory = root + below
+    expect(
+      try await Installation(checkup).storeAndRepairs(),
+      "skipped NotStarted, warning StoreMemberRepairing, warning StoreFilesDamaged",
+      saying: "\(member)/damaged-1, \(member)/wal/damaged-1")
+  }
+
   @Test func kernel() {
     expect(KernelFacts(release: "6.1").findings, "ok")
     expect(KernelFacts(release: "6.1", isRoot: false).findings, "skipped NeedsRoot")
