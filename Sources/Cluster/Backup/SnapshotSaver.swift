@@ -26,7 +26,7 @@ public struct SnapshotSaver: Sendable {
     self.machine = machine
   }
 
-  /// How long a member may take to send its snapshot.
+  /// How long a member may send nothing of its snapshot.
   private static let downloadTimeout = Duration.seconds(600)
 
   /// - Parameters:
@@ -83,7 +83,11 @@ public struct SnapshotSaver: Sendable {
     settings.callTimeout = .seconds(3)
     let client = MessageClient(settings)
     let watchdog = Task {
-      try await Task.sleep(for: Self.downloadTimeout)
+      var before: Int64
+      repeat {
+        before = Disk.usage(of: path + ".part")
+        try await Task.sleep(for: Self.downloadTimeout)
+      } while Disk.usage(of: path + ".part") > before
       client.close()
     }
     defer {

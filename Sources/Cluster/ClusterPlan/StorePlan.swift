@@ -52,6 +52,11 @@ public struct StorePlan: Sendable {
     return state
   }
 
+  /// Whether the other members, here and on other machines, are a majority of the store.
+  public func hasMajority(without failed: Set<String>) -> Bool {
+    members.count(where: failed.contains) * 2 < members.count + store.peers.count
+  }
+
   /// What follows when a member has exited with `ExitStatus.removed`.
   public func removal(of member: String) -> Removal {
     guard member != store.members.first || store.members.count > 1 && store.peerURL == nil else { return .stopMachine }

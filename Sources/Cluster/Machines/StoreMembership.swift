@@ -10,6 +10,9 @@ public final class StoreMembership: Sendable {
   /// How long a change is tried. The store refuses one during an election, and shortly after a member has started.
   private static let timeout: Duration = .seconds(45)
 
+  /// For a call that would only be made again: a slow store needs the time, not another request.
+  public static let slowCall: Duration = .seconds(5)
+
   private let client: MessageClient
 
   /// - Parameters:
@@ -32,9 +35,14 @@ public final class StoreMembership: Sendable {
 
   /// Without `isLinearizable` a member answers from what it knows, also without a quorum.
   public func list(isLinearizable: Bool = false) async throws -> MemberList {
+    try await list(isLinearizable: isLinearizable, timeout: nil)
+  }
+
+  /// - Parameter timeout: nil for that of all calls.
+  public func list(isLinearizable: Bool = false, timeout: Duration?) async throws -> MemberList {
     let request = Etcdserverpb_MemberListRequest.with { $0.linearizable = isLinearizable }
     let answer: Etcdserverpb_MemberListResponse
-    do { answer = try await client.call("Cluster/MemberList", request, isSafe: true) } catch {
+    do { answer = try await client.call("Cluster/MemberList", request, isSafe: true, timeout: timeout) } catch {
       throw StartFailure("cannot list the store's members", cause: error)
     }
     let members = answer.members.map {
@@ -72,7 +80,7 @@ public final class StoreMembership: Sendable {
     }
     while true {
       let members: MemberList
-      do { members = try await list(isLinearizable: isLinearizable) } catch {
+      do { members = try await list(isLinearizable: isLinearizable, timeout: Self.slowCall) } catch {
         try await pause(after: error)
         continue
       }

@@ -4,6 +4,7 @@ import EtcdTransport
 import Foundation
 import Linux
 import Logging
+import Machines
 import Primitives
 import SnapshotStorage
 import StoreMember
@@ -179,6 +180,10 @@ struct APIServerCommand: AsyncParsableCommand {
     }
     _ = try configuration.storeTLS()
     if etcdVerifyListener { configuration.guardStore = { StoreGuard.verifyingListeners($0) } }
+    if ownStoreMember != nil, let directory {
+      let fallback: StoreFallback = StoreFallback(directory: directory)
+      configuration.guardStore = { [verifying = configuration.guardStore] in fallback.wrapping(verifying($0)) }
+    }
     guard let compactionInterval = GoDuration.parse(etcdCompactionInterval),
       compactionInterval == .zero || compactionInterval >= .seconds(1)
     else {

@@ -16,6 +16,12 @@ public enum HTTPProbe {
   ///
   /// - Returns: nil where no response came in time.
   public static func status(port: Int, path: String) async -> Int? {
+    await status(port: port, path: path, within: Duration(timeout))
+  }
+
+  /// The same, with a timeout of the caller's.
+  public static func status(port: Int, path: String, within limit: Duration) async -> Int? {
+    let timeout: TimeAmount = TimeAmount(limit)
     var settings = HTTPConnectionPool.Settings(host: "127.0.0.1", port: port, tls: nil)
     settings.connectTimeout = timeout
     guard let pool = try? HTTPConnectionPool(settings: settings) else { return nil }

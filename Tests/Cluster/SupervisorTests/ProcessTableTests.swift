@@ -68,6 +68,20 @@ import Testing
     #expect(failure?.description.contains(/exit code 3.*no disk/) == true)
   }
 
+  @Test func aToleratedExitDuringTheStartIsRestartedWithBackOff() async throws {
+    let table = try table()
+    table.toleratesExit = { _ in true }
+    let began: ContinuousClock.Instant = .now
+    let process: ManagedProcess = try table.launch("store-m3", ["-c", "echo damaged; exit 1"])
+    defer { table.stop("-c") }
+    var starts: Set<pid_t> = []
+    try await table.wait("part", "", while: starts.count < 3) {
+      starts.insert(process.pid)
+      return false
+    }
+    #expect(.now - began > .seconds(1))
+  }
+
   @Test func aWaitLastsWhileAProcessWorksAndEndsWhenAllAreIdle() async throws {
     let table = try table()
     table.idleTimeout = .milliseconds(100)

@@ -1,5 +1,6 @@
 import ClusterPlan
 import Diagnostics
+import EtcdTransport
 import Logging
 import Primitives
 
@@ -10,6 +11,8 @@ public final class RotationFollower {
   private let externalAddress: String?
   private let nodes: [String]
   private let records: RotationRecords
+  /// With time for a slow store: the first read must not be missed.
+  private let recordsAtStart: RotationRecords
   /// What the store has of this run.
   private var reported: RotationRecords.Report?
   /// The newest order whose keys the machine is known to have.
@@ -19,8 +22,12 @@ public final class RotationFollower {
   /// Nil where the supervisor can't reach the store by itself.
   public init?(directory: String, endpoints: [String], address: IPAddress, externalAddress: IPAddress?, nodes: [String])
   {
+    let connect: StoreClient.Connect = StoreFallback(directory: directory).wrapping(HTTP2Transport.connector())
     // Short: the supervisor restarts no part meanwhile.
-    guard let records = RotationRecords(endpoints: endpoints, timeout: .seconds(1)) else { return nil }
+    guard let records = RotationRecords(endpoints: endpoints, timeout: .seconds(1), connect: connect),
+      let recordsAtStart = RotationRecords(endpoints: endpoints, timeout: .seconds(5), connect: connect)
+    else { return nil }
+    self.recordsAtStart = recordsAtStart
     (self.directory, self.address, self.nodes, self.records) = (directory, "\(address)", nodes, records)
     self.externalAddress = externalAddress?.description
   }
@@ -32,6 +39,7 @@ public final class RotationFollower {
   /// - Returns: whether new keys are staged, so that the parts must start again.
   /// - Throws: the store's errors.
   public func poll(isStarting: Bool) async throws -> Bool {
+    let records: RotationRecords = isStarting ? recordsAtStart : records
     guard let order = try await records.order(isSerializable: !isStarting) else { return false }
     if order.serial > serial {
       do {

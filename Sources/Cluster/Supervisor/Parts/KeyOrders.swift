@@ -3,7 +3,7 @@ import Machines
 /// Takes up the new keys of `martlet certificate`. It has no process, and starts between the store and the API servers.
 struct KeyOrders: Part {
   /// Reads of the store at the start, which may be electing a leader. After the last, `follow` catches up.
-  private static let attempts: Int = 5
+  private static let attempts: Int = 2
 
   private let follower: RotationFollower?
 

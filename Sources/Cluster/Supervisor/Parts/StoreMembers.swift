@@ -15,15 +15,24 @@ final class StoreMembers: Part {
   private(set) var state: MachineState
   /// The connection to this machine's first member, kept for as long as it answers.
   private var ownMember: StoreMembership?
+  /// Whether a member had data before this start. A first start needs all members.
+  private var hasRunBefore: Bool = false
+  /// The members that the start doesn't wait for: they have exited, or are being repaired.
+  private var absent: Set<String> = []
 
   private var plan: StorePlan { StorePlan(state, founders: shape.members.map(\.name)) }
 
   init(shape: ClusterShape, processes: ProcessTable) {
     (self.shape, self.processes, state) = (shape, processes, shape.state)
     processes.onRemoval = { [unowned self] in try retire($0) }
+    processes.toleratesExit = { [unowned self] process in
+      guard process.end?.status != .usage, let name = memberName(of: process) else { return false }
+      return goOn(without: name)
+    }
   }
 
   func start() throws {
+    hasRunBefore = shape.members.contains { !Disk.names(in: shape.storeDirectory($0.name)).isEmpty }
     try noteEndpoints()
     if shape.storeURL != nil { try StoreCredentials(directory: shape.directory).ensure(address: shape.address) }
     for member in shape.members { try processes.launch("store-\(member.name)", shape.storeArguments(member)) }
@@ -37,25 +46,51 @@ final class StoreMembers: Part {
       try await processes.wait("the store's new address", url) { (try? await store.request(change)) != nil }
     }
     for member in shape.members {
-      try await processes.wait("store member \(member.name)", member.clientURL) {
+      try await processes.wait("store member \(member.name)", member.clientURL, while: isNeeded(member.name)) {
         guard plan.members.contains(member.name) else { return true }
-        return await HTTPProbe.status(port: member.clientPort, path: "/health") == 200
+        return await HTTPProbe.status(port: member.clientPort, path: "/health", within: StoreMembership.slowCall) == 200
       }
     }
     guard shape.sharesStore else { return }
-    try await processes.wait("store member \(first.name)", "voting") { await noteMembers()?.own?.isLearner == false }
+    try await processes.wait("store member \(first.name)", "voting", while: isNeeded(first.name)) {
+      await noteMembers(timeout: StoreMembership.slowCall)?.own?.isLearner == false
+    }
+    guard absent.contains(first.name) else { return }
+    let endpoints: [String] = (state.store?.peers ?? []) + shape.members.map(\.clientURL)
+    try await processes.wait("the store's other members", "") {
+      let store: StoreMembership? = try? StoreMembership(endpoints: endpoints.shuffled(), directory: shape.directory)
+      return (try? await store?.list(isLinearizable: true)) != nil
+    }
+  }
+
+  private func isNeeded(_ member: String) -> Bool {
+    !absent.contains(member) && !(Disk.exists(shape.storeDirectory(member) + "/repairing") && goOn(without: member))
+  }
+
+  /// Counts a member as absent, if the store can serve without it.
+  private func goOn(without member: String) -> Bool {
+    guard hasRunBefore, plan.hasMajority(without: absent.union([member])) else { return false }
+    if absent.insert(member).inserted {
+      say(
+        "warning: store member {name} is not serving; starting with the other members", metadata: ["name": "\(member)"])
+    }
+    return true
+  }
+
+  private func memberName(of process: ManagedProcess) -> String? {
+    shape.members.first { "store-\($0.name)" == process.name }?.name
   }
 
   func stop() { processes.stop("store") }
 
   /// Saves the other machines' members, to which this one reports a new address.
   @discardableResult
-  func noteMembers() async -> MemberList? {
+  func noteMembers(timeout: Duration? = nil) async -> MemberList? {
     guard shape.isReachable, let first = shape.members.first, processes["store-\(first.name)"]?.isRunning == true
     else { return nil }
     let membership = ownMember ?? (try? StoreMembership(endpoints: [first.clientURL]))
     ownMember = nil
-    guard let list = try? await membership?.list() else { return nil }
+    guard let list = try? await membership?.list(timeout: timeout) else { return nil }
     ownMember = membership
     do { try save(plan.noting(list)) } catch {
       say("{error}", metadata: ["msg": "cannot save the store's member list", "error": "\(error)"])
@@ -65,7 +100,7 @@ final class StoreMembers: Part {
 
   /// - Throws: ``MachineRemoved`` for the member that other machines reach.
   private func retire(_ process: ManagedProcess) throws {
-    guard let name = shape.members.first(where: { "store-\($0.name)" == process.name })?.name else { return }
+    guard let name = memberName(of: process) else { return }
     guard case .retire(let next) = plan.removal(of: name) else { throw MachineRemoved() }
     try save(next)
     try? FileManager.default.removeItem(atPath: shape.storeDirectory(name))

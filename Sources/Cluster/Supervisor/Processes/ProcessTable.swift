@@ -10,6 +10,8 @@ final class ProcessTable {
   private static let eagerWait: Duration = .seconds(2)
   /// A log is rotated at this size. One older file is kept.
   private static let logBytes: Int = 32 << 20
+  /// Enough of a store member's log for an error with its remedy.
+  private static let errorLines: Int = 40
 
   private(set) var all: [ManagedProcess] = []
   let runDirectory: RunDirectory
@@ -24,6 +26,8 @@ final class ProcessTable {
   var obstacles: () async -> String? = { nil }
   /// Called for a process that has exited with `ExitStatus.removed`. Unless it throws, the process is forgotten.
   var onRemoval: (ManagedProcess) throws -> Void = { _ in }
+  /// Whether a start goes on although this process has exited. It is then restarted, as it would be later.
+  var toleratesExit: (ManagedProcess) -> Bool = { _ in false }
   private let directory: String
 
   init(directory: String, isStopping: @escaping () -> Bool) {
@@ -48,16 +52,20 @@ final class ProcessTable {
     return process
   }
 
-  /// Waits for `isReady`, showing how long it takes; fails with a part's last words if one dies.
+  /// Waits for `isReady`, showing how long it takes; fails with a part's last words if one dies that is needed.
   ///
-  /// - Parameter cause: why it takes long, where that is this machine's fault.
+  /// - Parameters:
+  ///   - cause: why it takes long, where that is this machine's fault.
+  ///   - isNeeded: false ends the wait, without a report.
   func wait(
-    _ what: String, _ detail: String, cause: () async -> String? = { nil }, _ isReady: () async -> Bool
+    _ what: String, _ detail: String, cause: () async -> String? = { nil },
+    while isNeeded: @autoclosure () -> Bool = true, _ isReady: () async -> Bool
   ) async throws {
     let began = ContinuousClock.now
     var plan = WaitPlan(idleTimeout: idleTimeout)
     while await !isReady() {
       if isStopping() { throw CancellationError() }
+      guard isNeeded() else { return }
       for process in all {
         process.poll()
         guard let end = process.end else { continue }
@@ -65,9 +73,14 @@ final class ProcessTable {
           try retire(process)
           continue
         }
+        if toleratesExit(process) {
+          try revive(process)
+          continue
+        }
+        let lines: String = process.part == "store" ? process.logTail(lines: Self.errorLines) : process.logTail()
         throw StartFailure(
           """
-          \(process.name) exited with \(end) while starting. Its last lines (\(process.logPath)): \(process.logTail())
+          \(process.name) exited with \(end) while starting. Its last lines (\(process.logPath)): \(lines)
           """)
       }
       let isEager = .now - began < Self.eagerWait
@@ -98,20 +111,29 @@ final class ProcessTable {
   func revive() throws(MachineRemoved) {
     for process in all {
       process.poll()
-      guard let end = process.end, let action = process.nextAction() else { continue }
-      do {
-        switch action {
-        case .wait: break
-        case .retire: try retire(process)
-        case .restart:
-          say("{part} exited with {status}; restarting it", metadata: ["part": "\(process.name)", "status": "\(end)"])
-          try process.start()
+      try revive(process)
+    }
+  }
+
+  private func revive(_ process: ManagedProcess) throws(MachineRemoved) {
+    guard let end = process.end, let action = process.nextAction() else { return }
+    do {
+      switch action {
+      case .wait: break
+      case .retire: try retire(process)
+      case .restart:
+        say("{part} exited with {status}; restarting it", metadata: ["part": "\(process.name)", "status": "\(end)"])
+        if process.part == "store", end.status == .failure {
+          say(
+            "the last lines of {path}: {lines}",
+            metadata: ["path": "\(process.logPath)", "lines": "\(process.logTail(lines: Self.errorLines))"])
         }
-      } catch let removed as MachineRemoved {
-        throw removed
-      } catch {
-        say("{error}", metadata: ["msg": "cannot restart a part", "error": "\(error)"])
+        try process.start()
       }
+    } catch let removed as MachineRemoved {
+      throw removed
+    } catch {
+      say("{error}", metadata: ["msg": "cannot restart a part", "error": "\(error)"])
     }
   }
 

@@ -1,0 +1,40 @@
+import ClusterPlan
+import EtcdTransport
+import Linux
+
+/// Connects a machine's clients to another machine's store member while their own takes no connections.
+public struct StoreFallback: Sendable {
+  /// How often the machine's own member is tried meanwhile.
+  var returnInterval: Duration = .seconds(5)
+  /// Read for each connection: machines join and leave.
+  var peers: @Sendable () -> [StoreClient.Endpoint]
+  var connectToPeer: StoreClient.Connect
+
+  /// - Parameter directory: the machine's, or a folder in it, as a second API server has.
+  public init(directory: String) {
+    let root: String = Disk.exists("\(directory)/\(MachineState.fileName)") ? directory : directory + "/.."
+    peers = { ((try? MachineState(directory: root))?.store?.peers ?? []).compactMap { StoreClient.Endpoint($0) } }
+    connectToPeer = HTTP2Transport.connector(tls: { try StoreCredentials(directory: root).clientTLS() })
+  }
+
+  /// - Parameter connect: reaches the machine's own member.
+  public func wrapping(_ connect: @escaping StoreClient.Connect) -> StoreClient.Connect {
+    { (endpoint, timeout) async throws(StoreError) in
+      do throws(StoreError) { return try await connect(endpoint, timeout) } catch {
+        // One peer for each attempt, so that the machine's own member is tried in between. Only TLS proves who listens.
+        guard let peer = peers().filter(\.isSecure).randomElement(),
+          let transport = try? await connectToPeer(peer, timeout)
+        else { throw error }
+        Task { await drain(transport, whenServing: StoreClient(endpoints: [endpoint], connect: connect)) }
+        return transport
+      }
+    }
+  }
+
+  private func drain(_ transport: any CallTransport, whenServing own: StoreClient) async {
+    defer { own.close() }
+    while (try? await Task.sleep(for: returnInterval)) != nil, transport.isUsable {
+      if (try? await own.currentRevision()) != nil { return transport.drain() }
+    }
+  }
+}
