@@ -13,11 +13,16 @@ struct ReleasedData: CustomTestStringConvertible, Sendable {
   var testDescription: String { folder }
 
   /// Listed here, so that a folder that is missing fails its tests.
-  static let all = ["b8cd417", "60a92ad", "1c59386"].map(ReleasedData.init)
+  static let all = ["b8cd417", "60a92ad", "1c59386", "235df7b"].map(ReleasedData.init)
   /// Those with `backup.tar.gz`.
   static let withBackup = all.dropFirst()
+  /// Those with `s3`: encrypted snapshots, as they lay in a bucket.
+  static let withUploads: ArraySlice<ReleasedData> = all.dropFirst(3)
   /// Stores that moved in from a running etcd. They have no control plane.
   static let moved = all.dropFirst(2).map { ReleasedData(folder: "\($0.folder)/moved") }
+
+  /// The arguments of a restore from an object of `s3`.
+  func upload(_ name: String) -> [String] { ["\(path)/s3/\(name)", "--etcd-s3-encryption-key-file=\(path)/s3/key"] }
 
   /// Unpacks an archive to a new folder.
   func unpack(_ archive: String) throws -> TestFolder {

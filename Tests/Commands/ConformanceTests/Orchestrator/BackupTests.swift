@@ -129,10 +129,14 @@ struct BackupTests {
   }
 
   @Test("A backup of a released build is restored, with its encrypted Secret", arguments: ReleasedData.withBackup)
-  func releasedBackup(_ data: ReleasedData) throws {
+  func releasedBackup(_ data: ReleasedData) throws { try restoreSample([data.path + "/backup.tar.gz"]) }
+
+  @Test("An encrypted backup that a released build uploaded is restored", arguments: ReleasedData.withUploads)
+  func releasedUpload(_ data: ReleasedData) throws { try restoreSample(data.upload("cluster.tar.enc")) }
+
+  private func restoreSample(_ source: [String]) throws {
     let world = try BackupWorld()
-    let file = data.path + "/backup.tar.gz"
-    try world.succeeds("snapshot", "restore", file, "--data-dir", world.path("old"), "--store-ports", "38201")
+    try world.succeeds(["snapshot", "restore", "--data-dir", world.path("old"), "--store-ports", "38201"] + source)
     let up = try world.up("old", storePorts: "38201", until: "API server")
     let password = try world.kubectl("get", "secret", "kept", "-o", "jsonpath={.data.password}")
     #expect(Data(base64Encoded: password) == Data("sample-only".utf8))

@@ -52,6 +52,19 @@ extension StoreConformance {
       for member in members { stop(member) }
     }
 
+    @Test("An encrypted snapshot from a bucket is restored", arguments: ReleasedData.withUploads)
+    func uploaded(_ data: ReleasedData) throws {
+      let store: ReleasedStore = try ReleasedStore(data)
+      let command: [String] = ["util", "snapshot", "restore", "--bump-revision=0", "--mark-compacted=false"]
+      let restored = try Peers.martlet!.run(
+        command + data.upload("store.db.enc") + store.identity(of: "m1", directory: "restored", cluster: ["m1"]))
+      try #require(restored.status == 0, "\(restored.errors)")
+      let member: RunningProgram = try store.start("m1", directory: "restored", cluster: ["m1"])
+      try store.compare(at: [ReleasedStore.endpoint("m1")], "upload")
+      try store.use([ReleasedStore.endpoint("m1")], "upload")
+      stop(member)
+    }
+
     private func stop(_ member: RunningProgram) {
       member.signal(SIGTERM)
       #expect(member.waitUntilExit(seconds: 10) && member.status == 0, "\(member.errors)")
