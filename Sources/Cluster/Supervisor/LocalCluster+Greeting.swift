@@ -7,6 +7,7 @@ import Logging
 import Machines
 import NodeNetwork
 import Primitives
+import StoreMember
 
 /// What the user reads.
 extension LocalCluster {
@@ -58,7 +59,7 @@ extension LocalCluster {
     lines.append(await SignInLink.invitation(kubeconfig: shape.kubeconfig))
     if shape.isReachable {
       lines.append(
-        "To add a machine: martlet token create --kubeconfig \(shellWord(shape.kubeconfig)) --print-join-command")
+        "To add a machine: martlet token create --kubeconfig \(shape.kubeconfig.shellWord) --print-join-command")
     }
     if state.store?.peers.count == 1 {
       lines.append("With two control-plane machines the cluster needs both. Add a third to tolerate one failure.")
@@ -79,14 +80,14 @@ extension LocalCluster {
     func has(_ name: String) -> Bool {
       tools.map { access("\($0)/\(name)", X_OK) == 0 } == true || Executable.find(name) != nil
     }
-    let martlet = has("martlet") ? "martlet" : shellWord(NodeFiles.ownExecutable)
-    var lines = tools.map { ["export PATH=\(shellWord($0)):$PATH", ""] } ?? []
-    lines.append("export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=\(shellWord(shape.endpoints))")
+    let martlet = has("martlet") ? "martlet" : NodeFiles.ownExecutable.shellWord
+    var lines = tools.map { ["export PATH=\($0.shellWord):$PATH", ""] } ?? []
+    lines.append("export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=\(shape.endpoints.shellWord)")
     lines.append("\(martlet) ctl put greeting hello")
     lines.append("\(has("etcdctl") ? "etcdctl" : "\(martlet) ctl") endpoint status -w table")
     // A store of somebody else's is no place for a load test.
     if shape.options.foreignStore == nil { lines.append("\(martlet) bench") }
-    lines += ["", "export KUBECONFIG=\(shellWord(shape.kubeconfig))"]
+    lines += ["", "export KUBECONFIG=\(shape.kubeconfig.shellWord)"]
     if has("kubectl") {
       lines.append(shape.nodes.isEmpty ? "kubectl get namespaces" : "kubectl get nodes")
       let example = "Docs/Examples/hello.yaml"
@@ -113,12 +114,6 @@ extension LocalCluster {
     }
     return lines + [""]
   }
-}
-
-/// Quotes text for a POSIX shell, where it needs that.
-private func shellWord(_ text: String) -> String {
-  let isPlain = text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "/._-:,+@%".contains($0)) }
-  return isPlain ? text : "'" + text.replacingOccurrences(of: "'", with: #"'\''"#) + "'"
 }
 
 /// To a tenth.

@@ -142,8 +142,13 @@ struct StoreCommand: AsyncParsableCommand {
     var member = try MemberServer(configuration, log: log)
     do {
       // A signal during the recovery simply ends the process.
-      guard try await member.run(onRecovery: TerminationSignal.install, until: TerminationSignal.wait) == .removed
-      else { return }
+      switch try await member.run(onRecovery: TerminationSignal.install, until: TerminationSignal.wait) {
+      case .stopped: return
+      case .removed: break
+      case .damaged:
+        log.warning("restarting to repair a damaged file")
+        try Self.restart()
+      }
     } catch {
       let isRetired = Supervision.isSupervised && error.firstCause(ReplicaFailure.self)?.isRemoval == true
       // What is thrown goes to standard error.
@@ -154,6 +159,21 @@ struct StoreCommand: AsyncParsableCommand {
     }
     // By itself a removed member exits as etcd does.
     if Supervision.isSupervised { Glibc.exit(ExitStatus.removed.rawValue) }
+  }
+
+  /// Replaces the process by a new one with the same id and arguments. `martlet up` restarts its parts itself.
+  private static func restart() throws -> Never {
+    if !Supervision.isSupervised, TerminationSignal.received == nil {
+      for descriptor in Disk.names(in: "/proc/self/fd").compactMap({ Int32($0) }) where descriptor > STDERR_FILENO {
+        _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC)
+      }
+      // The new process inherits this thread's signal mask.
+      var none: sigset_t = sigset_t()
+      pthread_sigmask(SIG_SETMASK, &none, nil)
+      // The path keeps the process's name, but may be gone after an upgrade.
+      for path in [Executable.ownPath ?? "", "/proc/self/exe"] { execv(path, CommandLine.unsafeArgv) }
+    }
+    throw StartFailure("the member stopped at a damaged file, which its next start repairs")
   }
 
   private static let logLevels: [String: Logger.Level] = [

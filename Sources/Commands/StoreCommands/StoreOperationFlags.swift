@@ -43,6 +43,12 @@ struct StoreOperationFlags: ParsableArguments {
   @Option(help: "How often members compare hashes of their data to detect corruption (0: never).")
   var corruptCheckTime = "5s"
 
+  @Option(help: "Replace damaged files without an operator, from the member's own state or from its peers.")
+  var autoRepair: Bool = true
+
+  @Option(help: "Least pause between two background checks of the WAL and the newest snapshot (0: never check).")
+  var scrubInterval: String = "1m"
+
   @Option(help: "Serve the JSON gateway under /v3.")
   var enableGrpcGateway = true
 
@@ -119,6 +125,9 @@ extension StoreOperation {
       "wait-cluster-ready-timeout", flags.waitClusterReadyTimeout, atLeast: .zero)
     let check = try duration("corrupt-check-time", flags.corruptCheckTime, atLeast: .zero)
     replica.stateCheckInterval = check == .zero ? nil : max(check, .milliseconds(100))
+    replica.repairsItself = flags.autoRepair
+    let scrub: Duration = try duration("scrub-interval", flags.scrubInterval, atLeast: .zero)
+    replica.scrubInterval = scrub == .zero ? nil : scrub
     servesGateway = flags.enableGrpcGateway
     listenMetrics = try (flags.listenMetricsUrls ?? "").split(separator: ",")
       .map { try Endpoint(String($0), flag: "--listen-metrics-urls", takesAnyPort: true) }

@@ -66,6 +66,9 @@ struct MartletSim: ParsableCommand {
   #if PLANTED_BUGS
     @Option(help: "Plant this bug in the members (debug builds only).")
     var plant: PlantedBug?
+
+    @Flag(help: "Look for the planted bug with the general workload, not in a world that is made for it.")
+    var general: Bool = false
   #endif
 
   func validate() throws {
@@ -90,8 +93,8 @@ struct MartletSim: ParsableCommand {
     if let clients { options.clientCount = clients }
     var ownMembers = members
     #if PLANTED_BUGS
-      if let plant {
-        plant.plant()
+      plant?.plant()
+      if let plant, !general {
         plant.prepare(&options)
         // The world of `PlantedBugTests`, seed by seed.
         ownMembers = members ?? options.memberCount

@@ -39,6 +39,10 @@
     case forgottenVote = "forgotten-vote"
     /// Only the first in the order of successors gives up on a silent leader.
     case onlyFirstSuccessor = "only-first-successor"
+    /// A pre-candidate always refuses those with a lower id, although it can't win itself.
+    case stubbornPreCandidate = "stubborn-pre-candidate"
+    /// A member that repairs itself votes before it has its entries back.
+    case voteDuringRepair = "vote-during-repair"
     /// Learners vote, and count in every quorum.
     case learnersVote = "learners-vote"
     /// In a joint membership the incoming half decides alone.
@@ -60,6 +64,10 @@
     case retriedForward = "retried-forward"
     /// A member serves clients as soon as it has started, whatever it lacks.
     case serveBeforeCatchUp = "serve-before-catch-up"
+    /// A read index that comes after its request was repeated is discarded.
+    case discardedLateRead = "discarded-late-read"
+    /// Tombstones stay in memory, whatever the budget.
+    case unspilledTombstones = "unspilled-tombstones"
     /// A read is released before its index is applied.
     case readBeforeApply = "read-before-apply"
     /// A snapshot's metadata names an index that its state hasn't reached.

@@ -283,6 +283,10 @@ extension ServerLoop: GRPCServerDelegate {
         responder.fail(call, GRPCStatus(.valueUnavailable))
         return false
       }
+      if restrictions.contains(.largeDeletions), !restrictionCheck.deletionFits(call.method, message, front) {
+        responder.fail(call, RestrictionCheck.deletionTooLarge)
+        return false
+      }
       if let error = restrictionCheck.refusal(of: call.method, message, restrictions) {
         responder.fail(call, error)
         return false

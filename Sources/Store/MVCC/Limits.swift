@@ -5,8 +5,15 @@ public enum Limits {
   public static let maximumCommandBytes = 1 << 30
   /// Bytes of a response that is built in one piece, unless `StoreMemory` says less: the largest message of gRPC.
   public static let maximumResponseBytes = Int(Int32.max)
-  /// Bytes that a command's response may always have, however large the others of its log entry are.
+  /// Bytes that a command's response may have, however large the others of its log entry are.
   public static let leastResponseBytes = 64 << 10
+  /// What all of those together may take beyond the entry's limit. Each further response gets `smallResponseBytes`.
+  static let responseOverdraftBytes: Int = 8 << 20
+  static let smallResponseBytes: Int = 512
+  /// Events that the writer matches with watchers at once, in some 10 ms. More are read as history.
+  static let matchedEvents: Int = 200_000
+  /// A revision with more events, or more bytes of them, is too large for an event loop.
+  static let largeRevision: (events: Int, bytes: Int) = (20_000, 4 << 20)
   /// The longest time to live of a lease, in seconds: etcd's own bound, 285 years.
   public static let maximumLeaseSeconds: Int64 = 9_000_000_000
   /// What dropped views had kept and `publish` looks at, so that freeing keeps up with changing

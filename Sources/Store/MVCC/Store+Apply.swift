@@ -81,10 +81,12 @@ extension Store {
 
     case .deleteRange:
       let request: DeleteRangeRequest = try decode(command.body)
-      let deleted = deleteRange(request)
+      let deleted = deleteRange(
+        request.range, at: root.revision &+ 1, wantsPrevious: wantsResults && request.wantsPrevious)
+      if !deleted.isEmpty { root.revision &+= 1 }
       if !wantsResults || deleted.isEmpty { return .empty }
       var output: [UInt8] = []
-      try appendDeleteRange(request, deleted, to: &output)
+      try appendDeleteRange(deleted, to: &output)
       return response(output)
 
     case .txn:
@@ -128,11 +130,15 @@ extension Store {
   }
 
   /// The most bytes of the response that is being built.
-  @inline(__always) var responseLimit: Int { max(responseBytesLeft, Limits.leastResponseBytes) }
+  @inline(__always) var responseLimit: Int {
+    responseBytesLeft > -Limits.responseOverdraftBytes
+      ? max(responseBytesLeft, Limits.leastResponseBytes) : Limits.smallResponseBytes
+  }
 
   @inline(__always)
   private func response(_ output: [UInt8]) -> CommandResult.Body {
     responseBytesLeft &-= output.count
+    responseBytesSincePublish &+= output.count
     return .encoded(output)
   }
 

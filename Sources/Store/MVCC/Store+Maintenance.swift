@@ -37,6 +37,12 @@ extension Store {
       && passedEvents >= root.events.rank(TreeKey(word: compactionEnd))
   }
 
+  /// Whether what compaction has removed is freed too: no view shows it any more.
+  public var isCompactionFreed: Bool { arena.oldestViewEpoch >= compactionEpoch && arena.droppedCount == 0 }
+
+  /// Whether compaction has removed something since the last `publish`, which it takes to free that.
+  public var hasUnpublishedCompaction: Bool { compactionEpoch == arena.epoch }
+
   private var compactionEnd: UInt64 { UInt64(bitPattern: root.compactRevision &+ 1) }
 
   /// Does a slice of physical compaction and of freeing.
@@ -64,12 +70,13 @@ extension Store {
     #endif
 
     var left = budget
+    defer { if left < budget { compactionEpoch = arena.epoch } }
     var cursor = root.events.first()
     // Events below the target: each is the tree's first when it is looked at.
     while left > 0, let record = cursor.record, record.modRevision < target,
       record.modRevision <= end
     {
-      if passedEvents > 0 { passedEvents -= 1 } else { removeVersion(before: record) }
+      if passedEvents > 0 { countPassed(record, -1) } else { removeVersion(before: record) }
       root.events.remove(at: &cursor, arena)
       if record.isTombstone { removeTombstone(record) }
       if record.isTombstone || record.isTransient { arena.retire(record) }
@@ -91,11 +98,16 @@ extension Store {
     cursor = root.events.element(atRank: passedEvents)
     while left > 0, let record = cursor.record, record.modRevision == target {
       removeVersion(before: record)
-      passedEvents += 1
+      countPassed(record, 1)
       left -= 1
       cursor.advance()
     }
     return cursor.record?.modRevision == target
+  }
+
+  private func countPassed(_ event: Record, _ change: Int) {
+    passedEvents += change
+    if event.isTombstone { passedTombstoneBytes += change * (event.allocatedSize + 2 * Node.leafSize / Node.capacity) }
   }
 
   /// Gives the memory of what an event superseded back.

@@ -1,6 +1,7 @@
 extension Store {
   /// A store without keys and leases that takes this one's place while a snapshot is loaded, so that memory never holds
-  /// two states. It keeps the revisions, users and roles. Its views refuse every read.
+  /// two states, or while another thread applies an entry. It keeps the revisions, users and roles.
+  /// Its views refuse every read.
   public func unloaded() -> Store {
     var empty = Root()
     empty.revision = root.revision
@@ -9,6 +10,7 @@ extension Store {
     let store = Store(root: empty, arena: Arena(), stateHash: stateHash, appliedIndex: appliedIndex)
     store.auth = auth
     store.move = move
+    store.counts = counts
     return store
   }
 }

@@ -21,15 +21,6 @@ extension Store {
     return previous
   }
 
-  /// A deletion as a transaction of its own; it takes a revision if it deletes anything.
-  ///
-  /// - Returns: the deleted records, in the order of keys; valid until the next maintenance.
-  func deleteRange(_ request: DeleteRangeRequest) -> [Record] {
-    let deleted = deleteRange(request.range, at: root.revision &+ 1)
-    if !deleted.isEmpty { root.revision &+= 1 }
-    return deleted
-  }
-
   /// A transaction. Its response is appended to `output`, without header, if wanted.
   func transaction(
     _ request: TxnRequest, _ wantsResults: Bool, _ output: inout [UInt8]
@@ -52,20 +43,6 @@ extension Store {
     if counts.puts &+ counts.deletions &- before > 1 { counts.transactions &+= 1 }
     if changes.any { root.revision = changes.revision }
     if changes.isResponseTooLarge { throw .responseTooLarge }
-  }
-
-  func appendDeleteRange(
-    _ request: DeleteRangeRequest, _ deleted: [Record], to output: inout [UInt8]
-  ) throws(ApplyError) {
-    DeleteRangeResponse.append(deleted: Int64(deleted.count), to: &output)
-    if request.wantsPrevious {
-      let size = deleted.reduce(16) { $0 + $1.encodedSize + 11 }
-      if output.count + size > responseLimit { throw .responseTooLarge }
-      output.reserve(size)
-      for record in deleted {
-        try root.withEncoding(of: record) { DeleteRangeResponse.append(encodedPrevious: $0, to: &output) }
-      }
-    }
   }
 
   // MARK: Transactions
@@ -129,11 +106,11 @@ extension Store {
       }
       output.endMessage(content)
     case .deleteRange(let request):
-      let deleted = deleteRange(request.range, at: changes.revision)
+      let deleted = deleteRange(request.range, at: changes.revision, wantsPrevious: request.wantsPrevious)
       if !deleted.isEmpty { changes.any = true }
       let content = output.beginMessage(field: ResponseOp.Field.deleteRange)
       output.appendRevisionHeader(changes.current)
-      try appendDeleteRange(request, deleted, to: &output)
+      try appendDeleteRange(deleted, to: &output)
       output.endMessage(content)
     case .txn(let nested):
       let content = output.beginMessage(field: ResponseOp.Field.txn)
@@ -161,7 +138,7 @@ extension Store {
       _ = try put(request, at: changes.revision)
       changes.any = true
     case .deleteRange(let request):
-      if !deleteRange(request.range, at: changes.revision).isEmpty { changes.any = true }
+      if !deleteRange(request.range, at: changes.revision, wantsPrevious: false).isEmpty { changes.any = true }
     case .txn(let nested): try run(nested, &path, &changes, false, &output)
     case .range, .none: break
     }
@@ -233,57 +210,6 @@ extension Store {
 
   func appendEvent(_ record: Record) {
     root.events.append(record.address, word: UInt64(bitPattern: record.modRevision), arena)
-  }
-
-  /// Deletes the keys of a range.
-  ///
-  /// - Returns: their records, in the order of keys.
-  private func deleteRange(_ range: KeyRange, at revision: Int64) -> [Record] {
-    counts.deletions &+= 1
-    var records: [Record] = []
-    if range.isSingleKey {
-      guard let record = root.liveRecord(range.key) else { return [] }
-      records.append(record)
-    } else {
-      var left = root.count(range)
-      if left == 0 { return [] }
-      records.reserveCapacity(left)
-      var cursor = root.live.seek(TreeKey(range.key))
-      while left > 0, let record = cursor.record {
-        records.append(record)
-        left -= 1
-        cursor.advance()
-      }
-    }
-    for record in records {
-      let lease = record.lease
-      if lease != 0 { detach(record, from: lease) }
-      delete(record, at: revision)
-    }
-    return records
-  }
-
-  /// Deletes the key of a live record that is attached to no lease any more.
-  func delete(_ record: Record, at revision: Int64) {
-    var (cursor, exists) = root.live.descend(to: TreeKey(record.key))
-    invariant(exists, "a record to delete isn't live")
-    let tombstone = Record.makeTombstone(
-      key: record.key, modRevision: revision,
-      links: supersede(record, at: revision, version: record.numbers.version &+ 1))
-    root.live.remove(at: &cursor, arena)
-    bury(tombstone)
-    mix(.delete, tombstone)
-  }
-
-  /// Takes a new tombstone into the trees that hold them.
-  func bury(_ tombstone: Record) {
-    arena.adopt(tombstone)
-    // Behind those of the same revision, so that the last one stands last.
-    let place = TreeKey(tombstone.key, revision: tombstone.modRevision &+ 1)
-    var cursor = root.tombstones.descend(to: place).0
-    root.tombstones.insert(
-      at: &cursor, tombstone.address, key: TreeKey(tombstone.key, revision: tombstone.modRevision), arena)
-    appendEvent(tombstone)
   }
 
   /// Takes note that a live record is superseded.

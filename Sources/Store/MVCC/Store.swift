@@ -90,6 +90,12 @@ public final class Store {
   /// How many events, counted from the oldest, physical compaction has gone over and left where they are: they belong to
   /// the compact revision.
   var passedEvents = 0
+  /// Bytes of the tombstones among them, with their places in the trees.
+  var passedTombstoneBytes: Int = 0
+  /// The epoch in which physical compaction last removed something.
+  var compactionEpoch: UInt64 = 0
+  /// Bytes of the responses that wait for the next view.
+  public internal(set) var responseBytesSincePublish: Int = 0
   var eviction = Eviction()
   #if PLANTED_BUGS
     /// For `PlantedValueBug.evictedHistoryLost`.
@@ -118,16 +124,21 @@ public final class Store {
   public var compactRevision: Revision { Revision(root.compactRevision) }
 
   /// Bytes held by records, history, tree nodes, leases, users and roles, those included that only older views
-  /// still show. For the quota; it differs between members, which compact and free at their own
+  /// still show. It differs between members, which compact and free at their own
   /// pace. External values count, wherever they are.
-  public var allocatedBytes: Int { memoryBytes &+ arena.externalBytes }
+  public var allocatedBytes: Int { memoryBytes &+ arena.externalBytes &+ spilledBytes }
+
+  /// What the quota counts: not the tombstones at the compact revision. Only a later revision could remove those, and a
+  /// store at its quota takes no puts.
+  public var bytesInUse: Int { allocatedBytes &- passedTombstoneBytes }
 
   /// Freezes the state as a view for readers.
   ///
   /// O(views in use). Also notices which earlier views are no longer in use, and frees some of what
   /// they alone had kept; `runMaintenance` frees the rest.
   public func publish() -> StoreView {
-    if let newest = views.last, newest.appliedIndex == appliedIndex,
+    responseBytesSincePublish = 0
+    if let newest = views.last, newest.appliedIndex == appliedIndex, compactionEpoch < arena.epoch,
       newest.root.isSame(as: root)
     {
       // Nothing new, but perhaps readers have left since.

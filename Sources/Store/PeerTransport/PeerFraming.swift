@@ -199,8 +199,10 @@ enum Limits {
   static let rosterBytes: UInt32 = 1 << 20
   /// How long a caller may be silent before it has said who it is, a TLS handshake included.
   static let greetingTimeout = TimeAmount.seconds(30)
-  /// Time to connect and be accepted.
+  /// Time to connect.
   static let connectTimeout = TimeAmount.seconds(2)
+  /// The time to be accepted begins as `connectTimeout`, and doubles up to this while handshakes fail.
+  static let longestHandshake: TimeAmount = .seconds(8)
   /// How long sent bytes may go unacknowledged before another connection is tried; etcd's time.
   static let unacknowledged = TimeAmount.seconds(5)
   /// How often an acceptor says that it is still there. A proxy between the members may acknowledge what it never

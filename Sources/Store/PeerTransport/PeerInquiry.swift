@@ -7,9 +7,10 @@ import Replica
 public enum PeerInquiry {
   /// Asks the member that listens at one of `urls`, one after the other, until one answers.
   ///
+  /// - Parameter isOptional: whether the caller goes on without an answer, and so doesn't wait for a slow member.
   /// - Throws: `PeerNetworkError` that names every URL and why it gave no answer.
   public static func ask(
-    _ urls: [String], security: PeerNetwork.Security? = nil
+    _ urls: [String], security: PeerNetwork.Security? = nil, isOptional: Bool = false
   ) async throws -> (cluster: UInt64, roster: ClusterRoster) {
     var reasons: [String] = []
     for url in urls {
@@ -18,13 +19,36 @@ public enum PeerInquiry {
         continue
       }
       do {
-        return try await ask(address, security)
+        return try await ask(address, security, within: isOptional ? Limits.connectTimeout : Limits.longestHandshake)
       } catch {
         reasons.append("\(url): \(error)")
       }
     }
     throw PeerNetworkError(
       "could not get the member list from any peer (\(reasons.joined(separator: "; ")))")
+  }
+
+  /// Asks a member to commit a barrier for a repair: see `ClusterPosition`.
+  ///
+  /// - Returns: nil if the member runs a release that can't.
+  public static func barrier(
+    at url: String, security: PeerNetwork.Security?, admission: PeerNetwork.Admission?, timeout: Duration
+  ) async throws -> ClusterPosition? {
+    guard let address = PeerAddress(url) else { throw PeerNetworkError("not a URL of a scheme, host and port") }
+    let request: String =
+      "POST \(ClusterPosition.barrierPath) HTTP/1.1\r\nHost: \(address)\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+    let admission: PeerNetwork.Admission? = address.isSecured ? nil : admission
+    // Before and after: an impostor could hold the port until the member has it again, or from when it lets go.
+    try admission?.dialled(address.host, address.port)
+    let answer: [UInt8] = try await exchange(
+      ByteBuffer(string: request), with: address, security, within: .init(timeout))
+    try admission?.dialled(address.host, address.port)
+    if answer.starts(with: "HTTP/1.1 404".utf8) { return nil }
+    if answer.starts(with: "HTTP/1.1 503".utf8) { throw PeerNetworkError("the member has no majority behind it") }
+    guard let gap = answer.firstRange(of: "\r\n\r\n".utf8),
+      let position = ClusterPosition(decoding: Array(answer[gap.upperBound...]))
+    else { throw PeerNetworkError("no answer") }
+    return position
   }
 
   /// What listens at an address that gave no answer to a hello; nil if it doesn't speak HTTP either.
@@ -42,7 +66,8 @@ public enum PeerInquiry {
 
   /// Sends a request, and returns what comes until the other end hangs up or the time is over.
   private static func exchange(
-    _ request: ByteBuffer, with address: PeerAddress, _ security: PeerNetwork.Security?
+    _ request: ByteBuffer, with address: PeerAddress, _ security: PeerNetwork.Security?,
+    within timeout: TimeAmount = Limits.connectTimeout
   ) async throws -> [UInt8] {
     let group = MultiThreadedEventLoopGroup.singleton
     let promise = group.any().makePromise(of: [UInt8].self)
@@ -56,7 +81,7 @@ public enum PeerInquiry {
           }
         }
         .connect(host: address.host, port: address.port).get()
-      channel.eventLoop.scheduleTask(in: Limits.connectTimeout) { channel.close(promise: nil) }
+      channel.eventLoop.scheduleTask(in: timeout) { channel.close(promise: nil) }
     } catch {
       promise.fail(error)
     }
@@ -64,11 +89,11 @@ public enum PeerInquiry {
   }
 
   private static func ask(
-    _ address: PeerAddress, _ security: PeerNetwork.Security?
+    _ address: PeerAddress, _ security: PeerNetwork.Security?, within timeout: TimeAmount
   ) async throws -> (cluster: UInt64, roster: ClusterRoster) {
     var hello = ByteBuffer()
     PeerHello.inquiry.write(into: &hello)
-    let answer = try await exchange(hello, with: address, security)
+    let answer = try await exchange(hello, with: address, security, within: timeout)
     guard answer.first == 0 else {
       throw PeerNetworkError(await diagnose(address, security) ?? (answer.isEmpty ? "no answer" : "refused"))
     }

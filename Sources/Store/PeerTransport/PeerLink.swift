@@ -32,6 +32,8 @@ final class PeerLink: @unchecked Sendable {
   private let log: Logger
   private var state = State.idle
   private var retryDelay = Limits.shortestRetry
+  /// A distant or starved member needs longer, and would be cut off each time.
+  private var handshakeTimeout: TimeAmount = Limits.connectTimeout
   private var buffer = ByteBuffer()
   private var scratch: [UInt8] = []
   /// Bytes handed to the channel that it has not written yet.
@@ -157,7 +159,7 @@ final class PeerLink: @unchecked Sendable {
             bound.value.dropDuplicate()
           }
           try channel.pipeline.syncOperations.addHandler(
-            PeerDialler(hello: hello) { event in bound.value.handle(event, on: channel) })
+            PeerDialler(hello: hello, within: bound.value.handshakeTimeout) { bound.value.handle($0, on: channel) })
         }
       }
       .withConnectedSocket(descriptor)
@@ -182,6 +184,7 @@ final class PeerLink: @unchecked Sendable {
       outlet.open(duplicateDescriptor)
       duplicateDescriptor = nil
       retryDelay = Limits.shortestRetry
+      handshakeTimeout = Limits.connectTimeout
       loggedFailure = nil
       directory.note(id, isFoundedOtherwise: false)
       meter.connected(true)
@@ -205,7 +208,10 @@ final class PeerLink: @unchecked Sendable {
     case .closed:
       let wasOpen = if case .open = state { true } else { false }
       if wasOpen { isOfEarlierRelease = false }  // It may come back upgraded.
-      if case .connecting = state { diagnose() }
+      if case .connecting = state {
+        handshakeTimeout = min(handshakeTimeout * 2, Limits.longestHandshake)
+        diagnose()
+      }
       failed("connection closed")
       if wasOpen { receiver?.connectionLost(to: id) }
     }
@@ -273,12 +279,14 @@ final class PeerDialler: ChannelInboundHandler {
   }
 
   private let hello: PeerHello
+  private let handshakeTimeout: TimeAmount
   private let report: (Event) -> Void
   private var received = ByteBuffer()
   private var answered = false
   private var timeout: Scheduled<Void>?
 
-  init(hello: PeerHello, report: @escaping (Event) -> Void) {
+  init(hello: PeerHello, within handshakeTimeout: TimeAmount, report: @escaping (Event) -> Void) {
+    self.handshakeTimeout = handshakeTimeout
     self.hello = hello
     self.report = report
   }
@@ -287,7 +295,7 @@ final class PeerDialler: ChannelInboundHandler {
     var buffer = context.channel.allocator.buffer(capacity: PeerHello.size)
     hello.write(into: &buffer)
     context.writeAndFlush(NIOAny(buffer), promise: nil)
-    timeout = context.eventLoop.assumeIsolated().scheduleTask(in: Limits.connectTimeout) {
+    timeout = context.eventLoop.assumeIsolated().scheduleTask(in: handshakeTimeout) {
       context.close(promise: nil)
     }
   }

@@ -45,6 +45,11 @@ public struct PersistenceError: CausedError, Sendable, CustomStringConvertible {
   /// The position in the file, in bytes from its start, where that is known.
   public var offset: UInt64?
   public var cause: (any Error)?
+  /// With `io`: the disk can't read these bytes any more.
+  var isBadSector: Bool = false
+
+  /// Whether data is lost that another copy could replace.
+  public var isDamage: Bool { code == .corrupt || code == .gap || isBadSector }
 
   public init(_ code: Code, _ message: String, path: String? = nil, offset: UInt64? = nil) {
     self.code = code

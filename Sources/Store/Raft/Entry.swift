@@ -91,6 +91,8 @@ public struct StartState: Sendable {
   public var olderTerms: [TermRun]
   /// The state machine holds everything through here; at least the snapshot's index.
   public var applied: LogIndex
+  /// See ``RaftCore/isRepairing``.
+  public var repairIndex: LogIndex = .zero
 
   public init(
     hardState: HardState = HardState(), snapshot: SnapshotMetadata = .empty, entries: [Entry] = [],

@@ -11,6 +11,8 @@ extension RaftCore {
       return
     }
     expireForwardedReads()
+    // A vote that waits for the disk has not left yet. A new campaign would only wait for the disk again.
+    if owesVoteRequests || owedVote != nil, leader == nil, isPromotable { return }
     electionElapsed += 1
     guard electionElapsed >= successionTimeout ?? electionTimeout else { return }
     if isPromotable {
@@ -50,6 +52,8 @@ extension RaftCore {
         becomeFollower(term: term, leader: nil)
         return
       }
+      if checkEchoes() { return stepDownHandingOver() }
+      transferIfCommitsStall()
       for position in peers.indices { peers[position].isActive = false }
       dropLeavingPeers()
     }
@@ -84,7 +88,7 @@ extension RaftCore {
       votes = record.membership.isVoter(id)
       if record.index <= commit { break }
     }
-    guard votes else { return false }
+    guard votes, !isRepairing else { return false }
     guard let started = persistence.oldestWriteStart else { return true }
     return ticks &- started < UInt64(settings.diskStallTicks)
   }
@@ -93,6 +97,7 @@ extension RaftCore {
 
   private mutating func startPreVote() {
     role = .preCandidate
+    leaderlessPreVotes += 1
     owesVoteRequests = false
     setLeader(nil)
     resetElectionTimer()
@@ -162,7 +167,7 @@ extension RaftCore {
   mutating func handlePreVoteRequest(_ request: Message.VoteRequest, from candidate: NodeID) {
     var isGranted =
       request.candidacy > term && isUpToDate(request) && !(hearsLeader && !request.isTransfer)
-    if isGranted, role == .preCandidate {
+    if isGranted, role == .preCandidate, breaksTies {
       // Two members ask at the same moment, as when a dead leader's connections break. If each let the
       // other pass, both would vote for themselves and nobody win; so the lower one yields.
       if isBehind(request, of: candidate) {
@@ -175,6 +180,14 @@ extension RaftCore {
       to: candidate,
       .preVoteResponse(.init(candidacy: request.candidacy, isGranted: isGranted)))
     if !isGranted, request.candidacy > term { campaignInstead(of: candidate) }
+  }
+
+  /// Only early in its first pre-votes: a pre-candidate that can't win must not stand in the way of one that can.
+  private var breaksTies: Bool {
+    #if PLANTED_BUGS
+      if settings.plantedBugs.contains(.stubbornPreCandidate) { return true }
+    #endif
+    return leaderlessPreVotes <= Self.orderedPreVotes && electionElapsed * 2 < settings.electionTicks
   }
 
   /// Refused a pre-vote for the next term to a voter that no longer hears the leader, as this member doesn't: this one
@@ -212,7 +225,7 @@ extension RaftCore {
     guard request.candidacy == term, isFree, isUpToDate(request) else {
       send(to: candidate, .voteResponse(.init(candidacy: request.candidacy, isGranted: false)))
       // Two stand for one term, and may split the votes. The one that goes first tries again soon, and alone.
-      if role == .candidate, request.candidacy == term, !isBehind(request, of: candidate) {
+      if role == .candidate, request.candidacy == term, leaderlessTerms <= 1, !isBehind(request, of: candidate) {
         electionTimeout = min(electionTimeout, electionElapsed + Self.ticksAfterSplitVote)
       }
       return
@@ -245,12 +258,17 @@ extension RaftCore {
   private func isUpToDate(_ request: Message.VoteRequest) -> Bool {
     #if PLANTED_BUGS
       if settings.plantedBugs.contains(.voteForShorterLog) { return true }
+      if settings.plantedBugs.contains(.voteDuringRepair), isRepairing { return true }
     #endif
-    return (request.lastTerm, request.lastIndex) >= (log.lastTerm, log.lastIndex)
+    return !isRepairing && (request.lastTerm, request.lastIndex) >= (log.lastTerm, log.lastIndex)
   }
 
   /// Enough for the votes of the term to come in.
   private static let ticksAfterSplitVote = 2
+  /// The first pre-vote often comes before the others have missed the leader, and is refused for that.
+  private static let orderedPreVotes: Int = 2
+  /// The most by which failed elections multiply the timeout.
+  private static let longestBackoff: Int = 4
 
   /// Among two that ask for votes: the longer log goes first, then the higher id.
   private func isBehind(_ request: Message.VoteRequest, of candidate: NodeID) -> Bool {
@@ -285,6 +303,8 @@ extension RaftCore {
     }
     termStart = log.lastIndex.next
     highestPromise = .zero
+    commitStall = (commit, 0)
+    echoes = EchoWatch(pauseEnd: echoes.pauseEnd)
     uncommittedBytes = log.cost(from: commit.next)
     appendAsLeader(kind: .normal, payload: [])
   }
@@ -314,6 +334,7 @@ extension RaftCore {
     // What is known of one term's leader says nothing about the next one's.
     setLeader(nil)
     term = newTerm
+    leaderlessTerms += 1
     vote = nil
     matched = .zero
     acknowledged = .zero
@@ -327,12 +348,14 @@ extension RaftCore {
     // Whether the old leader took the reads sent to it can't be known any more.
     reads.failForwarded(into: &pending.failedReads)
     leader = newLeader
+    if newLeader != nil { (leaderlessPreVotes, leaderlessTerms) = (0, 0) }
   }
 
   mutating func resetElectionTimer() {
     electionElapsed = 0
-    electionTimeout =
-      settings.electionTicks + Int(random.below(UInt64(settings.electionTicks)))
+    // Where elections fail in a row, their votes may take longer than the timeout. A pre-vote needs no disk.
+    let backoff: Int = role == .preCandidate ? 1 : min(max(leaderlessTerms - 1, 1), Self.longestBackoff)
+    electionTimeout = backoff * settings.electionTicks + Int(random.below(UInt64(settings.electionTicks)))
   }
 
   // MARK: Transfer

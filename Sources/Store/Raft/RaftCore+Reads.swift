@@ -158,11 +158,11 @@ extension RaftCore {
     }
   }
 
-  /// A request or its answer may have been lost: after an election time-out the reads fail.
+  /// A request or its answer may have been lost: in the end the reads fail.
   mutating func expireForwardedReads() {
     var expired = 0
     while expired < reads.forwarded.count,
-      ticks &- reads.forwarded[expired].sentAt >= UInt64(settings.electionTicks)
+      ticks &- reads.forwarded[expired].sentAt >= UInt64(settings.forwardedReadTicks ?? settings.electionTicks)
     {
       reads.count -= reads.forwarded[expired].contexts.count
       pending.failedReads += reads.forwarded[expired].contexts

@@ -83,6 +83,11 @@ extension RaftCore {
     trimTail()
   }
 
+  /// Frees the entries that are kept for followers, who then get them from the disk.
+  public mutating func dropTail(through index: LogIndex) {
+    log.trimTail(toBytes: 0, through: min(index, applied, persistence.persistedIndex))
+  }
+
   /// Entries that are durable and applied are kept for followers up to a bound only.
   private mutating func trimTail() {
     let bound = min(settings.limits.tailBytes, role == .leader ? .max : settings.limits.followerTailBytes)

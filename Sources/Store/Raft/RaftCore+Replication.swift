@@ -137,6 +137,11 @@ extension RaftCore {
       requestSnapshot(at: position)
       return false
     }
+    if peers[position].probedThrough >= next {
+      // The probe's entries may still be on their way. Copies of them would fill a thin link.
+      sendAppend(at: position, previousTerm: previousTerm, entries: [])
+      return true
+    }
     if next < log.tailFirst {
       requestLogRead(at: position)
       return false
@@ -156,8 +161,7 @@ extension RaftCore {
     for entry in entries { bytes &+= entry.cost }
     if peers[position].state == .probe {
       peers[position].isPaused = true
-      peers[position].probedThrough = entries.isEmpty ? .zero : last
-      peers[position].probedBytes = bytes
+      if !entries.isEmpty { (peers[position].probedThrough, peers[position].probedBytes) = (last, bytes) }
     } else if !entries.isEmpty {
       peers[position].window.append(last: last, bytes: bytes)
       peers[position].next = last.next

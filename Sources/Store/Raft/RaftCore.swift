@@ -80,6 +80,8 @@ public struct RaftCore: Sendable {
   var handedOut: LogIndex
   public internal(set) var applied: LogIndex
   var persistence: PersistenceTracker
+  /// The member has lost its log, and may have acknowledged entries through here. Zero for any other member.
+  let repairIndex: LogIndex
 
   // MARK: Membership
 
@@ -124,6 +126,9 @@ public struct RaftCore: Sendable {
   var owesVoteRequests = false
   /// The leader asked for this campaign.
   var isTransferCampaign = false
+  /// Pre-votes, and terms, that began since this member last knew a leader.
+  var leaderlessPreVotes: Int = 0
+  var leaderlessTerms: Int = 0
 
   // MARK: As a leader
 
@@ -135,6 +140,9 @@ public struct RaftCore: Sendable {
   var highestPromise: LogIndex = .zero
   /// The cost of the entries after `commit`.
   var uncommittedBytes = 0
+  /// The commit index at the last check of the quorum, and for how many ticks entries have waited behind it.
+  var commitStall: (index: LogIndex, ticks: Int) = (.zero, 0)
+  var echoes: EchoWatch = EchoWatch()
   /// Leadership is on its way to this member.
   var transferTarget: NodeID?
   var transferElapsed = 0
@@ -168,6 +176,7 @@ public struct RaftCore: Sendable {
     self.random = random
     reads = ReadQueue(lastBatch: self.random.next())
     log = Log(start: start)
+    repairIndex = start.repairIndex
     term = max(start.hardState.term, log.lastTerm)
     vote = term == start.hardState.term ? start.hardState.vote : nil
     #if PLANTED_BUGS

@@ -8,6 +8,10 @@ public struct Settings: Sendable {
   public var heartbeatTicks: Int = 1
   /// A leader whose own log write has not finished for this long steps down. Ticks.
   public var diskStallTicks: Int = 30
+  /// Whether a leader steps down when a quorum keeps answering its heartbeats late.
+  public var watchesEchoes: Bool = false
+  /// A follower's read fails when the leader hasn't answered for this long. Ticks; nil for `electionTicks`.
+  public var forwardedReadTicks: Int?
   /// Followers are promised commits only when no linearizable read has come for this long: reads wait until what was
   /// promised is committed. Ticks; 0 promises at all times.
   public var quietTicks: Int = 0
@@ -85,6 +89,10 @@ public struct Limits: Sendable {
     public static let readBelowPromise = PlantedBugs(rawValue: 1 << 19)
     /// Only the first in the order of successors gives up on a silent leader.
     public static let onlyFirstSuccessor: PlantedBugs = PlantedBugs(rawValue: 1 << 20)
+    /// A pre-candidate always refuses those with a lower id, although it can't win itself.
+    public static let stubbornPreCandidate: PlantedBugs = PlantedBugs(rawValue: 1 << 21)
+    /// A member that repairs itself votes before it has its entries back.
+    public static let voteDuringRepair: PlantedBugs = PlantedBugs(rawValue: 1 << 22)
     /// A member forgets at restart for whom it voted.
     public static let forgottenVote = PlantedBugs(rawValue: 1 << 6)
     /// Learners vote, and count in every quorum.

@@ -20,6 +20,8 @@ public struct MemberServer {
     case stopped
     /// An operator has removed it from the cluster.
     case removed
+    /// It met a damaged file, which its next start repairs.
+    case damaged
   }
 
   private var configuration: StoreConfiguration
@@ -58,10 +60,21 @@ public struct MemberServer {
     configuration.logDirectory = try StoreLogPlace.settle(
       data: configuration.dataDirectory, given: configuration.logDirectory)
     let tls = try StoreTLS(configuration, log: log)
-    let origin = try await StoreOrigin.find(for: configuration, security: tls.peerSecurity)
-    let identity = origin.identity
+    let repair: SelfRepair = SelfRepair(configuration, security: tls.peerSecurity, log: log)
+    let identity: ClusterIdentity
+    let disk: ReplicaDisk
+    var recovered: RecoveredReplica
+    (identity, (recovered, disk)) = try await repair.repairingIfNeeded {
+      let origin = try await StoreOrigin.find(for: configuration, security: tls.peerSecurity)
+      return (origin.identity, try open(origin))
+    }
+    let history: RepairHistory = repair.history
+    disk.onDamage = { [log] in
+      do { try history.keep($0) } catch {
+        log.error("cannot record a repair: {error}", metadata: ["error": "\(error)"])
+      }
+    }
     let founding = try foundingMark(of: identity.member)
-    var (recovered, disk) = try open(origin)
     if !recovered.isNew, let refusal = configuration.replica.levels.refusal(of: recovered.level) {
       throw StartFailure("\(refusal)")
     }
@@ -149,7 +162,9 @@ public struct MemberServer {
     settings.bcryptCost = configuration.security.bcryptCost
     settings.namesUsersByCertificate = configuration.security.namesUsersByCertificate
     settings.protectedPrefixes = configuration.security.protectedPrefixes
-    settings.addMetrics = { [directory = configuration.dataDirectory] in BackupStatus.addMetrics(of: directory, to: &$0)
+    settings.addMetrics = { [directory = configuration.dataDirectory] in
+      BackupStatus.addMetrics(of: directory, to: &$0)
+      history.addMetrics(to: &$0)
     }
     let server = try await EtcdListener(
       front: replica, settings: settings, group: group, logger: log, isServing: false)
@@ -204,6 +219,11 @@ public struct MemberServer {
     await network.stop()
     replica.stop()
     await backups.value
+    if let damage = failure?.firstCause(PersistenceError.self), damage.isDamage, repair.refusal == nil,
+      (try? history.keep(damage)) != nil
+    {
+      return .damaged
+    }
     if let failure, !wasRemoved { throw StartFailure("the member stopped", cause: failure) }
     return wasRemoved ? .removed : .stopped
   }
@@ -259,10 +279,6 @@ public struct MemberServer {
           ? LinuxFileSystem() : UnsyncedFileSystem(base: LinuxFileSystem()),
         budget: configuration.memory.budget, valueFileSystem: LinuxFileSystem(),
         onGrowth: Allocator.preferLargePages)
-    } catch let error as PersistenceError where error.code == .corrupt {
-      throw StartFailure(
-        "\(error); to repair: 'martlet util repair --data-dir \(configuration.dataDirectory) --endpoints OTHERS'"
-      ).caused(by: error)
     } catch {
       throw StartFailure(cause: error)
     }

@@ -46,7 +46,7 @@ struct StoreOrigin: Sendable {
   ) async throws {
     let others = configuration.initialCluster.filter { $0.name != configuration.name }.flatMap { $0.urls.map(\.url) }
     for url in others {
-      guard let (_, roster) = try? await PeerInquiry.ask([url], security: security) else { continue }
+      guard let (_, roster) = try? await PeerInquiry.ask([url], security: security, isOptional: true) else { continue }
       let known = roster.members.first { $0.id == own }
       guard roster.removed.contains(own) || known?.name.isEmpty == false else { continue }
       throw StartFailure(

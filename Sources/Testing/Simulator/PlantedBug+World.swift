@@ -132,6 +132,10 @@
           $0.bounds.segmentBytes = 16 << 10
           $0.bounds.snapshotCount = 20
         }
+      case .stubbornPreCandidate, .discardedLateRead:
+        options.memberCount = 5
+      case .voteDuringRepair:
+        adjust { $0.weights = [(.rotSnapshots, 1)] }
       case .retriedForward:
         options.required = [.crashLeader, .isolate, .transfer]
       default: break

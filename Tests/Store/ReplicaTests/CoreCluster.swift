@@ -53,6 +53,8 @@ final class CoreCluster {
   private var stalled: [Int: DiskJob?] = [:]
   /// Messages for which this holds get lost.
   var isLost: (PeerMessage) -> Bool = { _ in false }
+  /// Set to an empty list, it collects the long entries instead of applying them, until `finishLongEntries`.
+  var longEntries: [(member: Int, task: BackgroundTask)]?
   /// Gets what a member's readers see while it loads a snapshot.
   var onLoading: (StoreView, ReplicaStatus) -> Void = { _, _ in }
 
@@ -108,6 +110,12 @@ final class CoreCluster {
     act(member) { $0.logWritten(self.disks[member].perform(job)) }
   }
 
+  func finishLongEntries() {
+    for (member, task) in longEntries.take() ?? [] {
+      act(member) { $0.backgroundFinished(self.disks[member].perform(task)) }
+    }
+  }
+
   /// Lets time pass, in ticks.
   func tick(_ count: Int, only members: [Int]? = nil) {
     for _ in 0..<count {
@@ -154,6 +162,10 @@ final class CoreCluster {
           }
         }
         for task in effects.background {
+          if case .apply = task, longEntries != nil {
+            longEntries?.append((member, task))
+            continue
+          }
           cores[member].backgroundFinished(disks[member].perform(task))
         }
       }

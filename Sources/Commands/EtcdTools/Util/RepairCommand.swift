@@ -11,15 +11,15 @@ import SwiftProtobuf
 
 /// `martlet util repair`: a member whose files are damaged gets its data again from the others.
 ///
-/// What a damaged log has forgotten may be a vote or an entry that a majority counted on, so the member must not come
-/// back as who it was. It comes back as a new one: with an id of its own, and without a vote until it has everything.
+/// The member comes back as a new one: with an id of its own, and without a vote until it has everything. Unlike a
+/// member's own repair (`SelfRepair`), that needs nothing of the peers but etcd's API.
 struct RepairCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "repair",
     abstract: "Replace a stopped member whose files are damaged with a new one that has the same peer URLs.",
     discussion: """
       Moves the files aside (into damaged-0, in the same directory), removes the member from the cluster and adds it \
-      again; then start it with --initial-cluster-state existing, and it gets everything from the others. Does nothing \
+      again; then start it with its usual flags, and it gets everything from the others. Does nothing \
       if the files are intact. If the command was interrupted, run it again.
 
         martlet util repair --data-dir m1.martlet \\
@@ -40,21 +40,23 @@ struct RepairCommand: AsyncParsableCommand {
 
   private func repair() async throws {
     let log = StoreLogPlace.directory(of: dataDir)
-    let files = DamagedFiles(data: dataDir, log: log)
+    let files = DamagedFiles(data: dataDir, log: log, fileSystem: LinuxFileSystem())
     try files.putBack()
     let damage = try Self.damage(of: dataDir, log: log)
     guard let damage else {
       throw StartFailure("\(dataDir) is intact: there is nothing to repair")
     }
     CtlOutput.line("damaged: \(damage)")
-    let owner = try? WriteAheadLog.identity(in: log, fileSystem: LinuxFileSystem())
+    try files.lock()
+    defer { files.unlock() }
+    let owner: ClusterIdentity? = files.owner
     let id = try memberID(owner)
     let client = try await options.client()
     defer { client.close() }
     let cluster = try await MemberCommand.list(client)
     let old = cluster.members.first { $0.id == id }
     // One that it doesn't have may have been removed by hand, or by a repair that was cut short.
-    guard old != nil || owner == LogIdentity(clusterID: cluster.header.clusterID, memberID: NodeID(id)) else {
+    guard old != nil || owner == ClusterIdentity(cluster: cluster.header.clusterID, member: NodeID(id)) else {
       throw StartFailure(
         "the cluster has no member \(GoText.member(id)): add it with 'martlet ctl member add' and an empty data "
           + "directory")
@@ -72,7 +74,7 @@ struct RepairCommand: AsyncParsableCommand {
       try files.putBack()
       throw StartFailure("the member could not be removed, and nothing was changed", cause: error)
     }
-    try files.keepAside()
+    try files.keepAside(until: nil)
     guard let old else {
       throw StartFailure(
         "member \(GoText.member(id)) had been removed before, and its files are now kept in \(kept): add it again "
@@ -98,7 +100,14 @@ struct RepairCommand: AsyncParsableCommand {
     let members = added.members.flatMap { member in
       member.peerUrls.map { "\(member.id == added.member.id ? old.name : member.name)=\($0)" }
     }
-    CtlOutput.line("added member \(GoText.member(added.member.id)); start it with the flags it had, and these:")
+    try files.prepareJoin(
+      ClusterIdentity(cluster: cluster.header.clusterID, member: NodeID(added.member.id)),
+      among: added.members.map {
+        ClusterMember(
+          id: NodeID($0.id), name: $0.name, peerURLs: $0.peerUrls, clientURLs: $0.clientUrls, isLearner: $0.isLearner)
+      })
+    CtlOutput.line(
+      "added member \(GoText.member(added.member.id)); start it with the flags it had, with or without these:")
     CtlOutput.line(
       "  --initial-cluster-state existing --initial-cluster \(members.joined(separator: ","))")
   }
@@ -135,7 +144,7 @@ struct RepairCommand: AsyncParsableCommand {
     }
   }
 
-  private func memberID(_ owner: LogIdentity?) throws -> UInt64 {
+  private func memberID(_ owner: ClusterIdentity?) throws -> UInt64 {
     if let member {
       guard let id = UInt64(member, radix: 16) else {
         throw UsageFailure("--member must be an id in hexadecimal, not '\(member)'")
@@ -145,6 +154,6 @@ struct RepairCommand: AsyncParsableCommand {
     guard let owner else {
       throw StartFailure("the files don't identify their member: give the member's id with --member")
     }
-    return owner.memberID.rawValue
+    return owner.member.rawValue
   }
 }

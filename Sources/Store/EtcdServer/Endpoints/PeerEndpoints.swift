@@ -7,7 +7,7 @@ import Replica
 import Synchronization
 
 /// What etcd tells over plain HTTP at the members' port, where scripts ask for it: versions, and who the members are.
-/// The members of a cluster speak otherwise among themselves.
+/// The members of a cluster speak otherwise among themselves, but for a damaged one, which asks here for its barrier.
 ///
 /// Sources: etcd `server/etcdserver/api/etcdhttp`; its peer port, asked by hand.
 public enum PeerEndpoints {
@@ -47,7 +47,7 @@ private final class PeerEndpointHandler: ChannelInboundHandler {
       }
     case .body: break
     case .end:
-      if let request { answer(HTTP1Exchange(request, context)) }
+      if let request { answer(HTTP1Exchange(request, context), on: context.eventLoop) }
       request = nil
     }
   }
@@ -58,11 +58,14 @@ private final class PeerEndpointHandler: ChannelInboundHandler {
 
   func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
 
-  private func answer(_ exchange: HTTP1Exchange) {
+  private func answer(_ exchange: HTTP1Exchange, on eventLoop: any EventLoop) {
     let page: String
     switch exchange.request.uri.prefix(while: { $0 != "?" }) {
     case "/version": page = Endpoints.versions
     case "/members": page = members()
+    case ClusterPosition.barrierPath[...] where exchange.request.method == .POST:
+      let bound: NIOLoopBound<HTTP1Exchange> = NIOLoopBound(exchange, eventLoop: eventLoop)
+      return front.submit(ClusterPosition.barrier(token: 0, sink: BarrierSink(front: front, exchange: bound)))
     case let path where path == "/raft" || path.hasPrefix("/raft/"):
       // With this status etcd quotes the text in its error.
       return reply(
@@ -119,5 +122,23 @@ private final class PeerEndpointHandler: ChannelInboundHandler {
     let encoder = JSONEncoder()
     encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
     return (try? encoder.encode(members)).map { String(decoding: $0, as: UTF8.self) + "\n" } ?? "[]\n"
+  }
+}
+
+/// Answers a member that repairs itself: see `ClusterPosition`.
+private final class BarrierSink: ReplySink {
+  private let front: any ReplicaFront
+  private let exchange: NIOLoopBound<HTTP1Exchange>
+
+  init(front: any ReplicaFront, exchange: NIOLoopBound<HTTP1Exchange>) {
+    self.front = front
+    self.exchange = exchange
+  }
+
+  func deliver(_ replies: [Reply]) {
+    exchange.eventLoop.execute { [self] in
+      guard case .applied = replies.first?.outcome else { return exchange.value.respond(.serviceUnavailable, [:], []) }
+      exchange.value.respond(.ok, [:], ClusterPosition(front.identity, front.status).encoded())
+    }
   }
 }

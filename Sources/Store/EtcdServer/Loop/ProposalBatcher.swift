@@ -80,7 +80,9 @@ final class ProposalBatcher {
     _ interceptor: Interceptor?
   ) {
     guard let user = caller.user else { return responder.fail(call, EtcdError.userEmpty) }
-    let revision = authRevision(of: user)
+    var revision = authRevision(of: user)
+    // As in etcd, a change of users that overtakes a command refuses only one that touches keys.
+    if touchesNoKey(kind, body), user.revision == nil || revision >= front.view.auth.revision { revision = .max }
     user.user.withUnsafeBytes { name in
       let authorization = CommandBatch.Authorization(revision: revision, user: name)
       extra.withUnsafeBytes {
@@ -88,6 +90,11 @@ final class ProposalBatcher {
       }
     }
     addPending(call, interceptor)
+  }
+
+  private func touchesNoKey(_ kind: CommandKind, _ body: UnsafeRawBufferPointer) -> Bool {
+    guard kind == .leaseRevoke else { return kind == .leaseGrant || kind == .compact }
+    return (try? LeaseRevokeRequest(body)).flatMap { front.view.lease(LeaseID($0.id)) }?.keyCount == 0
   }
 
   /// The auth revision that a command carries. Every change of users or roles outdates signed tokens, except root's,

@@ -1,4 +1,5 @@
 import EtcdWire
+import HTTP2
 import MVCC
 import Primitives
 import Replica
@@ -61,6 +62,22 @@ struct RestrictionCheck {
       return request.hasPuts ? .noSpace : nil
     default: return nil
     }
+  }
+
+  static let deletionTooLarge: GRPCStatus = GRPCStatus(
+    .resourceExhausted,
+    "etcdserver: this member has neither memory nor disk space to delete so many keys; delete fewer and compact")
+
+  /// Whether the tombstones that a request makes have room.
+  func deletionFits(_ method: EtcdMethod, _ message: UnsafeRawBufferPointer, _ front: any ReplicaFront) -> Bool {
+    let kind: CommandKind
+    switch method {
+    case .deleteRange: kind = .deleteRange
+    case .txn: kind = .txn
+    case .leaseRevoke: kind = .leaseRevoke
+    default: return true
+    }
+    return front.view.work(of: kind, message).tombstoneBytes <= front.status.memory?.tombstoneRoomBytes ?? .max
   }
 
   func isServedByLearners(_ method: EtcdMethod, _ message: UnsafeRawBufferPointer) -> Bool {

@@ -311,6 +311,11 @@ final class WatchService {
     let room = sender.room(on: watch.stream)
     if room == 0 { return live.pause(watch) }
     let step = HistoryStep(watch, in: view, byteLimit: min(room, EtcdServerLimits.catchUpBytes))
+    if view.isLarge(watch.next, wantsPrevious: watch.wantsPrevious) {
+      // Its events may take all the memory that a response may have, so no other step starts meanwhile.
+      guard fileSteps < EtcdServerLimits.catchUpFileSteps else { return catchUpLater(watch, in: view) }
+      return catchUpFromFiles(watch, step, weight: EtcdServerLimits.catchUpFileSteps)
+    }
     do throws(ApplyError) {
       send(try lastStep.read(step), to: watch, in: view)
     } catch {
@@ -327,12 +332,12 @@ final class WatchService {
   }
 
   /// The same step on another thread. The watcher stays `catchingUp`, so nothing else moves it meanwhile.
-  private func catchUpFromFiles(_ watch: Watch, _ step: HistoryStep) {
-    fileSteps += 1
+  private func catchUpFromFiles(_ watch: Watch, _ step: HistoryStep, weight: Int = 1) {
+    fileSteps += weight
     fileReads.run {
       try step.read(readsFiles: true)
     } done: { [self] result in
-      fileSteps -= 1
+      fileSteps -= weight
       scheduleCatchUp()
       if watch.isEnded { return }
       if case .failure(ApplyError.responseTooLarge) = result { return cancelTooLarge(watch) }

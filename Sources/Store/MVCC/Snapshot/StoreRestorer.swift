@@ -69,6 +69,8 @@ public struct StoreRestorer {
     guard let memory else { return }
     store.limit(to: memory)
     if streamBytes > memory.inlineBytes { store.arena.inlineBytes = 0 }
+    // The same goes for tombstones. A small record takes up to six times its bytes in the stream.
+    if streamBytes > store.arena.spillBytes / 6 { store.arena.spillBytes = 0 }
   }
 
   /// Takes the next bytes of the stream, cut anywhere.
@@ -115,6 +117,7 @@ public struct StoreRestorer {
       if PlantedBug.revisionOfRecords.isPlanted { store.root.revision = max(1, lastRevision) }
     #endif
     store.arena.inlineBytes = store.arena.memory?.inlineBytes ?? .max
+    store.arena.spillBytes = store.arena.memory?.spill?.thresholdBytes ?? .max
     store.stateHash = stateHash
     store.appliedIndex = appliedIndex
     return store

@@ -65,6 +65,12 @@ final class Arena {
   private(set) var memory: StoreMemory?
   /// New records are external while `allocatedBytes` is at least this.
   var inlineBytes = Int.max
+  /// Nil until the first tombstone spills. Its bytes are not in `allocatedBytes`.
+  private(set) var spill: SpillArea?
+  /// New tombstones spill while `allocatedBytes` is at least this.
+  var spillBytes: Int = .max
+  /// Set while the trees take a spilled tombstone: their new nodes spill too.
+  var spillsNodes: Bool = false
   /// Whether a record has kept its value since a round of eviction began.
   var hasNewInlineValues = false
   /// Bytes of all records ever made.
@@ -122,7 +128,9 @@ final class Arena {
 
   func makeNode(height: Int) -> Node {
     let address: UnsafeMutableRawPointer
-    if height == 0 {
+    if spillsNodes, let spilled = spill?.allocate(height == 0 ? Node.leafSize : Node.innerSize) {
+      address = spilled
+    } else if height == 0 {
       address = freeLeaves.popLast() ?? state_allocate(Node.leafSize)
       allocatedBytes &+= Node.leafSize
     } else {
@@ -133,6 +141,7 @@ final class Arena {
   }
 
   private func free(_ node: Node) {
+    if spill?.free(node.address, size: node.isLeaf ? Node.leafSize : Node.innerSize) == true { return }
     if node.isLeaf {
       allocatedBytes &-= Node.leafSize
       if freeLeaves.count < Arena.freeNodesMaximum {
@@ -153,6 +162,17 @@ final class Arena {
     invariant(self.memory == nil, "a store got a second value store")
     self.memory = memory
     inlineBytes = memory.inlineBytes
+    spillBytes = memory.spill?.thresholdBytes ?? .max
+  }
+
+  /// Adopts a spilled copy of a tombstone; nil while memory has room, or the disk has none.
+  @inline(__always) func makeSpilledCopy(of tombstone: Record) -> Record? {
+    guard allocatedBytes >= spillBytes, let settings = memory?.spill else { return nil }
+    #if PLANTED_BUGS
+      if PlantedBug.unspilledTombstones.isPlanted { return nil }
+    #endif
+    if spill == nil { spill = SpillArea(settings) }
+    return spill?.allocate(tombstone.allocatedSize).map { tombstone.makeCopy(at: $0) }
   }
 
   /// Takes a record that was just made and that nothing points to yet.
@@ -185,12 +205,13 @@ final class Arena {
   /// An external record's value passes to the copy. Both have one mod revision, so every view that keeps the record keeps
   /// the copy too.
   func makeSmallCopy(of record: Record) -> Record {
+    if record.isTombstone, let spilled = makeSpilledCopy(of: record) { return spilled }
     let copy: Record
     if let memory, isEvictable(record) {
       externalBytes &+= record.valueFieldSize
       copy = record.makeExternal(in: memory.values)
     } else {
-      copy = record.makeCopy()
+      copy = record.makeCopy(at: state_allocate(record.allocatedSize))
       if record.isExternal { record.markValueLent() }
     }
     adopt(copy)
@@ -205,6 +226,7 @@ final class Arena {
   }
 
   private func free(_ record: Record) {
+    if record.isTombstone, spill?.free(record.start, size: record.allocatedSize) == true { return }
     allocatedBytes &-= record.allocatedSize
     if record.isExternal { releaseValue(of: record) }
     record.deallocate()
@@ -360,14 +382,14 @@ final class Arena {
     if let (remains, passedEvents) = remains {
       Arena.forEachSuperseded(remains, passedEvents: passedEvents) { free($0) }
       remains.live.forEachElement { free(Record(address: $0)) }
-      remains.tombstones.forEachElement { Record(address: $0).deallocate() }
+      remains.tombstones.forEachElement { free(Record(address: $0)) }
       remains.leases.forEachElement { address in
         let lease = LeaseEntry(address: address)
         lease.keys.forEachNode { state_free($0.address) }
         state_free(address)
       }
       for tree in [remains.live, remains.tombstones, remains.events, remains.leases] {
-        tree.forEachNode { state_free($0.address) }
+        tree.forEachNode { free($0) }
       }
     }
     for address in freeLeaves { state_free(address) }
@@ -389,7 +411,7 @@ final class Arena {
   }
 
   private func freeAll(in retired: Retired) {
-    for node in retired.nodes { state_free(node.address) }
+    for node in retired.nodes { free(node) }
     for record in retired.records { free(record) }
     for lease in retired.leases { state_free(lease.address) }
   }

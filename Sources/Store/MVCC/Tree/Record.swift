@@ -42,6 +42,9 @@ struct Record: Equatable {
     linksSize &+ Record.headerSize &+ (isExternal ? encodedSizeWithoutValue &+ 8 : encodedSize)
   }
 
+  /// Where those bytes begin.
+  @inline(__always) var start: UnsafeMutableRawPointer { address - linksSize }
+
   @inline(__always) var modRevision: Int64 { address.load(as: Int64.self) }
   @inline(__always) var encodedSize: Int {
     Int(address.load(fromByteOffset: 8, as: UInt32.self))
@@ -148,8 +151,7 @@ struct Record: Equatable {
   }
 
   /// A copy of all its bytes. That of an external record has the same handle.
-  func makeCopy() -> Record {
-    let start = state_allocate(allocatedSize)
+  func makeCopy(at start: UnsafeMutableRawPointer) -> Record {
     start.copyMemory(from: address - linksSize, byteCount: allocatedSize)
     return Record(address: start + linksSize)
   }
@@ -259,7 +261,7 @@ extension Record {
   }
 
   /// Frees the memory. Only `Arena` may.
-  @inline(__always) func deallocate() { state_free(address - linksSize) }
+  @inline(__always) func deallocate() { state_free(start) }
 
   @inline(__always) private static func size(of number: Int64) -> Int {
     number == 0 ? 0 : 1 &+ varintSize(UInt64(bitPattern: number))

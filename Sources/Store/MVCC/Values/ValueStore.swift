@@ -59,8 +59,13 @@ public final class StoreMemory: Sendable {
   public let leastValueBytes: Int
   /// The most bytes of a response that is built in one piece.
   public let responseBytes: Int
+  /// Nil keeps all tombstones in memory.
+  let spill: SpillSettings?
 
-  public init(values: any ValueStore, inlineBytes: Int, leastValueBytes: Int, responseBytes: Int) {
+  public init(
+    values: any ValueStore, inlineBytes: Int, leastValueBytes: Int, responseBytes: Int, spill: SpillSettings? = nil
+  ) {
+    self.spill = spill
     self.values = values
     self.inlineBytes = inlineBytes
     self.leastValueBytes = max(leastValueBytes, 1)
@@ -75,11 +80,15 @@ extension Store {
     root.memory = .passUnretained(memory)
   }
 
-  /// The part of `allocatedBytes` that is in memory whatever the value store does: all but the external values.
+  /// The part of `allocatedBytes` that is in memory whatever the value store does: all but the external values and
+  /// the spilled tombstones.
   public var memoryBytes: Int { arena.allocatedBytes &+ auth.allocatedBytes }
 
   /// Bytes of the external values.
   public var externalBytes: Int { arena.externalBytes }
+
+  /// Bytes of the tombstones and nodes that are in files: see `SpillArea`.
+  public var spilledBytes: Int { arena.spill?.usedBytes ?? 0 }
 
   /// Whether `apply`, and matching the events that it makes, may wait for the disk.
   public var mayWaitForDisk: Bool { arena.externalBytes > 0 || arena.allocatedBytes >= arena.inlineBytes }

@@ -99,7 +99,7 @@ public struct EventRun: Sendable {
   }
 
   /// The size of a message field with a one-byte tag.
-  private static func fieldSize(_ size: Int) -> Int { 1 + varintSize(UInt64(size)) + size }
+  fileprivate static func fieldSize(_ size: Int) -> Int { 1 + varintSize(UInt64(size)) + size }
 }
 
 extension Root {
@@ -112,14 +112,39 @@ extension Root {
     #endif
     return event.links?.previous
   }
+
+  /// About how many bytes the events of one revision have that `isWanted` picks; nil if it exceeds a limit.
+  fileprivate func eventBytes(
+    at revision: Int64, wantsPrevious: Bool, within limits: (events: Int, bytes: Int), isWanted: (Record) -> Bool
+  ) -> Int? {
+    var (cursor, count, bytes): (TreeCursor, Int, Int) = (events(from: revision), 0, 0)
+    while let event = cursor.record, event.modRevision == revision {
+      guard count < limits.events, bytes <= limits.bytes else { return nil }
+      count += 1
+      cursor.advance()
+      guard isWanted(event) else { continue }
+      bytes += EventRun.fieldSize(EventRun.fieldSize(event.encodedSize) + 2)
+      guard wantsPrevious, revision > compactRevision, let previous = previous(of: event) else { continue }
+      bytes += EventRun.fieldSize(previous.encodedSize) + 2
+    }
+    return bytes
+  }
 }
 
 extension StoreView {
+  /// Whether the events of a revision are too many or too large for an event loop to read.
+  public func isLarge(_ revision: Revision, wantsPrevious: Bool) -> Bool {
+    defer { withExtendedLifetime(published) {} }
+    let bytes: Int? = root.eventBytes(
+      at: revision.rawValue, wantsPrevious: wantsPrevious, within: Limits.largeRevision, isWanted: { _ in true })
+    return bytes == nil
+  }
+
   /// Past events, for a watcher that catches up.
   ///
   /// Revisions come whole. The run ends with the first revision that reaches one of the limits, and
   /// goes on from `through` plus one; so a watcher of few keys among millions of events doesn't
-  /// hold its thread for long.
+  /// hold its thread for long. It ends before a revision that exceeds them by far, unless that is `start`.
   ///
   /// - Parameters:
   ///   - start: the first revision wanted.
@@ -145,6 +170,10 @@ extension StoreView {
       if keys.isSingleKey, let record = root.liveRecord(keys.key), record.modRevision < start.rawValue { return }
       var cursor = root.events(from: start.rawValue)
       var current = Int64.min
+      var isMeasured: Bool = false
+      func isWanted(_ event: Record) -> Bool {
+        !filter.contains(event.isTombstone ? .noDelete : .noPut) && keys.contains(event.key)
+      }
       while let record = cursor.record, record.modRevision <= last.rawValue {
         #if PLANTED_BUGS
           if PlantedBug.splitRevision.isPlanted, record.modRevision == current,
@@ -165,9 +194,27 @@ extension StoreView {
         }
         looked += 1
         cursor.advance()
-        if filter.contains(record.isTombstone ? .noDelete : .noPut) { continue }
-        if !keys.contains(record.key) { continue }
-        if run.bytes.count - byteLimit > root.responseLimit {
+        let excessBytes: Int = run.bytes.count - byteLimit
+        if looked - eventLimit > Limits.largeRevision.events || excessBytes > Limits.largeRevision.bytes, !isMeasured {
+          guard current == start.rawValue else {
+            run.parts.removeAll { $0.revision.rawValue == current }
+            run.bytes = Array(run.bytes[..<(run.parts.last?.range.upperBound ?? 0)])
+            run.through = Revision(current - 1)
+            return
+          }
+          // Before the memory is taken.
+          isMeasured = true
+          let limits: (events: Int, bytes: Int) = (.max, root.responseLimit)
+          guard
+            let bytes = root.eventBytes(at: current, wantsPrevious: wantsPrevious, within: limits, isWanted: isWanted)
+          else {
+            failure = .responseTooLarge
+            return
+          }
+          run.bytes.reserveCapacity(bytes)
+        }
+        if !isWanted(record) { continue }
+        if excessBytes > root.responseLimit {
           failure = .responseTooLarge
           return
         }

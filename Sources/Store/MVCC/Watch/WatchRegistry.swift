@@ -135,7 +135,7 @@ public struct WatchRegistry {
   ///   - batch: the events to look at; of one entry, or joined from consecutive ones.
   ///   - view: the view published after the batch was applied, before any maintenance: that may free what the events
   ///     superseded, which is looked at.
-  /// - Returns: nil if the events are larger than a response may be. Small deletions can have large previous values.
+  /// - Returns: nil if the events are too many or too large. Small deletions can have large previous values.
   public mutating func match(_ batch: EventBatch, in view: StoreView) -> [WatchDelivery]? {
     if batch.isEmpty || count == 0 { return [] }
     defer { withExtendedLifetime(view.published) {} }
@@ -150,13 +150,16 @@ public struct WatchRegistry {
     #endif
     var cursor = root.events(from: first)
     var matching: [Int] = []
-    let limit = root.responseLimit
+    // An array that grows is in memory twice.
+    let limit = root.responseLimit / 2
+    var eventsLeft: Int = Limits.matchedEvents
     while let record = cursor.record, record.modRevision <= batch.through.rawValue {
       cursor.advance()
       matching.removeAll(keepingCapacity: true)
       index.forEachGroup(containing: record.key) { matching.append($0) }
-      if matching.isEmpty { continue }
-      if plainBytes.count &+ bytesWithPrevious.count > limit {
+      eventsLeft &-= 1
+      if matching.isEmpty, eventsLeft > 0 { continue }
+      if eventsLeft <= 0 || plainBytes.count &+ bytesWithPrevious.count > limit {
         for (group, _) in met { groups[group].collected = Group.notMet }
         return nil
       }

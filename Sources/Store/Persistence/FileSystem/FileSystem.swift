@@ -18,6 +18,12 @@ public protocol FileSystem: Sendable {
 
   /// Opens a file for many threads to read at once. The file stays open while the reader lives.
   func reader(of path: String) throws(PersistenceError) -> FileReader
+
+  /// Reads what the disk itself holds, where the file system can bypass its cache.
+  func readUncached(_ path: String, at offset: UInt64, count: Int) throws(PersistenceError) -> [UInt8]
+
+  /// Maps a new file without a name, whose space is taken from that of `directory`.
+  func mapScratchFile(in directory: String, bytes: Int) throws(PersistenceError) -> MappedFile
 }
 
 /// Reads as `FileOperation.read` does.
@@ -113,6 +119,25 @@ extension FileSystem {
 
   public func reader(of path: String) throws(PersistenceError) -> FileReader {
     { offset, count throws(PersistenceError) in try read(path, at: offset, count: count) }
+  }
+
+  public func readUncached(_ path: String, at offset: UInt64, count: Int) throws(PersistenceError) -> [UInt8] {
+    try read(path, at: offset, count: count)
+  }
+
+  /// The bytes that can still be allocated; zero if the disk doesn't say.
+  public func freeBytes(at path: String) -> Int {
+    guard case .space(let available, _)? = try? perform(.space(path: path)) else { return 0 }
+    return Int(clamping: available)
+  }
+
+  /// Replaces a small file, atomically and durably.
+  public func replace(_ name: String, in directory: String, with bytes: [UInt8]) throws(PersistenceError) {
+    let temporary: String = "\(directory)/\(name).tmp"
+    try perform([
+      .remove(path: temporary), .write(path: temporary, offset: 0, bytes: .array(bytes)), .syncData(path: temporary),
+      .rename(from: temporary, to: "\(directory)/\(name)"), .syncDirectory(path: directory),
+    ])
   }
 
   /// The names in a directory, sorted.

@@ -97,7 +97,7 @@ extension LinuxFileSystem {
         } else if got == 0 {
           return
         } else if errno != EINTR {
-          problem = failure("pread", errno, path: path, offset: position)
+          problem = readFailure(errno, path: path, offset: position)
           return
         }
       }

@@ -32,11 +32,6 @@ extension LinuxFileSystem {
     defer { close(descriptor) }
     // A file system may serve a direct read from the cache after all, so the cache is emptied first.
     guard fdatasync(descriptor) == 0, posix_fadvise(descriptor, 0, 0, POSIX_FADV_DONTNEED) == 0 else { return false }
-    let before = Int(offset % DirectFile.blockBytes)
-    let buffer = DiskBuffer(capacity: before + bytes.count)
-    defer { withExtendedLifetime(buffer) {} }
-    let count = pread(descriptor, buffer.base, buffer.capacity, off_t(clamping: offset - UInt64(before)))
-    return count >= before + bytes.count
-      && bytes.elementsEqual(UnsafeRawBufferPointer(start: buffer.base + before, count: bytes.count))
+    return readDirectly(descriptor, at: offset, count: bytes.count) == bytes
   }
 }

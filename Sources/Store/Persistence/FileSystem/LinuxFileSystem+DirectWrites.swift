@@ -200,3 +200,31 @@ extension LinuxFileSystem {
     posix_fadvise(file.handle.descriptor, 0, 0, POSIX_FADV_DONTNEED)
   }
 }
+
+extension LinuxFileSystem {
+  public func readUncached(_ path: String, at offset: UInt64, count: Int) throws(PersistenceError) -> [UInt8] {
+    let descriptor: Int32 = open(path, O_RDONLY | O_CLOEXEC | DirectFile.openDirectly)
+    if descriptor >= 0 {
+      defer { close(descriptor) }
+      if let bytes = readDirectly(descriptor, at: offset, count: count) { return bytes }
+      guard errno == EINVAL else { throw readFailure(errno, path: path, offset: offset) }
+    }
+    return try read(path, at: offset, count: count)
+  }
+
+  /// Reads whole blocks, as a descriptor for direct I/O demands. Nil if that fails, with `errno` set.
+  func readDirectly(_ descriptor: Int32, at offset: UInt64, count: Int) -> [UInt8]? {
+    let before: Int = Int(offset % DirectFile.blockBytes)
+    let buffer: DiskBuffer = DiskBuffer(capacity: before + count)
+    defer { withExtendedLifetime(buffer) {} }
+    let got: Int = pread(descriptor, buffer.base, buffer.capacity, off_t(clamping: offset - UInt64(before)))
+    guard got >= 0 else { return nil }
+    return [UInt8](UnsafeRawBufferPointer(start: buffer.base + before, count: min(count, max(got - before, 0))))
+  }
+
+  func readFailure(_ number: Int32, path: String, offset: UInt64) -> PersistenceError {
+    var error: PersistenceError = failure("pread", number, path: path, offset: offset)
+    error.isBadSector = [EIO, EBADMSG, ENODATA, EUCLEAN].contains(number)
+    return error
+  }
+}

@@ -67,6 +67,12 @@ private struct RunningChecksums {
 
 /// Reads batches out of bytes that may be anything.
 enum BatchDecoder {
+  /// The length in the header of the batch that `bytes` begin with, unverified; zero if they begin with none.
+  static func claimedLength(_ bytes: UnsafeRawBufferPointer) -> Int {
+    guard bytes.count >= BatchHeader.size, bytes[14] == BatchHeader.magic else { return 0 }
+    return Int(UInt32(littleEndian: bytes.loadUnaligned(fromByteOffset: 8, as: UInt32.self)))
+  }
+
   /// The batch at `offset` of `bytes`, which start at `origin` of a segment; nil if none validates there.
   static func batch(
     in bytes: UnsafeRawBufferPointer, at offset: Int, origin: UInt64, generation: UInt64

@@ -53,7 +53,7 @@ extension WriteAheadLog {
     operations.reserveCapacity(2)
     var start = SegmentHeader.size
     let padded = UInt64((batchBytes + 7) & ~7)
-    if writeOffset + padded > segments[segments.count - 1].capacity {
+    if writeOffset + padded > segments[segments.count - 1].capacity || isLeavingDamagedSegment {
       rotate(
         room: UInt64(SegmentHeader.size) + padded, headerInto: buffer, operations: &operations)
       start = 0
@@ -92,7 +92,7 @@ extension WriteAheadLog {
     let job = DiskJob(ticket: ticket, operations: operations)
     appends.append(
       Append(
-        job: job, generation: segment.generation, entries: range, base: base?.index,
+        job: job, generation: segment.generation, offset: writeOffset - padded, entries: range, base: base?.index,
         replaces: replaces, buffer: buffer))
     return job
   }

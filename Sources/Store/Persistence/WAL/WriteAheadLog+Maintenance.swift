@@ -28,7 +28,9 @@ extension WriteAheadLog {
       extents.removeFirst(own)
       segments.removeFirst()
       segmentsBegun = 0
-      if sizing.isRegular(segment.capacity), segment.capacity >= sizing.wanted, spares.count < enough {
+      if sizing.isRegular(segment.capacity), segment.capacity >= sizing.wanted, spares.count < enough,
+        segment.generation > damagedGeneration
+      {
         spares.append(Spare(path: segment.path, capacity: segment.capacity))
       } else {
         removals.append(segment.path)

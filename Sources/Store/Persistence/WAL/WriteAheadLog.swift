@@ -57,7 +57,7 @@ import Raft
 // pages, directly to the disk (`writeEnd`).
 //
 // Left out: encryption, remote logs, more than one writer; and io_uring, which measured no gain. Repair
-// from peers belongs to the member, which starts with an empty directory.
+// from peers belongs to the member, which starts with an empty log.
 
 /// The state machine of a member's log. It never blocks: what must happen on disk it returns as jobs.
 ///
@@ -99,6 +99,8 @@ public struct WriteAheadLog: Sendable {
   struct Append: Sendable {
     var job: DiskJob
     var generation: UInt64
+    /// Where the batch begins in its segment.
+    var offset: UInt64
     /// The entries in it; nil for hard state alone.
     var entries: ClosedRange<LogIndex>?
     /// The log's base, if the batch sets one.
@@ -172,6 +174,8 @@ public struct WriteAheadLog: Sendable {
   /// Whether that attempt may be repeated. The failure stands until one succeeds, so that nobody takes the disk for
   /// free meanwhile.
   var mayRetryPreparation = false
+  /// The newest segment that was found damaged. It takes no more batches, and its file is not used again.
+  var damagedGeneration: UInt64 = 0
 
   /// The first entry that can be read back; one past `lastIndex` if there is none.
   public var firstIndex: LogIndex { extents.first?.first ?? lastIndex.next }

@@ -49,11 +49,11 @@ struct CatchUp {
   /// The entry that must be applied first, once the leader has told.
   var target: LogIndex? { if case .behind(let index) = state { index } else { nil } }
 
-  /// The context of a question that is due now; nil if none is. One that got lost is asked again after `patience`.
-  mutating func nextQuestion(at now: Instant, patience: Duration) -> UInt64? {
+  /// The context of a question that is due now; nil if none is. One that got lost is asked again after `timeout`.
+  mutating func nextQuestion(at now: Instant, timeout: Duration) -> UInt64? {
     switch state {
     case .unasked: break
-    case .asked(_, let since) where since.advanced(by: patience) <= now: break
+    case .asked(_, let since) where since.advanced(by: timeout) <= now: break
     case .asked, .behind, .unpublished, .ready: return nil
     }
     let context = nextContext
@@ -62,8 +62,13 @@ struct CatchUp {
     return context
   }
 
+  /// The answer to any of its questions counts: all were asked after the start.
   mutating func confirmed(context: UInt64, index: LogIndex) {
-    if case .asked(context, _) = state { state = .behind(index) }
+    guard (Self.firstContext..<nextContext).contains(context) else { return }
+    switch state {
+    case .unasked, .asked: state = .behind(index)
+    case .behind, .unpublished, .ready: break
+    }
   }
 
   mutating func failed(context: UInt64) {
@@ -91,7 +96,7 @@ extension ReplicaCore {
     guard !catchUp.isReady, leader != nil else { return }
     // Clients wait for it, so it can't wait for the next tick.
     announceAttributes()
-    guard let context = catchUp.nextQuestion(at: now, patience: settings.heartbeatInterval * 5) else { return }
+    guard let context = catchUp.nextQuestion(at: now, timeout: settings.heartbeatInterval * 5) else { return }
     raft.requestRead(context: context)
   }
 

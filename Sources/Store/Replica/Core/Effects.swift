@@ -101,6 +101,18 @@ public enum BackgroundTask: Sendable {
   case purgeSnapshots(keeping: Int)
   /// Write, clean and remove value files, for one step.
   case maintainValues(ValueLog)
+  /// Apply a `LongEntry`.
+  indirect case apply(ApplyTask)
+  /// Ask how much of the disk tombstones may take.
+  case measureSpillRoom
+  /// Verify the next bytes of the member's files.
+  indirect case scrub(Scrub)
+  /// Keep a damaged file that is about to be replaced, and record it.
+  indirect case noteDamage(PersistenceError)
+  /// Note whom a repair can ask.
+  indirect case saveMembers(ClusterPosition)
+  /// Note that the member has its data back.
+  case endRepair
 }
 
 extension BackgroundTask {
@@ -108,8 +120,11 @@ extension BackgroundTask {
   /// wait that long for its next piece: it would be given up.
   var concernsSnapshots: Bool {
     switch self {
-    case .maintenance, .readLog, .readSnapshot, .maintainValues: false
-    case .takeSnapshot, .exportSnapshot, .storeSnapshot, .verifySnapshot, .purgeSnapshots: true
+    case .maintenance, .readLog, .readSnapshot, .maintainValues, .apply, .measureSpillRoom: false
+    case .saveMembers, .endRepair: false
+    // On the thread that will replace or remove the file.
+    case .noteDamage(let damage): damage.path?.hasSuffix(".snapshot") == true
+    case .takeSnapshot, .exportSnapshot, .storeSnapshot, .verifySnapshot, .purgeSnapshots, .scrub: true
     }
   }
 }
@@ -127,4 +142,10 @@ public enum BackgroundResult: Sendable {
     Result<SnapshotExport, ReplicaFailure>, token: UInt64, sink: any ReplySink)
   case purged
   case valuesMaintained(failure: PersistenceError?)
+  /// Nil if the disk has no room for the entry's tombstones.
+  indirect case applied(AppliedEntry?)
+  case spillRoom(Int)
+  indirect case scrubbed(Scrub, failure: PersistenceError?)
+  case membersSaved(Bool)
+  case noted
 }

@@ -47,12 +47,19 @@ struct ReadQueue {
 
   /// Starts a round for all that wait, if one may start; returns its context.
   ///
-  /// A round whose messages were lost is started anew after five heartbeats.
+  /// After five heartbeats without an answer another round starts, in case messages were lost. The earlier rounds stay
+  /// open: their answers may only be late.
   mutating func startRound(now: Instant, heartbeat: Duration) -> UInt64? {
-    if let oldest = rounds.first, now.nanoseconds(since: oldest.startedAt) / 5 >= heartbeat.wholeNanoseconds {
-      roundFailed(context: oldest.context)
+    if let newest = rounds.last, now.nanoseconds(since: newest.startedAt) / 5 >= heartbeat.wholeNanoseconds {
+      #if PLANTED_BUGS
+        if PlantedBug.discardedLateRead.isPlanted { roundFailed(context: rounds[0].context) }
+      #endif
+      // A round serves its own reads and those before it. The requests' timeout so bounds the rounds.
+      rounds.removeFirst(rounds.prefix { $0.reads.isEmpty }.count)
+      if rounds.isEmpty, waiting.isEmpty { return nil }
+    } else if waiting.isEmpty || rounds.count >= (roundTrip.isLong ? ReplicaLimits.readRounds : 1) {
+      return nil
     }
-    guard !waiting.isEmpty, rounds.count < (roundTrip.isLong ? ReplicaLimits.readRounds : 1) else { return nil }
     let context = nextContext
     nextContext += 1
     rounds.append(Round(context: context, reads: waiting, startedAt: now))

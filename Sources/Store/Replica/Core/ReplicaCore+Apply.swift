@@ -6,7 +6,6 @@ import Raft
 
 extension ReplicaCore {
   mutating func apply(_ entry: Entry) {
-    hasApplied = true
     proposals.willApply(term: entry.term)
     switch entry.kind {
     case .membership:
@@ -20,9 +19,17 @@ extension ReplicaCore {
           stopIfLevelIsUnknown()
         }
       } else if !entry.payload.isEmpty {
-        applyCommands(entry)
+        let clients: PendingProposals.Entry? = takeClients(of: entry)
+        conclude(
+          store.apply(entry.payload, at: entry.index, term: entry.term, wantsResults: clients != nil), for: clients)
       }
     }
+    didApply(entry)
+  }
+
+  @inline(__always)
+  mutating func didApply(_ entry: Entry) {
+    hasApplied = true
     raft.applied(through: entry.index)
     noteState(at: entry.index)
     changes.applied(entry.index, term: entry.term, into: &effects)
@@ -34,13 +41,16 @@ extension ReplicaCore {
     }
   }
 
-  private mutating func applyCommands(_ entry: Entry) {
-    var waiting: PendingProposals.Entry?
-    if let header = CommandBatch.header(of: entry.payload), header.proposer == identity.member {
-      waiting = proposals.take(header.firstSequence)
-    }
-    let applied = store.apply(
-      entry.payload, at: entry.index, term: entry.term, wantsResults: waiting != nil)
+  /// This member's clients that wait for an entry. They no longer time out.
+  @inline(__always)
+  mutating func takeClients(of entry: Entry) -> PendingProposals.Entry? {
+    guard let header = CommandBatch.header(of: entry.payload), header.proposer == identity.member else { return nil }
+    return proposals.take(header.firstSequence)
+  }
+
+  /// Acts on what an entry's commands did.
+  @inline(__always)
+  mutating func conclude(_ applied: AppliedEntry, for waiting: PendingProposals.Entry?) {
     if let waiting { answer(waiting, with: applied.results) }
     for effect in applied.leaseEffects { lessor.applied(effect, now: now, counters: &counters) }
     // A move has begun or ended.
@@ -55,6 +65,7 @@ extension ReplicaCore {
     let term = raft.term
     var position = 0
     for batch in waiting.batches {
+      shedding.answered(batch, at: now)
       let delivery = effects.deliveryPosition(of: batch.sink, expecting: batch.tokens.count)
       for token in batch.tokens {
         effects.deliveries[delivery].replies.append(

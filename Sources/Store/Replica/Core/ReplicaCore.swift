@@ -68,13 +68,16 @@ public struct ReplicaCore {
 
   var proposals = ProposalQueue()
   var groupCommit: GroupCommit
+  var shedding: LoadShedding
   var sequence: ProposalSequence
   /// What Raft wants in the log, collected while a log write is under way.
   var unwritten = UnwrittenLog()
   /// The ticket of the write under way.
   var writing: LogWriteInProgress?
-  /// An entry that takes long to apply: it was met in the last turn, and is applied in the next.
+  /// An entry that was met in the last turn, and is applied in the next.
   var postponed: LogIndex?
+  /// From the end of the turn that sets it, `store` is empty but for its revisions.
+  var longEntry: LongEntry?
   var reads = ReadQueue()
   var lessor: Lessor
   var watches = WatchTable()
@@ -82,6 +85,11 @@ public struct ReplicaCore {
   var maintenanceDue = false
   /// As far as physical compaction was seen to be finished.
   var physicallyCompacted = Revision(-1)
+  /// Until when a finished compaction waits for readers to let go of what it removed.
+  var compactionDeadline: Instant?
+  /// When the log in memory is next dropped, through which entry.
+  var tailExpiry: (at: Instant, index: LogIndex) = (.origin, .zero)
+  var repair: RepairState
   /// How large the state was when that was last told.
   var publishedBytes = 0
 
@@ -109,6 +117,8 @@ public struct ReplicaCore {
   var activity: PeerActivity
   var announcer: MemberAnnouncer
   var quotaAlarm: QuotaAlarm
+  /// When the leader next looks at the members that have an alarm, and what they should have by then.
+  var absenceCheck: (at: Instant, commit: LogIndex)?
   var diskSpace = DiskSpace()
   /// Nil without a memory budget.
   var memory: MemoryState?
@@ -167,6 +177,7 @@ public struct ReplicaCore {
     let deferrableTicks = UInt64(max(0, min(electionTicks / 2, electionTicks - 6)))
     deferrableNanoseconds = deferrableTicks * settings.heartbeatInterval.wholeNanoseconds
     groupCommit = GroupCommit(longestInterval: settings.groupCommitInterval)
+    shedding = LoadShedding(target: settings.electionTimeout * 3 / 2)
     sequence = ProposalSequence(member: identity.member, first: sequenceBase)
     changes = ClusterChanges(firstID: sequenceBase)
     lessor = Lessor(firstQueryID: sequenceBase, electionTimeout: settings.electionTimeout)
@@ -185,14 +196,16 @@ public struct ReplicaCore {
     raft = RaftCore(
       id: identity.member, settings: recovered.memory?.budget.limit(settings.raft) ?? settings.raft,
       start: recovered.raftStart, random: random)
-    catchUp = CatchUp(
-      startedAt: now, mayServeAlone: !recovered.isNew || raft.membership.isVoter(identity.member))
+    repair = RepairState(recovered, settings: settings, now: now)
+    let hasOwnData: Bool = !recovered.isNew || raft.membership.isVoter(identity.member)
+    catchUp = CatchUp(startedAt: now, mayServeAlone: hasOwnData && !recovered.isRepairing)
     autoCompaction = settings.autoCompaction.map { setting in
       switch setting {
       case .period(let period): AutoCompaction(.periodic(period))
       case .revisions(let count): AutoCompaction(.revision(count))
       }
     }
+    if let damage = recovered.rejected.first, found(damage) { snapshots.mustReplace = true }
     if let memory = recovered.memory { start(within: memory, replaying: recovered.replay) }
   }
 
@@ -205,7 +218,11 @@ public struct ReplicaCore {
     now = instant
     guard nextTick <= now else { return }
     let interval = settings.heartbeatInterval.wholeNanoseconds
-    if now.nanoseconds(since: max(nextTick, ticksDue)) > 3 * interval { nextTick = now }
+    if now.nanoseconds(since: max(nextTick, ticksDue)) > 3 * interval {
+      if now.nanoseconds(since: nextTick) + interval >= settings.electionTimeout.wholeNanoseconds { raft.stoodStill() }
+      nextTick = now
+      lessor.resumed(at: now)
+    }
     while nextTick <= now {
       nextTick = nextTick.advanced(byNanoseconds: interval)
       tick()
@@ -215,8 +232,9 @@ public struct ReplicaCore {
   private mutating func tick() {
     raft.tick()
     proposals.giveUpExpired(leader: leader, now: now, into: &effects)
+    shedding.tick(isIdle: proposals.waitingCommands == 0)
     reads.giveUpExpired(now: now, into: &effects, counters: &counters)
-    lessor.giveUpExpired(now: now, into: &effects)
+    lessor.giveUpExpired(leader: leader, now: now, into: &effects)
     let expired = lessor.tick(leadership, raft: &raft, sequence: &sequence, now: now)
     counters.leasesExpired += UInt64(expired)
     snapshots.sender.tick(isLeader: role == .leader, raft: &raft, now: now, into: &effects)
@@ -228,9 +246,14 @@ public struct ReplicaCore {
     promoteMembersThatCaughtUp()
     stopIfRemoved()
     checkStates()
-    if isOverQuota || cluster.has(.noSpace) { noteSpace() }
     checkDiskSpace()
     noteFileReads()
+    dropOldTail()
+    checkFiles()
+    guard longEntry == nil else { return }
+    if isOverQuota || cluster.has(.noSpace) { noteSpace() }
+    clearAlarmsOfAbsentMembers()
+    measureSpillRoom()
     maintenanceDue = true
   }
 
@@ -276,6 +299,7 @@ public struct ReplicaCore {
     startLogWrite()
     finishBatch()
     startBackgroundWork()
+    if let longEntry { attend(to: longEntry) }
     ticksDue = nextTick.advanced(byNanoseconds: raft.hasJustHeardLeader ? deferrableNanoseconds : 0)
   }
 
@@ -294,10 +318,11 @@ public struct ReplicaCore {
     if effects.sends.isEmpty { effects.sends.reserveCapacity(ready.messages.count) }
     for message in ready.messages { effects.sends.append((message.to, .raft(message))) }
     for entry in ready.committed {
+      if setsAside(entry) { continue }
       if entry.index != due, entry.kind == .normal,
-        store.deletesMany(entry.payload, above: settings.deletionsPerTurn) || (due == nil && store.mayWaitForDisk)
+        (due == nil && store.mayWaitForDisk) || store.responseBytesSincePublish > ReplicaLimits.responseBytesPerTurn
       {
-        // The others would take a member that is silent for so long for dead: what it has to say goes out first.
+        // Messages and responses go out first.
         postponed = entry.index
         raft.postpone(from: entry.index)
         break
@@ -311,8 +336,9 @@ public struct ReplicaCore {
     for peer in ready.forgetfulPeers {
       effects.warnings.append(
         ReplicaWarning(
-          "member {member} has lost log entries that it had acknowledged, which are being resent; its votes may "
-            + "be lost, too: replace the member, and check its disk", ["member": peer]))
+          "member {member} has lost log entries that it had acknowledged, which are being resent; unless it is "
+            + "repairing itself, its votes may be lost, too: replace the member, and check its disk",
+          ["member": peer]))
     }
     for read in ready.reads {
       reads.confirmed(context: read.context, index: read.index, now: now)
@@ -335,6 +361,7 @@ public struct ReplicaCore {
       statusChanged = true
       announcer.leaderChanged(at: now)
       lessor.leaderChanged()
+      shedding.leaderChanged(at: now)
       #if PLANTED_BUGS
         if PlantedBug.retriedForward.isPlanted, leader != nil { proposals.requeueLost(before: raft.term) }
       #endif
@@ -361,7 +388,7 @@ public struct ReplicaCore {
   private mutating func finishBatch() {
     if !catchUp.isReady { noteCatchUp() }
     #if PLANTED_BUGS
-      if PlantedBug.replyBeforePublication.isPlanted, !effects.deliveries.isEmpty { return }
+      if PlantedBug.replyBeforePublication.isPlanted, !effects.deliveries.isEmpty, longEntry == nil { return }
     #endif
     if hasApplied || statusChanged {
       #if PLANTED_BUGS
@@ -370,8 +397,9 @@ public struct ReplicaCore {
       if hasApplied { view = store.publish() }
       hasApplied = false
       statusChanged = false
-      publishedBytes = store.allocatedBytes
-      effects.published = (view, currentStatus())
+      let status: ReplicaStatus = currentStatus()
+      publishedBytes = Int(status.stateBytes)
+      effects.published = (view, status)
     }
     reads.release(through: raft.applied, view: view, term: raft.term, into: &effects)
     if leadership.isEstablished { lessor.answerConfirmed(through: raft.applied, now: now, into: &effects) }
@@ -389,7 +417,7 @@ public struct ReplicaCore {
     status.lastIndex = raft.lastIndex
     status.stateHash = store.stateHash
     status.physicallyCompacted = physicallyCompacted
-    status.stateBytes = UInt64(clamping: store.allocatedBytes)
+    status.stateBytes = UInt64(clamping: store.bytesInUse)
     status.memory = memoryStatus
     status.members = cluster.members
     status.alarms = cluster.alarms.map(\.alarm)
@@ -404,6 +432,11 @@ public struct ReplicaCore {
     status.counters.operations = store.counts
     status.counters.proposalsPending = UInt64(proposals.waitingCommands)
     status.counters.proposalsFailed = proposals.failedCommands
+    status.isRepairing = repair.index != nil
+    if let before = longEntry?.statusBefore {
+      (status.stateBytes, status.memory) = (before.stateBytes, before.memory)
+      status.restrictions.formUnion(before.restrictions.intersection([.noSpace, .largeDeletions]))
+    }
     return status
   }
 

@@ -59,6 +59,16 @@ public enum ReplicaLimits {
   /// How long a leader whose disk is full waits before it hands over again: where all disks are, leadership must not go
   /// round and round.
   static let handOverRetry = Duration.seconds(10)
+  /// Bytes of responses after which a turn applies no further entry, so that they leave before more are built.
+  static let responseBytesPerTurn: Int = 4 << 20
+  /// How long entries stay in memory for followers, at least. One that is further behind gets them from the disk.
+  static let tailLifetime: Duration = .seconds(5)
+  /// How long a physical compaction waits for readers of older views, such as a snapshot, before it is reported as done.
+  static let compactionWait: Duration = .seconds(3)
+  /// The scrub reads so many bytes at such intervals.
+  static let scrubStep: (bytes: Int, interval: Duration) = (512 << 10, .milliseconds(100))
+  /// Between two scrubs lies at least so many times the duration of the first.
+  static let scrubPauseFactor: UInt64 = 10
   /// Slices of physical compaction between two batches of work, so that no batch waits for it.
   public static let maintenanceRecordsPerSlice = 2_000
 }

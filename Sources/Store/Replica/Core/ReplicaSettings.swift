@@ -31,9 +31,13 @@ public struct ReplicaSettings: Sendable {
   public var snapshotChunkBytes = ReplicaLimits.snapshotChunkBytes
   /// How often the leader compares the members' states; nil for never.
   public var stateCheckInterval: Duration? = .seconds(5)
+  /// The least pause between two scrubs of the log and the newest snapshot; nil for none.
+  public var scrubInterval: Duration? = .seconds(60)
+  /// Whether the member replaces its damaged files by itself.
+  public var repairsItself: Bool = true
   /// How many heartbeats must have passed without a linearizable read before followers may commit by themselves.
   public var quietHeartbeats = 2
-  /// An entry that deletes more keys gets a turn of its own: a million take about a second.
+  /// An entry that deletes or reads more keys is applied beside the core: a million take about a second.
   public var deletionsPerTurn = 10_000
   /// The longest time between two proposals for which a leader holds concurrent writes back; zero never does.
   public var groupCommitInterval: Duration = .milliseconds(6)
@@ -71,6 +75,8 @@ extension ReplicaSettings {
     settings.electionTicks = max(
       2, Int(clamping: electionTimeout.wholeNanoseconds / max(heartbeat, 1)))
     settings.diskStallTicks = settings.electionTicks * 3
+    settings.forwardedReadTicks = Int(clamping: requestTimeout.wholeNanoseconds / max(heartbeat, 1))
+    settings.watchesEchoes = true
     settings.limits = raftLimits
     #if PLANTED_BUGS
       settings.plantedBugs = .planted
@@ -92,7 +98,8 @@ extension ReplicaSettings {
         (.commitPastMatch, .commitPastMatch), (.unmatchedAppend, .unmatchedAppend),
         (.promiseBeforeSync, .promiseBeforeSync), (.readBelowPromise, .readBelowPromise),
         (.commitByCounting, .commitOldTerm), (.forgottenVote, .forgottenVote),
-        (.onlyFirstSuccessor, .onlyFirstSuccessor),
+        (.onlyFirstSuccessor, .onlyFirstSuccessor), (.stubbornPreCandidate, .stubbornPreCandidate),
+        (.voteDuringRepair, .voteDuringRepair),
         (.learnersVote, .learnersVote), (.incomingHalfAlone, .incomingHalfAlone),
         (.changeWhileUncommitted, .changeWhileUncommitted),
         (.changeBeforeOwnTerm, .changeBeforeOwnTerm),

@@ -39,4 +39,6 @@ public struct Restrictions: OptionSet, Sendable, Hashable {
   public static let catchingUp = Restrictions(rawValue: 8)
   /// It has dropped its state, and loads its leader's snapshot.
   public static let loadingSnapshot = Restrictions(rawValue: 16)
+  /// Memory and disk together may have no room for the tombstones of a large deletion.
+  public static let largeDeletions: Restrictions = Restrictions(rawValue: 32)
 }

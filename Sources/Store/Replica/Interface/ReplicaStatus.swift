@@ -33,6 +33,8 @@ public struct ReplicaStatus: Sendable {
   public var isDiskFull = false
   /// Whether a snapshot from the leader has come whole and is about to replace this member's state.
   public var isLoadingSnapshot = false
+  /// Whether this member has lost its files, and has yet to get back all that it may have acknowledged.
+  public var isRepairing: Bool = false
   /// How large the state may become; nil for no bound.
   public var quotaBytes: UInt64?
   /// What the members may use of what releases have added.
@@ -60,6 +62,9 @@ public struct ReplicaStatus: Sendable {
     public var snapshotsTaken: UInt64 = 0
     /// Snapshots from leaders that replaced this member's state.
     public var snapshotsInstalled: UInt64 = 0
+    public var scrubs: UInt64 = 0
+    /// Times that a damaged file was found which the member can do without.
+    public var damagedFiles: UInt64 = 0
     public var leasesExpired: UInt64 = 0
     public var leasesGranted: UInt64 = 0
     public var leaseTimes = LeaseTimes()

@@ -11,6 +11,8 @@ public struct MemoryBudget: Sendable {
   public let bytes: Int
   /// Values stay in their records until the state takes this much.
   public var inlineBytes: Int
+  /// Tombstones go to scratch files while the state takes this much.
+  public var spillBytes: Int
   /// What must stay in memory: keys, versions, leases, and the values that stayed in their records. NOSPACE beyond it.
   public var residentBytes: Int
   /// The same with values that could not be written to their files. Beyond it the member stops, before it is killed.
@@ -35,6 +37,8 @@ public struct MemoryBudget: Sendable {
   /// Values are compressed and read together up to this size: a get reads that much, and each block costs memory.
   /// Room for 8 KiB of values and their lengths.
   public var blockBytes: Int = 8_320
+  /// One scratch file for tombstones. Its pages are memory that the kernel can't take back until the file is full.
+  public var spillFileBytes: Int
   /// One write to a value file.
   public var writeBytes: Int = 1 << 20
   /// The least that a value file grows to. Files grow with the data, so that there are few.
@@ -46,6 +50,8 @@ public struct MemoryBudget: Sendable {
   public init(bytes: Int) {
     self.bytes = bytes
     inlineBytes = bytes / 4
+    spillBytes = bytes / 8 * 3
+    spillFileBytes = min(bytes / 64, 64 << 20)
     residentBytes = bytes / 2
     overflowBytes = bytes / 8 * 5
     clientBytes = min(bytes / 4, 1 << 30)
@@ -81,6 +87,10 @@ public struct MemoryStatus: Sendable {
   public var fileBytes: Int
   /// Blocks that were read from value files since the start.
   public var fileReads: Int
+  /// Tombstones in scratch files.
+  public var spilledBytes: Int = 0
+  /// What further tombstones may take, in memory and on the disk.
+  public var tombstoneRoomBytes: Int = .max
 }
 
 #if PLANTED_BUGS

@@ -24,6 +24,10 @@ final class MemoryState {
   var isEvictionDue: Bool = false
   /// `values.fileReads` as of the last tick.
   var fileReads: Int = 0
+  /// What tombstones may take of the disk, as last measured.
+  var spillRoom: Int = .max
+  /// When that is measured again; nil while it is being measured.
+  var nextMeasurement: Instant? = .origin
   /// What went wrong before the first turn, which reports it.
   var startFailure: ReplicaFailure?
 
@@ -34,6 +38,16 @@ final class MemoryState {
 
   /// What must stay in memory.
   func residentBytes(_ store: Store) -> Int { store.memoryBytes + values.residentBytes }
+
+  /// What tombstones may take of the memory where the disk has no room for them.
+  func spareBytes(_ store: Store) -> Int { max(budget.overflowBytes - residentBytes(store), 0) }
+
+  func tombstoneRoom(_ store: Store) -> Int { spareBytes(store) + min(spillRoom, .max / 2) }
+
+  /// What the tombstones of an entry need of the disk.
+  func spillBytes(of work: WorkAhead, _ store: Store) -> Int {
+    min(work.tombstoneBytes, store.mostTombstoneBytes) - spareBytes(store)
+  }
 
   /// Set if values that can't be written have used up the memory.
   func overflow(_ store: Store) -> ReplicaFailure? {
@@ -53,7 +67,8 @@ extension ReplicaCore {
       MemoryStatus(
         budgetBytes: memory.budget.bytes, residentBytes: memory.residentBytes(store),
         residentLimitBytes: memory.budget.residentBytes, externalBytes: store.externalBytes,
-        fileBytes: memory.values.fileBytes, fileReads: memory.values.fileReads)
+        fileBytes: memory.values.fileBytes, fileReads: memory.values.fileReads, spilledBytes: store.spilledBytes,
+        tombstoneRoomBytes: memory.tombstoneRoom(store))
     }
   }
 
@@ -87,6 +102,20 @@ extension ReplicaCore {
     if memory.isEvictionDue { maintenanceDue = true }
   }
 
+  /// Keeps track of the disk's free space while a deletion could need it.
+  mutating func measureSpillRoom() {
+    guard let memory, let due = memory.nextMeasurement, now >= due, store.mostTombstoneBytes > memory.spareBytes(store)
+    else { return }
+    memory.nextMeasurement = nil
+    effects.background.append(.measureSpillRoom)
+  }
+
+  mutating func spillRoomMeasured(_ bytes: Int) {
+    memory?.spillRoom = bytes
+    memory?.nextMeasurement = now.advanced(by: MemoryState.retryInterval)
+    statusChanged = true
+  }
+
   /// Readers on other threads change the status without the core's knowledge.
   mutating func noteFileReads() {
     guard let memory, memory.fileReads != memory.values.fileReads else { return }
@@ -102,7 +131,7 @@ extension ReplicaCore {
 
   private mutating func attend(to memory: MemoryState) {
     var loss = memory.values.loss.map {
-      ReplicaFailure("a value could not be read: \($0); the next start writes the value files again")
+      ReplicaFailure("a value could not be read: \($0); the next start writes the value files again").caused(by: $0)
     }
     #if PLANTED_BUGS
       if memory.budget.plantedBug == .ignoredLostValue { loss = nil }
@@ -151,6 +180,12 @@ extension ReplicaCore {
               break
             }
           #endif
+          if entry.kind == .normal, let work = store.work(of: entry.payload, above: settings.deletionsPerTurn),
+            memory.spillBytes(of: work, store) > budgeted.spillRoom()
+          {
+            fail(ReplicaFailure(LongEntry.noRoom))
+            break
+          }
           apply(entry)
         }
       } catch {

@@ -25,6 +25,9 @@ extension RecoveredReplica {
   /// - Returns: the members that were removed.
   /// - Throws: `PersistenceError` where the log can't be written.
   public mutating func standAlone(_ identity: ClusterIdentity, disk: ReplicaDisk) throws -> [ClusterMember] {
+    guard wal.lastIndex >= raftStart.repairIndex else {
+      throw ReplicaFailure("its repair is unfinished, so it lacks acknowledged writes; choose another member")
+    }
     var known = cluster
     var membership = raftStart.snapshot.membership
     for entry in raftStart.entries {

@@ -19,6 +19,8 @@ public struct RecoveredReplica {
   public var rejected: [PersistenceError]
   /// Whether the member starts for the first time.
   public var isNew: Bool
+  /// Whether it has lost its files, and has yet to get their content back: see `ClusterPosition`.
+  public var isRepairing: Bool { raftStart.repairIndex > .zero }
   /// The log entries behind the snapshot.
   public var logEntries: Int { raftStart.entries.count }
   public var snapshotIndex: LogIndex { snapshot.metadata.index }
@@ -50,16 +52,20 @@ public struct RecoveredReplica {
     let owner = try WriteAheadLog.identity(
       in: logDirectory ?? directory + "/wal", fileSystem: fileSystem)
     if owner == nil, try fileSystem.size(note(in: directory)) != nil {
-      throw lostLog(logDirectory ?? directory + "/wal")
+      throw lostLog(logDirectory ?? directory + "/wal", fileSystem)
     }
-    return owner.map { ClusterIdentity(cluster: $0.clusterID, member: $0.memberID) }
+    guard let owner else { return try ClusterPosition.read(.repairing, in: directory, on: fileSystem)?.identity }
+    return ClusterIdentity(cluster: owner.clusterID, member: owner.memberID)
   }
 
   /// A file that says that there was a log. With it and without a log no member starts.
   public static func note(in directory: String) -> String { directory + "/has-run" }
 
-  private static func lostLog(_ path: String) -> PersistenceError {
-    PersistenceError(
+  private static func lostLog(_ path: String, _ fileSystem: any FileSystem) -> PersistenceError {
+    if (try? fileSystem.list(path))?.contains(where: { $0.hasSuffix(".wal") }) == true {
+      return PersistenceError(.corrupt, "the write-ahead log is missing its segments' headers", path: path)
+    }
+    return PersistenceError(
       .missing,
       "this member has run before, but its write-ahead log is missing: if the log was moved, give its path "
         + "(--wal-dir); if it is lost, replace this member: remove it, move the directory away and add it again",
@@ -102,6 +108,7 @@ public struct RecoveredReplica {
           + "\(String(identity.cluster, radix: 16)); give this member its own --data-dir, or the flags "
           + "the cluster was started with", path: logDirectory)
     }
+    let barrier: ClusterPosition? = try ClusterPosition.read(.repairing, in: directory, on: fileSystem)
     var catalog = try SnapshotCatalog.open(
       directory: directory + "/snap", clusterID: identity.cluster, fileSystem: fileSystem)
     var (reader, rejected) = try catalog.newest(fileSystem)
@@ -114,8 +121,9 @@ public struct RecoveredReplica {
             + rejected.map { " (\($0))" }.joined(),
           path: catalog.directory)
       }
+      let isNewcomer: Bool = barrier.map { $0.index == .zero } ?? isJoining
       let file = try SnapshotContent.write(
-        foundingSnapshot(founders, newcomer: isJoining ? identity.member : nil),
+        foundingSnapshot(barrier?.members ?? founders, newcomer: isNewcomer ? identity.member : nil),
         directory: catalog.directory, identity: identity, on: fileSystem)
       catalog.add(file)
       (reader, rejected) = try catalog.newest(fileSystem)
@@ -126,11 +134,15 @@ public struct RecoveredReplica {
     let note = note(in: directory)
     let isNoted = try fileSystem.size(note) != nil
     guard owner != nil || (reader.file.index <= SnapshotRestore.firstIndex && !isNoted) else {
-      throw lostLog(logDirectory)
+      throw lostLog(logDirectory, fileSystem)
     }
     // The log first: recovery reads whole segments, which are gone by the time the state takes its memory.
-    let (wal, log, logBytes, replay) = try LogReplay.recover(
+    var (wal, log, logBytes, replay) = try LogReplay.recover(
       logDirectory, logIdentity, behind: reader.file, keptBytes: budget?.startLogBytes ?? .max, fileSystem, logSettings)
+    if let barrier, log.hardState.term < barrier.term {
+      (log.hardState.term, log.hardState.vote) = (barrier.term, identity.member)
+      try wal.completed(wal.append(hardState: log.hardState, entries: []).perform(on: fileSystem))
+    }
     let memory = try budget.map {
       try MemberMemory($0, directory: directory, fileSystem: valueFileSystem ?? fileSystem)
     }
@@ -144,14 +156,18 @@ public struct RecoveredReplica {
         .syncDirectory(path: directory),
       ])
     }
-    let recovered = RecoveredReplica(
+    if barrier?.index == .zero { try ClusterPosition.remove(.repairing, in: directory, on: fileSystem) }
+    let repairIndex: LogIndex = barrier?.index ?? .zero
+    var recovered = RecoveredReplica(
       wal: wal, store: loaded.store, cluster: loaded.cluster, snapshot: loaded.summary,
       logBytes: logBytes,
       raftStart: StartState(
         hardState: log.hardState, snapshot: metadata, entries: log.entries,
         olderTerms: log.olderTerms),
-      memory: memory, replay: replay, rejected: rejected, isNew: isNew)
-    let disk = ReplicaDisk(fileSystem: fileSystem, identity: identity, catalog: catalog, onGrowth: onGrowth)
+      memory: memory, replay: replay, rejected: rejected, isNew: isNew && repairIndex == .zero)
+    recovered.raftStart.repairIndex = repairIndex
+    let disk = ReplicaDisk(
+      fileSystem: fileSystem, identity: identity, directory: directory, catalog: catalog, onGrowth: onGrowth)
     disk.memory = memory
     return (recovered, disk)
   }

@@ -12,6 +12,7 @@ public final class ReplicaDisk: @unchecked Sendable {
   // `catalog` and `receiver` are touched by snapshot tasks only, which one thread performs in order.
   let fileSystem: any FileSystem
   let identity: ClusterIdentity
+  private let directory: String
   private var catalog: SnapshotCatalog
   private var receiver: SnapshotReceiver?
   /// How many snapshots were written for clients.
@@ -21,10 +22,14 @@ public final class ReplicaDisk: @unchecked Sendable {
   let onGrowth: @Sendable () -> Void
   /// What a snapshot from the leader is loaded within; nil without a memory budget.
   var memory: MemberMemory?
+  /// Called with a damaged file before the member replaces it. To be set before the member runs.
+  public var onDamage: @Sendable (PersistenceError) -> Void = { _ in }
 
   init(
-    fileSystem: any FileSystem, identity: ClusterIdentity, catalog: SnapshotCatalog, onGrowth: @escaping @Sendable () -> Void
+    fileSystem: any FileSystem, identity: ClusterIdentity, directory: String, catalog: SnapshotCatalog,
+    onGrowth: @escaping @Sendable () -> Void
   ) {
+    self.directory = directory
     self.onGrowth = onGrowth
     self.fileSystem = fileSystem
     self.identity = identity
@@ -67,6 +72,26 @@ public final class ReplicaDisk: @unchecked Sendable {
     case .maintainValues(let values):
       do { try values.maintain() } catch { return .valuesMaintained(failure: error) }
       return .valuesMaintained(failure: nil)
+    case .apply(let task):
+      if task.spillBytes > 0, let memory, task.spillBytes > memory.spillRoom() { return .applied(nil) }
+      return .applied(
+        task.store.apply(
+          task.entry.payload, at: task.entry.index, term: task.entry.term, wantsResults: task.wantsResults))
+    case .measureSpillRoom: return .spillRoom(memory?.spillRoom() ?? .max)
+    case .scrub(var scrub):
+      do { try scrub.step(bytes: ReplicaLimits.scrubStep.bytes, on: fileSystem) } catch {
+        return .scrubbed(scrub, failure: error)
+      }
+      return .scrubbed(scrub, failure: nil)
+    case .noteDamage(let damage):
+      onDamage(damage)
+      return .noted
+    case .saveMembers(let position):
+      return .membersSaved((try? position.write(.members, in: directory, on: fileSystem)) != nil)
+    case .endRepair:
+      // A note that stays is harmless, and the next start removes it.
+      try? ClusterPosition.remove(.repairing, in: directory, on: fileSystem)
+      return .noted
     }
   }
 

@@ -15,6 +15,7 @@ import Synchronization
 /// - The *background* thread prepares segments and reads entries that left memory.
 /// - The *snapshot* thread writes, receives and verifies snapshots, which may take seconds.
 /// - The *values* thread writes and cleans value files.
+/// - The *apply* thread applies the entries that take long.
 ///
 /// Every method may be called from any thread and returns at once.
 public final class ReplicaService: PeerReceiver {
@@ -54,6 +55,7 @@ public final class ReplicaService: PeerReceiver {
   private let backgroundTasks = ThreadInbox<BackgroundTask>()
   private let snapshotTasks = ThreadInbox<BackgroundTask>()
   private let valueTasks = ThreadInbox<BackgroundTask>()
+  private let applyTasks: ThreadInbox<BackgroundTask> = ThreadInbox()
   private let published: PublishedValue<Published>
   private let authEnabled: Atomic<Bool>
   /// The logins that this member knows.
@@ -105,6 +107,7 @@ public final class ReplicaService: PeerReceiver {
         Thread(named: "background") { [self] in runTasks(backgroundTasks, disk) })
       threads.append(Thread(named: "snapshot") { [self] in runTasks(snapshotTasks, disk) })
       threads.append(Thread(named: "values") { [self] in runTasks(valueTasks, disk) })
+      threads.append(Thread(named: "apply") { [self] in runTasks(applyTasks, disk) })
       threads.append(Thread(named: "writer") { [self] in turns.serve(work: runTurn) })
     }
   }
@@ -218,6 +221,7 @@ public final class ReplicaService: PeerReceiver {
     backgroundTasks.close()
     snapshotTasks.close()
     valueTasks.close()
+    applyTasks.close()
     disk.stop()
     for thread in threads.withLock({ $0 }) { thread.join() }
   }
@@ -336,6 +340,7 @@ public final class ReplicaService: PeerReceiver {
       case .publish(let view, let status): publish(view, status)
       case .answer(let sink, let replies): sink.deliver(replies)
       case .work(.maintainValues(let values)): valueTasks.append(.maintainValues(values))
+      case .work(.apply(let task)): applyTasks.append(.apply(task))
       case .work(let task): (task.concernsSnapshots ? snapshotTasks : backgroundTasks).append(task)
       case .changeMembers(let roster): sender.update(roster)
       case .warn(let warning): onWarning(warning)

@@ -5,24 +5,40 @@ import Replica
 import SimulatedStorage
 import Verification
 
-// The end of a run: everything is healed, the cluster must serve and agree, and what the clients saw in all the time
+// The second ending of a run: everything is healed, the cluster must serve and agree, and what the clients saw in all the time
 // is looked at as a whole.
 
 extension SimulatedWorld {
-  mutating func healAndSettle() throws {
+  mutating func heal() throws {
     trace("everything is healed")
     isHealed = true
-    isHurried = true
     blocked = [:]
     clogged = [:]
     restartMembersWithRottenValues()
-    for position in members.indices {
-      members[position].disk.capacity = .max
-      members[position].pausedUntil = min(members[position].pausedUntil, now)
-      if members[position].isPresent, !members[position].isGone, members[position].running == nil {
-        try start(position)
-      }
+    for position in members.indices { try heal(position) }
+    try checkScrubs()
+  }
+
+  mutating func heal(_ position: Int) throws {
+    members[position].disk.capacity = .max
+    for event in exchange(&members[position].heldEvents, with: []) { schedule.add(event, at: now) }
+    members[position].pausedUntil = min(members[position].pausedUntil, now)
+    if members[position].isPresent, !members[position].isGone, members[position].running == nil { try start(position) }
+  }
+
+  /// Lets the world run until something holds, for as long as a healed cluster may take.
+  mutating func wait(for what: String, until holds: (inout SimulatedWorld) -> Bool) throws {
+    // A snapshot that failed before is tried again after half a minute.
+    let deadline: Instant = now.advanced(by: options.settleTime * 2)
+    while !holds(&self) {
+      guard now < deadline else { throw Violation("waited in vain for \(what)", now) }
+      try advance(until: now.advanced(by: .milliseconds(200)))
     }
+  }
+
+  mutating func healAndSettle() throws {
+    try heal()
+    isHurried = true
     // The clients go on: the cluster must serve them all again within this time.
     let served = clients.map(\.completed)
     let deadline = now.advanced(by: options.settleTime)
@@ -44,6 +60,7 @@ extension SimulatedWorld {
     try checkRestoration()
     try checkHistories()
     try checkMemory()
+    try checkWayOutOfFullMemory()
     report.simulatedSeconds = Double(now.nanoseconds - 1_000_000_000) / 1_000_000_000
     report.operations = clients.reduce(0) { $0 + $1.completed }
     report.leaders = checks.leaderCount
@@ -68,7 +85,7 @@ extension SimulatedWorld {
   }
 
   /// What the administrator had begun comes to its end: who was added votes, who was removed has stopped.
-  private mutating func untilMembershipSettles() throws {
+  mutating func untilMembershipSettles() throws {
     let steps = Int64(administrator.steps.count)
     let deadline = now.advanced(by: options.settleTime + .seconds(15 * steps))
     while let reason = whatIsUnsettled {

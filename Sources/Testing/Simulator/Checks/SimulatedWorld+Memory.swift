@@ -34,13 +34,19 @@ extension SimulatedWorld {
     }
   }
 
-  private mutating func compactAll() throws {
-    guard let leader, let running = members[leader].running, let view = running.view else { return }
+  mutating func compactAll() throws {
+    guard let leader, let view = members[leader].running?.view else { return }
     var body: [UInt8] = []
     body.append(field: 1, int64: view.revision.rawValue)
+    try submitAsRoot(.compact, [body])
+  }
+
+  /// Hands the leader commands whose answers nobody reads.
+  mutating func submitAsRoot(_ kind: CommandKind, _ bodies: [[UInt8]], extra: [UInt8] = []) throws {
+    guard let leader, let running = members[leader].running else { return }
     var commands: [UInt8] = []
-    append(.compact, body, by: AuthState.root, at: leader, to: &commands)
-    let batch = ProposalBatch(commands: commands, tokens: [nextOperation], sink: running.sink)
+    for body in bodies { append(kind, extra: extra, body, by: AuthState.root, at: leader, to: &commands) }
+    let batch = ProposalBatch(commands: commands, tokens: bodies.map { _ in nextOperation }, sink: running.sink)
     nextOperation += 1
     try pump(leader) { $0.submit(batch) }
   }

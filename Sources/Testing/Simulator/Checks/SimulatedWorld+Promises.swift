@@ -46,7 +46,9 @@ extension SimulatedWorld {
       try noteVote(of: message.from, for: message.from, in: request.candidacy)
     case .voteResponse(let vote) where vote.isGranted:
       try noteVote(of: message.from, for: message.to, in: message.term)
+      if members[position].hasRottenLog { return }
       let log = try durableLog(of: position)
+      try checkMayVote(position, with: log)
       let state = log.hardState
       guard state.term > message.term || (state.term == message.term && state.vote == message.to)
       else {
@@ -54,7 +56,7 @@ extension SimulatedWorld {
           "member \(message.from) sent a vote for \(message.to) in term \(message.term) that is not on "
             + "its disk, which has term \(state.term)", now)
       }
-    case .appendAccepted(let index):
+    case .appendAccepted(let index) where !members[position].hasRottenLog:
       // Reading a log back costs more than the rest of an event: look at some.
       guard options.checksEveryPromise || random.oneIn(8 * options.sparseness) else { return }
       let log = try durableLog(of: position)

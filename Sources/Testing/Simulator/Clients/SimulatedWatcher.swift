@@ -57,16 +57,17 @@ extension SimulatedWorld {
     schedule.add(.watcher(number), at: delay(50_000_000, 800_000_000))
     switch watchers[number].state {
     case .asking: break
+    case .standing where lasting != nil && !serving.contains(watchers[number].member): try cancelWatch(number)
     case .standing:
       let member = watchers[number].member
-      if random.oneIn(4) {
+      if awaited?.watchers.contains(number) == true || random.oneIn(4) {
         // Clients go away, too.
         if random.oneIn(4) { return try cancelWatch(number) }
         guard let sink = members[member].running?.sink else { return }
         try pump(member) { $0.requestProgress(token: UInt64(number), sink: sink) }
       }
     case .idle:
-      let candidates = members.indices.filter { serves($0) }
+      let candidates = (lasting == nil ? Array(members.indices) : serving).filter { serves($0) }
       guard !candidates.isEmpty else { return }
       let member = candidates[Int(random.below(UInt64(candidates.count)))]
       var watch = watchers[number].watch
@@ -134,6 +135,7 @@ extension SimulatedWorld {
       guard watchers[number].stream != nil, watchers[number].member == member,
         case .standing = watchers[number].state, watchers[number].position.hasReached(revision)
       else { return }
+      if revision >= awaited?.revision ?? .zero { awaited?.watchers.remove(number) }
       watchers[number].stream?.append(.progress(revision: revision.rawValue))
     case .watchesInterrupted(let revision, let view):
       for number in watchers.indices where watchers[number].member == member {

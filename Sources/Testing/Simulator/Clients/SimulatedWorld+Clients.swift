@@ -13,7 +13,7 @@ extension SimulatedWorld {
 
   mutating func startOperation(_ client: Int) throws {
     guard !clients[client].isStopped, clients[client].running == nil else { return }
-    let candidates = present
+    let candidates = serving
     let member = candidates[Int(random.below(UInt64(candidates.count)))]
     guard members[member].running != nil else {
       // Connection refused: certainly not done.
@@ -22,7 +22,7 @@ extension SimulatedWorld {
     }
     let number = nextOperation
     nextOperation += 1
-    let operation = drawOperation(client, number)
+    let operation = drawAwaited(client, number, at: member) ?? drawOperation(client, number)
     var call: Int?
     if case .request(let request) = operation {
       call = history.begin(request, client: client, at: now.nanoseconds)
@@ -94,7 +94,7 @@ extension SimulatedWorld {
     members[member].running.map { !$0.status.restrictions.contains(.catchingUp) } ?? false
   }
 
-  private var isShortOfSpace: Bool {
+  var isShortOfSpace: Bool {
     members.contains { $0.running?.status.restrictions.contains(.noSpace) == true }
   }
 
@@ -116,7 +116,7 @@ extension SimulatedWorld {
     Array("value \(number) ".utf8) + [UInt8](repeating: 7, count: Int(random.below(200)))
   }
 
-  private mutating func drawRange() -> ModelRange {
+  mutating func drawRange() -> ModelRange {
     switch random.below(3) {
     case 0: return ModelRange(drawKey())
     case 1: return ModelRange([0], end: [0])
@@ -169,7 +169,7 @@ extension SimulatedWorld {
     }
   }
 
-  private mutating func drawPut(_ client: Int, _ number: UInt64) -> ModelRequest {
+  mutating func drawPut(_ client: Int, _ number: UInt64) -> ModelRequest {
     var lease: Int64 = 0
     if let own = clients[client].lease, !own.isAbandoned, random.oneIn(2) {
       lease = own.id.rawValue

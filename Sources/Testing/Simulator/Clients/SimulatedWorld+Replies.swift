@@ -12,7 +12,7 @@ extension SimulatedWorld {
       return try receiveWatch(reply, from: member)
     default: break
     }
-    if administratorHears(reply) || receiveBackup(reply) { return }
+    if administratorHears(reply) || receiveBackup(reply) || receiveBarrier(reply, from: member) { return }
     guard
       let client = clients.firstIndex(where: {
         $0.running?.number == reply.token && $0.running?.member == member
@@ -27,8 +27,10 @@ extension SimulatedWorld {
           "a stale read: it saw revision \(view.revision), but \(running.mustSee) was known before it "
             + "began", now)
       }
+      served(.read, running)
       try answerRead(client, view, request)
     case (.leaseTime(let time), .renew(let id)):
+      served(.keepAlive, running)
       if time == nil {
         try leases.denied(id, at: now)
         clients[client].lease = nil
@@ -69,6 +71,7 @@ extension SimulatedWorld {
       guard let response = ModelResponse(result.body, to: request) else {
         throw Violation("\(request) was answered with \(result.body)", now)
       }
+      if case .put = request { served(.write, running) }
       if case .endLease(let lease) = request { leases.revoked(LeaseID(lease)) }
       try checkRight(client, to: request)
       finish(client, .answered(response, revision: result.revision.rawValue))

@@ -4,14 +4,14 @@ import Raft
 import Replica
 import SimulatedStorage
 
-// Damage to what was written and synced, on a member that stands still. What the store promises:
+// Damage to what was written and synced, mostly on a member that stands still. What the store promises:
 //
 // - The newest of two snapshots: the member starts from the one before; and if it was running, it notices that the
 //   others can't use what it sends, and writes it again. Unless its log is damaged where the one before would need it:
 //   that is two disks' worth of damage on one.
-// - The log, but for its last batch: the member refuses to start, or the damage is where nobody reads; it never
+// - The log, but for its last batch: the member repairs itself, or the damage is where nobody reads; it never
 //   starts with less than it promised. (Damage to the last batch can't be told from a torn write.)
-// - All snapshots, or the whole disk: the member is replaced.
+// - All snapshots: the member repairs itself. The whole disk: the member is replaced.
 //
 // All but the first may cost the member, so it happens only where the others can do without it.
 
@@ -61,13 +61,16 @@ extension SimulatedWorld {
   /// Bits of the log flip, or sectors of it lie in a wrong place.
   mutating func damageLog(_ position: Int, isMisdirected: Bool) throws {
     guard losableVoters > 0 else { return }
-    crash(position)
+    if isMisdirected || !random.oneIn(3) { crash(position) }
     let disk = members[position].disk
+    // An audit that has read on still has the entries before the newest snapshot.
+    audits[position] = nil
     let before = try durableLog(of: position)
     let files = segments(of: position)
     guard let last = before.lastBatch, !files.isEmpty else { return }
     report.diskFaults += 1
     members[position].isDamaged = true
+    members[position].hasRottenLog = members[position].running != nil
     let sector = SimulatedDisk.sectorBytes
     for _ in 0...random.below(3) {
       let path = files[Int(random.below(UInt64(files.count)))]

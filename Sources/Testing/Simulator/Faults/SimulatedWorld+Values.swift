@@ -14,6 +14,15 @@ extension SimulatedWorld {
 
   /// The budget of a member for this life. In half of the seeds nobody has one; in the others most lives do.
   func memoryBudget(of position: Int) -> MemoryBudget? {
+    if hasSmallBudgets {
+      // The shares for the log and for requests stay large.
+      var budget: MemoryBudget = MemoryBudget(bytes: 4 << 30)
+      let small: MemoryBudget = MemoryBudget(bytes: Self.smallBudgetBytes)
+      (budget.spillBytes, budget.spillFileBytes) = (small.spillBytes, small.spillFileBytes)
+      (budget.residentBytes, budget.overflowBytes) = (small.residentBytes, small.overflowBytes)
+      budget.startLogBytes = position % 2 == 0 ? 8 << 10 : 1 << 20
+      return budget
+    }
     guard options.limitsMemory ?? (report.seed / 2 % 2 == 0) else { return nil }
     var random = RandomSource(seed: report.seed ^ UInt64(position) << 32 ^ UInt64(members[position].life) << 48)
     func pick(_ choices: Int...) -> Int { choices[Int(random.below(UInt64(choices.count)))] }
@@ -27,6 +36,7 @@ extension SimulatedWorld {
     budget.writeBytes = pick(1, 128, 512)
     budget.fileBytes = pick(128, 512, 2 << 10)
     budget.startLogBytes = pick(0, 512, 1 << 20)
+    (budget.spillBytes, budget.spillFileBytes) = (pick(0, 12 << 10, 1 << 30), pick(256, 8 << 10))
     #if PLANTED_BUGS
       budget.plantedBug = options.plantedValueBug
     #endif

@@ -12,9 +12,11 @@ extension SimulatedWorld {
     upgrade(position)
     members[position].life += 1
     members[position].hasRottenValues = false
+    (members[position].hasRottenLog, members[position].barrierToken) = (false, nil)
     let identity = ClusterIdentity(cluster: cluster, member: members[position].id)
     let (recovered, files): (RecoveredReplica, ReplicaDisk)
     do {
+      try damagedFiles(of: position).putBack()
       (recovered, files) = try RecoveredReplica.open(
         directory: "/data", identity: identity,
         founders: members[position].cluster ?? founders,
@@ -23,8 +25,11 @@ extension SimulatedWorld {
           segmentBytes: swarm.bounds.segmentBytes, preparedSegments: 1, compressionThreshold: 4096),
         budget: memoryBudget(of: position))
     } catch {
-      if members[position].isDamaged { return lose(position, because: "\(error)") }
-      guard members[position].mayFail, !isHealed else {
+      if members[position].isDamaged, error.firstCause(PersistenceError.self)?.isDamage == true {
+        // Some operators replace the member instead.
+        return report.seed % 5 == 0 ? lose(position, because: "\(error)") : try askForRepair(position)
+      }
+      guard members[position].mayFail, !isHealed || members[position].disk.capacity != .max else {
         throw Violation("member \(members[position].id) can't read its own files: \(error)", now)
       }
       trace("\(name(position)) can't start: \(error)")
@@ -37,7 +42,7 @@ extension SimulatedWorld {
     if members[position].isDamaged || recovered.logEntries == 0 {
       members[position].oldestUsable = newestSnapshot(of: position) ?? ""
     }
-    members[position].isDamaged = false
+    members[position].isDamaged = recovered.isRepairing
     let roster = recovered.roster
     // What the product's start says: it was removed, and knows it.
     if roster.removed.contains(identity.member) { return try stopped(position, .removed) }
@@ -51,8 +56,9 @@ extension SimulatedWorld {
     settings.raftLimits = swarm.bounds.raft
     settings.quietHeartbeats = swarm.quietHeartbeats
     settings.quotaBytes = swarm.bounds.quotaBytes
-    // Some give every deletion of several keys a turn of its own.
-    if position % 2 == 0 { settings.deletionsPerTurn = 1 }
+    // Some apply every entry beside the core that touches more than a few keys.
+    if position % 2 == 0 { settings.deletionsPerTurn = 1 + Int(report.seed % 7) }
+    settings.scrubInterval = .seconds(2 * options.sparseness)
     let core = ReplicaCore(
       identity: identity, settings: settings, recovered: recovered,
       now: members[position].clock.reading(at: now),
@@ -80,7 +86,7 @@ extension SimulatedWorld {
   mutating func pump(_ position: Int, _ input: (inout ReplicaCore) -> Void) throws {
     guard let running = members[position].running else { return }
     let reading = members[position].clock.reading(at: now)
-    running.busyUntil = now.advanced(byNanoseconds: swarm.turnTime)
+    running.busyUntil = now.advanced(byNanoseconds: lasting?.machines[position]?.turnTime ?? swarm.turnTime)
     running.core.advance(to: reading)
     for input in running.waiting { input(&running.core) }
     running.waiting.removeAll(keepingCapacity: true)
@@ -96,7 +102,7 @@ extension SimulatedWorld {
       switch step {
       case .writeLog(let job):
         running.logJob = job
-        schedule.add(.logDone(member: position, life: life, job: job), at: diskDelay())
+        schedule.add(.logDone(member: position, life: life, job: job), at: diskDelay(position))
       case .send(let messages):
         for (to, message) in messages {
           try checkPromise(in: message, from: position)
@@ -104,6 +110,10 @@ extension SimulatedWorld {
         }
       case .publish(let view, let status): try publish(view, status, running, position)
       case .answer(let sink, let replies): sink.deliver(replies)
+      case .work(.apply(let task)):
+        let end: Instant = delay(
+          10_000, !isHealed && options.hasFaults && random.oneIn(100) ? 3_000_000_000 : 2_000_000)
+        schedule.add(.background(member: position, life: life, task: .apply(task)), at: end)
       case .work(let task):
         // One thread: each task begins when the last has ended.
         let start = max(now, running.backgroundFreeAt)
@@ -136,6 +146,7 @@ extension SimulatedWorld {
     }
     try checkCommit(status, after: running.status)
     try checkQuota(status, of: position, running)
+    try checkMemoryLimit(status, of: position)
     try checkCatchUp(status, of: position, running)
     running.view = view
     running.status = status
@@ -149,6 +160,11 @@ extension SimulatedWorld {
       report.truncations += 1
       trace("\(name(position))'s log is cut back from \(last.lastIndex) to \(status.lastIndex)")
     }
+    if last.isRepairing, !status.isRepairing {
+      members[position].isDamaged = false
+      report.repairs += 1
+    }
+    report.damagedFiles += Int(status.counters.damagedFiles - last.counters.damagedFiles)
     report.valueReads += (status.memory?.fileReads ?? 0) - (last.memory?.fileReads ?? 0)
     report.snapshots += Int(status.counters.snapshotsTaken - last.counters.snapshotsTaken)
     if status.role != last.role {
@@ -160,7 +176,8 @@ extension SimulatedWorld {
     }
   }
 
-  private mutating func diskDelay() -> Instant {
+  private mutating func diskDelay(_ position: Int) -> Instant {
+    if let time = lasting?.machines[position]?.syncTime { return now.advanced(byNanoseconds: time) }
     // Stalls stay below Raft's own patience with its disk, so that they cost no more than time.
     if !isHealed, let odds = swarm.stallOneIn, random.oneIn(odds) {
       return delay(20_000_000, swarm.longestStall)

@@ -23,7 +23,8 @@ extension SimulatedWorld {
     if isFaulty, let odds = swarm.delayOneIn, random.oneIn(odds) {
       arrival = delay(5_000_000, swarm.longestDelay)
     }
-    if isFaulty, thinLink?.member == target {
+    if let lasting { arrival = arrival.advanced(byNanoseconds: lasting.latency) }
+    if isFaulty || lasting != nil, thinLink?.member == target {
       guard let time = thinLink?.carry(message, at: now) else { return }
       arrival = arrival.advanced(byNanoseconds: time)
     }

@@ -18,8 +18,9 @@ import Verification
 /// are replaced: an effect of a core becomes an event after a drawn delay. All draws come from one seed, and
 /// nothing else is random, so a seed *is* a run, to be replayed, narrowed down and kept as a test.
 ///
-/// A run has two parts. First faults, of the kinds that the seed's `Swarm` has, while clients write, read, watch
+/// A run has three parts. First faults, of the kinds that the seed's `Swarm` has, while clients write, read, watch
 /// and hold leases. Never more faults than Raft promises to survive, so every violation is a bug. Then
+/// a majority must serve while the faults of the others stay (`SimulatedWorld+Progress`). At last
 /// everything is healed, and within a bounded time the cluster must serve again, all members must agree to
 /// the byte, and everything acknowledged must be there.
 ///
@@ -48,6 +49,11 @@ public struct SimulatedWorld {
     var oldestUsable = ""
     /// Its disk is damaged in a way that may keep it from starting.
     var isDamaged = false
+    /// Its log was damaged in this life, and only its scrub can tell.
+    var hasRottenLog: Bool = false
+    /// The token of the barrier that it waits for, and the index of the last one that it got.
+    var barrierToken: UInt64?
+    var repairIndex: LogIndex = .zero
     var disk: SimulatedDisk
     var clock: SimulatedClock
     /// Nil while it is down.
@@ -56,6 +62,8 @@ public struct SimulatedWorld {
     var life = 0
     /// It stands still until then.
     var pausedUntil = Instant.origin
+    /// What waits for the end of the lasting faults, in order.
+    var heldEvents: [Event] = []
     /// A disk error was put in: the member may stop itself, or fail to start.
     var mayFail = false
     /// Its value files are damaged: it may stop itself in this life.
@@ -155,7 +163,12 @@ public struct SimulatedWorld {
   var nextPartition = 0
   let faultsEnd: Instant
   var report = SimulationReport()
+  /// The swarm's faults have ended.
   var isHealed = false
+  var lasting: LastingFaults?
+  var awaited: AwaitedProgress?
+  /// Members start with `smallBudgetBytes` of memory.
+  var hasSmallBudgets: Bool = false
   /// After the last fault clients are in a hurry, until each has been served: what they wait for is to happen.
   var isHurried = false
   /// A snapshot that the administrator took, and its token while it is on its way.
@@ -238,6 +251,7 @@ public struct SimulatedWorld {
     schedule.add(.administer, at: delay(100_000_000, 1_000_000_000))
     schedule.add(.backup, at: delay(2_000_000_000, options.faultyTime.wholeNanoseconds))
     try advance(until: faultsEnd)
+    if options.hasFaults { try serveUnderLastingFaults() }
     try healAndSettle()
     return report
   }
@@ -256,6 +270,11 @@ public struct SimulatedWorld {
       return postpone(event, member)
     }
     switch event {
+    case .logDone(let member, _, _) where lasting?.machines[member]?.isDiskStalled == true,
+      .background(let member, _, _) where lasting?.machines[member]?.isDiskStalled == true,
+      .restart(let member) where lasting?.machines[member]?.isDown == true,
+      .freeDisk(let member) where lasting != nil:
+      members[member].heldEvents.append(event)
     case .wake(let member, let life):
       guard isAlive(member, life) else { return }
       try pump(member) { _ in }

@@ -61,6 +61,9 @@ public struct SimulationReport: Sendable {
   public var diskFaults = 0
   /// Members that lost their whole disk, or refused to start from a damaged one.
   public var membersLost = 0
+  /// Members that got their data back from their peers, and damaged files that members replaced from their own state.
+  public var repairs: Int = 0
+  public var damagedFiles: Int = 0
   /// Members added, promoted and removed.
   public var membershipChanges = 0
   /// Terms that had a leader.
@@ -93,7 +96,7 @@ extension SimulationReport {
       \.membersLost, \.membershipChanges, \.leaders,
       \.transfers, \.snapshots, \.snapshotsInstalled, \.truncations,
       \.compactions, \.watchStreams, \.watchEvents, \.operations, \.failed, \.unknown,
-      \.undecided, \.valueReads,
+      \.undecided, \.valueReads, \.repairs, \.damagedFiles,
     ]
   }
 

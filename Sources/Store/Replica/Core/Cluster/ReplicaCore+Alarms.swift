@@ -1,5 +1,6 @@
 import MVCC
 import Primitives
+import Raft
 
 // The quota. A member whose state has grown to its quota takes no more from its own clients at once, and
 // raises an alarm through the log, which every member heeds from the same entry on.
@@ -12,7 +13,7 @@ extension ReplicaCore {
     #if PLANTED_BUGS
       if PlantedBug.ignoredQuota.isPlanted { return false }
     #endif
-    return UInt64(clamping: store.allocatedBytes) >= quota
+    return UInt64(clamping: store.bytesInUse) >= quota
   }
 
   /// What this member refuses to its clients now.
@@ -23,6 +24,7 @@ extension ReplicaCore {
     if cluster.member(identity.member)?.isLearner == true { restrictions.insert(.learner) }
     if !catchUp.isDone { restrictions.insert(.catchingUp) }
     if snapshots.isLoading { restrictions.insert(.loadingSnapshot) }
+    if let memory, store.mostTombstoneBytes > memory.tombstoneRoom(store) { restrictions.insert(.largeDeletions) }
     return restrictions
   }
 
@@ -33,10 +35,27 @@ extension ReplicaCore {
     guard isOverQuota || !cluster.alarms.isEmpty else { return quotaAlarm.noteNoAlarm() }
     let alarm = Alarm(.noSpace, member: identity.member)
     let action = quotaAlarm.check(
-      bytes: UInt64(clamping: store.allocatedBytes), isOverQuota: isOverQuota,
+      bytes: UInt64(clamping: store.bytesInUse), isOverQuota: isOverQuota,
       isCompacting: isOverQuota && !store.isCompactionFinished, isAutomatic: cluster.raised(alarm)?.isAutomatic,
       isMemoryTight: memory?.isTight(store) == true, now: now)
     if let action { setOwnAlarm(alarm, isActive: action == .raise) }
+  }
+
+  /// A member that is down or stuck can't clear its alarm, which stops all writes. The leader does, once it has room itself.
+  mutating func clearAlarmsOfAbsentMembers() {
+    guard leadership.isEstablished, cluster.has(.noSpace) else {
+      absenceCheck = nil
+      return
+    }
+    if let check = absenceCheck, now < check.at { return }
+    defer { absenceCheck = (now.advanced(by: settings.requestTimeout), raft.commit) }
+    guard let commit = absenceCheck?.commit, memory?.isTight(store) != true,
+      store.bytesInUse < (settings.quotaBytes ?? .max) / 10 * 9
+    else { return }
+    for peer in raft.peerStatus where peer.match < commit || !activity.isConnected(peer.id, at: now) {
+      let alarm: Alarm = Alarm(.noSpace, member: peer.id)
+      if cluster.raised(alarm)?.isAutomatic == true { setOwnAlarm(alarm, isActive: false) }
+    }
   }
 
   /// Something is refused: compaction, or readers that let old views go, may have made room meanwhile.

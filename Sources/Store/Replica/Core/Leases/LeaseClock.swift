@@ -28,6 +28,8 @@ struct LeaseClock {
     var remainingInLog: Int64
     /// A client has renewed it under this leader.
     var isRenewed = false
+    /// Its deadline was moved since its last renewal: see `extendOnce`.
+    var isExtended: Bool = false
 
     /// Whether the log must hear of a renewal.
     var isShortInLog: Bool { remainingInLog < granted }
@@ -90,16 +92,33 @@ struct LeaseClock {
 
   /// Gives the lease its whole time again, unless it is unknown or its expiry is under way.
   mutating func renew(_ lease: LeaseID, now: Instant) -> LeaseTime? {
-    guard let state = states[lease], state.expiring == nil, state.deadline > now else { return nil }
+    guard var state = states[lease], state.expiring == nil, state.deadline > now else { return nil }
     #if PLANTED_BUGS
       if PlantedBug.idleRenewal.isPlanted {
         return LeaseTime(granted: state.granted, remaining: state.granted)
       }
     #endif
-    states[lease]!.deadline = LeaseClock.deadline(after: state.granted, from: now)
-    states[lease]!.isRenewed = true
+    state.deadline = LeaseClock.deadline(after: state.granted, from: now)
+    (state.isRenewed, state.isExtended) = (true, false)
+    states[lease] = state
     return LeaseTime(granted: state.granted, remaining: state.granted)
   }
+
+  /// Lets the leases last until `end`, but each only once between two renewals: on a leader that is always late, they must
+  /// still expire. O(n) in those that are scheduled before it.
+  mutating func extendOnce(until end: Instant) {
+    var places: [Int] = [0]
+    while let place = places.popLast() {
+      guard place < heap.count, heap[place].deadline < end else { continue }
+      places += [2 * place + 1, 2 * place + 2]
+      guard var state = states[heap[place].lease], state.expiring == nil, state.deadline < end, !state.isExtended
+      else { continue }
+      (state.deadline, state.isExtended) = (end, true)
+      states[heap[place].lease] = state
+    }
+  }
+
+  func isLive(_ lease: LeaseID, now: Instant) -> Bool { states[lease] != nil && !isEnding(lease, now: now) }
 
   /// Whether the lease's time is over, and its revocation not applied yet.
   func isEnding(_ lease: LeaseID, now: Instant) -> Bool {

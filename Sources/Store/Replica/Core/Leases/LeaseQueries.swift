@@ -16,7 +16,7 @@ struct LeaseQuery {
 /// A lease outlives its leader, and so must the wait of whoever renews it: clients take a refusal for the end of their
 /// session.
 struct LeaseQueries {
-  private var asked: [UInt64: (query: LeaseQuery, giveUp: Instant)] = [:]
+  private var asked: [UInt64: (query: LeaseQuery, retry: Instant)] = [:]
   /// Ids in order of asking; answered ones are skipped.
   private var order: [UInt64] = []
   private var postponed: [LeaseQuery] = []
@@ -26,12 +26,12 @@ struct LeaseQueries {
 
   /// Notes a question that is sent now; nil where too many wait.
   ///
-  /// - Parameter giveUp: when it is asked again.
-  mutating func ask(_ query: LeaseQuery, giveUp: Instant) -> UInt64? {
+  /// - Parameter retry: when it is asked again.
+  mutating func ask(_ query: LeaseQuery, retry: Instant) -> UInt64? {
     guard asked.count < ReplicaLimits.pendingLeaseQueries else { return nil }
     let id = nextID
     nextID += 1
-    asked[id] = (query, giveUp)
+    asked[id] = (query, retry)
     order.append(id)
     return id
   }
@@ -48,17 +48,23 @@ struct LeaseQueries {
     effects.deliver(Reply(token: query.token, outcome: .leaseTime(time)), to: query.sink)
   }
 
-  mutating func giveUpExpired(now: Instant, into effects: inout Effects) {
-    var passed = 0
-    while passed < order.count {
-      if let (query, giveUp) = asked[order[passed]] {
-        guard giveUp <= now else { break }
-        postponed.append(query)
-        asked[order[passed]] = nil
+  /// Sends unanswered questions again. They keep their ids, so that a late answer counts.
+  mutating func retry(to leader: NodeID, now: Instant, next: Instant, into effects: inout Effects) {
+    let due: [UInt64] = Array(order.prefix { asked[$0]?.retry ?? now <= now })
+    order.removeFirst(due.count)
+    for id in due {
+      guard let query = asked.removeValue(forKey: id)?.query else { continue }
+      guard query.deadline > now else {
+        effects.fail(query.token, .timedOut, to: query.sink)
+        continue
       }
-      passed += 1
+      asked[id] = (query, next)
+      order.append(id)
+      effects.sends.append((leader, .leaseQuery(id: id, lease: query.lease, renew: query.renew)))
     }
-    order.removeFirst(passed)
+  }
+
+  mutating func giveUpExpired(now: Instant, into effects: inout Effects) {
     for query in postponed where query.deadline <= now {
       effects.fail(query.token, .timedOut, to: query.sink)
     }

@@ -46,6 +46,9 @@ struct Lessor {
   /// The old leader will not answer what it was asked.
   mutating func leaderChanged() { forwarded.postponeAll() }
 
+  /// The process stood still until now. Keep-alives that were sent in time may wait in its sockets.
+  mutating func resumed(at now: Instant) { clock.extendOnce(until: now.advanced(by: electionTimeout)) }
+
   /// The store has granted or revoked a lease.
   mutating func applied(_ effect: LeaseEffect, now: Instant, counters: inout ReplicaStatus.Counters) {
     switch effect {
@@ -74,7 +77,7 @@ struct Lessor {
       return enqueue(own, leadership, now: now, into: &effects)
     }
     guard let leader = leadership.leader else { return postpone(query, into: &effects) }
-    guard let id = forwarded.ask(query, giveUp: now.advanced(by: electionTimeout)) else {
+    guard let id = forwarded.ask(query, retry: now.advanced(by: electionTimeout)) else {
       return effects.fail(query.token, .tooManyRequests, to: query.sink)
     }
     effects.sends.append((leader, .leaseQuery(id: id, lease: query.lease, renew: query.renew)))
@@ -103,8 +106,9 @@ struct Lessor {
     forwarded.answer(id, time, into: &effects)
   }
 
-  /// Fails the queries whose deadline has passed.
-  mutating func giveUpExpired(now: Instant, into effects: inout Effects) {
+  /// Fails the queries whose deadline has passed, and repeats those that `leader` has not answered.
+  mutating func giveUpExpired(leader: NodeID?, now: Instant, into effects: inout Effects) {
+    if let leader { forwarded.retry(to: leader, now: now, next: now.advanced(by: electionTimeout), into: &effects) }
     forwarded.giveUpExpired(now: now, into: &effects)
     for query in unconfirmed.takeExpired(at: now) { effects.fail(query.token, .timedOut, to: query.sink) }
   }
@@ -155,15 +159,32 @@ struct Lessor {
           early.append(query)
           continue
         }
-        let time = query.renew ? clock.renew(query.lease, now: now) : clock.time(of: query.lease, now: now)
-        switch query.asker {
-        case .client(let query):
-          effects.deliver(Reply(token: query.token, outcome: .leaseTime(time)), to: query.sink)
-        case .member(let peer, let id):
-          effects.sends.append((peer, .leaseAnswer(id: id, time: time)))
-        }
+        answer(query, now: now, into: &effects)
       }
       if !early.isEmpty { unconfirmed.wait(early, for: applied.next) }
+    }
+  }
+
+  /// Answers confirmed renewals while the entries through `commit` wait to be applied.
+  ///
+  /// - Parameter revoked: the leases that those entries may end.
+  mutating func answerRenewals(
+    through commit: LogIndex, except revoked: Set<LeaseID>, now: Instant, into effects: inout Effects
+  ) {
+    let renewals: [UnconfirmedLeaseQueries.Query] = unconfirmed.take(through: commit) { [clock] query in
+      query.renew && clock.isLive(query.lease, now: now) && !revoked.contains(query.lease)
+    }
+    for query in renewals { answer(query, now: now, into: &effects) }
+  }
+
+  @inline(__always)
+  private mutating func answer(_ query: UnconfirmedLeaseQueries.Query, now: Instant, into effects: inout Effects) {
+    let time = query.renew ? clock.renew(query.lease, now: now) : clock.time(of: query.lease, now: now)
+    switch query.asker {
+    case .client(let query):
+      effects.deliver(Reply(token: query.token, outcome: .leaseTime(time)), to: query.sink)
+    case .member(let peer, let id):
+      effects.sends.append((peer, .leaseAnswer(id: id, time: time)))
     }
   }
 

@@ -76,6 +76,18 @@ struct UnconfirmedLeaseQueries {
     return queries
   }
 
+  /// Some of the questions that wait for entries through `index`. O(n) in those.
+  mutating func take(through index: LogIndex, where isTaken: (Query) -> Bool) -> [Query] {
+    var taken: [Query] = []
+    for position in confirmed.indices where confirmed[position].index <= index {
+      taken += confirmed[position].queries.filter(isTaken)
+      confirmed[position].queries.removeAll(where: isTaken)
+    }
+    confirmed.removeAll { $0.queries.isEmpty }
+    count -= taken.count
+    return taken
+  }
+
   /// Takes out what clients have waited for too long, in whatever state. O(n) in all that wait.
   mutating func takeExpired(at now: Instant) -> [LeaseQuery] {
     var expired: [LeaseQuery] = []

@@ -83,6 +83,13 @@ extension ReplicaCore {
     diskSpace.measureLoad(of: &wal, now: now)
   }
 
+  /// A member that has become quiet would otherwise keep the entries of its last burst in memory for good.
+  mutating func dropOldTail() {
+    guard now >= tailExpiry.at else { return }
+    if raft.tailBytes > ReplicaLimits.entryBytes { raft.dropTail(through: tailExpiry.index) }
+    tailExpiry = (now.advanced(by: ReplicaLimits.tailLifetime), raft.applied)
+  }
+
   /// Whether the log can take so many bytes more, behind those that wait for it. O(1) unless the disk is full.
   func hasRoom(for bytes: @autoclosure () -> Int) -> Bool {
     guard wal.isDiskFull else { return true }

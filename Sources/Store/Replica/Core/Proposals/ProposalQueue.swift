@@ -25,6 +25,8 @@ struct ProposalQueue {
 
   /// Commands of this member's clients that have no answer yet.
   var waitingCommands: Int { pending.commands + inboxCommands }
+  /// Their cost, for `LoadShedding`.
+  var backlog: Int { pending.bytes + inboxBytes + waitingCommands * LoadShedding.commandCost }
   /// Bytes that the log has not been given yet.
   var unproposedBytes: Int { inboxBytes + forwardedBytes }
   var unproposedCommands: Int { inboxCommands + forwardedCommands }
@@ -40,12 +42,12 @@ struct ProposalQueue {
       && (pending.bytes + inboxBytes + batch.commands.count <= byteLimit || waitingCommands == 0)
   }
 
-  mutating func append(_ batch: ProposalBatch, deadline: Instant) {
-    var batch = batch
-    batch.deadline = deadline
-    inbox.append(batch)
+  mutating func append(_ batch: ProposalBatch, at now: Instant, deadline: Instant) {
     inboxBytes += batch.commands.count
     inboxCommands += batch.tokens.count
+    var batch = batch
+    (batch.arrival, batch.backlog, batch.deadline) = (now, backlog, deadline)
+    inbox.append(batch)
   }
 
   /// Takes another member's entry; false if too many bytes wait.

@@ -9,10 +9,12 @@ extension ReplicaCore {
   /// Takes commands of one event loop. They are answered through the batch's sink, always.
   public mutating func submit(_ batch: ProposalBatch) {
     guard failure == nil else { return proposals.fail(batch, .stopped, into: &effects) }
-    guard proposals.admits(batch), hasRoom(for: batch.commands.count) else {
+    guard proposals.admits(batch), hasRoom(for: batch.commands.count),
+      shedding.admits(backlog: proposals.backlog, commands: proposals.waitingCommands)
+    else {
       return proposals.fail(batch, .tooManyRequests, into: &effects)
     }
-    proposals.append(batch, deadline: now.advanced(by: settings.requestTimeout))
+    proposals.append(batch, at: now, deadline: now.advanced(by: settings.requestTimeout))
     if role == .leader { groupCommit.arrived(commands: batch.tokens.count, answerable: raft.highestCommitAnywhere) }
   }
 

@@ -31,7 +31,8 @@ extension ReplicaCore {
       effects.sends.append((peer, .snapshotProgress(index: stored.index, offset: 0, accepted: false)))
     } else if let file = stored.file {
       snapshots.received = (file, peer)
-    } else {
+    } else if snapshots.received?.file.index != stored.index, stored.index > raft.commit {
+      // Not for a last chunk that was repeated while the file was verified: the leader would begin again.
       answerProgress(stored.index, offset: stored.offset, to: peer)
     }
   }

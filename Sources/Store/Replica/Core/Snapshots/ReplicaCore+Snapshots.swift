@@ -11,20 +11,29 @@ extension ReplicaCore {
   public var hasMaintenance: Bool { (maintenanceDue || postponed != nil || snapshots.isLoadDue) && failure == nil }
 
   mutating func startBackgroundWork() {
-    snapshots.isLoadDue = snapshots.received != nil && writing == nil
+    snapshots.isLoadDue = snapshots.received != nil && writing == nil && longEntry == nil
     if snapshots.isDue(entries: settings.snapshotCount, now) { takeSnapshot() }
     if let job = wal.takeMaintenance() { effects.background.append(.maintenance(job)) }
+    if longEntry != nil { maintenanceDue = false }
     if maintenanceDue {
       maintenanceDue = store.runMaintenance(budget: ReplicaLimits.maintenanceRecordsPerSlice)
-      if physicallyCompacted != store.compactRevision, store.isCompactionFinished {
-        physicallyCompacted = store.compactRevision
-        // What went is freed when no reader can get at it any more, which the next root sees to.
-        hasApplied = true
-      }
+      // What went is freed when no reader can get at it any more, which the next root sees to.
+      if store.hasUnpublishedCompaction { (hasApplied, maintenanceDue) = (true, true) }
+      if physicallyCompacted != store.compactRevision, store.isCompactionFinished { reportCompactionOnceFreed() }
       // Without that a store that is only read would be as large as before to whoever asks, and its quota used up.
-      if !maintenanceDue, store.allocatedBytes != publishedBytes { statusChanged = true }
+      if !maintenanceDue, store.bytesInUse != publishedBytes { statusChanged = true }
       if !maintenanceDue { evictValues() }
     }
+  }
+
+  private mutating func reportCompactionOnceFreed() {
+    let deadline: Instant = compactionDeadline ?? now.advanced(by: ReplicaLimits.compactionWait)
+    guard store.isCompactionFreed || now >= deadline else {
+      compactionDeadline = deadline
+      return
+    }
+    (physicallyCompacted, compactionDeadline) = (store.compactRevision, nil)
+    (hasApplied, maintenanceDue) = (true, true)
   }
 
   /// The background thread has finished something that `Effects.background` asked for.
@@ -60,7 +69,11 @@ extension ReplicaCore {
       snapshots.mustReplace = true
     case .valuesMaintained(let failure):
       valuesMaintained(failure: failure)
-    case .purged:
+    case .applied(let applied): longEntryEnded(applied)
+    case .spillRoom(let bytes): spillRoomMeasured(bytes)
+    case .scrubbed(let scrub, let failure): scrubbed(scrub, failure: failure)
+    case .membersSaved(let isSaved): membersSaved(isSaved)
+    case .purged, .noted:
       break
     }
   }
@@ -69,7 +82,8 @@ extension ReplicaCore {
 
   private mutating func takeSnapshot() {
     // The view of a snapshot would keep a state in memory that is about to be replaced.
-    guard snapshots.received == nil,
+    // Early in a repair the members are today's, not those at the applied entry.
+    guard snapshots.received == nil, raft.applied >= repair.index ?? .zero,
       raft.applied > snapshots.newest.metadata.index || snapshots.mustReplace,
       let metadata = raft.snapshotMetadata(at: raft.applied)
     else { return }

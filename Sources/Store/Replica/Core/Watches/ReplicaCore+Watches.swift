@@ -22,7 +22,7 @@ extension ReplicaCore {
       effects.deliver(
         Reply(token: token, outcome: .watchCompacted(store.compactRevision)), to: sink)
     } else if start > .zero, start <= current {
-      effects.deliver(Reply(token: token, outcome: .watchBehind(store.publish())), to: sink)
+      effects.deliver(Reply(token: token, outcome: .watchBehind(longEntry == nil ? store.publish() : view)), to: sink)
     } else {
       let id = watches.insert(request, sink: sink)
       let after = start > current ? Revision(start.rawValue - 1) : current

@@ -1,0 +1,117 @@
+import Primitives
+
+// Tombstones beyond the memory budget
+// ===================================
+//
+// The problem. A deletion frees nothing until it is compacted. It adds a tombstone for each key, which is about as large as
+// the key's record. So the way out of a full store doubles its memory first, and a committed entry can't be refused.
+//
+// The design. Beyond a threshold, tombstones and the tree nodes that they need lie in *chunks*: scratch files that are
+// mapped into memory. The kernel writes their pages out and takes them back as the member's limit demands. They are
+// reached by ordinary pointers, so no reader knows of this, and nothing that is replicated depends on it.
+//
+// Chunks are filled in order, and compaction frees tombstones in the same order. So a chunk only counts what is in use, and
+// goes as a whole. Nodes come and go with every published view, and are reused.
+
+/// Memory that the kernel can take back, because a file is behind it. It lives as long as this object.
+public protocol SpillChunk: AnyObject {
+  /// Aligned to 16 bytes at least.
+  var bytes: UnsafeMutableRawBufferPointer { get }
+  /// Writes the changed pages out, which the kernel could not take back quickly. Blocks.
+  func flush()
+}
+
+/// When tombstones leave memory, and where they go.
+public struct SpillSettings: Sendable {
+  /// New tombstones spill while the store holds at least this much memory.
+  let thresholdBytes: Int
+  /// Makes a chunk of at least so many bytes; nil if the disk has no room. Blocks.
+  let makeChunk: @Sendable (Int) -> (any SpillChunk)?
+
+  public init(thresholdBytes: Int, makeChunk: @escaping @Sendable (Int) -> (any SpillChunk)?) {
+    self.thresholdBytes = thresholdBytes
+    self.makeChunk = makeChunk
+  }
+}
+
+/// The chunks of one `Arena`.
+final class SpillArea {
+  private final class Chunk {
+    let memory: any SpillChunk
+    let addresses: Range<UnsafeMutableRawPointer>
+    var next: UnsafeMutableRawPointer
+    var usedBytes: Int = 0
+
+    init?(_ memory: any SpillChunk) {
+      guard let start = memory.bytes.baseAddress else { return nil }
+      (self.memory, addresses, next) = (memory, start..<start + memory.bytes.count, start)
+    }
+  }
+
+  /// After the disk has refused a chunk, so many allocations fail without asking it.
+  private static let allocationsPerRetry: Int = 256
+
+  private let settings: SpillSettings
+  /// By address.
+  private var chunks: [Chunk] = []
+  private var newest: Chunk?
+  /// Freed blocks of the sizes of leaves and inner nodes.
+  private var freeNodes: [Int: [UnsafeMutableRawPointer]] = [:]
+  private var allocationsUntilRetry: Int = 0
+  private(set) var usedBytes: Int = 0
+
+  init(_ settings: SpillSettings) { self.settings = settings }
+
+  /// Nil if the disk has no room.
+  func allocate(_ size: Int) -> UnsafeMutableRawPointer? {
+    let reused: UnsafeMutableRawPointer? = Self.isOfNode(size) ? freeNodes[size]?.popLast() : nil
+    guard let address = reused ?? extend(by: (size + 15) & ~15), let index = index(of: address) else { return nil }
+    chunks[index].usedBytes += size
+    usedBytes += size
+    return address
+  }
+
+  /// - Returns: false if the block is not one of this area.
+  func free(_ address: UnsafeMutableRawPointer, size: Int) -> Bool {
+    guard let index = index(of: address) else { return false }
+    let chunk: Chunk = chunks[index]
+    chunk.usedBytes -= size
+    usedBytes -= size
+    if chunk.usedBytes == 0 {
+      freeNodes = freeNodes.mapValues { $0.filter { !chunk.addresses.contains($0) } }
+      chunks.remove(at: index)
+      if newest === chunk { newest = nil }
+    } else if Self.isOfNode(size) {
+      freeNodes[size, default: []].append(address)
+    }
+    return true
+  }
+
+  private static func isOfNode(_ size: Int) -> Bool { size == Node.leafSize || size == Node.innerSize }
+
+  private func extend(by size: Int) -> UnsafeMutableRawPointer? {
+    if let newest, newest.addresses.upperBound - newest.next >= size {
+      defer { newest.next += size }
+      return newest.next
+    }
+    newest.take()?.memory.flush()
+    allocationsUntilRetry -= 1
+    guard allocationsUntilRetry < 0 else { return nil }
+    guard let chunk = settings.makeChunk(size).flatMap({ Chunk($0) }) else {
+      allocationsUntilRetry = Self.allocationsPerRetry
+      return nil
+    }
+    chunks.insert(chunk, at: firstChunk(endingAfter: chunk.next))
+    newest = chunk
+    return extend(by: size)
+  }
+
+  private func index(of address: UnsafeMutableRawPointer) -> Int? {
+    let index: Int = firstChunk(endingAfter: address)
+    return index < chunks.count && chunks[index].addresses.contains(address) ? index : nil
+  }
+
+  private func firstChunk(endingAfter address: UnsafeMutableRawPointer) -> Int {
+    chunks.partitioningIndex { $0.addresses.upperBound > address }
+  }
+}

@@ -1,0 +1,129 @@
+import Primitives
+
+/// One pass over the bytes that a start would need: the log, then the newest snapshot. It reads in steps, on any thread,
+/// while the log grows.
+public struct Scrub: Sendable {
+  /// The file that is being read.
+  public enum Subject: Sendable, Equatable {
+    case segment(generation: UInt64)
+    case snapshot(SnapshotFile)
+  }
+
+  private var segments: ArraySlice<WriteAheadLog.Segment>
+  /// Where the durable batches of the last segment ended when the pass began.
+  private let end: UInt64
+  private var snapshot: SnapshotFile?
+  /// How far the first of these files is verified.
+  private var offset: UInt64 = 0
+  /// That of the last batch, or of the snapshot's bytes so far.
+  private var checksum: UInt32 = 0
+
+  /// Nil while the first batch of a segment is being written.
+  public init?(_ log: borrowing WriteAheadLog, snapshot: SnapshotFile) {
+    guard log.segments.last?.generation == log.durableGeneration else { return nil }
+    segments = log.segments[...]
+    end = log.appends.first?.offset ?? log.writeOffset
+    self.snapshot = snapshot
+  }
+
+  /// Nil at the end of the pass.
+  public var subject: Subject? {
+    segments.first.map { .segment(generation: $0.generation) } ?? snapshot.map { .snapshot($0) }
+  }
+
+  /// Goes on with the next file.
+  public mutating func endFile() {
+    if segments.popFirst() == nil { snapshot = nil }
+    (offset, checksum) = (0, 0)
+  }
+
+  /// Verifies about so many bytes. Blocks.
+  ///
+  /// - Throws: what is wrong with `subject`. That means nothing if the file has been released since the pass began.
+  public mutating func step(bytes: Int, on fileSystem: any FileSystem) throws(PersistenceError) {
+    if let segment = segments.first {
+      try verify(segment, bytes, fileSystem)
+    } else if let snapshot {
+      try verify(snapshot, bytes, fileSystem)
+    }
+  }
+
+  private mutating func verify(_ segment: WriteAheadLog.Segment, _ count: Int, _ fileSystem: any FileSystem)
+    throws(PersistenceError)
+  {
+    if offset == 0 {
+      guard let header = try Self.header(of: segment, fileSystem),
+        try fileSystem.size(segment.path) ?? 0 >= segment.capacity
+      else { throw PersistenceError(.corrupt, "the segment's header or length is damaged", path: segment.path) }
+      (offset, checksum) = (UInt64(SegmentHeader.size), header.chain)
+    }
+    if let next = segments.dropFirst().first {
+      // Damage to that header shows next, and costs this segment too.
+      guard let chain = (try? Self.header(of: next, fileSystem))?.chain, chain != checksum else { return endFile() }
+    } else if offset >= end {
+      return endFile()
+    }
+    let start: UInt64 = offset
+    var bytes: [UInt8] = try fileSystem.readUncached(segment.path, at: start, count: max(count, BatchHeader.size))
+    let length: Int = bytes.withUnsafeBytes(BatchDecoder.claimedLength)
+    if length > bytes.count, start + UInt64(length) <= segment.capacity {
+      bytes = try fileSystem.readUncached(segment.path, at: start, count: length)
+    }
+    bytes.withUnsafeBytes { raw in
+      while let batch = BatchDecoder.batch(
+        in: raw, at: Int(offset - start), origin: start, generation: segment.generation),
+        batch.previous == checksum
+      {
+        offset += UInt64(batch.stride)
+        checksum = batch.checksum
+      }
+    }
+    if offset == start { throw PersistenceError(.corrupt, "a batch is damaged", path: segment.path, offset: start) }
+  }
+
+  private static func header(of segment: WriteAheadLog.Segment, _ fileSystem: any FileSystem) throws(PersistenceError)
+    -> SegmentHeader?
+  {
+    let bytes: [UInt8] = try fileSystem.readUncached(segment.path, at: 0, count: SegmentHeader.size)
+    guard case .header(let header) = bytes.withUnsafeBytes(SegmentHeader.read) else { return nil }
+    return header.generation == segment.generation ? header : nil
+  }
+
+  private mutating func verify(_ file: SnapshotFile, _ count: Int, _ fileSystem: any FileSystem)
+    throws(PersistenceError)
+  {
+    // The last four bytes are the checksum of all others.
+    let left: Int = Int(file.bytes - offset) - 4
+    let bytes: [UInt8] = try fileSystem.readUncached(file.path, at: offset, count: left > 0 ? min(left, count) : 4)
+    if left > 0, !bytes.isEmpty {
+      checksum = CRC32C.checksum(bytes, seed: checksum)
+      offset += UInt64(bytes.count)
+      return
+    }
+    guard withUnsafeBytes(of: checksum.littleEndian, { $0.elementsEqual(bytes) }) else {
+      throw PersistenceError(.corrupt, "the snapshot's checksum doesn't match", path: file.path)
+    }
+    endFile()
+  }
+}
+
+extension WriteAheadLog {
+  /// Whether a segment is part of the log, and not known to be damaged.
+  public func relies(onSegment generation: UInt64) -> Bool {
+    generation >= segments[0].generation && generation > damagedGeneration
+  }
+
+  /// Gives up a damaged segment and those before it. They go once `lastAbandonedIndex` is released.
+  public mutating func abandon(segment generation: UInt64) { damagedGeneration = max(damagedGeneration, generation) }
+
+  /// Whether the next batch begins a new segment for that reason. On a full disk the old one has to do.
+  @inline(__always) public var isLeavingDamagedSegment: Bool { damagedGeneration >= durableGeneration && canLeave }
+
+  private var canLeave: Bool { segments.last?.generation == damagedGeneration && !spares.isEmpty }
+
+  /// The last entry in abandoned segments; nil if there is no such segment, or if one is still being written.
+  public var lastAbandonedIndex: LogIndex? {
+    guard damagedGeneration >= segments[0].generation, damagedGeneration < durableGeneration else { return nil }
+    return extents.last { $0.generation <= damagedGeneration }?.last ?? .zero
+  }
+}

@@ -1,0 +1,110 @@
+import MVCC
+import Persistence
+import Primitives
+
+// A member that has lost its files
+// ================================
+//
+// The problem. A damaged log may have held a vote, or an entry that a majority counted on. A member that came back
+// empty could vote twice in a term, or elect a leader that lacks a committed entry.
+//
+// The design. While the damaged member stays down, it asks a peer to commit a *barrier*: an entry that changes nothing. The
+// peer answers with its position behind that entry. A majority has then stored the barrier without the damaged member, so:
+//
+// - a sound majority exists, and the damaged files may be put aside;
+// - whatever was committed with the member's help lies before the barrier;
+// - a candidate that has one of its forgotten votes lacks the barrier, and can't win a later term with it: every quorum has a
+//   member of that majority.
+//
+// The member starts empty, under its own id and in the peer's term, as if it had voted in it. So it follows no deposed
+// leader. Until its log reaches the peer's position it neither votes nor campaigns. All entries up to there are
+// committed, so its acknowledgements decide nothing until it has them all. To the leader it is a follower that lost entries,
+// which every release sends again.
+//
+// What is left out: fetching only the damaged entries, which would save a cluster whose members are all damaged in
+// different places (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", 2018).
+
+/// A member's view of its cluster: how far the log is committed, and who takes part.
+public struct ClusterPosition: Sendable, Equatable {
+  /// The files of a data directory that hold one.
+  public enum File: String, Sendable {
+    /// The last known members, whom a repair asks.
+    case members
+    /// The position behind the barrier, while a repair is under way. Index zero for a new member, which owes nothing.
+    case repairing
+  }
+
+  /// Where a peer's port takes the request for a barrier.
+  public static let barrierPath: String = "/martlet/barrier"
+
+  private static let magic: [UInt8] = Array("MPOS".utf8)
+  private static let version: UInt32 = 1
+  /// Room for far more members than a cluster has.
+  private static let largestFile: Int = 1 << 20
+
+  public var identity: ClusterIdentity
+  public let index: LogIndex
+  public let term: Term
+  public let members: [ClusterMember]
+
+  public init(_ identity: ClusterIdentity, _ status: ReplicaStatus) {
+    (self.identity, index, term, members) = (identity, status.appliedIndex, status.term, status.members)
+  }
+
+  /// A command that changes nothing, needs no user, and passes every alarm.
+  public static func barrier(token: UInt64, sink: any ReplySink) -> ProposalBatch {
+    var commands: [UInt8] = []
+    CommandBatch.appendLeaseCheckpoint([], to: &commands)
+    return ProposalBatch(commands: commands, tokens: [token], sink: sink)
+  }
+
+  public func encoded() -> [UInt8] {
+    var bytes: [UInt8] = Self.magic
+    bytes.append(littleEndian: Self.version)
+    for number in [identity.cluster, identity.member.rawValue, index.rawValue, term.rawValue] {
+      bytes.append(littleEndian: number)
+    }
+    bytes += ClusterRoster(members: members).encode()
+    bytes.append(littleEndian: CRC32C.checksum(bytes))
+    return bytes
+  }
+
+  /// Nil for bytes that are damaged, or of another format.
+  public init?(decoding bytes: [UInt8]) {
+    let checksum: UInt32 = CRC32C.checksum(bytes.dropLast(4))
+    guard bytes.starts(with: Self.magic),
+      withUnsafeBytes(of: checksum.littleEndian, { $0.elementsEqual(bytes.suffix(4)) }),
+      let position = try? bytes.dropFirst(Self.magic.count).dropLast(4).withUnsafeBytes({ try Self(fields: $0) })
+    else { return nil }
+    self = position
+  }
+
+  private init?(fields: UnsafeRawBufferPointer) throws {
+    var reader: ByteReader = ByteReader(fields)
+    guard try reader.read(UInt32.self) == Self.version else { return nil }
+    identity = ClusterIdentity(cluster: try reader.read(), member: NodeID(try reader.read()))
+    index = LogIndex(try reader.read())
+    term = Term(try reader.read())
+    members = try ClusterRoster(decoding: try reader.readBytes(reader.remaining)).members
+  }
+
+  /// Nil if there is no such file. Blocks, as do `write` and `remove`.
+  public static func read(_ file: File, in directory: String, on fileSystem: any FileSystem) throws(PersistenceError)
+    -> ClusterPosition?
+  {
+    let path: String = "\(directory)/\(file.rawValue)"
+    guard try fileSystem.size(path) != nil else { return nil }
+    guard let position = ClusterPosition(decoding: try fileSystem.read(path, at: 0, count: largestFile)) else {
+      throw PersistenceError(.corrupt, "the file is damaged", path: path)
+    }
+    return position
+  }
+
+  func write(_ file: File, in directory: String, on fileSystem: any FileSystem) throws(PersistenceError) {
+    try fileSystem.replace(file.rawValue, in: directory, with: encoded())
+  }
+
+  static func remove(_ file: File, in directory: String, on fileSystem: any FileSystem) throws(PersistenceError) {
+    try fileSystem.perform([.remove(path: "\(directory)/\(file.rawValue)"), .syncDirectory(path: directory)])
+  }
+}

@@ -1,0 +1,144 @@
+import Persistence
+import Primitives
+
+/// The files of a member that is being repaired, put aside where they lie: the data directory and the log's folder may
+/// be mount points, which can't be renamed.
+///
+///     m1.martlet/damaged-0/snap
+///     m1.martlet/wal/damaged-0/0000000000000001.wal
+///
+/// As long as they may have to go back, a note in the data directory says where they are. So whatever cuts a repair
+/// short, the next repair or start begins by undoing it. Every method blocks.
+public struct DamagedFiles: Sendable {
+  private static let folderPrefix: String = "damaged-"
+
+  public let data: String
+  public let log: String
+  private let fileSystem: any FileSystem
+
+  public init(data: String, log: String, fileSystem: any FileSystem) {
+    (self.data, self.log, self.fileSystem) = (data, log, fileSystem)
+  }
+
+  private var note: String { "\(data)/unfinished-repair" }
+
+  /// Where files lie, and where they are kept under a name.
+  private func folders(_ name: String) -> [(own: String, aside: String)] {
+    [(log, "\(log)/\(name)"), ("\(data)/snap", "\(data)/\(name)/snap")]
+  }
+
+  public static func isFolder(_ name: String) -> Bool {
+    name.hasPrefix(folderPrefix) && UInt(name.dropFirst(folderPrefix.count)) != nil
+  }
+
+  /// Whose files they are, if any of them says so.
+  public var owner: ClusterIdentity? {
+    guard let owner = try? WriteAheadLog.identity(in: log, fileSystem: fileSystem) else {
+      return lastPosition?.identity
+    }
+    return ClusterIdentity(cluster: owner.clusterID, member: owner.memberID)
+  }
+
+  /// What the member last noted of its cluster.
+  public var lastPosition: ClusterPosition? {
+    (try? ClusterPosition.read(.repairing, in: data, on: fileSystem))
+      ?? (try? ClusterPosition.read(.members, in: data, on: fileSystem))
+  }
+
+  /// The first name under which nothing is kept.
+  public func freeName() -> String {
+    var number: Int = 0
+    while true {
+      let name: String = Self.folderPrefix + String(number)
+      let paths: [String] = folders(name).map(\.aside) + ["\(data)/\(name)"]
+      if paths.flatMap({ (try? fileSystem.list($0)) ?? [] }).allSatisfy({ $0 == "snap" }) { return name }
+      number += 1
+    }
+  }
+
+  /// Keeps members and other repairs from the files. To be held from before `putAside` until the repair ends.
+  ///
+  /// - Throws: `locked`.
+  public func lock() throws(PersistenceError) {
+    try fileSystem.perform([.createDirectory(path: log), .lockDirectory(path: log)])
+  }
+
+  public func unlock() { try? fileSystem.perform([.unlockDirectory(path: log)]) }
+
+  /// - Returns: the folders in which the files are then.
+  /// - Throws: after any error, ``putBack()`` restores what was.
+  public func putAside() throws(PersistenceError) -> [String] {
+    let name: String = freeName()
+    try fileSystem.perform(folders(name).map { .createDirectory(path: $0.aside) })
+    try fileSystem.perform([
+      // One that last ran under an older release doesn't have it yet; what is in it stays.
+      .write(path: RecoveredReplica.note(in: data), offset: 0, bytes: .array([])),
+      .write(path: note, offset: 0, bytes: .array(Array(name.utf8))), .syncData(path: note),
+      .syncDirectory(path: data),
+    ])
+    for (own, aside) in folders(name) {
+      for file in try fileSystem.list(own) where file.hasSuffix(".wal") || file.hasSuffix(".snapshot") {
+        try move(file, from: own, to: aside)
+      }
+    }
+    try sync(name)
+    return ["\(log)/\(name)", "\(data)/\(name)"]
+  }
+
+  /// Puts the files back that this repair, or one that was cut short, has put aside; does nothing if there are none.
+  /// Takes the lock for that, and releases it.
+  public func putBack() throws(PersistenceError) {
+    guard (try? fileSystem.size(note)) != nil else { return }
+    unlock()
+    try lock()
+    defer { unlock() }
+    let name = String(decoding: try fileSystem.read(note, at: 0, count: 100), as: UTF8.self)
+    // Without a name the note was not finished, and no file has been moved.
+    if Self.isFolder(name) {
+      for (own, aside) in folders(name) {
+        try fileSystem.perform([.createDirectory(path: own), .createDirectory(path: aside)])
+        for file in try fileSystem.list(aside) { try move(file, from: aside, to: own) }
+      }
+      try sync(name)
+    }
+    try fileSystem.perform([.remove(path: note), .syncDirectory(path: data)])
+  }
+
+  /// Leaves the files where they are for good, and lets a member start without them.
+  ///
+  /// - Parameter barrier: what the same member must get back; nil where a new member takes its place.
+  public func keepAside(until barrier: ClusterPosition?) throws(PersistenceError) {
+    if let barrier {
+      try barrier.write(.repairing, in: data, on: fileSystem)
+    } else {
+      try ClusterPosition.remove(.repairing, in: data, on: fileSystem)
+      try ClusterPosition.remove(.members, in: data, on: fileSystem)
+    }
+    for path in [RecoveredReplica.note(in: data), note] {
+      try fileSystem.perform([.remove(path: path), .syncDirectory(path: data)])
+    }
+  }
+
+  /// Lets a new member join from this data directory, whatever its flags say.
+  public func prepareJoin(_ identity: ClusterIdentity, among members: [ClusterMember]) throws(PersistenceError) {
+    var status: ReplicaStatus = ReplicaStatus()
+    status.members = members
+    try ClusterPosition(identity, status).write(.repairing, in: data, on: fileSystem)
+  }
+
+  private func move(_ file: String, from: String, to: String) throws(PersistenceError) {
+    // To rename replaces what is there.
+    guard try fileSystem.size("\(to)/\(file)") == nil else {
+      throw PersistenceError(
+        .foreign,
+        "cannot move a file back from \(from): the destination exists; if it belongs to a new member, remove \(note)",
+        path: "\(to)/\(file)")
+    }
+    try fileSystem.perform([.rename(from: "\(from)/\(file)", to: "\(to)/\(file)")])
+  }
+
+  private func sync(_ name: String) throws(PersistenceError) {
+    let paths: [String] = folders(name).flatMap { [$0.aside, $0.own] } + ["\(data)/\(name)", data]
+    try fileSystem.perform(paths.map { .syncDirectory(path: $0) })
+  }
+}

@@ -1,0 +1,110 @@
+import Persistence
+import Primitives
+import Raft
+
+// A running member has its whole state, so it needs no peer to replace a file that the scrub finds damaged. It writes a
+// snapshot. For a damaged segment it also begins a new one, and releases the log up to there.
+
+/// What the core knows of its files' health.
+struct RepairState {
+  /// The index of the barrier, until the member has applied and stored it: see `ClusterPosition`.
+  var index: LogIndex?
+  /// The scrub between two of its steps.
+  var scrub: Scrub?
+  var scrubStartedAt: Instant = .origin
+  /// Nil while a step is under way, and where nothing is scrubbed.
+  var nextScrubStep: Instant?
+  /// What the file `members` has, or is about to have.
+  var savedMembers: [ClusterMember] = []
+  var nextSave: Instant = .origin
+
+  init(_ recovered: RecoveredReplica, settings: ReplicaSettings, now: Instant) {
+    index = recovered.isRepairing ? recovered.raftStart.repairIndex : nil
+    nextScrubStep = settings.scrubInterval.map { now.advanced(by: $0) }
+  }
+}
+
+extension ReplicaCore {
+  /// Called at every tick.
+  mutating func checkFiles() {
+    if let index = repair.index, !raft.isRepairing, raft.applied >= index {
+      repair.index = nil
+      statusChanged = true
+      effects.background.append(.endRepair)
+      effects.warnings.append("the repair is complete: this member has its data back, and votes again")
+    }
+    // While it catches up, a member goes through the member lists of the past.
+    if catchUp.isReady, repair.savedMembers != cluster.members, now >= repair.nextSave {
+      repair.savedMembers = cluster.members
+      effects.background.append(.saveMembers(ClusterPosition(identity, currentStatus())))
+    }
+    replaceAbandonedSegments()
+    guard let due = repair.nextScrubStep, now >= due else { return }
+    if repair.scrub == nil { repair.scrubStartedAt = now }
+    guard let scrub = repair.scrub.take() ?? Scrub(wal, snapshot: snapshots.newest.file) else { return }
+    repair.nextScrubStep = nil
+    effects.background.append(.scrub(scrub))
+  }
+
+  mutating func membersSaved(_ isSaved: Bool) {
+    if isSaved { return }
+    repair.savedMembers = []
+    repair.nextSave = now.advanced(by: ReplicaLimits.logMaintenanceRetry)
+  }
+
+  mutating func scrubbed(_ scrub: Scrub, failure: PersistenceError?) {
+    var scrub: Scrub = scrub
+    if let failure, failure.isDamage || failure.code == .missing {
+      switch scrub.subject {
+      case .segment(let generation) where wal.relies(onSegment: generation):
+        if found(failure) { wal.abandon(segment: generation) }
+      case .snapshot(snapshots.newest.file) where !snapshots.isTaking && !snapshots.mustReplace:
+        snapshots.mustReplace = found(failure)
+      default: break
+      }
+    } else if let failure {
+      effects.warnings.append(ReplicaWarning("a file could not be scrubbed: {error}", ["error": failure]))
+    }
+    if failure != nil { scrub.endFile() }
+    guard scrub.subject == nil else {
+      repair.scrub = scrub
+      repair.nextScrubStep = now.advanced(by: ReplicaLimits.scrubStep.interval)
+      return
+    }
+    counters.scrubs += 1
+    statusChanged = true
+    let pause: UInt64 = now.nanoseconds(since: repair.scrubStartedAt) * ReplicaLimits.scrubPauseFactor
+    repair.nextScrubStep = settings.scrubInterval.map { now.advanced(byNanoseconds: max($0.wholeNanoseconds, pause)) }
+  }
+
+  /// Reports a damaged file.
+  ///
+  /// - Returns: whether it is to be replaced.
+  mutating func found(_ damage: PersistenceError) -> Bool {
+    counters.damagedFiles += 1
+    statusChanged = true
+    let message: String =
+      settings.repairsItself
+      ? "a damaged file is being replaced; check the disk: {error}"
+      : "a file is damaged, and --auto-repair is off: {error}"
+    effects.warnings.append(ReplicaWarning(message, ["error": damage]))
+    if settings.repairsItself { effects.background.append(.noteDamage(damage)) }
+    return settings.repairsItself
+  }
+
+  private mutating func replaceAbandonedSegments() {
+    if wal.isLeavingDamagedSegment, writing == nil, failure == nil {
+      // An idle member has no other batch to begin a segment with.
+      let job: DiskJob = wal.append(hardState: wal.hardState, entries: [])
+      writing = LogWriteInProgress(raftTicket: nil, diskTicket: job.ticket)
+      effects.log = job
+    }
+    guard let last = wal.lastAbandonedIndex, raft.applied >= last, !snapshots.isTaking else { return }
+    guard snapshots.newest.metadata.index >= last else {
+      snapshots.mustReplace = true
+      return
+    }
+    raft.snapshotTaken(snapshots.newest.metadata, keepFrom: last.next)
+    wal.release(through: last)
+  }
+}

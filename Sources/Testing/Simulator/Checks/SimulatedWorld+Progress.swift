@@ -1,0 +1,129 @@
+import Primitives
+import Raft
+import Replica
+import SimulatedStorage
+import Verification
+
+// The first ending of a run. Healing everything would hide each wait that ends only with its fault. So a majority is
+// chosen and made sound, the faults of the others stay, more are added, and the majority must go on serving.
+
+/// What a round of that ending has yet to see.
+struct AwaitedProgress {
+  enum Service: CaseIterable { case write, read, keepAlive }
+
+  let start: Instant
+  /// What was committed then: members and watchers must get this far.
+  let commit: LogIndex
+  let revision: Revision
+  var services: [(member: Int, service: Service)]
+  var watchers: Set<Int>
+}
+
+extension SimulatedWorld {
+  /// Rounds of progress, and the time before each: faults take some seconds to have their effect.
+  private static let rounds: (count: Int, pause: Duration) = (2, .seconds(3))
+
+  mutating func serveUnderLastingFaults() throws {
+    isHealed = true
+    let isStar: Bool = random.oneIn(options.memberCount >= 5 ? 2 : 16)
+    // A majority is one of a settled membership. And Raft can elect a hub only if its log is as long as its voters'.
+    if isStar || report.membershipChanges > 0 || !administrator.isIdle || members.contains(where: \.isDamaged) {
+      try heal()
+      try untilMembershipSettles()
+      let commit: LogIndex = newestCommit
+      try wait(for: "the members to catch up") { world in world.present.allSatisfy { world.hasApplied($0, commit) } }
+    }
+    let membership: Membership? = leader.flatMap { members[$0].running?.core.membership }
+    let voters: [Int] = present.filter { membership?.isVoter(members[$0].id) ?? true }
+    let hub: Int = voters[Int(random.below(UInt64(voters.count)))]
+    let all: [Int] = present
+    try begin(
+      isStar ? LastingFaults(hub: hub, of: voters, &random) : LastingFaults(majorityOf: voters, among: all, &random))
+    for _ in 0..<Self.rounds.count { try awaitProgress() }
+    (lasting, awaited) = (nil, nil)
+  }
+
+  private mutating func begin(_ drawn: LastingFaults) throws {
+    var faults: LastingFaults = drawn
+    faults.cuts += blocked.sorted { $0.key < $1.key }.flatMap(\.value)
+      .filter { !drawn.majority.contains($0.from) || !drawn.majority.contains($0.to) }
+    trace("these faults stay: \(faults)")
+    (lasting, thinLink, blocked) = (faults, faults.thinLink, [nextPartition: faults.cuts])
+    nextPartition += 1
+    restartMembersWithRottenValues()
+    for member in faults.majority { try heal(member) }
+    // A member must get ready under these faults too.
+    if faults.majority.count < present.count, random.oneIn(4) { kill(faults.majority[0]) }
+  }
+
+  private mutating func awaitProgress() throws {
+    guard let lasting else { return }
+    let start: Instant = now.advanced(by: Self.rounds.pause)
+    while now < start { try advance(under: lasting) }
+    awaited = AwaitedProgress(
+      start: now, commit: newestCommit, revision: newestKnown,
+      services: lasting.majority.flatMap { member in AwaitedProgress.Service.allCases.map { (member, $0) } },
+      watchers: Set(watchers.indices))
+    isHurried = true
+    let deadline: Instant = now.advanced(by: options.settleTime * 2)
+    while let missing = missingProgress {
+      guard now < deadline else { throw Violation("no progress: \(missing), with \(lasting)", now) }
+      try advance(under: lasting)
+    }
+    isHurried = false
+  }
+
+  private mutating func advance(under faults: LastingFaults) throws {
+    for member in members.indices {
+      guard let machine = faults.machines[member] else { continue }
+      if machine.isDown || machine.crashOneIn.map({ random.oneIn($0) }) == true {
+        crash(member, downFor: 20_000_000...1_000_000_000)
+      }
+    }
+    try advance(until: now.advanced(by: .milliseconds(200)))
+  }
+
+  /// The members that clients ask. A leader that reaches a majority keeps its term, and those that it doesn't reach
+  /// serve nobody.
+  var serving: [Int] {
+    guard let lasting else { return present }
+    guard let leader, !lasting.cuts.isEmpty else { return lasting.majority }
+    let reached: [Int] = present.filter { !isBlocked($0, leader) && !isBlocked(leader, $0) }
+    let serving: [Int] = lasting.majority.filter(reached.contains)
+    let isQuorum: Bool =
+      members[leader].running?.core.takeMembership().isQuorum(Set(reached.map { members[$0].id })) == true
+    return isQuorum && !serving.isEmpty ? serving : lasting.majority
+  }
+
+  private var missingProgress: String? {
+    guard let awaited else { return nil }
+    let serving: [Int] = serving
+    if let behind = serving.first(where: { !hasApplied($0, awaited.commit) }) {
+      return "\(name(behind)) doesn't catch up"
+    }
+    if let (member, service) = awaited.services.first(where: { serving.contains($0.member) }) {
+      return "\(name(member)) serves no \(service)"
+    }
+    return awaited.watchers.min().map { "watcher \($0) stays behind" }
+  }
+
+  func hasApplied(_ member: Int, _ index: LogIndex) -> Bool {
+    members[member].running.map { $0.status.isReady && $0.status.appliedIndex >= index } ?? false
+  }
+
+  /// An operation that a member has yet to serve. Chance alone would take long to try each at each member.
+  mutating func drawAwaited(_ client: Int, _ number: UInt64, at member: Int) -> SimulatedClient.Operation? {
+    guard let missing = awaited?.services.filter({ $0.member == member }), !missing.isEmpty else { return nil }
+    if isShortOfSpace, random.oneIn(2) { return .compact(newestKnown.rawValue) }
+    switch missing[Int(random.below(UInt64(missing.count)))].service {
+    case .write: return .request(drawPut(client, number))
+    case .read: return .request(.range(drawRange()))
+    case .keepAlive: return clients[client].lease.map { .renew($0.id) } ?? .grant(LeaseID(Int64(number)), seconds: 7)
+    }
+  }
+
+  mutating func served(_ service: AwaitedProgress.Service, _ operation: SimulatedClient.Running) {
+    guard let start = awaited?.start, operation.start >= start else { return }
+    awaited?.services.removeAll { $0 == (operation.member, service) }
+  }
+}

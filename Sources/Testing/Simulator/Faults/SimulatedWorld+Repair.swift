@@ -1,0 +1,68 @@
+import Persistence
+import Primitives
+import Replica
+import SimulatedStorage
+
+// A member that can't start from its files repairs itself, by the steps of `SelfRepair`, while all other faults go on.
+
+extension SimulatedWorld {
+  func damagedFiles(of position: Int) -> DamagedFiles {
+    DamagedFiles(data: "/data", log: "/data/wal", fileSystem: members[position].disk)
+  }
+
+  /// Asks some peer for a barrier. The next start asks again.
+  mutating func askForRepair(_ position: Int) throws {
+    members[position].disk.killProcess()
+    schedule.add(.restart(member: position), at: delay(500_000_000, 3_000_000_000))
+    let peer: Int = Int(random.below(UInt64(members.count)))
+    guard let sink = members[peer].running?.sink, members[peer].pausedUntil <= now, !isBlocked(position, peer) else {
+      return
+    }
+    let batch: ProposalBatch = ClusterPosition.barrier(token: nextOperation, sink: sink)
+    members[position].barrierToken = nextOperation
+    nextOperation += 1
+    try bring(peer) { $0.submit(batch) }
+  }
+
+  /// A peer's answer to a damaged member. False if it is for somebody else.
+  mutating func receiveBarrier(_ reply: Reply, from peer: Int) -> Bool {
+    guard let position = members.firstIndex(where: { $0.barrierToken == reply.token }) else { return false }
+    guard case .applied = reply.outcome, let status = members[peer].running?.status else { return true }
+    trace("\(name(position)) repairs itself through entry \(status.appliedIndex)")
+    let (id, disk): (NodeID, SimulatedDisk) = (members[position].id, members[position].disk)
+    if !isHealed, random.oneIn(3) { disk.failPower(after: Int(random.below(60))) }
+    let files: DamagedFiles = damagedFiles(of: position)
+    if (try? files.putAside()) != nil {
+      try? files.keepAside(until: ClusterPosition(ClusterIdentity(cluster: cluster, member: id), status))
+    }
+    disk.crash()
+    audits[position] = nil
+    members[position].repairIndex = status.appliedIndex
+    // It may vote again in later terms. That no term gets two leaders is checked all the same.
+    for term in votes.keys where term > status.term { votes[term]?[id] = nil }
+    schedule.add(.restart(member: position), at: delay(1_000_000, 50_000_000))
+    // The worst moment for an election.
+    if !isHealed, random.oneIn(2), let leader {
+      schedule.add(.crash(member: leader, life: members[leader].life), at: delay(1_000_000, 200_000_000))
+    }
+    return true
+  }
+
+  /// A member votes only while its disk has all that it may have acknowledged before a repair.
+  func checkMayVote(_ position: Int, with log: RecoveredLog) throws {
+    guard log.lastIndex < members[position].repairIndex else { return }
+    throw Violation(
+      "member \(members[position].id) votes with a log that ends at \(log.lastIndex), but it lost one that may have "
+        + "reached \(members[position].repairIndex)", now)
+  }
+
+  /// Members whose logs rotted while they ran have replaced the damage by now, and start without help.
+  mutating func checkScrubs() throws {
+    for position in present where members[position].hasRottenLog {
+      try wait(for: "\(name(position)) to scrub its log") { world in
+        !world.members[position].hasRottenLog || (try? world.recoverLog(of: position)) != nil
+      }
+      kill(position)
+    }
+  }
+}
