@@ -28,6 +28,8 @@ struct Root {
   var formerCompactRevision: Int64?
   /// Where the values of external records are; `Arena` keeps it alive. No part of the state.
   var memory: Unmanaged<StoreMemory>?
+  /// The state leaves less memory for responses. No part of the state.
+  var isMemoryTight: Bool = false
   /// See ``Store/unloaded()``.
   var isUnloaded: Bool = false
 }

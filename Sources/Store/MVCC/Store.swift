@@ -138,6 +138,7 @@ public final class Store {
   /// they alone had kept; `runMaintenance` frees the rest.
   public func publish() -> StoreView {
     responseBytesSincePublish = 0
+    root.isMemoryTight = arena.allocatedBytes >= arena.spillBytes
     if let newest = views.last, newest.appliedIndex == appliedIndex, compactionEpoch < arena.epoch,
       newest.root.isSame(as: root)
     {

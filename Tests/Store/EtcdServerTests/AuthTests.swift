@@ -263,6 +263,22 @@ import Testing
     }
   }
 
+  @Test("A change of roles that overtakes a lease grant doesn't refuse it")
+  func grantsAmongChanges() async throws {
+    try await Self.with { _, client in
+      let (root, alice) = (try await Self.logIn(client, "root"), try await Self.logIn(client, "alice"))
+      let outcomes = await withTaskGroup(of: String.self) { group in
+        for number in 0..<50 {
+          let role = Self.make { $0.name = "role-\(number)" } as Etcdserverpb_AuthRoleAddRequest
+          group.addTask { await outcome(client, "Auth/RoleAdd", role, root) }
+          group.addTask { await outcome(client, "Lease/LeaseGrant", Etcdserverpb_LeaseGrantRequest(), alice) }
+        }
+        return await group.reduce("", +)
+      }
+      #expect(outcomes == String(repeating: "+", count: 100))
+    }
+  }
+
   private func outcome(
     _ client: WireClient, _ call: String, _ request: any Message & Sendable, _ token: String?
   ) async -> String {

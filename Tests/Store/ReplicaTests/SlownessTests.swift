@@ -36,21 +36,42 @@ import Testing
     #expect(cluster.cores[0].currentStatus().counters.leasesExpired == 1)
   }
 
-  @Test func lateAnswersBoundTheQueue() {
-    var shedding = LoadShedding(target: .seconds(1))
-    func answer(from arrival: UInt64, at end: UInt64) {
-      var batch = ProposalBatch(commands: [], tokens: [], sink: RecordingSink())
-      (batch.arrival, batch.backlog) = (at(arrival), 4 << 20)
-      shedding.answered(batch, at: at(end))
-      shedding.tick(isIdle: false)
+  @Test func aLeaderThatKeepsStandingStillMakesWay() throws {
+    let cluster = try CoreCluster(members: 3)
+    cluster.tick(30)
+    let leader = try #require(cluster.leader)
+    for _ in 0..<2 { cluster.wait(.milliseconds(1_200)) }
+    #expect(cluster.leader == leader)
+    cluster.wait(.milliseconds(1_200))
+    #expect(cluster.leader != leader && cluster.leader != nil)
+  }
+
+  @Test(arguments: [true, false]) func theLeaderClearsTheAlarmOfAMemberThatIsDown(isAutomatic: Bool) throws {
+    let cluster = try CoreCluster(members: 3)
+    cluster.tick(30)
+    let leader = try #require(cluster.leader)
+    cluster.isolated = [(leader + 1) % 3]
+    let alarm = Alarm(.noSpace, member: cluster.cores[(leader + 1) % 3].identity.member)
+    cluster.act(leader) {
+      $0.change(.setAlarm(alarm, isActive: true, isAutomatic: isAutomatic), token: 1, sink: RecordingSink())
     }
-    answer(from: 0, at: 500)
-    #expect(shedding.admits(backlog: 8 << 20, commands: 1_000) && !shedding.admits(backlog: 9 << 20, commands: 1_000))
-    #expect(shedding.admits(backlog: 9 << 20, commands: 9), "a few large writes")
-    answer(from: 600, at: 610)
-    #expect(shedding.admits(backlog: 60 << 20, commands: 1_000))
-    shedding.leaderChanged(at: at(2_000))
-    answer(from: 700, at: 2_010)
-    #expect(shedding.admits(backlog: 60 << 20, commands: 1_000), "an election says nothing of the speed")
+    #expect(cluster.cores[leader].restrictions == .noSpace)
+    cluster.tick(80)
+    #expect(cluster.cores[leader].restrictions.isEmpty == isAutomatic)
+  }
+
+  @Test func lateAnswersBoundTheQueue() {
+    var shedding = LoadShedding(target: .seconds(1), now: at(0))
+    func admits(_ mebibytes: Int) -> Bool { shedding.admits(behindBytes: mebibytes << 20, commands: 200) }
+    for tick in 1...10 as ClosedRange<UInt64> {
+      shedding.answered(bytes: 1 << 20, commands: 1)
+      shedding.tick(oldest: at(0), now: at(tick * 100))
+    }
+    #expect(admits(9) && !admits(11))
+    #expect(shedding.admits(behindBytes: 60 << 20, commands: 60), "a few large writes")
+    shedding.tick(oldest: at(900), now: at(3_000))
+    #expect(admits(29) && !admits(31), "the same load through a stall of two seconds")
+    shedding.tick(oldest: at(3_090), now: at(3_100))
+    #expect(admits(60))
   }
 }

@@ -39,6 +39,9 @@ final class ClientSocket: ChannelDuplexHandler {
   private var passedWrites: Int = 0
   private var isWriting: Bool = false
   private var isReadDeferred: Bool = false
+  /// Set from the first large read of a pass of the event loop: see `ReadTurns`.
+  private var flood: (start: NIODeadline, bytes: Int)?
+  private var takesTurns: Bool = false
   private var writeBytes: Int = 0
   /// The memory of the writes that passed straight through since the socket was last seen to have taken all.
   private var uncheckedBytes: Int = 0
@@ -119,6 +122,7 @@ final class ClientSocket: ChannelDuplexHandler {
     let count = unwrapInboundIn(data).readableBytes
     movedBytes &+= count
     if http2 == nil { requestBytes += count }
+    if count >= ReadTurns.floodedBytes { flood = (flood?.start ?? .now(), (flood?.bytes ?? 0) + count) }
     context.fireChannelRead(data)
     account()
   }
@@ -128,6 +132,14 @@ final class ClientSocket: ChannelDuplexHandler {
 
   /// A client that doesn't read its responses can't ask for more.
   func read(context: ChannelHandlerContext) {
+    if let (start, bytes) = flood.take() {
+      let mustWait: Bool = pacer.readTurns.didRead(since: start, on: context.eventLoop)
+      if mustWait != exchange(&takesTurns, with: mustWait) {
+        // Four is NIO's default.
+        try? context.channel.syncOptions?.setOption(.maxMessagesPerRead, value: UInt(mustWait ? 1 : 4))
+      }
+      if mustWait { return pacer.readTurns.wait(bytes: bytes) { self.context.map(self.read) } }
+    }
     isReadDeferred = isBehind && ownBytes > EtcdServerLimits.unreadBytesToPauseReads
     if !isReadDeferred { context.read() }
   }

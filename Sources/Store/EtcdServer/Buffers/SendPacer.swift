@@ -5,6 +5,7 @@ import Synchronization
 /// Tells the calls of one event loop how much they may send, and when they may go on. `ClientMemory` has the rules.
 final class SendPacer {
   let memory: ClientMemory
+  let readTurns: ReadTurns = ReadTurns()
   let sharedEvents: SharedEvents
   /// Told when a call that waits should try again. Set once, by `ServerLoop`.
   var onRoom: (Call) -> Void = { _ in }

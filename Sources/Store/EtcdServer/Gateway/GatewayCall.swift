@@ -1,7 +1,9 @@
 import Foundation
 import HTTP2
+import MVCC
 import NIOHTTP1
 import Primitives
+import Replica
 
 /// A call of etcd's JSON gateway: the gRPC services at `POST /v3/...`.
 ///
@@ -17,6 +19,7 @@ final class GatewayCall: LocalCallSink {
   /// The loop, or its gate for guests.
   private unowned let services: any GRPCServerDelegate
   private let exchange: any EndpointExchange
+  private let front: any ReplicaFront
   private let route: GatewayRoute
   /// What the services take for a connection, with one stream.
   private var connection: GRPCServerConnection!
@@ -40,6 +43,7 @@ final class GatewayCall: LocalCallSink {
   ) {
     self.isOpenEnded = isOpenEnded
     loop = endpoints.loop
+    front = endpoints.front
     services = loop.delegate(isGuest: endpoints.isFromGuest(exchange.request))
     self.exchange = exchange
     self.route = route
@@ -145,6 +149,10 @@ final class GatewayCall: LocalCallSink {
 
   func received(_ message: [UInt8], on stream: StreamID) {
     guard isBusy else { return }
+    guard !route.isStreaming || fitsAsJSON(message) else {
+      services.grpc(connection, cancelled: stream, method: route.method.rawValue)
+      return endStream(GRPCStatus(.responseTooLarge))
+    }
     guard route.isStreaming else {
       self.message = message
       return
@@ -171,10 +179,18 @@ final class GatewayCall: LocalCallSink {
     guard message.count > EtcdServerLimits.rangePartBytes else {
       return answer(Result { try route.response(message) })
     }
+    guard fitsAsJSON(message) else { return fail(GRPCStatus(.responseTooLarge)) }
     isServed = true
     loop.backgroundJobs.run(
       BackgroundJob(
         isWanted: { self.isBusy }, make: { [route] in try route.response(message) }, done: { self.answer($0) }))
+  }
+
+  /// A response of small records takes a dozen times its size on its way to JSON, and a state half as much again as is
+  /// counted of it.
+  private func fitsAsJSON(_ message: [UInt8]) -> Bool {
+    guard message.count > loop.settings.maxRequestBytes * 2, let memory = front.status.memory else { return true }
+    return message.count * 12 <= memory.budgetBytes - memory.residentBytes / 2 * 3
   }
 
   private func answer(_ json: Result<[UInt8], any Error>) {

@@ -4,7 +4,10 @@ import Primitives
 
 extension Root {
   /// The most bytes of a response that is built in one piece.
-  var responseLimit: Int { memory?.takeUnretainedValue().responseBytes ?? Limits.maximumResponseBytes }
+  var responseLimit: Int {
+    guard let bytes = memory?.takeUnretainedValue().responseBytes else { return Limits.maximumResponseBytes }
+    return isMemoryTight ? bytes / 2 : bytes
+  }
 
   /// Lends a record's encoding to `body`.
   ///

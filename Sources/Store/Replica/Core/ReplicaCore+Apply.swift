@@ -62,10 +62,10 @@ extension ReplicaCore {
   private mutating func answer(_ waiting: PendingProposals.Entry, with results: [CommandResult]) {
     invariant(results.count == waiting.count, "an entry gave fewer results than it has commands")
     counters.proposalsApplied += UInt64(waiting.count)
+    shedding.answered(bytes: waiting.bytes, commands: waiting.count)
     let term = raft.term
     var position = 0
     for batch in waiting.batches {
-      shedding.answered(batch, at: now)
       let delivery = effects.deliveryPosition(of: batch.sink, expecting: batch.tokens.count)
       for token in batch.tokens {
         effects.deliveries[delivery].replies.append(

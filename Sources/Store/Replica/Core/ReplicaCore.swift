@@ -177,7 +177,7 @@ public struct ReplicaCore {
     let deferrableTicks = UInt64(max(0, min(electionTicks / 2, electionTicks - 6)))
     deferrableNanoseconds = deferrableTicks * settings.heartbeatInterval.wholeNanoseconds
     groupCommit = GroupCommit(longestInterval: settings.groupCommitInterval)
-    shedding = LoadShedding(target: settings.electionTimeout * 3 / 2)
+    shedding = LoadShedding(target: settings.electionTimeout, now: now)
     sequence = ProposalSequence(member: identity.member, first: sequenceBase)
     changes = ClusterChanges(firstID: sequenceBase)
     lessor = Lessor(firstQueryID: sequenceBase, electionTimeout: settings.electionTimeout)
@@ -232,7 +232,7 @@ public struct ReplicaCore {
   private mutating func tick() {
     raft.tick()
     proposals.giveUpExpired(leader: leader, now: now, into: &effects)
-    shedding.tick(isIdle: proposals.waitingCommands == 0)
+    shedding.tick(oldest: proposals.oldestArrival, now: now)
     reads.giveUpExpired(now: now, into: &effects, counters: &counters)
     lessor.giveUpExpired(leader: leader, now: now, into: &effects)
     let expired = lessor.tick(leadership, raft: &raft, sequence: &sequence, now: now)
@@ -361,7 +361,6 @@ public struct ReplicaCore {
       statusChanged = true
       announcer.leaderChanged(at: now)
       lessor.leaderChanged()
-      shedding.leaderChanged(at: now)
       #if PLANTED_BUGS
         if PlantedBug.retriedForward.isPlanted, leader != nil { proposals.requeueLost(before: raft.term) }
       #endif

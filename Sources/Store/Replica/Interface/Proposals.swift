@@ -14,9 +14,8 @@ public struct ProposalBatch: Sendable {
   public var sink: any ReplySink
   /// When its clients are told that it took too long; set by the core that takes it.
   var deadline = Instant.origin
-  /// When the core took it, and the cost of all that waited then, itself included: see `LoadShedding`.
+  /// When the core took it.
   var arrival: Instant = .origin
-  var backlog: Int = 0
 
   public init(commands: [UInt8], tokens: [UInt64], sink: any ReplySink) {
     self.commands = commands

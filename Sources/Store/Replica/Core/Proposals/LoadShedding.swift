@@ -3,46 +3,52 @@ import Primitives
 /// Bounds the writes that wait by the time that they will take.
 ///
 /// A bound in bytes suits one speed. On a slow disk or link the same queue takes longer than its clients wait, so all work
-/// is in vain, and one write of the log can outlast the leader's term. A batch that found so much ahead of it, and took so
-/// long, shows the speed. While answers are late, the queue takes only what that speed clears in `target`.
+/// is in vain, and one write of the log can outlast the leader's term. So while answers are late, the queue holds what
+/// the member has lately answered within `target`.
 ///
-/// A stall or an election sheds nothing: the last answer before it was quick, and so is the newest one after it.
+/// While no answer comes, the bound grows at that rate. So a stall or an election sheds nothing of a steady load.
 struct LoadShedding {
-  /// What a command counts beside its bytes.
-  static let commandCost: Int = 256
   /// So much may always wait. Clients that wait for their answers bound the queue themselves.
   private static let floor: (cost: Int, commands: Int) = (1 << 20, 128)
   /// An answer is late after this part of the target.
-  private static let lateDivisor: UInt64 = 6
+  private static let lateShare: Double = 0.25
 
-  private let targetNanoseconds: UInt64
-  /// The newest batch that was answered since the last tick.
-  private var answered: (arrival: Instant, backlog: Int, at: Instant)?
-  /// Batches that came before have waited for an election.
-  private var leaderSince: Instant = .origin
+  /// In nanoseconds, as all times here.
+  private let target: Double
+  /// What was answered since `measuredAt`.
+  private var answeredCost: Int = 0
+  private var measuredAt: Instant
+  /// Moving sums over about `target` of the time in which there was work.
+  private var recent: (cost: Double, time: Double) = (0, 1)
   private var limit: Int = .max
 
-  init(target: Duration) { targetNanoseconds = target.wholeNanoseconds }
+  init(target: Duration, now: Instant) { (self.target, measuredAt) = (Double(target.wholeNanoseconds), now) }
 
-  /// - Parameter backlog: the cost of the commands that wait.
+  /// A command takes work beside its bytes.
   @inline(__always)
-  func admits(backlog: Int, commands: Int) -> Bool { backlog <= limit || commands < Self.floor.commands }
+  private static func cost(bytes: Int, commands: Int) -> Int { bytes &+ commands &* 256 }
 
+  /// Whether a write may join those that wait.
   @inline(__always)
-  mutating func answered(_ batch: borrowing ProposalBatch, at now: Instant) {
-    answered = (batch.arrival, batch.backlog, now)
+  func admits(behindBytes bytes: Int, commands: Int) -> Bool {
+    commands < Self.floor.commands || Self.cost(bytes: bytes, commands: commands) <= limit
   }
 
-  mutating func leaderChanged(at now: Instant) { (leaderSince, limit) = (now, .max) }
+  @inline(__always)
+  mutating func answered(bytes: Int, commands: Int) { answeredCost &+= Self.cost(bytes: bytes, commands: commands) }
 
-  mutating func tick(isIdle: Bool) {
-    defer { if isIdle { limit = .max } }
-    guard let (arrival, backlog, end) = answered.take(), arrival >= leaderSince else { return }
-    let took: UInt64 = end.nanoseconds(since: arrival)
-    guard took > targetNanoseconds / Self.lateDivisor else {
+  /// - Parameter oldest: when the write came that has waited longest; nil if none waits.
+  mutating func tick(oldest: Instant?, now: Instant) {
+    var silence: Double = Double(now.nanoseconds(since: measuredAt))
+    if answeredCost > 0 {
+      let weight: Double = target / (target + silence)
+      recent = (recent.cost * weight + Double(answeredCost), recent.time * weight + silence)
+    }
+    if answeredCost > 0 || oldest == nil { (answeredCost, measuredAt, silence) = (0, now, 0) }
+    guard let oldest, Double(now.nanoseconds(since: oldest)) > target * Self.lateShare else {
       limit = .max
       return
     }
-    limit = max(Int(Double(backlog) * Double(targetNanoseconds) / Double(took)), Self.floor.cost)
+    limit = max(Int(min(recent.cost / recent.time * (target + silence), Double(Int32.max))), Self.floor.cost)
   }
 }

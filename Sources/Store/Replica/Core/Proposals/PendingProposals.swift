@@ -28,6 +28,8 @@ struct PendingProposals {
   private(set) var commands = 0
   private(set) var bytes = 0
 
+  var oldest: Entry? { orderStart < order.count ? entries[order[orderStart]] : nil }
+
   mutating func insert(_ entry: Entry) {
     entries[entry.firstSequence] = entry
     order.append(entry.firstSequence)

@@ -25,8 +25,9 @@ struct ProposalQueue {
 
   /// Commands of this member's clients that have no answer yet.
   var waitingCommands: Int { pending.commands + inboxCommands }
-  /// Their cost, for `LoadShedding`.
-  var backlog: Int { pending.bytes + inboxBytes + waitingCommands * LoadShedding.commandCost }
+  var waitingBytes: Int { pending.bytes + inboxBytes }
+  /// When the oldest of them came.
+  var oldestArrival: Instant? { (pending.oldest?.batches ?? inbox).first?.arrival }
   /// Bytes that the log has not been given yet.
   var unproposedBytes: Int { inboxBytes + forwardedBytes }
   var unproposedCommands: Int { inboxCommands + forwardedCommands }
@@ -39,14 +40,14 @@ struct ProposalQueue {
   @inline(__always)
   func admits(_ batch: borrowing ProposalBatch) -> Bool {
     waitingCommands + batch.tokens.count <= ReplicaLimits.pendingProposals
-      && (pending.bytes + inboxBytes + batch.commands.count <= byteLimit || waitingCommands == 0)
+      && (waitingBytes + batch.commands.count <= byteLimit || waitingCommands == 0)
   }
 
   mutating func append(_ batch: ProposalBatch, at now: Instant, deadline: Instant) {
     inboxBytes += batch.commands.count
     inboxCommands += batch.tokens.count
     var batch = batch
-    (batch.arrival, batch.backlog, batch.deadline) = (now, backlog, deadline)
+    (batch.arrival, batch.deadline) = (now, deadline)
     inbox.append(batch)
   }
 

@@ -10,7 +10,7 @@ extension ReplicaCore {
   public mutating func submit(_ batch: ProposalBatch) {
     guard failure == nil else { return proposals.fail(batch, .stopped, into: &effects) }
     guard proposals.admits(batch), hasRoom(for: batch.commands.count),
-      shedding.admits(backlog: proposals.backlog, commands: proposals.waitingCommands)
+      shedding.admits(behindBytes: proposals.waitingBytes, commands: proposals.waitingCommands)
     else {
       return proposals.fail(batch, .tooManyRequests, into: &effects)
     }
