@@ -285,7 +285,8 @@ final class PeerDialler: ChannelInboundHandler {
   private var answered = false
   private var timeout: Scheduled<Void>?
 
-  init(hello: PeerHello, within handshakeTimeout: TimeAmount, report: @escaping (Event) -> Void) {
+  init(hello: PeerHello, within handshakeTimeout: TimeAmount = Limits.connectTimeout, report: @escaping (Event) -> Void)
+  {
     self.handshakeTimeout = handshakeTimeout
     self.hello = hello
     self.report = report

@@ -12,6 +12,9 @@ public enum ReplicaLimits {
   /// Bytes of commands in one log entry. A batch is closed past this, so an entry is at most this plus
   /// one request; large enough that per-entry work vanishes, small enough to interleave with heartbeats.
   public static let entryBytes = 1 << 20
+  /// About the most that a leader proposes for one write of its log. On a slow disk a long queue would otherwise become
+  /// one write that counts as a stall, and that fits into no prepared segment.
+  static let bytesPerProposal: Int = 2 << 20
   /// Bytes of followers' entries that may wait for the leader's log. Their number is no measure: a client that asks often
   /// makes one with every request, and a slow disk lets hundreds come together.
   public static let forwardedBytes = 64 << 20

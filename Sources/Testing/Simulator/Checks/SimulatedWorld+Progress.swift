@@ -26,7 +26,7 @@ extension SimulatedWorld {
   mutating func serveUnderLastingFaults() throws {
     isHealed = true
     let isStar: Bool = random.oneIn(options.memberCount >= 5 ? 2 : 16)
-    // A majority is one of a settled membership. And Raft can elect a hub only if its log is as long as its voters'.
+    // A majority is one of a settled membership.
     if isStar || report.membershipChanges > 0 || !administrator.isIdle || members.contains(where: \.isDamaged) {
       try heal()
       try untilMembershipSettles()
@@ -35,7 +35,10 @@ extension SimulatedWorld {
     }
     let membership: Membership? = leader.flatMap { members[$0].running?.core.membership }
     let voters: [Int] = present.filter { membership?.isVoter(members[$0].id) ?? true }
-    let hub: Int = voters[Int(random.below(UInt64(voters.count)))]
+    // Raft can elect a hub only if its log is as long as its voters'.
+    let ends: [LogIndex] = voters.map { members[$0].running?.core.lastEntry.index ?? .zero }
+    let hubs: [Int] = zip(voters, ends).filter { $1 == ends.max() }.map(\.0)
+    let hub: Int = hubs[Int(random.below(UInt64(hubs.count)))]
     let all: [Int] = present
     try begin(
       isStar ? LastingFaults(hub: hub, of: voters, &random) : LastingFaults(majorityOf: voters, among: all, &random))

@@ -82,24 +82,32 @@ struct ProposalQueue {
     let term = raft.term
     var payloads: [[UInt8]] = []
     var others: [ForwardedEntry] = []
+    // Where not all fits, the own and the forwarded commands leave the same part of themselves.
+    let excess: Int = isLeader ? unproposedBytes - ReplicaLimits.bytesPerProposal : 0
+    let (ownLeft, forwardedLeft): (Int, Int) =
+      excess > 0 ? (inboxBytes * excess / unproposedBytes, forwardedBytes * excess / unproposedBytes) : (-1, -1)
     if isLeader {
-      others = forwarded.filter { $0.term == nil || $0.term == term }
+      var count: Int = 0
+      while count < forwarded.count, forwardedBytes > forwardedLeft {
+        forwardedBytes -= forwarded[count].cost
+        forwardedCommands -= forwarded[count].count
+        count += 1
+      }
+      others = forwarded[..<count].filter { $0.term == nil || $0.term == term }
       payloads = others.map(\.payload)
-      forwarded.removeAll(keepingCapacity: true)
-      forwardedBytes = 0
-      forwardedCommands = 0
+      forwarded.removeFirst(count)
     }
     var entries: [PendingProposals.Entry] = []
     var position = 0
-    while position < inbox.count {
+    while position < inbox.count, inboxBytes > ownLeft {
       let (payload, entry) = closeEntry(
         from: &position, sequence: &sequence, leader: leader, term: isLeader || namesTerm ? term : nil, now: now)
       payloads.append(payload)
       entries.append(entry)
+      inboxBytes -= entry.bytes
+      inboxCommands -= entry.count
     }
-    inbox.removeAll(keepingCapacity: true)
-    inboxBytes = 0
-    inboxCommands = 0
+    inbox.removeFirst(position)
 
     if isLeader {
       switch raft.propose(payloads) {
