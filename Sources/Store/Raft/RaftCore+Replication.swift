@@ -137,8 +137,8 @@ extension RaftCore {
       requestSnapshot(at: position)
       return false
     }
-    if peers[position].probedThrough >= next {
-      // The probe's entries may still be on their way. Copies of them would fill a thin link.
+    if peers[position].probedThrough >= next, peers[position].probedBytes > settings.limits.appendBytes / 64 {
+      // A large probe may still be on its way, and copies of it would fill a thin link.
       sendAppend(at: position, previousTerm: previousTerm, entries: [])
       return true
     }

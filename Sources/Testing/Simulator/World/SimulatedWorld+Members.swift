@@ -112,7 +112,7 @@ extension SimulatedWorld {
       case .answer(let sink, let replies): sink.deliver(replies)
       case .work(.apply(let task)):
         let end: Instant = delay(
-          10_000, !isHealed && options.hasFaults && random.oneIn(100) ? 3_000_000_000 : 2_000_000)
+          10_000, !isHealed && swarm.stallOneIn != nil && random.oneIn(100) ? 3_000_000_000 : 2_000_000)
         schedule.add(.background(member: position, life: life, task: .apply(task)), at: end)
       case .work(let task):
         // One thread: each task begins when the last has ended.
