@@ -203,7 +203,10 @@ extension RaftCore {
     else { return }
     switch role {
     case .follower: campaign()
-    case .preCandidate: send(to: candidate, .preVoteRequest(ownCandidacy(term.next)))
+    case .preCandidate:
+      // If the voter's earlier refusal still counted, this member could give up just as the others yield to it.
+      if peers[position].vote == false { peers[position].vote = nil }
+      send(to: candidate, .preVoteRequest(ownCandidacy(term.next)))
     case .candidate, .leader: break
     }
   }

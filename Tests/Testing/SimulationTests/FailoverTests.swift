@@ -10,11 +10,19 @@ import Testing
   func successor(members: Int) throws {
     for seed in 1...30 as ClosedRange<UInt64> {
       var world = try start(seed: seed, members: members)
-      let leader = try #require(world.leader)
-      world.kill(leader)
-      for other in world.members.indices where other != leader { world.noticeEnd(of: leader, at: other) }
+      try killLeader(in: &world)
       // Well within the shortest time-out, of a second. Among five, votes may be split once.
       try world.advance(until: world.now.advanced(by: .milliseconds(members == 3 ? 60 : 400)))
+      #expect(world.leader != nil, "seed \(seed)")
+    }
+  }
+
+  @Test("A pre-candidate that asks a voter again forgets its refusal")
+  func earlyRefusals() throws {
+    for seed in [354, 546, 662, 798, 1_150] as [UInt64] {
+      var world = try start(seed: seed, members: 5, clients: 0)
+      try killLeader(in: &world)
+      try world.advance(until: world.now.advanced(by: .milliseconds(400)))
       #expect(world.leader != nil, "seed \(seed)")
     }
   }
@@ -48,6 +56,12 @@ import Testing
       try world.advance(until: world.now.advanced(by: .seconds(120)))
       #expect(world.leader != nil && world.members[0].running?.core.lastEntry.term == term, "seed \(seed)")
     }
+  }
+
+  private func killLeader(in world: inout SimulatedWorld) throws {
+    let leader = try #require(world.leader)
+    world.kill(leader)
+    for other in world.members.indices where other != leader { world.noticeEnd(of: leader, at: other) }
   }
 
   /// - Parameter clients: many, so that the followers' logs mostly differ when the leader fails.
