@@ -6,7 +6,7 @@ import Synchronization
 struct BlockCache: Sendable {
   private struct Queue {
     /// Oldest first. Each block has its contents, and only `trim` takes them away.
-    var blocks: [ValueLog.Block] = []
+    var blocks: [(block: ValueLog.Block, size: Int)] = []
     var bytes: Int = 0
     var room: Int = 0
 
@@ -15,8 +15,9 @@ struct BlockCache: Sendable {
       // Many at once, since the rest of the array moves.
       var count: Int = 0
       while count < blocks.count, bytes > room - room / 64 {
-        let block: ValueLog.Block = blocks[count]
-        bytes -= block.lock.withLock { _ in block.bytes.take() }!.capacity
+        let (block, size) = blocks[count]
+        _ = block.lock.withLock { _ in block.bytes.take() }
+        bytes -= size
         count += 1
       }
       blocks.removeFirst(count)
@@ -38,10 +39,9 @@ struct BlockCache: Sendable {
   }
 
   /// - Parameter block: has its contents, and is not in the cache.
-  func insert(_ block: ValueLog.Block) {
-    let size: Int = block.lock.withLock { _ in block.bytes!.capacity }
+  func insert(_ block: ValueLog.Block, size: Int) {
     shards[Int(block.number) % shards.count].queue.withLock { queue in
-      queue.blocks.append(block)
+      queue.blocks.append((block, size))
       queue.bytes += size
       queue.trim()
     }

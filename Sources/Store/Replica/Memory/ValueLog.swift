@@ -125,6 +125,9 @@ public final class ValueLog: ValueStore {
 
   // MARK: Values
 
+  /// The memory of a new block. An array's capacity depends on the allocator's state, so a seed would not repeat.
+  private func reservedSize(for count: Int) -> Int { max(count, budget.blockBytes) }
+
   public func add(_ value: UnsafeRawBufferPointer) -> ValueHandle {
     var isBehind = false
     var handle: ValueHandle?
@@ -133,7 +136,7 @@ public final class ValueLog: ValueStore {
       if let open = state.open, open.count == ValueBlock.capacity || open.bytes!.count + size > budget.blockBytes {
         state.open = nil
         state.unwritten.append(open)
-        state.unwrittenBytes += open.bytes!.capacity
+        state.unwrittenBytes += reservedSize(for: open.bytes!.count)
         cache.resize(bytes: budget.cacheBytes - state.unwrittenBytes)
         publish(state)
         isBehind = state.unwrittenBytes > budget.cacheBytes && !state.isWriteFailing
@@ -144,7 +147,7 @@ public final class ValueLog: ValueStore {
         block.number = state.nextBlock
         state.nextBlock &+= 1
         block.bytes = []
-        block.bytes!.reserveCapacity(max(size, budget.blockBytes))
+        block.bytes!.reserveCapacity(reservedSize(for: size))
       }
       block.lock.withLock { _ in ValueBlock.append(value, to: &block.bytes!) }
       handle = ValueHandle(block: Unmanaged.passUnretained(block).toOpaque(), index: block.count)
@@ -168,7 +171,7 @@ public final class ValueLog: ValueStore {
       defer { block.bytes = block.bytes ?? bytes }
       return block.bytes == nil
     }
-    if isFirst { cache.insert(block) }
+    if isFirst { cache.insert(block, size: bytes.count) }
     if ValueBlock.copy(handle.index, of: bytes, to: &output) { return true }
     lose(PersistenceError(.corrupt, "a value is missing from its block"))
     return false
@@ -273,9 +276,9 @@ public final class ValueLog: ValueStore {
     try write(batch)
     state.withLock { state in
       state.unwritten.removeFirst(batch.count)
-      for (_, bytes) in batch { state.unwrittenBytes -= bytes.capacity }
+      for (_, bytes) in batch { state.unwrittenBytes -= reservedSize(for: bytes.count) }
       cache.resize(bytes: budget.cacheBytes - state.unwrittenBytes)
-      for (block, _) in batch where block.live != 0 { cache.insert(block) }
+      for (block, bytes) in batch where block.live != 0 { cache.insert(block, size: reservedSize(for: bytes.count)) }
       publish(state)
     }
   }
