@@ -18,6 +18,7 @@
       case .progressBeforeStart: 9
       case .membershipNotTakenBack: 14
       case .stalePersisted: 27
+      case .eventsBeforeStart: 33
       default: 1
       }
     }

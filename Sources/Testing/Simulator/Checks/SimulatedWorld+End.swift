@@ -36,6 +36,12 @@ extension SimulatedWorld {
     }
   }
 
+  mutating func waitForAllMembers(toApply index: LogIndex) throws {
+    try wait(for: "all members to apply entry \(index)") { world in
+      world.present.allSatisfy { world.hasApplied($0, index) }
+    }
+  }
+
   mutating func healAndSettle() throws {
     try heal()
     isHurried = true

@@ -12,9 +12,9 @@ extension SimulatedWorld {
   private static let keysPerEntry: Int = 50
   private static let bulkLease: Int64 = 1 << 40
 
-  /// The kernel ends a member that exceeds its limit, and no run may come to that.
+  /// The state stays within `MemoryBudget.overflowBytes`. Buffers take the rest, so the kernel would end the member.
   func checkMemoryLimit(_ status: ReplicaStatus, of position: Int) throws {
-    guard let memory = status.memory, memory.residentBytes > 2 * memory.residentLimitBytes else { return }
+    guard let memory = status.memory, memory.residentBytes > memory.residentLimitBytes / 4 * 5 else { return }
     throw Violation("member \(members[position].id) is killed for holding \(memory.residentBytes) bytes", now)
   }
 
@@ -47,7 +47,7 @@ extension SimulatedWorld {
   private mutating func restartAll() throws {
     let commit: LogIndex = newestCommit
     for position in present { crash(position, downFor: 1_000_000...2_000_000) }
-    try wait(for: "the members to start") { world in world.present.allSatisfy { world.hasApplied($0, commit) } }
+    try waitForAllMembers(toApply: commit)
   }
 
   /// Has the leader propose commands, and waits until all members have applied them.
@@ -55,7 +55,6 @@ extension SimulatedWorld {
     try wait(for: "a leader") { $0.leader != nil }
     try submitAsRoot(kind, bodies, extra: extra)
     try advance(until: now.advanced(by: .milliseconds(50)))
-    let commit: LogIndex = newestCommit
-    try wait(for: "entry \(commit)") { world in world.present.allSatisfy { world.hasApplied($0, commit) } }
+    try waitForAllMembers(toApply: newestCommit)
   }
 }

@@ -30,8 +30,7 @@ extension SimulatedWorld {
     if isStar || report.membershipChanges > 0 || !administrator.isIdle || members.contains(where: \.isDamaged) {
       try heal()
       try untilMembershipSettles()
-      let commit: LogIndex = newestCommit
-      try wait(for: "the members to catch up") { world in world.present.allSatisfy { world.hasApplied($0, commit) } }
+      try waitForAllMembers(toApply: newestCommit)
     }
     let membership: Membership? = leader.flatMap { members[$0].running?.core.membership }
     let voters: [Int] = present.filter { membership?.isVoter(members[$0].id) ?? true }
