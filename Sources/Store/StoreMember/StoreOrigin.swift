@@ -44,8 +44,7 @@ struct StoreOrigin: Sendable {
   private static func checkIsNew(
     _ own: NodeID, _ configuration: StoreConfiguration, _ security: PeerNetwork.Security?
   ) async throws {
-    let others = configuration.initialCluster.filter { $0.name != configuration.name }.flatMap { $0.urls.map(\.url) }
-    for url in others {
+    for url in configuration.otherPeerURLs {
       guard let (_, roster) = try? await PeerInquiry.ask([url], security: security, isOptional: true) else { continue }
       let known = roster.members.first { $0.id == own }
       guard roster.removed.contains(own) || known?.name.isEmpty == false else { continue }
@@ -69,8 +68,7 @@ struct StoreOrigin: Sendable {
   private static func join(
     _ configuration: StoreConfiguration, _ ownURLs: [String], _ security: PeerNetwork.Security?
   ) async throws -> StoreOrigin {
-    let others = configuration.initialCluster.filter { $0.name != configuration.name }
-      .flatMap { $0.urls.map(\.url) }
+    let others: [String] = configuration.otherPeerURLs
     guard !others.isEmpty else {
       throw UsageFailure(
         "--initial-cluster-state is 'existing', but --initial-cluster names no member besides this one; "

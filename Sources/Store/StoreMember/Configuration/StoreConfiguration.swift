@@ -76,6 +76,7 @@ public struct StoreConfiguration: Sendable {
 
   /// This member's peer URLs, as the cluster knows them.
   var ownPeerURLs: [String] { initialCluster.first { $0.name == name }!.urls.map(\.url) }
+  var otherPeerURLs: [String] { initialCluster.filter { $0.name != name }.flatMap { $0.urls.map(\.url) } }
 
   /// Reads `NAME=URL,NAME=URL...`; a name that comes again adds a URL.
   public static func parseCluster(_ text: String) throws -> [PeerAddress] {

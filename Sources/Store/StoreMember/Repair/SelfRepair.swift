@@ -56,7 +56,7 @@ struct SelfRepair {
     try files.lock()
     defer { files.unlock() }
     var barrier: ClusterPosition = try await barrier(from: urls)
-    guard let own = barrier.members.first(where: isOwn) else {
+    guard let own = ownMember(among: barrier.members) else {
       throw StartFailure("the cluster doesn't list this member")
     }
     barrier.identity.member = own.id
@@ -68,16 +68,20 @@ struct SelfRepair {
       metadata: ["index": "\(barrier.index)", "kept": "\(kept.joined(separator: " and "))"])
   }
 
-  private func isOwn(_ member: ClusterMember) -> Bool {
-    files.owner.map { $0.member == member.id } ?? (Set(member.peerURLs) == Set(configuration.ownPeerURLs))
+  private func ownMember(among members: [ClusterMember]) -> ClusterMember? {
+    if let owner = files.owner { return members.first { $0.id == owner.member } }
+    return members.first { Set($0.peerURLs) == Set(configuration.ownPeerURLs) }
+  }
+
+  private func otherMembers(among members: [ClusterMember]) -> [ClusterMember] {
+    let own: NodeID? = ownMember(among: members)?.id
+    return members.filter { $0.id != own }
   }
 
   /// The others as the member last knew them, and as its flags name them.
   private var peerURLs: [String] {
-    let known: [String] = files.lastPosition?.members.filter { !isOwn($0) }.flatMap(\.peerURLs) ?? []
-    let named: [String] = configuration.initialCluster.filter { $0.name != configuration.name }.flatMap(\.urls).map(
-      \.url)
-    return known + named.filter { !known.contains($0) }
+    let known: [String] = otherMembers(among: files.lastPosition?.members ?? []).flatMap(\.peerURLs)
+    return known + configuration.otherPeerURLs.filter { !known.contains($0) }
   }
 
   private func barrier(from urls: [String]) async throws -> ClusterPosition {
@@ -113,14 +117,14 @@ struct SelfRepair {
     {
       members = roster.members
     }
-    let endpoints: [String] = members.filter { !isOwn($0) && !$0.isLearner }.compactMap(\.clientURLs.first)
+    let endpoints: [String] = otherMembers(among: members).filter { !$0.isLearner }.compactMap(\.clientURLs.first)
     guard !endpoints.isEmpty else {
       return
         "restore a backup, or if other members run: 'martlet util repair --data-dir \(files.data) --endpoints OTHERS'"
     }
     var words: [String] = [Executable.ownPath ?? "martlet", "util", "repair"]
     words += ["--data-dir", Disk.realPath(files.data) ?? files.data, "--endpoints", endpoints.joined(separator: ",")]
-    if files.owner == nil, let own = members.first(where: isOwn) {
+    if files.owner == nil, let own = ownMember(among: members) {
       words += ["--member", String(own.id.rawValue, radix: 16)]
     }
     if endpoints.contains(where: { $0.hasPrefix("https:") }) { words += tlsFlags }

@@ -31,7 +31,7 @@ final class FaultInjector {
   /// How long the cluster took at worst to take writes again after a fault.
   private(set) var slowestRecovery = 0.0
   /// How often a member repaired its damaged files from the others.
-  private(set) var repairs: Int = 0
+  var repairs: Int { made[.damageLog, default: 0] + made[.damageSnapshots, default: 0] }
 
   init(_ options: FaultRunOptions, recorder: Recorder, random: RandomSource) throws {
     self.options = options
@@ -115,7 +115,6 @@ final class FaultInjector {
     case .failSync: try failSync()
     case .damageLog, .damageSnapshots:
       try damageFiles(of: oneIn(2) ? leader() : any(), inSnapshots: fault == .damageSnapshots)
-      repairs += 1
     }
   }
 
