@@ -13,8 +13,10 @@ extension SimulatedWorld {
   private static let bulkLease: Int64 = 1 << 40
 
   /// The state stays within `MemoryBudget.overflowBytes`. Buffers take the rest, so the kernel would end the member.
+  /// A starting member has no buffers yet, and applies up to `startLogBytes` before it frees what was compacted.
   func checkMemoryLimit(_ status: ReplicaStatus, of position: Int) throws {
-    guard let memory = status.memory, memory.residentBytes > memory.residentLimitBytes / 4 * 5 else { return }
+    let eighths: Int = status.isReady ? 5 : 8
+    guard let memory = status.memory, memory.residentBytes > memory.residentLimitBytes / 4 * eighths else { return }
     throw Violation("member \(members[position].id) is killed for holding \(memory.residentBytes) bytes", now)
   }
 

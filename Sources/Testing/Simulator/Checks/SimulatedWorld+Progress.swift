@@ -47,6 +47,7 @@ extension SimulatedWorld {
 
   private mutating func begin(_ drawn: LastingFaults) throws {
     var faults: LastingFaults = drawn
+    faults.fitSlowDisk(toWindowOf: swarm.bounds.raft)
     faults.cuts += blocked.sorted { $0.key < $1.key }.flatMap(\.value)
       .filter { !drawn.majority.contains($0.from) || !drawn.majority.contains($0.to) }
     trace("these faults stay: \(faults)")

@@ -48,6 +48,7 @@ extension Bounds: CustomStringConvertible {
   var description: String {
     "segments of \(segmentBytes >> 10) KiB, a snapshot every \(snapshotCount) entries in pieces of "
       + "\(snapshotChunkBytes) bytes, \(raft.tailBytes) bytes of log in memory, appends of \(raft.appendBytes) bytes, "
+      + "windows of \(raft.inFlightMessages) appends or \(raft.inFlightBytes) bytes, "
       + "\(raft.uncommittedBytes) bytes uncommitted" + (quotaBytes.map { ", quota \($0)" } ?? "")
   }
 }

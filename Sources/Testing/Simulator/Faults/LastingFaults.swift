@@ -1,4 +1,5 @@
 import Primitives
+import Raft
 
 /// Faults that stay, drawn around a majority that can still work. Members are named by their places.
 struct LastingFaults {
@@ -53,6 +54,13 @@ struct LastingFaults {
       default: break
       }
     }
+  }
+
+  /// A follower takes one window of entries for each sync. With a seed's tiny window and a slow disk, that is less than
+  /// the clients write, and all their requests time out. The product's window holds megabytes.
+  mutating func fitSlowDisk(toWindowOf limits: Raft.Limits) {
+    guard limits.inFlightMessages <= 2 || limits.inFlightBytes < 2 << 10 else { return }
+    machines[majority[0]]?.syncTime? /= 4
   }
 }
 
