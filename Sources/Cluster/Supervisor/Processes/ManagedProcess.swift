@@ -87,7 +87,7 @@ final class ManagedProcess {
       } else {
         pid = try Supervision.start { input in
           child.input = input
-          return try child.spawn()
+          return try PartPriority.apply(of: part, to: child.spawn)
         }
       }
     } catch {
