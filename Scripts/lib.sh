@@ -5,15 +5,42 @@ cd "$root"
 
 say() { printf '\033[1m==>\033[0m %s\n' "$*" >&2; }
 
-# need PACKAGE... : installs the Debian packages that are missing.
+# has_package PACKAGE: whether a Debian package is installed, or else a header or a program that stands for it.
+has_package() {
+  local header='' program=$1
+  dpkg-query -W -f '${Status}' "$1" 2>/dev/null | grep -q 'install ok installed' && return
+  # Where the package can be installed, tests rely on Debian's paths.
+  ! can_install || return 1
+  case $1 in
+    liblz4-dev) header=lz4frame.h ;;
+    libcrypt-dev) header=crypt.h ;;
+    zlib1g-dev) header=zlib.h ;;
+    libzstd-dev) header=zstd.h ;;
+    busybox-static) program=busybox ;;
+    iproute2) program=ip ;;
+    nftables) program=nft ;;
+    binutils) program=strip ;;
+    dnsmasq-base) program=dnsmasq ;;
+    containernetworking-plugins) program=/usr/lib/cni/bridge ;;
+    ca-certificates) [ -d /etc/ssl/certs ]; return ;;
+    python3-*) python3 -c "import ${1#python3-}" 2>/dev/null; return ;;
+  esac
+  if [ -n "$header" ]; then
+    "$(dirname "$(readlink -f "$(command -v swift)")")/clang" -E -x c - <<<"#include <$header>" &>/dev/null
+  else
+    PATH=$PATH:/usr/sbin:/sbin command -v "$program" >/dev/null
+  fi
+}
+
+can_install() { [ "$EUID" -eq 0 ] && command -v apt-get >/dev/null && command -v dpkg-query >/dev/null; }
+
+# need PACKAGE... : installs the Debian packages that are missing, or says what to install.
 need() {
   local missing=()
-  for package in "$@"; do
-    dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q 'install ok installed' || missing+=("$package")
-  done
+  for package in "$@"; do has_package "$package" || missing+=("$package"); done
   [ ${#missing[@]} -eq 0 ] && return
-  if [ "$(id -u)" -ne 0 ]; then
-    echo "These Debian packages are missing: ${missing[*]}. Install them as root: apt-get install ${missing[*]}" >&2
+  if ! can_install; then
+    echo "These packages are missing: ${missing[*]}. On Debian or Ubuntu, run as root: apt-get install ${missing[*]}" >&2
     exit 1
   fi
   say "installing ${missing[*]}"
@@ -119,3 +146,17 @@ build_release() {
     case $product in martlet | martlet-store) Scripts/prepare/stamp-build ".build/release/$product" ;; esac
   done
 }
+
+# build_tests [TARGET...] : makes the debug build of the whole package with its tests, or of these targets alone.
+build_tests() (
+  precompile_headers
+  if [ $# -gt 0 ]; then
+    # SwiftPM would remove the checkouts that these targets don't use, and compile them again for the next ones.
+    shopt -s nullglob
+    local checkouts=(.build/checkouts/*)
+    export ONLY_TARGETS="$* ${checkouts[*]##*/}"
+  fi
+  # With the plan that `swift build --product` leaves, SwiftPM 6.3 would also build the dependencies' programs, such as protoc.
+  # shellcheck disable=SC2086
+  swift build --build-tests --disable-build-manifest-caching ${BUILD_FLAGS-} 2>&1 | sed -u '/is not used by any target$/d'
+)

@@ -37,21 +37,15 @@ struct Manifest {
   }()
 
   init(_ text: String) {
-    // `let nioCore: Target.Dependency = .product(name: "NIOCore", package: "swift-nio")`
-    var products: [String: String] = [:]
-    for match in text.matches(of: /let (\w+): Target\.Dependency = \.product\(\s*name: "(\w+)"/) {
-      products[String(match.1)] = String(match.2)
-    }
     var targets: [String: Target] = [:]
-    let calls = text.split(separator: /\n    \.(target|executableTarget|testTarget|systemLibrary)\(/).dropFirst()
-    for call in calls {
-      guard let name = call.firstMatch(of: /name: "([^"]+)"/)?.1, let path = call.firstMatch(of: /path: "([^"]+)"/)?.1
-      else { continue }
-      let list = call.firstMatch(of: /dependencies: \[([^\]]*)\]/)?.1 ?? ""
-      let dependencies = list.matches(of: /"([^"]+)"|(\w+)/).compactMap { match in
-        match.1.map(String.init) ?? match.2.flatMap { products[String($0)] }
+    for folder in text.matches(of: /(?s)\nfolder\("([^"]+)"\) \{(.*?)\n\}/) {
+      // `library("Raft", core).uses("Primitives")`
+      for call in folder.2.split(separator: /\n  \w+\("/) {
+        let name = String(call.prefix { $0 != "\"" })
+        let path = String(folder.1) + "/" + (call.firstMatch(of: /in: "([^"]+)"/)?.1 ?? name[...])
+        let dependencies = call.matches(of: /\.uses\("([^"]+)"/).flatMap { $0.1.components(separatedBy: " ") }
+        targets[name] = Target(name: name, path: path, dependencies: Set(dependencies))
       }
-      targets[String(name)] = Target(name: String(name), path: String(path), dependencies: Set(dependencies))
     }
     self.targets = targets
   }

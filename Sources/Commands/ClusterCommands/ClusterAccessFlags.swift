@@ -1,5 +1,6 @@
 import APIServer
 import ArgumentParser
+import DeclaredFlags
 import OrchestratorCommands
 import Primitives
 

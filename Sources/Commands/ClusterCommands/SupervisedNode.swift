@@ -1,3 +1,4 @@
+import DeclaredFlags
 import Machines
 import OrchestratorCommands
 
@@ -20,7 +21,7 @@ enum SupervisedNode {
     // Later flags replace earlier ones. As with the agent alone, SIGTERM leaves the pods running.
     var arguments = ["up", "--data-dir", DataDirectory.localNode]
     if !words.contains("--stop-pods-on-exit") { arguments.append("--keep-pods") }
-    var takesValue: [String: Bool] = UpCommand.declaredFlags
+    var takesValue: [String: Bool] = UpCommand.declaredFlags.mapValues { $0 != .nothing }
     // The agent's flag overrides the cluster's range, which `martlet up` would refuse.
     takesValue["service-cidr"] = nil
     var rest = words.filter { !["--keep-pods", "--stop-pods-on-exit"].contains($0) }[...]

@@ -1,5 +1,6 @@
 import APIServer
 import ArgumentParser
+import DeclaredFlags
 import Foundation
 import HTTP1Client
 

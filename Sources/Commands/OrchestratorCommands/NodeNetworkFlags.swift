@@ -1,5 +1,6 @@
 import ArgumentParser
 import Containers
+import DeclaredFlags
 import NodeNetwork
 import Primitives
 

@@ -1,4 +1,5 @@
 import ArgumentParser
+import DeclaredFlags
 import Glibc
 import NodeAgent
 import Primitives

@@ -1,5 +1,6 @@
 import ArgumentParser
 import ClusterDNS
+import DeclaredFlags
 import Primitives
 import TextFiles
 

@@ -1,4 +1,5 @@
 import ArgumentParser
+import DeclaredFlags
 import Diagnostics
 import EtcdTools
 import Foundation
@@ -11,31 +12,12 @@ import StoreMember
 /// `--flag=true`, and each flag as an environment variable too (`--data-dir` is `ETCD_DATA_DIR`); a flag on
 /// the command line wins. Every flag has a second name, with `experimental-` before it.
 enum StoreFlags {
-  private enum Kind {
-    /// True where it stands without a value.
-    case boolean
-    case number
-    case text
-  }
-
   /// The flags that the argument parser knows.
-  private static let kinds = Dictionary(
-    uniqueKeysWithValues: flags(of: StoreCommand()) + flags(of: StoreSecurityFlags())
-      + flags(of: StoreOperationFlags()) + flags(of: StoreMoveFlags()) + flags(of: StoreBackupFlags())
-      + flags(of: S3Flags()))
+  private static let kinds: [String: FlagValue] = StoreCommand.declaredFlags.filter { $0.key != withoutEffect }
 
-  /// Booleans that other commands have too, and that the parser takes only without a value.
-  private static let switches: Set<String> = Set(flags(of: S3Flags()).filter { $0.1 == .boolean }.map(\.0))
-
-  /// The options that a type declares, by the names that the argument parser gives them.
-  private static func flags(of arguments: some ParsableArguments) -> [(String, Kind)] {
-    Mirror(reflecting: arguments).children.compactMap { label, value in
-      let type = "\(type(of: value))"
-      guard let label, label.hasPrefix("_"), type.hasPrefix("Option<") || value is Flag<Bool> else { return nil }
-      let name = label.dropFirst().map { $0.isUppercase ? "-\($0.lowercased())" : "\($0)" }.joined()
-      if name == withoutEffect { return nil }
-      return (name, value is Option<Bool> || value is Flag<Bool> ? .boolean : type.contains("Int") ? .number : .text)
-    }
+  /// Whether a flag is true where it stands without a value.
+  private static func isBoolean(_ name: String) -> Bool {
+    kinds[name] == .boolean || kinds[name] == .nothing || StoreFlagTable.flags[name]?.isSwitch == true
   }
 
   /// What `etcd` is besides a member.
@@ -97,7 +79,7 @@ enum StoreFlags {
       given.insert(name)
       let flag = StoreFlagTable.flags[name]
       if value == nil {
-        if flag?.isSwitch == true || kinds[name] == .boolean {
+        if isBoolean(name) {
           value = "true"
         } else if flag != nil || (rest.first.map { $0.isEmpty || WholeNumber.decimal($0) != nil } ?? false) {
           // A negative number is a value, which the argument parser takes only behind '='; so is nothing, as an unset
@@ -121,9 +103,7 @@ enum StoreFlags {
     guard parts.count == 2 else { return argument }
     let name = StoreFlagTable.canonical(String(parts[0].dropFirst(2)))
     if kinds[name] == .number { return "\(parts[0])=\(WholeNumber.decimal(ofYAML: parts[1]) ?? parts[1])" }
-    guard let boolean = booleans[parts[1].lowercased()],
-      kinds[name] == .boolean || StoreFlagTable.flags[name]?.isSwitch == true
-    else { return argument }
+    guard let boolean = booleans[parts[1].lowercased()], isBoolean(name) else { return argument }
     return "\(parts[0])=\(boolean)"
   }
 
@@ -137,8 +117,7 @@ enum StoreFlags {
     }
     guard let value else { return ["--\(name)"] }
     switch kinds[name] {
-    case .boolean where switches.contains(name):
-      return try GoBool.parse(value, flag: name) == "true" ? ["--\(name)"] : []
+    case .nothing: return try GoBool.parse(value, flag: name) == "true" ? ["--\(name)"] : []
     case .boolean: return ["--\(name)=\(try GoBool.parse(value, flag: name))"]
     case .number: return ["--\(name)=\(WholeNumber.decimal(value) ?? value)"]
     case .text where value.isEmpty:

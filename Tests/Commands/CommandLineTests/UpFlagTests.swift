@@ -1,4 +1,5 @@
 import ArgumentParser
+import DeclaredFlags
 import Machines
 import OrchestratorCommands
 import Testing

@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""Runs the tutorials and the main procedures as the manual prints them, on test machines with the debug build.
+"""Runs the tutorials and the main procedures as the manual prints them, on test machines.
 
 Three commands have stand-ins: `Scripts/run`, which would build a release, and `martlet up --service` and `systemctl`, which need systemd.
 Scripts/find-bugs/bare-debian runs the tutorials with the real `Scripts/run`, and package-life the live migration with systemd.
 """
 
 import json
+import os
 import re
 import shutil
 import signal
@@ -31,6 +32,7 @@ until grep -q '{CLUSTER_READY}' service.log; do kill -0 $! || {{ cat service.log
 SYSTEMCTL = """
 [ "$*" = "disable --now etcd" ] || { [ "$*" = "kill -s KILL etcd" ] && kill -s KILL "$MAIN_PID"; }
 """
+PROGRAMS = Path(os.environ.get("MARTLET_BINARY", ".build/debug/martlet")).parent
 MIGRATION = "Docs/Store/MigratingFromEtcd.md"
 
 
@@ -97,7 +99,7 @@ class Procedures(unittest.TestCase):
         write_script(machine.disk / "Scripts/run", RUN)
         tools = machine.disk / ".build/bin"
         tools.mkdir(parents=True)
-        for folder, names in (".build/debug", "martlet martlet-store"), (".cache/peers", "etcd etcdctl etcdutl kubectl"):
+        for folder, names in (PROGRAMS, "martlet martlet-store"), (".cache/peers", "etcd etcdctl etcdutl kubectl"):
             for tool in names.split():
                 (tools / tool).symlink_to(ROOT / folder / tool)
         machine.environment["PATH"] = f"{machine.programs}:{tools}:{machine.environment['PATH']}"

@@ -48,21 +48,6 @@ struct ConnectionTests {
     }
   }
 
-  @Test(
-    "speaks TLS: the handshake needs no reader, and a long body fits through",
-    .enabled(if: Certificate.shared != nil, "openssl is needed to make a certificate"))
-  func tls() async throws {
-    let certificate = try #require(Certificate.shared)
-    try await withServer(certificate: certificate) { pool, server in
-      for size in [5, 3_000_000, 7] {
-        let response = try await pool.send(
-          OutgoingRequest(method: "GET", target: "/\(size)"), isRepeatable: true)
-        #expect(try await response.body.collect(limit: 1 << 24).count == size)
-      }
-      #expect(server.connections == 1)
-    }
-  }
-
   @Test("isn't cut off by readers of earlier bodies", arguments: [4])
   func concurrent(tasks: Int) async throws {
     try await withServer { pool, _ in
@@ -137,7 +122,7 @@ struct ConnectionTests {
     }
   }
 
-  private func withServer(
+  func withServer(
     certificate: Certificate? = nil,
     _ body: (HTTPConnectionPool, ScriptedServer) async throws -> Void
   ) async throws {

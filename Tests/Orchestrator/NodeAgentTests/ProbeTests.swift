@@ -14,7 +14,7 @@ import Testing
 /// Probes against real servers on loopback.
 @Suite("Probes over the network") struct ProbeTests {
   /// Answers as its paths say, on a port of its own.
-  private func withServer<Result>(_ body: (Int) async throws -> Result) async throws -> Result {
+  func withServer<Result>(_ body: (Int) async throws -> Result) async throws -> Result {
     let listener = HTTPListener(address: "127.0.0.1", port: 0, tls: nil) { request in
       switch request.target.path {
       case "/ok": return .text(200, "fine")
@@ -39,7 +39,7 @@ import Testing
     return try await body(port)
   }
 
-  private func outcome(_ probe: Value) async throws -> ProbeTracker.Outcome {
+  func outcome(_ probe: Value) async throws -> ProbeTracker.Outcome {
     let settings = try #require(ProbeSettings(probe, ports: [["name": "web", "containerPort": 1]]))
     return await HandlerRunner(runtime: NoRuntime()).probe(
       settings, ContainerID(rawValue: "c"), address: "127.0.0.1")
@@ -114,25 +114,6 @@ import Testing
         == .failure("timeout: failed to connect service \"127.0.0.1:1\" within 1s"))
   }
 
-  @Test(.enabled(if: PythonHealthServer.python != nil, "Scripts/prepare/fetch-peers fetches grpcio"))
-  func `gRPC: the health service decides`() async throws {
-    let server = try PythonHealthServer()
-    defer { server.stop() }
-    func check(_ service: String) async throws -> ProbeTracker.Outcome {
-      try await outcome([
-        "grpc": ["port": Value(server.port), "service": Value(service)], "timeoutSeconds": 5,
-      ])
-    }
-    #expect(try await check("") == .success)
-    #expect(
-      try await check("down") == .failure("service unhealthy (responded with \"NOT_SERVING\")"))
-    guard case .failure(let words) = try await check("absent") else {
-      Issue.record("an unknown service is healthy")
-      return
-    }
-    #expect(words.hasPrefix("error: health rpc probe failed"))
-  }
-
   @Test func `a hook has done its part with any answer, at the end of all redirects`() async throws {
     try await withServer { (port: Int) async throws -> Void in
       func ask(_ path: String) async throws {
@@ -168,39 +149,6 @@ import Testing
     #expect(settings.failureThreshold == 3)
     #expect(ProbeSettings(nil, ports: []) == nil)
   }
-}
-
-/// A health service in Python's gRPC: serving for "", not for "down", unknown else.
-private final class PythonHealthServer {
-  static let python: String? = Peers.python?.path
-
-  private static let script = """
-    import grpc, sys
-    from concurrent import futures
-    def check(request, context):
-        service = request[2:].decode()
-        if service == "": return b"\\x08\\x01"
-        if service == "down": return b"\\x08\\x02"
-        context.abort(grpc.StatusCode.NOT_FOUND, "unknown service")
-    server = grpc.server(futures.ThreadPoolExecutor(2))
-    server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler("grpc.health.v1.Health", {
-        "Check": grpc.unary_unary_rpc_method_handler(check)}),))
-    print(server.add_insecure_port("127.0.0.1:0"), flush=True)
-    server.start()
-    sys.stdin.read()
-    """
-
-  let port: Int
-  private let process: RunningProgram
-
-  init() throws {
-    let process = try Program(path: Self.python!).start(["-c", Self.script], input: nil)
-    _ = waitUntil(seconds: 30) { process.output.hasSuffix("\n") || !process.isRunning }
-    port = try #require(Int(process.output.dropLast()), "\(process.errors)")
-    self.process = process
-  }
-
-  func stop() { process.kill() }
 }
 
 /// For what needs no container.

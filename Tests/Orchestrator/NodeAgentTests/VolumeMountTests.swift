@@ -18,7 +18,7 @@ import Testing
     return try #require(request)
   }
 
-  private func withFolder(_ body: (String) throws -> Void) throws {
+  func withFolder(_ body: (String) throws -> Void) throws {
     let folder = NSTemporaryDirectory() + "/mounts-\(UUID())"
     try Disk.makeDirectories(folder)
     defer { try? Disk.removeTree(folder) }
@@ -80,18 +80,5 @@ import Testing
     }
     #expect(KubeletDirectory(in: "/none").resolve("/var/lib/kubelet/pods") == "/none/kubelet/pods")
     #expect(KubeletDirectory(in: "/none").resolve("/var/lib/kubelet2") == "/var/lib/kubelet2")
-  }
-
-  @Test(.enabled(if: geteuid() == 0)) func `a bind mount is neither emptied nor counted`() throws {
-    try withFolder { folder in
-      let (data, target) = (folder + "/data", folder + "/pod/volume")
-      for path in [data, target] { try Disk.makeDirectories(path) }
-      try Disk.write([1], to: data + "/file")
-      try #require(clinux_mount(data, target, nil, CLINUX_MOUNT_BIND, nil) == 0)
-      defer { _ = clinux_unmount_lazily(target) }
-      for path in [folder + "/pod", target] { #expect(throws: SystemError.self) { try Disk.removeTree(path) } }
-      #expect(Disk.exists(data + "/file"))
-      #expect(Disk.size(of: folder + "/pod").files == 1)
-    }
   }
 }

@@ -5,13 +5,13 @@ import Testing
 @testable import StoreMember
 
 @Suite struct CutOverChecksTests {
-  private func flags(_ line: String, environment: [String] = []) throws -> ServerFlags {
+  func flags(_ line: String, environment: [String] = []) throws -> ServerFlags {
     try ServerFlags(
       arguments: ["etcd"] + line.split(separator: " ").map(String.init), environment: environment, processID: getpid())
   }
 
   /// The findings' names; those of warnings in parentheses.
-  private func findings(etcd: String?, member: String) throws -> String {
+  func findings(etcd: String?, member: String) throws -> String {
     try CutOverChecks(member: flags(member), etcd: etcd.map { try flags($0) }).findings
       .map { $0.isRefusal ? $0.name : "(\($0.name))" }.joined(separator: " ")
   }
@@ -54,40 +54,6 @@ import Testing
     #expect(read.number("quota-backend-bytes") == 8_000_000_000 && read.isOn("client-cert-auth"))
     #expect(read.number("max-txn-ops") == nil)
     #expect(throws: (any Error).self) { try flags("--config-file=\(folder.path)/none") }
-  }
-
-  @Test(.enabled(if: TestCertificates.isPossible)) func certificatesThatClientsRejectAreNamed() throws {
-    let files = try TestCertificates()
-    for name in ["ca", "other"] { try files.issueAuthority(name) }
-    try files.issueAuthority("middle", by: "ca")
-    for (name, issuer) in [("etcd", "ca"), ("new", "ca"), ("foreign", "other"), ("deep", "middle")] {
-      try files.issue(name, by: issuer)
-    }
-    try files.issue("client", by: "ca", for: "clientAuth")
-    try ["deep.crt", "middle.crt"].map { try String(contentsOfFile: files.path($0), encoding: .utf8) }.joined()
-      .write(toFile: files.path("chain.crt"), atomically: false, encoding: .utf8)
-    func server(_ name: String, _ more: String = "") -> String {
-      "--listen-client-urls=https://127.0.0.1:2379 --cert-file=\(files.path(name)).crt \(more)"
-    }
-    let roots = "--move-from-cacert=\(files.path("ca.crt"))"
-    for (name, expected) in [
-      ("etcd", ""), ("new", ""), ("chain", ""), ("deep", "cert-file"), ("foreign", "cert-file"),
-      ("client", "cert-file"), ("missing", "(cert-file)"), ("middle", "(cert-names) cert-file"),
-    ] {
-      #expect(try findings(etcd: server("etcd"), member: server(name, roots)) == expected, "\(name)")
-    }
-    #expect(try findings(etcd: server("etcd"), member: server("foreign")) == "(cert-file)")
-    #expect(try findings(etcd: nil, member: server("new", "--advertise-client-urls=https://a.test:1")) == "cert-file")
-
-    let strict = server("etcd", "--client-cert-auth --trusted-ca-file=\(files.path("ca.crt"))")
-    #expect(try findings(etcd: strict, member: strict) == "")
-    #expect(try findings(etcd: strict, member: server("etcd")) == "trusted-ca-file client-cert-auth")
-    #expect(try findings(etcd: server("etcd"), member: strict) == "(trusted-ca-file) (client-cert-auth)")
-    let other = strict.replacing("ca.crt", with: "other.crt")
-    #expect(try findings(etcd: strict, member: other) == "(trusted-ca-file)")
-    let used = "\(other) --move-from-cert=\(files.path("client.crt"))"
-    #expect(try findings(etcd: strict, member: used) == "trusted-ca-file")
-    #expect(try findings(etcd: strict + " --client-crl-file=list", member: strict) == "client-crl-file")
   }
 
   @Test(arguments: [

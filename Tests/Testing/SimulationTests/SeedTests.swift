@@ -2,7 +2,7 @@ import Primitives
 import Simulator
 import Testing
 
-/// A few seeds with every run of the tests; `Scripts/test` runs a thousand with the release build.
+/// A few seeds with every run of the tests; `Tests/Long` runs thousands.
 @Suite struct SeedTests {
   @Test(arguments: [1, 2, 3, 4] as [UInt64])
   func aClusterOfThreeSurvives(seed: UInt64) throws {

@@ -11,10 +11,13 @@ public enum Peers {
     return url.path
   }()
 
-  /// `martlet`: `MARTLET_BINARY`, or the one that was built with the running program.
-  public static let martlet = find([
-    ProcessInfo.processInfo.environment["MARTLET_BINARY"],
-    URL(fileURLWithPath: "/proc/self/exe").resolvingSymlinksInPath().deletingLastPathComponent().path + "/martlet",
+  /// The `martlet` under test: `MARTLET_BINARY`, which `Scripts/test` sets to the release build, or else the debug build.
+  public static let martlet = find([ProcessInfo.processInfo.environment["MARTLET_BINARY"], debugMartlet?.path])
+  /// The `martlet-store` beside it.
+  public static let martletStore: Program? = find([martlet, debugMartlet].map { $0.map { $0.path + "-store" } })
+  /// The `martlet` that was built with the running program. Only a debug build obeys the switches for tests.
+  public static let debugMartlet: Program? = find([
+    URL(fileURLWithPath: "/proc/self/exe").resolvingSymlinksInPath().deletingLastPathComponent().path + "/martlet"
   ])
   /// An older build of `martlet`, which `Scripts/find-bugs/upgrade-run` makes; nil unless `MARTLET_OLDER_BINARY` names it.
   public static let olderMartlet = find([ProcessInfo.processInfo.environment["MARTLET_OLDER_BINARY"]])

@@ -2,9 +2,6 @@ import Foundation
 
 /// Certificates for tests, made by openssl, each named by its common name and good for 127.0.0.1.
 public final class TestCertificates {
-  /// Whether this machine has openssl.
-  public static let isPossible = FileManager.default.isExecutableFile(atPath: "/usr/bin/openssl")
-
   private let folder = TestFolder()
   private var serial = 100
 

@@ -27,7 +27,7 @@ def start_registry(node, *repositories):
     program = images.REPOSITORY / ".cache/peers/docker-registry"
     node.registry = node.machine.start([program, "serve", "/run/registry.yaml"], "registry")
     node.registry.wait_for_text("listening on")
-    push = images.REPOSITORY / "Tests/Commands/ConformanceTests/Orchestrator/Clients/push-image.py"
+    push = images.REPOSITORY / "Tests/Integration/ConformanceTests/Orchestrator/Clients/push-image.py"
     return [node.sh(f"python3 {push} {images.layout('front', number)} {REGISTRY} {name} 1 user secret").strip()
             for number, name in enumerate(repositories)]
 

@@ -3,7 +3,7 @@ import Raft
 
 /// The checks of a change of members, in etcd's order, on the cluster as the leader sees it now.
 ///
-/// Sources: etcd's documentation, "Runtime reconfiguration"; its answers, compared in `Tests/Commands/ConformanceTests`.
+/// Sources: etcd's documentation, "Runtime reconfiguration"; its answers, compared in `Tests/Integration/ConformanceTests`.
 struct ReconfigurationCheck {
   let cluster: ClusterState
   let settings: ReplicaSettings

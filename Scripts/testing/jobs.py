@@ -1,0 +1,120 @@
+"""Runs suites and scripts as processes, several at a time, and collects their output."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import os
+import re
+import signal
+import subprocess
+import time
+from pathlib import Path
+
+from tools import Tool
+
+LOG = Path(".build/test.log")
+LOGS = Path(".build/test-logs")
+# A suite that hangs fails, so that the others are still reported.
+SILENT_MINUTES = 25
+
+
+@dataclasses.dataclass(eq=False)
+class Job:
+    name: str
+    command: list[str]
+    tools: set[Tool]
+    # The number of Swift tests that it must report; 0 for a script.
+    count: int = 0
+    # Whether it gets only the processor time that other jobs leave. Their tests have timeouts.
+    is_background: bool = False
+    process: subprocess.Popen[bytes] | None = None
+    began: float = 0
+    seconds: float = 0
+    failure: str = ""
+
+    @property
+    def log(self) -> Path:
+        return LOGS / (re.sub(r"[/ ]", ".", self.name) + ".log")
+
+    @property
+    def output(self) -> str:
+        return self.log.read_text(encoding="utf-8", errors="replace")
+
+    def start(self) -> None:
+        def prepare() -> None:
+            os.setpgrp()
+            if self.is_background:
+                os.nice(19)
+                with contextlib.suppress(OSError):
+                    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+
+        LOGS.mkdir(parents=True, exist_ok=True)
+        self.began = time.monotonic()
+        with self.log.open("wb") as log:
+            self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=prepare)
+
+    def stop(self, number: int) -> None:
+        if self.process and self.process.poll() is None:
+            os.killpg(self.process.pid, number)
+
+    def poll(self) -> bool:
+        """Returns whether the job has ended, and then has its result."""
+        assert self.process
+        if self.count and time.time() - self.log.stat().st_mtime > SILENT_MINUTES * 60:
+            self.failure = f"no output for {SILENT_MINUTES} minutes"
+            self.stop(signal.SIGKILL)
+        status = self.process.poll()
+        if status is None:
+            return False
+        self.seconds = time.monotonic() - self.began
+        if status != 0:
+            self.failure = self.failure or f"exit status {status}"
+        elif self.count and f"Test run with {self.count} test" not in self.output:
+            self.failure = f"it did not run its {self.count} tests"
+        return True
+
+
+def may_start(job: Job, running: list[Job], width: int) -> bool:
+    if job.is_background:
+        return True
+    others = [other for other in running if not other.is_background]
+    return len(others) < width and all(
+        sum(tool in other.tools for other in others) < (1 if tool.exclusive else max(1, width // tool.cores)) for tool in job.tools)
+
+
+class Pool:
+    def __init__(self) -> None:
+        self.running: list[Job] = []
+        self.ended: list[Job] = []
+        LOG.parent.mkdir(exist_ok=True)
+        LOG.write_text("")
+
+    def run(self, jobs: list[Job], width: int) -> None:
+        """Starts jobs in their order, `width` at a time, and returns when only background jobs are left."""
+        waiting = list(jobs)
+        while waiting or not all(job.is_background for job in self.running):
+            for job in list(waiting):
+                if may_start(job, self.running, width):
+                    waiting.remove(job)
+                    self.running.append(job)
+                    job.start()
+            self.collect()
+
+    def drain(self) -> None:
+        while self.running:
+            self.collect()
+
+    def stop(self) -> None:
+        for job in self.running:
+            job.stop(signal.SIGTERM)
+
+    def collect(self) -> None:
+        time.sleep(0.1)
+        for job in [job for job in self.running if job.poll()]:
+            self.running.remove(job)
+            self.ended.append(job)
+            line = f"{'FAILED' if job.failure else 'ok':6} {job.seconds:6.1f} s  {job.name}"
+            print(line, flush=True)
+            with LOG.open("a", encoding="utf-8") as log:
+                log.write(f"{job.output}{line}\n")

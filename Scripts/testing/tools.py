@@ -1,0 +1,79 @@
+"""The tools that tests declare: whether this machine has them, and how it gets them."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+import os
+import shutil
+import subprocess
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+
+
+@dataclasses.dataclass(eq=False)
+class Tool:
+    """An entry of Tests/tools.json. `root` is the user, and `quiet` a machine on which no other test runs."""
+
+    name: str
+    includes: Sequence[str] = ()
+    # It is present if all these files exist (`a|b`: either), and this variable is set.
+    files: Sequence[str] = ()
+    variable: str = ""
+    # It comes from these packages, from this part of Scripts/prepare/fetch-peers, or as the advice says.
+    debian: Sequence[str] = ()
+    fetch: str = ""
+    advice: str = ""
+    # What is built for it: programs under test, and targets of the debug build.
+    programs: Sequence[str] = ()
+    targets: Sequence[str] = ()
+    # One suite at a time may use it: namespaces don't separate the cgroup of a node's pods.
+    exclusive: bool = False
+    # One suite at a time may use it for each so many cores.
+    cores: int = 1
+
+    @property
+    def is_present(self) -> bool:
+        if self.name == "root":
+            return os.geteuid() == 0
+        if self.variable:
+            return self.variable in os.environ
+        return all(any(map(os.path.exists, places.split("|"))) for places in self.files)
+
+    @property
+    def remedy(self) -> str:
+        if self.name == "root":
+            return "run them as root"
+        if self.fetch:
+            return f"'Scripts/prepare/fetch-peers {self.fetch}' provides {', '.join(self.files).replace('|', ' or ')}"
+        return self.advice or f"install it; on Debian: apt-get install {' '.join(self.debian)}"
+
+
+TOOLS: dict[str, Tool] = {name: Tool(name, **entry) for name, entry in json.loads(Path("Tests/tools.json").read_text()).items()}
+
+
+def resolve(names: Iterable[str]) -> set[Tool]:
+    """These tools, and all that they include."""
+    found: set[Tool] = set()
+    for name in names:
+        if name not in TOOLS:
+            raise SystemExit(f"Tests/tools.json has no tool '{name}'")
+        found |= {TOOLS[name]} | resolve(TOOLS[name].includes)
+    return found
+
+
+def call(script: str, *arguments: str) -> bool:
+    """Runs shell code with the functions of lib.sh."""
+    return subprocess.run(["bash", "-c", f". Scripts/lib.sh; {script}", "test", *arguments], check=False).returncode == 0
+
+
+def provide(tools: set[Tool]) -> None:
+    """Installs and fetches what it can. A failure only leaves a tool missing."""
+    packages = sorted({package for tool in tools for package in tool.debian})
+    if packages and os.geteuid() == 0 and shutil.which("apt-get") and not call('need "$@"', *packages):
+        # A single package that this distribution lacks fails the whole installation.
+        for package in packages:
+            call('need "$1"', package)
+    parts = sorted({tool.fetch for tool in tools if tool.fetch})
+    for fetching in [subprocess.Popen(["Scripts/prepare/fetch-peers", part]) for part in parts]:
+        fetching.wait()

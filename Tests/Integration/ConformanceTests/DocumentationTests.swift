@@ -1,0 +1,17 @@
+import TestKit
+import Testing
+
+/// Compares the manual with the programs.
+@Suite(.needs("debug-build")) struct DocumentationTests {
+  @Test func theReferenceIsCurrent() throws { try run("Scripts/prepare/generate-reference", "--check") }
+
+  @Test func flagsLimitsMetricsAndFeaturesAreThoseOfTheCode() throws { try run("Tests/Commands/Manual/facts.py") }
+
+  @Test(.needs("machines"))
+  func tutorialsAndProceduresWorkAsPrinted() throws { try run("Tests/Commands/Manual/procedures.py") }
+
+  private func run(_ script: String, _ arguments: String...) throws {
+    let outcome = try Program(path: "\(Peers.repository)/\(script)").run(arguments, seconds: 900)
+    #expect(outcome.status == 0, "\(outcome.output)\(outcome.errors)")
+  }
+}

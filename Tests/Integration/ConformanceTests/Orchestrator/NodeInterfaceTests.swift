@@ -1,0 +1,14 @@
+import TestKit
+import Testing
+
+/// The quick cases of `Tests/Commands/Nodes`, which share one cluster.
+@Suite(.needs("containerd", "kubernetes", "python-clients", "registry", "machines"))
+struct NodeInterfaceTests {
+  @Test("runtimes and plug-ins work through kubelet's interfaces")
+  func quickCases() throws {
+    let kinds = Peers.kubernetes("kubelet") == nil ? ["--kinds", "embedded,containerd"] : []
+    let script = Program(path: Peers.repository + "/Scripts/find-bugs/node-cases")
+    let outcome = try script.run(["--quick", "--binary", try #require(Peers.martlet).path] + kinds, seconds: 1200)
+    #expect(outcome.status == 0, "\(outcome.output)\(outcome.errors)")
+  }
+}

@@ -1,0 +1,138 @@
+import Foundation
+import TestKit
+import Testing
+
+extension StoreConformance {
+  /// Members that know different feature levels, as those of different releases do. The environment makes this
+  /// release pass for an older or a newer one (`StoreConfiguration.featureLevels`).
+  @Suite(.serialized, .needs("debug-build", "etcdctl"))
+  struct Upgrades {
+    /// The newest feature level that this release knows.
+    private static let newest = 6
+
+    @Test(
+      "A cluster is upgraded member by member while it serves, and rises when the last one is new")
+    func rolling() throws {
+      let cluster = try StoreCluster(members: 3, environment: Self.knowing("1-1"), program: Peers.debugMartlet)
+      let ctl = Etcdctl(endpoints: cluster.endpoints)
+      try ctl(["put", "before", "1"])
+      for index in 0..<3 {
+        #expect(cluster.stop(index) == 0)
+        // While it is down, the others serve.
+        let others = cluster.members.indices.filter { $0 != index }
+          .map { cluster.members[$0].endpoint }.joined(separator: ",")
+        let answer = try Etcdctl(endpoints: others)(["put", "during", "\(index)"])
+        #expect(answer == "OK\n", "\(cluster.members.indices.map { cluster.log(of: $0) })")
+        try cluster.start(index, environment: [:])
+        try cluster.waitUntilHealthy()
+        let answerOfAll = try ctl(["put", "mixed", "\(index)"])
+        #expect(answerOfAll == "OK\n")
+      }
+      // All have told the new level now: an entry raises the cluster's. It is in each member's log.
+      let dumps = try logsOnceRaised(cluster)
+      for dump in dumps { #expect(dump.contains("set-level\tlevel=\(Self.newest)"), "\(dump)") }
+      // What the new level added is used, and only now: each tells its release.
+      for dump in dumps {
+        let raised = try #require(dump.range(of: "set-level\tlevel=\(Self.newest)"))
+        #expect(!dump[..<raised.lowerBound].contains("tell-release"), "\(dump)")
+      }
+      let isTold = waitUntil(seconds: 20) {
+        let page = Loopback.get(port: cluster.members[1].clientPort, path: "/metrics") ?? ""
+        return page.split(separator: "\n").count { $0.hasPrefix("martlet_member_release{") } == 3
+      }
+      #expect(isTold)
+      // All applied the same, whatever they knew at the time.
+      let hashes = try ctl(["endpoint", "hashkv"]).split(separator: "\n")
+        .map { $0.split(separator: " ").last }
+      #expect(Set(hashes).count == 1, "\(hashes)")
+    }
+
+    @Test(
+      "A member of a release that the cluster has left behind stops, and says which one it takes")
+    func tooOld() throws {
+      let cluster = try StoreCluster(members: 3, program: Peers.debugMartlet)
+      try raised(cluster)
+      _ = cluster.stop(2)
+      try cluster.start(2, environment: Self.knowing("1-1"))
+      #expect(waitUntil(seconds: 15) { cluster.members[2].process?.isRunning == false })
+      #expect(cluster.members[2].process?.status == 1)
+      #expect(
+        cluster.log(of: 2).contains(
+          "the cluster's data has feature level \(Self.newest), and this release knows levels 1 to 1: this release is too old."
+        ),
+        "\(cluster.log(of: 2))")
+      // Its data is untouched: the release that knows the level goes on with it.
+      try cluster.start(2, environment: [:])
+      try cluster.waitUntilHealthy()
+    }
+
+    @Test("A member of a release that no longer knows the cluster's level doesn't start")
+    func tooNew() throws {
+      let cluster = try StoreCluster(members: 1, program: Peers.debugMartlet)
+      try raised(cluster)
+      _ = cluster.stop(0)
+      try cluster.start(0, environment: Self.knowing("\(Self.newest + 1)-\(Self.newest + 2)"))
+      #expect(waitUntil(seconds: 15) { cluster.members[0].process?.isRunning == false })
+      #expect(
+        cluster.log(of: 0).contains(
+          "and this release knows levels \(Self.newest + 1) to \(Self.newest + 2): this release is too new."),
+        "\(cluster.log(of: 0))")
+    }
+
+    @Test(
+      "Members of an older build and of this one serve together, and nothing acknowledged is lost on the way",
+      .needs("older-build", "python-clients"))
+    func twoBuilds() throws {
+      let older = try #require(Peers.olderMartlet)
+      let newer = try #require(Peers.martlet)
+      let cluster = try StoreCluster(members: 3, flags: ["--snapshot-count", "200"], program: older)
+      let load = try Load(on: cluster)
+      try load.goOn(seconds: 2)
+      // Forward, back, and forward again: until the last one is new, each may go back.
+      let steps = [(0, newer), (1, newer), (0, older), (2, newer), (0, newer)]
+      for (index, program) in steps {
+        #expect(cluster.stop(index) == 0)
+        // Away for longer than the log is kept: it comes back by a snapshot of a member of another build.
+        try load.goOn(seconds: 3)
+        try cluster.start(index, program: program)
+        try cluster.waitUntilHealthy()
+        try load.goOn(seconds: 2)
+      }
+      try raised(cluster)
+      try load.goOn(seconds: 2)
+      try load.stopAndVerify()
+    }
+
+    private static func knowing(_ levels: String) -> [String: String] {
+      ["MARTLET_TEST_FEATURE_LEVELS": levels]
+    }
+
+    /// Waits until a member is at the level of this release.
+    private func raised(_ cluster: StoreCluster, at member: Int = 0) throws {
+      let isRaised = waitUntil(seconds: 20) {
+        Loopback.get(port: cluster.members[member].clientPort, path: "/metrics")?
+          .contains("\nmartlet_cluster_feature_level \(Self.newest)\n") == true
+      }
+      #expect(isRaised)
+    }
+
+    /// Waits until every member is, and lists their logs.
+    private func logsOnceRaised(_ cluster: StoreCluster) throws -> [String] {
+      try cluster.members.indices.map { index in
+        try raised(cluster, at: index)
+        var log = ""
+        // It may have applied what its own log gets a moment later.
+        _ = try waitUntil(seconds: 20, every: 0.2) {
+          let copy = TestFolder()
+          // A member's files are its own while it runs; a copy of the log may end in a torn batch, no more.
+          try FileManager.default.copyItem(
+            atPath: cluster.dataDirectory(of: index), toPath: "\(copy.path)/data")
+          log = try Peers.martlet!.run(
+            ["util", "dump-log", "--data-dir", "\(copy.path)/data", "--type", "set-level,tell-release"]).output
+          return log.contains("set-level")
+        }
+        return log
+      }
+    }
+  }
+}

@@ -1,0 +1,58 @@
+import EtcdTransport
+import HTTPServer
+import KubeAPI
+import KubeClient
+import Logging
+import TestKit
+import Testing
+
+@testable import APIServer
+
+@Suite("Several API servers", .timeLimit(.minutes(2)), .needs("curl"))
+struct SeveralServersTests {
+  @Test("the endpoints of the Service kubernetes follow the leases without waiting for a renewal")
+  func endpoints() async throws {
+    let store = MemoryStore()
+    func advertise(_ configuration: inout KubeAPIServer.Configuration) {
+      // It is only written down.
+      configuration.advertiseAddress = "10.0.0.1"
+      configuration.publishesAddress = true
+    }
+    let server = try await ServerFixture(store: store, isTimeless: false, adjust: advertise)
+    func addresses() async throws -> [String] {
+      let record = try await store.get("/registry/endpointslices/default/kubernetes").record
+      return try Value(json: record?.value ?? [])["endpoints"].elements.flatMap { $0["addresses"].strings }
+    }
+    let lease = "/registry/masterleases/10.0.0.2:\(server.port)"
+    let start = try await store.get("/registry/masterleases/10.0.0.1:\(server.port)").record?.version ?? 0
+    for _ in 0..<3 {
+      try await store.set(lease, #"{"address": "10.0.0.2", "port": \#(server.port)}"#)
+      try await waitFor("the second server") { try await addresses() == ["10.0.0.1", "10.0.0.2"] }
+      try await store.set(lease, nil)
+      try await waitFor("its end") { try await addresses() == ["10.0.0.1"] }
+    }
+    // Six changes would have taken six renewals.
+    let end = try await store.get("/registry/masterleases/10.0.0.1:\(server.port)").record?.version ?? 0
+    #expect(end - start < 5)
+    await server.stop()
+  }
+
+  @Test("a server that has not read its store yet asks for another try, and refuses nobody for good")
+  func starting() async throws {
+    let (store, directory) = (MemoryStore(), TemporaryDirectory())
+    store.hang()
+    var configuration = KubeAPIServer.Configuration(dataDirectory: directory.path, storeEndpoints: [])
+    configuration.port = 0
+    configuration.limits.drain = .milliseconds(200)
+    var logger = Logger(label: "test")
+    logger.logLevel = .critical
+    let server = try KubeAPIServer(configuration, store: store, logger: logger)
+    try await server.bind()
+    let running = Task { try await server.runBound() }
+    // Only a role could let the scheduler read Secrets.
+    let client = try APIClient(Kubeconfig(path: directory.path + "/scheduler.kubeconfig"), userAgent: "test")
+    #expect(try await statusOfRefusal { try await client.list(.secrets) }?.code == 503)
+    running.cancel()
+    _ = await running.result
+  }
+}

@@ -1,0 +1,46 @@
+import Foundation
+import Testing
+
+extension Trait where Self == ConditionTrait {
+  /// Declares the tools of an integration test, by their names in `Tests/tools.json`.
+  ///
+  /// `Scripts/test` reads the names from the source before it builds, so they must be literals.
+  /// `swift test` runs such a test only if `--filter` selects it.
+  public static func needs(_ tools: String..., sourceLocation: SourceLocation = #_sourceLocation) -> Self {
+    guard CommandLine.arguments.contains(where: { $0.hasPrefix("--filter") }) else {
+      return .disabled("an integration test, which Scripts/test runs", sourceLocation: sourceLocation)
+    }
+    let missing: [String] = Set(tools.flatMap(TestTool.missing)).sorted()
+    return .enabled(if: missing.isEmpty, "needs \(missing.joined(separator: ", "))", sourceLocation: sourceLocation)
+  }
+}
+
+/// An entry of `Tests/tools.json`. `Scripts/testing/tools.py` explains the fields.
+private struct TestTool: Decodable {
+  var includes: [String]?
+  var files: [String]?
+  var variable: String?
+
+  private static let all: [String: TestTool] = {
+    do {
+      let text: Data = try Data(contentsOf: URL(filePath: Peers.repository + "/Tests/tools.json"))
+      return try JSONDecoder().decode([String: TestTool].self, from: text)
+    } catch { fatalError("cannot read Tests/tools.json: \(error)") }
+  }()
+
+  /// Those of a tool and of the tools that it includes that this machine lacks.
+  static func missing(_ name: String) -> [String] {
+    guard let tool = all[name] else { fatalError("Tests/tools.json has no tool '\(name)'") }
+    let isPresent: Bool = tool.isPresent && (name != "root" || geteuid() == 0)
+    return (isPresent ? [] : [name]) + (tool.includes ?? []).flatMap(missing)
+  }
+
+  private var isPresent: Bool {
+    if let variable { return getenv(variable) != nil }
+    return (files ?? []).allSatisfy { places in
+      places.split(separator: "|").contains { path in
+        FileManager.default.fileExists(atPath: path.hasPrefix("/") ? String(path) : "\(Peers.repository)/\(path)")
+      }
+    }
+  }
+}
