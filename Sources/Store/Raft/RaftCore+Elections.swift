@@ -335,6 +335,7 @@ extension RaftCore {
   private mutating func enter(term newTerm: Term) {
     guard newTerm > term else { return }
     // What is known of one term's leader says nothing about the next one's.
+    reads.failForwarded(into: &pending.failedReads)
     setLeader(nil)
     term = newTerm
     leaderlessTerms += 1
@@ -348,8 +349,8 @@ extension RaftCore {
 
   mutating func setLeader(_ newLeader: NodeID?) {
     guard leader != newLeader else { return }
-    // Whether the old leader took the reads sent to it can't be known any more.
-    reads.failForwarded(into: &pending.failedReads)
+    // Reads that were sent stay open for this term: a leader that is only slow still answers them.
+    reads.failUnsent(into: &pending.failedReads)
     leader = newLeader
     if newLeader != nil { (leaderlessPreVotes, leaderlessTerms) = (0, 0) }
   }

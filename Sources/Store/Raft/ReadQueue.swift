@@ -59,9 +59,13 @@ struct ReadQueue: Sendable {
       count -= batch.contexts.count
       failed += batch.contexts
     }
+    forwarded.removeAll()
+  }
+
+  /// There is no leader to ask.
+  mutating func failUnsent(into failed: inout [UInt64]) {
     count -= unsent.count
     failed += unsent
-    forwarded.removeAll()
     unsent.removeAll()
   }
 }

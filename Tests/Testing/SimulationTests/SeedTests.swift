@@ -31,6 +31,14 @@ import Testing
     #expect(try world.run().valueReads > 0)
   }
 
+  /// The leader is starved, so its distant followers begin a pre-vote before each heartbeat.
+  @Test func readsOutlastAPreVote() throws {
+    var options = SimulationOptions()
+    options.faultyTime = .seconds(5)
+    var world = SimulatedWorld(seed: 14_918, options: options)
+    #expect(try world.run().operations > 50)
+  }
+
   @Test func equalSeedsGiveEqualRuns() throws {
     func fingerprint() throws -> [Int] {
       var options = SimulationOptions()
