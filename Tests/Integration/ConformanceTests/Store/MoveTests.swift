@@ -4,7 +4,7 @@ import Testing
 
 extension StoreConformance {
   /// A running etcd of three members is replaced.
-  @Suite(.needs("curl", "etcd", "etcdctl"))
+  @Suite(.needs("curl", "openssl", "etcd", "etcdctl"))
   struct Moves {
     @Test("Under load, with TLS, passwords and kills, the clients' history across the move keeps every guarantee")
     func history() throws {
@@ -12,7 +12,7 @@ extension StoreConformance {
       let outcome = try PrivateNetwork().run(
         Program(path: "/usr/bin/python3"),
         [Peers.repository + "/Scripts/find-bugs/move-run", "history", "--binaries", binaries]
-          + ["--etcd", Peers.etcd!.path], seconds: 400)
+          + ["--etcd", Peers.etcd!.path, "--clients", FaultRunProgram.program.path], seconds: 400)
       #expect(outcome.status == 0, "\(outcome.output)\(outcome.errors)")
     }
 
