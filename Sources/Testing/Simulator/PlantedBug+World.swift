@@ -19,6 +19,7 @@
       case .membershipNotTakenBack: 14
       case .stalePersisted: 27
       case .eventsBeforeStart: 33
+      case .stubbornPreCandidate: 38
       default: 1
       }
     }

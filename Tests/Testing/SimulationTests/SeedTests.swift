@@ -32,7 +32,7 @@ import Testing
   }
 
   /// The leader is starved, so its distant followers begin a pre-vote before each heartbeat.
-  @Test func readsOutlastAPreVote() throws {
+  @Test func readsAndKeepAlivesOutlastAPreVote() throws {
     var options = SimulationOptions()
     options.faultyTime = .seconds(5)
     var world = SimulatedWorld(seed: 14_918, options: options)

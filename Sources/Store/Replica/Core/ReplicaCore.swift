@@ -360,7 +360,7 @@ public struct ReplicaCore {
       leaderLostAt = leader == nil ? now : nil
       statusChanged = true
       announcer.leaderChanged(at: now)
-      lessor.leaderChanged()
+      lessor.leaderChanged(in: raft.term)
       #if PLANTED_BUGS
         if PlantedBug.retriedForward.isPlanted, leader != nil { proposals.requeueLost(before: raft.term) }
       #endif

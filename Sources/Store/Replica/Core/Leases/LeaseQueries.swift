@@ -49,7 +49,7 @@ struct LeaseQueries {
   }
 
   /// Sends unanswered questions again. They keep their ids, so that a late answer counts.
-  mutating func retry(to leader: NodeID, now: Instant, next: Instant, into effects: inout Effects) {
+  mutating func retry(to leader: NodeID?, now: Instant, next: Instant, into effects: inout Effects) {
     let due: [UInt64] = Array(order.prefix { asked[$0]?.retry ?? now <= now })
     order.removeFirst(due.count)
     for id in due {
@@ -60,7 +60,7 @@ struct LeaseQueries {
       }
       asked[id] = (query, next)
       order.append(id)
-      effects.sends.append((leader, .leaseQuery(id: id, lease: query.lease, renew: query.renew)))
+      if let leader { effects.sends.append((leader, .leaseQuery(id: id, lease: query.lease, renew: query.renew))) }
     }
   }
 

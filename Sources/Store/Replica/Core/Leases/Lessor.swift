@@ -10,6 +10,8 @@ import Raft
 struct Lessor {
   private var clock = LeaseClock()
   private var forwarded: LeaseQueries
+  /// The term of the leader that was asked.
+  private var forwardedTerm: Term?
   private var unconfirmed = UnconfirmedLeaseQueries()
   private var nextCheckpoint = Instant.origin
   private let electionTimeout: Duration
@@ -43,8 +45,11 @@ struct Lessor {
     refuse(unconfirmed.takeAll(), .notLeader, into: &effects)
   }
 
-  /// The old leader will not answer what it was asked.
-  mutating func leaderChanged() { forwarded.postponeAll() }
+  /// An earlier term's leader will not answer what it was asked. This term's may only be slow.
+  mutating func leaderChanged(in term: Term) {
+    if term != forwardedTerm { forwarded.postponeAll() }
+    forwardedTerm = term
+  }
 
   /// The process stood still until now. Keep-alives that were sent in time may wait in its sockets.
   mutating func resumed(at now: Instant) { clock.extendOnce(until: now.advanced(by: electionTimeout)) }
@@ -108,7 +113,7 @@ struct Lessor {
 
   /// Fails the queries whose deadline has passed, and repeats those that `leader` has not answered.
   mutating func giveUpExpired(leader: NodeID?, now: Instant, into effects: inout Effects) {
-    if let leader { forwarded.retry(to: leader, now: now, next: now.advanced(by: electionTimeout), into: &effects) }
+    forwarded.retry(to: leader, now: now, next: now.advanced(by: electionTimeout), into: &effects)
     forwarded.giveUpExpired(now: now, into: &effects)
     for query in unconfirmed.takeExpired(at: now) { effects.fail(query.token, .timedOut, to: query.sink) }
   }
