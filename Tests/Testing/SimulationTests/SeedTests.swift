@@ -39,6 +39,11 @@ import Testing
     #expect(try world.run().operations > 50)
   }
 
+  @Test func theAlarmOfARemovedMemberIsCleared() throws {
+    var world = SimulatedWorld(seed: 333)
+    #expect(try world.run().membershipChanges > 0)
+  }
+
   @Test func equalSeedsGiveEqualRuns() throws {
     func fingerprint() throws -> [Int] {
       var options = SimulationOptions()

@@ -56,6 +56,10 @@ extension ReplicaCore {
       let alarm: Alarm = Alarm(.noSpace, member: peer.id)
       if cluster.raised(alarm)?.isAutomatic == true { setOwnAlarm(alarm, isActive: false) }
     }
+    // A member's alarm may reach the log after its removal.
+    for raised in cluster.alarms where raised.isAutomatic && raised.alarm.kind == .noSpace {
+      if cluster.member(raised.alarm.member) == nil { setOwnAlarm(raised.alarm, isActive: false) }
+    }
   }
 
   /// Something is refused: compaction, or readers that let old views go, may have made room meanwhile.
