@@ -91,6 +91,8 @@ def build(modules: set[str], needed: set[Tool], options: argparse.Namespace) -> 
 
 def check_catalog(known: list[Test], modules: set[str]) -> None:
     """A test that the catalog overlooks would never run."""
+    if not os.path.exists(PROGRAM[0]):
+        sys.exit("Scripts/test: the tests are not built; leave out --skip-build")
     text = subprocess.check_output([*PROGRAM, "--list-tests"], encoding="utf-8")
     listed = {re.sub(r"/[^/]+\.swift:[\d:]+$", "", line) for line in text.splitlines()}
     difference = (listed - {test.name for test in known}) | ({test.name for test in known if test.module in modules} - listed)
