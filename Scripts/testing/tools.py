@@ -5,7 +5,6 @@ from __future__ import annotations
 import dataclasses
 import json
 import os
-import shutil
 import subprocess
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -70,7 +69,7 @@ def call(script: str, *arguments: str) -> bool:
 def provide(tools: set[Tool]) -> None:
     """Installs and fetches what it can. A failure only leaves a tool missing."""
     packages = sorted({package for tool in tools for package in tool.debian})
-    if packages and os.geteuid() == 0 and shutil.which("apt-get") and not call('need "$@"', *packages):
+    if packages and call("can_install") and not call('need "$@"', *packages):
         # A single package that this distribution lacks fails the whole installation.
         for package in packages:
             call('need "$1"', package)
