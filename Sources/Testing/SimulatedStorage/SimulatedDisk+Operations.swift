@@ -75,7 +75,7 @@ extension SimulatedDisk.State {
     case .list(let directory):
       try require(directory: directory)
       return .names(
-        names.keys.filter { Self.parent(of: $0) == directory }
+        directories.union(names.keys).filter { $0 != directory && Self.parent(of: $0) == directory }
           .map { String($0.dropFirst(directory.count + 1)) }.sorted())
     case .size(let path):
       return .size(names[path].flatMap { files[$0].map { UInt64($0.visible.count) } })

@@ -245,6 +245,41 @@ import Testing
     #expect(inspection.problems.contains { $0.path == segments[2] && $0.message.contains("stale header") })
   }
 
+  /// With an older header, the newest segment passes for a released one: right before the log, or before a gap.
+  @Test(arguments: [1, 2]) func anOldHeaderOnTheNewestSegmentIsCorruption(released: Int) throws {
+    var (harness, _) = try Self.makeLog()
+    for index: UInt64 in 7...8 { try harness.append(makeEntries(index, bytes: 350)) }
+    let segments = harness.segments
+    try #require(segments.count == 4)
+    let header = try #require(harness.disk.contents(of: segments[0])).prefix(128)
+    for path in segments[..<released] { harness.disk.overwrite(path, with: [UInt8](repeating: 0, count: 1024)) }
+    #expect(try harness.reopened(snapshotIndex: LogIndex(4), snapshotTerm: Term(1)).recovered.lastIndex == LogIndex(8))
+    var newest = try #require(harness.disk.contents(of: segments[3]))
+    newest.replaceSubrange(0..<128, with: header)
+    harness.disk.overwrite(segments[3], with: newest)
+    let error = #expect(throws: PersistenceError.self) {
+      try harness.reopened(snapshotIndex: LogIndex(4), snapshotTerm: Term(1))
+    }
+    #expect(error?.code == .corrupt && error?.path == segments[3])
+  }
+
+  @Test func aHeaderFromBeforeARepairIsCorruption() throws {
+    let (old, _) = try Self.makeLog()
+    let header = try #require(old.disk.contents(of: old.segments[2])).prefix(128)
+    let (path, kept) = (old.segments[0], LogHarness.directory + "/damaged-0")
+    try old.disk.perform(
+      [.createDirectory(path: kept)] + old.segments.map { .rename(from: $0, to: "\(kept)/\($0.suffix(20))") })
+    var harness = try old.reopened(snapshotIndex: LogIndex(6), snapshotTerm: Term(1))
+    try harness.append(makeEntries(7))
+    var bytes = try #require(harness.disk.contents(of: path))
+    bytes.replaceSubrange(0..<128, with: header)
+    harness.disk.overwrite(path, with: bytes)
+    let error = #expect(throws: PersistenceError.self) {
+      try harness.reopened(snapshotIndex: LogIndex(6), snapshotTerm: Term(1))
+    }
+    #expect(error?.code == .corrupt)
+  }
+
   /// Seeds 18762 and 18967: the newest segment's header had gone astray and lay over a released segment. That one was taken
   /// for the log's end, without anything in it, and what the newest held was gone without a word.
   @Test func aHeaderThatLiesOverAReleasedSegmentIsCorruption() throws {

@@ -104,6 +104,10 @@ struct LogRecovery {
         file, oldest: segments.first?.header.generation ?? 0, newest: segments.last?.header.generation ?? 0,
         fileSystem)
     }
+    // A replay reads no further than the header's capacity, which a stale header may understate.
+    for (position, file) in found.enumerated() where position < start || file.size > file.header.capacity {
+      try checkHeader(file.header, of: file.path, size: file.size, fileSystem)
+    }
   }
 
   private mutating func keepForUse(_ path: String, size: UInt64) {
@@ -133,6 +137,24 @@ struct LogRecovery {
         "the segment's header is damaged, but a batch at byte \(hit.place) is intact; restore this member "
           + "from its peers", path: file.path, offset: 0)
     }
+  }
+
+  /// Makes sure that a file that is not replayed whole isn't the log's end under a stale header.
+  private func checkHeader(
+    _ header: SegmentHeader, of path: String, size: UInt64, _ fileSystem: some FileSystem
+  ) throws(PersistenceError) {
+    let lowest: UInt64 = max(segments.last?.header.generation ?? 0, header.generation &+ 1)
+    let place: Int? = try readAll(path, size: size, fileSystem).withUnsafeBytes {
+      BatchDecoder.firstBatch(in: $0, from: SegmentHeader.size, of: BatchDecoder.generationsNotBehind(lowest))?.place
+    }
+    if let place { throw Self.staleHeader(of: path, laterBatchAt: place) }
+  }
+
+  private static func staleHeader(of path: String, laterBatchAt place: Int) -> PersistenceError {
+    PersistenceError(
+      .corrupt,
+      "the segment has a stale header: a batch at byte \(place) is of a later generation; "
+        + "restore this member from its peers", path: path, offset: 0)
   }
 
   func readAll(
@@ -174,6 +196,7 @@ struct LogRecovery {
         position += 1
       } catch {
         guard error.code == .corrupt, next != nil else { throw error }
+        try checkHeader(segment.header, of: segment.path, size: segment.header.capacity, fileSystem)
         damage = error
         begin(at: position + 1)
         position = 0
@@ -277,10 +300,7 @@ struct LogRecovery {
           .corrupt,
           "a batch is damaged, but a later one at byte \(later.place) is intact, so it isn't the torn end of "
             + "the log; restore this member from its peers", path: path, offset: UInt64(offset))
-        : PersistenceError(
-          .corrupt,
-          "the segment has a stale header: a batch at byte \(later.place) is of a later generation; "
-            + "restore this member from its peers", path: path, offset: 0)
+        : Self.staleHeader(of: path, laterBatchAt: later.place)
     }
     if let start = tail?.offset {
       tail?.bytes = [UInt8](bytes[Int(start)..<min(offset, bytes.count)])

@@ -6,6 +6,12 @@ extension WriteAheadLog {
   public static func identity(
     in directory: String, fileSystem: some FileSystem
   ) throws(PersistenceError) -> LogIdentity? {
+    try newestHeader(in: directory, fileSystem)?.identity
+  }
+
+  private static func newestHeader(
+    in directory: String, _ fileSystem: some FileSystem
+  ) throws(PersistenceError) -> SegmentHeader? {
     var newest: SegmentHeader?
     for file in try segmentFiles(in: directory, fileSystem: fileSystem) {
       let bytes = try fileSystem.read(file.path, at: 0, count: SegmentHeader.size)
@@ -15,7 +21,7 @@ extension WriteAheadLog {
         newest = header
       }
     }
-    return newest?.identity
+    return newest
   }
 
   /// Opens the log in `directory`, locks that, and reads what it holds; makes a new log if the
@@ -113,8 +119,13 @@ extension WriteAheadLog {
     }
     let path = first.path
     let hardState = HardState(term: snapshotTerm, vote: nil, commit: snapshotIndex)
+    // A repair keeps the old log in a folder here. A stray header of that log must neither pass for this one's newest
+    // nor adjoin its first. The old files may be unreadable.
+    let kept: [UInt64] = try fileSystem.list(recovery.directory).filter { !$0.hasSuffix(".wal") }
+      .compactMap { try? newestHeader(in: "\(recovery.directory)/\($0)", fileSystem)?.generation }
+    let generation: UInt64 = kept.max().map { min($0, .max / 2) + 2 } ?? 1
     let header = SegmentHeader(
-      identity: recovery.identity, generation: 1, capacity: first.capacity,
+      identity: recovery.identity, generation: generation, capacity: first.capacity,
       previousIndex: snapshotIndex, previousTerm: snapshotTerm, hardState: hardState, chain: 0)
     var bytes = [UInt8](repeating: 0, count: SegmentHeader.size)
     bytes.withUnsafeMutableBytes { raw in
@@ -125,10 +136,10 @@ extension WriteAheadLog {
     ])
     let log = WriteAheadLog(
       directory: recovery.directory, identity: recovery.identity, settings: recovery.settings,
-      segments: [Segment(path: path, generation: 1, capacity: header.capacity)],
+      segments: [Segment(path: path, generation: generation, capacity: header.capacity)],
       writeOffset: UInt64(SegmentHeader.size), chain: 0, extents: [], lastIndex: snapshotIndex,
       lastTerm: snapshotTerm, durableIndex: snapshotIndex, hardState: hardState,
-      releasable: .zero, durableGeneration: 1, nextTicket: 0, appends: [], maintenance: nil,
+      releasable: .zero, durableGeneration: generation, nextTicket: 0, appends: [], maintenance: nil,
       buffers: [], failure: nil,
       spares: spares, sizing: sizing, nextFile: nextFile, removals: recovery.removals, preparationFailure: nil)
     return (

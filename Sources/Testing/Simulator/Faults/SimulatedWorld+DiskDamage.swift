@@ -66,8 +66,7 @@ extension SimulatedWorld {
     // An audit that has read on still has the entries before the newest snapshot.
     audits[position] = nil
     let before = try durableLog(of: position)
-    // The files that a repair keeps are neither written nor read again.
-    let files = segments(of: position).filter { !$0.contains("/damaged-") }
+    let files = segments(of: position)
     guard let last = before.lastBatch, !files.isEmpty else { return }
     report.diskFaults += 1
     members[position].isDamaged = true
