@@ -13,10 +13,21 @@ from pathlib import Path
 
 from tools import Tool
 
-LOG = Path(".build/test.log")
-LOGS = Path(".build/test-logs")
+# A long test may call Scripts/test itself. That run's logs lie beside the log of the test.
+STEM = os.environ.get("MARTLET_TEST_LOG_STEM", ".build/test")
+LOG = Path(f"{STEM}.log")
+LOGS = Path(f"{STEM}-logs")
 # A suite that hangs fails, so that the others are still reported.
 SILENT_MINUTES = 25
+
+
+def descendants(pid: int) -> list[int]:
+    children: list[int] = []
+    with contextlib.suppress(OSError):
+        for task in os.listdir(f"/proc/{pid}/task"):
+            with contextlib.suppress(OSError):
+                children += map(int, Path(f"/proc/{pid}/task/{task}/children").read_text().split())
+    return children + [descendant for child in children for descendant in descendants(child)]
 
 
 @dataclasses.dataclass(eq=False)
@@ -52,10 +63,15 @@ class Job:
         LOGS.mkdir(parents=True, exist_ok=True)
         self.began = time.monotonic()
         with self.log.open("wb") as log:
-            self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=prepare)
+            self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=prepare,
+                                            env=os.environ | {"MARTLET_TEST_LOG_STEM": str(self.log.with_suffix(".all"))})
 
     def stop(self, number: int) -> None:
         if self.process and self.process.poll() is None:
+            # Tests start programs in process groups of their own.
+            for pid in descendants(self.process.pid):
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, number)
             os.killpg(self.process.pid, number)
 
     def poll(self) -> bool:
@@ -87,7 +103,7 @@ class Pool:
     def __init__(self) -> None:
         self.running: list[Job] = []
         self.ended: list[Job] = []
-        LOG.parent.mkdir(exist_ok=True)
+        LOG.parent.mkdir(parents=True, exist_ok=True)
         LOG.write_text("")
 
     def run(self, jobs: list[Job], width: int) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 from jobs import LOG, Job
 
 SHOWN_LINES = 60
+FAILURE = re.compile(r"^✘|Traceback|\bFAIL|\bERROR\b|Fatal error")
 
 
 def say(text: str) -> None:
@@ -28,17 +29,22 @@ def left_out(reasons: list[str]) -> bool:
     return not refused
 
 
+def excerpt(output: str) -> str:
+    """The lines from each sign of a failure on, and the last ones. A script's passed cases and logs may surround them."""
+    lines = output.splitlines()
+    # After a hang, the last line names the test.
+    lines = [line[:400] for line in lines[:-1] if not line.startswith(("◇", "✔", "↳ //"))] + lines[-1:]
+    near = {index + offset for index, line in enumerate(lines) if FAILURE.search(line) for offset in range(-2, SHOWN_LINES // 3)}
+    shown = {*sorted(near)[:SHOWN_LINES], *range(len(lines) - (SHOWN_LINES // 4 if near else SHOWN_LINES), len(lines))}
+    return "\n".join(line if index in shown else "[...]" for index, line in enumerate(lines) if {index, index - 1} & shown)
+
+
 def summarize(jobs: list[Job], reasons: list[str]) -> bool:
     """Returns whether the run has passed."""
     failed = [job for job in jobs if job.failure]
     for job in failed:
         say(f"{job.name} failed ({job.failure}); from {job.log}:")
-        lines = job.output.splitlines()
-        # After a hang, the last line names the test.
-        lines = [line[:400] for line in lines[:-1] if not line.startswith(("◇", "✔", "↳ //"))] + lines[-1:]
-        if len(lines) > SHOWN_LINES:
-            lines[SHOWN_LINES // 3:-SHOWN_LINES * 2 // 3] = ["[...]"]
-        print("\n".join(lines))
+        print(excerpt(job.output))
     skipped = {line for job in jobs for line in re.findall(r"(?m)^➜ (.* skipped[:.].*)", job.output)}
     is_complete = left_out(reasons + sorted(skipped))
     result = "FAILED: " + ", ".join(job.name for job in failed) if failed else "none failed"

@@ -71,15 +71,20 @@ def prepare(tests: list[Test]) -> tuple[list[Test], list[str]]:
 
 
 def build(modules: set[str], needed: set[Tool], options: argparse.Namespace) -> None:
-    """Builds test modules and the tools' programs, and sets the variable by which tests find the program under test."""
+    """Builds test modules and the tools' programs, and sets the variables by which tests find those programs."""
     targets = modules | {target for tool in needed for target in tool.targets}
     programs = [] if os.environ.get("MARTLET_BINARY") else sorted({name for tool in needed for name in tool.programs})
-    if options.debug:
-        targets.update(programs)
-    elif programs:
-        if not (options.skip_build or tools.call('build_release "$@"', *programs)):
-            sys.exit(1)
+    products = {product for tool in needed for product in tool.products}
+    (targets if options.debug else products).update(programs)
+    if products and not (options.skip_build or tools.call('build_release "$@"', *sorted(products))):
+        sys.exit(1)
+    if programs and not options.debug:
         os.environ["MARTLET_BINARY"] = ".build/release/martlet"
+    for tool in needed:
+        if tool.commit and tools.OLDER_BINARY not in os.environ:
+            older = os.environ[tools.OLDER_BINARY] = os.path.abspath(f".cache/releases/{tool.commit}/martlet-store")
+            if not (options.skip_build or tools.call('Scripts/prepare/build-older-store "$@"', tool.commit, older)):
+                sys.exit(1)
     if binary := os.environ.get("MARTLET_BINARY"):
         if not os.access(binary, os.X_OK):
             sys.exit(f"Scripts/test: the program under test is missing: {binary}")
@@ -149,8 +154,6 @@ def main() -> None:
         sys.exit(1)
     # Test clusters leave the machine's /var/lib/kubelet alone.
     os.environ.update(MARTLET_ROOT_DIR="private", NO_COLOR="1")
-    if sample:
-        os.environ["OPTIMIZED_CORE"] = "1"
     if others:
         others += [f"--{flag}={choice.pattern}" for flag in ("filter", "skip") for choice in getattr(options, flag)]
         if options.integration and not options.filter:

@@ -9,6 +9,8 @@ import subprocess
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+OLDER_BINARY = "MARTLET_OLDER_BINARY"
+
 
 @dataclasses.dataclass(eq=False)
 class Tool:
@@ -16,15 +18,16 @@ class Tool:
 
     name: str
     includes: Sequence[str] = ()
-    # It is present if all these files exist (`a|b`: either), and this variable is set.
+    # It is present if all these files exist (`a|b`: either), or if the history has this commit, whose store is then built.
     files: Sequence[str] = ()
-    variable: str = ""
+    commit: str = ""
     # It comes from these packages, from this part of Scripts/prepare/fetch-peers, or as the advice says.
     debian: Sequence[str] = ()
     fetch: str = ""
     advice: str = ""
-    # What is built for it: programs under test, and targets of the debug build.
+    # What is built for it: programs under test, products of the release build, and targets of the debug build.
     programs: Sequence[str] = ()
+    products: Sequence[str] = ()
     targets: Sequence[str] = ()
     # One suite at a time may use it: namespaces don't separate the cgroup of a node's pods.
     exclusive: bool = False
@@ -35,8 +38,8 @@ class Tool:
     def is_present(self) -> bool:
         if self.name == "root":
             return os.geteuid() == 0
-        if self.variable:
-            return self.variable in os.environ
+        if self.commit:
+            return OLDER_BINARY in os.environ or call('git cat-file -e "$1" 2>/dev/null', self.commit)
         return all(any(map(os.path.exists, places.split("|"))) for places in self.files)
 
     @property

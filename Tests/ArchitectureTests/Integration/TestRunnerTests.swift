@@ -32,6 +32,11 @@ import Testing
     #expect(try run(code).hasSuffix(passes ? "\nTrue\n" : "\nFalse\n"))
   }
 
+  @Test func theReportShowsAFailureAmidLongOutput() throws {
+    let shown = try run(#"print(report.excerpt("ok\n" * 500 + "Traceback\nthe cause\n" + "log\n" * 500))"#)
+    #expect(shown.contains("the cause") && shown.count < 500)
+  }
+
   @Test(arguments: [("curl", 8), ("machines", 4), ("cluster", 1)])
   func toolsLimitTheSuitesOnEightCores(tool: String, most: Int) throws {
     let code = """
