@@ -31,6 +31,8 @@ public actor ScheduledSnapshots {
   private enum Limits {
     /// Seconds until a backup that failed is tried again, unless the schedule comes first. The pause doubles.
     static let retryPause: ClosedRange<Int64> = 10...600
+    /// How long after a failed deletion further ones may fail, before the rest waits for the next backup.
+    static let failingDeletions: Duration = .seconds(60)
     /// How often the clock is read, which may be set.
     static let tick: Duration = .seconds(1)
     /// An overdue backup is reported again before its event expires.
@@ -133,12 +135,19 @@ public actor ScheduledSnapshots {
     do {
       // Each of them was read back when it was new.
       let names: [String] = try await bucket.list(prefix: series.prefix).map(\.name)
-      // The oldest come first: a bucket may lock its recent objects.
+      // A locked object must not keep the others. The oldest come first, as their locks end first.
+      var failure: (error: any Error, at: ContinuousClock.Instant)?
       for old in series.expired(among: names, new: name, isSound: { _ in true }).reversed() {
-        try await bucket.delete(old)
-        log.info("removed {url}", metadata: ["url": "\(bucket.url + old)"])
+        do {
+          try await bucket.delete(old)
+          log.info("removed {url}", metadata: ["url": "\(bucket.url + old)"])
+        } catch {
+          if let failure, failure.at.duration(to: .now) > Limits.failingDeletions { break }
+          failure = failure ?? (error, .now)
+        }
       }
       try await bucket.abortUploads(of: series)
+      if let failure { throw failure.error }
     } catch  where !Task.isCancelled {
       log.warning("cannot clean up the bucket: {error}", metadata: ["error": "\(error)"])
       report(.retentionFailed, "\(error)")
@@ -176,7 +185,12 @@ public actor ScheduledSnapshots {
 
   private nonisolated func removeExpired(new name: String) {
     let folder: String = plan.folder
-    for old in plan.retention.expired(among: Disk.names(in: folder), new: name, isSound: isSound) {
+    let own: [String]
+    do { own = try OwnSnapshots(idDirectory: source.idDirectory, folder: folder).add(name) } catch {
+      log.error("cannot record the snapshot for retention: {error}", metadata: ["error": "\(error)"])
+      return report(.retentionFailed, "\(error)")
+    }
+    for old in plan.retention.expired(among: own, new: name, isSound: isSound) {
       if unlink("\(folder)/\(old)") == 0 {
         log.info("removed {folder}/{name}", metadata: ["folder": "\(folder)", "name": "\(old)"])
       } else {

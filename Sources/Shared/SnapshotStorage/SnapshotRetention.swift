@@ -29,7 +29,7 @@ public struct SnapshotRetention: Sendable {
   }
 
   /// - Parameters:
-  ///   - names: all files of the folder. Only those of the series can expire.
+  ///   - names: the candidates. Only those of the series can expire.
   ///   - new: the snapshot that was just made. It stays, even where the clock went back.
   ///   - isSound: a damaged snapshot takes no sound one's place. It goes when it is older than all that stay.
   func expired(among names: [String], new: String, isSound: (String) -> Bool) -> [String] {

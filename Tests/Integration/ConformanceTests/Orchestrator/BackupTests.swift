@@ -50,8 +50,9 @@ struct BackupTests {
     let manual = try #require(try names().first)
     // A snapshot of the far future is always the newest; a damaged one must not count.
     let damaged = "etcd-snapshot-a-9000000000.tar"
-    let others = ["etcd-snapshot-a-1-5.tar", "etcd-snapshot-b-5.tar"]
-    for name in others + ["etcd-snapshot-a-5.tar"] {
+    // The last is from a lost cluster on a machine of the same name.
+    let others = ["etcd-snapshot-a-1-5.tar", "etcd-snapshot-b-5.tar", "etcd-snapshot-a-5.tar"]
+    for name in others {
       try FileManager.default.copyItem(atPath: "\(folder)/\(manual)", toPath: "\(folder)/\(name)")
     }
     try world.write("elsewhere/\(damaged)", "rot")
@@ -71,11 +72,11 @@ struct BackupTests {
     let fixed = others + [damaged, manual]
     let scheduled = try names().filter { !fixed.contains($0) }
     #expect(try Set(fixed).isSubset(of: names()))
-    #expect(scheduled.count == 2 && !scheduled.contains("etcd-snapshot-a-5.tar"), "\(scheduled)")
+    #expect(scheduled.count == 2, "\(scheduled)")
     // The list finds the folder without being told.
     let json = try world.succeeds("snapshot", "list", "--data-dir", data, "-o", "json")
     let rows = try #require(JSONSerialization.jsonObject(with: Data(json.utf8)) as? [[String: Any]])
-    #expect(rows.count == 6)
+    #expect(rows.count == 7)
     #expect(rows.filter { $0["error"] != nil }.map { $0["name"] as? String } == [damaged])
   }
 

@@ -198,6 +198,22 @@ class Cases:
         Member("crash").stop()
         assert "NoBackupSchedule" in run(MARTLET, "doctor", "backup", "--data-dir=crash")
 
+    def test_a_locked_object_keeps_no_other(self):
+        deletions = []
+
+        def lock_the_oldest(call):
+            if call.command == "DELETE":
+                deletions.append(call.path)
+                if call.path == deletions[0]:
+                    return error(403, "AccessDenied")
+            return call.forward()
+
+        member = Member("held", *bucket(self.gateway(lock_the_oldest), "held"), ENCRYPTED,
+                        "--etcd-snapshot-schedule-cron=@every 1s", "--etcd-s3-retention=1")
+        member.says("cannot clean up the bucket")
+        member.says("removed s3://")
+        member.stop()
+
     def test_a_retry_first_frees_the_parts_that_fill_the_bucket(self):
         def full(call):
             is_refused = "partNumber=2" in call.path or (call.command == "DELETE" and call.is_first)
