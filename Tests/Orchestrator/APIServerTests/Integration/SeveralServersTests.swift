@@ -34,6 +34,10 @@ struct SeveralServersTests {
     // Six changes would have taken six renewals.
     let end = try await store.get("/registry/masterleases/10.0.0.1:\(server.port)").record?.version ?? 0
     #expect(end - start < 5)
+    // The last lease ends before its renewal.
+    try await store.set("/registry/masterleases/10.0.0.1:\(server.port)", nil)
+    try await Task.sleep(for: .milliseconds(500))
+    #expect(try await addresses() == ["10.0.0.1"])
     await server.stop()
   }
 

@@ -405,13 +405,15 @@ struct Bootstrap: Sendable {
           StoreSwap(key: Array(key.utf8), expected: current.modRevision, change: .delete))
       }
     }
-    try await writeEndpoints()
+    try await writeEndpoints(isStopping: true)
   }
 
-  private func writeEndpoints() async throws(StatusError) {
+  private func writeEndpoints(isStopping: Bool = false) async throws(StatusError) {
     let page = try await storing { () throws(StoreError) in
       try await reader.store.read(StoreQuery(.prefix(Array(Self.addressPrefix.utf8))))
     }
+    // This server runs, so its renewal is merely late. Without endpoints no pod would reach it.
+    if page.records.isEmpty, !isStopping { return }
     var ports: [Int: [String]] = [:]
     for record in page.records {
       guard let note = try? Value(json: record.value), let port = note["port"].int,
