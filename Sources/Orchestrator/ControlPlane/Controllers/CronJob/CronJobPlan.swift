@@ -17,6 +17,8 @@ struct CronJobPlan: Equatable {
   static let scheduledKey = "batch.kubernetes.io/cronjob-scheduled-timestamp"
   /// More missed times than these are told of. Source: Kubernetes, "Job delays".
   private static let mostMissed = 100
+  /// The machines' clocks may differ by so much.
+  private static let clockSkew: Duration = .seconds(300)
 
   /// - Parameters:
   ///   - jobs: those that the CronJob controls.
@@ -121,6 +123,15 @@ struct CronJobPlan: Equatable {
           message: "invalid schedule: \(cron.object["spec"]["schedule"].string ?? "") : "
             + "time difference between two schedules is less than 1 second"))
       return
+    }
+    // The times up to `start` may have run, and none runs twice.
+    if let start, start.since(now) > Self.clockSkew {
+      events.append(
+        JobPlan.Event(
+          isWarning: true, reason: "ClockSetBack",
+          message:
+            "The CronJob was created or last ran at \(start), which is in the future. No Job starts before then; "
+            + "if the clock is right now, recreate the CronJob"))
     }
     checkAgainAfter = max(1, next.since(now).components.seconds)
     let (due, missed) = lastTime(cron, schedule, now, offset)
