@@ -1,4 +1,5 @@
 import EventLoops
+import Glibc
 import HTTP2
 import Logging
 import NIOCore
@@ -102,6 +103,11 @@ public final class HTTPListener: Sendable {
     let bootstrap = ServerBootstrap(group: group)
       .serverChannelOption(.backlog, value: 4_096)
       .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
+      // Connections inherit these. An idle client that has vanished loses its shell or watch after four minutes.
+      .serverChannelOption(.socketOption(.so_keepalive), value: 1)
+      .serverChannelOption(.tcpOption(NIOBSDSocket.Option(rawValue: TCP_KEEPIDLE)), value: 120)
+      .serverChannelOption(.tcpOption(NIOBSDSocket.Option(rawValue: TCP_KEEPINTVL)), value: 30)
+      .serverChannelOption(.tcpOption(NIOBSDSocket.Option(rawValue: TCP_KEEPCNT)), value: 4)
       .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
       // Simple clients say so that their request is over. (TLS has a message of its own for it.)
       .childChannelOption(.allowRemoteHalfClosure, value: tls == nil)
