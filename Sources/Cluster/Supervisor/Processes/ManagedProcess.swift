@@ -62,10 +62,13 @@ final class ManagedProcess {
   /// Starts the process, its output appended to its log.
   func start(notifying socket: NotifySocket? = nil) throws {
     startedAt = .now
-    let log = open(logPath, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o644)
+    var log: Int32 = open(logPath, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o644)
+    // A disk that has failed since the first start must not keep the part down. It then logs where the supervisor does.
+    let hasOwnLog: Bool = log >= 0
+    if !hasOwnLog, pid > 0 { log = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 3) }
     guard log >= 0 else { throw StartFailure("cannot write \(logPath): \(errorText(errno))") }
     defer { close(log) }
-    logStart = max(0, lseek(log, 0, SEEK_END))
+    if hasOwnLog { logStart = max(0, lseek(log, 0, SEEK_END)) }
     var child = ChildProcess(executable, arguments)
     child.name = "martlet"
     child.environment = nil
