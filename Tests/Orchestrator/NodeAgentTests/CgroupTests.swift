@@ -1,4 +1,6 @@
+import Foundation
 import Glibc
+import Linux
 import Testing
 
 @testable import Containers
@@ -35,5 +37,17 @@ import Testing
   @Test func `a cleanup leaves the operator's disks mounted`() {
     #expect(NodeCleanup.isOperatorsDisk("images") && NodeCleanup.isOperatorsDisk("volumes/pvc-1"))
     #expect(!NodeCleanup.isOperatorsDisk("pods/1/volumes/a") && !NodeCleanup.isOperatorsDisk("volumes/pvc-1/inner"))
+  }
+
+  @Test func aPlainFileOfPidsKillsNobody() throws {
+    let bystander = try ChildProcess("/bin/sleep", ["1"]).spawn()
+    let folder = "/dev/shm/martlet-\(UUID())"
+    try Disk.makeDirectories(folder)
+    defer { try? Disk.removeTree(folder) }
+    try Disk.write(Array("\(bystander)".utf8), to: folder + "/cgroup.procs")
+    Cgroups.killTree(folder)
+    var status: Int32 = -1
+    waitpid(bystander, &status, 0)
+    #expect(status == 0)
   }
 }

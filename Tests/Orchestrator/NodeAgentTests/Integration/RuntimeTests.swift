@@ -605,7 +605,7 @@ extension RuntimeTests {
     #expect(words.contains("/no/such/program"))
     await #expect(throws: ExecTimeout.self) {
       try await runtime.run(
-        ["sleep", "1000"], in: id, timeout: .milliseconds(300), outputLimit: 10)
+        ["sh", "-c", "sleep 1000 | sleep 1000"], in: id, timeout: .milliseconds(300), outputLimit: 10)
     }
     // Time for crun to begin is over, too, before it has started anything.
     await #expect(throws: ExecTimeout.self) {

@@ -75,7 +75,9 @@ public enum Cgroups: String, Sendable {
     for directory in directories(path) { Self.killTree(directory) }
   }
 
-  private static func killTree(_ directory: String) {
+  static func killTree(_ directory: String) {
+    // Below an unmounted `unified`, `cgroup.procs` is a plain file of crun's, whose pid may be anybody's by now.
+    guard clinux_file_system_type(directory) != CLINUX_FILE_SYSTEM_TMPFS else { return }
     for name in Disk.names(in: directory) where Disk.kind("\(directory)/\(name)") == .directory {
       killTree("\(directory)/\(name)")
     }

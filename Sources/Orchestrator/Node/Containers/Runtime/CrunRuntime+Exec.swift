@@ -56,10 +56,12 @@ extension CrunRuntime {
       input: input, output: try await stream(input: started.output),
       error: try await stream(input: started.error), terminal: started.terminal, end: end,
       onKill: {
-        if files.kill() { return }
+        if files.kill(withChildren: request.endsWithChildren) { return }
         // crun has yet to start it, or it has ended: then its files go.
         Task {
-          while Disk.exists(files.process), !files.kill() { try? await Task.sleep(for: .milliseconds(50)) }
+          while Disk.exists(files.process), !files.kill(withChildren: request.endsWithChildren) {
+            try? await Task.sleep(for: .milliseconds(50))
+          }
         }
       })
   }
@@ -90,7 +92,8 @@ extension CrunRuntime {
     let namespace = try Descriptor(opening: "/proc/\(shim.pid)/ns/mnt", O_RDONLY)
     var arguments = [
       "--root", sandbox.crunRoot, "--cgroup-manager", cgroups == .none ? "disabled" : "cgroupfs",
-      "--log", files.log, "exec", "--process", files.processInSandbox, "--pid-file", files.pidFile,
+      "--log", files.inSandbox("log"), "exec", "--process", files.inSandbox("json"),
+      "--pid-file", files.inSandbox("pid"),
     ]
     var listener: Int32 = -1
     defer { if listener >= 0 { close(listener) } }
@@ -211,8 +214,8 @@ extension CrunRuntime {
   }
 }
 
-/// The short-lived files of one program in a container, in the container's directory. Its specification has the
-/// container's environment, and so lies in the sandbox's tmpfs.
+/// The short-lived files of one program in a container. They lie in the sandbox's tmpfs: the specification has the
+/// container's environment, and probes must work on a full or read-only disk. Only a terminal's socket is on the disk.
 private struct ExecFiles: Sendable {
   let container: String
   /// The container's configuration and the tmpfs, as the agent reaches them.
@@ -230,14 +233,19 @@ private struct ExecFiles: Sendable {
   }
 
   var process: String { "\(memory)/\(name).json" }
-  var processInSandbox: String { "\(SandboxFiles.memory(sandbox))/\(name).json" }
-  var pidFile: String { "\(container)/\(name).pid" }
-  var log: String { "\(container)/\(name).log" }
+  var pidFile: String { "\(memory)/\(name).pid" }
+  var log: String { "\(memory)/\(name).log" }
   var socketName: String { "\(name).sock" }
 
+  /// A file as crun reaches it.
+  func inSandbox(_ suffix: String) -> String { "\(SandboxFiles.memory(sandbox))/\(name).\(suffix)" }
+
   /// Ends the program; false while nobody knows its number.
-  func kill() -> Bool {
+  func kill(withChildren: Bool) -> Bool {
     guard let pid = Disk.readLine(pidFile).flatMap({ pid_t($0) }), pid > 1 else { return false }
+    // crun gives the program a session of its own.
+    let group: pid_t = getpgid(pid)
+    if withChildren, group > 1, group != getpgrp() { Glibc.kill(-group, SIGKILL) }
     Glibc.kill(pid, SIGKILL)
     return true
   }

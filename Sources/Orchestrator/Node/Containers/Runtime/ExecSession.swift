@@ -11,6 +11,8 @@ public struct ExecRequest: Sendable, Equatable {
   public var hasInput = false
   public var hasOutput = true
   public var hasError = true
+  /// Whether killing the program also kills its children. A user's shell may have started some that are meant to stay.
+  var endsWithChildren: Bool = false
 
   public init(_ command: [String]) { self.command = command }
 }
@@ -80,7 +82,9 @@ extension CrunRuntime {
   public func run(
     _ command: [String], in id: ContainerID, timeout: Duration, outputLimit: Int
   ) async throws -> (end: ExecEnd, output: [UInt8]) {
-    let session = try await execute(id, ExecRequest(command))
+    var request: ExecRequest = ExecRequest(command)
+    request.endsWithChildren = true
+    let session = try await execute(id, request)
     let output = OutputCollector(limit: outputLimit)
     return try await withThrowingTaskGroup(of: ExecEnd?.self) { group in
       for stream in [session.output, session.error].compactMap(\.self) {
