@@ -15,7 +15,7 @@ import Supervisor
 struct ImageCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "image",
-    abstract: "Import and list the images that a node can run.",
+    abstract: "Import, list and remove the images that a node can run.",
     discussion: """
       The nodes of a machine have their own store of images, an OCI image layout. What is imported there \
       can be run at once, whether or not the agents are running. Nodes on other machines don't get it.
@@ -24,7 +24,7 @@ struct ImageCommand: ParsableCommand {
         martlet image import ./busybox --data-dir martlet-data
         martlet image list --data-dir martlet-data
       """,
-    subcommands: [Import.self, List.self])
+    subcommands: [Import.self, List.self, Remove.self])
 
   /// Where the stores are.
   struct Location: ParsableArguments {
@@ -75,6 +75,9 @@ struct ImageCommand: ParsableCommand {
     @Option(help: "Name for the image, if the layout has none or another one is wanted.")
     var name: String?
 
+    @Flag(inversion: .prefixedNo, help: "Compare the layers that the store already has, and replace damaged ones.")
+    var repair: Bool = true
+
     @Argument(help: "The layout's directory or archive.")
     var path: String
 
@@ -86,7 +89,8 @@ struct ImageCommand: ParsableCommand {
             + "give the --data-dir of 'martlet up' or of a node")
       }
       var images: [Image] = []
-      for (index, store) in stores.enumerated() {
+      for (index, var store) in stores.enumerated() {
+        store.repairs = repair
         do { images = try store.importLayout(path, name: name) } catch {
           let done = stores[..<index].map(\.root).joined(separator: ", ")
           throw StartFailure("\(error)" + (done.isEmpty ? "" : "; imported into \(done), but not into \(store.root)"))
@@ -109,6 +113,29 @@ struct ImageCommand: ParsableCommand {
     }
   }
 
+  struct Remove: ParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+      abstract: "Remove images from this machine's nodes.",
+      discussion:
+        "An image's files go with its last name. Running containers go on, but need the image again to restart.")
+
+    @OptionGroup var location: Location
+
+    @Argument(help: "The images' names.")
+    var names: [String]
+
+    func run() throws {
+      let stores: [ImageStore] = try location.stores()
+      for text in names {
+        guard let name = ImageName(text) else { throw StartFailure("couldn't parse image name \"\(text)\"") }
+        let count: Int
+        do { count = try stores.count { try $0.remove(name) } } catch { throw StartFailure(cause: error) }
+        guard count > 0 else { throw StartFailure("no image is named \(name); see 'martlet image list'") }
+        print("removed \(name)")
+      }
+    }
+  }
+
   struct List: ParsableCommand {
     static let configuration = CommandConfiguration(abstract: "List the images of this machine's nodes.")
 
@@ -117,7 +144,7 @@ struct ImageCommand: ParsableCommand {
     func run() throws {
       let images: [Image]
       do {
-        images = try location.stores().flatMap { try $0.list() }
+        images = try location.stores().flatMap { try $0.list { printError("martlet: warning: \($0)") } }
       } catch {
         throw StartFailure(cause: error)
       }

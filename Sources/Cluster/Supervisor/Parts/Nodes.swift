@@ -111,7 +111,7 @@ final class Nodes: Part {
     for image in packaged + shape.options.flags.preloadImage {
       let importer = ManagedProcess(
         name: "image",
-        arguments: ["image", "import", image, "--image-dir", shape.imageDirectory]
+        arguments: ["image", "import", image, "--no-repair", "--image-dir", shape.imageDirectory]
           + LogFormat.current.flags(forPart: "image"),
         logPath: shape.logPath("image"))
       try importer.start()

@@ -6,10 +6,10 @@ import Linux
 /// The OCI image layouts that the package brings, so that the first pods need no registry.
 enum PackagedImages {
   /// Beside the program's `bin`, wherever an archive was unpacked; otherwise the Debian package's.
-  static var folder: String {
+  static let folder: String = {
     let bin: String? = Executable.ownPath.map { URL(filePath: $0).deletingLastPathComponent().path }
     return bin.flatMap { Disk.realPath($0 + "/../share/martlet/images") } ?? "/usr/share/martlet/images"
-  }
+  }()
 
   /// The layouts whose images a store lacks. An image of the same name stays: the user has pulled or imported it.
   static func missing(in store: ImageStore) -> [String] {

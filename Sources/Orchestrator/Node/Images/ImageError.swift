@@ -1,3 +1,4 @@
+import Glibc
 import Linux
 import Primitives
 
@@ -16,6 +17,8 @@ public struct ImageError: CausedError, Sendable, CustomStringConvertible {
     case unavailable
     /// The node's settings for registries can't be used.
     case configuration
+    /// The disk has less room than the download needs.
+    case tooLarge
     /// The disk failed.
     case system
   }
@@ -30,6 +33,9 @@ public struct ImageError: CausedError, Sendable, CustomStringConvertible {
   }
 
   init(_ error: SystemError) { self = Self(.system, error.description).caused(by: error) }
+
+  /// Whether a file of the store is wrong or gone. Other errors, such as EIO or EMFILE, may pass.
+  var isDamage: Bool { code == .corrupt || firstCause(SystemError.self)?.number == ENOENT }
 
   public var description: String { message }
 }

@@ -50,7 +50,7 @@ extension ImageStore {
   private func importLocked(
     _ path: String, _ name: String?, _ architecture: String
   ) throws -> [Image] {
-    for leftover in Disk.names(in: staging) { try Disk.removeTree("\(staging)/\(leftover)") }
+    try emptyStaging()
     switch Disk.kind(path) {
     case .directory: return try importDirectory(path, name, architecture)
     case .file:
@@ -67,8 +67,6 @@ extension ImageStore {
     var unpacker = try LayerUnpacker(into: directory, above: lower)
     return try unpacker.unpack(path)
   }
-
-  private var staging: String { root + "/staging" }
 
   public func prepare() throws(SystemError) {
     try Disk.makeDirectories(root, mode: 0o700, isDurable: true)
@@ -208,7 +206,7 @@ extension ImageStore {
     guard let digest = Digest(descriptor["digest"].string ?? "") else {
       throw ImageError(.corrupt, "the image has a descriptor without a sha256 digest")
     }
-    if Disk.exists(blobPath(digest)) { return }
+    if repairs ? isIntact(digest) : Disk.exists(blobPath(digest)) { return }
     let path = "\(source)/blobs/sha256/\(digest.hex)"
     let temporary = "\(staging)/\(digest.hex)"
     var input = try FileSource(path)
@@ -237,7 +235,8 @@ extension ImageStore {
     guard let digest = Digest(descriptor["digest"].string ?? "") else {
       throw ImageError(.corrupt, "the manifest lists a layer without a sha256 digest")
     }
-    if Disk.exists(layerPath(name)) { return }
+    let isPresent: Bool = Disk.exists(layerPath(name))
+    if isPresent, !repairs { return }
     let temporary = "\(staging)/layer-\(name.hex)"
     // What a crash has left: directories in it may not have their access yet.
     try Disk.removeTree(temporary)
@@ -249,7 +248,9 @@ extension ImageStore {
       guard actual == diffID else {
         throw ImageError(.corrupt, "layer \(digest) unpacks to \(actual) instead of \(diffID)")
       }
+      if isPresent, Self.areEqual(temporary, layerPath(name)) { return try Disk.removeTree(temporary) }
       try sync(temporary)
+      if isPresent { try setAside(layer: name) }
       guard rename(temporary, layerPath(name)) == 0 else {
         throw SystemError("rename", temporary)
       }

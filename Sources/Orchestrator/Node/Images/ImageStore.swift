@@ -9,7 +9,7 @@ import Primitives
 /// ROOT/oci-layout, index.json      the OCI image layout, readable by any tool that knows the format
 ///      blobs/sha256/HEX            manifests, configurations and compressed layers
 ///      layers/HEX/                 unpacked layers, named by themselves and all below them
-///      staging/                    what is being written; emptied when the store is opened to write
+///      staging/                    what is being written; emptied by each import and sweep
 ///      incoming/                   blobs on their way from a registry, as far as they have come
 ///      nodes/                      which nodes read this store (``ImageStoreReader``)
 ///      lock                        held by writers
@@ -23,6 +23,8 @@ import Primitives
 /// All of it blocks on the disk: call it from a thread that may.
 public struct ImageStore: Sendable {
   public let root: String
+  /// Whether an import compares the blobs and layers that are here already, and replaces damaged ones.
+  public var repairs: Bool = false
 
   enum Limits {
     /// The largest index, manifest or configuration, in bytes.
@@ -43,6 +45,7 @@ public struct ImageStore: Sendable {
   public init(root: String) { self.root = root }
 
   public var layersDirectory: String { root + "/layers" }
+  var staging: String { root + "/staging" }
   var incoming: String { root + "/incoming" }
   public func blobPath(_ digest: Digest) -> String { "\(root)/blobs/sha256/\(digest.hex)" }
   public func layerPath(_ digest: Digest) -> String { "\(layersDirectory)/\(digest.hex)" }
@@ -60,11 +63,17 @@ public struct ImageStore: Sendable {
 
   // MARK: Reading
 
-  /// All images, in the order of their names.
-  public func list() throws -> [Image] {
+  /// All images that can be read, in the order of their names.
+  ///
+  /// - Parameter unreadable: gets the error of each other image.
+  public func list(unreadable: (any Error) -> Void = { _ in }) throws -> [Image] {
     var images: [Digest: Image] = [:]
     for descriptor in try descriptors() {
-      var image = try load(descriptor)
+      var image: Image
+      do { image = try load(descriptor) } catch {
+        unreadable(error)
+        continue
+      }
       if let known = images[image.id] {
         image.names = Array(Set(known.names + image.names)).sorted()
       }
@@ -76,6 +85,9 @@ public struct ImageStore: Sendable {
   }
 
   /// The image of a reference in any spelling, an image id, or nil if the store has none.
+  ///
+  /// A damaged image that came from a registry counts as absent, so that it is pulled again. An imported one is an error: a
+  /// registry may have a stranger's image under its name.
   public func find(_ reference: String) throws -> Image? {
     if let id = Digest(reference) {
       return try list().first { $0.id == id || $0.manifest == id || $0.index == id }
@@ -92,13 +104,16 @@ public struct ImageStore: Sendable {
       } else {
         matches = known.repository == wanted.repository && known.tag == wanted.tag && known.digest == nil
       }
-      if matches { return try load(descriptor) }
+      guard matches else { continue }
+      do { return try load(descriptor) } catch let error as ImageError
+        where error.isDamage && descriptor["annotations"].has(Self.pulledAnnotation)
+      {}
     }
     return nil
   }
 
   /// The members of our `index.json`; none before the first import.
-  private func descriptors() throws -> [Value] {
+  func descriptors() throws -> [Value] {
     guard Disk.exists(root + "/index.json") else { return [] }
     return try document(root + "/index.json")["manifests"].elements
   }
@@ -108,8 +123,23 @@ public struct ImageStore: Sendable {
     return annotations[fullNameAnnotation].string ?? annotations[nameAnnotation].string
   }
 
-  /// Reads the manifest and configuration of one of our own descriptors.
-  private func load(_ descriptor: Value) throws -> Image {
+  /// The image of one of our own descriptors. An error names the image, and the remedy.
+  func load(_ descriptor: Value) throws -> Image {
+    do {
+      let image: Image = try assemble(descriptor)
+      if let layer: Digest = image.layers.first(where: { !Disk.exists(layerPath($0)) }) {
+        throw ImageError(.corrupt, "the layer \(layer) is missing")
+      }
+      return image
+    } catch var error as ImageError {
+      let name: String = Self.name(of: descriptor) ?? "<none>"
+      let verb: String = descriptor["annotations"].has(Self.pulledAnnotation) ? "pull" : "import"
+      error.message = "can't read the image \(name): \(error); \(verb) it again, or use 'martlet image remove'"
+      throw error
+    }
+  }
+
+  private func assemble(_ descriptor: Value) throws -> Image {
     guard let digest = Digest(descriptor["digest"].string ?? "") else {
       throw ImageError(.corrupt, "\(root)/index.json: a descriptor without a sha256 digest")
     }

@@ -219,7 +219,7 @@ struct LayerTests {
 
 @Suite("Image store", .needs("containers"))
 struct ImageStoreTests {
-  private func withStore(_ body: (ImageStore, String) throws -> Void) throws {
+  func withStore(_ body: (ImageStore, String) throws -> Void) throws {
     let root = NSTemporaryDirectory() + "martlet-store-\(UUID().uuidString)"
     defer { try? Disk.removeTree(root) }
     // A copy, for tests that damage it.
@@ -254,7 +254,7 @@ struct ImageStoreTests {
   }
 
   /// Writes an image layout of uncompressed layers.
-  private func makeLayout(_ directory: String, name: String, _ layers: [Archive]) throws {
+  func makeLayout(_ directory: String, name: String, _ layers: [Archive]) throws {
     func add(_ bytes: [UInt8], _ type: String) throws -> Value {
       let digest = Digest(of: bytes)
       try Disk.write(bytes, to: "\(directory)/blobs/sha256/\(digest.hex)")

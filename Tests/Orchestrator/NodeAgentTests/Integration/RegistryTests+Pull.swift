@@ -37,6 +37,13 @@ extension RegistryTests {
       _ = try await puller.pull(name, credentials: [credential])
       #expect(!registry.log.withLock { $0.contains { $0.contains("blobs") } })
 
+      for path in [store.blobPath(image.manifest), store.blobPath(image.id), store.layerPath(image.layers[0])] {
+        if Disk.kind(path) == .file { try Disk.write([UInt8](), to: path) } else { try Disk.removeTree(path) }
+        #expect(try store.find(name.description) == nil)
+        _ = try await puller.pull(name, credentials: [credential])
+        #expect(try store.find(name.description)?.id == image.id)
+      }
+
       // Taken away, nothing of it is left; fetched again, it is whole.
       try store.remove([image.manifest])
       #expect(Disk.names(in: root + "/layers").isEmpty && Disk.names(in: root + "/blobs/sha256").isEmpty)

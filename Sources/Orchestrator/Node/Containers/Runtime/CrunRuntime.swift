@@ -270,7 +270,13 @@ public final class CrunRuntime: ContainerRuntime {
     guard let name = ImageName(reference) else {
       throw ImageError(.invalidReference, "couldn't parse image name \"\(reference)\"")
     }
-    return try await puller.pull(name, credentials: secrets.flatMap(RegistryCredential.read))
+    do {
+      return try await puller.pull(name, credentials: secrets.flatMap(RegistryCredential.read))
+    } catch let error as ImageError where error.code == .tooLarge {
+      // The disk may be too empty for the collection to begin by itself. The pod tries again.
+      _ = try? await removeUnusedImages(bytes: .max, minimumAge: ImageGarbageCollection().minimumAge)
+      throw error
+    }
   }
 
   // MARK: The shims' news

@@ -69,8 +69,11 @@ extension Shim {
 
   /// Locks a layer until the shim ends: so long no node that shares the images removes it.
   mutating func hold(_ layer: String) {
-    guard heldLayers.insert(layer).inserted else { return }
-    flock(open("\(record.layersDirectory)/\(layer)", O_RDONLY | O_DIRECTORY | O_CLOEXEC), LOCK_SH)
+    let path: String = "\(record.layersDirectory)/\(layer)"
+    // By inode: a repair puts another directory under the layer's name.
+    var info: stat = stat()
+    guard stat(path, &info) == 0, heldLayers.insert(info.st_ino).inserted else { return }
+    flock(open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), LOCK_SH)
   }
 
   private mutating func launch(

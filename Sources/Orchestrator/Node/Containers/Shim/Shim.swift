@@ -65,7 +65,7 @@ public struct Shim: ~Copyable {
   let record: SandboxRecord
   var containers: [ContainerID: RunningContainer] = [:]
   /// The layers of images that containers here have had.
-  var heldLayers: Set<String> = []
+  var heldLayers: Set<ino_t> = []
   var states: [ContainerID: ContainerState] = [:]
   var connections: [Int32: Connection] = [:]
   let pauseProcess: PauseProcess?

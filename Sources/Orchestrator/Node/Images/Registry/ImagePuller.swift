@@ -1,3 +1,4 @@
+import Glibc
 import KubeAPI
 import Linux
 import Logging
@@ -70,6 +71,10 @@ public final class ImagePuller: Sendable {
       defer { sources.close() }
       return try await fetch(key.name, from: sources)
     } catch let error as ImageError {
+      if [ENOSPC, EDQUOT].contains(error.firstCause(SystemError.self)?.number) {
+        let now: Timestamp = Timestamp(secondsSinceEpoch: Int64(time(nil)))
+        _ = try? await ImageStore.onThread { [store] in try store.sweep(now: now, keepsDownloads: false) }
+      }
       throw ImageError(error.code, "failed to pull and unpack image \"\(key.name)\": \(error)\(provided.failures)")
         .caused(by: error)
     }
@@ -93,8 +98,10 @@ public final class ImagePuller: Sendable {
     guard blobs.count <= ImageStore.Limits.layers + 1 else {
       throw ImageError(.refused, "the image has more than \(ImageStore.Limits.layers) layers")
     }
+    let held: Int32 = try await ImageStore.onThread { try store.hold(manifest: manifest.bytes, manifest.digest) }
+    defer { close(held) }
     let missing = try await ImageStore.onThread {
-      try store.add(manifest.bytes, manifest.digest)
+      store.removeDamaged(among: [manifest.content["config"]])
       return try store.missing(of: blobs)
     }
     try await withThrowingTaskGroup(of: Void.self) { group in
@@ -111,7 +118,13 @@ public final class ImagePuller: Sendable {
     if root.digest != manifest.digest {
       descriptor["annotations"][ImageStore.indexAnnotation] = Value("\(root.digest)")
     }
-    return try await ImageStore.onThread { [descriptor] in try store.publish(descriptor, name: name) }
+    return try await ImageStore.onThread { [descriptor] in
+      do { return try store.publish(descriptor, name: name) } catch {
+        // A layer's blob may have been here for long. The next attempt then fetches it again.
+        store.removeDamaged(among: blobs)
+        throw error
+      }
+    }
   }
 
   // MARK: Indexes
