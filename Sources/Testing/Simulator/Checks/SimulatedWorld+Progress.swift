@@ -31,6 +31,8 @@ extension SimulatedWorld {
       try heal()
       try untilMembershipSettles()
       try waitForAllMembers(toApply: newestCommit)
+      // A leader that was slow to apply has only now seen a new member, and will give it a vote.
+      try untilMembershipSettles()
     }
     let membership: Membership? = leader.flatMap { members[$0].running?.core.membership }
     let voters: [Int] = present.filter { membership?.isVoter(members[$0].id) ?? true }

@@ -118,8 +118,10 @@ extension SimulatedWorld {
         continue
       }
       guard log.lastIndex >= status.commitIndex else { continue }
+      // A follower hears of a commit only as far as its log matches, and may publish that before the leader does.
+      let isCoveredByLaterEntry: Bool = status.role != .leader && log.lastTerm == status.term
       // Another's entry may stand there still.
-      if let first = log.entries.first, status.commitIndex >= first.index,
+      if !isCoveredByLaterEntry, let first = log.entries.first, status.commitIndex >= first.index,
         log.entries[Int(status.commitIndex - first.index)].term != status.term
       {
         continue
