@@ -611,11 +611,12 @@ extension RuntimeTests {
     await #expect(throws: ExecTimeout.self) {
       try await runtime.run(["sleep", "1000"], in: id, timeout: .milliseconds(1), outputLimit: 10)
     }
+    // Process 1 reaps no orphans here; `ps` shows those without their arguments.
     var left = ""
     for _ in 0..<50 where left != "1\n" {
       try await Task.sleep(for: .milliseconds(100))
       let found = try await runtime.run(
-        ["sh", "-c", "ps | grep -c '[s]leep'"], in: id, timeout: .seconds(10), outputLimit: 100)
+        ["sh", "-c", "ps | grep -c '[s]leep '"], in: id, timeout: .seconds(10), outputLimit: 100)
       left = String(decoding: found.output, as: UTF8.self)
     }
     #expect(left == "1\n")
