@@ -34,7 +34,10 @@ extension ImageStore {
     return try locked {
       var hasRemoved: Bool = !Disk.names(in: staging).isEmpty
       try emptyStaging()
-      let parts = try descriptors().map(parts)
+      // A failing disk must not make the store look empty.
+      let index: String = root + "/index.json"
+      let isNew: Bool = access(index, F_OK) != 0 && errno == ENOENT
+      let parts = try (isNew ? [] : document(index)["manifests"].elements).map(parts)
       let layers = Set(parts.flatMap(\.layers).map(\.hex))
       for name in Disk.names(in: layersDirectory) where !layers.contains(name) {
         let path = "\(layersDirectory)/\(name)"
