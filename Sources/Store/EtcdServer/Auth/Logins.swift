@@ -14,6 +14,8 @@ final class Logins {
     let name: [UInt8]
     let password: [UInt8]
     var attemptsLeft = EtcdServerLimits.loginAttempts
+    /// The stored hash that the password has matched.
+    var matchedHash: [UInt8]?
   }
 
   private let context: LoopContext
@@ -37,6 +39,8 @@ final class Logins {
       return responder.fail(
         call, GRPCStatus(.unknown, "auth: authentication failed, password was given for no password user"))
     }
+    // Hashing again would take so long that the next change of another user overtakes this login too.
+    if login.matchedHash == user.passwordHash { return issueToken(login, call, authRevision: auth.revision) }
     let bound = NIOLoopBound((self, call), eventLoop: context.eventLoop)
     let isTaken = passwords.run(on: context.eventLoop) {
       PasswordHash.matches(login.password, user.passwordHash)
@@ -44,6 +48,8 @@ final class Logins {
       let (logins, call) = bound.value
       guard call.isOpen else { return }
       if matches {
+        var login: Login = login
+        login.matchedHash = user.passwordHash
         logins.issueToken(login, call, authRevision: auth.revision)
       } else {
         logins.responder.fail(call, EtcdError.authenticationFailed)
