@@ -115,6 +115,7 @@ struct LocalCluster {
         await store.noteMembers()
         try await keys.follow()
         processes.tidy()
+        StartReserve(dataDirectory: shape.directory).replenish()
         nextSurvey = .now + Limits.survey
       }
       let running = processes.all.filter(\.isRunning).map(\.pid)

@@ -6,6 +6,7 @@ import Primitives
 extension Preflight {
   /// What doesn't depend on the machine's place in a cluster, in the order in which a user would want to hear of it.
   public static func checkMachine(_ options: UpOptions) throws {
+    StartReserve(dataDirectory: options.directory).releaseIfNeeded()
     try lock(options.directory)
     // Logs name users and objects. An existing folder keeps its mode: a log shipper may depend on it.
     mkdir(options.directory + "/logs", 0o750)

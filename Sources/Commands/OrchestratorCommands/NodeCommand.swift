@@ -200,7 +200,10 @@ struct NodeCommand: AsyncParsableCommand {
     try checkKeyPair(certificate: credentials.certificate, key: credentials.key)
     let (client, log) = try component.connect(as: "node", kubeconfig: credentials.kubeconfig)
 
-    let images = ImageStore(root: imageDir.map(NodeFiles.absolute) ?? directory + "/images")
+    var images = ImageStore(root: imageDir.map(NodeFiles.absolute) ?? directory + "/images")
+    images.evictionThreshold = { [root = images.root] in
+      evictionPolicy.imageThreshold(capacity: $0, isNodeDisk: Disk.isOneFileSystem(directory, root))
+    }
     var runtimeSettings = CrunRuntime.Settings(
       root: directory + "/runtime", images: images,
       shimCommand: [NodeFiles.ownExecutable, "shim"])

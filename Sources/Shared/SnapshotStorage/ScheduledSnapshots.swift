@@ -33,6 +33,8 @@ public actor ScheduledSnapshots {
     static let retryPause: ClosedRange<Int64> = 10...600
     /// How long after a failed deletion further ones may fail, before the rest waits for the next backup.
     static let failingDeletions: Duration = .seconds(60)
+    /// Seconds that are tried for a snapshot's name.
+    static let nameAttempts: Int = 60
     /// How often the clock is read, which may be set.
     static let tick: Duration = .seconds(1)
     /// An overdue backup is reported again before its event expires.
@@ -164,6 +166,26 @@ public actor ScheduledSnapshots {
 
   private func path(at time: Int64) -> String { "\(plan.folder)/\(plan.retention.name(at: time))" }
 
+  private func claimPath(at time: Int64) -> String { "\(plan.folder)/.\(plan.retention.name(at: time)).claim" }
+
+  /// Waits for a second that names no other snapshot: machines with one host name may share folder and schedule.
+  private func claimTime() async throws -> Int64 {
+    for _ in 0..<Limits.nameAttempts {
+      let time: Int64 = now
+      let isFree: Bool = try await Disk.onThread { [plan, claim = claimPath(at: time), file = path(at: time)] in
+        // The save reports a folder that can't be written.
+        try? SecretFiles(directory: plan.folder).prepare()
+        guard mkdir(claim, 0o700) == 0 || errno != EEXIST else { return false }
+        guard Disk.exists(file) else { return true }
+        rmdir(claim)
+        return false
+      }
+      if isFree { return time }
+      try await Task.sleep(for: Limits.tick)
+    }
+    throw StartFailure("cannot save in \(plan.folder): other machines use the name \(plan.retention.machine)")
+  }
+
   /// - Returns: the snapshot's time.
   private func saveUnlessUnsent() async throws -> Int64 {
     if let time = status.unsent(at: now, plan.schedule),
@@ -171,7 +193,8 @@ public actor ScheduledSnapshots {
     {
       return time
     }
-    let time: Int64 = now
+    let time: Int64 = try await claimTime()
+    defer { rmdir(claimPath(at: time)) }
     let name: String = plan.retention.name(at: time)
     let revision: Int64 = try await source.saveCurrent(to: path(at: time))
     status.lastSaved = time

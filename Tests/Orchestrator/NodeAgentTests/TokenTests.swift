@@ -26,7 +26,7 @@ import Testing
       }
     }
     #expect(try await token() == "1")
-    clocks.set(by: -7_200)
+    clocks.set(by: -20)
     clocks.pass(seconds: 2_000)
     #expect(cache.timeToRenewal == .seconds(880))
     #expect(try await token() == "1")
@@ -35,9 +35,13 @@ import Testing
     // Where the API server's clock was set forward too, the token is over.
     clocks.set(by: 3_600)
     #expect(try await token() == "3")
+    // Where it was set back, the token is not valid yet.
+    clocks.set(by: -7_200)
+    #expect(cache.timeToRenewal == .zero)
+    #expect(try await token() == "4")
   }
 
-  @Test(arguments: [(-7_200, 2_880), (0, 2_880), (1_000, 2_080)])
+  @Test(arguments: [(-7_200, 60), (-50, 2_880), (0, 2_880), (1_000, 2_080)])
   func `live no longer than the API server says`(nodeIsAhead seconds: Int64, renewal: Int64) {
     let answer: Value = [
       "spec": ["expirationSeconds": 3_600],

@@ -4,6 +4,7 @@ import Glibc
 import Images
 import KubeAPI
 import KubeClient
+import Linux
 import Logging
 import Machines
 import NodeAgent
@@ -119,7 +120,9 @@ final class Nodes: Part {
       if importer.end?.status == .success { continue }
       let problem = "image \(image) could not be imported: \(importer.logTail())"
       // A machine must start on a full disk, too.
-      guard !shape.options.flags.preloadImage.contains(image) else { throw StartFailure(problem) }
+      guard !shape.options.flags.preloadImage.contains(image) || problem.contains(errorText(ENOSPC)) else {
+        throw StartFailure(problem)
+      }
       say("{error}", metadata: ["msg": "cannot import an image", "error": "\(problem)"])
     }
   }

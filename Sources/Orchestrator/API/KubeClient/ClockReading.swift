@@ -16,4 +16,9 @@ public struct ClockReading: Sendable {
   /// The time from `earlier` to this moment, by the clock that says less: what is due then is not late because the time
   /// was set back, and is due at once where it was set past it.
   public func since(_ earlier: ClockReading) -> Duration { min(time.since(earlier.time), instant - earlier.instant) }
+
+  /// Whether the wall clock was set, in either direction, by more than servers tolerate in a token's times.
+  public func wasSet(since earlier: ClockReading) -> Bool {
+    !(Duration.seconds(-30) ... .seconds(30)).contains(time.since(earlier.time) - (instant - earlier.instant))
+  }
 }

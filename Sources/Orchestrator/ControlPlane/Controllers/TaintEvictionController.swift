@@ -18,9 +18,9 @@ struct TaintEvictionController: Sendable {
       let pod = PodView(change.object)
       switch change {
       case .deleted: return pending.forget(pod.uid)
-      // How it does is no matter here.
       case .updated(let old, _)
-      where PodView(old).nodeName == pod.nodeName && PodView(old).tolerations == pod.tolerations:
+      where PodView(old).nodeName == pod.nodeName && PodView(old).tolerations == pod.tolerations
+        && PodView(old).isReady == pod.isReady:
         return
       default: break
       }
@@ -32,7 +32,9 @@ struct TaintEvictionController: Sendable {
     context.informer(.nodes).addHandler { change in
       let isRelevant =
         switch change {
-        case .updated(let old, let new): NodeView(old).taints != NodeView(new).taints
+        case .updated(let old, let new):
+          NodeView(old).taints != NodeView(new).taints
+            || NodeView(old).condition("Ready")?["reason"] != NodeView(new).condition("Ready")?["reason"]
         case .added(let node): Self.evicts(node)
         case .deleted: false
         }
@@ -48,6 +50,17 @@ struct TaintEvictionController: Sendable {
 
   private static func evicts(_ node: Value) -> Bool {
     NodeView(node).taints.contains { $0["effect"] == "NoExecute" }
+  }
+
+  private static func hasMachineProblem(_ node: NodeView) -> Bool {
+    node.condition("Ready")?["reason"].string == NodeView.machineProblem
+  }
+
+  /// A pod that serves stays on a node with a machine problem: its volumes may keep a successor from running elsewhere.
+  /// It also stays while the taint outlasts the problem.
+  static func taints(of node: NodeView, against pod: PodView) -> [Value] {
+    guard pod.isReady, hasMachineProblem(node) || node.isReady else { return node.taints }
+    return node.taints.filter { $0["key"].string != NodeHealthPlan.notReadyKey }
   }
 
   /// When a pod has to leave its node.
@@ -94,14 +107,14 @@ struct TaintEvictionController: Sendable {
     }
     let (start, observed, now) = (pending.start(of: pod.uid), context.observed.elapsed(), Timestamp.now)
     let seen: Timestamp = now.adding((start ?? observed) - observed)
-    var decision: Verdict = verdict(pod, taints: node.taints, seen: seen, now: now)
+    var decision: Verdict = verdict(pod, taints: taints(of: node, against: pod), seen: seen, now: now)
     if decision == .leaves(inSeconds: 0) {
       // The node may be back, or the pod have a new toleration, while the caches lag.
-      let taints: [Value] = try await context.client.find(.nodes, name: node.name).map { NodeView($0).taints } ?? []
+      let node: NodeView = NodeView(try await context.client.find(.nodes, name: node.name) ?? .null)
       guard let current = try await context.client.find(.pods, namespace: key.namespace, name: key.name),
         PodView(current).uid == pod.uid
       else { return }
-      decision = verdict(PodView(current), taints: taints, seen: seen, now: now)
+      decision = verdict(PodView(current), taints: taints(of: node, against: PodView(current)), seen: seen, now: now)
     }
     switch decision {
     case .stays:

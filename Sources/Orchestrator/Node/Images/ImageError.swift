@@ -35,7 +35,9 @@ public struct ImageError: CausedError, Sendable, CustomStringConvertible {
   init(_ error: SystemError) { self = Self(.system, error.description).caused(by: error) }
 
   /// Whether a file of the store is wrong or gone. Other errors, such as EIO or EMFILE, may pass.
-  var isDamage: Bool { code == .corrupt || firstCause(SystemError.self)?.number == ENOENT }
+  var isDamage: Bool { code == .corrupt || [ENOENT, EFBIG].contains(firstCause(SystemError.self)?.number) }
+
+  public var isLackOfSpace: Bool { code == .tooLarge || Disk.isFull(firstCause(SystemError.self)?.number) }
 
   public var description: String { message }
 }

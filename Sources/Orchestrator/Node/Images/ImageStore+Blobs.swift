@@ -20,11 +20,17 @@ extension ImageStore {
   ///
   /// - Returns: a descriptor, which the caller closes. Until then nothing removes the blobs that the manifest lists.
   func hold(manifest bytes: [UInt8], _ digest: Digest) throws -> Int32 {
-    if !isIntact(digest) { try writeBeside(bytes, to: blobPath(digest), mode: 0o600) }
-    let file: Int32 = open(blobPath(digest), O_RDONLY | O_CLOEXEC)
-    guard file >= 0 else { throw SystemError("open", blobPath(digest)) }
-    flock(file, LOCK_SH)
-    return file
+    try locked {
+      if !isIntact(digest) { try writeBeside(bytes, to: blobPath(digest), mode: 0o600) }
+      return try Self.sharedLock(on: blobPath(digest))
+    }
+  }
+
+  /// Returns a descriptor, which the caller closes.
+  static func sharedLock(on path: String) throws(SystemError) -> Int32 {
+    let file: Descriptor = try Descriptor(opening: path, O_RDONLY)
+    guard flock(file.number, LOCK_SH) == 0 else { throw SystemError("lock", path) }
+    return file.release()
   }
 
   /// Writes a file without the store's lock. Others may write the same content to the same path meanwhile.
@@ -44,19 +50,39 @@ extension ImageStore {
         missing.append((digest, size))
       }
     }
-    try checkRoom(for: missing)
+    try checkDownload(of: missing)
     return missing
   }
 
+  /// This store for a pull that must not bring the disk to the eviction threshold. On a disk that is already below it,
+  /// the node admits only critical pods, and those get what is left.
+  func sparingPods() -> ImageStore {
+    var store: ImageStore = self
+    guard let disk = Disk.capacity(of: root), case let threshold = evictionThreshold(disk.total), threshold > 0,
+      disk.available >= threshold
+    else { return store }
+    // The margin is for what others write at the same time.
+    store.leastFreeBytes = threshold + min(disk.total / 100, 32 << 20)
+    return store
+  }
+
+  func checkRoom(_ bytes: Int64) throws(SystemError) {
+    guard leastFreeBytes > 0, let disk = Disk.capacity(of: root), disk.available - leastFreeBytes < bytes else {
+      return
+    }
+    throw SystemError("stay above the eviction threshold in", root, number: ENOSPC)
+  }
+
   /// A download that fills the disk would get pods evicted, and fail all the same.
-  private func checkRoom(for blobs: [(digest: Digest, size: Int64)]) throws {
+  private func checkDownload(of blobs: [(digest: Digest, size: Int64)]) throws {
     // The bound keeps the sum from overflowing.
     let needed: Int64 = blobs.reduce(0) {
       $0 + max(0, min($1.size, 1 << 50) - Disk.size(of: "\(incoming)/\($1.digest.hex)").bytes)
     }
-    guard let available: Int64 = Disk.capacity(of: root)?.available, needed > available else { return }
+    guard let disk = Disk.capacity(of: root), case let room = max(0, disk.available - leastFreeBytes), needed > room
+    else { return }
     throw ImageError(
       .tooLarge,
-      "no space left on device: the download needs \(needed >> 20) MiB, and \(root) has \(available >> 20) MiB")
+      "no space left on device: the download needs \(needed >> 20) MiB, and \(root) has \(room >> 20) MiB to spare")
   }
 }

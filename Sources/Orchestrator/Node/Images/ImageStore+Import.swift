@@ -19,7 +19,7 @@ extension ImageStore {
   ) throws -> [Image] {
     do {
       try prepare()
-      return try locked { try importLocked(path, name, architecture) }
+      return try ImageWorkspace.open(in: self) { try importPath(path, name, architecture, $0) }
     } catch let error as SystemError {
       throw ImageError(error)
     }
@@ -29,9 +29,9 @@ extension ImageStore {
   ///
   /// - Parameter descriptor: of its manifest.
   func publish(_ descriptor: Value, name: ImageName) throws -> Image {
-    let found = try locked {
+    let found = try ImageWorkspace.open(in: self) {
       try importManifests(
-        [descriptor], from: root, name.description, Machine.architecture, isPulled: true)
+        [descriptor], from: root, name.description, Machine.architecture, $0, isPulled: true)
     }
     guard let image = found.first else {
       throw ImageError(.notFound, "no image for linux/\(Machine.architecture)")
@@ -39,32 +39,31 @@ extension ImageStore {
     return image
   }
 
-  /// Does something while nobody else writes to the store.
+  /// Does something while nobody else changes the index or removes files.
   func locked<Result>(_ work: () throws -> Result) throws -> Result {
     let lock = try Descriptor(opening: root + "/lock", O_RDWR | O_CREAT)
     try lock.lockExclusively(root)
+    defer { flock(lock.number, LOCK_UN) }
     return try work()
   }
 
-  /// Imports while the caller holds the lock.
-  private func importLocked(
-    _ path: String, _ name: String?, _ architecture: String
+  private func importPath(
+    _ path: String, _ name: String?, _ architecture: String, _ workspace: ImageWorkspace
   ) throws -> [Image] {
-    try emptyStaging()
     switch Disk.kind(path) {
-    case .directory: return try importDirectory(path, name, architecture)
+    case .directory: return try importDirectory(path, name, architecture, workspace)
     case .file:
-      let directory = staging + "/layout"
+      let directory = workspace.path + "/layout"
       try Disk.makeDirectories(directory, mode: 0o700)
-      defer { try? Disk.removeTree(directory) }
-      _ = try Self.unpack(path, into: directory)
-      return try importDirectory(directory, name, architecture)
+      _ = try unpack(path, into: directory)
+      return try importDirectory(directory, name, architecture, workspace)
     default: throw ImageError(.notFound, "\(path): no such file or directory")
     }
   }
 
-  private static func unpack(_ path: String, into directory: String, above lower: [String] = []) throws -> Digest {
+  private func unpack(_ path: String, into directory: String, above lower: [String] = []) throws -> Digest {
     var unpacker = try LayerUnpacker(into: directory, above: lower)
+    unpacker.checkRoom = checkRoom
     return try unpacker.unpack(path)
   }
 
@@ -79,7 +78,7 @@ extension ImageStore {
   }
 
   private func importDirectory(
-    _ source: String, _ name: String?, _ architecture: String
+    _ source: String, _ name: String?, _ architecture: String, _ workspace: ImageWorkspace
   ) throws -> [Image] {
     guard Disk.exists(source + "/index.json"), Disk.exists(source + "/oci-layout") else {
       guard Disk.exists(source + "/manifest.json") else {
@@ -88,19 +87,18 @@ extension ImageStore {
           "\(source): not an OCI image layout (no index.json and oci-layout in it) "
             + "or a 'docker save' archive (no manifest.json)")
       }
-      let archive = DockerArchive(source: source, layout: staging + "/docker")
-      defer { try? Disk.removeTree(archive.layout) }
+      let archive = DockerArchive(source: source, layout: workspace.path + "/docker")
       let descriptors = try archive.convert(document(source + "/manifest.json").elements, keepsTags: name == nil)
-      return try importManifests(descriptors, from: archive.layout, name, architecture)
+      return try importManifests(descriptors, from: archive.layout, name, architecture, workspace)
     }
     return try importManifests(
-      document(source + "/index.json")["manifests"].elements, from: source, name, architecture)
+      document(source + "/index.json")["manifests"].elements, from: source, name, architecture, workspace)
   }
 
   /// Imports what these descriptors lead to in the blobs below `source`, which may be this store.
   private func importManifests(
     _ descriptors: [Value], from source: String, _ name: String?, _ architecture: String,
-    isPulled: Bool = false
+    _ workspace: ImageWorkspace, isPulled: Bool = false
   ) throws -> [Image] {
     func read(_ digest: Digest) throws -> Value {
       try document("\(source)/blobs/sha256/\(digest.hex)", digest: digest)
@@ -138,12 +136,14 @@ extension ImageStore {
       }
       var image = try image(manifestDigest: digest, name: reference.description, read: read)
       let manifest = try read(digest)
-      for blob in [descriptor, manifest["config"]] + manifest["layers"].elements {
-        try copyBlob(blob, from: source)
+      try locked {
+        for blob in [descriptor, manifest["config"]] { try copyBlob(blob, from: source, workspace) }
+        try workspace.hold(blobPath(digest))
       }
+      for blob in manifest["layers"].elements { try copyBlob(blob, from: source, workspace) }
       image.layers = Self.chainIDs(of: image.diffIDs)
       for (index, layer) in manifest["layers"].elements.enumerated() {
-        try unpackLayer(layer, image.diffIDs[index], as: image.layers[index], above: image.layers[..<index])
+        try unpackLayer(layer, image.diffIDs[index], as: image.layers[index], above: image.layers[..<index], workspace)
       }
       image.index = Digest(descriptor["annotations"][Self.indexAnnotation].string ?? "")
       images.append(image)
@@ -152,13 +152,16 @@ extension ImageStore {
         Self.nameAnnotation: Value(reference.description),
       ]
       if let index = image.index { annotations[Self.indexAnnotation] = Value("\(index)") }
-      if isPulled { annotations[Self.pulledAnnotation] = "true" }
+      if isPulled {
+        annotations[Self.pulledAnnotation] = "true"
+        annotations[Self.inventoryAnnotation] = Value(inventory(of: image))
+      }
       entries.append([
         "mediaType": descriptor["mediaType"], "digest": descriptor["digest"],
         "size": descriptor["size"], "annotations": annotations,
       ])
     }
-    try publish(entries)
+    try addToIndex(entries)
     return images
   }
 
@@ -202,13 +205,13 @@ extension ImageStore {
   }
 
   /// Copies a blob while verifying its size and digest.
-  private func copyBlob(_ descriptor: Value, from source: String) throws {
+  private func copyBlob(_ descriptor: Value, from source: String, _ workspace: ImageWorkspace) throws {
     guard let digest = Digest(descriptor["digest"].string ?? "") else {
       throw ImageError(.corrupt, "the image has a descriptor without a sha256 digest")
     }
     if repairs ? isIntact(digest) : Disk.exists(blobPath(digest)) { return }
     let path = "\(source)/blobs/sha256/\(digest.hex)"
-    let temporary = "\(staging)/\(digest.hex)"
+    let temporary = "\(workspace.path)/\(digest.hex)"
     var input = try FileSource(path)
     let output = try Descriptor(
       opening: temporary, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW, mode: 0o600)
@@ -230,33 +233,31 @@ extension ImageStore {
   }
 
   private func unpackLayer(
-    _ descriptor: Value, _ diffID: Digest, as name: Digest, above lower: ArraySlice<Digest>
+    _ descriptor: Value, _ diffID: Digest, as name: Digest, above lower: ArraySlice<Digest>, _ workspace: ImageWorkspace
   ) throws {
     guard let digest = Digest(descriptor["digest"].string ?? "") else {
       throw ImageError(.corrupt, "the manifest lists a layer without a sha256 digest")
     }
+    // Of two images that share a layer, the second waits and finds it unpacked.
+    let blob: Descriptor = try Descriptor(opening: blobPath(digest), O_RDONLY)
+    try blob.lockExclusively(blobPath(digest))
+    defer { flock(blob.number, LOCK_UN) }
     let isPresent: Bool = Disk.exists(layerPath(name))
     if isPresent, !repairs { return }
-    let temporary = "\(staging)/layer-\(name.hex)"
-    // What a crash has left: directories in it may not have their access yet.
-    try Disk.removeTree(temporary)
+    let temporary = "\(workspace.path)/layer-\(name.hex)"
     try Disk.makeDirectories(temporary, mode: 0o755)
     // mkdir applies the umask.
     guard chmod(temporary, 0o755) == 0 else { throw SystemError("chmod", temporary) }
-    do {
-      let actual = try Self.unpack(blobPath(digest), into: temporary, above: lower.reversed().map(layerPath))
-      guard actual == diffID else {
-        throw ImageError(.corrupt, "layer \(digest) unpacks to \(actual) instead of \(diffID)")
-      }
-      if isPresent, Self.areEqual(temporary, layerPath(name)) { return try Disk.removeTree(temporary) }
-      try sync(temporary)
-      if isPresent { try setAside(layer: name) }
-      guard rename(temporary, layerPath(name)) == 0 else {
-        throw SystemError("rename", temporary)
-      }
-    } catch {
-      try? Disk.removeTree(temporary)
-      throw error
+    let actual = try unpack(blobPath(digest), into: temporary, above: lower.reversed().map(layerPath))
+    guard actual == diffID else {
+      throw ImageError(.corrupt, "layer \(digest) unpacks to \(actual) instead of \(diffID)")
+    }
+    if isPresent, Self.areEqual(temporary, layerPath(name)) { return try Disk.removeTree(temporary) }
+    try sync(temporary)
+    if isPresent { try setAside(layer: name.hex) }
+    // Another image may have brought the same layer, compressed differently.
+    guard rename(temporary, layerPath(name)) == 0 || errno == ENOTEMPTY || errno == EEXIST else {
+      throw SystemError("rename", temporary)
     }
   }
 
@@ -265,24 +266,5 @@ extension ImageStore {
   private func sync(_ path: String) throws(SystemError) {
     let directory = try Descriptor(opening: path, O_RDONLY | O_DIRECTORY)
     try SystemError.check(clinux_syncfs(directory.number), "sync", path)
-  }
-
-  /// Adds the entries to `index.json`; one of the same name replaces the old.
-  private func publish(_ entries: [Value]) throws {
-    let path = root + "/index.json"
-    let names = Set(entries.compactMap { Self.name(of: $0) })
-    var manifests: [Value] = []
-    if Disk.exists(path) {
-      manifests = try document(path)["manifests"].elements.filter {
-        Self.name(of: $0).map { !names.contains($0) } ?? true
-      }
-    }
-    let index: Value = [
-      "schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json",
-      "manifests": .array(manifests + entries),
-    ]
-    // The index must not name a blob or a layer whose rename a power loss takes back.
-    for directory in [root + "/blobs/sha256", layersDirectory] { try Disk.syncDirectory(directory) }
-    try Disk.write(index.json, to: path, mode: 0o644, isDurable: true)
   }
 }

@@ -32,21 +32,13 @@ extension ImageStore {
   public func sweep(now: Timestamp, keepsDownloads: Bool = true) throws -> Bool {
     guard Disk.exists(staging) else { return false }
     return try locked {
-      var hasRemoved: Bool = !Disk.names(in: staging).isEmpty
-      try emptyStaging()
-      // A failing disk must not make the store look empty.
-      let index: String = root + "/index.json"
-      let isNew: Bool = access(index, F_OK) != 0 && errno == ENOENT
-      let parts = try (isNew ? [] : document(index)["manifests"].elements).map(parts)
+      var hasRemoved: Bool = try removeAbandonedWorkspaces()
+      let parts = try (descriptors() + arrivingImages()).map(parts)
       let layers = Set(parts.flatMap(\.layers).map(\.hex))
       for name in Disk.names(in: layersDirectory) where !layers.contains(name) {
-        let path = "\(layersDirectory)/\(name)"
-        guard isFree(path) else { continue }
-        try Disk.removeTree(path)
-        hasRemoved = true
+        if try removeUnlessHeld(layer: name) { hasRemoved = true }
       }
-      var blobs = Set(parts.flatMap(\.blobs).map(\.hex))
-      blobs.formUnion(blobsOfRunningPulls().map(\.hex))
+      let blobs = Set(parts.flatMap(\.blobs).map(\.hex))
       for directory in [root + "/blobs/sha256", incoming] {
         for name in Disk.names(in: directory) where !blobs.contains(name) {
           // Blobs come one by one, before there is an image.
@@ -62,15 +54,29 @@ extension ImageStore {
     }
   }
 
-  /// The caller holds the lock.
-  func emptyStaging() throws {
-    for leftover in Disk.names(in: staging) { try Disk.removeTree("\(staging)/\(leftover)") }
+  /// The caller holds the lock. Returns whether there were any.
+  @discardableResult
+  func removeAbandonedWorkspaces() throws -> Bool {
+    let paths: [String] = Disk.names(in: staging).map { "\(staging)/\($0)" }.filter(isFree)
+    for path in paths { try Disk.removeTree(path) }
+    return !paths.isEmpty
   }
 
-  /// Each pull holds a lock on its manifest.
-  private func blobsOfRunningPulls() -> [Digest] {
-    Disk.names(in: root + "/blobs/sha256").compactMap { Digest("sha256:" + $0) }.filter { !isFree(blobPath($0)) }
-      .flatMap { (try? blobs(ofManifest: $0)) ?? [$0] }
+  /// The name goes first: a later pull would take a half removed layer for a whole one.
+  @discardableResult
+  private func removeUnlessHeld(layer name: String) throws -> Bool {
+    var path: String = "\(layersDirectory)/\(name)"
+    guard Disk.exists(path), isFree(path) else { return false }
+    do { path = try setAside(layer: name) } catch { if !Disk.isFull(error.number) { throw error } }
+    try Disk.removeTree(path)
+    return true
+  }
+
+  /// Descriptors of the manifests that running pulls and imports hold.
+  private func arrivingImages() -> [Value] {
+    Disk.names(in: root + "/blobs/sha256").compactMap { Digest("sha256:" + $0) }
+      .filter { !isFree(blobPath($0)) }
+      .map { ["digest": Value("\($0)")] }
   }
 
   /// Takes images out of the store, and of their blobs and layers those that no other image has.
@@ -91,31 +97,30 @@ extension ImageStore {
   }
 
   private func removeLocked(where isGone: (Value) -> Bool) throws {
-    let path = root + "/index.json"
-    var index = try document(path)
     var (gone, kept): ([Value], [Value]) = ([], [])
-    for descriptor in index["manifests"].elements {
+    for descriptor in try descriptors() {
       if isGone(descriptor) { gone.append(descriptor) } else { kept.append(descriptor) }
     }
     let parts = gone.compactMap { try? self.parts(of: $0) }
-    let known: [(blobs: [Digest], layers: [Digest])]? = try? kept.map(self.parts)
-    index["manifests"] = .array(kept)
-    try Disk.write(index.json, to: path, mode: 0o644, isDurable: true)
+    let known: [(blobs: [Digest], layers: [Digest])]? = try? (kept + arrivingImages()).map(self.parts)
+    try writeIndex(kept)
     // While an image that stays is unreadable, any file may belong to it.
     guard let shared = known else { return }
     let layers = Set(parts.flatMap(\.layers)).subtracting(shared.flatMap(\.layers))
-    for layer in layers where isFree(layerPath(layer)) { try Disk.removeTree(layerPath(layer)) }
-    let blobs = Set(parts.flatMap(\.blobs)).subtracting(shared.flatMap(\.blobs) + blobsOfRunningPulls())
+    for layer in layers { try removeUnlessHeld(layer: layer.hex) }
+    let blobs = Set(parts.flatMap(\.blobs)).subtracting(shared.flatMap(\.blobs))
     for blob in blobs { try Disk.removeTree(blobPath(blob)) }
   }
 
-  /// What an image is made of: its blobs, and its unpacked layers. A damaged manifest or configuration leads to none.
+  /// What an image is made of: its blobs, and its unpacked layers. Without its configuration it has no layers.
   private func parts(of descriptor: Value) throws -> (blobs: [Digest], layers: [Digest]) {
     guard let digest = Digest(descriptor["digest"].string ?? "") else { return ([], []) }
     do {
       let image: Image = try image(manifestDigest: digest, name: nil) { try document(blobPath($0), digest: $0) }
-      return (try blobs(ofManifest: digest), image.layers)
-    } catch let error as ImageError where error.isDamage { return ([digest], []) }
+      return (try blobs(ofManifest: digest), image.layers + Self.chainIDs(of: image.diffIDs))
+    } catch let error as ImageError where error.isDamage || error.code == .refused {
+      return ((try? blobs(ofManifest: digest)) ?? [digest], [])
+    }
   }
 
   private func blobs(ofManifest digest: Digest) throws -> [Digest] {

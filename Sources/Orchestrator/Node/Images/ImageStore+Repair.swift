@@ -16,9 +16,37 @@ extension ImageStore {
   }
 
   /// Makes way for a fresh copy of a layer. Running containers keep the damaged one, until a sweep finds it unused.
-  func setAside(layer: Digest) throws(SystemError) {
-    let aside: String = "\(layersDirectory)/damaged-\(UInt64.random(in: 0...UInt64.max))"
-    guard rename(layerPath(layer), aside) == 0 else { throw SystemError("rename", layerPath(layer)) }
+  ///
+  /// - Returns: the layer's new path.
+  @discardableResult
+  func setAside(layer name: String) throws(SystemError) -> String {
+    let path: String = "\(layersDirectory)/\(name)"
+    let aside: String = "\(layersDirectory)/old-\(UInt64.random(in: 0...UInt64.max))"
+    guard rename(path, aside) == 0 else { throw SystemError("rename", path) }
+    return aside
+  }
+
+  /// The ``inventory(of:)`` of a pulled image when it was unpacked.
+  static let inventoryAnnotation: String = "io.martlet.image.inventory"
+
+  /// The number and total size of an image's unpacked files. It shows lost and truncated files without reading any.
+  func inventory(of image: Image) -> String {
+    var (files, bytes): (Int, Int) = (0, 0)
+    var pending: [String] = image.layers.map(layerPath)
+    var info: stat = stat()
+    while let path: String = pending.popLast() {
+      guard lstat(path, &info) == 0 else { continue }
+      files += 1
+      if info.st_mode & S_IFMT == S_IFREG { bytes &+= info.st_size }
+      if info.st_mode & S_IFMT == S_IFDIR { pending += Disk.names(in: path).map { path + "/" + $0 } }
+    }
+    return "\(files) files, \(bytes) bytes"
+  }
+
+  /// False for an image that an earlier release pulled.
+  func hasLostFiles(_ image: Image) throws -> Bool {
+    let entry: Value? = try descriptors().first { Self.name(of: $0) == image.names.first }
+    return entry?["annotations"][Self.inventoryAnnotation].string.map { $0 != inventory(of: image) } ?? false
   }
 
   /// Whether two directories have the same names, kinds, owners, modes, contents and targets of links.

@@ -7,12 +7,13 @@ import Primitives
 ///
 /// ```
 /// ROOT/oci-layout, index.json      the OCI image layout, readable by any tool that knows the format
+///      index.copy                  read in place of a damaged index
 ///      blobs/sha256/HEX            manifests, configurations and compressed layers
 ///      layers/HEX/                 unpacked layers, named by themselves and all below them
-///      staging/                    what is being written; emptied by each import and sweep
+///      staging/                    a folder for each running import or unpack (``ImageWorkspace``)
 ///      incoming/                   blobs on their way from a registry, as far as they have come
 ///      nodes/                      which nodes read this store (``ImageStoreReader``)
-///      lock                        held by writers
+///      lock                        held while the index changes, or files are removed
 /// ```
 ///
 /// A blob appears under its name only once its content has that digest, a layer only once it is unpacked
@@ -25,6 +26,10 @@ public struct ImageStore: Sendable {
   public let root: String
   /// Whether an import compares the blobs and layers that are here already, and replaces damaged ones.
   public var repairs: Bool = false
+  /// The free bytes below which the node evicts pods, for a disk's size. Pulls stop short of that.
+  public var evictionThreshold: @Sendable (_ capacity: Int64) -> Int64 = { _ in 0 }
+  /// What the present pull must leave free.
+  var leastFreeBytes: Int64 = 0
 
   enum Limits {
     /// The largest index, manifest or configuration, in bytes.
@@ -110,12 +115,6 @@ public struct ImageStore: Sendable {
       {}
     }
     return nil
-  }
-
-  /// The members of our `index.json`; none before the first import.
-  func descriptors() throws -> [Value] {
-    guard Disk.exists(root + "/index.json") else { return [] }
-    return try document(root + "/index.json")["manifests"].elements
   }
 
   static func name(of descriptor: Value) -> String? {

@@ -88,6 +88,7 @@ final class IncomingBlob: @unchecked Sendable {
       guard count + Int64(bytes.count) <= size else {
         throw ImageError(.corrupt, "blob \(digest) is larger than its manifest says")
       }
+      try store.checkRoom(Int64(bytes.count))
       try file.writeAll(bytes)
     } catch {
       // A full disk gets its room back.

@@ -37,6 +37,9 @@ struct LayerUnpacker: ~Copyable {
   private static let itself = Array(".".utf8CString)
   private static let parentName = Array("..".utf8CString)
 
+  /// Called before each entry with the size of its content. An error ends the unpacking.
+  var checkRoom: (Int64) throws(SystemError) -> Void = { _ in }
+
   private let root: Descriptor
   /// The directories of the layers below, uppermost first.
   private let lower: [String]
@@ -69,6 +72,7 @@ struct LayerUnpacker: ~Copyable {
         throw ImageError(.refused, "the layer exceeds the maximum size or number of entries")
       }
       do {
+        try checkRoom(entry.size)
         try unpack(entry, &reader)
       } catch let error as SystemError {
         throw ImageError(.system, "unpacking \(entry.name): \(error)").caused(by: error)

@@ -14,6 +14,12 @@ public enum Disk {
     return stat(first, &a) == 0 && stat(second, &b) == 0 && (a.st_dev, a.st_ino) == (b.st_dev, b.st_ino)
   }
 
+  /// True as well if a path is missing.
+  public static func isOneFileSystem(_ first: String, _ second: String) -> Bool {
+    var (a, b) = (stat(), stat())
+    return stat(first, &a) != 0 || stat(second, &b) != 0 || a.st_dev == b.st_dev
+  }
+
   /// The path that a path leads to, without links; nil if there is none.
   public static func realPath(_ path: String) -> String? {
     guard let pointer = realpath(path, nil) else { return nil }
@@ -55,15 +61,28 @@ public enum Disk {
   ) throws(SystemError) {
     let temporary = path + ".new"
     unlink(temporary)
-    do {
+    do throws(SystemError) {
       let file = try Descriptor(
         opening: temporary, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW, mode: mode)
       guard fchmod(file.number, mode) == 0 else { throw SystemError("chmod", temporary) }
       try file.writeAll(bytes)
       if isDurable, fdatasync(file.number) != 0 { throw SystemError("sync", temporary) }
+    } catch {
+      if error.number != EEXIST { unlink(temporary) }
+      if isFull(error.number), holds(bytes, at: path, mode: mode) { return }
+      throw SystemError(error.operation, temporary, number: error.number)
     }
     guard rename(temporary, path) == 0 else { throw SystemError("rename", path) }
     if isDurable { try syncName(of: path) }
+  }
+
+  /// Whether an error number says that a disk or a quota is exhausted.
+  public static func isFull(_ number: Int32?) -> Bool { number == ENOSPC || number == EDQUOT }
+
+  /// Whether a write would change nothing. A start rewrites many such files, and must succeed on a full disk.
+  static func holds(_ bytes: [UInt8], at path: String, mode: mode_t) -> Bool {
+    var info: stat = stat()
+    return lstat(path, &info) == 0 && info.st_mode == S_IFREG | mode && (try? read(path)) == bytes
   }
 
   /// Makes the names in a directory outlive a power loss. Syncing a file does not sync its name.

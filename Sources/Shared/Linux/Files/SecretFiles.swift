@@ -66,24 +66,16 @@ public struct SecretFiles: Sendable {
     let path = directory + "/" + name
     // Two servers in containers that share the directory may have the same pid.
     let temporary = "\(path).\(UInt64.random(in: .min ... .max)).tmp"
-    let descriptor = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-    guard descriptor >= 0 else { throw StartFailure("can't write \(path): \(reason())") }
-    defer { close(descriptor) }
-    var bytes = content[...]
-    while !bytes.isEmpty {
-      let written = bytes.withUnsafeBytes { Foundation.write(descriptor, $0.baseAddress, $0.count) }
-      if written < 0 {
-        if errno == EINTR { continue }
-        let message = reason()
-        unlink(temporary)
-        throw StartFailure("can't write \(path): \(message)")
-      }
-      bytes = bytes.dropFirst(written)
-    }
-    guard mode == 0o600 || fchmod(descriptor, mode) == 0, fsync(descriptor) == 0, rename(temporary, path) == 0 else {
-      let message = reason()
+    do throws(SystemError) {
+      let file: Descriptor = try Descriptor(opening: temporary, O_WRONLY | O_CREAT | O_EXCL)
+      try file.writeAll(content)
+      guard mode == 0o600 || fchmod(file.number, mode) == 0, fsync(file.number) == 0, rename(temporary, path) == 0
+      else { throw SystemError("write") }
+    } catch {
       unlink(temporary)
-      throw StartFailure("can't write \(path): \(message)")
+      guard Disk.isFull(error.number), Disk.holds(content, at: path, mode: mode) else {
+        throw StartFailure("can't write \(path): \(errorText(error.number))")
+      }
     }
     try sync()
   }

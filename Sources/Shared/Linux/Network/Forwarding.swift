@@ -2,9 +2,13 @@ import Glibc
 
 /// Makes the machine a router.
 public enum Forwarding {
+  public static func isEnabled(isV6: Bool) -> Bool {
+    Disk.readLine("/proc/sys/net/" + (isV6 ? "ipv6/conf/all/forwarding" : "ipv4/ip_forward")) == "1"
+  }
+
   public static func enable(isV6: Bool) throws(SystemError) {
     guard isV6 else { return try set("ipv4/ip_forward", to: 1) }
-    guard Disk.readLine("/proc/sys/net/ipv6/conf/all/forwarding") != "1" else { return }
+    guard !isEnabled(isV6: true) else { return }
     // A router drops the routes that it learned from advertisements, and would so lose its default route.
     for link in Disk.names(in: "/proc/sys/net/ipv6/conf") where link != "all" && link != "default" {
       let name = "ipv6/conf/\(link)/accept_ra"

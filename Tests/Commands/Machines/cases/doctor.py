@@ -198,7 +198,8 @@ class DoctorInCluster(DoctorCase):
             with dropping(self.worker, "prerouting", f"iifname martlet0 {match}"):
                 self.assertEqual([each.get("reason") for each in self.doctor(self.worker, "service")], [reason])
         switch = "/proc/sys/net/ipv4/ip_forward"
-        with changed(self.worker, f"echo 0 >{switch}", f"echo 1 >{switch}"):
+        # The agent would turn a writable switch on again.
+        with changed(self.worker, f"echo 0 >off; mount --bind -o ro off {switch}", f"umount {switch}"):
             self.expect(self.worker, "firewall", "ForwardingOff")
 
     def test_the_remedy_for_a_firewall_is_enough(self):

@@ -68,4 +68,29 @@ extension ImageStoreTests {
       #expect(error?.code == .tooLarge)
     }
   }
+
+  @Test func `removals neither wait for an unpack nor take its layers`() throws {
+    try withStore { store, layout in
+      let image = try importNote(into: store, at: layout + "-1")
+      let layer = store.layerPath(image.layers[0])
+      try ImageWorkspace.open(in: store) { workspace in
+        try workspace.hold(store.blobPath(image.manifest))
+        try store.remove([image.manifest])
+        try store.sweep(now: .wallClock(), keepsDownloads: false)
+        #expect(Disk.exists(layer) && Disk.exists(workspace.path))
+      }
+      try store.sweep(now: .wallClock(), keepsDownloads: false)
+      #expect(Disk.names(in: store.layersDirectory) + Disk.names(in: store.staging) == [])
+    }
+  }
+
+  @Test func `an unpack stops short of the eviction threshold`() throws {
+    try withStore { store, layout in
+      var store = store
+      store.leastFreeBytes = .max
+      let error = #expect(throws: ImageError.self) { try store.importLayout(layout) }
+      #expect(error?.isLackOfSpace == true)
+      #expect(Disk.names(in: store.layersDirectory) + Disk.names(in: store.staging) == [])
+    }
+  }
 }

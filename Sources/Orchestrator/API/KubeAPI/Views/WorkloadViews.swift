@@ -2,6 +2,9 @@ public struct NodeView: ObjectView {
   public let object: Value
   public init(_ object: Value) { self.object = object }
 
+  /// The reason of `Ready=False` on a node that can start no pod, but still runs and probes those that it has.
+  public static let machineProblem: String = "MachineProblem"
+
   public var isReady: Bool { condition("Ready")?["status"] == "True" }
   public var isUnschedulable: Bool { object["spec"]["unschedulable"] == true }
   public var taints: [Value] { object["spec"]["taints"].elements }

@@ -123,6 +123,18 @@ final class RequestMetrics: Sendable {
   func beginStream(_ key: Key) { state.withLock { $0.longRunning[key, default: 0] += 1 } }
   func endStream(_ key: Key) { state.withLock { $0.longRunning[key, default: 0] -= 1 } }
 
+  /// Drops the series of deleted custom resources and APIServices, which would otherwise use up `Limits.series`.
+  func forgetResources(outside scheme: Scheme, aggregated: Set<GroupVersion>) {
+    func isCurrent(_ key: Key) -> Bool {
+      key.group.isEmpty || key.isServed(by: scheme)
+        || aggregated.contains(GroupVersion(group: key.group, version: key.version))
+    }
+    state.withLock { state in
+      state.series = state.series.filter { isCurrent($0.key) }
+      state.longRunning = state.longRunning.filter { $0.value != 0 || isCurrent($0.key) }
+    }
+  }
+
   // MARK: The page
 
   /// - Parameters:

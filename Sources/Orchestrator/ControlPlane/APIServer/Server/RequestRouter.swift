@@ -228,6 +228,7 @@ final class RequestRouter: Sendable {
       guard info.verb == "get" || info.verb == "head" else { throw .methodNotAllowed }
       if info.path == "/metrics/slis" { return health.indicators }
       if info.path == "/metrics" {
+        metrics.forgetResources(outside: nodeAuthorizer.reader.scheme(), aggregated: Set(aggregation.extensions.keys))
         return metrics.page(objects: cache.counts) { page in
           addMetrics(&page)
           authenticator.addMetrics(to: &page)

@@ -10,7 +10,7 @@ extension CrunRuntime {
   /// Removes images that nobody uses, if the disk is nearly full.
   public func garbageCollectImages(_ rules: ImageGarbageCollection) async throws -> Int {
     let used = Self.images(of: pods())
-    return try await removeImages(keepsDownloads: true) { known, disk in
+    return try await removeImages { known, disk in
       rules.decide(known, used: used, total: disk.total, available: disk.available, now: .wallClock())
     }
   }
@@ -18,7 +18,7 @@ extension CrunRuntime {
   /// Removes images worth so many bytes. Pods that have ended don't keep theirs.
   public func removeUnusedImages(bytes: Int64, minimumAge: Duration) async throws -> Int {
     let used = Self.images(of: pods().filter(\.isReady))
-    return try await removeImages(keepsDownloads: false) { known, _ in
+    return try await removeImages { known, _ in
       ImageGarbageCollection.choose(known, used: used, bytes: bytes, minimumAge: minimumAge, now: .wallClock())
     }
   }
@@ -28,18 +28,16 @@ extension CrunRuntime {
   }
 
   private func removeImages(
-    keepsDownloads: Bool,
     _ choose: @escaping @Sendable ([(image: Image, lastUse: Timestamp)], (total: Int64, available: Int64)) -> [Digest]
   ) async throws -> Int {
     let images = settings.images
     return try await blocking {
       guard let disk = Disk.capacity(of: images.root) else { return 0 }
-      let hasSwept: Bool = try images.sweep(now: .wallClock(), keepsDownloads: keepsDownloads)
+      try images.sweep(now: .wallClock())
       let known = try images.list().filter { !images.isHeld($0) }.map { (image: $0, lastUse: images.lastUse(of: $0)) }
       let removed = choose(known, (disk.total, disk.available))
       if !removed.isEmpty { try images.remove(Set(removed)) }
-      // Leftovers count as one image, so that the eviction waits for their space before it takes a pod.
-      return removed.count + (hasSwept && !keepsDownloads ? 1 : 0)
+      return removed.count
     }
   }
 
@@ -58,6 +56,11 @@ extension CrunRuntime {
 }
 
 extension NodeRuntime {
+  /// Removes what failed pulls have left. Returns whether there was anything.
+  public func removeDownloads() async throws -> Bool {
+    try await Disk.onThread { [images = settings.images] in try images.sweep(now: .wallClock(), keepsDownloads: false) }
+  }
+
   /// Removes all log files but the one that each container writes now.
   public func removeRotatedLogs() async throws -> Int {
     let logs = pods().flatMap(\.containers).compactMap { logPath($0.id) }

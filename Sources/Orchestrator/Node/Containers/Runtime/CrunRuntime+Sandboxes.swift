@@ -21,6 +21,7 @@ extension CrunRuntime {
     for name in names {
       let id = SandboxID(rawValue: name)
       let directory = directory(id)
+      await restoreRecords(in: directory)
       guard
         let record = (try? Disk.readJSON(SandboxFiles.record(directory))).flatMap({
           SandboxRecord($0)
@@ -100,6 +101,25 @@ extension CrunRuntime {
     let ready = state.withLock { $0.sandboxes.values.filter(\.isReady).map(\.record) }
     try await hostPorts.restore(
       ready.filter { $0.address != nil }.map { ($0.id, $0.addresses, $0.hostPorts) })
+  }
+
+  /// Asks a running shim for the records that the disk has damaged.
+  private func restoreRecords(in directory: String) async {
+    let paths: [String] =
+      [SandboxFiles.record(directory), SandboxFiles.shim(directory)]
+      + Disk.names(in: directory + "/containers").map { "\(directory)/containers/\($0)/container.json" }
+    guard let damaged: String = paths.first(where: { (try? Disk.readJSON($0)) == nil }),
+      // The shim doesn't know the addresses that CNI plug-ins have given.
+      settings.cni == nil || damaged != paths[0],
+      let shim = try? await ShimClient.connect(directory: directory, group: group, onEvent: { _, _ in }, onEnd: {})
+    else { return }
+    logger.warning("{path} is missing or damaged; asking the pod's shim for it", metadata: ["path": "\(damaged)"])
+    let timeout: Task<Void, Never> = Task {
+      try? await Task.sleep(for: Limits.restoration)
+      shim.close()
+    }
+    _ = try? await shim.perform(.restore)
+    timeout.cancel()
   }
 
   /// Earlier releases kept configurations on the disk, and with them the Secrets in containers' environments.

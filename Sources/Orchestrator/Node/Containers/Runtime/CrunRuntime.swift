@@ -62,6 +62,8 @@ public final class CrunRuntime: ContainerRuntime {
     static let shimStartMilliseconds: Int32 = 60_000
     /// How long the start of the agent waits for what a shim says of its containers.
     static let answer: Duration = .seconds(2)
+    /// How long it waits for a shim to write damaged records again.
+    static let restoration: Duration = .seconds(20)
     /// How long a shim may take to end its containers, in milliseconds.
     static let shimEndMilliseconds: Int32 = 20_000
     /// How often in a minute a sandbox gets another shim. With more, something in it kills them.
@@ -270,13 +272,7 @@ public final class CrunRuntime: ContainerRuntime {
     guard let name = ImageName(reference) else {
       throw ImageError(.invalidReference, "couldn't parse image name \"\(reference)\"")
     }
-    do {
-      return try await puller.pull(name, credentials: secrets.flatMap(RegistryCredential.read))
-    } catch let error as ImageError where error.code == .tooLarge {
-      // The disk may be too empty for the collection to begin by itself. The pod tries again.
-      _ = try? await removeUnusedImages(bytes: .max, minimumAge: ImageGarbageCollection().minimumAge)
-      throw error
-    }
+    return try await puller.pull(name, credentials: secrets.flatMap(RegistryCredential.read))
   }
 
   // MARK: The shims' news

@@ -14,6 +14,7 @@ import Primitives
 /// | `forget` | `container` | |
 /// | `attach` | `container`, `input` | from here on the connection carries frames (``AttachFrame``) |
 /// | `list` | | `states`: an object from container id to state |
+/// | `restore` | | after damaged records of the sandbox and its running containers are written again |
 /// | `end` | | the last one |
 ///
 /// Each request carries an `id`, which the answer repeats, with `error` if it failed. Between answers
@@ -25,6 +26,7 @@ enum ShimRequest: Equatable, Sendable {
   case forget(ContainerID)
   case attach(ContainerID, input: Bool)
   case list
+  case restore
   case end
 
   func json(id: Int64) -> Value {
@@ -50,6 +52,7 @@ enum ShimRequest: Equatable, Sendable {
       value["container"] = Value(container.rawValue)
       value["input"] = Value(input)
     case .list: value["operation"] = "list"
+    case .restore: value["operation"] = "restore"
     case .end: value["operation"] = "end"
     }
     return value
@@ -77,6 +80,7 @@ enum ShimRequest: Equatable, Sendable {
     case ("attach", let container?):
       self = .attach(container, input: value["input"].bool ?? false)
     case ("list", _): self = .list
+    case ("restore", _): self = .restore
     case ("end", _): self = .end
     default: return nil
     }
@@ -172,6 +176,7 @@ extension Shim {
         answer.set(id.rawValue, to: state.json)
       }
       return .object(answer)
+    case .restore: try restoreRecords()
     case .end: end()
     }
     return .null

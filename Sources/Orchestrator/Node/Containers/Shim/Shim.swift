@@ -138,9 +138,7 @@ public struct Shim: ~Copyable {
       record.cgroups.prepareForCrun()
       try Self.setUpNamespaces(record, directory)
     }
-    var own = ProcessIdentity(getpid()).json
-    own[ImageVolumes.shimFeature] = true
-    try Disk.write(own, to: SandboxFiles.shim(directory), isDurable: false)
+    try Disk.write(Self.identity, to: SandboxFiles.shim(directory), isDurable: false)
     unlink("\(directory)/\(SandboxFiles.socketName)")
     let listener = Descriptor(
       owning: try SystemError.check(

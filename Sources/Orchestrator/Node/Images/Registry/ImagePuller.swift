@@ -71,7 +71,7 @@ public final class ImagePuller: Sendable {
       defer { sources.close() }
       return try await fetch(key.name, from: sources)
     } catch let error as ImageError {
-      if [ENOSPC, EDQUOT].contains(error.firstCause(SystemError.self)?.number) {
+      if error.isLackOfSpace {
         let now: Timestamp = Timestamp(secondsSinceEpoch: Int64(time(nil)))
         _ = try? await ImageStore.onThread { [store] in try store.sweep(now: now, keepsDownloads: false) }
       }
@@ -81,12 +81,13 @@ public final class ImagePuller: Sendable {
   }
 
   private func fetch(_ name: ImageName, from sources: RepositorySources) async throws -> Image {
-    let store = store
-    let known = try await ImageStore.onThread { () -> Image? in
-      try store.prepare()
+    let (store, known) = try await ImageStore.onThread { [self] () -> (ImageStore, Image?) in
+      try self.store.prepare()
+      var store: ImageStore = self.store.sparingPods()
       // A whole pull repairs an image whose files are missing, or whose layers an earlier release unpacked.
-      guard let image = try? store.find(name.description), image.isPulled else { return nil }
-      return ImageStore.chainIDs(of: image.diffIDs).allSatisfy { Disk.exists(store.layerPath($0)) } ? image : nil
+      guard let image = try? store.find(name.description), image.isPulled else { return (store, nil) }
+      store.repairs = try store.hasLostFiles(image)
+      return (store, !store.repairs && image.layers == ImageStore.chainIDs(of: image.diffIDs) ? image : nil)
     }
     let root: RegistryClient.Manifest
     switch try await sources.resolve(name.digest?.description ?? name.tag ?? "latest", known: known) {
@@ -101,7 +102,7 @@ public final class ImagePuller: Sendable {
     let held: Int32 = try await ImageStore.onThread { try store.hold(manifest: manifest.bytes, manifest.digest) }
     defer { close(held) }
     let missing = try await ImageStore.onThread {
-      store.removeDamaged(among: [manifest.content["config"]])
+      store.removeDamaged(among: store.repairs ? blobs : [manifest.content["config"]])
       return try store.missing(of: blobs)
     }
     try await withThrowingTaskGroup(of: Void.self) { group in
@@ -119,7 +120,8 @@ public final class ImagePuller: Sendable {
       descriptor["annotations"][ImageStore.indexAnnotation] = Value("\(root.digest)")
     }
     return try await ImageStore.onThread { [descriptor] in
-      do { return try store.publish(descriptor, name: name) } catch {
+      do { return try store.publish(descriptor, name: name) } catch let error as ImageError where error.code != .system
+      {
         // A layer's blob may have been here for long. The next attempt then fetches it again.
         store.removeDamaged(among: blobs)
         throw error

@@ -37,6 +37,7 @@ extension Agent {
         pressures: pressure.conditions, registration: settings.registration,
         externalAddresses: settings.externalAddresses, networkOutage: await pathMonitor?.outage)
       node.notReadyMessage = notReadyMessage
+      node.machineProblem = machineProblem.withLock { $0 }
       var delay = settings.statusInterval
       do {
         if !isRegistered {
@@ -56,7 +57,7 @@ extension Agent {
         node.notReadyMessage = notReadyMessage
         // The client learns it with its first request.
         node.version = client.servedVersion.current
-        let isReady = node.notReadyMessage == nil
+        let isReady = node.notReadyMessage == nil && node.machineProblem == nil
         if lastReport == nil {
           events.record(known, .normal, reason: "Starting", message: "Starting kubelet.")
           reportMissingTaints(of: known)

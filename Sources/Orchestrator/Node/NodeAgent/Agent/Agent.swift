@@ -128,6 +128,8 @@ public final class Agent: Sendable {
   let pathMonitor: PathMonitor?
   /// When the pods must have stopped; nil until the node shuts down.
   let shutdownDeadline: Mutex<MonotonicTime?> = Mutex(nil)
+  /// Why this machine can start no pod; nil while it can.
+  let machineProblem: Mutex<String?> = Mutex(nil)
   let workers = Mutex<[String: Running]>([:])
 
   var podWorkers: [PodWorker] { workers.withLock { $0.values.map(\.worker) } }
@@ -198,7 +200,12 @@ public final class Agent: Sendable {
       devices: devices,
       reservation: settings.registration.reservation, logger: logger,
       pullRecords: settings.verifiesPullCredentials ? PullRecords(of: runtime.settings.images) : nil,
-      longestRestartDelay: settings.longestRestartDelay, version: { client.servedVersion.current })
+      longestRestartDelay: settings.longestRestartDelay, version: { client.servedVersion.current },
+      makeRoomForImage: { [rules = settings.imageGarbageCollection] in
+        // 100 turns the collection off.
+        guard rules.highThreshold < 100 else { return }
+        _ = try? await runtime.removeUnusedImages(bytes: .max, minimumAge: rules.minimumAge)
+      })
   }
 
   private func publishLogs() {
@@ -270,7 +277,7 @@ public final class Agent: Sendable {
       group.addTask { await self.keepCertificate(of: listener) }
       group.addTask { try await self.followCluster(port: port) }
       group.addTask { await self.watchReadiness() }
-      group.addTask { await EvictionManager(agent: self).run() }
+      group.addTask { await MachineMonitor(agent: self).run() }
       group.addTask { await self.followImports() }
       group.addTask { await DoctorSocket(agent: self).run() }
       group.addTask { await self.followPlugins() }
@@ -320,6 +327,7 @@ public final class Agent: Sendable {
     try await withThrowingDiscardingTaskGroup { group in
       group.addTask { try await self.keepNode(port: port) }
       group.addTask { await self.keepLease() }
+      group.addTask { await EvictionManager(agent: self).run() }
       group.addTask { await pods.run() }
       group.addTask { await self.services.run() }
       group.addTask { await self.localVolumes.run() }

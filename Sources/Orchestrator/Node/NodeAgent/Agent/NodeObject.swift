@@ -81,6 +81,8 @@ struct NodeObject: Sendable {
   var networkOutage: String?
   /// Why the node is not ready; nil if it is.
   var notReadyMessage: String?
+  /// Why the machine can start no pod, although its runtime works.
+  var machineProblem: String?
 
   enum Limits {
     /// Most images that the status lists.
@@ -202,6 +204,7 @@ struct NodeObject: Sendable {
     }
     own.append(
       notReadyMessage.map { condition("Ready", false, "KubeletNotReady", $0) }
+        ?? machineProblem.map { condition("Ready", false, NodeView.machineProblem, $0) }
         ?? condition("Ready", true, "KubeletReady", "kubelet is posting ready status"))
     let types = Set(own.compactMap { $0["type"].string })
     let foreign = previous["conditions"].elements.filter {

@@ -1,5 +1,4 @@
 import Containers
-import Glibc
 import HostEnvironment
 import Images
 import KubeAPI
@@ -69,6 +68,9 @@ struct EvictionManager: Sendable {
   }
 
   private func measure() async -> Measurements {
+    if let facts: MachineFacts = agent.settings.facts {
+      return [.memory: .init(available: runtime.memoryLeftForPods ?? facts.memoryBytes, capacity: facts.memoryBytes)]
+    }
     let (directory, images) = (agent.settings.directory, runtime.imageDirectory)
     let measured = try? await Disk.onThread {
       var measured: Measurements = [:]
@@ -115,7 +117,7 @@ struct EvictionManager: Sendable {
     }
   }
 
-  private enum Remedy { case images, rotatedLogs, endedContainers }
+  private enum Remedy { case downloads, images, rotatedLogs, endedContainers }
 
   /// Removes what no pod needs while a disk is short, first what can be had again.
   ///
@@ -125,11 +127,11 @@ struct EvictionManager: Sendable {
     var hasRemoved: Bool = hasRemoved
     var measurements = await measure()
     // Images twice: on a disk without a free block their index can't be written.
-    for remedy in [Remedy.images, .rotatedLogs, .endedContainers, .images] {
+    for remedy in [Remedy.downloads, .images, .rotatedLogs, .endedContainers, .images] {
       let all = tracker.shortages(measurements).filter { $0.signal.pressure == .disk }
       if all.isEmpty { break }
       let isOneDisk = await hasOneDisk()
-      let shortages = all.filter { isOneDisk || $0.signal.isOfImages == (remedy == .images) }
+      let shortages = all.filter { isOneDisk || remedy == .downloads || $0.signal.isOfImages == (remedy == .images) }
       if shortages.isEmpty { continue }
       if await apply(remedy, to: shortages) { hasRemoved = true }
       measurements = await measure()
@@ -145,11 +147,7 @@ struct EvictionManager: Sendable {
 
   private func hasOneDisk() async -> Bool {
     let (directory, images) = (agent.settings.directory, runtime.imageDirectory)
-    let isSame = try? await Disk.onThread {
-      var (one, other) = (stat(), stat())
-      return stat(directory, &one) != 0 || stat(images, &other) != 0 || one.st_dev == other.st_dev
-    }
-    return isSame ?? true
+    return (try? await Disk.onThread { Disk.isOneFileSystem(directory, images) }) ?? true
   }
 
   /// - Returns: whether anything was removed.
@@ -157,6 +155,7 @@ struct EvictionManager: Sendable {
     let (count, what): (Int, String)
     do {
       switch remedy {
+      case .downloads: (count, what) = (try await runtime.removeDownloads() ? 1 : 0, "or more unfinished downloads")
       case .images:
         // How many inodes an image has isn't known.
         let bytes = shortages.map { $0.signal.resource == "inodes" ? Int64.max : $0.missing }.max() ?? 0

@@ -101,6 +101,12 @@ public struct EvictionPolicy: Sendable {
   /// How long a condition stays after its threshold was last met.
   public var transitionPeriod: Duration = .seconds(300)
 
+  /// The free bytes of the images' disk below which a threshold is met.
+  public func imageThreshold(capacity: Int64, isNodeDisk: Bool) -> Int64 {
+    let signals: [EvictionSignal] = isNodeDisk ? [.imageBytes, .nodeBytes] : [.imageBytes]
+    return signals.flatMap { [hard[$0], soft[$0]] }.compactMap { $0?.of(capacity) }.max() ?? 0
+  }
+
   /// No thresholds at all.
   public init() {}
 

@@ -109,14 +109,11 @@ public struct NodeJoin: Sendable {
     let authority = try await self.authority()
     let clientLife = life(credentials.clientCertificate, credentials.clientKey)
     if clientLife <= 0 {
-      guard let token else {
-        throw Failure(
-          description: "\(nodeName) has no certificate yet: --token is needed "
-            + "('martlet token create' makes one)")
-      }
+      guard let token else { throw Failure(description: missingCertificate) }
       try await obtain(.client, by: try client(authority, "token: \(token)"), authority, for: patience)
       logger.info("joined as {node}", metadata: ["node": "\(nodeName)"])
     }
+    if NodeFiles.text(credentials.authority) != authority || !hasKubeconfig { try trust(authority) }
     let own = try ownClient(authority)
     if clientLife > 0, clientLife < Limits.renewal { await renew(.client, by: own, authority) }
     if !rotatesServerCertificates, servingLife < Limits.renewal {
@@ -133,9 +130,27 @@ public struct NodeJoin: Sendable {
     return credentials
   }
 
+  private static let rejoin: String =
+    "run 'martlet token create --print-join-command' on a control-plane machine, and the printed command here"
+
+  /// Why the node needs a token.
+  private var missingCertificate: String {
+    let path: String = credentials.clientCertificate
+    guard Disk.exists(path) || Disk.exists(credentials.clientKey) else {
+      return "\(nodeName) has no certificate yet: --token is needed ('martlet token create' makes one)"
+    }
+    guard let end = CABundle(NodeFiles.text(path) ?? "").certificates.first?.notValidAfter, end < Timestamp.now.date
+    else { return "\(path) or \(credentials.clientKey) is missing or damaged: \(Self.rejoin)" }
+    return "\(path) expired on \(end). If this machine's clock is right, \(Self.rejoin)"
+  }
+
   private var servingLife: Double { life(credentials.servingCertificate, credentials.servingKey) }
   private var isSelfSigned: Bool {
     NodeFiles.text(credentials.servingCertificate).flatMap(CertificateText.selfSignedKeyHash) != nil
+  }
+  private var hasKubeconfig: Bool {
+    NodeFiles.text(credentials.kubeconfig).flatMap { try? Kubeconfig(text: $0, directory: credentials.directory) }
+      != nil
   }
   private var hosts: [String] { [nodeName] + (address.map { [$0] } ?? []) }
 
@@ -243,7 +258,7 @@ public struct NodeJoin: Sendable {
 
   /// The authority's certificate: as it was kept, or as the server tells, proven by its hash.
   private func authority() async throws -> String {
-    if let kept = NodeFiles.text(credentials.authority) {
+    if let kept = NodeFiles.text(credentials.authority), !CABundle(kept).certificates.isEmpty {
       if let authorityHash, !CABundle(kept).hasOrHad(hash: authorityHash, directory: credentials.directory) {
         throw Failure(
           description:
@@ -258,6 +273,9 @@ public struct NodeJoin: Sendable {
       }
     }
     guard let authorityHash else {
+      if Disk.exists(credentials.clientKey) {
+        throw Failure(description: "\(credentials.authority) is missing or damaged: \(Self.rejoin)")
+      }
       throw Failure(
         description:
           """

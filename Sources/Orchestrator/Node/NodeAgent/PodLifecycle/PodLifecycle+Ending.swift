@@ -43,7 +43,9 @@ extension PodLifecycle {
     // What has been asked to stop for another reason may have got more time, too.
     let isFirst = self.ending == nil
     let fresh = (since: plan.now, graceSeconds: grace)
-    let ending = isHurried ? fresh : ending ?? fresh
+    var ending = isHurried ? fresh : ending ?? fresh
+    // The clock may have been set back.
+    ending.since = min(ending.since, plan.now)
     self.ending = ending
     let end = ending.since.adding(.seconds(ending.graceSeconds))
     let left = max(Limits.leastGraceSeconds, end.since(plan.now).components.seconds)

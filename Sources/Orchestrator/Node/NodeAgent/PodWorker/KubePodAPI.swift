@@ -74,6 +74,8 @@ final class KubePodAPI: PodAPI {
       answer["spec"]["expirationSeconds"].integer,
       answer["status"]["expirationTimestamp"].timestamp?.since(now).components.seconds,
     ]
+    // If the API server's clock is the wrong one, its correction makes the token invalid, and this node can't notice.
+    if let asked: Int64 = lives[0], let left: Int64 = lives[1], left - asked > 60 { return .seconds(60) }
     let life = lives.compactMap(\.self).min() ?? 0
     return .seconds(max(60, min(life, 30 * 3_600) * 4 / 5))
   }

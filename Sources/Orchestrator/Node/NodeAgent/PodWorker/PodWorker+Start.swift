@@ -114,7 +114,16 @@ extension PodWorker {
     imagePull = task
     defer { imagePull = nil }
     if isLeaving { task.cancel() }
-    return try await withTaskCancellationHandler { try await task.value } onCancel: { task.cancel() }
+    do {
+      return try await withTaskCancellationHandler {
+        try await task.value
+      } onCancel: {
+        task.cancel()
+      }
+    } catch let error as ImageError where error.isLackOfSpace {
+      await environment.makeRoomForImage()
+      throw error
+    }
   }
 
   /// Whether the pod may use a stored image. Its secrets are read only for an image that needs some.

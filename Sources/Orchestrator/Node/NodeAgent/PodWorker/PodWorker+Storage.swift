@@ -11,7 +11,7 @@ extension PodWorker {
       LocalStorage.isLimited(pod)
     else { return nil }
     let now = Timestamp.wallClock()
-    if let due = storageCheck, due > now { return due }
+    if let due = storageCheck, due > now, due.since(now) <= Limits.storageInterval { return due }
     storageCheck = now.adding(Limits.storageInterval)
     let runtime = environment.runtime
     var volumes: [String: [String]] = [:]

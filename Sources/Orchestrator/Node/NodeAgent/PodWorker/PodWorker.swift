@@ -43,6 +43,8 @@ actor PodWorker {
     var pullRecords: PullRecords?
     var longestRestartDelay: Duration = .seconds(PodLifecycle.Limits.lastBackOffSeconds)
     var version: @Sendable () -> KubernetesVersion = { .oldest }
+    /// Called after a pull has failed for lack of space. The disk may be too empty for the collection to begin.
+    var makeRoomForImage: @Sendable () async -> Void = {}
   }
 
   enum Limits {
@@ -333,6 +335,12 @@ actor PodWorker {
   }
 
   private var nextRefresh: ClockReading?
+
+  /// The machine has recovered, so the back-offs that its problem has caused end.
+  func retryStarts() {
+    (lifecycle.volumeFailure, lifecycle.failures) = (nil, [:])
+    retrySandbox()
+  }
 
   func volumesChanged() {
     hasStaleVolumes = true

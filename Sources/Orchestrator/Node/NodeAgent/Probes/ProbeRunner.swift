@@ -41,7 +41,8 @@ actor ProbeRunner {
     for (key, probe) in wanted where tasks[key] == nil {
       tasks[key] = Task { [handlers, report] in
         let begin = probe.startedAt.adding(.seconds(probe.settings.initialDelaySeconds))
-        let wait = begin.since(.wallClock())
+        // The clock may have been set back since the start.
+        let wait = min(begin.since(.wallClock()), .seconds(probe.settings.initialDelaySeconds))
         if wait > .zero { try? await Task.pause(for: wait) }
         var next = MonotonicTime.now
         while !Task.isCancelled {

@@ -16,7 +16,12 @@ final class TokenCache: Sendable {
   /// How long until one is to be renewed, negative where that is overdue; nil without tokens.
   var timeToRenewal: Duration? {
     let now = now()
-    return tokens.withLock { $0.values.map { $0.renewal.since(now) }.min() }
+    return tokens.withLock { $0.values.map { Self.time(to: $0.renewal, now) }.min() }
+  }
+
+  /// The API server's clock may have been set as well, and the token then dates from the future.
+  private static func time(to renewal: ClockReading, _ now: ClockReading) -> Duration {
+    now.wasSet(since: renewal) ? .zero : renewal.since(now)
   }
 
   /// - Parameter make: gets a new one, and says after how long it is to be renewed; nil where there is none.
@@ -25,7 +30,7 @@ final class TokenCache: Sendable {
     _ make: () async throws -> (token: String, renewAfter: Duration)?
   ) async throws -> String? {
     let key = Key(audience: audience, seconds: seconds)
-    if let known = tokens.withLock({ $0[key] }), known.renewal.since(now()) > .zero { return known.token }
+    if let known = tokens.withLock({ $0[key] }), Self.time(to: known.renewal, now()) > .zero { return known.token }
     guard let new = try await make() else { return nil }
     let renewal = now().adding(new.renewAfter)
     tokens.withLock { $0[key] = (new.token, renewal) }

@@ -1,0 +1,40 @@
+import Glibc
+import KubeAPI
+import Linux
+import Primitives
+
+// The index is the only record of the images' names, so it is kept twice.
+
+extension ImageStore {
+  private var indexPaths: [String] { [root + "/index.json", root + "/index.copy"] }
+
+  /// The members of the index; none before the first import. A failing disk never makes the store look empty.
+  func descriptors() throws -> [Value] {
+    var damage: ImageError?
+    for path in indexPaths {
+      do { return try document(path)["manifests"].elements } catch let error as ImageError where error.isDamage {
+        if error.firstCause(SystemError.self)?.number != ENOENT { damage = damage ?? error }
+      }
+    }
+    guard let damage else { return [] }
+    throw ImageError(.corrupt, "\(damage); run 'rm -f \(indexPaths.joined(separator: " "))', and import images again")
+  }
+
+  /// The caller holds the lock.
+  func writeIndex(_ descriptors: [Value]) throws {
+    let index: Value = [
+      "schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": .array(descriptors),
+    ]
+    try Disk.write(index.json, to: indexPaths[0], mode: 0o644)
+    // An outdated copy would give a name back to an image that has lost it.
+    do { try Disk.write(index.json, to: indexPaths[1], mode: 0o644) } catch { unlink(indexPaths[1]) }
+  }
+
+  /// Adds entries to the index. Each replaces an older one of its name.
+  func addToIndex(_ entries: [Value]) throws {
+    let names: Set<String> = Set(entries.compactMap(Self.name))
+    // The index must not name a blob or a layer whose rename a power loss takes back.
+    for directory in [root + "/blobs/sha256", layersDirectory] { try Disk.syncDirectory(directory) }
+    try locked { try writeIndex(descriptors().filter { Self.name(of: $0).map(names.contains) != true } + entries) }
+  }
+}
