@@ -110,13 +110,15 @@ package final class ClusterSimulation {
     let (state, story) = (cluster.state, cluster.story)
     let uniqueness = UniquenessChecker(cluster)
     let devices: DeviceChecker = DeviceChecker(cluster: cluster)
+    let reasons: ReasonChecker = ReasonChecker(cluster: cluster)
     cluster.observers += [
       DecisionChecker(state: state, story: story).check, OwnerChecker(state: state, story: story).check,
-      CountChecker(cluster).check, requests.check, data.check, uniqueness.check(_:), devices.check,
+      CountChecker(cluster).check, requests.check, data.check, uniqueness.check(_:), devices.check, reasons.check(_:),
       { if !$0.isHeartbeat { self.lastChange = $0 } },
     ]
     cluster.storage.onRelease = data.checkWriters
     for node in cluster.nodes {
+      node.runtime.onStop = { reasons.check(stopOf: $0, on: node, hasFailedProbes: $1) }
       node.runtime.onStart = {
         uniqueness.check(started: $0)
         data.checkWriters()
@@ -133,9 +135,18 @@ package final class ClusterSimulation {
 
   private func startWorkload(until end: Duration, _ options: Options, _ requests: RequestChecker) {
     let (faults, state) = (Faults(in: cluster, until: end), cluster.state)
-    swarm(of: options.only, every: .seconds(pick(4, 8, 16)) * options.sparseness, until: end, faults.inject)
-    if oneIn(4) { world.at(end - options.faultyTime / 10, faults.hangOneServer) }
-    if cluster.nodes.count > 1, oneIn(6) { world.at(end - options.faultyTime / 3, faults.loseOneNode) }
+    let sparesControlPlane: Bool = !Faults.Kind.allCases.contains { options.only.contains("\($0)") } && oneIn(3)
+    let kinds: [String] = sparesControlPlane ? Faults.nodeKinds.map { "\($0)" } : options.only
+    swarm(of: kinds, every: .seconds(pick(4, 8, 16)) * options.sparseness, until: end, faults.inject)
+    if !sparesControlPlane, oneIn(2) {
+      let lasting: () -> Void = pick(
+        faults.hangOneServer, faults.hangOneServer, faults.starveOneServer, faults.slowDownStore)
+      world.at(end - options.faultyTime / 10, lasting)
+    }
+    if cluster.nodes.count > 1, oneIn(4) {
+      world.at(end - options.faultyTime / 3, oneIn(3) ? faults.sickenOneNode : faults.loseOneNode)
+    }
+    for node in cluster.nodes { node.runtime.endOfFaults = end }
     swarm(of: options.only, every: .seconds(pick(2, 4)) * options.sparseness, until: end) {
       [cluster] (activity: User.Activity) in
       cluster.startOutside("user") {

@@ -11,6 +11,8 @@ enum Guarantee: String {
   case owners = "Owners"
   case watches = "Watches"
   case noStaleDecision = "No stale decision"
+  case reasons = "No deletion without a reason"
+  case workloadRules = "Workloads keep their rules"
   case convergence = "Convergence"
 }
 
@@ -27,6 +29,12 @@ final class Story: @unchecked Sendable {
   private(set) var report: String?
   private(set) var writes: [Write] = []
   private(set) var faults: [(time: Duration, text: String)] = []
+  /// When the first fault began that can delay the control plane's caches or requests, or that sets a clock.
+  private(set) var firstDelay: Duration?
+  /// The names of the machines that have had a fault of their own.
+  var troubledMachines: Set<String> = []
+
+  func noteDelay() { firstDelay = firstDelay ?? world.uptime }
 
   var log: Logger { Logger(label: "") { _ in TraceLog(story: self) } }
 

@@ -39,7 +39,7 @@ final class CountChecker {
   /// The numbers of replicas that a controller may still act on.
   private func replicas(of owner: AnyObjectView) -> [Int] {
     state.history(of: owner.uid).filter { $0.object.generation >= owner.status["observedGeneration"].integer ?? 0 }
-      .compactMap { $0.new["spec"]["replicas"].int }
+      .compactMap { $0.new["spec"]["replicas"].int ?? $0.new["spec"]["parallelism"].int }
   }
 
   private func checkPod(_ write: Write) {
@@ -54,11 +54,11 @@ final class CountChecker {
     guard let owner = state.find(uid: pod.controllerUID) else { return }
     if pod.phase == .succeeded, successes[owner.uid]?[pod.uid] == nil {
       successes[owner.uid, default: [:]][pod.uid] =
-        !pod.isBeingDeleted && state.history(of: pod.uid)[0].object.controllerUID == owner.uid
+        !pod.isBeingDeleted && pod.isTracked && state.history(of: pod.uid)[0].object.controllerUID == owner.uid
       checkCompletions(of: owner)
     }
     guard write.isCreation, !upset.contains(owner.uid), owner.object["kind"] != "StatefulSet",
-      let most = owner.spec["parallelism"].int ?? replicas(of: owner).max()
+      let most = replicas(of: owner).max()
     else { return }
     let count: Int = state.activePods(of: owner.uid).count
     story.check(count <= most, .exactCounts, owner, "has \(count) pods, and wants \(most)")

@@ -34,16 +34,20 @@ struct DesiredState {
     case "Node": return difference(of: NodeView(object.object))
     case "Pod": return difference(of: PodView(object.object))
     case "Service": return spec.has("selector") ? difference(ofService: object) : nil
-    case "Deployment", "ReplicaSet", "StatefulSet", "DaemonSet":
-      let wanted: Int = spec["replicas"].int ?? nodes.count
-      let owners: [AnyObjectView] = [object] + state.all("ReplicaSet").filter { $0.controllerUID == object.uid }
-      let pods: [PodView] = owners.flatMap { state.activePods(of: $0.uid) }
-      if pods.count != wanted { return "has \(pods.count) of \(wanted) pods" }
-      let version: Value = spec["template"]["metadata"]["annotations"]["version"]
-      if pods.contains(where: { $0.annotations["version"] != version }) { return "has pods of an old template" }
-      let ready: Int = status["readyReplicas"].int ?? status["numberReady"].int ?? 0
-      return ready == wanted && status["observedGeneration"].integer == object.generation ? nil : "has a stale status"
-    case "Job": return object.condition("Complete")?["status"] == "True" ? nil : "is not complete"
+    case "Deployment", "ReplicaSet", "StatefulSet", "DaemonSet": return difference(ofWorkload: object, kind)
+    case "Job":
+      return object.endTime == nil
+        ? "has not ended" : spec.has("ttlSecondsAfterFinished") ? "has outlived its TTL" : nil
+    case "CronJob":
+      let jobs: [AnyObjectView] = state.all("Job").filter { $0.controllerUID == object.uid }
+      let isTidy: Bool = ["Complete": "successful", "Failed": "failed"].allSatisfy { type, limit in
+        jobs.count { $0.condition(type) != nil } <= spec[limit + "JobsHistoryLimit"].int ?? 0
+      }
+      return !isTidy ? "keeps too many Jobs" : status.has("active") ? "lists a Job that has ended" : nil
+    case "PodDisruptionBudget":
+      let serving: Int = state.pods.count { $0.namespace == object.namespace && $0.app == object.app && $0.isServing }
+      let spare: Int = max(0, serving - (spec["minAvailable"].int ?? 0))
+      return status["disruptionsAllowed"].int == spare ? nil : "does not allow \(spare) disruptions"
     case "ResourceQuota":
       return status["used"]["pods"].string == String(state.largePodCount) ? nil : "has a wrong count"
     case "PersistentVolume": return object.isDiscardable ? "is not reclaimed" : nil
@@ -55,6 +59,30 @@ struct DesiredState {
       return isNeeded ? nil : "is not needed"
     default: return nil
     }
+  }
+
+  private func difference(ofWorkload object: AnyObjectView, _ kind: String) -> String? {
+    let (spec, status) = (object.spec, object.status)
+    let wanted: Int =
+      spec["replicas"].int
+      ?? state.all("Node").count { Placement.selects(spec["template"]["spec"], NodeView($0.object)) }
+    let sets: [AnyObjectView] = state.all("ReplicaSet").filter { $0.controllerUID == object.uid }
+    let pods: [PodView] = ([object] + sets).flatMap { state.activePods(of: $0.uid) }
+    if pods.count != wanted { return "has \(pods.count) of \(wanted) pods" }
+    let old: [PodView] = pods.filter { !$0.hasTemplate(of: spec) }
+    if spec["updateStrategy"]["type"] != "OnDelete", !old.allSatisfy({ StatefulSetRules.isBelowPartition($0, spec) }) {
+      return "has pods of an old template"
+    }
+    if sets.count - 1 > spec["revisionHistoryLimit"].int ?? 0 { return "keeps too many ReplicaSets" }
+    var counts: [String: Int] =
+      kind == "DaemonSet"
+      ? [
+        "desiredNumberScheduled": wanted, "currentNumberScheduled": wanted, "numberReady": wanted,
+        "numberAvailable": wanted, "numberMisscheduled": 0, "updatedNumberScheduled": wanted - old.count,
+      ] : ["replicas": wanted, "readyReplicas": wanted, "availableReplicas": wanted, "unavailableReplicas": 0]
+    if kind == "Deployment" || kind == "StatefulSet" { counts["updatedReplicas"] = wanted - old.count }
+    counts["observedGeneration"] = Int(object.generation)
+    return counts.first { status[$0.key].int ?? 0 != $0.value }.map { "does not report \($0.key)=\($0.value)" }
   }
 
   /// A local volume goes with its machine. What needs the volume waits for an operator.
@@ -93,14 +121,13 @@ struct DesiredState {
 
   private func difference(of pod: PodView) -> String? {
     let runs: Bool = cluster.nodes.contains { $0.runtime.pods(uid: pod.uid).contains(where: \.hasRunningContainers) }
+    if pod.isFinished, pod.isTracked { return "is not counted by its Job" }
     if pod.isFinished { return runs ? "has finished, and runs" : nil }
     if runs {
       let isResized: Bool = pod.status["containerStatuses"][0]["resources"] == pod.containers[0]["resources"]
       return !pod.isReady ? "is not ready" : isResized ? nil : "is not resized"
     }
-    if pod.nodeName.isEmpty, state.all("Node").allSatisfy({ state.freeMemory(on: $0) < pod.requests["memory"].value }) {
-      return nil
-    }
+    if pod.nodeName.isEmpty, !Placement(pod: pod).hasNode(in: state) { return nil }
     if pod.nodeName.isEmpty, devices.lacksDevices(pod) { return nil }
     if let name = pod.claims.first?.claim {
       // Its user has asked for the impossible.

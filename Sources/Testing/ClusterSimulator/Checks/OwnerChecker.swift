@@ -13,7 +13,7 @@ struct OwnerChecker {
     }
     // No other controller deletes these kinds.
     if write.beginsDeletion, write.program == .controllers, isNamespaceAlive,
-      ["ConfigMap", "Widget", "ReplicaSet", "Deployment", "PersistentVolumeClaim"].contains(write.kind)
+      ["ConfigMap", "Widget", "PersistentVolumeClaim"].contains(write.kind)
     {
       story.check(!object.ownerReferences.isEmpty, .owners, object, "was collected, and has no owner")
       let isOwned: Bool = object.ownerReferences.contains { state.find(uid: $0.uid)?.isBeingDeleted == false }

@@ -11,6 +11,7 @@ import SimulatedMachines
 /// A worker machine: the shipped kubelet and proxy, and what outlives their crashes.
 final class SimulatedNode: RuleKeeper, @unchecked Sendable {
   static let deviceDriver: String = "gpu.example.com"
+  static let memoryBytes: Int64 = 4 << 30
 
   let machine: SimulatedMachine
   let runtime: SimulatedRuntime
@@ -35,7 +36,7 @@ final class SimulatedNode: RuleKeeper, @unchecked Sendable {
       tls: TLSSettings(certificateChain: "", privateKey: "", clientRoots: "", clientCertificates: .ignored))
     settings.resolver = NodeResolver { _ in "" }
     settings.facts = MachineFacts(
-      processors: 8, memoryBytes: 4 << 30, availableMemoryBytes: 4 << 30, storageBytes: 100 << 30,
+      processors: 8, memoryBytes: Self.memoryBytes, availableMemoryBytes: Self.memoryBytes, storageBytes: 100 << 30,
       availableStorageBytes: 100 << 30, hostname: name, addresses: [address], kernelVersion: "6.1", osImage: "Linux",
       machineID: name, bootID: name, architecture: "amd64")
   }
@@ -43,6 +44,8 @@ final class SimulatedNode: RuleKeeper, @unchecked Sendable {
   private func client() throws -> APIClient { try cluster.client(as: "system:node:\(machine.name)") }
 
   func runKubelet() async throws {
+    settings.eviction = try EvictionPolicy(hard: "memory.available<100Mi")
+    settings.eviction.transitionPeriod = .seconds(20)
     let agent = Agent(settings, client: try client(), runtime: runtime, logger: cluster.story.log)
     runtime.recover()
     await agent.recoverVolumes()
@@ -54,6 +57,12 @@ final class SimulatedNode: RuleKeeper, @unchecked Sendable {
         try await world.sleep(for: .seconds(1))
       } while (try? await agent.volumeManager.register(
         plugin, inProcess: { try await self.cluster.storage.call($0, $1, on: self) })) == nil
+    }
+    Task {
+      while true {
+        await agent.report(machineProblem: runtime.problem)
+        try await world.sleep(for: .seconds(5))
+      }
     }
     try await agent.followCluster(port: settings.port)
   }

@@ -7,7 +7,7 @@ import Primitives
 import SimulatedMachines
 
 /// A node's containers, as records. One named `task` ends by itself, and ``RestartRules`` has a trigger. The others
-/// run until they are stopped.
+/// run until they are stopped, unless their ``Behaviour`` is to crash.
 final class SimulatedRuntime: @unchecked Sendable {
   private let machine: SimulatedMachine
   private let number: Int
@@ -17,6 +17,17 @@ final class SimulatedRuntime: @unchecked Sendable {
   private(set) var events: AsyncStream<RuntimeEvent> = AsyncStream { $0.finish() }
   /// Called when a container has started.
   var onStart: (SandboxStatus) -> Void = { _ in }
+  /// Called when the kubelet stops a running container.
+  var onStop: (SandboxStatus, _ hasFailedProbes: Bool) -> Void = { _, _ in }
+  var endOfFaults: Duration = .zero
+  /// Until then nothing can be created or executed.
+  var sickUntil: Duration = .zero
+  var hungUntil: [ContainerID: Duration] = [:]
+  /// Until then memory is short while so many pods run.
+  private var pressure: (pods: Int, until: Duration)?
+  private var starts: [ContainerID: (time: Duration, behaviour: Behaviour)] = [:]
+  /// How many liveness probes in a row have failed.
+  private var failedProbes: [ContainerID: Int] = [:]
 
   init(on machine: SimulatedMachine, number: Int) { (self.machine, self.number) = (machine, number) }
 
@@ -27,6 +38,13 @@ final class SimulatedRuntime: @unchecked Sendable {
   func crashContainers(of sandbox: SandboxStatus, code: Int = 137) {
     for container in sandbox.containers { exit(container.id, code: code) }
   }
+
+  var problem: String? { world.uptime < sickUntil ? "Read-only file system" : nil }
+  var hadPressure: Bool { pressure != nil }
+
+  func beginPressure(until: Duration) { pressure = (runningPods.count, until) }
+
+  private func checkDisk() throws { if let problem { throw RuntimeError(.system, problem) } }
 
   func losePower() { for sandbox in sandboxes { stop(sandbox.id, code: 255) } }
 
@@ -74,6 +92,7 @@ extension SimulatedRuntime: NodeRuntime {
 
   func runPodSandbox(_ pod: SandboxConfiguration) async throws -> SandboxID {
     try await work()
+    try checkDisk()
     lastID += 1
     let id = SandboxID(rawValue: String(lastID))
     sandboxes.append(
@@ -95,6 +114,7 @@ extension SimulatedRuntime: NodeRuntime {
 
   func createContainer(in sandbox: SandboxID, _ container: ContainerConfiguration) async throws -> ContainerID {
     try await work()
+    try checkDisk()
     guard let index = sandboxes.firstIndex(where: { $0.id == sandbox && $0.isReady }) else {
       throw RuntimeError(.notFound, "the sandbox has stopped")
     }
@@ -115,8 +135,15 @@ extension SimulatedRuntime: NodeRuntime {
     try await work()
     let sandbox: SandboxStatus? = change(id) { container in
       container.state = .running(since: now)
+      let behaviour: Behaviour = world.uptime < endOfFaults ? Behaviour(image: container.imageReference) : .sound
+      starts[id] = (world.uptime, behaviour)
       if container.name == "task" {
-        world.after(world.duration(.seconds(1) ... .seconds(20))) { self.exit(id, code: 0) }
+        let code: Int = behaviour == .crashing ? pick(0, 0, 0, 1, 1, Behaviour.fatalCode) : 0
+        world.after(behaviour == .slow ? .seconds(70) : world.duration(.seconds(1) ... .seconds(20))) {
+          self.exit(id, code: code)
+        }
+      } else if behaviour == .crashing {
+        world.after(world.duration(.seconds(1) ... .seconds(20))) { self.exit(id, code: 1) }
       } else if container.name == RestartRules.trigger, container.attempt < RestartRules.exits {
         world.after(world.duration(.milliseconds(10) ... .seconds(5))) { self.exit(id, code: RestartRules.code) }
       }
@@ -125,7 +152,9 @@ extension SimulatedRuntime: NodeRuntime {
   }
 
   func stopContainer(_ id: ContainerID, timeout: Duration) {
-    change(id) { $0.isStopping = true }
+    if let sandbox: SandboxStatus = change(id, { $0.isStopping = true }) {
+      onStop(sandbox, failedProbes[id, default: 0] >= Behaviour.failureThreshold)
+    }
     world.after(min(timeout, world.duration(.milliseconds(100) ... .seconds(30)))) { self.exit(id, code: 143) }
   }
 
@@ -135,6 +164,27 @@ extension SimulatedRuntime: NodeRuntime {
 
   func removeContainer(_ id: ContainerID) {
     for index in sandboxes.indices { sandboxes[index].containers.removeAll { $0.id == id } }
+  }
+
+  /// Answers the probes of `Behaviour.newTemplate`.
+  func run(
+    _ command: [String], in id: ContainerID, timeout: Duration, outputLimit: Int
+  ) throws -> (end: ExecEnd, output: [UInt8]) {
+    try checkDisk()
+    var passes: Bool = world.uptime >= hungUntil[id] ?? .zero
+    if command == ["alive"] {
+      // The kubelet may act on a verdict much later.
+      if case let count = failedProbes[id, default: 0], count < Behaviour.failureThreshold {
+        failedProbes[id] = passes ? 0 : count + 1
+      }
+    } else if let (time, behaviour) = starts[id], world.uptime < endOfFaults {
+      passes = passes && behaviour != .unready && (behaviour != .slow || world.uptime >= time + Behaviour.warmUp)
+    }
+    return (.exited(passes ? 0 : 1), [])
+  }
+
+  var memoryLeftForPods: Int64? {
+    pressure.flatMap { world.uptime < $0.until && runningPods.count >= $0.pods ? 0 : nil }
   }
 
   func stopAllPods(grace: Duration) { for sandbox in sandboxes { stop(sandbox.id) } }
@@ -151,14 +201,10 @@ extension SimulatedRuntime: NodeRuntime {
   var hostPorts: HostPortTable { HostPortTable(bridge: "") { _ in } }
   var outage: String? { nil }
   var features: Value { [:] }
-  var memoryLeftForPods: Int64? { nil }
   var imageDirectory: String { "" }
   var writesBesideImages: Bool { false }
 
   func streams(of id: ContainerID, _ request: ExecRequest) throws -> any RunningCommand { throw noProcess }
-  func run(
-    _ command: [String], in id: ContainerID, timeout: Duration, outputLimit: Int
-  ) throws -> (end: ExecEnd, output: [UInt8]) { throw noProcess }
   func connect(to sandbox: SandboxID, port: UInt16) throws -> ByteStream { throw noProcess }
   func usage(of sandboxes: [SandboxStatus], now: Timestamp) -> RuntimeUsage { RuntimeUsage() }
   func logPath(_ id: ContainerID) -> String? { nil }

@@ -1,3 +1,4 @@
+import KubeAPI
 import SimulatedMachines
 
 /// Breaks a cluster. Each `Kind` of fault has its end from the start, and all have ended by `end`.
@@ -6,7 +7,15 @@ final class Faults {
     case crash, crashAtWrite, pause, pauseAtWrite, lostMessages, lateMessages, lostAnswers, lateWrites
     case laggingCache, lagAtWrite, laggingServer, expiredWatches, partition, isolatedNode, nodesCutOff
     case clockJump, powerLoss, blackout, containerCrash, otherMounts, failingUnstage
+    case sickNode, memoryPressure, hungContainer
   }
+
+  /// These leave the control plane's caches fresh, so that its decisions can be judged exactly.
+  static let nodeKinds: [Kind] = [
+    .isolatedNode, .containerCrash, .otherMounts, .failingUnstage, .sickNode, .memoryPressure, .hungContainer,
+  ]
+  /// How long after the other faults a node may still be sick.
+  private static let sickness: Duration = .seconds(300)
 
   private static let plurals: [String: String] = ["Endpoints": "endpoints", "IPAddress": "ipaddresses"]
 
@@ -46,7 +55,18 @@ final class Faults {
       world.at(until) { self.network[keyPath: rate] = 0 }
     }
     guard let node = pick(from: cluster.nodes), let control = pick(from: cluster.controlPlane) else { return }
+    if !Self.nodeKinds.contains(kind) { cluster.story.noteDelay() }
     switch kind {
+    case .sickNode:
+      note("the disk of \(node.machine.name) is read-only")
+      sicken(node, until: until)
+    case .memoryPressure:
+      note("\(node.machine.name) lacks the memory for one of its pods")
+      node.runtime.beginPressure(until: until)
+    case .hungContainer:
+      guard let pod = pick(from: node.runtime.runningPods) else { return }
+      note("the container of \(pod.podName) fails its probes")
+      for container in pod.containers { node.runtime.hungUntil[container.id] = until }
     case .crash:
       note("\(victim.process.name) is down")
       victim.crash(until: until, network)
@@ -112,6 +132,7 @@ final class Faults {
   }
 
   private func isolate(_ machine: SimulatedMachine, until: Duration) {
+    cluster.story.troubledMachines.insert(machine.name)
     for other in cluster.controlPlane + workers + [cluster.outside] {
       network.cut(from: machine, to: other, until: until)
       network.cut(from: other, to: machine, until: until)
@@ -136,6 +157,48 @@ final class Faults {
   func hangOneServer() {
     guard let server = pick(from: cluster.components.filter { $0.program == .apiserver }) else { return }
     cluster.story.note(fault: "\(server.process.name) hangs for good")
+    cluster.story.noteDelay()
     server.process.pausedUntil = .seconds(Int32.max)
+  }
+
+  /// A cluster must converge although an API server gets a tenth of a processor.
+  func starveOneServer() {
+    guard let server = pick(from: cluster.components.filter { $0.program == .apiserver }) else { return }
+    cluster.story.note(fault: "\(server.process.name) is starved for good")
+    stall(for: .milliseconds(900)) { server.process.pausedUntil = max(server.process.pausedUntil, $0) }
+  }
+
+  /// The same with a store that answers only for a moment in each second.
+  func slowDownStore() {
+    cluster.story.note(fault: "the store is slow for good")
+    stall(for: .milliseconds(980)) { [self] until in
+      for machine in cluster.controlPlane { network.cut(from: cluster.store.machine, to: machine, until: until) }
+    }
+  }
+
+  private func stall(for duration: Duration, _ hold: @escaping (_ until: Duration) -> Void) {
+    cluster.story.noteDelay()
+    hold(world.uptime + duration)
+    world.after(.seconds(1)) { self.stall(for: duration, hold) }
+  }
+
+  /// A node that stays sick must say so, and give up the pods that it can't run.
+  func sickenOneNode() {
+    guard let node = pick(from: cluster.nodes) else { return }
+    let (state, story, name) = (cluster.state, cluster.story, node.machine.name)
+    story.note(fault: "the disk of \(name) is read-only for long")
+    sicken(node, until: end + Self.sickness)
+    world.at(end + Self.sickness) {
+      guard let object = state.find("Node", named: name) else { return }
+      story.check(object.condition("Ready")?["status"] == "False", .convergence, object, "does not say that it is sick")
+      for pod in state.pods where pod.nodeName == name && pod.app == "web" && pod.isActive {
+        story.check(pod.isReady, .convergence, pod, "still waits on a sick node")
+      }
+    }
+  }
+
+  private func sicken(_ node: SimulatedNode, until: Duration) {
+    cluster.story.troubledMachines.insert(node.machine.name)
+    node.runtime.sickUntil = max(node.runtime.sickUntil, until)
   }
 }

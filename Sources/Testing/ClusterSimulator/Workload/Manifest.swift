@@ -10,6 +10,11 @@ enum Manifest {
   /// How many large pods the quota allows.
   static let largePods: Int = 4
   static let userTaint: String = "example.com/reserved"
+  /// The label by which some pods select nodes.
+  static let pool: Value = ["pool": "chosen"]
+  private static let priorityClasses: ResourceType = ResourceType(
+    GroupVersionKind(group: "scheduling.k8s.io", version: "v1", kind: "PriorityClass"), plural: "priorityclasses",
+    isNamespaced: false)
 
   /// What every run begins with.
   static var fixtures: [(ResourceType, Value)] {
@@ -24,6 +29,8 @@ enum Manifest {
       (.storageClasses, ["metadata": ["name": "disks"], "provisioner": Value(StorageDriver.name)]),
       (.volumes, volume("static", className: "reserved")),
       (.resourceQuotas, object("large", ["hard": ["pods": Value("\(largePods)")], "scopes": ["Terminating"]])),
+      (priorityClasses, ["metadata": ["name": "urgent"], "value": 10]),
+      (priorityClasses, ["metadata": ["name": "patient"], "value": 20, "preemptionPolicy": "Never"]),
       (widgets, widget("journal")),
     ]
   }
@@ -57,11 +64,6 @@ enum Manifest {
     if pod["restartPolicy"] == "Always" { spec["selector"] = ["matchLabels": ["app": Value(name)]] }
     spec["template"] = ["metadata": ["labels": ["app": Value(name)]], "spec": pod]
     return object(name, spec)
-  }
-
-  static func job(_ name: String, completions: Int) -> Value {
-    workload(
-      name, pod: podSpec(ends: true), ["completions": Value(completions), "parallelism": 2, "backoffLimit": 100])
   }
 
   static func claim(_ name: String, className: String) -> Value {

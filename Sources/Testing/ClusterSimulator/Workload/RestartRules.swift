@@ -3,6 +3,7 @@ import KubeAPI
 
 /// A pod with the rule `RestartAllContainers`, and the check that each matching exit restarts it exactly once.
 enum RestartRules {
+  static let app: String = "gang"
   /// The container that exits with ``code`` in its first ``exits`` attempts.
   static let trigger: String = "trigger"
   static let code: Int = 42
@@ -15,7 +16,7 @@ enum RestartRules {
     pod["containers"].append([
       "name": Value(trigger), "image": "app:1", "restartPolicy": "Always", "restartPolicyRules": [rule],
     ])
-    return Manifest.workload("gang", pod: pod, ["replicas": 1])
+    return Manifest.workload(app, pod: pod, ["replicas": 1])
   }
 
   /// Judges the newest container of a sandbox by those before it. The kubelet's rounds play no part.

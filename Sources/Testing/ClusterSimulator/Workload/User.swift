@@ -7,7 +7,7 @@ import SimulatedMachines
 struct User {
   enum Activity: CaseIterable {
     case deployment, statefulSet, daemonSet, job, cronJob, service, deletePod, evict, drain, taint, resize
-    case largePod, claim, owners, journal, namespace, devices, restartRules
+    case largePod, claim, owners, journal, namespace, devices, restartRules, placement
   }
 
   let client: APIClient
@@ -22,26 +22,12 @@ struct User {
       return try await carryOut(.deployment)
     }
     switch activity {
-    case .deployment:
-      let limits: Value = ["maxSurge": 1, "maxUnavailable": pick(0, 1)]
-      let strategy: Value = oneIn(5) ? ["type": "Recreate"] : ["rollingUpdate": limits]
-      try await manage(.deployments, Manifest.workload("web", ["replicas": 3, "strategy": strategy]))
-    case .statefulSet:
-      let fields: Value = [
-        "replicas": 2, "podManagementPolicy": pick("Parallel", "OrderedReady"),
-        "volumeClaimTemplates": [Manifest.claim("data", className: pick("local", "disks"))],
-      ]
-      try await manage(.statefulSets, Manifest.workload("db", pod: Manifest.podSpec(mounts: true), fields))
-    case .daemonSet: try await manage(.daemonSets, Manifest.workload("agent"))
-    case .job: try await toggle(.jobs, Manifest.job(pick("batch-a", "batch-b"), completions: pick(1, 2, 4)))
-    case .cronJob:
-      var template: Value = Manifest.job("cron", completions: 1)
-      template["metadata"].remove("name")
-      let spec: Value = [
-        "schedule": "* * * * *", "timeZone": "UTC", "concurrencyPolicy": pick("Allow", "Forbid", "Replace"),
-        "successfulJobsHistoryLimit": pick(0, 1), "jobTemplate": template,
-      ]
-      try await toggle(.cronJobs, Manifest.object("cron", spec), deletesOneIn: 6)
+    case .deployment: try await useDeployment()
+    case .statefulSet: try await useStatefulSet()
+    case .daemonSet: try await useDaemonSet()
+    case .job: try await useJob()
+    case .cronJob: try await useCronJob()
+    case .placement: try await placePods()
     case .service:
       let app: String = pick("web", "db", "agent")
       let spec: Value = ["type": "NodePort", "selector": ["app": Value(app)], "ports": [["port": 80]]]
@@ -61,7 +47,8 @@ struct User {
       guard var node = pick(from: state.all("Node"))?.object else { return }
       let others: [Value] = node["spec"]["taints"].elements.filter { $0["key"].string != Manifest.userTaint }
       let taint: Value = [
-        "key": Value(Manifest.userTaint), "value": Value(world.uptime.clockText), "effect": "PreferNoSchedule",
+        "key": Value(Manifest.userTaint), "value": Value(world.uptime.clockText),
+        "effect": pick("PreferNoSchedule", "PreferNoSchedule", "NoSchedule", "NoExecute"),
       ]
       node["spec"]["taints"] = .array(others + [taint])
       try await client.update(.nodes, node)
@@ -87,7 +74,7 @@ struct User {
 
   // MARK: Workloads
 
-  private func find(_ type: ResourceType, _ manifest: Value) -> AnyObjectView? {
+  func find(_ type: ResourceType, _ manifest: Value) -> AnyObjectView? {
     state.find(type.kind.kind, type.isNamespaced ? namespace : "", named: AnyObjectView(manifest).name)
   }
 
@@ -103,16 +90,6 @@ struct User {
       if oneIn(2) { return }
     }
     try await client.create(type, namespace: namespace, manifest)
-  }
-
-  /// Scales or rolls a workload, or toggles it.
-  private func manage(_ type: ResourceType, _ manifest: Value) async throws {
-    guard let found = find(type, manifest), !oneIn(3) else { return try await toggle(type, manifest) }
-    let spec: Value =
-      found.spec.has("replicas") && oneIn(2)
-      ? ["replicas": pick(0, 1, 2, 3, 4)]
-      : ["template": ["metadata": ["annotations": ["version": pick("1", "2", "3")]]]]
-    try await client.patch(type, namespace: namespace, name: found.name, .merge, ["spec": spec])
   }
 
   private func evict(_ pods: [PodView]) async {
@@ -132,6 +109,7 @@ struct User {
     for _ in 0..<3 {
       var spec: Value = Manifest.podSpec(ends: oneIn(4), memory: pick("1500Mi", "3Gi", "3Gi"))
       if oneIn(4) { spec["volumes"] = [["name": "unused", "secret": ["secretName": "missing"]]] }
+      spec["priorityClassName"] = pick(nil, nil, "urgent", "patient")
       let pod: Value = Manifest.object("large-\(world.dice.below(6))", spec)
       for _ in 0..<pick(1, 1, 2) { try await toggle(.pods, pod) }
     }
@@ -220,6 +198,17 @@ struct User {
   func finishWork() async throws {
     for node in state.all("Node") where node.spec["unschedulable"] == true {
       try await client.patch(.nodes, name: node.name, .merge, ["spec": ["unschedulable": false]])
+    }
+    for var node in state.all("Node").map(\.object) {
+      let taints: [Value] = node["spec"]["taints"].elements
+      let kept: [Value] = taints.filter { $0["key"].string != Manifest.userTaint || $0["effect"] == "PreferNoSchedule" }
+      node["spec"]["taints"] = .array(kept)
+      if kept != taints { try await client.update(.nodes, node) }
+    }
+    for (type, field) in [(ResourceType.deployments, "paused"), (.jobs, "suspend")] {
+      for held in state.all(type.kind.kind) where held.spec[field] == true {
+        try await client.patch(type, namespace: held.namespace, name: held.name, .merge, ["spec": [field: false]])
+      }
     }
     for cron in state.all("CronJob") where cron.spec["suspend"] != true {
       try await client.patch(.cronJobs, namespace: cron.namespace, name: cron.name, .merge, ["spec": ["suspend": true]])
