@@ -1,0 +1,208 @@
+"""Lets each kind of write fail in turn, and damages each kind of file, on test machines. Needs root.
+
+After each fault a running pod must still have its process, a failure must name its cause, and the same operation must
+work when it is repeated. A start that refuses a damaged file must name it. The store's files are left to its simulator.
+"""
+
+import argparse
+import errno
+import functools
+import itertools
+import os
+import random
+import re
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import harness
+import images
+import registry
+import shop
+from api import APIError, manifest
+from cases.case import NAMESPACE, run_back, wait_for_pod
+from cluster import CLUSTER_READY, NODE_READY, SHORT_TIMEOUTS, Build, Cluster
+from company_day import existing_file
+from harness import Failure, wait_until
+
+OPERATIONS = ["start", "pull", "pod", "join", "snapshot"]
+ERRORS = [errno.ENOSPC, errno.EROFS, errno.EIO]
+DAMAGES = {
+    "truncate": lambda path: os.truncate(path, path.stat().st_size // 2),
+    "empty": lambda path: os.truncate(path, 0),
+    "remove": os.unlink,
+}
+# The store's files, what users own, images' content, and a running program.
+SPARED = re.compile(r"^store/|registries.yaml|/upper/|/layers/|/blobs/|/pause$")
+
+
+class Refusal(Failure):
+    """A command has failed, or a pod got warnings; the text is what the user sees."""
+
+
+class Sweep:
+    def __init__(self, site, binary):
+        self.cluster = Cluster(site, Build(binary), SHORT_TIMEOUTS)
+        self.control = harness.scratch() / "faults"
+        self.control.mkdir()
+        self.numbers = itertools.count(2)
+        self.first = self.install("first")
+        self.first.flags += ["--store-ports", "2379"]
+        registry.serve(self.first)
+        self.api = self.cluster.found(self.first).api
+        run_back(self.api, "bystander", "first", 30080)
+        self.joining = None
+        self.failures = self.trials = 0
+
+    def install(self, name):
+        host = self.cluster.install(name)
+        library = host.machine.disk / "failing_writes.so"
+        subprocess.run([Path(shutil.which("swift")).resolve().with_name("clang"), "-shared", "-fPIC", "-o", library,
+                        f'-DDATA="{host.data}"', f'-DCONTROL="{self.control}"', Path(__file__).with_name("failing_writes.c")], check=True)
+        # Shims and crun get no environment.
+        host.machine.run(["sh", "-c", f"echo {library} >/etc/ld.so.preload"])
+        return host
+
+    def launch(self, host):
+        host.launch(host.joined_by or ["martlet", "up"])
+        try:
+            host.service.wait_for_text(NODE_READY if host.joined_by else CLUSTER_READY)
+        except Failure:
+            if host.service.poll() is not None:
+                raise Refusal(host.service.text) from None
+            raise
+
+    def start(self):
+        self.first.stop(signal.SIGTERM)
+        self.launch(self.first)
+
+    def pod(self, version=1, node="first"):
+        name, spec = f"pod-{next(self.numbers)}", shop.pod_spec("front", version) | {"nodeName": node}
+        spec["containers"][0]["imagePullPolicy"] = "IfNotPresent"
+        self.api.apply(manifest("Pod", name, NAMESPACE, spec=spec))
+        try:
+            wait_for_pod(self.api, name)
+        finally:
+            self.api.delete("Pod", name, NAMESPACE)
+        wait_until(f"{name} is gone", lambda: all(pod["metadata"]["name"] != name for pod in self.api.items("Pod")), 60, (APIError,))
+        events = [event for event in self.api.items("Event", NAMESPACE) if event["involvedObject"]["name"] == name]
+        if warnings := [event["message"] for event in events if event["reason"].startswith("Failed")]:
+            raise Refusal("\n".join(warnings))
+
+    def pull(self):
+        self.pod(version=next(self.numbers))
+
+    def join(self):
+        host = self.joining = self.joining or self.install(f"worker-{next(self.numbers)}")
+        host.flags, host.joined_by = [], self.first.join_command()
+        self.launch(host)
+        host.machine.lose_power()
+        self.api.delete("Node", host.name)
+        self.joining = None
+
+    def snapshot(self):
+        outcome = self.first.martlet("snapshot", "save", "--data-dir", self.first.data, check=False)
+        if outcome.status:
+            raise Refusal(outcome.errors)
+
+    def write_faults(self, name):
+        operation, kinds = getattr(self, name), self.control / "kinds"
+        kinds.touch()
+        operation()
+        found = [kind for kind in dict.fromkeys(kinds.read_text().splitlines()) if " store/" not in kind]
+        kinds.unlink()
+        if name == "pull":
+            found = [kind for kind in found if "images/" in kind]
+        return {f"{name}: {errno.errorcode[number]} at {kind}": functools.partial(self.fail_write, operation, number, kind)
+                for kind in found for number in ERRORS}
+
+    def fail_write(self, operation, number, kind):
+        fault = self.control / "fault"
+        fault.symlink_to(f"{number} {kind}")
+        try:
+            operation()
+            return "not reached" if fault.is_symlink() else "unaffected"
+        except Refusal as refusal:
+            operation()
+            if os.strerror(number).lower() not in str(refusal).lower():
+                raise Failure(f"the cause is not named: {refusal}") from None
+            return "reported, and recovered"
+        finally:
+            fault.unlink(missing_ok=True)
+
+    def file_faults(self):
+        worker = self.cluster.join_worker(self.cluster.install("worker"))
+        run_back(self.api, "other-bystander", "worker", 30081)
+        return {f"files: {damage} {host}/{kind}": functools.partial(self.damage, host, kind, DAMAGES[damage])
+                for host in (self.first, worker) for kind in self.files(host) for damage in DAMAGES}
+
+    @staticmethod
+    def files(host):
+        names = [str(path.relative_to(host.data)) for path in sorted(host.data.rglob("*")) if path.is_file() and not path.is_symlink()]
+        return {re.sub(r"[0-9a-f-]{8,}|\d+", "#", name): host.data / name for name in names if not SPARED.search(name)}
+
+    def damage(self, host, kind, harm):
+        def content():
+            return path.read_bytes() if path.exists() else None
+
+        host.stop(signal.SIGTERM)
+        if not (path := self.files(host).get(kind)):
+            self.launch(host)
+            return "not reached"
+        intact = shutil.copy(path, self.control / "intact")
+        harm(path)
+        damaged = content()
+        try:
+            self.launch(host)
+            self.pod(node=host.name)
+            return "recovered"
+        except Refusal as refusal:
+            if path.name not in str(refusal):
+                raise Failure(f"the file is not named: {refusal}") from None
+            return "refused: " + str(refusal).splitlines()[-1].replace(f"{host.data}/", "")
+        finally:
+            if content() == damaged and path.parent.exists():
+                shutil.copy(intact, path)
+            if host.service.poll() is not None:
+                self.launch(host)
+
+    def run(self, label, trial):
+        def bystanders():
+            return {(host, container) for host in self.cluster.hosts for container in host.containers() if container[0] == "back"}
+
+        before = bystanders()
+        self.trials += 1
+        try:
+            outcome = trial()
+            if not before or bystanders() != before:
+                raise Failure(f"the running containers were {before}, and are {bystanders()}")
+            print(f"ok     {label}: {outcome}")
+        except Failure as failure:
+            self.failures += 1
+            print(f"FAILED {label}: {failure}")
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="Tests/Long/disk-faults", description=__doc__)
+    parser.add_argument("--binary", type=existing_file, default=os.environ.get("MARTLET_BINARY", f"{images.REPOSITORY}/.build/debug/martlet"))
+    parser.add_argument("--only", nargs="+", choices=[*OPERATIONS, "files"], default=[*OPERATIONS, "files"])
+    parser.add_argument("--filter", type=re.compile, default="", metavar="REGEX", help="run the faults whose lines match")
+    parser.add_argument("--sample", type=int, metavar="N", help="run so many faults of each operation, drawn at random")
+    arguments = parser.parse_args()
+    harness.go_outside()
+    with harness.Site() as site:
+        sweep = Sweep(site, arguments.binary)
+        for name in arguments.only:
+            faults = sweep.file_faults() if name == "files" else sweep.write_faults(name)
+            labels = list(filter(arguments.filter.search, faults))
+            print(f"{name}: {len(labels)} faults")
+            for label in random.sample(labels, min(arguments.sample, len(labels))) if arguments.sample else labels:
+                sweep.run(label, faults[label])
+    print(f"{sweep.trials} faults, {sweep.failures} failed")
+    sys.exit(sweep.failures > 0 or not sweep.trials)
+
+
+if __name__ == "__main__":
+    main()
