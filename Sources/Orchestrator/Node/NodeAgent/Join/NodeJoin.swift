@@ -113,7 +113,12 @@ public struct NodeJoin: Sendable {
       try await obtain(.client, by: try client(authority, "token: \(token)"), authority, for: patience)
       logger.info("joined as {node}", metadata: ["node": "\(nodeName)"])
     }
-    if NodeFiles.text(credentials.authority) != authority || !hasKubeconfig { try trust(authority) }
+    if NodeFiles.text(credentials.authority) != authority || !hasKubeconfig {
+      // Without the CA's file, only the node's certificate shows which cluster this directory belongs to.
+      guard CABundle(authority).certificates.contains(where: { isSigned(credentials.clientCertificate, by: $0) })
+      else { throw differentCluster }
+      try trust(authority)
+    }
     let own = try ownClient(authority)
     if clientLife > 0, clientLife < Limits.renewal { await renew(.client, by: own, authority) }
     if !rotatesServerCertificates, servingLife < Limits.renewal {
@@ -223,8 +228,7 @@ public struct NodeJoin: Sendable {
     try trust(order.bundle)
     guard order.renews else { return }
     func isCurrent(_ path: String) -> Bool {
-      guard let leaf = CABundle(NodeFiles.text(path) ?? "").certificates.first else { return false }
-      return CABundle(order.bundle).certificates.first?.publicKey.isValidSignature(leaf.signature, for: leaf) == true
+      CABundle(order.bundle).certificates.first.map { isSigned(path, by: $0) } == true
     }
     let own = try ownClient(order.bundle)
     defer { own.reconnect() }
@@ -248,6 +252,16 @@ public struct NodeJoin: Sendable {
 
   // MARK: The authority
 
+  private var differentCluster: Failure {
+    Failure(
+      description: "\(credentials.directory) belongs to a different cluster than \(server): use a different --data-dir")
+  }
+
+  private func isSigned(_ path: String, by issuer: Certificate) -> Bool {
+    guard let leaf = CABundle(NodeFiles.text(path) ?? "").certificates.first else { return false }
+    return issuer.publicKey.isValidSignature(leaf.signature, for: leaf)
+  }
+
   private func trust(_ authority: String) throws {
     try write(authority, to: credentials.authority, mode: 0o644)
     let user = "\n    client-certificate: \(credentials.clientCertificate)\n    client-key: \(credentials.clientKey)"
@@ -260,9 +274,7 @@ public struct NodeJoin: Sendable {
   private func authority() async throws -> String {
     if let kept = NodeFiles.text(credentials.authority), !CABundle(kept).certificates.isEmpty {
       if let authorityHash, !CABundle(kept).hasOrHad(hash: authorityHash, directory: credentials.directory) {
-        throw Failure(
-          description:
-            "\(credentials.directory) belongs to a different cluster than \(server): use a different --data-dir")
+        throw differentCluster
       }
       guard let end = CABundle(kept).certificates.first?.notValidAfter, end < Timestamp.now.date else { return kept }
       // A renewed CA has the same hash.
