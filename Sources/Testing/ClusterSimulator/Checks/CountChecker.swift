@@ -29,7 +29,7 @@ final class CountChecker {
       if write.program != .controllers || write.isRemoval { return }
       let counted: Int =
         (write.object.status["currentHealthy"].int ?? 0) + write.object.status["disruptedPods"].members.count
-      if counted <= servingPods(of: write.object), let end = budgetOutdatedUntil[write.key.namespace] {
+      if counted <= state.servingPods(of: write.object), let end = budgetOutdatedUntil[write.key.namespace] {
         budgetOutdatedUntil[write.key.namespace] = min(end, write.time)
       }
     default: break
@@ -73,10 +73,6 @@ final class CountChecker {
       "has run to success more than \(completions) times")
   }
 
-  private func servingPods(of object: AnyObjectView) -> Int {
-    state.pods.count { $0.namespace == object.namespace && $0.app == object.app && $0.isServing }
-  }
-
   private func checkBudget(_ write: Write) {
     guard write.object.app == "web", PodView(write.old).isServing, !PodView(write.new).isServing else { return }
     guard let budget = state.find("PodDisruptionBudget", write.key.namespace, named: write.object.app),
@@ -88,8 +84,8 @@ final class CountChecker {
     }
     if budgetOutdatedUntil[budget.namespace] ?? .zero >= request.startTime { return }
     story.check(
-      servingPods(of: budget) >= budget.spec["minAvailable"].int ?? 0,
-      .exactCounts, budget, "allowed an eviction that leaves \(servingPods(of: budget)) pods")
+      state.servingPods(of: budget) >= budget.spec["minAvailable"].int ?? 0,
+      .exactCounts, budget, "allowed an eviction that leaves \(state.servingPods(of: budget)) pods")
   }
 
   private func noteDeployment(_ write: Write) {
@@ -98,7 +94,7 @@ final class CountChecker {
       undisturbed.remove(deployment.uid)
     } else if ["replicas", "updatedReplicas", "availableReplicas"].allSatisfy({ deployment.status[$0] == wanted }),
       deployment.status["observedGeneration"].integer == deployment.generation,
-      servingPods(of: deployment) == wanted.int
+      state.servingPods(of: deployment) == wanted.int
     {
       undisturbed.insert(deployment.uid)
     }
@@ -117,7 +113,7 @@ final class CountChecker {
       return
     }
     let least: Int = (owner.spec["replicas"].int ?? 0) - Int(deployment.maxUnavailable)
-    story.check(servingPods(of: owner) >= least, .exactCounts, owner, "has fewer than \(least) available pods")
+    story.check(state.servingPods(of: owner) >= least, .exactCounts, owner, "has fewer than \(least) available pods")
   }
 
   private func checkRollout(_ write: Write) {

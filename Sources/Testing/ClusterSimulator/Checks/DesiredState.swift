@@ -45,8 +45,7 @@ struct DesiredState {
       }
       return !isTidy ? "keeps too many Jobs" : status.has("active") ? "lists a Job that has ended" : nil
     case "PodDisruptionBudget":
-      let serving: Int = state.pods.count { $0.namespace == object.namespace && $0.app == object.app && $0.isServing }
-      let spare: Int = max(0, serving - (spec["minAvailable"].int ?? 0))
+      let spare: Int = max(0, state.servingPods(of: object) - (spec["minAvailable"].int ?? 0))
       return status["disruptionsAllowed"].int == spare ? nil : "does not allow \(spare) disruptions"
     case "ResourceQuota":
       return status["used"]["pods"].string == String(state.largePodCount) ? nil : "has a wrong count"

@@ -25,7 +25,7 @@ struct Past {
   }
 
   /// Whether the objects of a kind that pass a filter have fulfilled a condition at some moment.
-  func ever(_ kind: String, _ filter: (AnyObjectView) -> Bool, _ holds: ([AnyObjectView]) -> Bool) -> Bool {
+  func ever(_ kind: String, _ filter: (AnyObjectView) -> Bool, holds: ([AnyObjectView]) -> Bool) -> Bool {
     var objects: [String: AnyObjectView] = [:]
     for object in state.all(kind) where filter(object) { objects[object.uid] = object }
     func undo(_ write: Write) {
@@ -50,14 +50,20 @@ struct Past {
   func ever(controller uid: String, _ holds: (_ spec: Value, _ pods: [PodView]) -> Bool) -> Bool {
     var specs: [Value] = []
     for spec in versions(of: uid).map(\.spec) where spec != specs.last { specs.append(spec) }
-    return ever("Pod", { $0.controllerUID == uid }) { objects in
+    return ever("Pod") {
+      $0.controllerUID == uid
+    } holds: { objects in
       specs.contains { holds($0, objects.map { PodView($0.object) }) }
     }
   }
 
   /// - Parameter holds: gets nil while there is no such Node.
   func ever(node name: String, _ holds: (NodeView?) -> Bool) -> Bool {
-    ever("Node", { $0.name == name }) { holds($0.first.map { NodeView($0.object) }) }
+    ever("Node") {
+      $0.name == name
+    } holds: {
+      holds($0.first.map { NodeView($0.object) })
+    }
   }
 
   private func isOwn(_ earlier: Write) -> Bool {

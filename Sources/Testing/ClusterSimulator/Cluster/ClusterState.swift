@@ -70,6 +70,10 @@ final class ClusterState: @unchecked Sendable {
   /// The pods of a controller that are neither finished nor being deleted.
   func activePods(of uid: String) -> [PodView] { pods.filter { $0.controllerUID == uid && $0.isActive } }
 
+  func servingPods(of object: AnyObjectView) -> Int {
+    pods.count { $0.namespace == object.namespace && $0.app == object.app && $0.isServing }
+  }
+
   func freeMemory(on node: AnyObjectView) -> Int64 {
     pods.filter { $0.nodeName == node.name && !$0.isFinished }
       .reduce(NodeView(node.object).allocatable["memory"].value) { $0 - $1.requests["memory"].value }

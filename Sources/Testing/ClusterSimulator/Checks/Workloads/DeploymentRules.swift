@@ -27,7 +27,9 @@ struct DeploymentRules {
     return self.set.spec["replicas"] == 0
       && specs.contains { spec in
         let current: Value = spec["template"]["metadata"]["annotations"]["version"]
-        return past.ever("ReplicaSet", { $0.controllerUID == self.set.controllerUID }) { sets in
+        return past.ever("ReplicaSet") {
+          $0.controllerUID == self.set.controllerUID
+        } holds: { sets in
           let old: Int = sets.count { $0.spec["template"]["metadata"]["annotations"]["version"] != current }
           return version != current && old > spec["revisionHistoryLimit"].int ?? 0
             || sets.count - old > 1
@@ -47,7 +49,11 @@ struct DeploymentRules {
     else { return }
     let others: [String?] = state.all("ReplicaSet").filter { $0.controllerUID == owner && $0.uid != set.uid }.map(\.uid)
     past.story.check(
-      past.ever("Pod", { others.contains($0.controllerUID) }) { $0.allSatisfy { PodView($0.object).isFinished } },
+      past.ever("Pod") {
+        others.contains($0.controllerUID)
+      } holds: {
+        $0.allSatisfy { PodView($0.object).isFinished }
+      },
       .workloadRules, set, "grows beside old pods, although the strategy is Recreate")
   }
 }

@@ -35,6 +35,10 @@ struct JobRules: WorkloadRules {
         }
   }
 
+  private func unreplaceable(_ pods: [PodView], _ spec: Value) -> [PodView] {
+    pods.filter { spec["podReplacementPolicy"] == "Failed" ? !$0.isFinished : $0.isActive }
+  }
+
   private func mayFail(_ spec: Value) -> Bool {
     let birth: Value = past.state.history(of: job)[0].new["metadata"]["creationTimestamp"]
     return exceedsLimits(spec, ends) || past.mayHavePassed(spec["activeDeadlineSeconds"], since: birth)
@@ -46,7 +50,7 @@ struct JobRules: WorkloadRules {
       $0.time < past.start && $0.object.isTracked && !$0.object.isBeingDeleted
         && $0.object.condition("DisruptionTarget") == nil
     }
-    let standing: [PodView] = pods.filter { spec["podReplacementPolicy"] == "Failed" ? !$0.isFinished : $0.isActive }
+    let standing: [PodView] = unreplaceable(pods, spec)
     let completions: Int = spec["completions"].int ?? 0
     guard spec["suspend"] != true, !exceedsLimits(spec, known),
       standing.count < min(spec["parallelism"].int ?? 0, completions - successes(known).count),
@@ -61,7 +65,7 @@ struct JobRules: WorkloadRules {
   /// A finished pod stays, for its logs.
   func allowsDeletion(of pod: PodView, _ spec: Value, _ pods: [PodView]) -> Bool {
     guard pod.isActive else { return false }
-    let standing: [PodView] = pods.filter { spec["podReplacementPolicy"] == "Failed" ? !$0.isFinished : $0.isActive }
+    let standing: [PodView] = unreplaceable(pods, spec)
     let done: Set<String> = successes(ends)
     if let number: String = index(pod),
       done.contains(number) || standing.count(where: { index($0) == number }) > 1
@@ -97,7 +101,9 @@ struct CronJobRules {
 
   private func ever(_ holds: (_ spec: Value, _ jobs: [AnyObjectView]) -> Bool) -> Bool {
     Set(([job] + past.versions(of: job.uid)).compactMap(\.controllerUID)).contains { owner in
-      past.ever("Job", { $0.controllerUID == owner }) { jobs in
+      past.ever("Job") {
+        $0.controllerUID == owner
+      } holds: { jobs in
         past.versions(of: owner).contains { holds($0.spec, jobs) }
       }
     }

@@ -44,7 +44,9 @@ struct Placement {
     else { return false }
     let nodes: [String] = past.state.all("Node").filter { past.state.history(of: $0.uid)[0].time < past.start }.map(
       \.name)
-    return past.ever("Pod", { $0.namespace == pod.namespace }) {
+    return past.ever("Pod") {
+      $0.namespace == pod.namespace
+    } holds: {
       fits(on: pod.nodeName, of: nodes, beside: $0.map { PodView($0.object) }, countsUnbound: true)
     }
   }
@@ -62,7 +64,9 @@ struct Placement {
   /// The pod goes only for a waiting pod of higher priority that lacks its memory.
   func allowsPreemption(_ past: Past) -> Bool {
     pod.memory > 0
-      && past.ever("Pod", { PodView($0.object).memory > 0 }) { objects in
+      && past.ever("Pod") {
+        PodView($0.object).memory > 0
+      } holds: { objects in
         let pods: [PodView] = objects.map { PodView($0.object) }.filter { !$0.isFinished }
         let demand: Int64 = pods.filter { ["", pod.nodeName].contains($0.nodeName) }.reduce(0) { $0 + $1.memory }
         return pods.contains { $0.nodeName.isEmpty && $0.mayPreempt(pod) } && demand > SimulatedNode.memoryBytes
