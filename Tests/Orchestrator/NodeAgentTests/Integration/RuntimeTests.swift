@@ -426,6 +426,8 @@ struct RuntimeTests {
     let process = try #require(ProcessIdentity(file: SandboxFiles.process(SandboxFiles.container(directory, id))))
     let shim = try #require(ProcessIdentity(file: SandboxFiles.shim(directory)))
     try Disk.write([], to: SandboxFiles.record(directory))
+    // This keeps the shim from writing the record again.
+    try Disk.makeDirectories(SandboxFiles.record(directory) + ".new")
     try await fixture.restart()
     #expect(!process.isAlive && fixture.runtime.pods().isEmpty)
     shim.end(afterMilliseconds: 20_000)
