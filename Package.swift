@@ -335,7 +335,7 @@ folder("Tests/Orchestrator") {
   tests("KubeAPITests", data: ["Golden"]).uses("Primitives CEL KubeAPI KubeYAML TestKit KubeKinds")
   tests("KubeClientTests")
     .uses("HostEnvironment KubeAPI HTTP1Client HTTPServer KubeClient TestKit Logging NIOCore NIOEmbedded NIOPosix")
-    .uses("NIOSSL")
+    .uses("NIOSSL Primitives")
   tests("APIServerTests", data: ["Integration/Golden", "Integration/ControlPlane/Golden"])
     .uses("HostEnvironment Primitives KubeAPI APIServer EtcdTransport HTTP1Client HTTPServer ClusterSettings")
     .uses("ClusterPlan Machines KubeClient Controllers Manifests Prometheus Scheduler TestKit PKI KubeKinds Crypto")

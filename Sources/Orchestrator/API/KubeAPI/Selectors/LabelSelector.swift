@@ -12,12 +12,12 @@ public struct SelectorError: Error, Equatable, Sendable, CustomStringConvertible
 /// let selector = try LabelSelector("app=web,tier in (a,b),!canary")
 /// selector.matches(pod["metadata"]["labels"])
 /// ```
-public struct LabelSelector: Sendable, Equatable {
+public struct LabelSelector: Sendable, Hashable {
   public enum Operator: Sendable, Equatable {
     case equals, notEquals, `in`, notIn, exists, doesNotExist, greaterThan, lessThan
   }
 
-  public struct Requirement: Sendable, Equatable {
+  public struct Requirement: Sendable, Hashable {
     public let key: String
     public let `operator`: Operator
     /// Sorted; one for comparisons, none for existence.
@@ -26,7 +26,7 @@ public struct LabelSelector: Sendable, Equatable {
 
   /// Sorted by key.
   public let requirements: [Requirement]
-  private let matchesNothing: Bool
+  let matchesNothing: Bool
 
   private init(_ requirements: [Requirement], matchesNothing: Bool = false) {
     // Sorting is stable, so that equal selectors are written alike.
@@ -75,6 +75,9 @@ public struct LabelSelector: Sendable, Equatable {
     }
     self.init(requirements)
   }
+
+  /// The `spec.selector` of a workload or a disruption budget. An absent or invalid one selects nothing.
+  public init(specOf owner: Value) { self = (try? LabelSelector(object: owner["spec"]["selector"])) ?? .nothing }
 
   /// A selector as requests carry it: `a=b`, `a==b`, `a!=b`, `a in (b,c)`, `a notin (b)`, `a`, `!a`,
   /// `a>1`, `a<1`, joined by commas.

@@ -1,4 +1,5 @@
 import KubeAPI
+import Primitives
 
 /// An informer's objects, by key and by any number of indexes.
 ///
@@ -18,10 +19,7 @@ struct Indexer {
       let after = new.isNull ? [] : function(new)
       // Most changes move an object in no index.
       if before == after { return }
-      for value in before {
-        slots[value]?.remove(slot)
-        if slots[value]?.isEmpty == true { slots[value] = nil }
-      }
+      for value in before { slots.remove(slot, at: value) }
       for value in after { slots[value, default: []].insert(slot) }
     }
   }
@@ -31,6 +29,9 @@ struct Indexer {
   private var objects: [Value] = []
   private var freeSlots: [Slot] = []
   private var indexes: [Index] = []
+  private var labels: LabelIndex<Slot>?
+  private var selectors: SelectorIndex<Slot> = SelectorIndex()
+  private var selector: Informer.SelectorFunction?
 
   var keys: some Collection<ObjectKey> { slots.keys }
 
@@ -42,6 +43,28 @@ struct Indexer {
   /// The objects that an index has under a value, in no order.
   func objects(index name: String, _ value: String) -> [Value] {
     indexes.first { $0.name == name }?.slots[value]?.map { objects[Int($0)] } ?? []
+  }
+
+  func contains(index name: String, _ value: String) -> Bool { indexes.first { $0.name == name }?.slots[value] != nil }
+
+  /// The first call builds the index of labels, so that only kinds which are searched pay for one.
+  mutating func objects(in namespace: String, matching selector: LabelSelector) -> [Value] {
+    if labels == nil {
+      labels = LabelIndex()
+      for slot in slots.values { moveLabels(of: slot, from: .null, to: objects[Int(slot)]) }
+    }
+    return (labels?.candidates(for: selector, in: namespace) ?? []).map { objects[Int($0)] }
+      .filter { selector.matches(AnyObjectView($0).labels) }
+  }
+
+  func objects(selecting labels: Value, in namespace: String) -> [Value] {
+    invariant(selector != nil, "the selectors of this kind are not indexed")
+    return selectors.matching(labels, in: namespace).map { objects[Int($0)] }
+  }
+
+  mutating func indexSelectors(_ function: @escaping Informer.SelectorFunction) {
+    selector = function
+    for slot in slots.values { moveSelector(of: slot, from: .null, to: objects[Int(slot)]) }
   }
 
   /// Adds an index, or replaces the one of that name.
@@ -74,6 +97,24 @@ struct Indexer {
     let old = objects[Int(slot)]
     objects[Int(slot)] = object
     for index in indexes.indices { indexes[index].move(slot, from: old, to: object) }
+    if labels != nil { moveLabels(of: slot, from: old, to: object) }
+    moveSelector(of: slot, from: old, to: object)
     return old
+  }
+
+  private mutating func moveLabels(of slot: Slot, from old: Value, to new: Value) {
+    let (before, after): (AnyObjectView, AnyObjectView) = (AnyObjectView(old), AnyObjectView(new))
+    if old.isNull == new.isNull, before.labels == after.labels { return }
+    if !old.isNull { labels?.remove(slot, labels: before.labels, in: before.namespace) }
+    if !new.isNull { labels?.insert(slot, labels: after.labels, in: after.namespace) }
+  }
+
+  private mutating func moveSelector(of slot: Slot, from old: Value, to new: Value) {
+    guard let selector else { return }
+    if new.isNull {
+      selectors.remove(slot)
+    } else if old.isNull || old["spec"]["selector"] != new["spec"]["selector"] {
+      selectors.insert(slot, selector: selector(new), in: AnyObjectView(new).namespace)
+    }
   }
 }

@@ -25,6 +25,11 @@ public final class Informer: Sendable {
     case updated(old: Value, new: Value)
     case deleted(Value)
 
+    /// The object, and for an update also its previous version.
+    public var versions: [Value] { if case .updated(let old, let new) = self { [old, new] } else { [object] } }
+
+    public var isDeletion: Bool { if case .deleted = self { true } else { false } }
+
     /// The object as it is now, or as it last was.
     public var object: Value {
       switch self {
@@ -36,6 +41,8 @@ public final class Informer: Sendable {
   public typealias Handler = @Sendable (Change) -> Void
   public typealias Transform = @Sendable (Value) -> Value
   public typealias IndexFunction = @Sendable (Value) -> [String]
+  /// Parses an object's `spec.selector`.
+  public typealias SelectorFunction = @Sendable (Value) -> LabelSelector
 
   fileprivate struct State {
     var cache = Indexer()
@@ -89,6 +96,11 @@ public final class Informer: Sendable {
     state.withLock { $0.cache.addIndex(name, function) }
   }
 
+  /// Prepares ``unordered(selecting:)``.
+  public func indexSelectors(_ function: @escaping SelectorFunction = { LabelSelector(specOf: $0) }) {
+    state.withLock { $0.cache.indexSelectors(function) }
+  }
+
   // MARK: Reading the cache
 
   /// Whether the first list is in the cache.
@@ -139,6 +151,22 @@ public final class Informer: Sendable {
   /// As `list`, in no order: O(n).
   public func unordered(index: String, _ value: String) -> [Value] {
     state.withLock { $0.cache.objects(index: index, value) }
+  }
+
+  /// Whether an index has any object under `value`.
+  public func contains(index: String, _ value: String) -> Bool {
+    state.withLock { $0.cache.contains(index: index, value) }
+  }
+
+  /// A selector's matches, in order of their names. Only objects with the selector's rarest label are read.
+  public func list(in namespace: String, matching selector: LabelSelector) -> [Value] {
+    Self.sorted(state.withLock { $0.cache.objects(in: namespace, matching: selector) })
+  }
+
+  /// The objects whose selectors match another object of their namespace, such as a pod's Services.
+  public func unordered(selecting object: Value) -> [Value] {
+    let view: AnyObjectView = AnyObjectView(object)
+    return state.withLock { $0.cache.objects(selecting: view.labels, in: view.namespace) }
   }
 
   private static func sorted(_ objects: [Value]) -> [Value] {
