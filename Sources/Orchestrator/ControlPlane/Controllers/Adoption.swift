@@ -88,13 +88,13 @@ enum PodAdoption {
     let owner = AnyObjectView(object)
     guard !owner.isBeingDeleted else { return false }
     let strangers = strangers(
-      among: context.informer(.pods).list(index: ControllerContext.byController, owner.uid), selector,
+      among: context.informer(.pods).unordered(index: ControllerContext.byController, owner.uid), selector,
       isMember: isMember)
     for pod in strangers {
       try await Adoption.release(pod, .pods, from: owner.uid, holding: finalizer, context)
     }
     let orphans = orphans(
-      among: context.informer(.pods).list(index: ControllerContext.byOrphanage, owner.namespace), selector,
+      among: context.orphans(.pods, in: owner.namespace, matching: selector), selector,
       holding: finalizer, isMember: isMember)
     guard !orphans.isEmpty, try await Adoption.isPossible(by: object, type, context) else {
       return !strangers.isEmpty

@@ -6,7 +6,7 @@ extension ControllerContext {
   /// Objects of the controller with this uid.
   static let byController = "controller"
   static let byNamespace = "namespace"
-  /// Pods or ReplicaSets of this namespace that have no controller.
+  /// Pods, ReplicaSets or ControllerRevisions of this namespace that have no controller.
   static let byOrphanage = "orphanage"
   /// Pods that are held until the Job with this key has counted them.
   static let byTrackingJob = "tracking job"
@@ -14,8 +14,10 @@ extension ControllerContext {
   static let byNode = "node"
   /// EndpointSlices of the Service whose key (`namespace/name`) this is.
   static let byService = "service"
-  /// Volumes, and claims, of the storage class with this name.
+  /// Volumes, and unbound claims, of the storage class with this name.
   static let byClass = "class"
+  /// Volumes of the storage class with this name that name no claim.
+  static let byFreeClass: String = "free class"
   /// Pods that use the claim with this key, and volumes that name it.
   static let byClaim = "claim"
   /// Pods to which their node leads this host port, as `80/TCP`.
@@ -25,7 +27,7 @@ extension ControllerContext {
   static func addIndexes(to informer: Informer) {
     informer.addIndex(byController) { AnyObjectView($0).controllerUID.map { [$0] } ?? [] }
     informer.addIndex(byNamespace) { [AnyObjectView($0).namespace] }
-    if informer.type == .pods || informer.type == .replicaSets {
+    if [.pods, .replicaSets, .controllerRevisions].contains(informer.type) {
       informer.addIndex(byOrphanage) { object in
         let view = AnyObjectView(object)
         return view.controllerUID == nil ? [view.namespace] : []
@@ -33,9 +35,11 @@ extension ControllerContext {
     }
     switch informer.type {
     case .pods: addPodIndexes(to: informer)
-    case .volumeClaims: informer.addIndex(byClass) { [VolumeClaimView($0).className] }
+    case .volumeClaims:
+      informer.addIndex(byClass) { VolumeClaimView($0).isBound ? [] : [VolumeClaimView($0).className] }
     case .volumes:
       informer.addIndex(byClass) { [VolumeView($0).className] }
+      informer.addIndex(byFreeClass) { VolumeView($0).claim.isNull ? [VolumeView($0).className] : [] }
       informer.addIndex(byClaim) { [VolumeView($0).claimKey.description] }
     case .endpointSlices:
       informer.addIndex(byService) { slice in

@@ -9,36 +9,42 @@ struct DisruptionController: Sendable {
 
   init(_ context: ControllerContext) {
     let queue = WorkQueue<ObjectKey>()
+    let pace: Pace = Pace()
     reconciler = Reconciler(name: "disruption", queue: queue, workers: 2, log: context.log) {
-      try await Self.reconcile($0, context, queue)
+      try await Self.reconcile($0, context, queue, pace)
     }
-    context.informer(.disruptionBudgets).addHandler { queue.add(ObjectKey($0.object)) }
+    let budgets: Informer = context.informer(.disruptionBudgets)
+    budgets.indexSelectors()
+    budgets.addHandler { queue.add(ObjectKey($0.object), after: pace.pause(after: $0)) }
     context.informer(.pods).addHandler { change in
-      var pods = [AnyObjectView(change.object)]
       if case .updated(let old, let new) = change {
         let (before, after) = (PodView(old), PodView(new))
         guard
           before.isReady != after.isReady || before.labels != after.labels
             || before.isBeingDeleted != after.isBeingDeleted
-            || before.isFinished != after.isFinished
+            || before.isFinished != after.isFinished || before.controllerUID != after.controllerUID
         else { return }
-        pods.append(AnyObjectView(old))
       }
-      for budget in context.informer(.disruptionBudgets).list(index: ControllerContext.byNamespace, pods[0].namespace)
-      where pods.contains(where: { DisruptionPlan.selector(budget).matches($0.labels) }) {
-        queue.add(ObjectKey(budget))
+      for key in Set(change.versions.flatMap(budgets.unordered(selecting:)).map(ObjectKey.init)) {
+        queue.add(key, after: pace.pause(of: key, afterPod: change))
       }
     }
     // A budget in per cent follows the size of the workload.
     for workload: ResourceType in [.deployments, .replicaSets, .replicationControllers, .statefulSets] {
       context.informer(workload).addHandler { change in
         if case .updated(let old, let new) = change,
-          old["spec"]["replicas"] == new["spec"]["replicas"]
+          old["spec"]["replicas"] == new["spec"]["replicas"],
+          AnyObjectView(old).controllerUID == AnyObjectView(new).controllerUID
         {
           return
         }
-        let namespace = AnyObjectView(change.object).namespace
-        for budget in context.informer(.disruptionBudgets).list(index: ControllerContext.byNamespace, namespace) {
+        let owner: AnyObjectView = AnyObjectView(change.object)
+        guard budgets.contains(index: ControllerContext.byNamespace, owner.namespace) else { return }
+        let sets: [Value] = context.informer(.replicaSets).unordered(index: ControllerContext.byController, owner.uid)
+        let pods: [Value] = (sets + [owner.object]).flatMap {
+          context.informer(.pods).unordered(index: ControllerContext.byController, AnyObjectView($0).uid)
+        }
+        for budget in pods.flatMap(budgets.unordered(selecting:)) {
           queue.add(ObjectKey(budget))
         }
       }
@@ -48,12 +54,12 @@ struct DisruptionController: Sendable {
   func run() async { await reconciler.run() }
 
   private static func reconcile(
-    _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>
+    _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>, _ pace: Pace
   ) async throws {
     guard let object = context.informer(.disruptionBudgets).get(key), !AnyObjectView(object).isBeingDeleted else {
       return
     }
-    let pods = context.pods(in: key.namespace, matching: DisruptionPlan.selector(object))
+    let pods = pace.measure(key) { context.pods(in: key.namespace, matching: DisruptionPlan.selector(object)) }
     var scales: [String: Scale] = [:]
     if DisruptionPlan.countsWorkloads(object) {
       for owner in pods.compactMap(\.controller)
@@ -184,11 +190,7 @@ struct DisruptionPlan: Equatable {
   /// How long a pod whose eviction was granted may take to be deleted before it counts again.
   static let patience: Int64 = 120
 
-  static func selector(_ budget: Value) -> LabelSelector {
-    // An absent selector matches nothing, an empty one everything.
-    guard !budget["spec"]["selector"].isNull else { return .nothing }
-    return (try? LabelSelector(object: budget["spec"]["selector"])) ?? .nothing
-  }
+  static func selector(_ budget: Value) -> LabelSelector { LabelSelector(specOf: budget) }
 
   /// Whether a budget is measured by what workloads want, rather than by the pods that there are.
   static func countsWorkloads(_ budget: Value) -> Bool {
@@ -262,8 +264,9 @@ struct DisruptionPlan: Equatable {
     behind pods: [PodView], _ replicas: (OwnerReference) throws(Failure) -> (uid: String, replicas: Int64)?
   ) throws(Failure) -> Int64 {
     var sizes: [String: Int64] = [:]
+    var owners: Set<String> = []
     for pod in pods {
-      guard let owner = pod.controller else { continue }
+      guard let owner = pod.controller, owners.insert(owner.uid).inserted else { continue }
       guard let size = try replicas(owner) else {
         throw Failure(reason: "found no controllers for pod \"\(pod.name)\"")
       }

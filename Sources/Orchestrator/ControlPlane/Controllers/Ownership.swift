@@ -17,6 +17,7 @@ extension ControllerContext {
     _ enqueue: @escaping @Sendable (ObjectKey) -> Void
   ) {
     let kind = owners.type.kind.kind
+    if let selector { owners.indexSelectors(selector) }
     owned.addHandler { change in
       let object = AnyObjectView(change.object)
       // Who has let go of an object may want another in its place.
@@ -31,19 +32,22 @@ extension ControllerContext {
         }
         return
       }
-      guard let selector else { return }
-      for owner in owners.list(index: Self.byNamespace, object.namespace)
-      where selector(owner).matches(object.labels) {
-        enqueue(ObjectKey(owner))
-      }
+      if selector == nil { return }
+      for owner in owners.unordered(selecting: change.object) { enqueue(ObjectKey(owner)) }
     }
   }
 
-  /// The pods of a namespace that a selector matches, in order of their names. Only these are sorted: there may be
-  /// thousands of others.
+  /// The pods of a namespace that a selector matches, in order of their names.
   func pods(in namespace: String, matching selector: LabelSelector) -> [PodView] {
-    informer(.pods).unordered(index: Self.byNamespace, namespace).map(PodView.init)
-      .filter { selector.matches($0.labels) }.sorted { $0.name < $1.name }
+    informer(.pods).list(in: namespace, matching: selector).map(PodView.init)
+  }
+
+  /// The objects without a controller that a selector matches, in order of their names.
+  func orphans(_ type: ResourceType, in namespace: String, matching selector: @autoclosure () -> LabelSelector)
+    -> [Value]
+  {
+    guard informer(type).contains(index: Self.byOrphanage, namespace) else { return [] }
+    return informer(type).list(in: namespace, matching: selector()).filter { AnyObjectView($0).controllerUID == nil }
   }
 
   /// The kind that a reference names, built in or custom; nil if there is none.

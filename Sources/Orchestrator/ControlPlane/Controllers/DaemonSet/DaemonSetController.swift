@@ -21,14 +21,14 @@ struct DaemonSetController: Sendable {
     context.follow(context.informer(.controllerRevisions), for: sets, selector: Self.selector) { queue.add($0) }
     context.informer(.nodes).addHandler { change in
       if case .updated(let old, let new) = change, !Self.isRelevant(old, new) { return }
-      for set in sets.list() { queue.add(ObjectKey(set)) }
+      for key in sets.list().map(ObjectKey.init) { queue.add(key, after: pace.pause(of: key)) }
     }
   }
 
   func run() async { await reconciler.run() }
 
   @Sendable static func selector(of set: Value) -> LabelSelector {
-    (try? LabelSelector(object: set["spec"]["selector"])) ?? .nothing
+    LabelSelector(specOf: set)
   }
 
   /// Whether a node may have become one that wants a pod, or ceased to be one.

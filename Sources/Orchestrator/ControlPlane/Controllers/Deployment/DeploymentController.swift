@@ -109,11 +109,10 @@ struct DeploymentController: Sendable {
     for stranger in strangers {
       try await Adoption.release(stranger.object, .replicaSets, from: deployment.uid, context)
     }
-    let orphans = context.informer(.replicaSets).list(
-      index: ControllerContext.byOrphanage, deployment.namespace
-    ).map(ReplicaSetView.init).filter {
-      !$0.isBeingDeleted && deployment.selector.matches($0.labels)
-    }
+    let orphans: [ReplicaSetView] = context.orphans(
+      .replicaSets, in: deployment.namespace, matching: deployment.selector
+    )
+    .map(ReplicaSetView.init).filter { !$0.isBeingDeleted }
     guard !orphans.isEmpty,
       try await Adoption.isPossible(by: deployment.object, .deployments, context)
     else { return !strangers.isEmpty }

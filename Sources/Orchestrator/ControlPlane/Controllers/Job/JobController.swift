@@ -146,7 +146,7 @@ struct JobController: Sendable {
     let uid = job.map { AnyObjectView($0).uid }
     // Orphans that the Job may adopt are still to be counted.
     let selector = job.flatMap { JobView($0).isFinished ? nil : DaemonSetController.selector(of: $0) }
-    for pod in context.informer(.pods).list(index: ControllerContext.byTrackingJob, "\(key.namespace)/\(key.name)")
+    for pod in context.informer(.pods).unordered(index: ControllerContext.byTrackingJob, "\(key.namespace)/\(key.name)")
     where uid == nil || AnyObjectView(pod).controllerUID != uid {
       let view = AnyObjectView(pod)
       if view.controllerUID == nil, !view.isBeingDeleted, selector?.matches(view.labels) == true { continue }

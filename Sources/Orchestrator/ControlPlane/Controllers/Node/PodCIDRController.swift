@@ -28,10 +28,12 @@ public struct PodCIDRAllocator: Sendable {
 
   /// The first CIDR that overlaps none of `taken`; nil if there is none. O(n) for n CIDRs.
   func first(besides taken: [CIDR]) -> CIDR? {
-    let taken = taken.filter(cluster.overlaps) + (services.map { [$0] } ?? [])
+    let all: [CIDR] = taken.filter(cluster.overlaps) + (services.map { [$0] } ?? [])
+    let blocks: Set<CIDR> = Set(all.map { CIDR($0.first, prefixLength: $0.prefixLength) })
+    let otherSizes: [CIDR] = all.filter { $0.prefixLength != prefixLength }
     var next = cluster.firstBlock(prefixLength: prefixLength)
     while let block = next {
-      guard let other = taken.first(where: block.overlaps) else { return block }
+      guard let other = blocks.contains(block) ? block : otherSizes.first(where: block.overlaps) else { return block }
       // Behind what is in the way, however large it is.
       next = cluster.block(
         behind: other.prefixLength < prefixLength ? other : block, prefixLength: prefixLength)
@@ -69,7 +71,7 @@ struct PodCIDRController: Sendable {
     _ given: AssignedCIDRs
   ) async throws {
     guard node["spec"]["podCIDR"].isEmpty else { return }
-    let taken = context.informer(.nodes).list().flatMap(CIDR.allAssigned) + given.all(besides: key.name)
+    let taken = context.informer(.nodes).unordered().flatMap(CIDR.allAssigned) + given.all(besides: key.name)
     let blocks = allocators.compactMap { $0.first(besides: taken) }
     // All families or none: a node's pod CIDRs can't be changed later.
     guard blocks.count == allocators.count else {

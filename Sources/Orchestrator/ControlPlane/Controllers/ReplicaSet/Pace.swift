@@ -44,6 +44,11 @@ final class Pace: Sendable {
     return pause(of: ObjectKey(new))
   }
 
+  /// For Services and disruption budgets: the loss of a ready pod never waits.
+  func pause(of key: ObjectKey, afterPod change: Informer.Change) -> Duration {
+    PodView(change.versions[0]).isReady ? .zero : pause(of: key)
+  }
+
   /// Takes the time of a look.
   func measure<Result>(_ key: ObjectKey, _ look: () -> Result) -> Result {
     let start = MonotonicTime.now
@@ -59,6 +64,9 @@ final class Pace: Sendable {
     guard cost >= Limits.cheapLook else { return forget(key) }
     looks.withLock { looks in
       looks[key] = Look(end: now, cost: cost)
+      if looks.values.contains(where: { now - $0.end > Limits.busy * 2 }) {
+        looks = looks.filter { now - $0.value.end < Limits.busy }
+      }
       let total = looks.values.reduce(Duration.zero) { now - $1.end < Limits.busy ? $0 + $1.cost : $0 }
       looks[key]?.pause = min(total * (Limits.share - 1), Limits.longest)
     }

@@ -48,7 +48,7 @@ struct ReplicaSetController: Sendable {
     let mayAct = try await PodCreation.isSettled(object, context, expectations)
     var pods: [PodView] = []
     var plan = pace.measure(key) {
-      let orphans = context.informer(.pods).list(index: ControllerContext.byOrphanage, key.namespace)
+      let orphans = context.orphans(.pods, in: key.namespace, matching: set.selector)
       let own = context.informer(.pods).unordered(index: ControllerContext.byController, set.uid)
       pods = (own + orphans).map(PodView.init)
       return ReplicaSetPlan.decide(set, pods: pods, siblings: { siblings(of: set, sets, context) }, now: .now)

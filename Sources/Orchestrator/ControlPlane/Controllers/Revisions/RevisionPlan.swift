@@ -116,12 +116,10 @@ struct RevisionPlan: Equatable {
   static func adopt(into owner: Value, _ type: ResourceType, _ context: ControllerContext) async throws -> Bool {
     let view = AnyObjectView(owner)
     guard !view.isBeingDeleted else { return false }
-    let selector = DaemonSetController.selector(of: owner)
-    let revisions = context.informer(.controllerRevisions).list(index: ControllerContext.byNamespace, view.namespace)
-    let orphans = revisions.filter {
-      let revision = AnyObjectView($0)
-      return revision.controller == nil && !revision.isBeingDeleted && selector.matches(revision.labels)
-    }
+    let orphans: [Value] = context.orphans(
+      .controllerRevisions, in: view.namespace, matching: LabelSelector(specOf: owner)
+    )
+    .filter { !AnyObjectView($0).isBeingDeleted }
     guard !orphans.isEmpty, try await Adoption.isPossible(by: owner, type, context) else { return false }
     for orphan in orphans { try await Adoption.adopt(orphan, .controllerRevisions, by: owner, context) }
     return true

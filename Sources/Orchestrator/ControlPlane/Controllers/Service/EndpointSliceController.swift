@@ -11,18 +11,20 @@ struct EndpointSliceController: Sendable {
   init(_ context: ControllerContext) {
     let queue = WorkQueue<ObjectKey>()
     let expectations = Expectations()
+    let pace: Pace = Pace()
     reconciler = Reconciler(name: "endpointslice", queue: queue, workers: 4, log: context.log) {
-      try await Self.reconcile($0, context, queue, expectations)
+      try await Self.reconcile($0, context, queue, expectations, pace)
     }
     context.informer(.services).addHandler { queue.add(ObjectKey($0.object)) }
-    context.followSlices(of: Self.manager) { queue.add($0) }
-    context.followPodsOfServices(queue)
+    context.followSlices(of: Self.manager) { queue.add($0, after: pace.shortPause(of: $0)) }
+    context.followPodsOfServices(queue, pace)
   }
 
   func run() async { await reconciler.run() }
 
   private static func reconcile(
-    _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>, _ expectations: Expectations
+    _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>, _ expectations: Expectations,
+    _ pace: Pace
   ) async throws {
     // What belonged to a Service that is gone is collected as its dependents.
     guard let object = context.informer(.services).get(key) else { return expectations.forget(key) }
@@ -33,9 +35,11 @@ struct EndpointSliceController: Sendable {
     let service = ServiceView(object)
     guard ServiceEndpoints.areFollowed(service) else { return }
     let slices = context.slices(of: key, manager)
-    let pods = context.pods(in: key.namespace, matching: LabelSelector(labels: service.selector))
-    let plan = decide(service, pods: pods, slices: slices) { node in
-      context.informer(.nodes).get(name: node).map(NodeView.init)?.labels["topology.kubernetes.io/zone"].string
+    let plan: EndpointSlices = pace.measure(key) {
+      let pods: [PodView] = context.pods(in: key.namespace, matching: LabelSelector(labels: service.selector))
+      return decide(service, pods: pods, slices: slices) { node in
+        context.informer(.nodes).get(name: node).map(NodeView.init)?.labels["topology.kubernetes.io/zone"].string
+      }
     }
     try await plan.carryOut(key, slices, context, expectations)
   }

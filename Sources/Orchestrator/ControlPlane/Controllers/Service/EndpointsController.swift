@@ -14,22 +14,25 @@ struct EndpointsController: Sendable {
   init(_ context: ControllerContext) {
     let queue = WorkQueue<ObjectKey>()
     let deleted = DeletedServices()
+    let pace: Pace = Pace()
     reconciler = Reconciler(name: "endpoint", queue: queue, workers: 4, log: context.log) {
-      try await Self.reconcile($0, context, deleted)
+      try await Self.reconcile($0, context, deleted, pace)
     }
     context.informer(.services).addHandler { change in
       let key = ObjectKey(change.object)
       if case .deleted = change { deleted.note(key) }
       queue.add(key)
     }
-    context.informer(.endpoints).addHandler { queue.add(ObjectKey($0.object)) }
-    context.followPodsOfServices(queue)
+    context.informer(.endpoints).addHandler {
+      queue.add(ObjectKey($0.object), after: pace.shortPause(of: ObjectKey($0.object)))
+    }
+    context.followPodsOfServices(queue, pace)
   }
 
   func run() async { await reconciler.run() }
 
   private static func reconcile(
-    _ key: ObjectKey, _ context: ControllerContext, _ deleted: DeletedServices
+    _ key: ObjectKey, _ context: ControllerContext, _ deleted: DeletedServices, _ pace: Pace
   ) async throws {
     let current = context.informer(.endpoints).get(key)
     guard let object = context.informer(.services).get(key) else {
@@ -45,10 +48,11 @@ struct EndpointsController: Sendable {
     deleted.forget(key)
     let service = ServiceView(object)
     guard ServiceEndpoints.areFollowed(service) else { return }
-    let pods = context.pods(in: key.namespace, matching: LabelSelector(labels: service.selector))
-    guard let wanted = decide(service, pods: pods, current: current) else {
-      return
+    let wanted: Value? = pace.measure(key) {
+      let pods: [PodView] = context.pods(in: key.namespace, matching: LabelSelector(labels: service.selector))
+      return decide(service, pods: pods, current: current)
     }
+    guard let wanted else { return }
     do {
       if current == nil {
         try await context.client.create(.endpoints, namespace: key.namespace, wanted)

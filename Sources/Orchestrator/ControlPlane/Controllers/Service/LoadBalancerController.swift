@@ -7,6 +7,7 @@ struct LoadBalancerController: Sendable {
 
   /// Nodes join by the thousand, and each plan reads them all.
   private static let nodeBatching = Duration.milliseconds(250)
+  private static let concerned: String = "load balancers and node ports"
 
   init(_ context: ControllerContext, _ settings: LoadBalancerSettings) {
     let queue = WorkQueue<Int>()
@@ -14,8 +15,8 @@ struct LoadBalancerController: Sendable {
     reconciler = Reconciler(name: "load-balancers", queue: queue, workers: 1, log: context.log) { _ in
       try await Self.reconcile(context, settings)
     }
-    // Any Service may give a node port back.
-    services.addHandler { _ in queue.add(0) }
+    services.addIndex(Self.concerned) { LoadBalancerPlan.concerns($0) ? [""] : [] }
+    services.addHandler { if $0.versions.contains(where: LoadBalancerPlan.concerns) { queue.add(0) } }
     context.informer(.nodes).addHandler { change in
       if case .updated(let old, let new) = change,
         LoadBalancerPlan.addresses(of: NodeView(old)) == LoadBalancerPlan.addresses(of: NodeView(new))
@@ -36,7 +37,7 @@ struct LoadBalancerController: Sendable {
   func run() async { await reconciler.run() }
 
   private static func reconcile(_ context: ControllerContext, _ settings: LoadBalancerSettings) async throws {
-    let services = context.informer(.services).list()
+    let services = context.informer(.services).list(index: concerned, "")
     let hasBalancers = services.contains { $0["spec"]["type"] == "LoadBalancer" }
     let plan = LoadBalancerPlan(
       services: services, nodes: hasBalancers ? context.informer(.nodes).list() : [],

@@ -44,6 +44,12 @@ struct LoadBalancerPlan {
 
   private(set) var changes: [Change] = []
 
+  /// Whether a Service wants a port of the nodes, holds one, or has a condition to lose.
+  static func concerns(_ service: Value) -> Bool {
+    ["LoadBalancer", "NodePort"].contains(service["spec"]["type"])
+      || AnyObjectView(service).condition(conditionType) != nil
+  }
+
   /// - Parameters:
   ///   - slices: the EndpointSlices of a Service, by `namespace/name`.
   ///   - pods: those with a host port, by `80/TCP`, in a fixed order.

@@ -7,9 +7,14 @@ extension ControllerContext {
   private static let batchTime = Duration.milliseconds(50)
 
   /// Queues the Services that a change of a pod concerns.
-  func followPodsOfServices(_ queue: WorkQueue<ObjectKey>) {
+  func followPodsOfServices(_ queue: WorkQueue<ObjectKey>, _ pace: Pace) {
+    informer(.services).indexSelectors { service in
+      ServiceView(service).selector.isEmpty ? .nothing : LabelSelector(labels: ServiceView(service).selector)
+    }
     informer(.pods).addHandler { [self] change in
-      for key in affectedServices(by: change) { queue.add(key, after: Self.batchTime) }
+      for key in affectedServices(by: change) {
+        queue.add(key, after: max(Self.batchTime, pace.pause(of: key, afterPod: change)))
+      }
     }
   }
 
@@ -31,19 +36,9 @@ extension ControllerContext {
   }
 
   private func affectedServices(by change: Informer.Change) -> [ObjectKey] {
-    let pod = AnyObjectView(change.object)
-    var labels = [pod.labels]
-    if case .updated(let old, let new) = change {
-      guard Self.isRelevant(old, new) else { return [] }
-      if old["metadata"]["labels"] != pod.labels { labels.append(old["metadata"]["labels"]) }
-    }
-    return informer(.services).list(index: Self.byNamespace, pod.namespace)
-      .map(ServiceView.init)
-      .filter { service in
-        guard !service.selector.isEmpty else { return false }
-        let selector = LabelSelector(labels: service.selector)
-        return labels.contains { selector.matches($0) }
-      }.map { ObjectKey($0.object) }
+    if case .updated(let old, let new) = change, !Self.isRelevant(old, new) { return [] }
+    return change.versions.filter { !ServiceEndpoints.addresses(of: PodView($0)).isEmpty }
+      .flatMap(informer(.services).unordered(selecting:)).map(ObjectKey.init)
   }
 
   /// Whether an endpoint could look different.

@@ -8,13 +8,14 @@ struct StatefulSetController: Sendable {
   init(_ context: ControllerContext) {
     let queue = WorkQueue<ObjectKey>()
     let expectations = Expectations()
+    let pace: Pace = Pace()
     reconciler = Reconciler(name: "statefulset", queue: queue, workers: 4, log: context.log) {
-      try await Self.reconcile($0, context, queue, expectations)
+      try await Self.reconcile($0, context, queue, expectations, pace)
     }
-    context.informer(.statefulSets).addHandler { queue.add(ObjectKey($0.object)) }
+    context.informer(.statefulSets).addHandler { queue.add(ObjectKey($0.object), after: pace.pause(after: $0)) }
     context.follow(
       context.informer(.pods), for: context.informer(.statefulSets), selector: DaemonSetController.selector
-    ) { queue.add($0) }
+    ) { queue.add($0, after: pace.pause(of: $0)) }
     context.follow(
       context.informer(.controllerRevisions), for: context.informer(.statefulSets),
       selector: DaemonSetController.selector
@@ -25,7 +26,7 @@ struct StatefulSetController: Sendable {
 
   private static func reconcile(
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>,
-    _ expectations: Expectations
+    _ expectations: Expectations, _ pace: Pace
   ) async throws {
     guard let object = context.informer(.statefulSets).get(key) else { return expectations.forget(key) }
     let set = AnyObjectView(object)
@@ -47,7 +48,7 @@ struct StatefulSetController: Sendable {
     if !set.isBeingDeleted, try await !history.carryOut(set, context) {
       return try await RevisionPlan.noteCollision(of: object, .statefulSets, context)
     }
-    let plan = StatefulSetPlan.decide(set, pods: pods, update: history.currentName, now: .now)
+    let plan = pace.measure(key) { StatefulSetPlan.decide(set, pods: pods, update: history.currentName, now: .now) }
     // The status tells of the pods that there are, whatever becomes of others.
     var failure: (any Error)?
     if mayAct {

@@ -33,8 +33,9 @@ struct VolumeController: Sendable {
       try await Self.reconcile(volume: $0, context, queue: volumes)
     }
     @Sendable func addWaiting(of className: String) {
-      for claim in context.informer(.volumeClaims).list(index: ControllerContext.byClass, className)
-      where !VolumeClaimView(claim).isBound { claims.add(ObjectKey(claim)) }
+      for claim in context.informer(.volumeClaims).list(index: ControllerContext.byClass, className) {
+        claims.add(ObjectKey(claim))
+      }
     }
     context.informer(.volumeClaims).addHandler { change in
       let claim = VolumeClaimView(change.object)
@@ -116,14 +117,20 @@ struct VolumeController: Sendable {
   }
 
   private static func plan(for claim: VolumeClaimView, _ context: ControllerContext) -> ClaimPlan {
+    let storageClass: StorageClassView? = context.informer(.storageClasses).get(name: claim.className).map(
+      StorageClassView.init)
+    let reserved: [Value] = context.informer(.volumes).list(index: ControllerContext.byClaim, claim.key)
+    // Then the scheduler chooses among the free volumes.
+    let waitsForPod: Bool = storageClass?.waitsForConsumer == true && claim.selectedNode == nil
     let volumes =
       claim.volumeName.isEmpty
-      ? context.informer(.volumes).list(index: ControllerContext.byClass, claim.className)
-        + context.informer(.volumes).list(index: ControllerContext.byClaim, claim.key)
+      ? reserved.filter { VolumeView($0).className == claim.className } + reserved
+        + (waitsForPod
+          ? [] : context.informer(.volumes).unordered(index: ControllerContext.byFreeClass, claim.className))
       : [context.informer(.volumes).get(name: claim.volumeName)].compactMap { $0 }
     return ClaimPlan.decide(
       claim, volumes: volumes.map(VolumeView.init),
-      storageClass: context.informer(.storageClasses).get(name: claim.className).map(StorageClassView.init),
+      storageClass: storageClass,
       node: claim.selectedNode.flatMap { context.informer(.nodes).get(name: $0) }.map(NodeView.init))
   }
 
