@@ -48,13 +48,13 @@ struct SnapshotTests {
       Dictionary(uniqueKeysWithValues: pods.counts.map { (snapshot.infos[Int($0.slot)].name, $0.count) })
     }
     #expect(Set(snapshot.classes.all.map(counts)) == [["n": 2, "m": 1], ["n": 1]])
-    #expect(snapshot.classes.withAffinity.map(counts) == [["n": 1]])
+    #expect(snapshot.classes.withTerms(for: PodView(hermit)).map(counts) == [["n": 1]])
     // One that moves is counted once.
     snapshot.place(PodView(hermit), on: "m")
-    #expect(snapshot.classes.withAffinity.map(counts) == [["m": 1]])
+    #expect(snapshot.classes.withTerms(for: PodView(hermit)).map(counts) == [["m": 1]])
     for uid in ["c", "d"] { snapshot.remove(pod: uid) }
     #expect(snapshot.classes.all.map(counts) == [["n": 2]])
-    #expect(snapshot.classes.withAffinity.isEmpty)
+    #expect(snapshot.classes.withTerms(for: PodView(hermit)).isEmpty)
   }
 
   @Test("A large cluster is sampled, and each cycle goes on where the last one ended")

@@ -1,4 +1,5 @@
 import HostEnvironment
+import KubeAPI
 import KubeClient
 import Testing
 
@@ -7,6 +8,7 @@ import Testing
 @Suite("A pod that fits nowhere")
 struct UnschedulablePodsTests {
   private let pod = ObjectKey(namespace: "default", name: "a")
+  private let needs = PodNeeds(PodView([:]), obstacles: [], mayNeedDevices: false)
   private let start = MonotonicTime.now
 
   /// After what time it is tried again, if something may help it `later` than its attempt.
@@ -18,7 +20,7 @@ struct UnschedulablePodsTests {
   func pauses() {
     var pods = UnschedulablePods()
     let delays = (0..<9).map { _ in
-      pods.add(pod, now: start)
+      pods.add(pod, needs: needs, now: start)
       return delay(&pods)
     }
     #expect(delays == [100, 200, 400, 800, 1600, 3200, 6400, 10_000, 10_000].map { .milliseconds($0) })
@@ -27,20 +29,20 @@ struct UnschedulablePodsTests {
   @Test("is tried at once if its pause was over before anything may have helped")
   func rested() {
     var pods = UnschedulablePods()
-    for _ in 0..<9 { pods.add(pod, now: start) }
+    for _ in 0..<9 { pods.add(pod, needs: needs, now: start) }
     #expect(delay(&pods, .seconds(11)) == .zero)
   }
 
   @Test("is woken once after each attempt, and stays known until it fits")
   func wokenOnce() {
     var pods = UnschedulablePods()
-    pods.add(pod, now: start)
+    pods.add(pod, needs: needs, now: start)
     #expect(delay(&pods) != nil)
     #expect(delay(&pods) == nil)
     #expect(pods.contains(pod))
     pods.remove(pod)
     #expect(pods.count == 0)
-    pods.add(pod, now: start)
+    pods.add(pod, needs: needs, now: start)
     #expect(delay(&pods) == .milliseconds(100))
   }
 }

@@ -3,6 +3,9 @@ import KubeAPI
 /// What one scheduling cycle works with: a pod, the nodes, and what the plugins have computed beforehand (in
 /// Kubernetes: PreFilter and PreScore).
 struct CycleState {
+  private static let cpuLacking: [String] = ["Insufficient cpu"]
+  private static let memoryLacking: [String] = ["Insufficient memory"]
+
   let pod: PodInfo
   let volumes: VolumeBinding
   let volumeLimits: NodeVolumeLimits
@@ -12,10 +15,12 @@ struct CycleState {
   /// By slot, with nominated pods.
   let usages: [NodeUsage]
   private let infos: [NodeInfo]
-  /// Take the place of those in `infos`.
-  private let nominated: [NodeSlot: NodeInfo]
+  /// They count on their nodes, besides the pods in `infos`.
+  private let nominated: [NodeSlot: [PlacedPod]]
+  /// The reasons of a node that lacks CPU and memory; nil if other filters or resources may come first.
+  private var bothLacking: [String]?
   /// The filters that may reject a node which `NodeUsage.surelyAdmits` the pod. For most pods there are none.
-  private var podFilters: [FilterPlugin] = []
+  private(set) var podFilters: [FilterPlugin] = []
 
   init(_ pod: PodView, _ snapshot: ClusterSnapshot) {
     self.pod = PodInfo(pod)
@@ -25,14 +30,23 @@ struct CycleState {
     podAffinity = InterPodAffinity(pod, snapshot)
     devices = snapshot.devices
     infos = snapshot.infos
-    nominated = snapshot.nodesWithNominatedPods(for: pod)
+    nominated = snapshot.nominatedPods(before: pod)
     var usages = snapshot.usages
-    for (slot, node) in nominated { usages[slot] = NodeUsage(node) }
+    for (slot, pods) in nominated { for pod in pods { usages[slot].add(pod) } }
     self.usages = usages
     podFilters = FilterPlugin.allCases.filter { $0.isNeeded(in: self) }
+    if ![.nodeName, .nodeAffinity, .nodePorts, .nodeResourcesFit].contains(where: podFilters.contains) {
+      bothLacking = self.pod.requests.amounts.map { "Insufficient \($0.name)" }
+    }
   }
 
-  func node(_ slot: NodeSlot) -> NodeInfo { nominated[slot] ?? infos[slot] }
+  func node(_ slot: NodeSlot) -> NodeInfo {
+    var node: NodeInfo = infos[slot]
+    for pod in nominated[slot] ?? [] { node.add(pod) }
+    return node
+  }
+
+  func object(_ slot: NodeSlot) -> NodeView { infos[slot].object }
 
   /// The pod's requests that a node's allocatable resources must cover: all but those that DRA drivers serve there.
   func requests(on node: NodeInfo) -> ResourceAmounts {
@@ -45,8 +59,21 @@ struct CycleState {
   /// The first filter that rejects a node, and why; nil where the node is feasible.
   @inline(__always)
   func rejection(of slot: NodeSlot) -> (filter: FilterPlugin, reasons: [String])? {
-    guard usages[slot].surelyAdmits(pod.compute) else { return rejection(of: slot, by: FilterPlugin.allCases) }
+    guard usages[slot].surelyAdmits(pod.compute) else {
+      return shortage(on: slot) ?? rejection(of: slot, by: FilterPlugin.allCases)
+    }
     return podFilters.isEmpty ? nil : rejection(of: slot, by: podFilters)
+  }
+
+  /// The usual rejection in a full cluster, found without reading the node.
+  private func shortage(on slot: NodeSlot) -> (filter: FilterPlugin, reasons: [String])? {
+    guard let bothLacking, usages[slot].isOpen else { return nil }
+    return switch usages[slot].lacks(pod.compute) {
+    case (true?, false?): (.nodeResourcesFit, Self.cpuLacking)
+    case (false?, true?): (.nodeResourcesFit, Self.memoryLacking)
+    case (true?, true?): (.nodeResourcesFit, bothLacking)
+    default: nil
+    }
   }
 
   private func rejection(of slot: NodeSlot, by filters: [FilterPlugin]) -> (filter: FilterPlugin, reasons: [String])? {

@@ -39,4 +39,7 @@ struct PodInfo {
       "key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule",
     ])
   }
+
+  /// Whether the pod's node selector and required node affinity allow a node.
+  func selects(_ node: NodeView) -> Bool { labels.matches(node.labels) && NodeSelector.matches(affinity, node) }
 }

@@ -22,13 +22,13 @@ public struct Preemption: Sendable, Equatable {
     /// When the first of the most important ones began: what has run for long is missed more.
     var begin: Timestamp
 
-    init(_ victims: [PodView], violations: Int) {
+    init(_ victims: [PlacedPod], violations: Int) {
       self.violations = violations
       let highest = victims.map(\.priority).max() ?? .min
       self.highest = highest
       sum = victims.reduce(0) { $0 + $1.priority + Int64(Int32.max) }
       count = victims.count
-      begin = victims.filter { $0.priority == highest }.map(Preemption.begin).min() ?? Timestamp(secondsSinceEpoch: 0)
+      begin = victims.filter { $0.priority == highest }.map(\.startTime).min() ?? Timestamp(secondsSinceEpoch: 0)
     }
 
     func isLess(than other: Cost) -> Bool {
@@ -48,7 +48,7 @@ public struct Preemption: Sendable, Equatable {
     if pod.neverPreempts { return "not eligible due to preemptionPolicy=Never." }
     let nominee = pod.object["status"]["nominatedNodeName"].string ?? ""
     guard names.contains(nominee), let node = snapshot.node(named: nominee) else { return nil }
-    let isWaiting = node.pods.values.contains { victim in
+    let isWaiting = node.placed.map(\.view).contains { victim in
       victim.isBeingDeleted && victim.priority < pod.priority
         && victim.condition("DisruptionTarget")?["reason"] == "PreemptionByScheduler"
     }
@@ -66,78 +66,30 @@ public struct Preemption: Sendable, Equatable {
   public static func decide(
     _ pod: PodView, _ snapshot: ClusterSnapshot, budgets: @autoclosure () -> [Value] = [], among names: [String]? = nil
   ) -> Preemption? {
-    guard !pod.neverPreempts, snapshot.hasPods(below: pod.priority) else { return nil }
-    let budgets = budgets()
+    decide(pod, snapshot, among: names, budgets: DisruptionBudgets(budgets()))
+  }
+
+  static func decide(
+    _ pod: PodView, _ snapshot: ClusterSnapshot, among names: [String]?, budgets: @autoclosure () -> DisruptionBudgets
+  ) -> Preemption? {
+    let priority: Int64 = pod.priority
+    guard !pod.neverPreempts, snapshot.hasPods(below: priority) else { return nil }
+    let budgets: DisruptionBudgets = budgets()
     var best: (plan: Preemption, cost: Cost)?
-    // One copy for all nodes: a cluster has tens of thousands of pods.
-    var trial = snapshot
+    var search: VictimSearch = VictimSearch(for: pod, snapshot)
     var found = 0
     for name in names?.sorted() ?? snapshot.nodes.map(\.name) where found < wanted(of: snapshot.order.count) {
-      guard let node = snapshot.node(named: name) else { continue }
-      let lower = node.pods.values.filter { $0.priority < pod.priority }
-      guard !lower.isEmpty else { continue }
-      let victims = victims(on: name, lower, pod, &trial, budgets)
-      for victim in lower { trial.place(victim, on: name) }
-      guard let victims else { continue }
+      guard let slot: NodeSlot = snapshot.slot(of: name),
+        let victims = search.victims(
+          on: slot, among: snapshot.infos[slot].placed.filter { $0.priority < priority }, budgets)
+      else { continue }
       found += 1
       let cost = Cost(victims.pods, violations: victims.violations)
       if best.map({ cost.isLess(than: $0.cost) }) ?? true {
-        best = (Preemption(node: name, victims: victims.pods), cost)
+        best = (Preemption(node: name, victims: victims.pods.map(\.view)), cost)
       }
     }
     return best?.plan
-  }
-
-  private static func victims(
-    on name: String, _ lower: [PodView], _ pod: PodView, _ trial: inout ClusterSnapshot,
-    _ budgets: [Value]
-  ) -> (pods: [PodView], violations: Int)? {
-    for victim in lower { trial.remove(pod: victim.uid) }
-    guard fits(pod, name, trial) else { return nil }
-    var victims: [PodView] = []
-    let ordered = lower.sorted { left, right in
-      if left.priority != right.priority { return left.priority > right.priority }
-      return (begin(left), left.name) < (begin(right), right.name)
-    }
-    let protected = protected(ordered, budgets)
-    for candidate in ordered.filter({ protected.contains($0.uid) }) + ordered.filter({ !protected.contains($0.uid) }) {
-      trial.place(candidate, on: name)
-      if !fits(pod, name, trial) {
-        trial.remove(pod: candidate.uid)
-        victims.append(candidate)
-      }
-    }
-    return victims.isEmpty ? nil : (victims, victims.count { protected.contains($0.uid) })
-  }
-
-  private static func fits(_ pod: PodView, _ name: String, _ snapshot: ClusterSnapshot) -> Bool {
-    guard let slot = snapshot.slot(of: name) else { return false }
-    return CycleState(pod, snapshot).rejection(of: slot) == nil
-  }
-
-  private static func begin(_ pod: PodView) -> Timestamp {
-    pod.object["status"]["startTime"].timestamp ?? pod.creationTime ?? Timestamp(secondsSinceEpoch: 0)
-  }
-
-  /// Uids of the pods that budgets wouldn't let go if all of these went, in this order: each spends of what is allowed.
-  private static func protected(_ pods: [PodView], _ budgets: [Value]) -> Set<String> {
-    var rules = budgets.compactMap { budget -> (budget: AnyObjectView, selector: LabelSelector, allowed: Int64)? in
-      guard !budget["spec"]["selector"].isNull,
-        let selector = try? LabelSelector(object: budget["spec"]["selector"])
-      else { return nil }
-      return (AnyObjectView(budget), selector, budget["status"]["disruptionsAllowed"].integer ?? 0)
-    }
-    var protected: Set<String> = []
-    for pod in pods {
-      for index in rules.indices
-      where rules[index].budget.namespace == pod.namespace && rules[index].selector.matches(pod.labels) {
-        // One that has been allowed to go is spent already.
-        if !rules[index].budget.object["status"]["disruptedPods"][pod.name].isNull { continue }
-        rules[index].allowed -= 1
-        if rules[index].allowed < 0 { protected.insert(pod.uid) }
-      }
-    }
-    return protected
   }
 }
 

@@ -24,10 +24,12 @@ public struct ScheduleResult: Sendable, Equatable {
   }
 
   public var outcome: Outcome
-  /// Of every node, by name. With sampling only of those that were rejected, from its start on.
+  /// Of every node, by name. With sampling only of rejected ones: all, from its start on, if no node would do.
   public var statuses: [NodeStatus]
   /// The free volume at the chosen node for each claim that must find one, by their names.
   var volumes: [String: String] = [:]
+  /// For a pod that fits nowhere, the filters whose answer would have to change.
+  var obstacles: Set<FilterPlugin> = []
 
   /// Which nodes of a large cluster are looked at: `percentageOfNodesToScore`.
   ///
@@ -53,6 +55,17 @@ public struct ScheduleResult: Sendable, Equatable {
   ) -> ScheduleResult {
     let cycle = CycleState(pod, snapshot)
     if let obstacle: String = cycle.devices?.obstacle { return rejectedEverywhere(obstacle, snapshot) }
+    if sampling != nil, let candidates: [Bool] = snapshot.candidates(for: cycle) {
+      let result: ScheduleResult = decide(cycle, snapshot, among: candidates, sampling: &sampling)
+      // A failure's message counts the reasons of all nodes.
+      if case .bind = result.outcome { return result }
+    }
+    return decide(cycle, snapshot, among: nil, sampling: &sampling)
+  }
+
+  private static func decide(
+    _ cycle: CycleState, _ snapshot: ClusterSnapshot, among candidates: [Bool]?, sampling: inout NodeSampling?
+  ) -> ScheduleResult {
     let order = snapshot.order
     let wanted = sampling == nil ? order.count : NodeSampling.wanted(of: order.count)
     var position = order.isEmpty ? 0 : (sampling?.start ?? 0) % order.count
@@ -60,23 +73,30 @@ public struct ScheduleResult: Sendable, Equatable {
     var feasible: [Int] = []
     feasible.reserveCapacity(wanted)
     var statuses: [NodeStatus] = []
+    var obstacles: [FilterPlugin] = []
     for _ in order.indices {
       if feasible.count == wanted { break }
+      defer { position = position + 1 == order.count ? 0 : position + 1 }
+      if candidates?[order[position]] == false { continue }
       if let (filter, reasons) = cycle.rejection(of: order[position]) {
         if filter == .dynamicResources, cycle.devices?.failure(on: cycle.node(order[position]))?.isFatal == true {
           return rejectedEverywhere(reasons[0], snapshot)
         }
+        if sampling != nil, !feasible.isEmpty { continue }
+        if !obstacles.contains(filter) { obstacles.append(filter) }
         let name = snapshot.infos[order[position]].name
         statuses.append(NodeStatus(node: name, reasons: reasons, score: 0, isResolvable: filter.isResolvable(reasons)))
       } else {
         feasible.append(position)
       }
-      position = position + 1 == order.count ? 0 : position + 1
     }
     sampling?.start = position
     guard !feasible.isEmpty else {
       let text = cycle.volumes.obstacle.map { "0/\(statuses.count) nodes are available: \($0)." }
-      return ScheduleResult(outcome: .unschedulable(message: text ?? message(statuses)), statuses: statuses)
+      // Any filter may be what keeps a preemption from helping.
+      if snapshot.hasPods(below: cycle.pod.view.priority) { obstacles += cycle.podFilters }
+      return ScheduleResult(
+        outcome: .unschedulable(message: text ?? message(statuses)), statuses: statuses, obstacles: Set(obstacles))
     }
     let slots = feasible.map { order[$0] }
     var totals = Array(repeating: Int64(0), count: slots.count)

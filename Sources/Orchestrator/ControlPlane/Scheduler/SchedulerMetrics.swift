@@ -44,8 +44,7 @@ enum SchedulerMetrics {
     }
   }
 
-  static func attempted(_ decision: ScheduleResult, _ time: Duration) {
-    let isPlaced = if case .bind = decision.outcome { true } else { false }
+  static func attempted(isPlaced: Bool, _ time: Duration) {
     let labels = [
       ("profile", PodScheduler.name), ("result", isPlaced ? "scheduled" : "unschedulable"),
     ]

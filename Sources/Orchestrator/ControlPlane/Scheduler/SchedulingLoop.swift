@@ -9,14 +9,13 @@ import Synchronization
 final class SchedulingLoop: Sendable {
   private struct State {
     var durations: SchedulerMetrics.Durations = SchedulerMetrics.Durations()
-    var snapshot = ClusterSnapshot()
-    var unschedulable = UnschedulablePods()
+    var core: SchedulingCore = SchedulingCore()
     /// Pods that somebody holds back.
     var gated: Set<ObjectKey> = []
     /// Pods whose cached version was sent a `nominatedNodeName`.
     var announced: Set<ObjectKey> = []
-    /// Where the next decision begins to look.
-    var sampling: ScheduleResult.NodeSampling? = ScheduleResult.NodeSampling(start: 0)
+    /// The pod whose failure is being written. Its binding must not overtake that write.
+    var reporting: ObjectKey?
   }
 
   private let client: APIClient
@@ -32,6 +31,8 @@ final class SchedulingLoop: Sendable {
   /// Pods that have been decided and whose binding is to be written.
   private let bindings = WorkQueue<ObjectKey>(firstRetry: .milliseconds(100), lastRetry: .seconds(10))
   private let queue: WorkQueue<ObjectKey>
+  /// Pods that fit nowhere. Their preemptions and writes take turns here, so that they hold up no pod that fits.
+  private let failures: WorkQueue<ObjectKey>
 
   /// How often pods that fit nowhere are tried again without a cause.
   private static let retryInterval = Duration.seconds(30)
@@ -55,21 +56,32 @@ final class SchedulingLoop: Sendable {
     let pods = Informer(.pods, client: client, log: log) { CachedPod.trim($0, interner: interner) }
     self.pods = pods
     // What matters most goes first.
-    queue = WorkQueue(firstRetry: .milliseconds(100), lastRetry: .seconds(10)) { key in
-      pods.get(key).map { PodView($0).priority } ?? 0
-    }
+    let priority: @Sendable (ObjectKey) -> Int64 = { pods.get($0).map { PodView($0).priority } ?? 0 }
+    queue = WorkQueue(firstRetry: .milliseconds(100), lastRetry: .seconds(10), priority: priority)
+    failures = WorkQueue(firstRetry: .milliseconds(100), lastRetry: .seconds(10), priority: priority)
     nodes = Informer(.nodes, client: client, log: log)
     namespaces = Informer(.namespaces, client: client, log: log)
     budgets = Informer(.disruptionBudgets, client: client, log: log)
     volumes = VolumeBinder(client: client, timeout: volumeWait, log: log)
     claims = ClaimBinder(client: client, log: log)
-    for informer in volumes.informers {
-      informer.addHandler { [weak self] _ in self?.retryUnschedulable() }
+    volumes.follow { [weak self] claim in self?.update { $0.core.storageChanged(claim: claim, now: .now) } }
+    nodes.addHandler { [weak self] change in
+      let node: NodeView = NodeView(change.object)
+      self?.update {
+        change.isDeletion ? $0.core.remove(node: node.name, now: .now) : $0.core.set(node: node, now: .now)
+      }
     }
-    nodes.addHandler { [weak self] in self?.nodeChanged($0) }
     namespaces.addHandler { [weak self] change in
       let namespace = AnyObjectView(change.object)
-      self?.state.withLock { $0.snapshot.namespaceLabels[namespace.name] = namespace.labels }
+      self?.update {
+        $0.core.set(labels: change.isDeletion ? .none : .some(namespace.labels), ofNamespace: namespace.name)
+      }
+    }
+    budgets.addHandler { [weak self] change in
+      let key: String = AnyObjectView(change.object).key
+      self?.update {
+        change.isDeletion ? $0.core.budgets.remove(at: key) : $0.core.budgets.update(change.object, at: key)
+      }
     }
     pods.addHandler { [weak self] in self?.podChanged($0) }
   }
@@ -79,11 +91,14 @@ final class SchedulingLoop: Sendable {
   func run() async {
     SchedulerMetrics.followPending(
       active: { [queue] in queue.counts.waiting },
-      unschedulable: { [weak self] in self?.state.withLock { $0.unschedulable.count } ?? 0 },
+      unschedulable: { [weak self] in self?.state.withLock { $0.core.unschedulable.count } ?? 0 },
       gated: { [weak self] in self?.state.withLock { $0.gated.count } ?? 0 })
     SchedulerMetrics.followDurations { [weak self] in self?.state.withLock { $0.durations } ?? .init() }
     let reconciler = Reconciler(name: "scheduler", queue: queue, workers: 1, log: log) {
-      [self] in try await schedule($0)
+      [self] in try await schedule($0, reports: false)
+    }
+    let reporter: Reconciler<ObjectKey> = Reconciler(name: "unschedulable", queue: failures, workers: 1, log: log) {
+      [self] in try await schedule($0, reports: true)
     }
     let binder = Reconciler(
       name: "binder", queue: bindings, workers: Limits.concurrentBindings, log: log
@@ -92,12 +107,13 @@ final class SchedulingLoop: Sendable {
       for informer in informers { group.addTask { await informer.run() } }
       for informer in informers { await informer.waitUntilSynced() }
       group.addTask { await reconciler.run() }
+      group.addTask { await reporter.run() }
       group.addTask { await binder.run() }
-      group.addTask { await self.claims.run { self.retryUnschedulable() } }
+      group.addTask { await self.claims.run { self.update { $0.core.devicesChanged(now: .now) } } }
       group.addTask {
         while !Task.isCancelled {
           try? await Task.pause(for: Self.retryInterval)
-          self.retryUnschedulable()
+          self.update { $0.core.wakeAll(now: .now) }
         }
       }
     }
@@ -105,22 +121,13 @@ final class SchedulingLoop: Sendable {
 
   // MARK: Following the cluster
 
-  private func nodeChanged(_ change: Informer.Change) {
-    let node = NodeView(change.object)
-    let mayHelp = state.withLock { state in
-      if case .deleted = change {
-        state.snapshot.remove(node: node.name)
-        return false
-      }
-      let before = state.snapshot.node(named: node.name)?.object
-      state.snapshot.set(node: node)
-      // Heartbeats change nothing that a pod waits for.
-      guard let before else { return true }
-      return before.taints != node.taints || before.isUnschedulable != node.isUnschedulable
-        || before.labels != node.labels || before.allocatable != node.allocatable
-        || before.object["status"]["declaredFeatures"] != node.object["status"]["declaredFeatures"]
+  /// Changes the state, and queues the pods that the change has woken.
+  private func update<Result: Sendable>(_ change: (inout State) -> Result) -> Result {
+    let (result, woken): (Result, [UnschedulablePods.Woken]) = state.withLock {
+      (change(&$0), exchange(&$0.core.woken, with: []))
     }
-    if mayHelp { retryUnschedulable() }
+    for pod in woken.sorted(by: { $0.key < $1.key }) { queue.add(pod.key, after: pod.delay) }
+    return result
   }
 
   private func podChanged(_ change: Informer.Change) {
@@ -141,35 +148,26 @@ final class SchedulingLoop: Sendable {
       #if PLANTED_BUGS
         if PlantedClusterBug.deletedPodKeepsRoom.isPlanted, pod.nodeName.isEmpty { return }
       #endif
-      let freed = state.withLock { state in
-        state.unschedulable.remove(key)
+      update { state in
         state.durations.finished(key, isBound: false)
-        defer { state.snapshot.remove(pod: pod.uid) }
-        return state.snapshot.place(of: pod.uid) != nil
+        state.core.remove(pod, isGone: true, now: .now)
       }
-      if freed { retryUnschedulable() }
     } else if !pod.nodeName.isEmpty {
-      state.withLock { state in
-        state.unschedulable.remove(key)
+      update { state in
         state.durations.finished(key, isBound: true)
-        state.snapshot.place(pod, on: pod.nodeName)
+        state.core.set(bound: pod, now: .now)
       }
-      // Others may have waited for its company.
-      if case .updated(let old, _) = change, PodView(old).nodeName == pod.nodeName, PodView(old).labels == pod.labels {
-        return
-      }
-      retryUnschedulable(onlyWaitingForPods: true)
     } else if pod.schedulerName == PodScheduler.name, !pod.isBeingDeleted {
       // The previous leader was about to bind it there.
       if case .added = change, let nominee: String = pod.object["status"]["nominatedNodeName"].string,
         client.servedVersion.has(.nominatedNodeNameForExpectation)
       {
-        state.withLock { $0.snapshot.nominate(pod, for: nominee) }
+        update { $0.core.nominate(pod, for: nominee, now: .now) }
       }
       // One that fits nowhere waits for others to change: of its status, only the names of its claims can help.
       if case .updated(let old, let new) = change, old["spec"] == new["spec"],
         PodView(old).resourceClaims == pod.resourceClaims,
-        PodView(old).labels == pod.labels, state.withLock({ $0.unschedulable.contains(key) })
+        PodView(old).labels == pod.labels, state.withLock({ $0.core.unschedulable.contains(key) })
       {
         return
       }
@@ -177,69 +175,57 @@ final class SchedulingLoop: Sendable {
     }
   }
 
-  private func retryUnschedulable(onlyWaitingForPods: Bool = false) {
-    let woken = state.withLock { $0.unschedulable.wake(onlyWaitingForPods: onlyWaitingForPods, now: .now) }
-    for pod in woken.sorted(by: { $0.key < $1.key }) { queue.add(pod.key, after: pod.delay) }
-  }
-
   // MARK: Deciding
 
-  private func schedule(_ key: ObjectKey) async throws {
+  /// - Parameter reports: whether the pod comes from `failures`.
+  private func schedule(_ key: ObjectKey, reports: Bool) async throws {
     guard let object = pods.get(key) else { return }
     let pod = PodView(object)
-    guard pod.nodeName.isEmpty, !pod.isGated, !pod.isBeingDeleted, !pod.isFinished else { return }
+    guard pod.nodeName.isEmpty, pod.schedulerName == PodScheduler.name, !pod.isGated, !pod.isBeingDeleted,
+      !pod.isFinished
+    else { return }
     let mayNeedDevices: Bool = DynamicResources.concerns(pod, version: client.servedVersion.current)
     if mayNeedDevices, !claims.isReady(for: pod) { return queue.add(key, after: Limits.claimInterval) }
     let start = MonotonicTime.now
-    let storage = volumes.storage(of: pod)
-    let decision = state.withLock { state -> ScheduleResult? in
-      state.snapshot.storage = storage
+    let decision: SchedulingCore.Decision? = update { state in
       // Decided already; the binding is on its way.
-      if state.snapshot.place(of: pod.uid) != nil { return nil }
+      if state.core.snapshot.place(of: pod.uid) != nil { return nil }
       // A pod that went meanwhile would keep its room for ever. If it goes from here on, its handler waits for this lock.
       guard let current = pods.get(key).map(PodView.init), current.uid == pod.uid, !current.isFinished else {
         return nil
       }
-      if mayNeedDevices {
-        state.snapshot.devices = DynamicResources(
-          pod, claims.inventory.withLock { $0 }, version: client.servedVersion.current)
+      if state.reporting == key {
+        state.core.woken.append((key, UnschedulablePods.firstPause))
+        return nil
       }
-      let decision = ScheduleResult.decide(pod, state.snapshot, sampling: &state.sampling)
-      state.durations.decided(key, since: start)
-      switch decision.outcome {
-      case .bind(let node):
-        state.unschedulable.remove(key)
-        state.snapshot.place(pod, on: node)
-        state.snapshot.assume(volumes: decision.volumes.values, for: pod)
-        volumes.assume(decision.volumes, for: pod)
-        if let plan: DevicePlan = state.snapshot.takeDevicePlan(on: node) {
-          claims.inventory.withLock { $0.assume(plan, for: pod) }
-        }
-      // At once: a change that helps may come before the rest is done.
-      case .unschedulable: state.unschedulable.add(key, isWaitingForPods: pod.hasPodAffinityOrSpread, now: .now)
+      let decision: SchedulingCore.Decision = state.core.decide(
+        pod, storage: volumes.storage(of: pod),
+        devices: mayNeedDevices
+          ? DynamicResources(pod, claims.inventory.withLock { $0 }, version: client.servedVersion.current) : nil,
+        mayNeedDevices: mayNeedDevices, reports: reports, now: .now)
+      if !reports { state.durations.decided(key, since: start) }
+      if case .bind(let picks, let devices) = decision {
+        volumes.assume(picks, for: pod)
+        if let devices { claims.inventory.withLock { $0.assume(devices, for: pod) } }
+      } else if reports {
+        state.reporting = key
       }
       return decision
     }
-    guard let decision else { return }
-    SchedulerMetrics.attempted(decision, .now - start)
-    switch decision.outcome {
+    switch decision {
+    case nil: break
     case .bind:
+      SchedulerMetrics.attempted(isPlaced: true, .now - start)
       bindings.add(key)
-    case .unschedulable(let message):
-      let (preemption, obstacle) = preempt(for: pod, among: decision.statuses.filter(\.isResolvable).map(\.node))
-      let releases: [ResourceClaimView] = state.withLock { $0.snapshot.takeDeviceReleases(after: decision) }
-      if let preemption { SchedulerMetrics.preempted(preemption.victims.count) }
-      let count = decision.statuses.count
-      let text =
-        preemption != nil || count == 0
-        ? message : "\(message) \(obstacle.map { "preemption: \($0)" } ?? decision.preemptionMessage)"
-      events.record(object, .warning, reason: "FailedScheduling", message: text)
-      // One that may not make room now may be waiting for room that it has made.
-      let nominee =
-        obstacle == nil || pod.neverPreempts ? preemption?.node : pod.object["status"]["nominatedNodeName"].string
-      try await client.markUnschedulable(pod, text, nominated: nominee)
-      if let preemption { try await evict(preemption, for: pod) }
-      try await claims.release(releases, of: pod)
+    case .unschedulable(nil):
+      SchedulerMetrics.attempted(isPlaced: false, .now - start)
+      failures.add(key)
+    case .unschedulable(let report?):
+      defer { state.withLock { $0.reporting = nil } }
+      if report.needsEvent { events.record(object, .warning, reason: "FailedScheduling", message: report.message) }
+      try await client.markUnschedulable(pod, report.message, nominated: report.nominee)
+      if let preemption: Preemption = report.preemption { try await evict(preemption, for: pod) }
+      try await claims.release(report.releases, of: pod)
     }
   }
 
@@ -247,7 +233,7 @@ final class SchedulingLoop: Sendable {
 
   private func bind(_ key: ObjectKey) async throws {
     guard let pod = pods.get(key).map(PodView.init), pod.nodeName.isEmpty,
-      let node = state.withLock({ $0.snapshot.place(of: pod.uid) })
+      let node = state.withLock({ $0.core.snapshot.place(of: pod.uid) })
     else { return }
     do {
       let progress = try await volumes.bind(for: pod, on: node, nodes.get(name: node))
@@ -298,18 +284,17 @@ final class SchedulingLoop: Sendable {
     }
     unassume(pod)
     queue.add(ObjectKey(pod.object), after: pause)
-    retryUnschedulable()
     return false
   }
 
   /// Frees the room and the devices of a pod, unless it is bound after all.
   private func unassume(_ pod: PodView) {
     claims.forget(pod)
-    state.withLock { state in
+    update { state in
       let isBound: Bool? = pods.get(ObjectKey(pod.object)).map(PodView.init).map {
         $0.uid == pod.uid && !$0.nodeName.isEmpty
       }
-      if isBound != true { state.snapshot.remove(pod: pod.uid) }
+      if isBound != true { state.core.remove(pod, isGone: false, now: .now) }
     }
   }
 
@@ -336,20 +321,9 @@ final class SchedulingLoop: Sendable {
 
   // MARK: Preemption
 
-  /// Finds room for a pod that fits nowhere, and keeps it for it; or says why the pod may have none made.
-  private func preempt(for pod: PodView, among nodes: [String]) -> (found: Preemption?, obstacle: String?) {
-    state.withLock { state -> (found: Preemption?, obstacle: String?) in
-      if pod.neverPreempts { state.snapshot.nominate(pod, for: nil) }
-      if let obstacle = Preemption.obstacle(for: pod, state.snapshot, among: nodes) { return (nil, obstacle) }
-      let found = Preemption.decide(pod, state.snapshot, budgets: budgets.list(), among: nodes)
-      // Where no room can be made any more, none is kept from others either.
-      state.snapshot.nominate(pod, for: found?.node)
-      return (found, nil)
-    }
-  }
-
   /// Ends the victims. The pod is tried again as each of them goes.
   private func evict(_ preemption: Preemption, for pod: PodView) async throws {
+    SchedulerMetrics.preempted(preemption.victims.count)
     for victim in preemption.victims {
       do {
         try await client.disrupt(

@@ -1,50 +1,85 @@
 import HostEnvironment
+import KubeAPI
 import KubeClient
 import Primitives
 
-/// The pods that fit nowhere, and how soon each may be tried again.
+/// The pods that fit nowhere, what they wait for, and how soon each may be tried again.
 ///
-/// Whatever may help one of them wakes them all: where pods come and go by the hundred, a scheduler would do nothing but
-/// try its thousands of waiting ones. So each has a pause after an attempt, the longer the more it has had. Where little
-/// happens the pause is over before anything wakes it.
+/// An event wakes the pods that it may help, and may be wrong about that. So each pod has a pause after an attempt, the
+/// longer the more it has had. Where little happens the pause is over before anything wakes it.
 struct UnschedulablePods {
   typealias Instant = MonotonicTime
+  typealias Woken = (key: ObjectKey, delay: Duration)
 
-  private var pauses: [ObjectKey: (attempts: Int, end: Instant)] = [:]
-  /// Those that nothing has woken since their last attempt.
-  private var asleep: Set<ObjectKey> = []
-  /// Those of them with pod affinity or spread constraints: the binding of another pod may make them fit.
-  private var waitingForPods: Set<ObjectKey> = []
+  private struct Entry {
+    var attempts: Int
+    var endOfPause: Instant
+    /// Nil once the pod is woken.
+    var needs: PodNeeds?
+    var claims: [String]
+    var lastEvent: (message: String, time: Instant)?
+  }
 
   static let firstPause = Duration.milliseconds(100)
   /// Kubernetes' own default.
   static let longestPause = Duration.seconds(10)
+  /// How often an unchanged failure gets an Event: as often as kube-scheduler tries a pod without a cause.
+  static let eventInterval: Duration = .seconds(300)
 
-  var count: Int { pauses.count }
+  private var entries: [ObjectKey: Entry] = [:]
+  /// Those that nothing has woken since their last attempt.
+  private var asleep: [PodNeeds: Set<ObjectKey>] = [:]
+  /// The same, by the keys of their PersistentVolumeClaims.
+  private var byClaim: [String: Set<ObjectKey>] = [:]
 
-  func contains(_ key: ObjectKey) -> Bool { pauses[key] != nil }
+  var count: Int { entries.count }
+  var isAnyAsleep: Bool { !asleep.isEmpty }
+
+  func contains(_ key: ObjectKey) -> Bool { entries[key] != nil }
 
   /// Notes an attempt that was in vain.
-  mutating func add(_ key: ObjectKey, isWaitingForPods: Bool = false, now: Instant) {
-    let attempts = (pauses[key]?.attempts ?? 0) + 1
-    let pause = backoffDelay(first: Self.firstPause, doublings: attempts - 1, last: Self.longestPause)
-    pauses[key] = (attempts, now + pause)
-    asleep.insert(key)
-    if isWaitingForPods { waitingForPods.insert(key) }
+  mutating func add(_ key: ObjectKey, needs: PodNeeds, claims: [String] = [], now: Instant) {
+    endSleep(of: key)
+    let attempts: Int = (entries[key]?.attempts ?? 0) + 1
+    let pause: Duration = backoffDelay(first: Self.firstPause, doublings: attempts - 1, last: Self.longestPause)
+    entries[key] = Entry(
+      attempts: attempts, endOfPause: now + pause, needs: needs, claims: claims, lastEvent: entries[key]?.lastEvent)
+    asleep[needs, default: []].insert(key)
+    for claim in claims { byClaim[claim, default: []].insert(key) }
   }
 
   mutating func remove(_ key: ObjectKey) {
-    pauses[key] = nil
-    asleep.remove(key)
-    waitingForPods.remove(key)
+    endSleep(of: key)
+    entries[key] = nil
   }
 
-  /// Wakes all, or only those that wait for other pods, and says which are to be tried again after what time. Each
-  /// is named once after each attempt.
-  mutating func wake(onlyWaitingForPods: Bool = false, now: Instant) -> [(key: ObjectKey, delay: Duration)] {
-    let woken = onlyWaitingForPods ? waitingForPods : asleep
-    asleep.subtract(woken)
-    waitingForPods = []
-    return woken.map { key in (key, max(.zero, (pauses[key]?.end ?? now) - now)) }
+  /// Returns the pods to be tried again, and after what time. Each is named once after each attempt.
+  mutating func wake(now: Instant, where mayHelp: (PodNeeds) -> Bool = { _ in true }) -> [Woken] {
+    wake(asleep.flatMap { mayHelp($0.key) ? $0.value : [] }, now: now)
+  }
+
+  mutating func wake(usersOf claim: String, now: Instant) -> [Woken] { wake(Array(byClaim[claim] ?? []), now: now) }
+
+  mutating func wake(_ keys: [ObjectKey], now: Instant) -> [Woken] {
+    keys.compactMap { key in endSleep(of: key).map { (key, max(.zero, $0 - now)) } }
+  }
+
+  /// - Returns: whether the message is new, or due again.
+  mutating func noteEvent(_ message: String, for key: ObjectKey, now: Instant) -> Bool {
+    if let last = entries[key]?.lastEvent, last.message == message, now - last.time < Self.eventInterval {
+      return false
+    }
+    entries[key]?.lastEvent = (message, now)
+    return true
+  }
+
+  /// - Returns: the end of the pod's pause; nil if it was not asleep.
+  @discardableResult
+  private mutating func endSleep(of key: ObjectKey) -> Instant? {
+    guard let entry: Entry = entries[key], let needs: PodNeeds = entry.needs else { return nil }
+    entries[key]?.needs = nil
+    asleep.remove(key, at: needs)
+    for claim in entry.claims { byClaim.remove(key, at: claim) }
+    return entry.endOfPause
   }
 }

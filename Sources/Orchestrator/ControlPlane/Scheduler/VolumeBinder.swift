@@ -14,9 +14,10 @@ final class VolumeBinder: Sendable {
     var assumed: [String: (volumes: [String: String], at: MonotonicTime)] = [:]
     /// The claims that were given a node to have their volumes made there, by uid, with the revision of that.
     var sent: [String: Int64] = [:]
+    var free: FreeVolumes = FreeVolumes()
   }
 
-  /// Free volumes by their class, the others by their claim's key; other kinds by `StorageCatalog.group`.
+  /// Volumes by their claim's key; other kinds by `StorageCatalog.group`.
   private static let byGroup: String = "group"
   /// The caller runs them.
   let informers: [Informer]
@@ -35,10 +36,7 @@ final class VolumeBinder: Sendable {
     claims = Informer(.volumeClaims, client: client, log: log)
     volumes = Informer(.volumes, client: client, log: log)
     storageClasses = Informer(.storageClasses, client: client, log: log)
-    volumes.addIndex(Self.byGroup) { object in
-      let (volume, claim) = (VolumeView(object), VolumeView(object).claim)
-      return [claim.isNull ? volume.className : "\(claim["namespace"].string ?? "")/\(claim["name"].string ?? "")"]
-    }
+    volumes.addIndex(Self.byGroup) { Self.claimKey(ofVolume: $0).map { [$0] } ?? [] }
     var byType: [ResourceType: Informer] = [.volumeClaims: claims, .volumes: volumes, .storageClasses: storageClasses]
     for type in StorageCatalog.types where byType[type] == nil {
       byType[type] = Informer(type, client: client, log: log)
@@ -48,15 +46,37 @@ final class VolumeBinder: Sendable {
     catalog = StorageCatalog(
       find: { [byType] in byType[$0]?.get($1) },
       list: { [byType] in byType[$0]?.unordered(index: Self.byGroup, $1) ?? [] })
+    volumes.addHandler { [weak self] change in
+      self?.state.withLock { $0.free.update(VolumeView(change.object), isDeleted: change.isDeletion) }
+    }
+    claims.addHandler { [weak self] change in
+      if change.isDeletion { self?.state.withLock { $0.sent[AnyObjectView(change.object).uid] = nil } }
+    }
+  }
+
+  private static func claimKey(ofVolume volume: Value) -> String? {
+    let claim: Value = VolumeView(volume).claim
+    return claim.isNull ? nil : "\(claim["namespace"].string ?? "")/\(claim["name"].string ?? "")"
+  }
+
+  /// Reports each change of storage with the key of the one claim that it concerns, or with nil if it may concern any.
+  func follow(_ changed: @escaping @Sendable (_ claim: String?) -> Void) {
+    for informer in informers {
+      informer.addHandler { [type = informer.type] change in
+        for object in change.versions {
+          changed(type == .volumeClaims ? AnyObjectView(object).key : Self.claimKey(ofVolume: object))
+        }
+      }
+    }
   }
 
   func storage(of pod: PodView) -> PodStorage {
     var storage = PodStorage(
       of: pod, claim: { claims.get(namespace: pod.namespace, name: $0) }, volume: { volumes.get(name: $0) },
-      volumesOfClass: { name in
-        ([name] + pod.claims.map { "\(pod.namespace)/\($0.claim)" }).flatMap { catalog.list(.volumes, $0) }
-      }, storageClass: { storageClasses.get(name: $0) })
+      volumesOfClass: { _ in pod.claimKeys.flatMap { catalog.list(.volumes, $0) } },
+      storageClass: { storageClasses.get(name: $0) })
     storage.catalog = catalog
+    if !storage.claims.isEmpty { storage.free = state.withLock { $0.free } }
     return storage
   }
 

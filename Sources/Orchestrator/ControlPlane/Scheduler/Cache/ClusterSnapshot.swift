@@ -21,6 +21,7 @@ public struct ClusterSnapshot: Sendable {
   private(set) var order: [NodeSlot] = []
   private var slots: [String: NodeSlot] = [:]
   private var freeSlots: [NodeSlot] = []
+  private(set) var nodeLabels: LabelIndex<NodeSlot> = LabelIndex()
   /// By label: host, zone, and the topology keys that placed pods have named.
   private var topologies = [Topology.hostKey: Topology(), Topology.zoneKey: Topology()]
   /// Labels of namespaces, which pod affinity terms may ask for.
@@ -30,11 +31,15 @@ public struct ClusterSnapshot: Sendable {
   /// The devices of the pod that is to be scheduled; nil if it needs none.
   var devices: DynamicResources?
   /// Free volumes that are meant for placed pods: the pod's uid, by the volume's name.
-  private var assumedVolumes: [String: String] = [:]
+  private(set) var assumedVolumes: [String: String] = [:]
+  /// The same, by the pod's uid.
+  private var volumesOfPods: [String: [String]] = [:]
+  /// The uids of the placed pods that have a claim, by its key.
+  private var claimUsers: [String: Set<String>] = [:]
   /// Pods that preemption made room for, by uid: where they are to go once it is there.
-  private var nominated: [String: (node: String, pod: PodView)] = [:]
+  private(set) var nominated: [String: PlacedPod] = [:]
   /// Where each pod counts, by uid.
-  private var places: [String: (slot: NodeSlot, class: EquivalenceClasses.ID)] = [:]
+  private(set) var places: [String: PlacedPod] = [:]
   /// How many of them have each priority.
   private var priorities: [Int64: Int] = [:]
   private(set) var classes = EquivalenceClasses()
@@ -87,7 +92,9 @@ public struct ClusterSnapshot: Sendable {
   private func position(of name: String) -> Int { order.partitioningIndex { infos[$0].name >= name } }
 
   private mutating func update(_ slot: NodeSlot, to node: NodeView) {
+    if infos[slot].isKnown { nodeLabels.remove(slot, labels: infos[slot].object.labels, in: "") }
     infos[slot].update(node)
+    if infos[slot].isKnown { nodeLabels.insert(slot, labels: node.labels, in: "") }
     usages[slot] = NodeUsage(infos[slot])
     for key in Array(topologies.keys) { topologies[key]?.set(node.labels[key].string, of: slot) }
   }
@@ -106,7 +113,7 @@ public struct ClusterSnapshot: Sendable {
   }
 
   private mutating func releaseIfUnused(_ slot: NodeSlot) {
-    guard !infos[slot].isKnown, infos[slot].pods.isEmpty else { return }
+    guard !infos[slot].isKnown, infos[slot].placed.isEmpty else { return }
     slots[infos[slot].name] = nil
     freeSlots.append(slot)
   }
@@ -123,12 +130,19 @@ public struct ClusterSnapshot: Sendable {
 
   /// Counts a pod on a node, and no longer where it counted before.
   public mutating func place(_ pod: PodView, on node: String) {
-    remove(pod: pod.uid)
+    // Most changes are of the status, and leave the pod in its classes.
+    let kept: [EquivalenceClasses.ID]? = places[pod.uid].flatMap {
+      $0.node == node && EquivalenceClasses.traits(of: $0.view) == EquivalenceClasses.traits(of: pod) ? $0.classes : nil
+    }
+    remove(pod: pod.uid, isReturning: kept != nil)
     let slot = takeSlot(for: node)
-    places[pod.uid] = (slot, classes.add(pod, on: slot))
+    let placed: PlacedPod = PlacedPod(pod, on: node, classes: kept ?? classes.add(pod, on: slot))
+    places[pod.uid] = placed
     priorities[pod.priority, default: 0] += 1
-    infos[slot].add(pod)
+    for claim in pod.claimKeys { claimUsers[claim, default: []].insert(pod.uid) }
+    infos[slot].add(placed)
     usages[slot] = NodeUsage(infos[slot])
+    if kept != nil { return }
     // Its siblings will name the same.
     for key in pod.topologyKeys where topologies[key] == nil && topologies.count < Limits.topologies {
       topologies[key] = topology(key)
@@ -147,36 +161,45 @@ public struct ClusterSnapshot: Sendable {
   mutating func place(tallied pod: PodView, inClass: Bool) {
     infos[takeSlot(for: pod.nodeName)].untally(pod)
     place(pod, on: pod.nodeName)
-    if inClass, let place = places[pod.uid] { classes.remove(place.class, from: place.slot) }
+    if inClass, let place = places[pod.uid] { classes.remove(place.classes, from: takeSlot(for: place.node)) }
   }
 
-  public mutating func remove(pod uid: String) {
+  public mutating func remove(pod uid: String) { remove(pod: uid, isReturning: false) }
+
+  /// - Parameter isReturning: keeps the pod's classes and its node's slot.
+  private mutating func remove(pod uid: String, isReturning: Bool) {
     nominated[uid] = nil
-    if !assumedVolumes.isEmpty { assumedVolumes = assumedVolumes.filter { $0.value != uid } }
-    guard let place = places.removeValue(forKey: uid), let pod = infos[place.slot].remove(pod: uid) else { return }
-    usages[place.slot] = NodeUsage(infos[place.slot])
-    classes.remove(place.class, from: place.slot)
+    for name in volumesOfPods.removeValue(forKey: uid) ?? [] where assumedVolumes[name] == uid {
+      assumedVolumes[name] = nil
+    }
+    guard let pod: PlacedPod = places.removeValue(forKey: uid), let slot: NodeSlot = slots[pod.node] else { return }
+    infos[slot].remove(pod)
+    usages[slot] = NodeUsage(infos[slot])
+    for claim in pod.view.claimKeys { claimUsers.remove(uid, at: claim) }
     let count = priorities[pod.priority] ?? 0
     priorities[pod.priority] = count > 1 ? count - 1 : nil
-    releaseIfUnused(place.slot)
+    if isReturning { return }
+    classes.remove(pod.classes, from: slot)
+    releaseIfUnused(slot)
   }
 
   /// The node that a pod counts on.
-  public func place(of uid: String) -> String? { places[uid].map { infos[$0.slot].name } }
+  public func place(of uid: String) -> String? { places[uid]?.node }
 
   /// Whether any placed pod has a lower priority.
   func hasPods(below priority: Int64) -> Bool { priorities.keys.contains { $0 < priority } }
 
   /// Keeps room on a node for a pod, against pods of lower priority; on none where `node` is nil.
   public mutating func nominate(_ pod: PodView, for node: String?) {
-    nominated[pod.uid] = node.map { (node: $0, pod: pod) }
+    nominated[pod.uid] = node.map { PlacedPod(pod, on: $0) }
   }
 
-  /// The nodes that are nominated for other pods of the same priority or higher, with those pods on them.
-  func nodesWithNominatedPods(for pod: PodView) -> [NodeSlot: NodeInfo] {
-    var nodes: [NodeSlot: NodeInfo] = [:]
-    for (uid, other) in nominated where uid != pod.uid && other.pod.priority >= pod.priority {
-      if let slot = slot(of: other.node) { nodes[slot, default: infos[slot]].add(other.pod) }
+  /// The other nominated pods of the same priority or higher, by node.
+  func nominatedPods(before pod: PodView) -> [NodeSlot: [PlacedPod]] {
+    let (uid, priority): (String, Int64) = (pod.uid, pod.priority)
+    var nodes: [NodeSlot: [PlacedPod]] = [:]
+    for other in nominated.values where other.priority >= priority && other.uid != uid {
+      if let slot = slot(of: other.node) { nodes[slot, default: []].append(other) }
     }
     return nodes
   }
@@ -185,19 +208,15 @@ public struct ClusterSnapshot: Sendable {
 
   /// Keeps free volumes for a pod that counts on a node already.
   mutating func assume(volumes names: some Sequence<String>, for pod: PodView) {
-    for name in names { assumedVolumes[name] = pod.uid }
-  }
-
-  /// Whether a free volume is another pod's already.
-  func isAssumed(_ volume: VolumeView, forOthersThan pod: PodView) -> Bool {
-    assumedVolumes[volume.name].map { $0 != pod.uid } ?? false
-  }
-
-  /// Whether a pod on any node has a claim. O(pods).
-  func isUsed(_ claim: VolumeClaimView, byOthersThan pod: PodView) -> Bool {
-    infos.lazy.flatMap(\.pods.values).contains { other in
-      other.namespace == claim.namespace && other.uid != pod.uid && other.claims.contains { $0.claim == claim.name }
+    for name in names {
+      assumedVolumes[name] = pod.uid
+      volumesOfPods[pod.uid, default: []].append(name)
     }
+  }
+
+  /// Whether a pod on any node has a claim.
+  func isUsed(_ claim: VolumeClaimView, byOthersThan pod: PodView) -> Bool {
+    claimUsers["\(claim.namespace)/\(claim.name)"]?.contains { $0 != pod.uid } == true
   }
 }
 
@@ -206,7 +225,6 @@ extension PodView {
   fileprivate var topologyKeys: [String] {
     let spread = object["spec"]["topologySpreadConstraints"].elements.compactMap { $0["topologyKey"].string }
     if object["spec"]["affinity"].isNull { return spread }
-    let required = ["podAffinity", "podAntiAffinity"].flatMap { PodAffinityTerm.required($0, of: self) }
-    return spread + (required + PodAffinityTerm.preferred(of: self)).map(\.topologyKey)
+    return spread + PodAffinityTerm.all(of: self).map(\.topologyKey)
   }
 }

@@ -3,6 +3,7 @@ import Primitives
 
 /// Placed pods that affinity terms and spread constraints can't tell apart, counted by node.
 struct EquivalenceClass: Sendable {
+  let id: EquivalenceClasses.ID
   let namespace: String
   let labels: Value
   let isBeingDeleted: Bool
@@ -17,7 +18,10 @@ struct EquivalenceClass: Sendable {
   /// What the pods have in common, as JSON.
   fileprivate let traits: String
 
-  fileprivate init(_ pod: PodView, traits: String) {
+  fileprivate var terms: [PodAffinityTerm] { antiAffinityTerms + scoringTerms }
+
+  fileprivate init(_ pod: PodView, id: EquivalenceClasses.ID, traits: String) {
+    self.id = id
     self.traits = traits
     namespace = pod.namespace
     labels = pod.labels
@@ -37,62 +41,119 @@ struct EquivalenceClass: Sendable {
 
 /// The classes of all placed pods.
 ///
-/// The replicas of one template are one class. So a scheduling cycle matches a selector once for each template, not once
-/// for each pod, and asks only those classes for terms of their own that have any.
+/// The replicas of one template are one class. Indexes lead from a selector to its classes, and from a pod to the
+/// classes whose terms select it, so a scheduling cycle reads no other application's pods.
+///
+/// StatefulSets and indexed Jobs number their pods in labels. Their class leaves those labels out. For the rare selector
+/// that names one, each such pod also counts in a class of its own.
 struct EquivalenceClasses: Sendable {
   typealias ID = Int
+
+  private struct TermID: Hashable {
+    let owner: ID
+    let position: Int
+  }
+
+  private static let ordinalLabels: [String] = [
+    "statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index", "batch.kubernetes.io/job-completion-index",
+  ]
+  /// In the indexes, it stands for all namespaces.
+  private static let anywhere: String = "*"
 
   private var classes: [ID: EquivalenceClass] = [:]
   private var byTraits: [String: ID] = [:]
   private var byOwner: [String: Set<ID>] = [:]
-  private var byNamespace: [String: Set<ID>] = [:]
-  /// The classes whose pods have affinity or anti-affinity terms.
-  private var idsWithAffinity: Set<ID> = []
+  /// Each pod counts once in either index.
+  private var bySharedLabels: LabelIndex<ID> = LabelIndex()
+  private var byAllLabels: LabelIndex<ID> = LabelIndex()
+  private var terms: SelectorIndex<TermID> = SelectorIndex()
   private var nextID = 0
 
   var all: Dictionary<ID, EquivalenceClass>.Values { classes.values }
-  var withAffinity: [EquivalenceClass] { idsWithAffinity.compactMap { classes[$0] } }
+
   /// Those that one controller made.
   func owned(by uid: String) -> [EquivalenceClass] { byOwner[uid, default: []].compactMap { classes[$0] } }
-  func within(_ namespace: String) -> [EquivalenceClass] {
-    byNamespace[namespace, default: []].compactMap { classes[$0] }
+
+  /// Those that all of some selectors match.
+  ///
+  /// - Parameter namespace: nil for all.
+  func matching(_ selectors: [LabelSelector], in namespace: String?) -> [EquivalenceClass] {
+    (Self.namesOrdinal(selectors) ? byAllLabels : bySharedLabels)
+      .candidates(for: selectors.first ?? .everything, in: namespace ?? Self.anywhere)
+      .compactMap { classes[$0] }.filter { pods in selectors.allSatisfy { $0.matches(pods.labels) } }
+  }
+
+  private static func namesOrdinal(_ selectors: [LabelSelector]) -> Bool {
+    selectors.contains { $0.requirements.contains { ordinalLabels.contains($0.key) } }
+  }
+
+  /// Those with an affinity or anti-affinity term that may select a pod.
+  func withTerms(for pod: PodView) -> [EquivalenceClass] {
+    Set([pod.namespace, Self.anywhere].flatMap { terms.matching(pod.labels, in: $0) }.map(\.owner))
+      .compactMap { classes[$0] }
+  }
+
+  /// All that decides a pod's classes.
+  static func traits(of pod: PodView) -> Value {
+    let affinity: Value = pod.object["spec"]["affinity"]
+    return [
+      Value(pod.namespace), pod.labels, Value(pod.isBeingDeleted), affinity["podAffinity"],
+      affinity["podAntiAffinity"], Value(pod.controllerUID),
+    ]
   }
 
   /// Counts a pod on a node.
   ///
-  /// - Returns: its class, for `remove`.
-  mutating func add(_ pod: PodView, on slot: NodeSlot) -> ID {
-    let affinity = pod.object["spec"]["affinity"]
-    let traits: Value = [
-      Value(pod.namespace), pod.labels, Value(pod.isBeingDeleted), affinity["podAffinity"],
-      affinity["podAntiAffinity"], Value(pod.controllerUID),
+  /// - Returns: its classes, for `remove`.
+  mutating func add(_ pod: PodView, on slot: NodeSlot) -> [ID] {
+    // `matchLabelKeys` would make a term depend on the pod's number.
+    guard Self.ordinalLabels.contains(where: pod.labels.has),
+      !Self.namesOrdinal(PodAffinityTerm.all(of: pod).map(\.labels))
+    else { return [add(pod, on: slot, isShared: true, hasAllLabels: true)] }
+    var (shared, own): (Value, Value) = (pod.object, ["metadata": pod.object["metadata"]])
+    for key in Self.ordinalLabels { shared["metadata"]["labels"].remove(key) }
+    own["metadata"].remove("ownerReferences")
+    return [
+      add(PodView(shared), on: slot, isShared: true, hasAllLabels: false),
+      add(PodView(own), on: slot, isShared: false, hasAllLabels: true),
     ]
-    let text = traits.jsonString
-    let id = byTraits[text] ?? insert(EquivalenceClass(pod, traits: text))
-    classes[id]?.add(1, on: slot)
-    return id
   }
 
-  private mutating func insert(_ new: EquivalenceClass) -> ID {
-    nextID += 1
-    classes[nextID] = new
-    byTraits[new.traits] = nextID
-    byNamespace[new.namespace, default: []].insert(nextID)
-    if let owner = new.owner { byOwner[owner, default: []].insert(nextID) }
-    if !new.antiAffinityTerms.isEmpty || !new.scoringTerms.isEmpty { idsWithAffinity.insert(nextID) }
-    return nextID
-  }
-
-  mutating func remove(_ id: ID, from slot: NodeSlot) {
-    classes[id]?.add(-1, on: slot)
-    guard classes[id]?.counts.isEmpty == true, let gone = classes.removeValue(forKey: id) else { return }
-    func remove(from index: inout [String: Set<ID>], _ key: String) {
-      index[key]?.remove(id)
-      if index[key]?.isEmpty == true { index[key] = nil }
+  private mutating func add(_ pod: PodView, on slot: NodeSlot, isShared: Bool, hasAllLabels: Bool) -> ID {
+    let traits: String = Self.traits(of: pod).jsonString + (hasAllLabels ? "" : "+")
+    if let id: ID = byTraits[traits] {
+      classes[id]?.add(1, on: slot)
+      return id
     }
-    byTraits[gone.traits] = nil
-    idsWithAffinity.remove(id)
-    remove(from: &byNamespace, gone.namespace)
-    if let owner = gone.owner { remove(from: &byOwner, owner) }
+    nextID += 1
+    var new: EquivalenceClass = EquivalenceClass(pod, id: nextID, traits: traits)
+    new.add(1, on: slot)
+    (classes[new.id], byTraits[traits]) = (new, new.id)
+    if let owner: String = new.owner { byOwner[owner, default: []].insert(new.id) }
+    for namespace in [new.namespace, Self.anywhere] {
+      if isShared { bySharedLabels.insert(new.id, labels: new.labels, in: namespace) }
+      if hasAllLabels { byAllLabels.insert(new.id, labels: new.labels, in: namespace) }
+    }
+    for (position, term) in new.terms.enumerated() {
+      terms.insert(
+        TermID(owner: new.id, position: position), selector: term.labels, in: term.onlyNamespace ?? Self.anywhere)
+    }
+    return new.id
+  }
+
+  mutating func remove(_ ids: [ID], from slot: NodeSlot) {
+    for id in ids {
+      classes[id]?.add(-1, on: slot)
+      guard classes[id]?.counts.isEmpty == true, let gone: EquivalenceClass = classes.removeValue(forKey: id) else {
+        continue
+      }
+      byTraits[gone.traits] = nil
+      if let owner: String = gone.owner { byOwner.remove(id, at: owner) }
+      for namespace in [gone.namespace, Self.anywhere] {
+        bySharedLabels.remove(id, labels: gone.labels, in: namespace)
+        byAllLabels.remove(id, labels: gone.labels, in: namespace)
+      }
+      for position in gone.terms.indices { terms.remove(TermID(owner: id, position: position)) }
+    }
   }
 }

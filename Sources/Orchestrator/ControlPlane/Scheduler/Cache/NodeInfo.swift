@@ -10,8 +10,10 @@ public struct NodeInfo: Sendable {
   public private(set) var object = NodeView(.null)
   /// The requests of all pods on the node.
   public private(set) var requested = ResourceAmounts()
-  /// Pods by uid.
-  public private(set) var pods: [String: PodView] = [:]
+  /// In no order.
+  private(set) var placed: [PlacedPod] = []
+  /// Pods by uid. O(pods of the node).
+  public var pods: [String: PodView] { Dictionary(uniqueKeysWithValues: placed.map { ($0.uid, $0.view) }) }
   /// Further pods, which count in `requested` but aren't kept. Only a `PlacementSurvey` has any.
   private var tallied: Int = 0
   public private(set) var allocatable = ResourceAmounts()
@@ -26,7 +28,7 @@ public struct NodeInfo: Sendable {
   init(name: String) { self.name = name }
 
   var isKnown: Bool { !object.object.isNull }
-  var podCount: Int { pods.count + tallied }
+  var podCount: Int { placed.count + tallied }
 
   mutating func update(_ object: NodeView) {
     self.object = object
@@ -38,9 +40,9 @@ public struct NodeInfo: Sendable {
     noScheduleTaints = taints.filter { ["NoSchedule", "NoExecute"].contains($0["effect"].string) }
   }
 
-  mutating func add(_ pod: PodView) {
-    pods[pod.uid] = pod
-    requested.add(pod.heldRequests)
+  mutating func add(_ pod: PlacedPod) {
+    placed.append(pod)
+    requested.add(pod.requests)
   }
 
   mutating func tally(_ pod: PodView) {
@@ -53,20 +55,20 @@ public struct NodeInfo: Sendable {
     requested.subtract(pod.heldRequests)
   }
 
-  mutating func remove(pod uid: String) -> PodView? {
-    guard let pod = pods.removeValue(forKey: uid) else { return nil }
-    requested.subtract(pod.heldRequests)
-    return pod
+  mutating func remove(_ pod: PlacedPod) {
+    guard let index: Int = placed.lastIndex(where: { $0 === pod }) else { return }
+    placed.remove(at: index)
+    requested.subtract(pod.requests)
   }
 }
 
 /// Millicores and bytes: the two resources that nearly every pod requests.
-struct ComputeResources: Sendable {
+struct ComputeResources: Sendable, Hashable {
   /// Amounts are cut off here, so that a hundred times the sum of two fits an integer.
-  private static let most = Int64.max / 256
+  fileprivate static let most = Int64.max / 256
 
-  let cpu: Int64
-  let memory: Int64
+  fileprivate(set) var cpu: Int64
+  fileprivate(set) var memory: Int64
 
   /// Rounds up.
   init(requested amounts: ResourceAmounts) {
@@ -84,18 +86,49 @@ struct ComputeResources: Sendable {
 /// What a scheduling cycle reads of each of hundreds of nodes: plain numbers in one cache line, without references.
 struct NodeUsage: Sendable {
   let allocatable: ComputeResources
-  let requested: ComputeResources
-  let pods: Int
-  /// Whether the node has no cordon, no NoSchedule taint, and room for one more pod.
-  private let isOpen: Bool
+  private(set) var requested: ComputeResources
+  private(set) var pods: Int
+  /// Zero for a node with a cordon or a NoSchedule taint.
+  private let podLimit: Int64
   let hasPreferNoScheduleTaints: Bool
 
   init(_ node: NodeInfo) {
     allocatable = ComputeResources(allocatable: node.allocatable)
     requested = ComputeResources(requested: node.requested)
     pods = node.podCount
-    isOpen = !node.isCordoned && node.noScheduleTaints.isEmpty && Int64(pods) < node.podLimit ?? .max
+    podLimit = node.isCordoned || !node.noScheduleTaints.isEmpty ? 0 : node.podLimit ?? .max
     hasPreferNoScheduleTaints = !node.preferNoScheduleTaints.isEmpty
+  }
+
+  /// Whether the node has no cordon, no NoSchedule taint, and room for one more pod.
+  var isOpen: Bool { Int64(pods) < podLimit }
+
+  mutating func add(_ pod: PlacedPod) {
+    requested.cpu = min(requested.cpu + pod.compute.cpu, ComputeResources.most)
+    requested.memory = min(requested.memory + pod.compute.memory, ComputeResources.most)
+    pods += 1
+  }
+
+  /// Whether the node lacks each resource; nil where rounding leaves that open.
+  func lacks(_ request: ComputeResources) -> (cpu: Bool?, memory: Bool?) {
+    func lacks(_ wanted: Int64, _ taken: Int64, _ total: Int64) -> Bool? {
+      if wanted == 0 || taken + wanted <= total { return false }
+      return taken + wanted > total + Int64(pods) + 2 && total < ComputeResources.most - 1 ? true : nil
+    }
+    return (
+      lacks(request.cpu, requested.cpu, allocatable.cpu), lacks(request.memory, requested.memory, allocatable.memory)
+    )
+  }
+
+  /// True where CPU or memory surely don't suffice, even without some of the node's pods.
+  func surelyLacks(_ request: ComputeResources, without pods: [PlacedPod]) -> Bool {
+    var rest: NodeUsage = self
+    for pod in pods {
+      rest.requested.cpu = max(rest.requested.cpu - pod.compute.cpu, 0)
+      rest.requested.memory = max(rest.requested.memory - pod.compute.memory, 0)
+    }
+    let (cpu, memory): (Bool?, Bool?) = rest.lacks(request)
+    return cpu == true || memory == true
   }
 
   /// True where cordon, taints, pod count, CPU and memory surely allow a pod. Otherwise the filters have to decide.

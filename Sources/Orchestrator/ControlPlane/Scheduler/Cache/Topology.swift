@@ -45,6 +45,7 @@ struct DomainCounts {
   private(set) var counts: [Int64]
   /// Whether no pod was counted.
   private(set) var isEmpty = true
+  private(set) var classes: [EquivalenceClasses.ID] = []
 
   init(_ topology: Topology) {
     self.topology = topology
@@ -57,6 +58,7 @@ struct DomainCounts {
   mutating func add(
     _ pods: EquivalenceClass, weight: Int64 = 1, on isCounted: (NodeSlot) -> Bool = { _ in true }
   ) {
+    classes.append(pods.id)
     for (slot, count) in pods.counts {
       guard let domain = topology.domain(of: NodeSlot(slot)), isCounted(NodeSlot(slot)) else { continue }
       counts[domain] += Int64(count) * weight

@@ -59,20 +59,22 @@ enum FilterPlugin: String, CaseIterable, Sendable {
   }
 
   /// Why not; several for a node that lacks several resources, none if the node would do.
-  func reasons(against slot: NodeSlot, in cycle: CycleState) -> [String] {
-    var node: NodeInfo { cycle.node(slot) }
+  ///
+  /// - Parameter changed: the node without the victims of a preemption.
+  func reasons(against slot: NodeSlot, in cycle: CycleState, changed: NodeInfo? = nil) -> [String] {
+    var node: NodeInfo { changed ?? cycle.node(slot) }
     return switch self {
     case .nodeUnschedulable: node.isCordoned && !cycle.pod.isCordonTolerated ? ["node(s) were unschedulable"] : []
     case .nodeName:
       cycle.pod.nodeName.isEmpty || cycle.pod.nodeName == node.name
         ? [] : ["node(s) didn't match the requested node name"]
     case .taintToleration: Self.taints(node, cycle.pod.view)
-    case .nodeAffinity: Self.affinity(node.object, cycle.pod)
+    case .nodeAffinity: Self.affinity(cycle.object(slot), cycle.pod)
     case .nodePorts: Self.hostPorts(node, cycle.pod)
     case .nodeResourcesFit: Self.resources(node, cycle.requests(on: node))
     case .volumeRestrictions: cycle.volumes.isClaimTaken ? [Self.claimTaken] : []
     case .nodeVolumeLimits: cycle.volumeLimits.isExceeded(on: node) ? ["node(s) exceed max volume count"] : []
-    case .volumeBinding: cycle.volumes.reason(against: node.object).map { [$0] } ?? []
+    case .volumeBinding: cycle.volumes.reason(against: cycle.object(slot)).map { [$0] } ?? []
     case .podTopologySpread: cycle.spread.reason(against: slot).map { [$0] } ?? []
     case .interPodAffinity: cycle.podAffinity.reason(against: slot).map { [$0] } ?? []
     case .nodeDeclaredFeatures:
@@ -92,13 +94,13 @@ enum FilterPlugin: String, CaseIterable, Sendable {
 
   private static func affinity(_ node: NodeView, _ pod: PodInfo) -> [String] {
     if pod.labels.isEverything, pod.affinity.isNull { return [] }
-    return pod.labels.matches(node.labels) && NodeSelector.matches(pod.affinity, node)
+    return pod.selects(node)
       ? [] : ["node(s) didn't match Pod's node affinity/selector"]
   }
 
   private static func hostPorts(_ node: NodeInfo, _ pod: PodInfo) -> [String] {
     guard !pod.hostPorts.isEmpty else { return [] }
-    return node.pods.values.contains { PodView.isConflict(between: pod.hostPorts, and: $0.hostPorts) }
+    return node.placed.contains { PodView.isConflict(between: pod.hostPorts, and: $0.view.hostPorts) }
       ? ["node(s) didn't have free ports for the requested pod ports"] : []
   }
 

@@ -23,7 +23,8 @@ struct InterPodAffinity {
     let namespaces = snapshot.namespaceLabels
     func selectsPod(_ term: PodAffinityTerm) -> Bool { term.matches(pod.labels, in: pod.namespace, namespaces) }
     func classes(selectedBy terms: [PodAffinityTerm]) -> [EquivalenceClass] {
-      snapshot.classes.all.filter { pods in terms.allSatisfy { $0.matches(pods.labels, in: pods.namespace, namespaces) }
+      snapshot.classes.matching(terms.map(\.labels), in: terms[0].onlyNamespace).filter { pods in
+        terms.allSatisfy { $0.matches(pods.labels, in: pods.namespace, namespaces) }
       }
     }
     func counts(of term: PodAffinityTerm, selectedBy terms: [PodAffinityTerm]) -> DomainCounts {
@@ -42,7 +43,7 @@ struct InterPodAffinity {
     for term in PodAffinityTerm.preferred(of: pod) {
       for pods in classes(selectedBy: [term]) { add(pods, by: term, to: &weights) }
     }
-    for pods in snapshot.classes.withAffinity {
+    for pods in snapshot.classes.withTerms(for: pod) {
       for term in pods.antiAffinityTerms where selectsPod(term) { add(pods, by: term, to: &existing) }
       for term in pods.scoringTerms where selectsPod(term) { add(pods, by: term, to: &weights) }
     }
@@ -51,6 +52,8 @@ struct InterPodAffinity {
   }
 
   var filters: Bool { !required.isEmpty || !antiAffinity.isEmpty || !existingAntiAffinity.isEmpty }
+  /// The classes on which the filter's answers depend.
+  var countedClasses: [EquivalenceClasses.ID] { (required + antiAffinity + existingAntiAffinity).flatMap(\.classes) }
   var scores: Bool { !weights.isEmpty }
 
   /// Why required terms rule a node out; nil if they don't.
@@ -65,11 +68,4 @@ struct InterPodAffinity {
 
   /// A node's score, not yet normalized.
   func weight(of slot: NodeSlot) -> Int64 { weights.reduce(0) { $0 + ($1[slot] ?? 0) } }
-}
-
-extension PodView {
-  /// Whether the binding of another pod can make this one fit.
-  var hasPodAffinityOrSpread: Bool {
-    !object["spec"]["affinity"]["podAffinity"].isEmpty || !object["spec"]["topologySpreadConstraints"].isEmpty
-  }
 }

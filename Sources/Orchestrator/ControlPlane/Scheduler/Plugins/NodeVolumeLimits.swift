@@ -41,7 +41,7 @@ struct NodeVolumeLimits {
       let attached = catalog.list(.volumeAttachments, node.name).compactMap {
         volume(named: $0["spec"]["source"]["persistentVolumeName"].string ?? "")
       }
-      let present = Set((node.pods.values.flatMap(volumes) + attached).filter { $0.driver == driver })
+      let present = Set((node.placed.map(\.view).flatMap(volumes) + attached).filter { $0.driver == driver })
       return !own.isSubset(of: present) && present.union(own).count > limit
     }
   }
@@ -52,6 +52,7 @@ struct NodeVolumeLimits {
       // The claim's cache may be ahead of the volume's.
       if !catalog.object(.volumes, claim.volumeName).isNull { return volume(named: claim.volumeName) }
       let provisioner = catalog.object(.storageClasses, claim.className)["provisioner"].string
+      if provisioner == StorageClassView.noProvisioner { return nil }
       return provisioner.map { Volume(driver: $0, name: claim.key) }
     }
   }

@@ -13,7 +13,10 @@ struct PodAffinityTerm: Sendable {
   let weight: Int64
   private let namespaces: [String]
   private let namespaceSelector: LabelSelector
-  private let labels: LabelSelector
+  let labels: LabelSelector
+
+  /// Nil if it may select pods of several namespaces.
+  var onlyNamespace: String? { namespaces.count == 1 && namespaceSelector == .nothing ? namespaces[0] : nil }
 
   private init(_ term: Value, of owner: PodView, weight: Int64) {
     topologyKey = term["topologyKey"].string ?? ""
@@ -23,6 +26,10 @@ struct PodAffinityTerm: Sendable {
     namespaces = names.isEmpty && selector.isNull ? [owner.namespace] : names
     namespaceSelector = (try? LabelSelector(object: selector)) ?? .nothing
     labels = Self.selector(of: term, owner)
+  }
+
+  static func all(of pod: PodView) -> [PodAffinityTerm] {
+    required("podAffinity", of: pod) + required("podAntiAffinity", of: pod) + preferred(of: pod)
   }
 
   /// A pod's required terms.

@@ -60,7 +60,8 @@ struct PodTopologySpread {
     }
     let spec = pod.object["spec"]
     if rule["nodeAffinityPolicy"] != "Ignore", !pod.nodeSelector.isEmpty || !spec["affinity"]["nodeAffinity"].isNull {
-      eligible.removeAll { !NodeSelector.allows(snapshot.infos[$0].object, spec: spec) }
+      let info: PodInfo = PodInfo(pod)
+      eligible.removeAll { !info.selects(snapshot.infos[$0].object) }
     }
     if rule["nodeTaintsPolicy"] == "Honor" {
       eligible.removeAll { !snapshot.infos[$0].noScheduleTaints.allSatisfy(pod.tolerates) }
@@ -68,7 +69,7 @@ struct PodTopologySpread {
     var isEligible = Array(repeating: false, count: snapshot.infos.count)
     for slot in eligible { isEligible[slot] = true }
     var counts = DomainCounts(topology)
-    for pods in snapshot.classes.within(pod.namespace) where !pods.isBeingDeleted && selector.matches(pods.labels) {
+    for pods in snapshot.classes.matching([selector], in: pod.namespace) where !pods.isBeingDeleted {
       counts.add(pods) { isEligible[$0] }
     }
     let hasTooFew = rule["minDomains"].int.map { domainCount(of: eligible, in: topology) < $0 } ?? false
@@ -98,6 +99,8 @@ struct PodTopologySpread {
   // MARK: Judging
 
   var filters: Bool { !required.isEmpty }
+  /// The classes on which the filter's answers depend.
+  var countedClasses: [EquivalenceClasses.ID] { required.flatMap(\.counts.classes) }
 
   /// Why a required constraint rules a node out; nil if none does.
   func reason(against slot: NodeSlot) -> String? {

@@ -33,7 +33,7 @@ enum ScorePlugin: String, CaseIterable, Sendable {
       return normalized(
         slots.map { slot in
           cycle.pod.preferences.reduce(0) { sum, term in
-            NodeSelector.matches(term: term["preference"], cycle.node(slot).object)
+            NodeSelector.matches(term: term["preference"], cycle.object(slot))
               ? sum + (term["weight"].integer ?? 0) : sum
           }
         })

@@ -7,6 +7,8 @@ public struct PodStorage: Sendable {
   /// The volumes that these have got, and the free ones of classes that wait for a pod.
   public var volumes: [VolumeView]
   public var classes: [StorageClassView]
+  /// Nil if the free volumes are among `volumes`.
+  var free: FreeVolumes?
   public var catalog: StorageCatalog = Self.emptyCatalog
 
   private static let emptyCatalog: StorageCatalog = StorageCatalog()
@@ -47,19 +49,51 @@ public struct PodStorage: Sendable {
 /// pod takes a free volume at the node, another for each claim, or else needs one made there (`VolumeProvisioning`).
 /// Any other claim without a volume keeps the pod waiting. Source: Kubernetes, "Storage Classes", volume binding mode.
 struct VolumeBinding {
+  /// A claim that must find a volume at the pod's node.
+  private final class Choice {
+    let claim: VolumeClaimView
+    let name: String
+    let className: String
+    /// The volume that names the claim.
+    let reserved: VolumeView?
+    let provisioning: VolumeProvisioning
+    /// By `FreeVolumes.Entry.traits`; nil for a claim with a selector.
+    private var answers: [String: Bool]?
+
+    init(_ claim: VolumeClaimView, _ kind: StorageClassView, _ storage: PodStorage) {
+      (self.claim, name, className) = (claim, claim.name, claim.className)
+      reserved = storage.volumes.filter { claim.isNamed(by: $0.claim) }.min {
+        ($0.capacity, $0.name) < ($1.capacity, $1.name)
+      }
+      provisioning = VolumeProvisioning(claim, kind, storage.catalog)
+      answers = claim.object["spec"]["selector"].isNull ? [:] : nil
+    }
+
+    func accepts(_ entry: FreeVolumes.Entry) -> Bool {
+      if let known: Bool = answers?[entry.traits] { return known }
+      let fits: Bool = entry.volume.fits(claim)
+      answers?[entry.traits] = fits
+      return fits
+    }
+  }
+
   /// What keeps the pod from every node, in Kubernetes' words; nil if nothing does.
   private(set) var obstacle: String?
   /// Whether another pod has one of its ReadWriteOncePod claims.
   private(set) var isClaimTaken: Bool = false
   /// Volumes that the pod has got.
   private var own: [VolumeView] = []
-  /// The claims that must find a volume at their node, those that want least first, and what would do for each.
-  private var choices: [(claim: VolumeClaimView, volumes: [VolumeView], provisioning: VolumeProvisioning)] = []
+  /// Those that want least come first.
+  private var choices: [Choice] = []
+  private let free: FreeVolumes
+  private let assumed: [String: String]
+  private let podUID: String
   /// Nodes where volumes of the pod are being made already.
   private var chosen: Set<String> = []
 
   init(_ pod: PodView, _ snapshot: ClusterSnapshot) {
     let storage = snapshot.storage
+    (free, assumed, podUID) = (storage.free ?? FreeVolumes(storage.volumes), snapshot.assumedVolumes, pod.uid)
     for (_, name, isOwn) in pod.claims where obstacle == nil {
       guard let claim = storage.claims.first(where: { $0.name == name }) else {
         obstacle =
@@ -88,10 +122,7 @@ struct VolumeBinding {
           if kind.provisioner != StorageClassView.noProvisioner { continue }
         }
         if choices.contains(where: { $0.claim.name == name }) { continue }
-        let volumes = storage.volumes.filter {
-          claim.isNamed(by: $0.claim) || $0.fits(claim) && !snapshot.isAssumed($0, forOthersThan: pod)
-        }.sorted { ($0.capacity, $0.name) < ($1.capacity, $1.name) }
-        choices.append((claim, volumes, VolumeProvisioning(claim, kind, storage.catalog)))
+        choices.append(Choice(claim, kind, storage))
       } else {
         obstacle = "pod has unbound immediate PersistentVolumeClaims"
       }
@@ -103,18 +134,24 @@ struct VolumeBinding {
   /// where a claim finds none, and none can be made.
   func picks(at node: NodeView) -> (volumes: [String: String], reason: String?) {
     var picks: [String: String] = [:]
-    for (claim, volumes, provisioning) in choices {
-      if let own = volumes.first(where: { claim.isNamed(by: $0.claim) }) {
+    for choice in choices {
+      func suits(_ entry: FreeVolumes.Entry) -> Bool {
+        (assumed[entry.name] ?? podUID) == podUID && !picks.values.contains(entry.name) && choice.accepts(entry)
+      }
+      if let own: VolumeView = choice.reserved {
         guard own.isReachable(from: node) else { return ([:], VolumeProvisioning.noVolumeReason) }
-        picks[claim.name] = own.name
-      } else if let free = volumes.first(where: { !picks.values.contains($0.name) && $0.isReachable(from: node) }) {
-        picks[claim.name] = free.name
-      } else if let reason = provisioning.reason(against: node) {
+        picks[choice.name] = own.name
+      } else if let entry: FreeVolumes.Entry = free.smallest(of: choice.className, at: node, where: suits) {
+        picks[choice.name] = entry.name
+      } else if let reason = choice.provisioning.reason(against: node) {
         return ([:], reason)
       }
     }
     return (picks, nil)
   }
+
+  /// Those of the volumes that the pod has got.
+  var nodeAffinities: [Value] { own.map { $0.object["spec"]["nodeAffinity"]["required"] } }
 
   var filters: Bool { obstacle != nil || !own.isEmpty || !choices.isEmpty || !chosen.isEmpty }
 

@@ -1,0 +1,36 @@
+import KubeAPI
+
+/// What a pod that fits nowhere waits for. The pods of a template have equal needs, so an event is judged once for all.
+///
+/// In doubt an event counts as helpful. Source: Kubernetes, "Scheduling Framework", QueueingHint.
+struct PodNeeds: Hashable {
+  let priority: Int64
+  let compute: ComputeResources
+  let hasClaims: Bool
+  let mayNeedDevices: Bool
+  private let obstacles: Set<FilterPlugin>
+  /// Those of the affinity terms and spread constraints that keep the pod from some node.
+  private var selectors: [LabelSelector] = []
+
+  init(_ pod: PodView, obstacles: Set<FilterPlugin>, mayNeedDevices: Bool) {
+    (priority, compute, hasClaims) = (pod.priority, ComputeResources(requested: pod.requests), !pod.claims.isEmpty)
+    (self.obstacles, self.mayNeedDevices) = (obstacles, mayNeedDevices)
+    if obstacles.contains(.interPodAffinity) { selectors = PodAffinityTerm.all(of: pod).map(\.labels) }
+    if obstacles.contains(.podTopologySpread) {
+      selectors += pod.object["spec"]["topologySpreadConstraints"].elements.map {
+        PodAffinityTerm.selector(of: $0, pod)
+      }
+    }
+  }
+
+  /// Whether some node might take the pod with fewer pods on it.
+  var waitsForRoom: Bool { !obstacles.isDisjoint(with: [.nodePorts, .nodeResourcesFit, .nodeVolumeLimits]) }
+
+  func counts(_ other: PodView) -> Bool { selectors.contains { $0.matches(other.labels) } }
+
+  /// Whether another pod's departure may help, apart from the room that it leaves.
+  func isBlocked(by other: PodView) -> Bool {
+    mayNeedDevices || counts(other) || hasClaims && !other.claims.isEmpty
+      || obstacles.contains(.interPodAffinity) && !PodAffinityTerm.required("podAntiAffinity", of: other).isEmpty
+  }
+}

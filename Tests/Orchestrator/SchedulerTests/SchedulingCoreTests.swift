@@ -1,0 +1,93 @@
+import HostEnvironment
+import KubeAPI
+import KubeClient
+import Testing
+
+@testable import Scheduler
+
+@Suite struct SchedulingCoreTests {
+  private let now = MonotonicTime.now
+
+  /// Decides as the loop does, and confirms a binding at once. Victims stay.
+  @discardableResult
+  private func schedule(_ pod: PodView, _ core: inout SchedulingCore) -> SchedulingCore.Report? {
+    if case .unschedulable = core.decide(pod, reports: false, now: now),
+      case .unschedulable(let report) = core.decide(pod, reports: true, now: now)
+    {
+      return report
+    }
+    var bound = pod.object
+    bound["spec"]["nodeName"] = Value(core.snapshot.place(of: pod.uid))
+    core.set(bound: PodView(bound), now: now)
+    return nil
+  }
+
+  @Test(arguments: 1...20) func `no pod sleeps while it fits`(seed: UInt64) {
+    var (objects, core) = (RandomObjects(random: SplitMix(state: seed)), SchedulingCore())
+    var pods: [String: PodView] = [:]
+    for number in 0..<4 { core.set(node: objects.node(number), now: now) }
+    for _ in 0..<80 {
+      let name = "p\(objects.below(24))"
+      if objects.below(12) == 0 {
+        core.set(node: objects.node(objects.below(4)), now: now)
+      } else if var changed = core.snapshot.places[name]?.view.object, objects.below(3) == 0 {
+        changed["metadata"]["labels"]["app"] = objects.pick("a", "b")
+        changed["spec"]["containers"][0]["resources"]["requests"]["cpu"] = objects.pick("0", "1")
+        core.set(bound: PodView(changed), now: now)
+      } else {
+        let pod = objects.pod(name)
+        if let old = pods.updateValue(pod, forKey: name) { core.remove(old, isGone: true, now: now) }
+        schedule(pod, &core)
+      }
+      while let woken = core.woken.popLast() { if let pod = pods[woken.key.name] { schedule(pod, &core) } }
+      for pod in pods.values where core.snapshot.place(of: pod.uid) == nil {
+        #expect(ScheduleResult.decide(pod, core.snapshot).statuses.allSatisfy { !$0.reasons.isEmpty }, "\(pod.object)")
+      }
+    }
+  }
+
+  @Test(arguments: [30, 300]) func `waiting pods share one search, and sleep through changes that can't help`(
+    count: Int
+  ) {
+    var core = SchedulingCore()
+    let node = NodeView(["metadata": ["name": "n"], "status": ["allocatable": ["cpu": "4"]]])
+    let (small, large) = (RandomObjects.pod("small", cpu: "10m"), RandomObjects.pod("large", cpu: "3"))
+    let waiting = (0..<count).map { RandomObjects.pod("w\($0)", cpu: "3") }
+    core.set(node: node, now: now)
+    for pod in [small, large] + waiting { schedule(pod, &core) }
+    #expect(core.searches == 3)
+
+    core.remove(small, isGone: true, now: now)
+    core.set(node: node, now: now)
+    core.storageChanged(claim: nil, now: now)
+    core.devicesChanged(now: now)
+    #expect(core.woken.isEmpty)
+
+    core.remove(large, isGone: true, now: now)
+    #expect(core.woken.count == count)
+    let reports = waiting.compactMap { schedule($0, &core) }
+    #expect(core.searches == 5)
+    #expect(reports.map(\.needsEvent) == Array(repeating: false, count: count - 1))
+
+    // A victim's room is the preemptor's alone.
+    core.woken = []
+    var urgent = RandomObjects.pod("urgent", cpu: "3").object
+    urgent["spec"]["priority"] = 1
+    let report = schedule(PodView(urgent), &core)
+    #expect(report?.preemption?.victims.map(\.name) == ["w0"] && report?.nominee == "n" && report?.needsEvent == true)
+    core.remove(waiting[0], isGone: true, now: now)
+    #expect(core.woken.map(\.key.name) == ["urgent"])
+  }
+
+  @Test func `a claim's change wakes its pod alone`() {
+    var core = SchedulingCore()
+    for name in ["a", "b"] {
+      var pod = RandomObjects.pod(name, cpu: "1").object
+      pod["spec"]["volumes"] = [["persistentVolumeClaim": ["claimName": Value(name)]]]
+      schedule(PodView(pod), &core)
+    }
+    core.storageChanged(claim: "/b", now: now)
+    core.storageChanged(claim: nil, now: now)
+    #expect(core.woken.map(\.key.name) == ["b", "a"])
+  }
+}
