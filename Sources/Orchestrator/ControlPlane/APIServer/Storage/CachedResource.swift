@@ -68,12 +68,17 @@ struct CachedResource {
   }
 
   /// Drops half of the events at once, which is cheap on average, and the queues of watchers that still hold any of them.
-  mutating func dropOlderEvents(ended: inout [Watcher]) {
-    let half = events.count / 2
-    if half == 0 { return }
-    oldest = events[half - 1].revision
-    eventBytes -= events[..<half].reduce(0) { $0 + $1.heldBytes }
-    events.removeFirst(half)
+  mutating func dropOlderEvents(ended: inout [Watcher]) { dropEvents(events.count / 2, ended: &ended) }
+
+  mutating func expireEvents(upTo revision: Revision, ended: inout [Watcher]) {
+    dropEvents(events.count - max(events.suffix(after: revision).count, WatchCache.Limits.lastingEvents), ended: &ended)
+  }
+
+  private mutating func dropEvents(_ count: Int, ended: inout [Watcher]) {
+    if count <= 0 { return }
+    oldest = events[count - 1].revision
+    eventBytes -= events[..<count].reduce(0) { $0 + $1.heldBytes }
+    events.removeFirst(count)
     ended += watchers.filter { [oldest] in $0.dropQueue(ifOlderThan: oldest) }
   }
 

@@ -29,6 +29,8 @@ extension WatchCache {
     while !Task.isCancelled {
       do {
         let revision = try await fill()
+        let expiry: Task<Void, Never> = Task { await expireEvents() }
+        defer { expiry.cancel() }
         try await withTaskExecutorPreference(executor) {
           try await store.watch(.prefix(Array(root.utf8)), from: revision.next) { update in
             switch update {

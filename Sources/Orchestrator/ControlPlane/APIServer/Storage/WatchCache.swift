@@ -54,6 +54,9 @@ final class WatchCache: Sendable {
     static let eventBytes = 8 << 20
     /// The memory of all resources' events, however few they are. Watchers' queues point to these and no others.
     static let totalEventBytes: Int = 64 << 20
+    /// Events go after one or two such times, but for a resource's newest ones: as many as Kubernetes keeps at least.
+    static let eventLifetime: Duration = .seconds(300)
+    static let lastingEvents: Int = 100
     /// Events waiting for one watcher.
     static let eventsPerWatcher = 4_096
     /// What a watcher takes out of its queue at once, and keeps for as long as its client doesn't read.
@@ -110,7 +113,7 @@ final class WatchCache: Sendable {
     var isReady = false
     /// Every change up to here is in the cache.
     var revision = Revision.zero
-    /// Where the cache began: nothing older is known of resources that had no objects then.
+    /// Nothing older is known of resources that are not in `resources`.
     var beginning = Revision.zero
     var resources: [String: CachedResource] = [:]
     /// At least the sum of the resources' `eventBytes`, which is computed only when this exceeds its bound.
@@ -173,8 +176,9 @@ final class WatchCache: Sendable {
 
   /// How many objects there are, by the last part of their storage prefix.
   var counts: [(resource: String, count: Int)] {
-    state.withLock { state in
-      state.resources.map { prefix, resource in
+    let served: Set<String> = Set(layout().prefixes)
+    return state.withLock { state in
+      state.resources.filter { served.contains($0.key) || !$0.value.objects.isEmpty }.map { prefix, resource in
         (prefix.split(separator: "/").dropFirst().joined(separator: "/"), resource.objects.count)
       }
     }
