@@ -30,7 +30,8 @@ struct DecisionChecker {
       story.check(taints[0] == taints[1], .noStaleDecision, object, "has lost a user's taint")
     }
     if write.kind == "Pod", object.condition("DisruptionTarget")?["reason"] == "DeletionByTaintManager",
-      AnyObjectView(write.old).condition("DisruptionTarget") == nil, !evictsAtOnce(PodView(object.object).nodeName)
+      AnyObjectView(write.old).condition("DisruptionTarget") == nil,
+      !evictsAtOnce(PodView(object.object).nodeName, write)
     {
       story.check(
         world.uptime - request.client.startTime >= Cluster.toleration, .noStaleDecision, object,
@@ -39,11 +40,12 @@ struct DecisionChecker {
   }
 
   /// No pod tolerates the user's taint, or the one that an operator sets before deleting the node.
-  private func evictsAtOnce(_ node: String) -> Bool {
+  private func evictsAtOnce(_ node: String, _ write: Write) -> Bool {
     guard let node = state.find("Node", named: node) else { return true }
-    return state.history(of: node.uid).flatMap { NodeView($0.new).taints }.contains {
-      $0["effect"] == "NoExecute"
-        && [Manifest.userTaint, "node.kubernetes.io/out-of-service"].contains($0["key"].string)
-    }
+    return Past(state: state, story: story, write: write).versions(of: node.uid).flatMap { NodeView($0.object).taints }
+      .contains {
+        $0["effect"] == "NoExecute"
+          && [Manifest.userTaint, "node.kubernetes.io/out-of-service"].contains($0["key"].string)
+      }
   }
 }

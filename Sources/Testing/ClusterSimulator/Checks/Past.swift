@@ -12,8 +12,12 @@ struct Past {
   let state: ClusterState
   let story: Story
   let write: Write
+  /// When the sender may have decided, if it then waited for something.
+  var decisionTime: Duration?
 
-  var start: Duration { min(story.firstDelay ?? write.time, write.request?.startTime ?? write.time) - Self.lag }
+  var start: Duration {
+    min(story.firstDelay ?? write.time, decisionTime ?? write.request?.startTime ?? write.time) - Self.lag
+  }
   /// Whether caches are fresh and clocks right.
   var isExact: Bool { story.firstDelay == nil }
 

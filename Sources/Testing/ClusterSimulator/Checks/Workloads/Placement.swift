@@ -39,6 +39,9 @@ struct Placement {
   }
 
   func allowsBinding(_ past: Past) -> Bool {
+    var past: Past = past
+    // As in Kubernetes, the node is chosen before the volumes are made, and is not judged again.
+    if !pod.claims.isEmpty { past.decisionTime = past.state.history(of: pod.uid)[0].time }
     guard ["", pod.nodeName].contains(DaemonSetRules.node(of: pod)),
       past.ever(node: pod.nodeName, { $0.map(suits) == true })
     else { return false }
