@@ -1,5 +1,4 @@
 import EventLoops
-import Glibc
 import HTTP2
 import Logging
 import NIOCore
@@ -100,19 +99,15 @@ public final class HTTPListener: Sendable {
   public func bind() async throws -> Int {
     if let tls { try replaceTLS(by: tls) }
     let core = core
-    let bootstrap = ServerBootstrap(group: group)
+    let bootstrap = VanishedClients.enableKeepAlive(ServerBootstrap(group: group))
       .serverChannelOption(.backlog, value: 4_096)
       .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
-      // Connections inherit these. An idle client that has vanished loses its shell or watch after four minutes.
-      .serverChannelOption(.socketOption(.so_keepalive), value: 1)
-      .serverChannelOption(.tcpOption(NIOBSDSocket.Option(rawValue: TCP_KEEPIDLE)), value: 120)
-      .serverChannelOption(.tcpOption(NIOBSDSocket.Option(rawValue: TCP_KEEPINTVL)), value: 30)
-      .serverChannelOption(.tcpOption(NIOBSDSocket.Option(rawValue: TCP_KEEPCNT)), value: 4)
       .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
       // Simple clients say so that their request is over. (TLS has a message of its own for it.)
       .childChannelOption(.allowRemoteHalfClosure, value: tls == nil)
       .childChannelInitializer { [self] channel in
         channel.eventLoop.makeCompletedFuture {
+          VanishedClients.closeWhenSilent(channel)
           try core.install(on: channel, context: context.withLock { $0 })
         }
       }
