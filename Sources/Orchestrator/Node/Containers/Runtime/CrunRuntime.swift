@@ -213,17 +213,17 @@ public final class CrunRuntime: ContainerRuntime {
 
   // MARK: Status
 
-  public func pods() -> [SandboxStatus] {
+  public func pods() -> [SandboxStatus] { sandboxes(ofPod: nil) }
+
+  public func pods(uid: String) -> [SandboxStatus] { sandboxes(ofPod: uid) }
+
+  private func sandboxes(ofPod uid: String?) -> [SandboxStatus] {
     state.withLock { state in
       // A pod's newest one is last. By its number first: clocks are set back.
-      state.sandboxes.values.map(Self.status).sorted {
+      state.sandboxes.values.filter { uid == nil || $0.record.uid == uid }.map(Self.status).sorted {
         ($0.attempt, $0.createdAt, $0.id.rawValue) < ($1.attempt, $1.createdAt, $1.id.rawValue)
       }
     }
-  }
-
-  public func pods(uid: String) -> [SandboxStatus] {
-    pods().filter { $0.podUID == uid }
   }
 
   public func logPath(_ id: ContainerID) -> String? {

@@ -196,7 +196,7 @@ public final class Agent: Sendable {
         node: {
           await devices.hidingResources(of: try await client.get(.nodes, name: settings.nodeName, resourceVersion: $0))
         },
-        pods: { pods.list() }, pressure: pressure),
+        pods: { pods.unordered() }, pressure: pressure),
       devices: devices,
       reservation: settings.registration.reservation, logger: logger,
       pullRecords: settings.verifiesPullCredentials ? PullRecords(of: runtime.settings.images) : nil,
