@@ -48,7 +48,7 @@ struct JobController: Sendable {
     return pod.labels["batch.kubernetes.io/job-name"].string
   }
 
-  private static func reconcile(
+  static func reconcile(
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>,
     _ expectations: Expectations, _ pace: Pace
   ) async throws {
@@ -96,12 +96,15 @@ struct JobController: Sendable {
         object, event.isWarning ? .warning : .normal, reason: event.reason,
         message: event.message)
     }
-    for name in plan.release + (mayAct ? plan.drop : []) {
+    for name in plan.release {
       guard let pod = context.informer(.pods).get(namespace: key.namespace, name: name) else { continue }
       try await release(pod, context)
     }
     if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
     guard mayAct else { return queue.add(key, after: Expectations.patience) }
+    // A surplus pod may have ended since the cache saw it, and must then be counted.
+    let dropped: Set<String> = Set(plan.drop)
+    for pod in pods where dropped.contains(pod.name) { try await release(pod.object, ifUnchanged: true, context) }
     try await PodCreation.delete(
       plan.delete + plan.drop, among: pods, of: object, key, context, expectations)
     let earlier = JobDecision.byIndex(pods, of: job)
@@ -114,19 +117,15 @@ struct JobController: Sendable {
   }
 
   /// Takes the finalizer from a pod.
-  private static func release(_ pod: Value, _ context: ControllerContext) async throws {
+  private static func release(_ pod: Value, ifUnchanged: Bool = false, _ context: ControllerContext) async throws {
     let view = AnyObjectView(pod)
     guard view.finalizers.contains(JobPlan.finalizer) else { return }
+    var metadata: Value = ["uid": Value(view.uid), "$deleteFromPrimitiveList/finalizers": [Value(JobPlan.finalizer)]]
+    if ifUnchanged { metadata["resourceVersion"] = Value(view.resourceVersion) }
     do {
       try await context.client.patch(
-        .pods, namespace: view.namespace, name: view.name, .strategicMerge,
-        [
-          "metadata": [
-            "uid": Value(view.uid),
-            "$deleteFromPrimitiveList/finalizers": [Value(JobPlan.finalizer)],
-          ]
-        ])
-    } catch let error as StatusError where error.isObjectOutdated {}
+        .pods, namespace: view.namespace, name: view.name, .strategicMerge, ["metadata": metadata])
+    } catch let error as StatusError where error.isObjectOutdated && !(ifUnchanged && error.code == 409) {}
   }
 
   private static func isLeaving(_ namespace: String, _ context: ControllerContext) -> Bool {
