@@ -103,6 +103,14 @@ public final class MachineSupervisor {
   private func nextShape() async throws -> ClusterShape {
     var state = try MachineState(directory: options.directory)
     try SupervisorPlan.checkStart(state)
+    if state.workerOf == nil, Disk.exists(options.directory + "/kubeconfig"),
+      !Disk.exists(options.directory + "/pki/sa.key"),
+      !options.overrides("--service-account-signing-key-file", of: "apiserver")
+    {
+      say(
+        "pki/sa.key is missing, and a new key invalidates the pods' tokens. To keep them valid, copy the key from "
+          + "another control-plane machine or a snapshot, and start again")
+    }
     if options.nodeCount > 0 {
       // A remembered name may be invalid: an earlier release took any host name.
       let known = state.firstNode.flatMap { NodeName.isValid($0.name) || state.workerOf != nil ? $0.baseName : nil }

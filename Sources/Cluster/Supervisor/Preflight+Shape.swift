@@ -1,5 +1,6 @@
 import ClusterPlan
 import Glibc
+import Linux
 import Machines
 import Primitives
 
@@ -9,7 +10,9 @@ extension Preflight {
     StartReserve(dataDirectory: options.directory).releaseIfNeeded()
     try lock(options.directory)
     // Logs name users and objects. An existing folder keeps its mode: a log shipper may depend on it.
-    mkdir(options.directory + "/logs", 0o750)
+    guard mkdir(options.directory + "/logs", 0o750) == 0 || errno == EEXIST else {
+      throw StartFailure("cannot create \(options.directory)/logs: \(errorText(errno))")
+    }
     // A machine that has run must start on a full disk, too: its node then makes room.
     if access("\(options.directory)/\(MachineState.fileName)", F_OK) != 0 { try checkSpace(options.directory) }
     guard options.nodeCount > 0 else { return }

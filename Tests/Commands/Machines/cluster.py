@@ -18,6 +18,10 @@ CLUSTER_READY = "The cluster is ready"
 NODE_READY = "The node is ready"
 
 
+def kubectl_path() -> str | None:
+    return shutil.which("kubectl", path=images.REPOSITORY / ".cache/peers") or shutil.which("kubectl")
+
+
 class Build:
     """A binary or a Debian package of Martlet."""
 
@@ -95,8 +99,7 @@ class Host:
         return self.machine.run(["martlet", *arguments], check=check)
 
     def kubectl(self, *arguments: str, check: bool = True) -> Outcome:
-        kubectl = shutil.which("kubectl", path=images.REPOSITORY / ".cache/peers") or shutil.which("kubectl")
-        return self.machine.run([kubectl, "--kubeconfig", self.kubeconfig, *arguments], check=check)
+        return self.machine.run([kubectl_path(), "--kubeconfig", self.kubeconfig, *arguments], check=check)
 
     def launch(self, command: Sequence[str | Path], environment: Mapping[str, str] | None = None) -> Process:
         self.service = self.machine.start([*command, "--data-dir", self.data, *self.flags], "up", environment)

@@ -1,10 +1,12 @@
 """Lets each kind of write fail in turn, and damages each kind of file, on test machines. Needs root.
 
 After each fault a running pod must still have its process, a failure must name its cause, and the same operation must
-work when it is repeated. A start that refuses a damaged file must name it. The store's files are left to its simulator.
+work when it is repeated. A start that refuses a damaged file must name it, and the remedy that it prints is tried.
+The store's files are left to its simulator.
 """
 
 import argparse
+import collections
 import errno
 import functools
 import itertools
@@ -15,6 +17,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import tarfile
 from pathlib import Path
 
 import harness
@@ -35,7 +38,7 @@ DAMAGES = {
     "remove": os.unlink,
 }
 # The store's files, what users own, images' content, and a running program.
-SPARED = re.compile(r"^store/|registries.yaml|/upper/|/layers/|/blobs/|/pause$")
+SPARED = re.compile(r"^store/|^snapshots/|registries.yaml|/upper/|/layers/|/blobs/|/pause$")
 
 
 class Refusal(Failure):
@@ -54,7 +57,7 @@ class Sweep:
         self.api = self.cluster.found(self.first).api
         run_back(self.api, "bystander", "first", 30080)
         self.joining = None
-        self.failures = self.trials = 0
+        self.outcomes = collections.Counter()
 
     def install(self, name):
         host = self.cluster.install(name)
@@ -111,7 +114,8 @@ class Sweep:
         operation, kinds = getattr(self, name), self.control / "kinds"
         kinds.touch()
         operation()
-        found = [kind for kind in dict.fromkeys(kinds.read_text().splitlines()) if " store/" not in kind]
+        # crun keeps its state in memory.
+        found = [kind for kind in dict.fromkeys(kinds.read_text().splitlines()) if not re.search(" store/|/memory/crun/", kind)]
         kinds.unlink()
         if name == "pull":
             found = [kind for kind in found if "images/" in kind]
@@ -135,6 +139,7 @@ class Sweep:
     def file_faults(self):
         worker = self.cluster.join_worker(self.cluster.install("worker"))
         run_back(self.api, "other-bystander", "worker", 30081)
+        self.snapshot()
         return {f"files: {damage} {host}/{kind}": functools.partial(self.damage, host, kind, DAMAGES[damage])
                 for host in (self.first, worker) for kind in self.files(host) for damage in DAMAGES}
 
@@ -161,6 +166,11 @@ class Sweep:
         except Refusal as refusal:
             if path.name not in str(refusal):
                 raise Failure(f"the file is not named: {refusal}") from None
+            if "from a snapshot" in str(refusal):
+                with tarfile.open(max(self.first.data.glob("snapshots/[!.]*"), key=os.path.getmtime)) as archive:
+                    path.write_bytes(archive.extractfile(str(path.relative_to(host.data))).read())
+                self.launch(host)
+                return "refused, and restored from a snapshot"
             return "refused: " + str(refusal).splitlines()[-1].replace(f"{host.data}/", "")
         finally:
             if content() == damaged and path.parent.exists():
@@ -173,14 +183,14 @@ class Sweep:
             return {(host, container) for host in self.cluster.hosts for container in host.containers() if container[0] == "back"}
 
         before = bystanders()
-        self.trials += 1
         try:
             outcome = trial()
             if not before or bystanders() != before:
                 raise Failure(f"the running containers were {before}, and are {bystanders()}")
+            self.outcomes[outcome.partition(":")[0]] += 1
             print(f"ok     {label}: {outcome}")
         except Failure as failure:
-            self.failures += 1
+            self.outcomes["failed"] += 1
             print(f"FAILED {label}: {failure}")
 
 
@@ -190,6 +200,7 @@ def main():
     parser.add_argument("--only", nargs="+", choices=[*OPERATIONS, "files"], default=[*OPERATIONS, "files"])
     parser.add_argument("--filter", type=re.compile, default="", metavar="REGEX", help="run the faults whose lines match")
     parser.add_argument("--sample", type=int, metavar="N", help="run so many faults of each operation, drawn at random")
+    parser.add_argument("--one-variant", action="store_true", help="draw one error for each write, and one damage for each file")
     arguments = parser.parse_args()
     harness.go_outside()
     with harness.Site() as site:
@@ -197,11 +208,13 @@ def main():
         for name in arguments.only:
             faults = sweep.file_faults() if name == "files" else sweep.write_faults(name)
             labels = list(filter(arguments.filter.search, faults))
+            if arguments.one_variant:
+                labels = sorted({label.split(maxsplit=2)[2]: label for label in random.sample(labels, len(labels))}.values())
             print(f"{name}: {len(labels)} faults")
             for label in random.sample(labels, min(arguments.sample, len(labels))) if arguments.sample else labels:
                 sweep.run(label, faults[label])
-    print(f"{sweep.trials} faults, {sweep.failures} failed")
-    sys.exit(sweep.failures > 0 or not sweep.trials)
+    print("; ".join(f"{count} {outcome}" for outcome, count in sweep.outcomes.most_common()))
+    sys.exit(sweep.outcomes["failed"] > 0 or sweep.outcomes.total() == sweep.outcomes["not reached"])
 
 
 if __name__ == "__main__":

@@ -23,6 +23,8 @@ static int fails(const char *call, const char *path) {
   int length = sprintf(kind, "%s ", call);
   for (path += sizeof DATA; *path;) {
     size_t word = strspn(path, "0123456789abcdefABCDEF-");
+    // This volume's name has a random end.
+    if (strncmp(path, "kube-api-access-", 16) == 0) word = strcspn(path, "/");
     if (word > 4 || isdigit(*path)) {
       kind[length++] = '#';
       path += word;

@@ -64,7 +64,8 @@ def sample(host):
         for measure, field in ("memory in kB", "RssAnon"), ("threads", "Threads"), ("descriptors", "Open"):
             found[part, measure] += int(re.search(rf"{field}:\s*(\d+)", status)[1])
     for folder in filter(os.path.isdir, host.data.iterdir()):
-        found[folder.name + "/", "files"] = sum(1 + len(files) for _, _, files in os.walk(folder))
+        # The write-ahead log has a bound in bytes, which this load takes much longer than two hours to reach.
+        found[folder.name + "/", "files"] = sum(1 + len(files) for path, _, files in os.walk(folder) if not path.endswith("/wal"))
     pages = {part: host.machine.run(["curl", "-fsS", f"http://127.0.0.1:{port}/metrics"]) for part, port in PLAIN_METRICS.items()}
     for part, path in ("apiserver", "/metrics"), ("node", f"/api/v1/nodes/{host.name}/proxy/metrics"):
         pages[part] = host.kubectl("get", "--raw", path)
@@ -77,6 +78,7 @@ def main():
     parser = argparse.ArgumentParser(prog="Tests/Long/cluster-soak", description=__doc__)
     parser.add_argument("--binary", type=existing_file, default=os.environ.get("MARTLET_BINARY", f"{images.REPOSITORY}/.build/debug/martlet"))
     parser.add_argument("--minutes", type=float, default=120)
+    parser.add_argument("--round-seconds", type=float, default=0, help="the least time of a round, to spare the processors")
     arguments = parser.parse_args()
     harness.go_outside()
     with harness.Site() as site:
@@ -84,8 +86,11 @@ def main():
         host = cluster.found(cluster.install("soak"))
         first, samples, end = parts(host), [], time.monotonic() + 60 * arguments.minutes
         while time.monotonic() < end or len(samples) < 4:
+            began = time.monotonic()
             churn(host, f"round-{len(samples)}")
             samples.append(sample(host))
+            print(f"round {len(samples)}:", *(f"{part} {value} kB," for (part, measure), value in samples[-1].items() if "kB" in measure))
+            time.sleep(max(began + arguments.round_seconds - time.monotonic(), 0))
             if restarted := [part for pid, part in first.items() if pid not in parts(host)]:
                 sys.exit(f"these parts have restarted: {' '.join(restarted)}")
     quarters = [samples[len(samples) * number // 4:len(samples) * (number + 1) // 4] for number in range(4)]

@@ -28,11 +28,14 @@ struct RunDirectory: Sendable {
     var flags: [String]
   }
 
+  /// Twice, since the pods of a node that nobody knows of would be restarted, or never ended.
+  private static let nodeFiles: [String] = ["nodes.json", "nodes.copy"]
+
   let path: String
 
   init(_ dataDirectory: String) { path = dataDirectory + "/run" }
 
-  var exists: Bool { access(path + "/nodes.json", F_OK) == 0 }
+  var exists: Bool { Self.nodeFiles.contains { Disk.exists("\(path)/\($0)") } }
 
   /// The processes that still run. Forgets the others.
   func processes() -> [Process] {
@@ -77,15 +80,16 @@ struct RunDirectory: Sendable {
   }
 
   private func readNodes() -> [Node]? {
-    FileManager.default.contents(atPath: path + "/nodes.json")
-      .flatMap { try? JSONDecoder().decode([Node].self, from: $0) }
+    Self.nodeFiles.compactMap { FileManager.default.contents(atPath: "\(path)/\($0)") }
+      .compactMap { try? JSONDecoder().decode([Node].self, from: $0) }.first
   }
 
   func prepare(nodes: [Node]) throws {
     let files = SecretFiles(directory: path)
     do {
       try files.prepare()
-      try files.write("nodes.json", String(decoding: try JSONEncoder().encode(nodes), as: UTF8.self))
+      let text: String = String(decoding: try JSONEncoder().encode(nodes), as: UTF8.self)
+      for name in Self.nodeFiles { try files.write(name, text) }
     } catch { throw StartFailure(cause: error) }
   }
 
@@ -96,7 +100,7 @@ struct RunDirectory: Sendable {
       if PartName.isLasting(file) || file.hasPrefix("notify-") { unlink("\(path)/\(file)") }
     }
     _ = processes()
-    unlink(path + "/nodes.json")
+    for name in Self.nodeFiles { unlink("\(path)/\(name)") }
     rmdir(path)
   }
 

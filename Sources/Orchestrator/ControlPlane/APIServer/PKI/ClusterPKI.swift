@@ -94,7 +94,7 @@ public struct ClusterPKI: Sendable {
     let keyText = try files.readOriginal("ca.key").map(PEM.normalized)
     if let certificateText, let keyText {
       do { authority = try CertificateAuthority(certificatePEM: certificateText, keyPEM: keyText) } catch {
-        throw PKIError("\(folder)/ca.crt and ca.key", cause: error)
+        throw PKIError("\(folder)/ca.crt or ca.key is damaged (\(Self.remedy))", cause: error)
       }
       guard authority.certificate.notValidAfter > now else {
         throw PKIError(
@@ -105,7 +105,7 @@ public struct ClusterPKI: Sendable {
       authorityPEM = certificateText
     } else if certificateText != nil || keyText != nil {
       let missing = certificateText == nil ? "ca.crt" : "ca.key"
-      throw PKIError("\(folder)/\(missing) is missing but the other file of the key pair exists")
+      throw PKIError("\(folder)/\(missing) is missing but the other file of the key pair exists: \(Self.remedy)")
     } else {
       authority = try CertificateAuthority(
         commonName: name, now: now, validity: Self.validity)
@@ -114,6 +114,8 @@ public struct ClusterPKI: Sendable {
       try files.write("ca.crt", authorityPEM)
     }
   }
+
+  private static let remedy: String = "copy it from another control-plane machine, or from a snapshot with 'tar -xf'"
 
   /// The API server's own certificate; made anew where it lacks one of `hosts`.
   ///
@@ -222,7 +224,10 @@ public struct ClusterPKI: Sendable {
   /// The key by which service account tokens are signed, in PEM. Servers of one cluster share it.
   public func ensureTokenKey() throws -> String {
     let files = SecretFiles(directory: folder)
-    if let text = try files.readOriginal("sa.key").map(PEM.normalized) { return text }
+    if let text = try files.readOriginal("sa.key").map(PEM.normalized) {
+      guard text.contains("-----END") else { throw PKIError("\(folder)/sa.key is damaged: \(Self.remedy)") }
+      return text
+    }
     let text = ServiceAccountTokens.newKey()
     try files.write("sa.key", text + "\n")
     return text

@@ -39,6 +39,10 @@ public struct NodeJoin: Sendable {
     static let renewalPatience: Duration = .seconds(30)
     /// How long Martlet's signer gets for the certificate of the port. It approves and signs at once, if it is there.
     static let servingPatience: Duration = .seconds(5)
+    /// A token gets no certificate for the name of a ready node, and a stopped node stays ready for about a minute.
+    /// A request is judged once, so a node that joins again repeats its request.
+    static let rejoinInterval: Duration = .seconds(15)
+    static let rejoinAttempts: Int = 5
     /// How long a person gets to approve a request with host names; kubelet's time.
     static let approvalPatience: Duration = .seconds(900)
     /// The longest pause between two looks at a request.
@@ -110,7 +114,7 @@ public struct NodeJoin: Sendable {
     let clientLife = life(credentials.clientCertificate, credentials.clientKey)
     if clientLife <= 0 {
       guard let token else { throw Failure(description: missingCertificate) }
-      try await obtain(.client, by: try client(authority, "token: \(token)"), authority, for: patience)
+      try await obtainClientCertificate(by: try client(authority, "token: \(token)"), authority)
       logger.info("joined as {node}", metadata: ["node": "\(nodeName)"])
     }
     if NodeFiles.text(credentials.authority) != authority || !hasKubeconfig {
@@ -133,6 +137,22 @@ public struct NodeJoin: Sendable {
     // One that the cluster has signed is kept nearly to its end: the signer may come back.
     if servingLife < (isSelfSigned ? Limits.renewal : Limits.renewal / 10) { try signServingCertificate() }
     return credentials
+  }
+
+  private func obtainClientCertificate(by client: APIClient, _ authority: String) async throws {
+    if Disk.exists(credentials.kubeconfig) {
+      logger.warning(
+        "{certificate} or {key} is expired, damaged or missing; requesting a new certificate with the token",
+        metadata: ["certificate": "\(credentials.clientCertificate)", "key": "\(credentials.clientKey)"])
+      for _ in 0..<Limits.rejoinAttempts {
+        let end: MonotonicTime = .now + Limits.rejoinInterval
+        // An earlier error is no timeout.
+        do { return try await obtain(.client, by: client, authority, for: Limits.rejoinInterval) } catch
+          where .now >= end
+        {}
+      }
+    }
+    try await obtain(.client, by: client, authority, for: patience)
   }
 
   private static let rejoin: String =
