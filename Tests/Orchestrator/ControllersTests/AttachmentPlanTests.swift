@@ -83,4 +83,8 @@ struct AttachmentPlanTests {
     pod["status"]["initContainerStatuses"] = [["state": ["running": [:]]]]
     #expect(AttachmentPlan.needsVolumes(PodView(pod)))
   }
+
+  @Test func `nothing is detached from a node that doesn't have the volume`() throws {
+    #expect(try plan("", "tainted").steps.isEmpty)
+  }
 }

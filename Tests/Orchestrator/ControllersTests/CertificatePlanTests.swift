@@ -141,4 +141,11 @@ struct CertificatePlanTests {
     ]
     #expect(decide(garbage) == .leave)
   }
+
+  @Test func `a request is signed once`() throws {
+    var approved = try request("system:node:new", by: "system:node:new", conditions: ["Approved"])
+    #expect(decide(approved) == .sign)
+    approved["status"]["certificate"] = "c2lnbmVk"
+    #expect(decide(approved) == .leave)
+  }
 }

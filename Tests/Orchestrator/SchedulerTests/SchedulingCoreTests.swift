@@ -22,7 +22,7 @@ import Testing
     return nil
   }
 
-  @Test(arguments: 1...20) func `no pod sleeps while it fits`(seed: UInt64) {
+  @Test(arguments: 1...20) func `no pod sleeps while it fits`(seed: UInt64) throws {
     var (objects, core) = (RandomObjects(random: SplitMix(state: seed)), SchedulingCore())
     var pods: [String: PodView] = [:]
     for number in 0..<4 { core.set(node: objects.node(number), now: now) }
@@ -39,7 +39,8 @@ import Testing
         if let old = pods.updateValue(pod, forKey: name) { core.remove(old, isGone: true, now: now) }
         schedule(pod, &core)
       }
-      while let woken = core.woken.popLast() { if let pod = pods[woken.key.name] { schedule(pod, &core) } }
+      for _ in 0..<200 { if let woken = core.woken.popLast(), let pod = pods[woken.key.name] { schedule(pod, &core) } }
+      try #require(core.woken.isEmpty)
       for pod in pods.values where core.snapshot.place(of: pod.uid) == nil {
         #expect(ScheduleResult.decide(pod, core.snapshot).statuses.allSatisfy { !$0.reasons.isEmpty }, "\(pod.object)")
       }

@@ -23,7 +23,7 @@ final class AddOnController: Sendable {
   private static let mostEndpoints: Int = 1_000
 
   private let context: ControllerContext
-  private let queue: WorkQueue<AddOnObject> = WorkQueue()
+  let queue: WorkQueue<AddOnObject> = WorkQueue()
   /// A deleted Service stays away until the next leader starts, so that a user can create another.
   private let hasSeenService: Atomic<Bool> = Atomic(false)
 

@@ -14,7 +14,7 @@ struct ResourceQuotaController: Sendable {
   private static let firstCheck = Duration.seconds(10)
 
   private let reconciler: Reconciler<ObjectKey>
-  private let queue: WorkQueue<ObjectKey> = WorkQueue()
+  let queue: WorkQueue<ObjectKey> = WorkQueue()
 
   init(_ context: ControllerContext) {
     let queue: WorkQueue<ObjectKey> = queue
@@ -40,9 +40,7 @@ struct ResourceQuotaController: Sendable {
     }
     classes.addHandler { _ in recount(in: nil) }
     claims.addHandler { change in
-      var forms: [Value] = [change.object]
-      if case .updated(let old, _) = change { forms.append(old) }
-      guard forms.contains(where: { ResourceClaimView($0).isForExtendedResources }) else { return }
+      guard change.versions.contains(where: { ResourceClaimView($0).isForExtendedResources }) else { return }
       recount(in: AnyObjectView(change.object).namespace)
     }
   }

@@ -21,11 +21,11 @@ final class SchedulingLoop: Sendable {
   private let client: APIClient
   private let log: Logger
   private let events: EventRecorder
-  private let pods: Informer
-  private let nodes: Informer
+  let pods: Informer
+  let nodes: Informer
   private let namespaces: Informer
   private let budgets: Informer
-  private let volumes: VolumeBinder
+  let volumes: VolumeBinder
   private let claims: ClaimBinder
   private let state = Mutex(State())
   /// Pods that have been decided and whose binding is to be written.
@@ -178,7 +178,7 @@ final class SchedulingLoop: Sendable {
   // MARK: Deciding
 
   /// - Parameter reports: whether the pod comes from `failures`.
-  private func schedule(_ key: ObjectKey, reports: Bool) async throws {
+  func schedule(_ key: ObjectKey, reports: Bool) async throws {
     guard let object = pods.get(key) else { return }
     let pod = PodView(object)
     guard pod.nodeName.isEmpty, pod.schedulerName == PodScheduler.name, !pod.isGated, !pod.isBeingDeleted,
@@ -231,7 +231,7 @@ final class SchedulingLoop: Sendable {
 
   // MARK: Binding
 
-  private func bind(_ key: ObjectKey) async throws {
+  func bind(_ key: ObjectKey) async throws {
     guard let pod = pods.get(key).map(PodView.init), pod.nodeName.isEmpty,
       let node = state.withLock({ $0.core.snapshot.place(of: pod.uid) })
     else { return }

@@ -68,6 +68,10 @@ struct ReasonChecker {
     } else if !write.isCreation, PodView(write.old).nodeName != pod.nodeName {
       story.check(Placement(pod: pod).allowsBinding(past), .workloadRules, pod, "may not run on \(pod.nodeName)")
     }
+    if write.program == .controllers, PodView(write.old).isReady, !pod.isReady {
+      story.check(
+        past.ever(node: pod.nodeName) { $0?.isReady != true }, .reasons, pod, "was marked unready on a ready node")
+    }
     if pod.status["reason"] == "Evicted" {
       let node: SimulatedNode? = cluster.nodes.first { $0.machine.name == pod.nodeName }
       story.check(node?.runtime.hadPressure == true, .reasons, pod, "was evicted from a node without pressure")

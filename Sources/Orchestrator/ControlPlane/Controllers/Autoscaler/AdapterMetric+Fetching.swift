@@ -17,6 +17,12 @@ extension AdapterMetric {
   /// - Returns: the answers, by their index in `spec.metrics`.
   static func fetchAll(of autoscaler: AnyObjectView, pods: String, _ context: ControllerContext) async -> [Int: Answer]
   {
+    await fetchAll(of: autoscaler) { await $0.fetch(pods: pods, context) }
+  }
+
+  static func fetchAll(of autoscaler: AnyObjectView, by fetch: @escaping @Sendable (Self) async -> Answer) async
+    -> [Int: Answer]
+  {
     let end = MonotonicTime.now + Limits.timeout
     return await withTaskGroup(of: (Int, Answer).self) { group in
       var answers: [Int: Answer] = [:]
@@ -24,7 +30,7 @@ extension AdapterMetric {
         guard let metric = AdapterMetric(spec, namespace: autoscaler.namespace) else { continue }
         if index >= Limits.concurrentRequests, let (done, answer) = await group.next() { answers[done] = answer }
         group.addTask {
-          let answer = await within(max(end - .now, .zero)) { await metric.fetch(pods: pods, context) }
+          let answer = await within(max(end - .now, .zero)) { await fetch(metric) }
           return (
             index, answer ?? .failure(AutoscalerFailure("no answer within \(Limits.timeout.components.seconds)s"))
           )

@@ -103,8 +103,7 @@ struct DaemonSetController: Sendable {
   }
 
   /// A pod of a duplicate revision, as one of the current revision: its template is the same.
-  private static func relabeled(_ pod: PodView, of set: AnyObjectView, _ history: RevisionPlan, hash: String) -> PodView
-  {
+  static func relabeled(_ pod: PodView, of set: AnyObjectView, _ history: RevisionPlan, hash: String) -> PodView {
     guard history.duplicates.contains("\(set.name)-\(pod.labels[RevisionPlan.hashLabel].string ?? "")") else {
       return pod
     }

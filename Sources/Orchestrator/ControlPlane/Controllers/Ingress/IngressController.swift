@@ -142,7 +142,8 @@ final class IngressController: Sendable {
     var report = reports.withLock { $0[key] }.flatMap { $0.uid == ingress.uid ? $0 : nil } ?? Report(uid: ingress.uid)
     defer { reports.withLock { $0[key] = report } }
     let outcome = (reach.withLock { $0 } ?? updateReach()).outcome(for: ingress)
-    tell(isOurs ? problems(of: ingress) + outcome.problems : classProblems(of: ingress, known), of: ingress, &report)
+    tell(
+      isOurs ? problems(of: ingress) + outcome.problems : Self.classProblems(of: ingress, known), of: ingress, &report)
     if isOurs { warnRivals(in: outcome, about: ingress) }
     if isOurs || !report.problems.isEmpty { queue.add(.ingress(key), after: Self.repetition) }
 
@@ -164,7 +165,7 @@ final class IngressController: Sendable {
   }
 
   /// A controller that goes by the annotation needs no IngressClass, but it would have written a status.
-  private func classProblems(of ingress: IngressView, _ known: IngressClasses) -> [IngressProblem] {
+  static func classProblems(of ingress: IngressView, _ known: IngressClasses) -> [IngressProblem] {
     guard let name = ingress.className, !known.contains(name), ingress.object["status"]["loadBalancer"].isEmpty else {
       return []
     }

@@ -26,7 +26,7 @@ struct EphemeralVolumeController: Sendable {
 
   func run() async { await reconciler.run() }
 
-  private static func reconcile(_ key: ObjectKey, _ context: ControllerContext) async throws {
+  static func reconcile(_ key: ObjectKey, _ context: ControllerContext) async throws {
     guard let pod = context.informer(.pods).get(key).map(PodView.init), !pod.isBeingDeleted, !pod.isFinished else {
       return
     }

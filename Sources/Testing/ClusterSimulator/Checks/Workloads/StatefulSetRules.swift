@@ -51,7 +51,9 @@ struct StatefulSetRules: WorkloadRules {
       return false
     }
     // Scaling down goes from the highest ordinal, and each pod is gone before the next.
-    guard Self.ordinals(spec).contains(number) else { return !isOrdered(spec) || successors.isEmpty }
+    guard Self.ordinals(spec).contains(number) else {
+      return !isOrdered(spec) || successors.allSatisfy { Self.ordinals(spec).contains(Self.ordinal($0)) }
+    }
     guard spec["updateStrategy"]["type"] != "OnDelete", !Self.isBelowPartition(pod, spec), !pod.hasTemplate(of: spec)
     else { return false }
     if let most: Int = spec["updateStrategy"]["rollingUpdate"]["maxUnavailable"].int, most > 1 {

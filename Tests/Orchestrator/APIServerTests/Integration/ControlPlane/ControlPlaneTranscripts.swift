@@ -98,7 +98,8 @@ final class HollowCluster: Sendable {
       if text.trimmingCharacters(in: .whitespacesAndNewlines) == wanted { return "" }
       usleep(100_000)
     } while Date() < deadline
-    return text
+    // An empty text would pass for success.
+    return "timed out: " + text
   }
 
   private func run(_ line: String, _ input: String) throws -> String {

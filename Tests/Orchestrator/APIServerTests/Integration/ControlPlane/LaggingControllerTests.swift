@@ -12,7 +12,7 @@ import Testing
 struct LaggingControllerTests {
   private let store = MemoryStore()
 
-  private func withContext(
+  func withContext(
     version: KubernetesVersion = .oldest, _ body: (ControllerContext, APIClient) async throws -> Void
   ) async throws {
     try await ServerFixture.with(store, version: version) { _, api in
@@ -22,13 +22,13 @@ struct LaggingControllerTests {
     }
   }
 
-  private func run(_ work: [@Sendable () async -> Void], until isDone: () async throws -> Bool) async throws {
+  func run(_ work: [@Sendable () async -> Void], until isDone: () async throws -> Bool) async throws {
     let tasks = work.map { Task(operation: $0) }
     defer { for task in tasks { task.cancel() } }
     try await waitFor("the controller's decision", isDone)
   }
 
-  private func pod(_ metadata: Value, node: String? = nil) -> Value {
+  func pod(_ metadata: Value, node: String? = nil) -> Value {
     ["metadata": metadata, "spec": ["nodeName": Value(node), "containers": [["name": "c", "image": "busybox"]]]]
   }
 

@@ -87,13 +87,21 @@ struct LaggingVolumeTests {
     }
   }
 
-  @Test("keeps the attributes class of a new volume")
-  func attributesClass() async throws {
+  @Test("keeps the attributes class of a new volume or claim", arguments: [false, true])
+  func attributesClass(isClaim: Bool) async throws {
     try await withContext { context, api in
       let controller = AttributesClassController(context)
       let task = Task { await controller.run() }
       defer { task.cancel() }
-      try await api.create(.volumes, volume("kept"))
+      if isClaim {
+        var claim: Value = ["metadata": ["name": "kept"], "spec": ["volumeAttributesClassName": "kept"]]
+        (claim["spec"]["accessModes"], claim["spec"]["resources"]) = (
+          ["ReadWriteOnce"], ["requests": ["storage": "1Gi"]]
+        )
+        try await api.create(.volumeClaims, namespace: "default", claim)
+      } else {
+        try await api.create(.volumes, volume("kept"))
+      }
       for name in ["kept", "spent"] {
         let object: Value = ["metadata": ["name": Value(name)], "driverName": "d", "parameters": ["a": "b"]]
         try await api.create(.volumeAttributesClasses, object)
