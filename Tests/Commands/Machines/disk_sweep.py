@@ -2,7 +2,7 @@
 
 After each fault a running pod must still have its process, a failure must name its cause, and the same operation must
 work when it is repeated. A start that refuses a damaged file must name it, and the remedy that it prints is tried.
-The store's files are left to its simulator.
+`store` does both to one of three store members, which must become healthy again.
 """
 
 import argparse
@@ -30,15 +30,15 @@ from cluster import CLUSTER_READY, NODE_READY, SHORT_TIMEOUTS, Build, Cluster
 from company_day import existing_file
 from harness import Failure, wait_until
 
-OPERATIONS = ["start", "pull", "pod", "join", "snapshot"]
+OPERATIONS = ["start", "pull", "pod", "join", "snapshot", "files", "store"]
 ERRORS = [errno.ENOSPC, errno.EROFS, errno.EIO]
 DAMAGES = {
     "truncate": lambda path: os.truncate(path, path.stat().st_size // 2),
     "empty": lambda path: os.truncate(path, 0),
     "remove": os.unlink,
 }
-# The store's files, what users own, images' content, and a running program.
-SPARED = re.compile(r"^store/|^snapshots/|registries.yaml|/upper/|/layers/|/blobs/|/pause$")
+# Other store members' files, snapshots, what users own, images' content, and a running program.
+SPARED = re.compile(r"^store/(?!m1/)|^snapshots/|registries.yaml|/upper/|/layers/|/blobs/|/pause$")
 
 
 class Refusal(Failure):
@@ -46,13 +46,14 @@ class Refusal(Failure):
 
 
 class Sweep:
-    def __init__(self, site, binary):
+    def __init__(self, site, binary, has_three_members):
         self.cluster = Cluster(site, Build(binary), SHORT_TIMEOUTS)
         self.control = harness.scratch() / "faults"
         self.control.mkdir()
         self.numbers = itertools.count(2)
         self.first = self.install("first")
-        self.first.flags += ["--store-ports", "2379"]
+        if not has_three_members:
+            self.first.flags += ["--store-ports", "2379"]
         registry.serve(self.first)
         self.api = self.cluster.found(self.first).api
         run_back(self.api, "bystander", "first", 30080)
@@ -110,12 +111,20 @@ class Sweep:
         if outcome.status:
             raise Refusal(outcome.errors)
 
+    def store(self):
+        self.start()
+        self.wait_for_store()
+
+    def wait_for_store(self):
+        wait_until("all members are healthy", lambda: not self.first.martlet("ctl", "endpoint", "health", "--cluster", check=False).status)
+
     def write_faults(self, name):
         operation, kinds = getattr(self, name), self.control / "kinds"
         kinds.touch()
         operation()
         # crun keeps its state in memory.
-        found = [kind for kind in dict.fromkeys(kinds.read_text().splitlines()) if not re.search(" store/|/memory/crun/", kind)]
+        found = [kind for kind in dict.fromkeys(kinds.read_text().splitlines()) if "/memory/crun/" not in kind]
+        found = [kind for kind in found if (" store/" in kind) == (name == "store")]
         kinds.unlink()
         if name == "pull":
             found = [kind for kind in found if "images/" in kind]
@@ -136,12 +145,19 @@ class Sweep:
         finally:
             fault.unlink(missing_ok=True)
 
-    def file_faults(self):
+    def faults(self, name):
+        if name == "store":
+            return self.write_faults(name) | self.file_faults(name, [self.first])
+        if name != "files":
+            return self.write_faults(name)
         worker = self.cluster.join_worker(self.cluster.install("worker"))
         run_back(self.api, "other-bystander", "worker", 30081)
         self.snapshot()
-        return {f"files: {damage} {host}/{kind}": functools.partial(self.damage, host, kind, DAMAGES[damage])
-                for host in (self.first, worker) for kind in self.files(host) for damage in DAMAGES}
+        return self.file_faults(name, [self.first, worker])
+
+    def file_faults(self, name, hosts):
+        return {f"{name}: {damage} {host}/{kind}": functools.partial(self.damage, host, kind, DAMAGES[damage])
+                for host in hosts for kind in self.files(host) if kind.startswith("store/") == (name == "store") for damage in DAMAGES}
 
     @staticmethod
     def files(host):
@@ -162,6 +178,7 @@ class Sweep:
         try:
             self.launch(host)
             self.pod(node=host.name)
+            self.wait_for_store()
             return "recovered"
         except Refusal as refusal:
             if path.name not in str(refusal):
@@ -173,7 +190,7 @@ class Sweep:
                 return "refused, and restored from a snapshot"
             return "refused: " + str(refusal).splitlines()[-1].replace(f"{host.data}/", "")
         finally:
-            if content() == damaged and path.parent.exists():
+            if not kind.startswith("store/") and content() == damaged and path.parent.exists():
                 shutil.copy(intact, path)
             if host.service.poll() is not None:
                 self.launch(host)
@@ -197,16 +214,16 @@ class Sweep:
 def main():
     parser = argparse.ArgumentParser(prog="Tests/Long/disk-faults", description=__doc__)
     parser.add_argument("--binary", type=existing_file, default=os.environ.get("MARTLET_BINARY", f"{images.REPOSITORY}/.build/debug/martlet"))
-    parser.add_argument("--only", nargs="+", choices=[*OPERATIONS, "files"], default=[*OPERATIONS, "files"])
+    parser.add_argument("--only", nargs="+", choices=OPERATIONS, default=OPERATIONS)
     parser.add_argument("--filter", type=re.compile, default="", metavar="REGEX", help="run the faults whose lines match")
     parser.add_argument("--sample", type=int, metavar="N", help="run so many faults of each operation, drawn at random")
     parser.add_argument("--one-variant", action="store_true", help="draw one error for each write, and one damage for each file")
     arguments = parser.parse_args()
     harness.go_outside()
     with harness.Site() as site:
-        sweep = Sweep(site, arguments.binary)
+        sweep = Sweep(site, arguments.binary, "store" in arguments.only)
         for name in arguments.only:
-            faults = sweep.file_faults() if name == "files" else sweep.write_faults(name)
+            faults = sweep.faults(name)
             labels = list(filter(arguments.filter.search, faults))
             if arguments.one_variant:
                 labels = sorted({label.split(maxsplit=2)[2]: label for label in random.sample(labels, len(labels))}.values())

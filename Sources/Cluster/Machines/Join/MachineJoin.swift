@@ -42,6 +42,10 @@ public struct MachineJoin: Sendable {
     do { authority = try SecretFiles(directory: directory + "/pki").readOriginal("ca.crt") } catch {
       throw StartFailure(cause: error)
     }
+    if let authority, CABundle(authority).certificates.isEmpty {
+      throw StartFailure(
+        "\(directory)/pki/ca.crt is damaged: copy it from a control-plane machine, or from a snapshot ('tar -xf')")
+    }
     if let authority, let hash = request.authorityHash, !CABundle(authority).hasOrHad(hash: hash, directory: directory)
     {
       throw StartFailure(
