@@ -103,10 +103,12 @@ struct JobController: Sendable {
     if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
     guard mayAct else { return queue.add(key, after: Expectations.patience) }
     // A surplus pod may have ended since the cache saw it, and must then be counted.
-    let dropped: Set<String> = Set(plan.drop)
-    for pod in pods where dropped.contains(pod.name) { try await release(pod.object, ifUnchanged: true, context) }
+    var dropped: Set<String> = Set(plan.drop)
+    for pod in pods where dropped.contains(pod.name) {
+      if try await !release(pod.object, ifUnchanged: true, context) { dropped.remove(pod.name) }
+    }
     try await PodCreation.delete(
-      plan.delete + plan.drop, among: pods, of: object, key, context, expectations)
+      plan.delete + plan.drop.filter(dropped.contains), among: pods, of: object, key, context, expectations)
     let earlier = JobDecision.byIndex(pods, of: job)
     do {
       try await PodCreation.create(
@@ -117,15 +119,21 @@ struct JobController: Sendable {
   }
 
   /// Takes the finalizer from a pod.
-  private static func release(_ pod: Value, ifUnchanged: Bool = false, _ context: ControllerContext) async throws {
+  ///
+  /// - Returns: false if the cached pod is outdated, so that an event follows.
+  @discardableResult
+  private static func release(_ pod: Value, ifUnchanged: Bool = false, _ context: ControllerContext) async throws
+    -> Bool
+  {
     let view = AnyObjectView(pod)
-    guard view.finalizers.contains(JobPlan.finalizer) else { return }
+    guard view.finalizers.contains(JobPlan.finalizer) else { return true }
     var metadata: Value = ["uid": Value(view.uid), "$deleteFromPrimitiveList/finalizers": [Value(JobPlan.finalizer)]]
     if ifUnchanged { metadata["resourceVersion"] = Value(view.resourceVersion) }
     do {
       try await context.client.patch(
         .pods, namespace: view.namespace, name: view.name, .strategicMerge, ["metadata": metadata])
-    } catch let error as StatusError where error.isObjectOutdated && !(ifUnchanged && error.code == 409) {}
+    } catch let error as StatusError where error.isObjectOutdated { return false }
+    return true
   }
 
   private static func isLeaving(_ namespace: String, _ context: ControllerContext) -> Bool {

@@ -132,10 +132,8 @@ extension LaggingControllerTests {
         context)
       let surplus = PodView(try await add(.pods, JobPods.pod(of: JobView(job), index: nil, pods: []), context))
       try await api.patchStatus(of: surplus, ["phase": "Succeeded"])
-      await #expect(throws: StatusError.self) {
-        try await JobController.reconcile(ObjectKey(job), context, WorkQueue(), Expectations(), Pace())
-      }
-      #expect(try await api.listMetadata(.pods).map(\.finalizers) == [[JobPlan.finalizer]])
+      try await JobController.reconcile(ObjectKey(job), context, WorkQueue(), Expectations(), Pace())
+      #expect(try await api.listMetadata(.pods) { !$0.isBeingDeleted }.map(\.finalizers) == [[JobPlan.finalizer]])
     }
   }
 }
