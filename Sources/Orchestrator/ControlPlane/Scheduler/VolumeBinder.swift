@@ -71,12 +71,14 @@ final class VolumeBinder: Sendable {
   }
 
   func storage(of pod: PodView) -> PodStorage {
+    // Read first, so that a volume which is reserved meanwhile is not missed.
+    let free: FreeVolumes? = pod.claims.isEmpty ? nil : state.withLock { $0.free }
     var storage = PodStorage(
       of: pod, claim: { claims.get(namespace: pod.namespace, name: $0) }, volume: { volumes.get(name: $0) },
       volumesOfClass: { _ in pod.claimKeys.flatMap { catalog.list(.volumes, $0) } },
       storageClass: { storageClasses.get(name: $0) })
     storage.catalog = catalog
-    if !storage.claims.isEmpty { storage.free = state.withLock { $0.free } }
+    storage.free = free
     return storage
   }
 

@@ -119,14 +119,16 @@ struct VolumeController: Sendable {
   private static func plan(for claim: VolumeClaimView, _ context: ControllerContext) -> ClaimPlan {
     let storageClass: StorageClassView? = context.informer(.storageClasses).get(name: claim.className).map(
       StorageClassView.init)
+    // The scheduler chooses for a claim that waits for its pod.
+    let mayChoose: Bool =
+      claim.volumeName.isEmpty && (storageClass?.waitsForConsumer != true || claim.selectedNode != nil)
+    // In this order, a volume that is reserved meanwhile is in one of the lists.
+    let free: [Value] =
+      mayChoose ? context.informer(.volumes).unordered(index: ControllerContext.byFreeClass, claim.className) : []
     let reserved: [Value] = context.informer(.volumes).list(index: ControllerContext.byClaim, claim.key)
-    // Then the scheduler chooses among the free volumes.
-    let waitsForPod: Bool = storageClass?.waitsForConsumer == true && claim.selectedNode == nil
     let volumes =
       claim.volumeName.isEmpty
-      ? reserved.filter { VolumeView($0).className == claim.className } + reserved
-        + (waitsForPod
-          ? [] : context.informer(.volumes).unordered(index: ControllerContext.byFreeClass, claim.className))
+      ? reserved.filter { VolumeView($0).className == claim.className } + reserved + free
       : [context.informer(.volumes).get(name: claim.volumeName)].compactMap { $0 }
     return ClaimPlan.decide(
       claim, volumes: volumes.map(VolumeView.init),
