@@ -94,7 +94,7 @@ public struct ClusterPKI: Sendable {
     let keyText = try files.readOriginal("ca.key").map(PEM.normalized)
     if let certificateText, let keyText {
       do { authority = try CertificateAuthority(certificatePEM: certificateText, keyPEM: keyText) } catch {
-        throw PKIError("\(folder)/ca.crt or ca.key is damaged (\(Self.remedy))", cause: error)
+        throw PKIError("a file is damaged (\(Self.remedy)): \(folder)/ca.crt and ca.key", cause: error)
       }
       guard authority.certificate.notValidAfter > now else {
         throw PKIError(

@@ -146,10 +146,10 @@ public struct NodeJoin: Sendable {
         metadata: ["certificate": "\(credentials.clientCertificate)", "key": "\(credentials.clientKey)"])
       for _ in 0..<Limits.rejoinAttempts {
         let end: MonotonicTime = .now + Limits.rejoinInterval
-        // An earlier error is no timeout.
-        do { return try await obtain(.client, by: client, authority, for: Limits.rejoinInterval) } catch
-          where .now >= end
-        {}
+        do { return try await obtain(.client, by: client, authority, for: Limits.rejoinInterval) } catch {
+          // An earlier error is no timeout.
+          if .now < end { throw error }
+        }
       }
     }
     try await obtain(.client, by: client, authority, for: patience)
