@@ -1,6 +1,7 @@
 import KubeAPI
 import KubeKinds
 import Logging
+import Primitives
 import Testing
 
 @testable import APIServer
@@ -32,12 +33,47 @@ struct RoleTests {
     #expect(NodeAuthorizer.names(of: "secrets", in: pod).isEmpty)
   }
 
-  @Test("count as they are now, whichever of them has changed")
-  func changes() async throws {
+  private func makeCache() -> WatchCache {
     let prefixes = ["clusterroles", "clusterrolebindings", "roles", "rolebindings"].map { "/registry/\($0)/" }
-    let cache = WatchCache(
+    return WatchCache(
       store: store, layout: { StorageLayout(prefixes: prefixes) }, fieldIndex: { _, _ in [:] },
       now: { Timestamp(secondsSinceEpoch: 0) }, logger: Logger(label: "test"))
+  }
+
+  @Test func `the index agrees with a scan, and parses only what changed`() async throws {
+    let cache = makeCache()
+    let running = Task { await cache.run() }
+    defer { running.cancel() }
+    #expect(await cache.wait(for: try await store.currentRevision(), atMost: .seconds(60)))
+    var (index, random, objects) = (RoleIndex(cache: cache), RandomSource(seed: 1), [String: Value]())
+    var allowed = 0
+    for step in 0..<600 {
+      let (namespace, name, user) = ("n\(random.below(20))", "\(random.below(3))", "u\(random.below(2))")
+      let key = "/registry/\(random.below(2) == 0 ? "roles" : "rolebindings")/\(namespace)/\(name)"
+      let object: Value = [
+        "metadata": ["namespace": Value(namespace), "name": Value(name)], "rules": rules("v\(step)"),
+        "roleRef": ["kind": "Role", "name": Value("\(random.below(3))")],
+        "subjects": [["kind": "User", "name": Value("u\(random.below(2))")]],
+      ]
+      if objects[key] != nil, random.below(3) == 0 { objects.removeValue(forKey: key) } else { objects[key] = object }
+      try await store.set(key, objects[key]?.jsonString)
+      #expect(await cache.wait(for: try await store.currentRevision(), atMost: .seconds(60)))
+      let bindings = (0..<3).compactMap { objects["/registry/rolebindings/\(namespace)/\($0)"] }
+      let expected = bindings.filter { $0["subjects"].elements[0]["name"].string == user }
+        .compactMap { objects["/registry/roles/\(namespace)/\($0["roleRef"]["name"].string ?? "")"] }
+        .flatMap { $0["rules"].elements[0]["verbs"].strings }
+      let before = index.steps
+      #expect(index.grants(of: UserInfo(name: user), in: namespace).flatMap(\.rules).flatMap(\.verbs) == expected)
+      #expect(index.steps - before <= 5)
+      #expect(index.grants(of: UserInfo(name: user), in: "").isEmpty)
+      allowed += expected.count
+    }
+    #expect(allowed > 100)
+  }
+
+  @Test("count as they are now, whichever of them has changed")
+  func changes() async throws {
+    let cache = makeCache()
     let running = Task { await cache.run() }
     let roles = RoleAuthorizer(cache: cache)
     func verbs(of user: String) async throws -> [String] {

@@ -5,75 +5,15 @@ import Synchronization
 
 /// Judges by the roles that are bound to a user, besides what the cluster's own components may.
 ///
-/// Roles and bindings are compiled when one of them has changed, so that a request costs a look-up for its user and for
-/// each group; and only that one is read anew. Source: Kubernetes, "Using RBAC Authorization".
+/// Source: Kubernetes, "Using RBAC Authorization".
 final class RoleAuthorizer: Authorizer {
-  /// What a user or a group has been given, everywhere or in one namespace.
-  private struct Grant {
-    /// Nil for everywhere.
-    var namespace: String?
-    var rules: [AccessRule]
-    var binding: StoredObject
-    var role: Value
-    /// As `Compiled` names it.
-    var subject: String
-
-    func allows(_ info: RequestInfo) -> Bool {
-      (namespace == nil || info.isResource && namespace == info.namespace) && rules.contains { $0.allows(info) }
-    }
-  }
-
-  /// What a role or a binding says.
-  private struct Reading {
-    /// An object never changes: what has changed is another one.
-    let object: StoredObject
-    /// A role's own rules.
-    let rules: [AccessRule]
-    /// The labels of the cluster roles that a role gathers.
-    let selectors: [LabelSelector]
-    /// A binding's role.
-    let role: Value
-    /// Whom it is bound to, as `Compiled` names them.
-    let subjects: [String]
-
-    init(_ object: StoredObject) {
-      let value = object.value
-      self.object = object
-      rules = value["rules"].elements.map(AccessRule.init)
-      selectors = value["aggregationRule"]["clusterRoleSelectors"].elements
-        .compactMap { try? LabelSelector(object: $0) }
-      role = value["roleRef"]
-      subjects = value["subjects"].elements.map { RoleAuthorizer.key(of: $0, object.namespace) }
-    }
-  }
-
-  private struct Compiled {
-    /// The last change of each of the four kinds.
-    var version: [Revision] = []
-    /// By `User:`, `Group:` and their name.
-    var grants: [String: [Grant]] = [:]
-    /// What it was made of, by the objects' keys.
-    var readings: [String: Reading] = [:]
-  }
-
-  /// Where roles and bindings lie in the cache.
-  private enum Place: String, CaseIterable {
-    case clusterRoles = "/registry/clusterroles/"
-    case clusterRoleBindings = "/registry/clusterrolebindings/"
-    case roles = "/registry/roles/"
-    case roleBindings = "/registry/rolebindings/"
-  }
-
-  private let cache: WatchCache
   private let components: ComponentAuthorizer
-  private let compiled = Mutex(Compiled())
-  private let changes: [WatchCache.LastChange]
+  private let index: Mutex<RoleIndex>
   let links: Replaceable<[AuthorizerChain.Link]> = Replaceable()
 
   init(cache: WatchCache, authorizesNodes: Bool = true) {
     components = ComponentAuthorizer(authorizesNodes: authorizesNodes)
-    self.cache = cache
-    changes = Place.allCases.map { cache.followChanges(below: $0.rawValue) }
+    index = Mutex(RoleIndex(cache: cache))
   }
 
   // MARK: Judging
@@ -84,21 +24,22 @@ final class RoleAuthorizer: Authorizer {
   /// For a chain, in which the Node authorizer has a place of its own.
   func allowsWithoutNodeRights(_ info: RequestInfo, by user: UserInfo) -> Bool {
     ComponentAuthorizer(authorizesNodes: false).refusal(of: info, by: user) == nil
-      || grants(of: user).contains { $0.allows(info) }
+      || grant(allowing: info, to: user) != nil
   }
 
   func refusal(of info: RequestInfo, by user: UserInfo) -> String? {
     guard let refusal = components.refusal(of: info, by: user) else { return nil }
-    return grants(of: user).contains { $0.allows(info) } ? nil : refusal
+    return grant(allowing: info, to: user) != nil ? nil : refusal
   }
 
   /// In the words of Kubernetes' RBAC authorizer.
   func reason(for info: RequestInfo, by user: UserInfo) -> String {
-    guard components.refusal(of: info, by: user) != nil, let grant = grants(of: user).first(where: { $0.allows(info) })
+    guard components.refusal(of: info, by: user) != nil, let grant = grant(allowing: info, to: user)
     else { return "" }
     let binding =
-      grant.namespace.map { "RoleBinding \(quoted(grant.binding.name + "/" + $0))" }
-      ?? "ClusterRoleBinding \(quoted(grant.binding.name))"
+      grant.binding.namespace.isEmpty
+      ? "ClusterRoleBinding \(quoted(grant.binding.name))"
+      : "RoleBinding \(quoted(grant.binding.name + "/" + grant.binding.namespace))"
     let role = "\(grant.role["kind"].string ?? "") \(quoted(grant.role["name"].string ?? ""))"
     let parts = grant.subject.split(separator: ":").map(String.init)
     let subject =
@@ -109,7 +50,7 @@ final class RoleAuthorizer: Authorizer {
   }
 
   func rules(of user: UserInfo, in namespace: String) -> [AccessRule] {
-    let granted = grants(of: user).filter { $0.namespace == nil || $0.namespace == namespace }.flatMap(\.rules)
+    let granted = index.withLock { $0.grants(of: user, in: namespace) }.flatMap(\.rules)
     // Most fixed rights are those of standard roles, too.
     return components.rules(of: user, in: namespace).filter { !$0.isCovered(by: granted) } + granted
   }
@@ -142,7 +83,7 @@ final class RoleAuthorizer: Authorizer {
       let isClusterRole = role["kind"] == "ClusterRole"
       exception.resource = isClusterRole ? "clusterroles" : "roles"
       exception.name = role["name"].string ?? ""
-      wanted = rules(ofRole: exception.name, namespace: isClusterRole ? nil : namespace)
+      wanted = index.withLock { $0.rules(of: role, in: namespace) }
     }
     if await finalRefusal(of: exception, by: user) == nil { return }
     guard let wanted else {
@@ -168,81 +109,8 @@ final class RoleAuthorizer: Authorizer {
     throw .forbidden(resource.groupResource, name: object["metadata"]["name"].string ?? "", why: why)
   }
 
-  // MARK: Compiling
-
-  private func grants(of user: UserInfo) -> [Grant] {
-    let version = changes.map(\.revision)
-    return compiled.withLock { compiled in
-      if compiled.version != version { compiled = compile(version, reusing: compiled.readings) }
-      return (["User:\(user.name)"] + user.groups.map { "Group:\($0)" })
-        .flatMap { compiled.grants[$0] ?? [] }
-    }
-  }
-
-  private func compile(_ version: [Revision], reusing known: [String: Reading]) -> Compiled {
-    var compiled = Compiled(version: version)
-    func read(_ object: StoredObject) -> Reading {
-      let last = compiled.readings[object.key] ?? known[object.key]
-      let reading = last.flatMap { $0.object === object ? $0 : nil } ?? Reading(object)
-      compiled.readings[object.key] = reading
-      return reading
-    }
-    var rules: [String: [AccessRule]] = [:]
-    for place in [Place.clusterRoleBindings, .roleBindings] {
-      for binding in cache.list(prefix: place.rawValue, namespace: nil).objects {
-        let reading = read(binding)
-        let role = reading.role
-        let isClusterRole = role["kind"] == "ClusterRole"
-        let name = role["name"].string ?? ""
-        let key = isClusterRole ? name : "\(binding.namespace)/\(name)"
-        let own =
-          rules[key]
-          ?? self.rules(ofRole: name, namespace: isClusterRole ? nil : binding.namespace, read) ?? []
-        rules[key] = own
-        let namespace = place == .roleBindings ? binding.namespace : nil
-        for subject in reading.subjects {
-          compiled.grants[subject, default: []].append(
-            Grant(namespace: namespace, rules: own, binding: binding, role: role, subject: subject))
-        }
-      }
-    }
-    return compiled
-  }
-
-  /// A service account is the user of its name.
-  private static func key(of subject: Value, _ namespace: String) -> String {
-    let name = subject["name"].string ?? ""
-    guard subject["kind"] == "ServiceAccount" else {
-      return "\(subject["kind"].string ?? ""):\(name)"
-    }
-    // Without a namespace it is the binding's.
-    let home = subject["namespace"].isEmpty ? namespace : subject["namespace"].string ?? ""
-    return "User:system:serviceaccount:\(home):\(name)"
-  }
-
-  /// A role's rules; those of a cluster role that gathers others are theirs, too.
-  ///
-  /// - Parameters:
-  ///   - read: what reads a role.
-  ///   - seen: roles that are gathered already: two may name each other.
-  /// - Returns: nil if there is no such role.
-  private func rules(
-    ofRole name: String, namespace: String?, _ read: (StoredObject) -> Reading = Reading.init,
-    seen: Set<String> = []
-  ) -> [AccessRule]? {
-    let place = namespace == nil ? Place.clusterRoles : .roles
-    let key = place.rawValue + (namespace.map { $0 + "/" } ?? "") + name
-    guard let role = cache.get(key: key, prefix: place.rawValue).map(read) else { return nil }
-    let gathered =
-      role.selectors.isEmpty
-      ? []
-      : cache.list(prefix: place.rawValue, namespace: nil).objects.filter { other in
-        other.name != name && !seen.contains(other.name)
-          && role.selectors.contains { $0.matches(other.labels) }
-      }
-    // The controllers write the gathered rules into the role a little later: they count at once, and once.
-    return role.rules
-      + gathered.flatMap { rules(ofRole: $0.name, namespace: nil, read, seen: seen.union([name])) ?? [] }
-      .filter { !role.rules.contains($0) }
+  private func grant(allowing info: RequestInfo, to user: UserInfo) -> RoleIndex.Grant? {
+    index.withLock { $0.grants(of: user, in: info.isResource ? info.namespace : "") }
+      .first { $0.rules.contains { $0.allows(info) } }
   }
 }

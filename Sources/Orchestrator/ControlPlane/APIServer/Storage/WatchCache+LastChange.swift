@@ -17,7 +17,23 @@ extension WatchCache {
   /// When an object of a resource changed last, as far as is known.
   func lastChange(below prefix: String) -> Revision { state.withLock { $0.lastChange(below: prefix) } }
 
-  /// The same from now on.
+  /// Updates what somebody derives from a resource's objects, at the cost of the changes.
+  ///
+  /// - Parameter last: the newest event of the call before, which this call replaces.
+  /// - Returns: the events since then; or all objects, if that event is no longer kept or the cache was filled again.
+  func changes(below prefix: String, after last: inout Event?) -> (events: [Event], all: [StoredObject]?) {
+    state.withLock { state in
+      let events: [Event] = state.resources[prefix]?.events ?? []
+      defer { last = events.last }
+      // By identity, since a restored store uses revisions again.
+      guard let known = last, case let newer = events.suffix(after: known.revision),
+        events[..<newer.startIndex].last?.object === known.object
+      else { return ([], state.resources[prefix]?.objects ?? []) }
+      return (Array(newer), nil)
+    }
+  }
+
+  /// Follows a resource's last change from now on.
   func followChanges(below prefix: String) -> LastChange {
     state.withLock { state in
       let change = state.followed[prefix] ?? LastChange()
