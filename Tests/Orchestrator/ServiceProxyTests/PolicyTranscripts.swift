@@ -120,6 +120,38 @@ struct PolicyWorld {
     #expect(try cost("p0", app: "a0") == (4, 4), "one is compiled, three are joined, and one chain is written")
   }
 
+  @Test func `a changed pod gives the rules of a new compilation, and mostly needs none`() throws {
+    var (world, random, compilations) = (PolicyWorld(), RandomSource(seed: 1), 0)
+    let spec = """
+      {"policyTypes": ["Ingress", "Egress"], "egress": [{"ports": [{"port": "http"}]}], "ingress": [{"from": [
+       {"podSelector": {"matchLabels": {"app": "a0"}}},
+       {"namespaceSelector": {}, "podSelector": {"matchLabels": {"app": "a1"}}}]}]}
+      """
+    for line in ["policy shop/all\n" + spec, "pod shop/db node=n1 ip=10.244.1.2", "change"] {
+      _ = try world.perform(GoldenCommand(text: line))
+    }
+    var plan = world.plan
+    for _ in 0..<500 {
+      let key = "\(random.below(2) == 0 ? "shop" : "tools")/p\(random.below(8))"
+      let old = world.pods[key].flatMap { PolicyPod($0) }
+      let pod =
+        "node=n\(random.below(30)) ip=10.244.2.\(random.below(200)) app=a\(random.below(3)) http=8\(random.below(2))"
+      _ = try world.perform(GoldenCommand(text: random.below(4) == 0 ? "remove \(key)" : "pod \(key) \(pod)"))
+      let expected = world.rules
+      if !plan.replace(old, by: world.pods[key].flatMap { PolicyPod($0) }) {
+        (plan, compilations) = (world.plan, compilations + 1)
+      }
+      if random.below(5) == 0 {
+        let policy: Value = [
+          "metadata": ["namespace": "shop", "name": "all", "uid": "all"], "spec": try Value(json: Array(spec.utf8)),
+        ]
+        plan.update(ObjectKey(policy), to: policy)
+      }
+      #expect(plan.rules() == expected)
+    }
+    #expect((10..<100).contains(compilations))
+  }
+
   @Test func `ranges reach the ends of the address space`() {
     let all: ClosedRange<UInt32> = 0...UInt32.max
     #expect(all.subtracting([20...UInt32.max, 0...9]) == [10...19])

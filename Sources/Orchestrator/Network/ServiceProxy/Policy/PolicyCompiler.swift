@@ -42,10 +42,31 @@ struct PolicyCompiler {
     fileprivate var allowed: [PolicyRules.Direction: [Int: [PolicyRules.Allowance]]] = [:]
     fileprivate var podSets: [String: Set<IPAddress>] = [:]
     fileprivate var portSets: [String: Set<ServicePort.Target>] = [:]
+    /// Which pods belong in each of `podSets`.
+    fileprivate var selections: [String: [Selection]] = [:]
+
+    /// Adds or removes a pod that ``PolicyCompiler/setPeer(_:at:isPresent:)`` has taken. Returns whether a set changed.
+    mutating func setPeer(_ pod: PolicyPod, at address: IPAddress, isPresent: Bool) -> Bool {
+      var hasChanged: Bool = portSets.setPorts(of: pod, at: address, isPresent: isPresent)
+      for (set, peers) in selections
+      where peers.contains(where: { $0.namespaces.contains(pod.namespace) && $0.selector.matches(pod.labels) }) {
+        if isPresent { podSets[set]?.insert(address) } else { podSets[set]?.remove(address) }
+        hasChanged = true
+      }
+      return hasChanged
+    }
   }
 
-  /// By namespace. No two have the same address.
-  private let pods: [String: [PolicyPod]]
+  fileprivate struct Selection: Equatable {
+    let namespaces: Set<String>
+    let selector: LabelSelector
+  }
+
+  /// By namespace and address.
+  private var pods: [String: [IPAddress: PolicyPod]] = [:]
+  /// How many pods and gateways have each address; never zero.
+  private var holders: [IPAddress: Int] = [:]
+  let node: String
   /// This node's pods, the oldest first.
   private let own: [PolicyPod]
   /// Indexes of `own`.
@@ -53,7 +74,7 @@ struct PolicyCompiler {
   /// Each namespace's labels.
   private let namespaces: [String: Value]
   private let nodes: [PolicyNode]
-  private let family: IPFamily
+  let family: IPFamily
   let podCIDR: CIDR?
   /// The port sets made so far. Each takes a look at every pod, and policies share them.
   private var portSets: [String: Set<ServicePort.Target>] = [:]
@@ -63,13 +84,19 @@ struct PolicyCompiler {
     pods: [PolicyPod], namespaces: [Value], nodes: [PolicyNode] = [], node: String, podCIDR: CIDR?,
     family: IPFamily = .v4
   ) {
+    for address in pods.compactMap({ $0.address(family) }) + nodes.flatMap(\.gateways) {
+      holders[address, default: 0] += 1
+    }
     // A pod that has only the other family is not starting.
     let pods = Self.withoutOutdatedAddresses(pods.filter { $0.addresses.isEmpty || $0.address(family) != nil }, family)
     var labels: [String: Value] = [:]
     for namespace in namespaces { labels[namespace["metadata"]["name"].string ?? ""] = namespace["metadata"]["labels"] }
     // Without a block the node has no pod network, or none yet.
     let own = pods.filter { $0.node == node && (!$0.addresses.isEmpty || podCIDR != nil) }
-    self.pods = Dictionary(grouping: pods, by: \.namespace)
+    for pod in pods {
+      if let address = pod.address(family) { self.pods[pod.namespace, default: [:]][address] = pod }
+    }
+    self.node = node
     self.own = own
     ownByNamespace = Dictionary(grouping: own.indices) { own[$0].namespace }
     self.namespaces = labels
@@ -80,6 +107,17 @@ struct PolicyCompiler {
 
   /// The namespaces that have a pod on this node. Only their policies can select one.
   var ownNamespaces: [String] { Array(ownByNamespace.keys) }
+
+  /// Adds or removes a pod of another node.
+  ///
+  /// - Returns: false if its address has another holder. Only a new compiler can decide between the two.
+  mutating func setPeer(_ pod: PolicyPod, at address: IPAddress, isPresent: Bool) -> Bool {
+    guard holders[address] == (isPresent ? nil : 1) else { return false }
+    holders[address] = isPresent ? 1 : nil
+    pods[pod.namespace, default: [:]][address] = isPresent ? pod : nil
+    _ = portSets.setPorts(of: pod, at: address, isPresent: isPresent)
+    return true
+  }
 
   /// A pod's object may outlast its sandbox. An address is the youngest pod's that names it. Oldest first.
   private static func withoutOutdatedAddresses(_ pods: some Sequence<PolicyPod>, _ family: IPFamily) -> [PolicyPod] {
@@ -177,10 +215,10 @@ struct PolicyCompiler {
     let selecting = list.filter { $0["ipBlock"].isNull }
     for peer in selecting {
       let selector = Self.selector(peer["podSelector"], or: .nothing)
-      for namespace in namespaces(of: peer, policy) {
-        for pod in pods[namespace] ?? [] where selector.matches(pod.labels) {
-          if let address = pod.address(family) { addresses.insert(address) }
-        }
+      let selection: Selection = Selection(namespaces: Set(namespaces(of: peer, policy)), selector: selector)
+      fragment.selections[set, default: []].append(selection)
+      for namespace in selection.namespaces {
+        for (address, pod) in pods[namespace] ?? [:] where selector.matches(pod.labels) { addresses.insert(address) }
       }
     }
     let blocks = list.map { resolve($0["ipBlock"], nodes: direction == .ingress ? nodes : []) }
@@ -259,11 +297,10 @@ struct PolicyCompiler {
   }
 
   private mutating func portSet(_ name: PolicyPod.PortName) -> String {
-    let set = "port-\(name.transport.rawValue)-\(name.name)"
+    let set = name.setName
     if portSets[set] != nil { return set }
     var targets: Set<ServicePort.Target> = []
-    for pod in pods.values.joined() {
-      guard let address = pod.address(family) else { continue }
+    for (address, pod) in pods.values.joined() {
       for number in pod.ports[name] ?? [] { targets.insert(.init(address: address.description, port: number)) }
     }
     portSets[set] = targets
@@ -294,5 +331,18 @@ struct PolicyCompiler {
     }.map {
       Allowance(peer: .addresses(servers), ports: .numbers($0.transport, [53...53]), policy: policy.name)
     }
+  }
+}
+
+extension [String: Set<ServicePort.Target>] {
+  /// Changes only the sets that exist, and returns whether there was one.
+  fileprivate mutating func setPorts(of pod: PolicyPod, at address: IPAddress, isPresent: Bool) -> Bool {
+    var hasChanged: Bool = false
+    for (name, numbers) in pod.ports where self[name.setName] != nil {
+      let targets: [ServicePort.Target] = numbers.map { .init(address: address.description, port: $0) }
+      if isPresent { self[name.setName]?.formUnion(targets) } else { self[name.setName]?.subtract(targets) }
+      hasChanged = true
+    }
+    return hasChanged
   }
 }

@@ -159,7 +159,12 @@ public final class PolicyEnforcer: Sendable {
     let current = subjects ?? PolicySubjects(client: client, log: log) { [signal] in signal.yield() }
     subjects = current
     let node = nodes.list().first ?? .null
-    if current.hasChanged || plans.contains(where: { $0.value.podCIDR != CIDR(podsOf: node, $0.key) }) {
+    let isCurrent: Bool =
+      !current.needsSnapshot && plans.allSatisfy { $0.value.podCIDR == CIDR(podsOf: node, $0.key) }
+      && current.takePodChanges().allSatisfy { old, new in
+        IPFamily.allCases.allSatisfy { plans[$0]?.replace(old, by: new) == true }
+      }
+    if !isCurrent {
       let (pods, namespaces, all) = await current.snapshot()
       for family in IPFamily.allCases {
         plans[family]?.update(

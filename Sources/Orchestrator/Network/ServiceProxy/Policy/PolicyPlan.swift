@@ -5,8 +5,9 @@ import Primitives
 /// Keeps one node's policy rules through changes, and compiles only what a change concerns. Pure.
 ///
 /// A changed policy is compiled alone. If it selects no pod of this node, and selected none before, that is all.
-/// Changed pods or namespaces may move any selector, so the policies of the namespaces that have a pod on this node are
-/// compiled again. Neither case looks at the cluster's other policies.
+/// A pod of another node is added to, or removed from, the sets that select it. After a change of this node's pods, of a
+/// namespace or of a node, the policies of the namespaces that have a pod here are compiled again. No case looks at the
+/// cluster's other policies.
 struct PolicyPlan {
   /// By namespace and name; no namespace is empty.
   private var policies: [String: [String: Value]] = [:]
@@ -35,6 +36,21 @@ struct PolicyPlan {
     for namespace in compiler.ownNamespaces {
       for (name, policy) in policies[namespace] ?? [:] { compile(ObjectKey(namespace: namespace, name: name), policy) }
     }
+  }
+
+  /// Takes a pod's change; nil stands for no pod.
+  ///
+  /// - Returns: false if the plan needs a new compiler instead, before any other use.
+  mutating func replace(_ old: PolicyPod?, by new: PolicyPod?) -> Bool {
+    for case (let pod?, let isPresent) in [(old, false), (new, true)] {
+      if pod.node == compiler.node { return false }
+      guard let address = pod.address(compiler.family) else { continue }
+      guard compiler.setPeer(pod, at: address, isPresent: isPresent) else { return false }
+      for key in Array(fragments.keys) where fragments[key]?.setPeer(pod, at: address, isPresent: isPresent) == true {
+        joined = nil
+      }
+    }
+    return true
   }
 
   mutating func rules() -> PolicyRules {

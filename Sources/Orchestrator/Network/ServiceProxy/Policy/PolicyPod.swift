@@ -9,6 +9,8 @@ struct PolicyPod: Equatable, Sendable {
   struct PortName: Hashable, Sendable {
     var name: String
     var transport: ServicePort.Transport
+
+    var setName: String { "port-\(transport.rawValue)-\(name)" }
   }
 
   var namespace: String

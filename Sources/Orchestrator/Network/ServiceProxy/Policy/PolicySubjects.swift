@@ -7,7 +7,7 @@ import Synchronization
 final class PolicySubjects {
   private final class Changes: Sendable {
     let keys = Mutex<Set<ObjectKey>>([])
-    /// Whether one of them has changed since the last snapshot, or there was none.
+    /// Whether a namespace or a node has changed since the last snapshot, or there was none.
     let isPending: Atomic<Bool> = Atomic(true)
   }
 
@@ -36,10 +36,10 @@ final class PolicySubjects {
     podInformer.addHandler { change in
       if case .updated(let old, let new) = change, PolicyPod(old) == PolicyPod(new) { return }
       changes.keys.withLock { _ = $0.insert(ObjectKey(change.object)) }
-      changes.isPending.store(true, ordering: .sequentiallyConsistent)
       changed()
     }
-    namespaceInformer.addHandler { _ in
+    namespaceInformer.addHandler { change in
+      if case .updated(let old, let new) = change, old["metadata"]["labels"] == new["metadata"]["labels"] { return }
       changes.isPending.store(true, ordering: .sequentiallyConsistent)
       changed()
     }
@@ -48,8 +48,17 @@ final class PolicySubjects {
 
   deinit { for task in tasks { task.cancel() } }
 
-  /// Whether `snapshot` would differ from the last one.
-  var hasChanged: Bool { changes.isPending.load(ordering: .sequentiallyConsistent) }
+  /// Whether more has changed than `takePodChanges` returns.
+  var needsSnapshot: Bool { changes.isPending.load(ordering: .sequentiallyConsistent) }
+
+  /// The pods that have changed since the last call or snapshot.
+  func takePodChanges() -> [(old: PolicyPod?, new: PolicyPod?)] {
+    changes.keys.withLock { exchange(&$0, with: []) }.map { key in
+      let new: PolicyPod? = podInformer.get(key).flatMap { PolicyPod($0) }
+      defer { pods?[key] = new }
+      return (pods?[key], new)
+    }
+  }
 
   /// Waits until all caches are filled, or the task is cancelled.
   func snapshot() async -> (pods: [PolicyPod], namespaces: [Value], nodes: [PolicyNode]) {
@@ -57,16 +66,12 @@ final class PolicySubjects {
     await namespaceInformer.waitUntilSynced()
     await nodeInformer.waitUntilSynced()
     changes.isPending.store(false, ordering: .sequentiallyConsistent)
-    var keys = changes.keys.withLock { keys in
-      defer { keys = [] }
-      return keys
-    }
     if pods == nil {
       pods = [:]
       // An informer is synced before its handlers have heard of every object.
-      keys = Set(podInformer.list().map { ObjectKey($0) })
+      for pod in podInformer.unordered() { pods?[ObjectKey(pod)] = PolicyPod(pod) }
     }
-    for key in keys { pods?[key] = podInformer.get(key).flatMap { PolicyPod($0) } }
+    _ = takePodChanges()
     let nodes = nodeInformer.unordered().map { PolicyNode($0) }
     return (pods.map { Array($0.values) } ?? [], namespaceInformer.unordered(), nodes)
   }
