@@ -37,7 +37,7 @@ import Testing
     domain: "cluster.local",
     service: { namespace, name in
       services.first { $0["metadata"]["name"].string == name && namespace == "shop" }
-    }, slices: { $1 == "db" ? [slice] : [] }, services: { services })
+    }, slices: { $1 == "db" ? [slice] : [] }, hasServices: { $0 == "shop" }, services: { _ in services })
 
   /// What a name stands for, in words.
   private func answer(_ name: String, _ type: DomainNameQuery.RecordType = .address) -> String {
@@ -161,7 +161,7 @@ import Testing
     let endpoints = (1...60).map { ["addresses": [Value("10.1.0.\($0)")]] as Value }
     let far = ClusterNames(
       domain: "far.test", service: { _, _ in Self.service("all", ["clusterIP": "None"]) },
-      slices: { _, _ in [["endpoints": .array(endpoints)]] }, services: { [] })
+      slices: { _, _ in [["endpoints": .array(endpoints)]] }, hasServices: { _ in false }, services: { _ in [] })
     func server(_ names: ClusterNames, upstreamPort: Int) -> NameServer {
       NameServer(
         names, resolver: NodeResolver { _ in "nameserver 127.0.0.1\n" }, upstreamPort: upstreamPort,

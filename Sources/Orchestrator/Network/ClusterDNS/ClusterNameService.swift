@@ -11,6 +11,8 @@ import Primitives
 /// From then on it needs no API server. Where it may not watch EndpointSlices it does with ``FetchedEndpoints``.
 public final class ClusterNameService: Sendable {
   private static let byService = "service"
+  private static let byAddress: String = "address"
+  private static let byNamespace: String = "namespace"
 
   private let client: APIClient
   private let services: Informer
@@ -25,13 +27,16 @@ public final class ClusterNameService: Sendable {
       let service = slice["metadata"]["labels"]["kubernetes.io/service-name"].string
       return service.map { ["\(slice["metadata"]["namespace"].string ?? "")/\($0)"] } ?? []
     }
+    Self.indexAddresses(services, slices)
+    services.addIndex(Self.byNamespace) { [ObjectKey($0).namespace] }
     let fetched = FetchedEndpoints(client: client)
     let names = ClusterNames(
       domain: domain, service: { services.get(namespace: $0, name: $1) },
       slices: {
         slices.isSynced
           ? slices.list(index: Self.byService, "\($0)/\($1)") : fetched.slices(of: ObjectKey(namespace: $0, name: $1))
-      }, services: { services.list() })
+      }, hasServices: { services.contains(index: Self.byNamespace, $0) },
+      services: { Self.services(at: $0, services, slices) })
     server = NameServer(names, resolver: resolver, group: MultiThreadedEventLoopGroup.singleton, logger: logger) {
       slices.isSynced ? true : await fetched.fetch(ObjectKey(namespace: $0, name: $1))
     }
@@ -39,6 +44,28 @@ public final class ClusterNameService: Sendable {
     self.services = services
     self.slices = slices
     self.logger = logger
+  }
+
+  private static func indexAddresses(_ services: Informer, _ slices: Informer) {
+    services.addIndex(byAddress) { ServiceView($0).addresses.compactMap { IPAddress($0)?.description } }
+    slices.addIndex(byAddress) { slice in
+      // Most slices are the controller's, which labels those of headless services.
+      let labels: Value = slice["metadata"]["labels"]
+      guard
+        labels.has("service.kubernetes.io/headless")
+          || labels["endpointslice.kubernetes.io/managed-by"] != "endpointslice-controller.k8s.io"
+      else { return [] }
+      return slice["endpoints"].elements.flatMap { $0["addresses"].strings }.compactMap { IPAddress($0)?.description }
+    }
+  }
+
+  private static func services(at address: IPAddress, _ services: Informer, _ slices: Informer) -> [Value] {
+    guard slices.isSynced else { return services.list() }
+    return services.list(index: byAddress, address.description)
+      + slices.list(index: byAddress, address.description).compactMap { slice in
+        slice["metadata"]["labels"]["kubernetes.io/service-name"].string
+          .flatMap { services.get(namespace: ObjectKey(slice).namespace, name: $0) }
+      }
   }
 
   /// Serves at an address until the task is cancelled. To be called once.

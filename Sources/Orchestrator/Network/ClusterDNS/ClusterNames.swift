@@ -34,7 +34,9 @@ struct ClusterNames: Sendable {
   let service: @Sendable (_ namespace: String, _ name: String) -> Value?
   /// The EndpointSlices of a service.
   let slices: @Sendable (_ namespace: String, _ name: String) -> [Value]
-  let services: @Sendable () -> [Value]
+  let hasServices: @Sendable (_ namespace: String) -> Bool
+  /// At least the services that have an address, themselves or as an endpoint of a headless one.
+  let services: @Sendable (IPAddress) -> [Value]
 
   /// The domain's SOA record, which goes with every answer that is empty.
   var zone: DomainNameRecord {
@@ -69,8 +71,7 @@ struct ClusterNames: Sendable {
       guard let address else { return .noSuchName }
       return .records(Self.records(name, [address], type))
     case ("svc", 2):
-      return services().contains { $0["metadata"]["namespace"].string == labels[0] }
-        ? .records([]) : .noSuchName
+      return hasServices(labels[0]) ? .records([]) : .noSuchName
     case ("svc", 3...5): return answer(name, labels.dropLast(), type)
     default: return .noSuchName
     }
@@ -93,7 +94,9 @@ struct ClusterNames: Sendable {
     }
     let home = "\(serviceName).\(namespace).svc.\(domain)"
     if labels.count == 3 {
-      let found = endpoints(namespace, serviceName).filter { $0.host == labels[0] }
+      let found = endpoints(namespace, serviceName) { address, hostname in
+        hostname.map { $0 == labels[0] } ?? address.utf8.lazy.map(Self.dashed).elementsEqual(labels[0].utf8)
+      }
       return found.isEmpty ? .noSuchName : .records(Self.records(name, found.map(\.address), type))
     }
     // Who answers for the service: itself, or its endpoints.
@@ -145,15 +148,22 @@ struct ClusterNames: Sendable {
     var ports: [Value]
   }
 
-  private func endpoints(_ namespace: String, _ name: String) -> [Endpoint] {
+  private static func dashed(_ byte: UInt8) -> UInt8 {
+    byte == UInt8(ascii: ".") || byte == UInt8(ascii: ":") ? UInt8(ascii: "-") : byte
+  }
+
+  private func endpoints(
+    _ namespace: String, _ name: String,
+    where isWanted: (_ address: String, _ hostname: String?) -> Bool = { _, _ in true }
+  ) -> [Endpoint] {
     var found: [Endpoint] = []
     for slice in slices(namespace, name) {
       for endpoint in slice["endpoints"].elements where endpoint["conditions"]["ready"] != false {
-        for address in endpoint["addresses"].strings {
-          let dashed = address.replacing(".", with: "-").replacing(":", with: "-")
+        let hostname: String? = endpoint["hostname"].string
+        for case let address? in endpoint["addresses"].elements.lazy.map(\.string) where isWanted(address, hostname) {
           found.append(
             Endpoint(
-              address: address, host: endpoint["hostname"].string ?? dashed,
+              address: address, host: hostname ?? String(decoding: address.utf8.map(Self.dashed), as: UTF8.self),
               ports: slice["ports"].elements))
         }
       }
@@ -175,14 +185,14 @@ struct ClusterNames: Sendable {
     let canonical = address.description
     // Only IPv6 addresses have several spellings.
     func isWanted(_ text: String) -> Bool { address.isV6 ? IPAddress(text) == address : text == canonical }
-    for object in services() {
+    for object in services(address) {
       let view = ServiceView(object)
       let home = "\(view.name).\(view.namespace).svc.\(domain)"
       var target: String?
       if view.addresses.contains(where: isWanted) {
         target = home
       } else if view.isHeadless {
-        target = endpoints(view.namespace, view.name).first { isWanted($0.address) }
+        target = endpoints(view.namespace, view.name) { address, _ in isWanted(address) }.first
           .map { "\($0.host).\(home)" }
       }
       guard let target else { continue }
