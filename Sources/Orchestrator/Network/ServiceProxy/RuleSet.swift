@@ -236,11 +236,9 @@ extension RuleSet {
     return Set(message.prefix { $0 != ";" }.split { $0 == " " || $0 == "," }.map(String.init))
   }
 
-  /// Whether a service is for another proxy to serve. Source: Kubernetes, "Well-Known Labels", `service-proxy-name`
-  /// and `headless`.
+  /// Whether a service is for another proxy to serve. Source: Kubernetes, "Well-Known Labels", `service-proxy-name`.
   static func isAnothers(_ service: Value) -> Bool {
-    let labels = service["metadata"]["labels"]
-    return labels.has("service.kubernetes.io/service-proxy-name") || labels.has("service.kubernetes.io/headless")
+    service["metadata"]["labels"].has("service.kubernetes.io/service-proxy-name")
   }
 
   /// The endpoints of one service port, gathered from its slices.

@@ -77,7 +77,7 @@ public final class ServiceRouter: Sendable {
     events = EventRecorder(client: client, component: "kube-proxy", host: settings.nodeName, log: log)
     nodes = Informer(.nodes, client: client, fieldSelector: "metadata.name=\(settings.nodeName)", log: log)
     services = Informer(.services, client: client, log: log)
-    slices = Informer(.endpointSlices, client: client, log: log)
+    slices = Informer(.endpointSlices, client: client, labelSelector: "!service.kubernetes.io/headless", log: log)
     blocks = Informer(.serviceCIDRs, client: client, log: log)
     (signals, signal) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
   }

@@ -54,8 +54,7 @@ struct EndpointSliceController: Sendable {
     _ service: ServiceView, pods: [PodView], slices: [Value], zone: (String) -> String?
   ) -> EndpointSlices {
     let families = ServiceEndpoints.families(service)
-    var labels = service.labels.isNull ? [:] : service.labels
-    if service.isHeadless { labels["service.kubernetes.io/headless"] = "" }
+    let labels: Value = ServiceEndpoints.labels(service)
     var groups: [EndpointSlices.Group] = []
     for pod in ServiceEndpoints.candidates(service, pods) {
       let addresses = ServiceEndpoints.addresses(of: pod)

@@ -121,8 +121,7 @@ struct EndpointsController: Sendable {
     _ service: ServiceView, subsets: [Value], isTruncated: Bool, changed: Timestamp?,
     _ current: Value?
   ) -> Value? {
-    var labels = service.labels.isNull ? [:] : service.labels
-    if service.isHeadless { labels["service.kubernetes.io/headless"] = "" }
+    let labels: Value = ServiceEndpoints.labels(service)
     let note: Value = isTruncated ? "truncated" : .null
     if let current, current["subsets"].elements == subsets,
       AnyObjectView(current).labels == (labels.isEmpty ? .null : labels),

@@ -147,7 +147,6 @@ struct LoadBalancerPlan {
     let spec = service.object["spec"]
     return spec["type"] == "LoadBalancer" && spec["loadBalancerClass"].isEmpty && !hasForeignAddresses(service)
       && !service.labels.has("service.kubernetes.io/service-proxy-name")
-      && !service.labels.has("service.kubernetes.io/headless")
   }
 
   /// None for a node that clients aren't to use.

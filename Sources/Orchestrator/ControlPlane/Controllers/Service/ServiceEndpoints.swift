@@ -25,6 +25,14 @@ enum ServiceEndpoints {
     return (all.isEmpty ? [first] : all).filter { IPAddress.isValid($0) }
   }
 
+  /// What Endpoints and slices inherit. Proxies skip those that are labelled as headless, so no other service passes that on.
+  static func labels(_ service: ServiceView) -> Value {
+    let key: String = "service.kubernetes.io/headless"
+    var labels: Value = service.labels.isNull ? [:] : service.labels
+    if service.isHeadless { labels[key] = "" } else { labels.remove(key) }
+    return labels
+  }
+
   /// A Service's families as `IPv4` and `IPv6`, the primary first; one at least.
   static func families(_ service: ServiceView) -> [String] {
     let listed = service.object["spec"]["ipFamilies"].strings
