@@ -165,6 +165,7 @@ private struct Cases {
       #expect(try await write(allocation(), to: name, by: server.client(of: "scheduler.kubeconfig")) == "")
       let text = try await write(["devices": [device]], to: name, by: driver)
       #expect(isNew && name != "own" ? text.contains("resourceclaims/driver") : text.isEmpty, "\(text)")
+      #expect(text.isEmpty || text.contains(" is forbidden: User "), "\(text)")
     }
   }
 

@@ -33,8 +33,10 @@ struct ClaimStatusAdmission: Sendable {
     (right.resource, right.subresource) = (write.resource.plural, "binding")
     func refusal(_ field: String, changing what: String, verbs: String, _ why: String) -> StatusError {
       let rule: String = "changing \(what) requires resource=\"\(right.resourceText)\", verb=\"\(verbs)\" permission"
+      let cause: StatusError = .forbidden(write.resource.groupResource, name: right.name, why: why)
       return .invalid(
-        write.resource.kind, name: AnyObjectView(claim).name, [.forbidden(FieldPath(field), "\(rule): \(why)")])
+        write.resource.kind, name: AnyObjectView(claim).name,
+        [.forbidden(FieldPath(field), "\(rule): \(cause.message)")])
     }
     if status["allocation"] != before["allocation"] || status["reservedFor"].elements != before["reservedFor"].elements,
       let why: String = await roles.finalRefusal(of: right, by: author)

@@ -166,7 +166,7 @@ struct Answers: Sendable {
     bytes += convert(resource.storage.served(object.value), resource.printer, hasColumns: hasColumns).json
   }
 
-  private func convert(_ value: Value, _ printer: TablePrinter, hasColumns: Bool) -> Value {
+  func convert(_ value: Value, _ printer: TablePrinter, hasColumns: Bool) -> Value {
     switch format.form {
     case .object: return value
     case .partialMetadata: return value.partialMetadata

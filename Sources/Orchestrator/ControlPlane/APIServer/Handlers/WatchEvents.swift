@@ -55,15 +55,10 @@ struct WatchEvents: Sendable {
     if endsInitialEvents {
       object["metadata"]["annotations"] = ["k8s.io/initial-events-end": "true"]
     }
-    switch answers.format.form {
-    case .object: break
-    case .partialMetadata: object = object.partialMetadata
-    case .table(let version):
-      object = [
-        "kind": "Table", "apiVersion": Value("meta.k8s.io/\(version)"),
-        "metadata": object["metadata"], "columnDefinitions": nil, "rows": [],
-      ]
-    }
+    let metadata: Value = object["metadata"]
+    object = answers.convert(object, resource.printer, hasColumns: false)
+    // A Table has the annotation in its row's object, where client-go reads it, and in its own metadata.
+    object["metadata"] = metadata
     append("BOOKMARK", object, to: &bytes)
   }
 
