@@ -24,7 +24,7 @@ struct ImagePlatform {
   }
 
   /// The entries that may run here: the baseline variant first, so that all nodes run the same image, then higher
-  /// variants, then entries without a platform.
+  /// variants, then 32-bit images, then entries without a platform.
   func candidates(in index: Value) -> [Value] {
     let ranked = index["manifests"].elements.compactMap { entry in rank(entry["platform"]).map { ($0, entry) } }
     return ranked.sorted { $0.0 < $1.0 }.map(\.1)
@@ -33,10 +33,27 @@ struct ImagePlatform {
   /// Lower is better; nil for a platform that doesn't run here.
   func rank(_ platform: Value) -> Int? {
     guard ["", "linux"].contains(platform["os"].string ?? "") else { return nil }
-    guard let wanted = platform["architecture"].string, !wanted.isEmpty else { return .max }
+    let (wanted, variant): (String, String) = (Self.architecture(of: platform), platform["variant"].string ?? "")
+    if wanted.isEmpty { return .max }
+    if isFallback(platform) {
+      return ["v8", "v7", "7", "", "v6", "6", "v5", "5"].firstIndex(of: variant).map { 10 + $0 }
+    }
     guard wanted == architecture else { return nil }
-    let variant = platform["variant"].string ?? ""
     guard architecture == "amd64" else { return ["", "8", "v8", "v8.0"].contains(variant) ? 1 : 2 }
     return variant.isEmpty ? 1 : (1...level).first { variant == "v\($0)" }
+  }
+
+  /// Whether it is this machine's 32-bit architecture.
+  func isFallback(_ platform: Value) -> Bool {
+    Self.architecture(of: platform) == ["amd64": "386", "arm64": "arm"][architecture]
+  }
+
+  /// Of an index entry's platform or an image's configuration, in Go's spelling; empty if it names none.
+  static func architecture(of platform: Value) -> String {
+    let name: String = platform["architecture"].string?.lowercased() ?? ""
+    let spellings: [String: String] = [
+      "x86_64": "amd64", "x86-64": "amd64", "aarch64": "arm64", "i386": "386", "armhf": "arm", "armel": "arm",
+    ]
+    return spellings[name] ?? name
   }
 }

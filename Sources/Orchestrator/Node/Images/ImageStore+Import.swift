@@ -108,6 +108,9 @@ extension ImageStore {
       try collect(
         descriptor, name: Self.name(of: descriptor), architecture, depth: 0, read, &candidates)
     }
+    let platform: ImagePlatform = ImagePlatform(architecture: architecture)
+    let nativeNames: [String?] = candidates.filter { !platform.isFallback($0.descriptor["platform"]) }.map(\.name)
+    candidates.removeAll { platform.isFallback($0.descriptor["platform"]) && nativeNames.contains($0.name) }
     guard !candidates.isEmpty else {
       throw ImageError(.notFound, "\(source): no image for linux/\(architecture) in it")
     }
@@ -191,17 +194,23 @@ extension ImageStore {
     } else if type.hasSuffix("image.manifest.v1+json") || type.hasSuffix("manifest.v2+json") {
       let configuration = try read(digest)["config"]
       // Attestations are manifests too, of no platform.
-      guard let id = Digest(configuration["digest"].string ?? ""), let own = try? read(id),
-        Self.isImage(own, for: architecture)
-      else { return }
+      guard let id = Digest(configuration["digest"].string ?? ""), let own = try? read(id) else { return }
+      var descriptor: Value = descriptor
+      if descriptor["platform"]["architecture"].isEmpty, platform.isFallback(own) {
+        descriptor["platform"] = ["os": "linux", "architecture": own["architecture"]]
+      }
+      // The index decides: cross-builds often leave the builder's architecture in the configuration.
+      guard Self.isImage(own, for: descriptor["platform"]["architecture"].isEmpty ? architecture : nil) else { return }
       found.append((descriptor, name))
     }
   }
 
   /// Whether a configuration is that of an image that runs on an architecture. One that names no platform does.
-  static func isImage(_ configuration: Value, for architecture: String) -> Bool {
+  ///
+  /// `architecture` is nil for any.
+  static func isImage(_ configuration: Value, for architecture: String?) -> Bool {
     configuration["rootfs"]["diff_ids"].array != nil && ["", "linux"].contains(configuration["os"].string ?? "")
-      && ["", architecture].contains(configuration["architecture"].string ?? "")
+      && (architecture == nil || ["", architecture].contains(ImagePlatform.architecture(of: configuration)))
   }
 
   /// Copies a blob while verifying its size and digest.

@@ -44,6 +44,29 @@ struct RegistryProtocolTests {
     #expect(await node.pull("\(name)")?.contains("pull access denied") == true)
   }
 
+  @Test func `the index names the platform, in any spelling, and a 32-bit image is the fallback`() async throws {
+    let (alias, narrow) = Machine.architecture == "amd64" ? ("x86_64", "386") : ("aarch64", "arm")
+    var image = MockImage()
+    func entry(_ listed: String, configured: String) -> Value {
+      var entry = image.manifest(architecture: configured)
+      entry["platform"] = ["os": "linux", "architecture": Value(listed)]
+      return entry
+    }
+    let (crossBuilt, small) = (entry(alias, configured: "s390x"), entry(narrow, configured: narrow))
+    let foreign = entry("s390x", configured: "s390x")
+    #expect(ImagePlatform().candidates(in: ["manifests": [small, foreign, crossBuilt]]) == [crossBuilt, small])
+    let tags = [
+      "cross": image.index([crossBuilt]), "fallback": image.index([foreign, small]), "narrow": small,
+      "alias": image.manifest(architecture: alias), "foreign": foreign,
+    ]
+    for (tag, descriptor) in tags { image.tag(tag, descriptor) }
+    let registry = try await MockRegistry(image) { _ in nil }
+    for tag in tags.keys {
+      let failure = await node.pull("\(registry.address)/app:\(tag)")
+      #expect((failure != nil) == (tag == "foreign"), "\(tag): \(failure ?? "")")
+    }
+  }
+
   @Test func `the baseline comes first, then variants that the CPU runs`() {
     let entries = ["v4", "v3", "", "v2", "v9"].map { (variant: String) -> Value in
       ["platform": ["architecture": "amd64", "variant": Value(variant)]]

@@ -94,7 +94,7 @@ public final class ImagePuller: Sendable {
     case .unchanged(let image): return image
     case .fetched(let manifest): root = manifest
     }
-    let manifest = try await ownManifest(root, from: sources)
+    let (manifest, platform) = try await ownManifest(root, from: sources)
     let blobs = [manifest.content["config"]] + manifest.content["layers"].elements
     guard blobs.count <= ImageStore.Limits.layers + 1 else {
       throw ImageError(.refused, "the image has more than \(ImageStore.Limits.layers) layers")
@@ -116,6 +116,7 @@ public final class ImagePuller: Sendable {
       "mediaType": Value(manifest.mediaType), "digest": Value("\(manifest.digest)"),
       "size": Value(manifest.bytes.count),
     ]
+    descriptor["platform"] = platform
     if root.digest != manifest.digest {
       descriptor["annotations"][ImageStore.indexAnnotation] = Value("\(root.digest)")
     }
@@ -131,11 +132,11 @@ public final class ImagePuller: Sendable {
 
   // MARK: Indexes
 
-  /// The image's manifest for this machine. A reference may lead to it through indexes.
+  /// The image's manifest for this machine, and its platform in the index. A reference may lead to it through indexes.
   private func ownManifest(_ root: RegistryClient.Manifest, from sources: RepositorySources) async throws
-    -> RegistryClient.Manifest
+    -> (manifest: RegistryClient.Manifest, platform: Value)
   {
-    guard root.content.has("manifests") else { return root }
+    guard root.content.has("manifests") else { return (root, .null) }
     var candidates = ImagePlatform().candidates(in: root.content)
     for _ in 0..<Limits.candidates where !candidates.isEmpty {
       let entry = candidates.removeFirst()
@@ -145,10 +146,10 @@ public final class ImagePuller: Sendable {
       let manifest = try await sources.manifest(digest.description)
       if manifest.content.has("manifests") {
         candidates = ImagePlatform().candidates(in: manifest.content) + candidates
-      } else if entry["platform"]["architecture"].string == Machine.architecture {
-        return manifest
+      } else if !entry["platform"]["architecture"].isEmpty {
+        return (manifest, entry["platform"])
       } else if try await isForThisMachine(manifest.content["config"], from: sources) {
-        return manifest
+        return (manifest, .null)
       }
     }
     throw ImageError(
