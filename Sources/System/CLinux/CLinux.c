@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <linux/magic.h>
 #include <linux/openat2.h>
+#include <pthread.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
@@ -307,6 +308,35 @@ int clinux_bind_mapped(const char *source, const char *target, int user_namespac
     outcome = -errno;
   close(tree);
   return outcome;
+}
+
+struct foreign_tree {
+  int mount_namespace;
+  const char *path;
+  /// A descriptor, or the negative error number.
+  int copy;
+};
+
+// On a thread of its own, which ends in the other namespace.
+static void *copy_foreign_tree(void *argument) {
+  struct foreign_tree *tree = argument;
+  int failed = unshare(CLONE_FS) < 0 || setns(tree->mount_namespace, CLONE_NEWNS) < 0;
+  tree->copy = result(failed ? -1 : (int)syscall(SYS_open_tree, AT_FDCWD, tree->path, OPEN_TREE_CLONE | O_CLOEXEC));
+  return NULL;
+}
+
+int clinux_bind_from_namespace(const char *namespace_file, const char *source, const char *target) {
+  struct foreign_tree tree = {open(namespace_file, O_RDONLY | O_CLOEXEC), source, 0};
+  if (tree.mount_namespace < 0) return -errno;
+  pthread_t thread;
+  int error = pthread_create(&thread, NULL, copy_foreign_tree, &tree);
+  if (error == 0) pthread_join(thread, NULL);
+  close(tree.mount_namespace);
+  if (error != 0) return -error;
+  if (tree.copy < 0) return tree.copy;
+  int moved = result((int)syscall(SYS_move_mount, tree.copy, "", AT_FDCWD, target, MOVE_MOUNT_F_EMPTY_PATH));
+  close(tree.copy);
+  return moved;
 }
 
 int clinux_unmount_lazily(const char *target) {

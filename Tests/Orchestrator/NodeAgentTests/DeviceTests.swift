@@ -96,6 +96,11 @@ import Testing
     #expect(bundle["process"]["env"] == ["AB=0", "A=3"])
   }
 
+  @Test func `the default HOME comes last`() throws {
+    let bundle = try inject(["etc/a": "env: [A=1]"], into: ["process": ["env": ["B=0", "HOME=/"]]])
+    #expect(bundle["process"]["env"] == ["B=0", "A=1", "HOME=/"])
+  }
+
   @Test func `a missing minor number allows one device, and a mount hides no other`() throws {
     let edits = "deviceNodes: [{path: /dev/x, type: c, major: 60}], mounts: [{hostPath: /h, containerPath: /lib}]"
     let bundle = try inject(["etc/a": edits], into: ["mounts": [["destination": "/dev"], ["destination": "/lib/x"]]])

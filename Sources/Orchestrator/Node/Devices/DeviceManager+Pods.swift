@@ -90,6 +90,8 @@ extension ContainerConfiguration {
       environment.append((name, value))
     }
     for mount in access.mounts where !mounts.contains(where: { $0.target == mount.containerPath }) {
+      // As containerd does.
+      if mount.hostPath.hasPrefix("/"), !Disk.exists(mount.hostPath) { try Disk.makeDirectories(mount.hostPath) }
       mounts.append(Mount(source: mount.hostPath, target: mount.containerPath, isReadOnly: mount.isReadOnly))
     }
     for node in access.nodes {

@@ -6,17 +6,19 @@ import Primitives
 
 /// What it takes to undo one pod's mount of one volume, when the API no longer knows either.
 ///
-/// The paths are kubelet's, because drivers mount and parse them: see `Docs/Cluster/Storage.md`.
+/// The paths are kubelet's, because drivers mount and parse them: see `Docs/Internals/Formats/Node.md`.
 struct MountRecord: Sendable, Equatable {
   /// The kubelet directory.
   let root: String
   let podUID: String
   /// Of the PersistentVolume, or of an inline volume.
   let name: String
-  /// Empty for `nfs`.
+  /// Empty for `nfs` and `local`.
   let driver: String
   let handle: String
   let isBlock: Bool
+  /// See ``DeviceMount``.
+  let isLocal: Bool
   /// Whether the Node lists it in `volumesInUse`.
   var isInUse: Bool = false
   /// These two are on the disk before the driver is called: a call whose answer is lost may have had its effect.
@@ -28,11 +30,12 @@ struct MountRecord: Sendable, Equatable {
   init(_ request: MountRequest, root: String) {
     (self.root, podUID, name, isBlock) = (root, request.podUID, request.name, request.isBlock)
     driver = request.source["driver"].string ?? ""
+    isLocal = request.spec.has("local")
     let own = request.isInline ? "csi-" + Self.hash(request.podUID + request.name) : request.name
     handle = request.source["volumeHandle"].string ?? own
   }
 
-  var isNFS: Bool { driver.isEmpty }
+  var hasDriver: Bool { !driver.isEmpty }
   var uniqueName: String { "kubernetes.io/csi/\(driver)^\(handle)" }
   func attachmentName(node: String) -> String { "csi-" + Self.hash(handle + driver + node) }
 
@@ -47,7 +50,7 @@ struct MountRecord: Sendable, Equatable {
   private var deviceLink: String { "\(pod)/volumeDevices/kubernetes.io~csi/\(name)" }
 
   var target: String {
-    if isNFS { return "\(pod)/volumes/kubernetes.io~nfs/\(name)" }
+    if !hasDriver { return "\(pod)/volumes/kubernetes.io~\(isLocal ? "local-volume" : "nfs")/\(name)" }
     return isBlock
       ? "\(plugin)/volumeDevices/publish/\(name)/\(podUID)" : "\(pod)/volumes/kubernetes.io~csi/\(name)/mount"
   }
@@ -128,7 +131,7 @@ struct MountRecord: Sendable, Equatable {
     [
       "root": Value(root), "pod": Value(podUID), "name": Value(name), "driver": Value(driver), "handle": Value(handle),
       "block": Value(isBlock), "inUse": Value(isInUse), "staged": Value(mayBeStaged),
-      "published": Value(mayBePublished), "ready": Value(isReady),
+      "published": Value(mayBePublished), "ready": Value(isReady), "local": Value(isLocal),
     ]
   }
 
@@ -139,6 +142,7 @@ struct MountRecord: Sendable, Equatable {
     else { throw MountError("a field is missing") }
     (self.root, podUID, self.name, self.driver, self.handle) = (root, pod, name, driver, handle)
     isBlock = value["block"] == true
+    isLocal = value["local"] == true
     isInUse = value["inUse"] == true
     mayBeStaged = value["staged"] == true
     mayBePublished = value["published"] == true

@@ -7,7 +7,7 @@ struct MountError: MessageError, CustomStringConvertible {
   init(_ message: String) { description = message }
 }
 
-/// A pod's wish for a `csi` or `nfs` volume, and what follows from the API's objects. Pure.
+/// A pod's wish for a `csi` or `nfs` volume or a local device, and what follows from the API's objects. Pure.
 public struct MountRequest: Sendable {
   let pod: Value
   /// An element of the pod's `spec.volumes`.
@@ -15,17 +15,17 @@ public struct MountRequest: Sendable {
   /// Null for a volume that the pod describes itself.
   let persistentVolume: Value
 
-  /// Nil for other types of volumes.
-  public init?(pod: Value, volume: Value, persistentVolume: Value = .null) {
+  /// Nil for other types of volumes. `isDevice` says that the path of a `local` volume is a block device.
+  public init?(pod: Value, volume: Value, persistentVolume: Value = .null, isDevice: Bool = false) {
     self.pod = pod
     self.volume = volume
     self.persistentVolume = persistentVolume
-    guard spec.has("csi") || spec.has("nfs") else { return nil }
+    guard spec.has("csi") || spec.has("nfs") || isDevice else { return nil }
   }
 
   var isInline: Bool { persistentVolume.isNull }
   var spec: Value { isInline ? volume : persistentVolume["spec"] }
-  var source: Value { spec.find("csi") ?? spec["nfs"] }
+  var source: Value { spec.find("csi") ?? spec.find("nfs") ?? spec["local"] }
   /// In paths and events.
   var name: String { (isInline ? volume : persistentVolume["metadata"])["name"].string ?? "" }
   var podUID: String { pod["metadata"]["uid"].string ?? "" }
@@ -35,6 +35,7 @@ public struct MountRequest: Sendable {
   var isBlock: Bool { spec["volumeMode"] == "Block" }
   var fsGroup: UInt32? { pod["spec"]["securityContext"]["fsGroup"].integer.flatMap { UInt32(exactly: $0) } }
 
+  var trustsRootOwner: Bool { pod["spec"]["securityContext"]["fsGroupChangePolicy"] == "OnRootMismatch" }
   public var isReadOnly: Bool { source["readOnly"] == true || volume["persistentVolumeClaim"]["readOnly"] == true }
 
   public var mountOptions: [String] {

@@ -6,8 +6,6 @@ import Linux
 
 /// Mounts by the machine's `mount`, whose helper resolves the server's name and negotiates the version.
 enum NFSMount {
-  private static let reaper: ChildReaper = ChildReaper()
-
   static func arguments(_ request: MountRequest, target: String) throws -> [String] {
     var server = request.source["server"].string ?? ""
     guard !server.hasPrefix("-") else { throw MountError("\"\(server)\" is not a valid NFS server") }
@@ -21,33 +19,11 @@ enum NFSMount {
   /// Cancellation kills the command.
   static func mount(_ request: MountRequest, target: String) async throws {
     if MountTable.isMountPoint(target) { return }
-    let arguments = try arguments(request, target: target)
-    guard let program = Executable.find("mount") else { throw MountError("the program 'mount' is not installed") }
-    var ends: [Int32] = [-1, -1]
-    try SystemError.check(clinux_pipe(&ends), "pipe", program)
-    defer { for end in ends { close(end) } }
-    // A daemon that the helper starts may keep the pipe open.
-    _ = fcntl(ends[0], F_SETFL, O_NONBLOCK)
-    var child = ChildProcess(program, arguments)
-    child.environment = ["PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C"]
-    (child.output, child.error, child.hasOwnProcessGroup) = (ends[1], ends[1], true)
-    let pid = try child.start()
-    let code = await within(VolumeManager.Limits.call) {
-      await withTaskCancellationHandler {
-        await reaper.wait(for: pid) ?? -1
-      } onCancel: {
-        kill(-pid, SIGKILL)
-      }
-    }
+    let advice: String? = Disk.exists("/sbin/mount.nfs") ? nil : "install nfs-common or nfs-utils on the node"
     // With the option `bg` the command succeeds without a mount.
-    if code == 0, MountTable.isMountPoint(target) { return }
-    var bytes = [UInt8](repeating: 0, count: VolumeManager.Limits.outputBytes)
-    let count = max(0, read(ends[0], &bytes, bytes.count))
-    var message = "mount failed: " + (code.map { "exit status \($0)" } ?? "timed out")
-    message += ": mount \(arguments.joined(separator: " ")): "
-    message += String(decoding: bytes[..<count], as: UTF8.self).trimmingSpace
-    if !Disk.exists("/sbin/mount.nfs") { message += " (install nfs-common or nfs-utils on the node)" }
-    throw MountError(message)
+    try await MountCommand.run("mount", arguments(request, target: target), advice: advice) {
+      MountTable.isMountPoint(target)
+    }
   }
 }
 

@@ -3,7 +3,7 @@ import KubeAPI
 import KubeClient
 import PluginRPC
 
-/// Grows a file system after the driver's resizer has grown the volume under it.
+/// Grows a file system after the driver's resizer, or the owner of a local device, has grown the volume under it.
 extension VolumeManager {
   /// A failure is an event: the pod can use the volume at its old size.
   func expand(_ mount: Mount, _ request: MountRequest) async {
@@ -30,16 +30,27 @@ extension VolumeManager {
 
   private static func bytes(_ resources: Value) -> Int64? { resources["storage"].quantity?.value }
 
+  /// Nil for a driver that needs no expansion on the node.
+  private func resizer(_ mount: Mount, _ request: MountRequest, bytes: Int64) async throws -> (
+    @Sendable () async throws -> Void
+  )? {
+    let record: MountRecord = mount.record
+    if record.isLocal { return { try await DeviceMount(request: request, target: record.target).grow() } }
+    let driver: CSIDriver = try driver(of: mount)
+    let features = try await driver.features()
+    guard features.contains(.expansion) else { return nil }
+    var call = Csi_ExpandRequest()
+    (call.volumeID, call.path, call.capability) = (record.handle, record.target, request.capability(features))
+    (call.range.requiredBytes, call.stagingPath) = (bytes, record.mayBeStaged ? record.staging : "")
+    call.secrets = try await secrets("nodeExpandSecretRef", request)
+    return { [call] in try await driver.call("NodeExpandVolume", call) }
+  }
+
   private func grow(_ mount: Mount, _ request: MountRequest, _ claim: Value, from size: Int64) async throws {
     let capacity = try await client.get(.volumes, name: request.name)["spec"]["capacity"]
     guard let wanted = Self.bytes(capacity), wanted > size else { return }
-    let (record, driver) = (mount.record, try driver(of: mount))
-    let features = try await driver.features()
-    guard features.contains(.expansion) else { return }
-    var call = Csi_ExpandRequest()
-    (call.volumeID, call.path, call.capability) = (record.handle, record.target, request.capability(features))
-    (call.range.requiredBytes, call.stagingPath) = (wanted, record.mayBeStaged ? record.staging : "")
-    call.secrets = try await secrets("nodeExpandSecretRef", request)
+    guard let resize = try await resizer(mount, request, bytes: wanted) else { return }
+    let record: MountRecord = mount.record
     await takeTurn(record.uniqueName)
     defer { endTurn(record.uniqueName) }
     var claim = claim
@@ -48,7 +59,7 @@ extension VolumeManager {
       claim = marked
     }
     let conditions = claim["status"]["conditions"].elements.filter { $0["type"] != "NodeResizeError" }
-    do { try await driver.call("NodeExpandVolume", call) } catch let error as RPCError where error.isFinal {
+    do { try await resize() } catch let error as RPCError where error.isFinal {
       let failure: Value = ["type": "NodeResizeError", "status": "True", "message": Value("\(error)")]
       // The resizer takes up a changed request only once the node has given up the old size.
       let isSuperseded =

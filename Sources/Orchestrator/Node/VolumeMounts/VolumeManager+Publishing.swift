@@ -59,8 +59,7 @@ extension VolumeManager {
         throw MountError("NodePublishVolume succeeded, but \(record.target) does not exist on the node")
       }
       guard let group = request.fsGroup, request.changesOwner(policy), !features.contains(.mountGroup) else { return }
-      let trustsRoot = request.pod["spec"]["securityContext"]["fsGroupChangePolicy"] == "OnRootMismatch"
-      try await Disk.onThread { try VolumeGroup(group: group, trustsRoot: trustsRoot).own(record.target) }
+      try await Disk.onThread { try VolumeGroup(group: group, trustsRoot: request.trustsRootOwner).own(record.target) }
     }
   }
 
@@ -122,18 +121,18 @@ extension VolumeManager {
 
   func unpublish(_ mount: Mount) async throws {
     let record = mount.record
-    if record.isNFS { await detachMounts(at: [record.target]) }
+    if !record.hasDriver { await detachMounts(at: [record.target]) }
     await takeTurn(record.uniqueName)
     defer { endTurn(record.uniqueName) }
     try await step("UnmountVolume.TearDown", mount) {
-      if !record.isNFS, record.mayBePublished || MountTable.isMountPoint(record.target) {
+      if record.hasDriver, record.mayBePublished || MountTable.isMountPoint(record.target) {
         try await undo("NodeUnpublishVolume", mount, at: record.target)
       }
       try record.removeTarget()
     }
     try? await update(mount) { $0.mayBePublished = false }
     mount.changed()
-    if !record.isNFS, !others(mount).contains(where: { $0.mayBeStaged && $0.staging == record.staging }) {
+    if record.hasDriver, !others(mount).contains(where: { $0.mayBeStaged && $0.staging == record.staging }) {
       staged.remove(record.staging)
       try await step("UnmountVolume.UnmountDevice", mount) {
         if record.mayBeStaged || MountTable.isMountPoint(record.staging) {

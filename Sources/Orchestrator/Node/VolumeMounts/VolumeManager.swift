@@ -6,7 +6,7 @@ import Linux
 import Logging
 import Synchronization
 
-/// Mounts the `csi` and `nfs` volumes of a node's pods.
+/// Mounts the `csi` and `nfs` volumes and the local devices of a node's pods.
 ///
 /// Each mount of each pod has a task that takes it through these steps, and back in reverse order:
 ///
@@ -197,7 +197,9 @@ public actor VolumeManager {
         let isDue = refreshed.map { .now - $0 >= Limits.refresh } ?? true
         if !mount.record.isReady {
           try await makeReady(mount, request)
-        } else if !mount.record.isNFS {
+        } else if mount.record.isLocal {
+          await expand(mount, request)
+        } else if mount.record.hasDriver {
           // The pod doesn't need the driver now, and after a restart it hasn't registered yet.
           guard (try? driver(of: mount)) != nil else { throw CancellationError() }
           await expand(mount, request)
@@ -219,14 +221,23 @@ public actor VolumeManager {
   private func makeReady(_ mount: Mount, _ request: MountRequest) async throws {
     let target = mount.record.target
     try shareRoot()
-    if mount.record.isNFS {
+    if !mount.record.hasDriver {
       try await step("MountVolume.SetUp", mount) {
         try await update(mount) { $0.mayBePublished = true }
         if mount.isLeaving { throw CancellationError() }
         try Disk.makeDirectories(target, mode: 0o750)
+        if mount.record.isLocal {
+          // Never cut short: half a file system is no longer blank.
+          let local: DeviceMount = DeviceMount(request: request, target: target)
+          let device: String = local.device
+          await takeTurn(device)
+          defer { endTurn(device) }
+          return try await local.mount()
+        }
         mount.wait = Task { try await NFSMount.mount(request, target: target) }
         try await mount.wait?.value
       }
+      if mount.record.isLocal { await expand(mount, request) }
     } else {
       try await publish(mount, request, policy: policy(of: mount))
       await expand(mount, request)
@@ -276,7 +287,7 @@ public actor VolumeManager {
     mount.isMeasuring = true
     Task { [record = mount.record] in
       let usage =
-        record.isNFS
+        !record.hasDriver
         ? try? await Disk.onThread { VolumeUsage(ofFileSystem: record.target) }
         : try? await driver(of: mount).usage(handle: record.handle, path: record.target)
       if !mount.isLeaving { usages.withLock { $0[record.target] = usage } }
@@ -322,7 +333,7 @@ public actor VolumeManager {
 
   func warn(_ mount: Mount, _ reason: String, _ error: any Error) {
     if error is CancellationError || Task.isCancelled { return }
-    let message = "\(error)" + (mount.record.isNFS ? "" : " (driver \(mount.record.driver))")
+    let message = "\(error)" + (!mount.record.hasDriver ? "" : " (driver \(mount.record.driver))")
     logger.warning(
       "pod {uid}: {error}",
       metadata: ["msg": "volume operation failed", "uid": "\(mount.record.podUID)", "error": "\(message)"])

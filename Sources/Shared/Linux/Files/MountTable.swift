@@ -57,6 +57,19 @@ public enum MountTable {
     try SystemError.check(clinux_mount(nil, real, nil, shared | CLINUX_MOUNT_RECURSIVE, nil), "share", real)
   }
 
+  /// Shows a directory at a second place, without the mounts below it. No unmount there propagates to the source.
+  ///
+  /// The source may lead into another mount namespace, as `/proc/PID/root/PATH`.
+  public static func bindPrivately(_ source: String, to target: String) throws(SystemError) {
+    let names: [Substring] = source.split(separator: "/", maxSplits: 3)
+    let result: Int32 =
+      names.count == 4 && names[0] == "proc" && names[2] == "root"
+      ? clinux_bind_from_namespace("/proc/\(names[1])/ns/mnt", "/\(names[3])", target)
+      : clinux_mount(source, target, nil, CLINUX_MOUNT_BIND, nil)
+    try SystemError.check(result, "mount", target)
+    try SystemError.check(clinux_mount(nil, target, nil, CLINUX_MOUNT_PRIVATE, nil), "mount", target)
+  }
+
   /// Takes away what containers have mounted below a directory: it couldn't be removed else.
   ///
   /// - Parameter isKept: asked with each path relative to the directory.

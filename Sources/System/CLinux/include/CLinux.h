@@ -85,6 +85,9 @@ int clinux_mount(const char *_Nullable source, const char *_Nonnull target,
 /// owners as seen from inside of it. `read_only`: 1 for the top mount, 2 for all.
 int clinux_bind_mapped(const char *_Nonnull source, const char *_Nonnull target, int user_namespace,
                        int read_only);
+/// Bind-mounts a directory of another mount namespace, which a file in /proc names, in the caller's.
+int clinux_bind_from_namespace(const char *_Nonnull namespace_file, const char *_Nonnull source,
+                               const char *_Nonnull target);
 /// Unmounts at once for new accesses; the kernel lets go when the last user does.
 int clinux_unmount_lazily(const char *_Nonnull target);
 

@@ -1,4 +1,5 @@
 import KubeAPI
+import Linux
 
 /// Finds where a cluster differs from what its objects ask for. It shares no code with the controllers.
 struct DesiredState {
@@ -115,6 +116,11 @@ struct DesiredState {
     guard nodes.contains(where: { $0.machine.name == node.name }) else { return "is ready, and its machine is off" }
     if let leak: String = nodes.first(where: { $0.machine.name == node.name }).flatMap(devices.leak) { return leak }
     let sandboxes = nodes.first { $0.machine.name == node.name }?.runtime.pods() ?? []
+    let folders: [String] = Disk.names(in: "\(node.name)/kubelet/pods")
+    if folders.contains(where: { state.find(uid: $0) == nil }) { return "still has a deleted pod's kubelet folder" }
+    if let hidden = sandboxes.first(where: { $0.hasRunningContainers && !folders.contains($0.podUID) }) {
+      return "has no kubelet folder for \(hidden.podName)"
+    }
     return sandboxes.first { state.find(uid: $0.podUID) == nil }.map { "still has the deleted pod \($0.podName)" }
   }
 

@@ -89,7 +89,8 @@ class DevicePlugins(DeviceCase):
         node = self.node()
         node.sh("mkdir /run/vendor; cd /run/vendor; echo library >file; mknod node c 60 3")
         plugin = Plugin(self, node, "abc", allocation={
-            "mounts": [{"outside": "/run/vendor/file", "inside": "/vendor/file", "read_only": True}],
+            "mounts": [{"outside": "/run/vendor/file", "inside": "/vendor/file", "read_only": True},
+                       {"outside": "/run/vendor/missing", "inside": "/vendor/made"}],
             "nodes": [{"outside": "/run/vendor/node", "inside": "/dev/widget", "permissions": "r"}]}).wait_for(3, 3)
         script = """exec 2>&1; echo $DEVICES $SET_BY; cat /vendor/file; touch /vendor/file
                     cat /dev/widget; tee /dev/widget; mknod /dev/other c 60 4; cat /dev/other; true"""

@@ -45,7 +45,7 @@ final class ScriptedAPI: PodAPI {
     return volume
   }
   func handler(ofRuntimeClass name: String) async throws -> String { name }
-  func services() async -> [Value] { state.withLock { $0.services } }
+  func services(in namespace: String) async -> [Value] { state.withLock { $0.services } }
   func token(
     audience: String?, seconds: Int64, for pod: PodManifest
   ) async throws -> (token: String, renewAfter: Duration)? {

@@ -35,6 +35,10 @@ struct CDIEditor {
       throw PreparationError("env \"\(entry)\" is not NAME=VALUE")
     }
     bundle["process"]["env"].put(Value(entry)) { $0.string?.starts(with: entry[...equals]) == true }
+    // OCI runtimes add the default HOME last.
+    if bundle["process"]["env"].elements.contains("HOME=/") {
+      bundle["process"]["env"].put("HOME=/") { $0 == "HOME=/" }
+    }
   }
 
   private mutating func addNode(_ node: Value) throws {

@@ -62,6 +62,9 @@ extension Cgroups {
       try checkUsage("pod", fits: .init(limitsOf: new.podSpecification), pod.cgroupPath)
     }
     try checkUsage("container \"\(container.name)\"", fits: new, container.cgroupPath)
+    if container.resources?["limits"]["memory"] != new.specification["limits"]["memory"] {
+      try checkUsage("pod", fits: .init(limitsOf: new.summedLimits), pod.cgroupPath)
+    }
   }
 
   private func checkUsage(_ subject: String, fits resources: ContainerConfiguration.Resources, _ path: String) throws {

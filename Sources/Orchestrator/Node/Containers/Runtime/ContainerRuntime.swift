@@ -262,6 +262,8 @@ public struct ContainerConfiguration: Sendable, Equatable {
     public var specification: Value = [:]
     /// The pod's `spec.resources`, which hold for all its containers together.
     public var podSpecification: Value = [:]
+    /// See ``summedLimits(of:)``.
+    public var summedLimits: Value = [:]
     public init() {}
 
     /// The weight that follows from a container's `resources`.

@@ -24,7 +24,12 @@ extension CrunRuntime {
       stopSignal: try Self.signal(configuration.image.configuration.stopSignal))
     let written = try await blocking { [self] in
       try enforceNodeLimits(onPod: record.cgroupPath)
-      if !configuration.resources.podSpecification.isEmpty { try limitPod(sandbox, adding: configuration.resources) }
+      if !configuration.resources.podSpecification.isEmpty {
+        try limitPod(sandbox, adding: configuration.resources)
+      } else if !configuration.resources.summedLimits.isEmpty {
+        // In cgroup v1 a pod can't shrink while a container's removed cgroup lingers. Its containers' limits hold anyway.
+        try? limitPod(sandbox, adding: configuration.resources)
+      }
       let written = try prepare(configuration, container, record, shim)
       for image in configuration.images { settings.images.noteUse(of: image) }
       return written
@@ -164,9 +169,13 @@ extension CrunRuntime {
     }
     if state.withLock({ $0.isShuttingDown }) { await beginShutdown() }
     try await client.perform(.start(id))
-    guard let sandbox: SandboxID = state.withLock({ $0.owners[id] }) else { return }
+    guard let sandbox: SandboxID = state.withLock({ $0.owners[id] }),
+      let record: ContainerRecord = state.withLock({ $0.sandboxes[sandbox]?.containers[id]?.record })
+    else { return }
+    var started: ContainerConfiguration.Resources = .init(heldBy: record, sibling: nil)
+    started.summedLimits = record.summedLimits
     // Again: until the container ran, the end of another sandbox could remove the empty cgroups.
-    try? await blocking { [self] in try limitPod(sandbox) }
+    try? await blocking { [self, started] in try limitPod(sandbox, adding: started, replacing: id) }
   }
 
   /// Gives a pod as much weight among the others as its containers have together; by itself each pod had the same.

@@ -58,10 +58,7 @@ extension CrunRuntime {
           }
         }
       }
-      state.withLock { state in
-        for container in sandbox.containers.keys { state.owners[container] = id }
-        state.sandboxes[id] = sandbox
-      }
+      state.withLock { $0.add(sandbox, as: id) }
       if hasEnded { continue }
       do {
         // The agent died on the way: it may lack its network, for good.
@@ -267,10 +264,7 @@ extension CrunRuntime {
       let usesPlugins = settings.cni != nil && configuration.network == .pod
       let connected = usesPlugins ? try await attachByPlugins(record, configuration, shim: started) : record
       unlink(SandboxFiles.unfinished(directory(id)))
-      state.withLock { state in
-        state.sandboxes[id] = Sandbox(
-          record: connected, isReady: true, client: client, shim: started)
-      }
+      state.withLock { $0.add(Sandbox(record: connected, isReady: true, client: client, shim: started), as: id) }
       return id
     } catch {
       let failed = process
@@ -428,7 +422,7 @@ extension CrunRuntime {
   /// Closes host ports of a running pod that are not among `wanted`. Earlier releases opened a port on all addresses
   /// where its `hostIP` was no IPv4 address.
   public func closeHostPorts(ofPod uid: String, except wanted: [HostPort]) async throws {
-    let records = state.withLock { $0.sandboxes.values.filter { $0.isReady && $0.record.uid == uid }.map(\.record) }
+    let records = state.withLock { $0.sandboxes(ofPod: uid).filter(\.isReady).map(\.record) }
     for var record in records where !record.hostPorts.allSatisfy(wanted.contains) {
       guard record.gateway != nil else { continue }
       record.hostPorts = record.hostPorts.filter(wanted.contains)
@@ -455,12 +449,7 @@ extension CrunRuntime {
       MountTable.unmountAll(below: directory)
       try Disk.removeTree(directory)
     }
-    state.withLock { state in
-      for container in state.sandboxes[id]?.containers.keys ?? [:].keys {
-        state.owners[container] = nil
-      }
-      state.sandboxes[id] = nil
-    }
+    state.withLock { $0.remove(id) }
     notify(record.uid)
   }
 }

@@ -91,6 +91,23 @@ public final class CrunRuntime: ContainerRuntime {
     var sandboxes: [SandboxID: Sandbox] = [:]
     var owners: [ContainerID: SandboxID] = [:]
     var isShuttingDown: Bool = false
+    /// The keys of `sandboxes` by their pods' uids.
+    private var sandboxesByPod: [String: Set<SandboxID>] = [:]
+
+    mutating func add(_ sandbox: Sandbox, as id: SandboxID) {
+      sandboxes[id] = sandbox
+      sandboxesByPod[sandbox.record.uid, default: []].insert(id)
+      for container in sandbox.containers.keys { owners[container] = id }
+    }
+
+    mutating func remove(_ id: SandboxID) {
+      guard let sandbox = sandboxes.removeValue(forKey: id) else { return }
+      sandboxesByPod[sandbox.record.uid]?.remove(id)
+      if sandboxesByPod[sandbox.record.uid]?.isEmpty == true { sandboxesByPod[sandbox.record.uid] = nil }
+      for container in sandbox.containers.keys { owners[container] = nil }
+    }
+
+    func sandboxes(ofPod uid: String) -> [Sandbox] { sandboxesByPod[uid]?.compactMap { sandboxes[$0] } ?? [] }
   }
 
   struct Sandbox {
@@ -220,7 +237,7 @@ public final class CrunRuntime: ContainerRuntime {
   private func sandboxes(ofPod uid: String?) -> [SandboxStatus] {
     state.withLock { state in
       // A pod's newest one is last. By its number first: clocks are set back.
-      state.sandboxes.values.filter { uid == nil || $0.record.uid == uid }.map(Self.status).sorted {
+      (uid.map { state.sandboxes(ofPod: $0) } ?? Array(state.sandboxes.values)).map(Self.status).sorted {
         ($0.attempt, $0.createdAt, $0.id.rawValue) < ($1.attempt, $1.createdAt, $1.id.rawValue)
       }
     }

@@ -15,21 +15,38 @@ extension ContainerConfiguration.Resources {
     memoryLimitBytes = limits["memory"].quantity.flatMap { $0.isZero ? nil : $0.value }
   }
 
+  /// A pod's `limits` of CPU and memory, with its overhead, where each container has one and the pod has none of its own.
+  public static func summedLimits(of pod: PodView) -> Value {
+    var result: Value = [:]
+    for name in ["cpu", "memory"] where !pod.object["spec"]["resources"]["limits"].has(name) {
+      if (pod.initContainers + pod.containers).allSatisfy({ $0["resources"]["limits"][name].quantity?.isZero == false })
+      {
+        result["limits"][name] = Value("\(pod.limits[name])")
+      }
+    }
+    return result
+  }
+
   /// The limits and the weight of a pod's cgroup.
   ///
   /// During a resize the containers differ in their pod-level resources, and the largest count. So the pod grows before
   /// its first container and shrinks after its last, as cgroup v1 demands.
   ///
-  /// - Parameter containers: those that run or are about to.
+  /// - Parameter containers: those that run or are about to; first the one that changes, whose summed limits count.
   init(ofPodWith containers: [Self], cpuPeriod: Int64) {
     self.init()
     func largest(_ amount: (Value) -> Int64?) -> Int64? {
       let amounts: [Int64] = containers.compactMap { amount($0.podSpecification) }
       return amounts.count == containers.count ? amounts.max() : nil
     }
+    // Containers that are yet to shrink may hold more than the sum.
+    func summed(_ amount: (Self) -> Int64?) -> Int64? {
+      let held: Int128 = containers.reduce(0) { $0 + Int128(amount(Self(limitsOf: $1.specification)) ?? 0) }
+      return containers.first.flatMap { amount(Self(limitsOf: $0.summedLimits)) }.map { max($0, Int64(clamping: held)) }
+    }
     self.cpuPeriod = cpuPeriod
-    cpuQuota = largest { Self(limitsOf: $0).cpuQuota }
-    memoryLimitBytes = largest { Self(limitsOf: $0).memoryLimitBytes }
+    cpuQuota = largest { Self(limitsOf: $0).cpuQuota } ?? summed(\.cpuQuota)
+    memoryLimitBytes = largest { Self(limitsOf: $0).memoryLimitBytes } ?? summed(\.memoryLimitBytes)
     let sum: Int64 = containers.reduce(0) { $0 + Self.cpuShares($1.specification) }
     cpuShares = largest { $0["requests"].has("cpu") ? Self.cpuShares($0) : nil } ?? max(2, min(sum, 262_144))
   }

@@ -230,6 +230,8 @@ struct ContainerRecord: Sendable {
   var resources: Value?
   /// The same for the pod's `spec.resources`.
   var podResources: Value?
+  /// From its creation to its start; not stored.
+  var summedLimits: Value = [:]
   /// `process.user` of its OCI configuration; nil in records of older versions.
   var user: Value?
 
@@ -303,6 +305,7 @@ struct ContainerRecord: Sendable {
     speaksByLog = configuration.speaksByLog
     resources = configuration.resources.specification
     podResources = configuration.resources.podSpecification
+    summedLimits = configuration.resources.summedLimits
     round = configuration.round
     imageMounts = configuration.mounts.enumerated().compactMap { ImageMount($1, index: $0) }
   }

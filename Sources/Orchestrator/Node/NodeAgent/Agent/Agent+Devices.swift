@@ -40,7 +40,7 @@ extension Agent: DeviceHost {
     let isSynced = pods.isSynced
     let onceStopped: DeviceHold = runtime.pods(uid: uid).contains(where: \.hasRunningContainers) ? .ending : .ended
     // The informer before the worker: it has seen whatever the scheduler saw when it bound the next pod.
-    if let pod = pods.list().lazy.map({ PodView($0) }).first(where: { $0.uid == uid }) {
+    if let pod = pods.unordered(index: Self.byUID, uid).first.map({ PodView($0) }) {
       return pod.isFinished ? onceStopped : pod.isBeingDeleted ? .ending : .lasting
     }
     // A static pod, or one that was deleted by force.

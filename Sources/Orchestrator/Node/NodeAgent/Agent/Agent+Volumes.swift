@@ -14,6 +14,7 @@ extension Agent {
       for name in KubeletDirectory.folders {
         try Disk.makeDirectories("\(settings.kubeletDirectory)/\(name)", mode: 0o750)
       }
+      settings.rootDirectory.removePodFolders(except: Set(Disk.names(in: environment.paths.pods)))
       // A data directory gets no mount until a pod needs it.
       if !settings.rootDirectory.isSubstitute { try await volumeManager.shareRoot() }
     } catch {

@@ -104,6 +104,10 @@ public final class Agent: Sendable {
     static let certificateInterval: Duration = .seconds(2)
   }
 
+  /// Indexes of `pods`. Finished pods may stay for weeks, and must not slow the others.
+  static let byUID: String = "uid"
+  private static let unfinished: String = "unfinished"
+
   let settings: Settings
   let client: APIClient
   let runtime: any NodeRuntime
@@ -173,6 +177,8 @@ public final class Agent: Sendable {
       events: recorder, log: logger)
     let pods = Informer(
       .pods, client: client, fieldSelector: "spec.nodeName=\(settings.nodeName)", log: logger)
+    pods.addIndex(Self.byUID) { [PodView($0).uid] }
+    pods.addIndex(Self.unfinished) { PodView($0).isFinished ? [] : [""] }
     self.pods = pods
     services = Informer(.services, client: client, log: logger)
     let nameServer = (runtime.network?.gateway ?? settings.linkAddress(runtime))?.description
@@ -196,7 +202,7 @@ public final class Agent: Sendable {
         node: {
           await devices.hidingResources(of: try await client.get(.nodes, name: settings.nodeName, resourceVersion: $0))
         },
-        pods: { pods.unordered() }, pressure: pressure),
+        pods: { pods.unordered(index: Self.unfinished, "") }, pressure: pressure),
       devices: devices,
       reservation: settings.registration.reservation, logger: logger,
       pullRecords: settings.verifiesPullCredentials ? PullRecords(of: runtime.settings.images) : nil,

@@ -60,8 +60,10 @@ public enum NodeCleanup {
   static func removeSharedParts(
     directory: String, _ settings: CrunRuntime.Settings, sandboxes: [SandboxID]
   ) async throws {
-    KubeletLogs(paths: PodPaths(root: directory)).unmount()
-    await VolumeManager.detachAll(records: PodPaths(root: directory).mountRecords)
+    let paths: PodPaths = PodPaths(root: directory)
+    KubeletLogs(paths: paths).unmount()
+    await VolumeManager.detachAll(records: paths.mountRecords)
+    for uid in Disk.names(in: paths.pods) { try? paths.removeKubeletFolder(uid) }
     KubeletDirectory.release(by: directory)
     MountTable.unmountAll(below: directory, except: isOperatorsDisk)
     Cgroups.detect().removeRootIfEmpty(settings.cgroupParent)

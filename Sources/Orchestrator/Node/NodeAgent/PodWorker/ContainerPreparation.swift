@@ -70,15 +70,17 @@ struct ContainerPreparation: Sendable {
     _ pod: PodManifest, _ spec: Value, _ object: Value
   ) async throws -> [(name: String, value: String)] {
     var environment: [(name: String, value: String)] = []
+    var positions: [String: Int] = [:]
     func put(_ name: String, _ value: String) {
-      if let index = environment.firstIndex(where: { $0.name == name }) {
+      if let index = positions[name] {
         environment[index].value = value
       } else {
+        positions[name] = environment.count
         environment.append((name, value))
       }
     }
     let links = ServiceEnvironment.variables(
-      await api.services(), namespace: pod.namespace,
+      await api.services(in: pod.namespace), namespace: pod.namespace,
       hasLinks: pod.object["spec"]["enableServiceLinks"].bool ?? true)
     for (name, value) in links { put(name, value) }
     for source in spec["envFrom"].elements {
@@ -312,6 +314,7 @@ struct ContainerPreparation: Sendable {
     var result = ContainerConfiguration.Resources(limitsOf: spec["resources"])
     result.specification = spec.find("resources") ?? .object([:])
     result.podSpecification = pod.object["spec"].find("resources") ?? [:]
+    result.summedLimits = ContainerConfiguration.Resources.summedLimits(of: PodView(pod.object))
     let requests = spec["resources"]["requests"]
     result.cpuShares = ContainerConfiguration.Resources.cpuShares(result.specification)
     // Programs size themselves by the limits of their own cgroup, so it shows those of the pod.

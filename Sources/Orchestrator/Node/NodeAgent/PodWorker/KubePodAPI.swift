@@ -21,13 +21,18 @@ final class KubePodAPI: PodAPI {
     self.references = references
   }
 
-  func services() async -> [Value] {
+  func services(in namespace: String) async -> [Value] {
     await allServices.waitUntilSynced()
-    return allServices.list()
+    return knownServices(in: namespace)
   }
 
-  /// The services that are known by now.
-  func knownServices() -> [Value] { allServices.list() }
+  /// The same without waiting for the API server.
+  func knownServices(in namespace: String) -> [Value] {
+    allServices.list(in: namespace, matching: .everything)
+      + [("default", "kubernetes"), ("kube-system", "kube-dns")].compactMap {
+        $0 == namespace ? nil : allServices.get(namespace: $0, name: $1)
+      }
+  }
 
   func follow(
     _ references: Set<ObjectReference>, for pod: PodManifest,

@@ -16,8 +16,8 @@ public protocol PodAPI: Sendable {
   /// - Throws: an error if there is no such class.
   func handler(ofRuntimeClass name: String) async throws -> String
 
-  /// All services of the cluster, as the node knows them.
-  func services() async -> [Value]
+  /// A namespace's services and those of the API and of DNS, as the node knows them.
+  func services(in namespace: String) async -> [Value]
 
   /// A token by which the pod's containers are its service account, and after how long to get the next one; nil
   /// where the API server gives none.

@@ -40,6 +40,7 @@ struct PodPaths: Sendable {
 
   /// Removes all that is kept for a pod of which only the uid may be known.
   func remove(uid: String) throws(SystemError) {
+    try removeKubeletFolder(uid)
     // Containers may have mounted something in a volume that the node sees, too.
     MountTable.unmountAll(below: pod(uid))
     try Disk.removeTree(pod(uid))

@@ -42,7 +42,7 @@ extension PodWorker {
     configuration.usesHostIPC = spec["hostIPC"].bool ?? false
     configuration.usesHostPID = spec["hostPID"].bool ?? false
     configuration.sharesProcesses = spec["shareProcessNamespace"].bool ?? false
-    let names = await environment.names?.following(environment.api.services())
+    let names = await environment.names?.following(environment.api.services(in: "kube-system"))
     configuration.resolverConfiguration =
       ResolverConfiguration.ofPod(
         spec, namespace: pod.namespace,

@@ -11,6 +11,8 @@ extension PodWorker {
     _ container: PodManifest.Container, attempt: Int, backOffStep: Int
   ) async {
     let name = container.name
+    // A backup agent expects the folder of every running pod, its own too.
+    await syncKubeletFolder()
     // The pod may have been deleted while the container before this one was started.
     guard !isLeaving, let image = await image(container.image, container.pullPolicy, for: container),
       await findVolumeImages(of: container), await checkMounts(), !isLeaving

@@ -92,6 +92,8 @@ actor PodWorker {
   var hasStaleVolumes = false
   /// Set when a volume that the pod waits for may have been mounted.
   var hasMountNews: Bool = false
+  /// Nil until this agent has seen to the folder.
+  var kubeletFolder: KubeletFolderState?
   /// The status that was published last, and what the API made of it.
   private var lastPublication: (given: Value, stored: Value)?
   /// Whether the object's status may not be the API's.
@@ -281,7 +283,8 @@ actor PodWorker {
       }
       await syncProbes()
       await releaseMountsIfEnded()
-      for due in [await refreshVolumes(), await checkStorage(), resizeCheck].compactMap({ $0 }) {
+      let folderRetry: Timestamp? = await syncKubeletFolder()
+      for due in [await refreshVolumes(), await checkStorage(), folderRetry, resizeCheck].compactMap({ $0 }) {
         wakeAt = min(wakeAt ?? due, due)
       }
       if let wakeAt { wake(at: wakeAt) }

@@ -137,7 +137,7 @@ final class MirrorPods: PodAPI {
     audience: String?, seconds: Int64, for pod: PodManifest
   ) async throws -> (token: String, renewAfter: Duration)? { nil }
 
-  func services() async -> [Value] { base.knownServices() }
+  func services(in namespace: String) async -> [Value] { base.knownServices(in: namespace) }
 
   func configMap(namespace: String, name: String) async throws -> Value? {
     try await base.configMap(namespace: namespace, name: name)

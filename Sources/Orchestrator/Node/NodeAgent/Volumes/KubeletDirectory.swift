@@ -55,11 +55,20 @@ public struct KubeletDirectory: Sendable {
       if other == owner { return }
       if Disk.exists(other) { throw StartFailure("\(directory) belongs to the node in \(other)") }
     }
-    // Every kubelet writes this file at its start.
-    if Disk.exists(directory + "/cpu_manager_state") { throw StartFailure("\(directory) belongs to a kubelet") }
+    if isUsedByKubelet { throw StartFailure("\(directory) belongs to a kubelet") }
     try Disk.makeDirectories(owner)
     unlink(link)
     guard symlink(owner, link) == 0 else { throw SystemError("symlink", link) }
+  }
+
+  /// Every kubelet writes this file at its start.
+  private var isUsedByKubelet: Bool { Disk.exists(path + "/cpu_manager_state") }
+
+  /// For the mounts of a data directory that was deleted without a clean-up.
+  func removePodFolders(except known: Set<String>) {
+    for uid in Disk.names(in: path + "/pods") where !known.contains(uid) && !isUsedByKubelet {
+      try? KubeletPodFolder(path: "\(path)/pods/\(uid)").remove()
+    }
   }
 
   /// Leaves the standard directory to the next node, unless volumes are still set up in it.

@@ -14,12 +14,15 @@ extension PodVolumes {
     ["persistentVolumeClaim", "ephemeral", "csi", "nfs"].contains { volume.has($0) }
   }
 
-  /// Returns false for other types than `csi` and `nfs`.
+  /// Returns false for other types than `csi`, `nfs` and local devices.
   func mount(
-    _ name: String, of pod: PodManifest, persistentVolume: Value, changed: @escaping @Sendable () -> Void
+    _ name: String, of pod: PodManifest, persistentVolume: Value, isDevice: Bool = false,
+    changed: @escaping @Sendable () -> Void
   ) async throws -> Bool {
     let volume = pod.object["spec"]["volumes"].elements.first { $0["name"].string == name } ?? .null
-    guard let mounts, let request = MountRequest(pod: pod.object, volume: volume, persistentVolume: persistentVolume)
+    guard let mounts,
+      let request = MountRequest(
+        pod: pod.object, volume: volume, persistentVolume: persistentVolume, isDevice: isDevice)
     else { return false }
     guard let target = try await mounts.setUp(request, changed: changed) else { throw MountPending() }
     try link(name, of: pod, to: target, options: request.mountOptions + (request.isReadOnly ? ["ro"] : []))

@@ -5,6 +5,7 @@ import Images
 import KubeAPI
 import Linux
 import Primitives
+import Synchronization
 import VolumeMounts
 
 /// Fills a pod's volumes: directories on the node that its containers mount.
@@ -24,6 +25,7 @@ struct PodVolumes: Sendable {
   let mounts: VolumeManager?
   let tokens = TokenCache()
   let secrets: SecretContent = SecretContent()
+  let localEntries: LocalEntries = LocalEntries()
   /// How the agent reaches a directory in the running sandbox of a pod; nil while there is none.
   let pathInSandbox: @Sendable (_ uid: String, _ directory: String) -> String?
 
@@ -153,7 +155,7 @@ struct PodVolumes: Sendable {
         throw PreparationError(problem)
       }
       if try await mount(name, of: pod, persistentVolume: volume, changed: mounted) { return }
-      try await claimed(name, pod, volume["spec"])
+      try await claimed(name, pod, volume, mounted)
     case "configMap", "secret", "downwardAPI", "projected":
       var files = Files()
       let mode = source["defaultMode"].int.map { mode_t(truncatingIfNeeded: $0) & 0o777 } ?? 0o644
@@ -206,7 +208,10 @@ struct PodVolumes: Sendable {
   }
 
   /// Leads a pod's volume to what its claim has.
-  private func claimed(_ name: String, _ pod: PodManifest, _ source: Value) async throws {
+  private func claimed(_ name: String, _ pod: PodManifest, _ volume: Value, _ mounted: @escaping @Sendable () -> Void)
+    async throws
+  {
+    let source: Value = volume["spec"]
     let link = paths.volume(pod.uid, name)
     if source["accessModes"].strings.contains("ReadWriteOncePod") {
       try reserve(claimUID: source["claimRef"]["uid"].string ?? "", for: pod, isInUse: Disk.kind(link) != nil)
@@ -221,7 +226,13 @@ struct PodVolumes: Sendable {
     } else if let local = source["local"]["path"].string {
       // Apart, as below: a file system of the network may never answer.
       let type = try await Disk.onThread { Disk.type(local) }
-      guard type == S_IFDIR else { throw PreparationError("path \"\(local)\" does not exist") }
+      if type == S_IFBLK, try await mount(name, of: pod, persistentVolume: volume, isDevice: true, changed: mounted) {
+        return
+      }
+      guard type == S_IFDIR else {
+        throw PreparationError(
+          "path \"\(local)\" " + (type == nil ? "does not exist" : "is neither a directory nor a block device"))
+      }
       path = local
       // Once for each pod. A hostPath's is the host's own business.
       if let group = fsGroup(pod), Disk.kind(link) == nil, !isOnlyRead(name, pod) {
@@ -235,6 +246,10 @@ struct PodVolumes: Sendable {
     }
     let options = source["mountOptions"].strings + (isOnlyRead(name, pod) ? ["ro"] : [])
     try self.link(name, of: pod, to: path, options: options)
+    guard source.has("local"), let own = volume["metadata"]["name"].string else { return }
+    localEntries.byVolume.withLock {
+      $0[name] = .init(kind: source["volumeMode"] == "Block" ? .device : .local, name: own, source: path)
+    }
   }
 
   /// No volume's name has a dot.
