@@ -2,6 +2,7 @@
 
 After each round it samples the memory, descriptors and threads of every process, the files of the data directory, and the
 metric series. The smallest sample of the last quarter is compared with that of the third, so caches may fill and empty.
+Bounded caches, such as the 32 open files of a store member, take several hundred rounds to fill: with long rounds they pass for leaks.
 """
 
 import argparse
@@ -57,9 +58,12 @@ def parts(host):
     return {pid: words[1] for pid, words in host.machine.processes().items() if words[0].endswith("martlet") and words[1] != "shim"}
 
 
-def sample(host):
+def sample(host, first):
+    """Measures the processes of the start. A child that is yet to execute its program looks like its parent."""
+    if restarted := [first[pid] for pid in first.keys() - parts(host).keys()]:
+        sys.exit(f"these parts have restarted: {' '.join(restarted)}")
     found = collections.Counter()
-    for pid, part in parts(host).items():
+    for pid, part in first.items():
         status = host.machine.run(["sh", "-c", f"cat /proc/{pid}/status; echo Open: $(ls /proc/{pid}/fd | wc -l)"]).output
         for measure, field in ("memory in kB", "RssAnon"), ("threads", "Threads"), ("descriptors", "Open"):
             found[part, measure] += int(re.search(rf"{field}:\s*(\d+)", status)[1])
@@ -88,11 +92,9 @@ def main():
         while time.monotonic() < end or len(samples) < 4:
             began = time.monotonic()
             churn(host, f"round-{len(samples)}")
-            samples.append(sample(host))
+            samples.append(sample(host, first))
             print(f"round {len(samples)}:", *(f"{part} {value} kB," for (part, measure), value in samples[-1].items() if "kB" in measure))
             time.sleep(max(began + arguments.round_seconds - time.monotonic(), 0))
-            if restarted := [part for pid, part in first.items() if pid not in parts(host)]:
-                sys.exit(f"these parts have restarted: {' '.join(restarted)}")
     quarters = [samples[len(samples) * number // 4:len(samples) * (number + 1) // 4] for number in range(4)]
     growing = 0
     for part, measure in sorted(samples[-1]):
