@@ -193,7 +193,9 @@ final class PeerLink: @unchecked Sendable {
       ) { [meter] _ in meter.sample(channel) }
       unwritten = 0
       buffer.clear()
-      log.info("connected to peer", metadata: ["peer": "\(id)", "address": "\(address)"])
+      // Start scripts wait for etcd's words, here and at a refusal.
+      let words: String = "established TCP streaming connection with remote peer"
+      log.info("connected to peer: \(words)", metadata: ["msg": "\(words)", "peer": "\(id)", "address": "\(address)"])
     case .refused(PeerRefusal.Code.foreignFounding.rawValue, let reason):
       refusedAsForeign(reason)
     case .refused(PeerRefusal.Code.version.rawValue, _) where foundingMark != 0:
@@ -203,6 +205,10 @@ final class PeerLink: @unchecked Sendable {
       loggedFailure = "refused: \(reason)"  // Nothing to log unless it refuses the next hello, too.
       failed("refused: \(reason)")
     case .refused(let code, let reason):
+      if code == PeerRefusal.Code.foreignCluster.rawValue, loggedFailure != "refused: \(reason)" {
+        log.warning(
+          "a peer is in another cluster: {error}", metadata: ["peer": "\(id)", "error": "cluster ID mismatch"])
+      }
       failed("refused: \(reason)")
       if code == PeerRefusal.Code.removedMember.rawValue { receiver?.removedFromCluster() }
     case .closed:
@@ -464,7 +470,9 @@ final class PeerAcceptor: ChannelInboundHandler, RemovableChannelHandler {
     }
     guard hello.to == settings.member else {
       throw PeerRefusal(
-        .wrongMember, "this is member \(settings.member), not \(hello.to); check the peer URLs")
+        .wrongMember,
+        "ignored streaming request; ID mismatch: this is member \(settings.member), not \(hello.to); check the peer URLs"
+      )
     }
     guard !directory.isRemoved(hello.from) else {
       throw PeerRefusal(

@@ -252,7 +252,8 @@ public struct MemberServer {
       throw StartFailure(
         "the data directory \(configuration.dataDirectory) holds etcd's data (\"member\"), which has a different "
           + "format: give this member a --data-dir of its own, which 'martlet util import' can create from a snapshot "
-          + "of that etcd")
+          + "of that etcd (in the image: 'etcdutl import'). Nothing was changed; MigratingFromEtcd.md describes the move"
+      )
     }
   }
 

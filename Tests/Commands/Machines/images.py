@@ -112,3 +112,8 @@ def _tar(files: dict[str, str]) -> bytes:
             member.mode, member.size = 0o755, len(content)
             archive.addfile(member, io.BytesIO(content))
     return buffer.getvalue()
+
+
+def store(program: Path) -> Path:
+    """The archive of the store's image."""
+    return Path(subprocess.check_output([REPOSITORY / "Scripts/prepare/make-store-image", program, scratch()], text=True).strip())

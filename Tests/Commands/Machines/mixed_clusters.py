@@ -1,9 +1,10 @@
 """Clusters of Martlet's parts and Kubernetes' own, on made machines. As root.
 
-    mixed_clusters.py real-node|real-control-plane MARTLET KUBERNETES-PROGRAMS BUSYBOX-IMAGE
+    mixed_clusters.py real-node|real-control-plane|static-pod MARTLET KUBERNETES-PROGRAMS BUSYBOX-IMAGE
 
 real-node            a kubelet with containerd and kube-proxy joins `martlet up` by `kubeadm join`
 real-control-plane   `martlet node`, `proxy` and `dns` join a control plane that kubeadm has configured
+static-pod           a kubelet runs kubeadm's pod for etcd with the store's image
 """
 
 import base64
@@ -19,6 +20,7 @@ from pathlib import Path
 import yaml
 
 import harness
+import images
 from harness import CommandFailed, Machine, Process
 
 SCENARIO, MARTLET, PROGRAMS, IMAGE = sys.argv[1], *(Path(word).resolve() for word in sys.argv[2:])
@@ -330,10 +332,44 @@ def real_control_plane(control: Machine, worker: Machine) -> None:
     assert_never_refused(node, dns, proxy)
 
 
+def static_pod(control: Machine, _: Machine) -> None:
+    keep_kubelet_from_the_host(control)
+    start_containerd(control, "10.244.0.0/24")
+    control.run([*"ctr -n k8s.io images import --snapshotter native".split(), images.store(MARTLET.with_name("martlet-store"))])
+    printed = (images.REPOSITORY / "Docs/Store/Containers.md").read_text().split("```yaml")[1].split("```")[0]
+    write(control, "/etc/kubeadm.yaml", f"{printed}kubernetesVersion: {VERSION}\nencryptionAlgorithm: ECDSA-P256\n")
+    for phase in "certs all", "etcd local":
+        control.run([PROGRAMS / "kubeadm", "init", "phase", *phase.split(), "--config", "/etc/kubeadm.yaml"])
+    etcd = control.start([images.REPOSITORY / ".cache/peers/etcd", "--data-dir", "/var/lib/etcd"], log="etcd")
+    etcd.wait_for_text("ready to serve")
+    etcd.send(15)
+    etcd.wait()
+    checksum = ["sh", "-c", "tar -cC /var/lib/etcd --sort=name . | cksum"]
+    before = control.run(checksum).output
+    write(control, "/etc/kubelet.yaml", json.dumps({
+        "apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", "cgroupDriver": "cgroupfs", "failSwapOn": False,
+        "evictionHard": {"nodefs.available": "0%"}, "imageGCHighThresholdPercent": 100, "staticPodPath": "/etc/kubernetes/manifests",
+        "authentication": {"webhook": {"enabled": False}}, "authorization": {"mode": "AlwaysAllow"}, "readOnlyPort": 10255}))
+    control.start([PROGRAMS / "kubelet", "--config=/etc/kubelet.yaml"], log="kubelet")
+    wait_until("etcd's data is refused", lambda: control.run(["grep", "-r", '"fatal".*etcdutl import', "/var/log/pods"]))
+    assert control.run(checksum).output == before
+    control.run(["mv", "/var/lib/etcd/member", "/var/lib/former-member"])
+
+    def passed_probes() -> set[str]:
+        lines = control.run(["curl", "-fsS", "http://127.0.0.1:10255/metrics/probes"]).output.splitlines()
+        return {line.split('probe_type="')[1].split('"')[0] for line in lines if 'result="successful"' in line}
+
+    wait_until("all probes pass", lambda: passed_probes() == {"Startup", "Liveness", "Readiness"})
+    pod = json.loads(control.run(["curl", "-fsS", "http://127.0.0.1:10255/pods"]).output)["items"][0]
+    container, pki = pod["status"]["containerStatuses"][0]["containerID"].split("/")[-1], "/etc/kubernetes/pki/etcd"
+    put = f"etcdctl --cacert {pki}/ca.crt --cert {pki}/healthcheck-client.crt --key {pki}/healthcheck-client.key put a 1"
+    assert control.run(f"ctr -n k8s.io tasks exec --exec-id put {container} {put}".split()).output == "OK\n"
+
+
 harness.go_outside()
 with harness.Site() as site:
     try:
-        {"real-node": real_node, "real-control-plane": real_control_plane}[SCENARIO](
+        {"real-node": real_node, "real-control-plane": real_control_plane, "static-pod": static_pod}[SCENARIO](
             site.add("control"), site.add("worker"))
     except Exception:
         for machine in site.machines:

@@ -11,6 +11,9 @@ struct MixedClusterTests {
   @Test("our node, proxy and name server work under a real control plane, and are never refused")
   func realControlPlane() throws { try run("real-control-plane") }
 
+  @Test("a real kubelet runs kubeadm's static pod with the store's image", .needs("containerd"))
+  func staticPod() throws { try run("static-pod") }
+
   private func run(_ scenario: String) throws {
     let programs = URL(fileURLWithPath: try #require(Peers.kubernetes("kubeadm")).path).deletingLastPathComponent()
     let arguments = [

@@ -1,0 +1,33 @@
+# Three store members for Docker Compose, without TLS or users. Clients use 127.0.0.1:2379, :22379 and :32379.
+x-member: &member
+  image: localhost/martlet/etcd:0.2.0
+  user: "1000:1000"
+  read_only: true
+  mem_limit: 512m
+  restart: unless-stopped
+  environment:
+    ETCD_DATA_DIR: /var/lib/etcd/data
+    ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
+    ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
+    ETCD_INITIAL_CLUSTER: m1=http://m1:2380,m2=http://m2:2380,m3=http://m3:2380
+    ETCD_AUTO_COMPACTION_RETENTION: 1h
+  healthcheck: {test: [CMD, etcdctl, endpoint, health], interval: 5s}
+
+services:
+  m1:
+    <<: *member
+    command: etcd --name m1 --advertise-client-urls http://m1:2379 --initial-advertise-peer-urls http://m1:2380
+    ports: ["127.0.0.1:2379:2379"]
+    volumes: ["m1:/var/lib/etcd"]
+  m2:
+    <<: *member
+    command: etcd --name m2 --advertise-client-urls http://m2:2379 --initial-advertise-peer-urls http://m2:2380
+    ports: ["127.0.0.1:22379:2379"]
+    volumes: ["m2:/var/lib/etcd"]
+  m3:
+    <<: *member
+    command: etcd --name m3 --advertise-client-urls http://m3:2379 --initial-advertise-peer-urls http://m3:2380
+    ports: ["127.0.0.1:32379:2379"]
+    volumes: ["m3:/var/lib/etcd"]
+
+volumes: {m1: {}, m2: {}, m3: {}}
