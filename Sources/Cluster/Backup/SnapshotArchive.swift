@@ -8,7 +8,7 @@ import Machines
 import Primitives
 
 /// One file from which a cluster comes back: a plain tar of a manifest, the cluster's keys and the store's snapshot.
-/// `Docs/Cluster/Backup.md` describes the format.
+/// `Docs/Internals/Formats/Cluster.md` describes the format.
 ///
 /// The system's `tar` packs it and reads single members to a pipe. No name out of an archive ever becomes a path.
 public struct SnapshotArchive {

@@ -16,9 +16,12 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT / "Tests/Commands/Machines"))
+sys.path.append(str(ROOT / "Tests/Integration/ConformanceTests/Orchestrator/Clients"))
 
+import buckets_servers  # noqa: E402
 import harness  # noqa: E402
-from cluster import CLUSTER_READY, SHORT_TIMEOUTS  # noqa: E402
+import images  # noqa: E402
+from cluster import CLUSTER_READY, NODE_READY, SHORT_TIMEOUTS  # noqa: E402
 
 RUN = f"""
 [ "$1" != store ] || exec {ROOT}/Scripts/prepare/three-members .build/bin/martlet-store "${{@:2}}"
@@ -221,6 +224,69 @@ class Procedures(unittest.TestCase):
         restored = new.run("kubectl --kubeconfig /var/lib/martlet/kubeconfig set env deployment/web --list".split())
         self.assertIn("VERSION=2", restored.output)
         self.check_ports(new)
+
+    def test_store_image(self):
+        machine = self.machine("image")
+        machine.environment["KUBECONFIG"] = "martlet-data/kubeconfig"
+        machine.start(["Scripts/run", "--store-ports", "2379"], log="up").wait_for_text(CLUSTER_READY)
+        machine.run(["martlet", "image", "import", images.store(ROOT / PROGRAMS / "martlet-store"), "--data-dir", "martlet-data"])
+        run_pages(machine, "Docs/Store/Containers.md:statefulset")
+        log = {entry["msg"]: entry for entry in map(json.loads, machine.run("kubectl logs store-0".split()).output.splitlines())}
+        self.assertEqual(log["starting from the data directory"]["memory-budget"], str(512 << 20))
+        self.assertIn("established TCP streaming connection with remote peer", log)
+
+    def machines_with_a_bucket(self, port):
+        """Returns a fresh control-plane machine and a worker, with the settings of VolumeBackup.md."""
+        machines, server = [self.machine("node-0"), self.machine("node-1")], f"{self.site.network.gateway}:{port}"
+        for machine, folder in zip(machines, ("node/volumes", "volumes"), strict=True):
+            write_script(machine.programs / "martlet", WITHOUT_SYSTEMD)
+            # The machine's root is an overlay, which can't carry those of containers.
+            machine.run(["sh", "-ec", "mkdir -p data /var/lib/martlet; mount --bind data /var/lib/martlet"])
+            (machine.disk / "key").write_text("0123456789abcdef" * 4)
+            machine.environment |= {
+                "S3": f"--etcd-s3 --etcd-s3-endpoint {server} --etcd-s3-insecure --etcd-s3-bucket backups --etcd-s3-encryption-key-file key",
+                "AWS_ACCESS_KEY_ID": buckets_servers.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": buckets_servers.SECRET_KEY,
+                "RESTIC_REPOSITORY": f"s3:http://{server}/backups/volumes", "RESTIC_PASSWORD_FILE": "key", "NODE": machine.name,
+                "VOLUMES": f"/var/lib/martlet/{folder}", "KUBECONFIG": "/var/lib/martlet/kubeconfig"}
+        return machines
+
+    def test_volume_backup(self):
+        # All addresses of the test's own network namespace.
+        bucket = buckets_servers.Seaweed(ROOT / ".cache/peers/seaweedfs/bin/weed", harness.scratch(), bind="0.0.0.0")
+        self.enterContext(bucket.process)
+        self.addCleanup(bucket.process.kill)
+        page = "Docs/Cluster/VolumeBackup.md"
+
+        def join():
+            command = first.run("martlet token create --print-join-command".split()).output.split()
+            worker.start([*command, "--data-dir", "/var/lib/martlet"], log="up").wait_for_text(NODE_READY)
+            for machine in first, worker:
+                machine.run(["martlet", "image", "import", ROOT / ".build/images/busybox", "--data-dir", "/var/lib/martlet"])
+
+        def in_pod(machine, script):
+            command = ["kubectl", "exec", "-n", machine.name, "notes-0", "--", "sh", "-ec", f"cd /www/notes; {script}"]
+            return harness.wait_until("the pod runs", lambda: first.run(command), tolerate=(harness.CommandFailed,)).output
+
+        first, worker = self.machines_with_a_bucket(bucket.port)
+        first.run("martlet up --service".split())
+        join()
+        for machine in first, worker:
+            (first.disk / "app.yaml").write_text((ROOT / "Docs/Examples/notes.yaml").read_text().split("---")[1].replace("node-1", machine.name))
+            first.run(["sh", "-ec", f"kubectl create namespace {machine}; kubectl apply -n {machine} -f app.yaml"])
+            in_pod(machine, f"echo {machine} >file; chown 7 file")
+        bucket.wait()
+        run_pages(first, f"{page}:init", f"{page}:save-cluster")
+        for machine in first, worker:
+            run_pages(machine, f"{page}:save-volumes")
+            machine.lose_power()
+
+        first, worker = self.machines_with_a_bucket(bucket.port)
+        run_pages(worker, f"{page}:restore-volumes")
+        run_pages(first, f"{page}:restore-volumes", f"{page}:restore-cluster")
+        harness.wait_until("the worker is lost", lambda: "NotReady" in first.run("kubectl get node node-1".split()).output)
+        join()
+        for machine in first, worker:
+            self.assertEqual(in_pod(machine, "cat file; stat -c %u file").split(), [machine.name, "7"])
 
     def check_ports(self, machine):
         """The table has exactly the ports that a machine listens on or announces."""

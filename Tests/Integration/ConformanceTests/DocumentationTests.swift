@@ -7,7 +7,7 @@ import Testing
 
   @Test func flagsLimitsMetricsAndFeaturesAreThoseOfTheCode() throws { try run("Tests/Commands/Manual/facts.py") }
 
-  @Test(.needs("machines"))
+  @Test(.needs("machines", "restic", "seaweedfs"))
   func tutorialsAndProceduresWorkAsPrinted() throws { try run("Tests/Commands/Manual/procedures.py") }
 
   private func run(_ script: String, _ arguments: String...) throws {

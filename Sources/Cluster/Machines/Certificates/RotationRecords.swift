@@ -7,7 +7,7 @@ import Primitives
 
 /// The store's records through which `martlet certificate` and the control-plane machines' supervisors talk.
 ///
-/// They are no objects, so the API can neither read nor write them. `Docs/Cluster/Certificates.md` has the format.
+/// They are no objects, so the API can neither read nor write them. `Docs/Internals/Formats/Cluster.md` has the format.
 final class RotationRecords: Sendable {
   /// The step that was begun last. Only the command writes it.
   struct Order: Codable, Equatable, Sendable {

@@ -5,7 +5,7 @@ import _CryptoExtras
 
 /// One way to store a value: in the clear, or by one cipher with one key.
 ///
-/// The forms are kube-apiserver's, byte for byte; `Docs/Cluster/Encryption.md` has their table.
+/// The forms are kube-apiserver's, byte for byte; `Docs/Internals/Formats/Cluster.md` has their table.
 enum EncryptionProvider: Equatable, Sendable {
   enum Cipher: String, Sendable, CaseIterable {
     case aescbc, aesgcm, secretbox

@@ -4,7 +4,7 @@ import Foundation
 
 /// The store's copy of the encryption configuration, sealed with a key that only control-plane machines can derive.
 ///
-/// `Docs/Cluster/Encryption.md` has the format.
+/// `Docs/Internals/Formats/Cluster.md` has the format.
 struct KeyRecord: ClusterSetting {
   /// One version of the configuration.
   struct Content: Sendable {

@@ -27,7 +27,7 @@ struct AccessRecord: Codable, Equatable, Sendable {
   }
 }
 
-/// The ``AccessRecord`` in the store. `Docs/Cluster/Authentication.md` has the format.
+/// The ``AccessRecord`` in the store. `Docs/Internals/Formats/Cluster.md` has the format.
 struct AccessSetting: ClusterSetting {
   enum Limits {
     /// The store takes requests of 1.5 MiB.

@@ -6,7 +6,7 @@ import Logging
 import Primitives
 import Synchronization
 
-/// The version of Kubernetes that the cluster serves. `Docs/Cluster/Upgrading.md` has the format.
+/// The version of Kubernetes that the cluster serves. `Docs/Internals/Formats/Cluster.md` has the format.
 struct VersionSetting: ClusterSetting {
   let key: String = "/registry/clusterversion/kubernetes"
 

@@ -42,14 +42,14 @@ def error(status, code, message="", **headers):
 class Seaweed:
     """Enforces signatures on its S3 port. Tests look at the bucket `backups` through the filer's port."""
 
-    def __init__(self, program, folder):
+    def __init__(self, program, folder, bind="127.0.0.1"):
         self.port, self.filer = next(PORTS), next(PORTS)
         user = {"name": "test", "credentials": [{"accessKey": ACCESS_KEY, "secretKey": SECRET_KEY}], "actions": ["Admin"]}
         (folder / "users.json").write_text(json.dumps({"identities": [user]}))
         flags = f"""server -dir=. -ip=127.0.0.1 -master.telemetry=false -master.peers=none -master.port={next(PORTS)}
             -master.volumeSizeLimitMB=1000 -volume.port={next(PORTS)} -volume.max=30 -volume.minFreeSpace=0
             -filer.port={self.filer} -filer.localSocket=filer.sock -s3 -s3.port={self.port} -s3.port.iceberg=0
-            -s3.localSocket=s3.sock -s3.config=users.json -s3.domainName=localhost"""
+            -s3.localSocket=s3.sock -s3.config=users.json -s3.domainName=localhost -s3.ip.bind={bind}"""
         with (folder / "weed.log").open("w") as log:
             self.process = subprocess.Popen([program, "-logtostderr", *flags.split()], cwd=folder, env={}, stdout=log, stderr=log)
 
