@@ -37,6 +37,7 @@ struct Martlet: AsyncParsableCommand {
 }
 
 @MainActor public func runMartlet() async {
+  Orchestrator.runShimIfAsked(Array(CommandLine.arguments.dropFirst()))
   await EntryPoint.run(Martlet.self) {
     S3Flags.normalise(Orchestrator.normalise(SupervisedNode.normalise($0) { MachineNetwork.hasNode }))
   }
