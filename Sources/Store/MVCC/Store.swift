@@ -1,3 +1,4 @@
+import CProcessor
 import EtcdWire
 import Primitives
 
@@ -162,6 +163,8 @@ public final class Store {
     var index = 0
     while index < views.count - 1 {
       if isKnownUniquelyReferenced(&views[index]) {
+        // That check is a relaxed load. The fence pairs with the last reader's release, so its reads precede the reuse.
+        martlet_acquire_fence()
         views.remove(at: index)
         arena.dropped(viewAt: index)
       } else {

@@ -19,6 +19,9 @@ static inline void martlet_store_pointer(void *place, void *value) {
   __atomic_store_n((void **)place, value, __ATOMIC_RELEASE);
 }
 
+/// Gives the loads before it the ordering of `martlet_load_pointer`.
+static inline void martlet_acquire_fence(void) { __atomic_thread_fence(__ATOMIC_ACQUIRE); }
+
 /// Asks for `count` bytes to be brought into the cache. A hint: any address will do.
 static inline void martlet_prefetch(const void *address, size_t count) {
   for (size_t offset = 0; offset < count; offset += 64) {
