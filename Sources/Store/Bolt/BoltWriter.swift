@@ -68,6 +68,10 @@ public struct BoltWriter {
 
   /// Adds an entry to the current bucket, behind all that it has.
   public mutating func add(key: some Collection<UInt8>, value: UnsafeRawBufferPointer) throws {
+    try Array(key).withUnsafeBytes { try add(key: $0, value: value) }
+  }
+
+  public mutating func add(key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) throws {
     invariant(!levels.isEmpty, "an entry before the first bucket")
     try add(to: 0, key: key, word: 0, value: value)
   }
@@ -220,18 +224,15 @@ private struct PageDraft {
   }
 
   func encode(into output: inout [UInt8]) {
-    for (index, element) in elements.enumerated() {
-      let position = UInt32((elements.count - index) * Self.elementBytes + element.place)
-      if isLeaf {
-        output.append(littleEndian: UInt32(element.word))
-        output.append(littleEndian: position)
-        output.append(littleEndian: UInt32(element.keyBytes))
-        output.append(littleEndian: UInt32(element.valueBytes))
-      } else {
-        output.append(littleEndian: position)
-        output.append(littleEndian: UInt32(element.keyBytes))
-        output.append(littleEndian: element.word)
+    withUnsafeTemporaryAllocation(of: UInt64.self, capacity: 2 * count) { words in
+      for (index, element) in elements.enumerated() {
+        let position: UInt64 = UInt64(UInt32((elements.count - index) * Self.elementBytes + element.place))
+        let (keyBytes, valueBytes): (UInt64, UInt64) = (UInt64(element.keyBytes), UInt64(UInt32(element.valueBytes)))
+        words[2 * index] = (isLeaf ? element.word | position << 32 : position | keyBytes << 32).littleEndian
+        words[2 * index + 1] = (isLeaf ? keyBytes | valueBytes << 32 : element.word).littleEndian
       }
+      output.append(
+        contentsOf: UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(words)[..<(count * Self.elementBytes)]))
     }
     output.append(contentsOf: content)
   }

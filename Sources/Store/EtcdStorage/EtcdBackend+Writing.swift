@@ -27,13 +27,17 @@ extension EtcdBackend {
     try writeAuth(view.auth, to: &database)
     try database.beginBucket("key")
     var key: [UInt8] = []
+    key.appendRevision(0, 0)
+    key.append(UInt8(ascii: "t"))
     var newest: Int64 = 0
     try view.forEachRecord { record in
       newest = record.revision
-      key.removeAll(keepingCapacity: true)
-      key.appendRevision(record.revision, record.position)
-      if record.isTombstone { key.append(UInt8(ascii: "t")) }
-      try database.add(key: key, value: record.encoded)
+      try key.withUnsafeMutableBytes { key in
+        key.storeBytes(of: record.revision.bigEndian, as: Int64.self)
+        key.storeBytes(of: record.position.bigEndian, toByteOffset: 9, as: Int64.self)
+        try database.add(
+          key: UnsafeRawBufferPointer(rebasing: key.dropLast(record.isTombstone ? 0 : 1)), value: record.encoded)
+      }
     }
     // A restore passed revisions over, of which no record tells. etcd's writes an empty one, and its tools go by that.
     if newest < view.revision.rawValue, view.compactRevision == view.revision {

@@ -33,6 +33,9 @@ final class SnapshotTransfer {
     self.export = export
   }
 
+  /// Removing a large file takes long enough to stall the event loop's other clients.
+  deinit { NIOThreadPool.singleton.submit { [export] _ in export.discard() } }
+
   /// Sends the next piece and goes on, until the file is sent or the call is cancelled.
   func run() {
     guard call.isOpen else { return }

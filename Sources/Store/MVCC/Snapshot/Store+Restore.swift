@@ -14,7 +14,11 @@ extension Store {
 
   func restoreRecord(_ keyValue: KeyValue, isEvent: Bool) {
     var (cursor, exists) = root.live.descend(to: TreeKey(keyValue.key))
-    let previous = exists ? cursor.record : nil
+    restoreRecord(keyValue, isEvent: isEvent, over: exists ? cursor.record : nil, at: &cursor)
+  }
+
+  @inline(__always)
+  func restoreRecord(_ keyValue: KeyValue, isEvent: Bool, over previous: Record?, at cursor: inout TreeCursor) {
     let whole = Record.make(
       key: keyValue.key, createRevision: keyValue.createRevision,
       modRevision: keyValue.modRevision, version: keyValue.version, lease: keyValue.lease,

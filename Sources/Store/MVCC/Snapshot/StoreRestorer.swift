@@ -78,23 +78,21 @@ public struct StoreRestorer {
     if let cause = store.arena.memory?.values.overflow(storeBytes: store.memoryBytes) {
       throw SnapshotError(code: .noRoom, message: "\(cause)", offset: consumed, cause: cause)
     }
-    if pending.isEmpty {
-      let used = try consume(chunk)
-      pending.append(contentsOf: UnsafeRawBufferPointer(rebasing: chunk[used...]))
-      return
+    // Only the item that the chunks share is copied, in steps that double.
+    var start: Int = 0
+    while !pending.isEmpty, start < chunk.count {
+      let (held, end): (Int, Int) = (pending.count, min(chunk.count, start + pending.count))
+      pending.append(contentsOf: UnsafeRawBufferPointer(rebasing: chunk[start..<end]))
+      let bytes: [UInt8] = pending
+      let used: Int = try bytes.withUnsafeBufferPointer { bytes throws(SnapshotError) in
+        try consume(UnsafeRawBufferPointer(bytes))
+      }
+      start = used == 0 ? end : start + used - held
+      if used > 0 { pending = [] }
     }
-    // Items are small beside chunks, so little is moved twice; a record that spans many chunks is
-    // only looked at again once for each of them.
-    pending.append(contentsOf: chunk)
-    let bytes = pending
-    pending = []
-    var used = 0
-    var failure: SnapshotError?
-    bytes.withUnsafeBytes { bytes in
-      do throws(SnapshotError) { used = try consume(bytes) } catch { failure = error }
-    }
-    if let failure { throw failure }
-    pending = used == 0 ? bytes : [UInt8](bytes[used...])
+    guard pending.isEmpty else { return }
+    start += try consume(UnsafeRawBufferPointer(rebasing: chunk[start...]))
+    pending.append(contentsOf: UnsafeRawBufferPointer(rebasing: chunk[start...]))
   }
 
   /// Takes the next bytes of the stream, cut anywhere.
@@ -230,9 +228,26 @@ public struct StoreRestorer {
       throw error(.corrupt, "a record that is too long")
     }
     guard bytes.count >= 5 + length else { return 0 }
+    if isPastBase, recordCount % UInt64(Lookahead.distance) == 0 { lookAhead(in: bytes) }
     try addRecord(kind, UnsafeRawBufferPointer(rebasing: bytes[5..<(5 + length)]))
     recordCount += 1
     return 5 + length
+  }
+
+  /// Events come in any order of keys, so their paths are fetched side by side: see ``Lookahead``.
+  private func lookAhead(in bytes: UnsafeRawBufferPointer) {
+    guard store.root.live.count >= store.leastElementsForLookahead else { return }
+    var keys: InlineArray<16, UnsafeRawBufferPointer> = InlineArray(repeating: .none)
+    var (count, offset, isAscending): (Int, Int, Bool) = (0, 0, true)
+    while count < keys.count, offset + 5 < bytes.count {
+      var fields: FieldReader = FieldReader(UnsafeRawBufferPointer(rebasing: bytes[(offset + 5)...]))
+      guard (try? fields.next()) == true, fields.tag == 0x0A, let key = try? fields.bytes() else { break }
+      isAscending = isAscending && (count == 0 || keys[count - 1].precedes(key))
+      keys[count] = key
+      count += 1
+      offset += 5 + Int(bytes.integer(at: offset + 1, as: UInt32.self))
+    }
+    if !isAscending { Lookahead.fetch(store.root.live, keys, count) }
   }
 
   private mutating func addRecord(
@@ -246,7 +261,8 @@ public struct StoreRestorer {
       throw error(.corrupt, "a record is not canonically encoded")
     }
     let compactRevision = store.root.compactRevision
-    let existing = store.root.liveRecord(keyValue.key)
+    var (cursor, exists) = store.root.live.descend(to: TreeKey(keyValue.key))
+    let existing: Record? = exists ? cursor.record : nil
     let modRevision = keyValue.modRevision
     if kind == .base {
       guard !isPastBase, modRevision > 0, modRevision < compactRevision, existing == nil else {
@@ -275,7 +291,7 @@ public struct StoreRestorer {
       keyValue.version != 0,
       existing == nil || existing?.numbers.createRevision == keyValue.createRevision
     else { throw error(.corrupt, "an invalid record") }
-    store.restoreRecord(keyValue, isEvent: kind == .put)
+    store.restoreRecord(keyValue, isEvent: kind == .put, over: existing, at: &cursor)
   }
 
   private func isWithoutItsLease(_ lease: Int64) -> Bool {

@@ -11,7 +11,7 @@ import Primitives
 /// Nothing depends on it: what it finds may change before the command comes to it, and bytes that are no command end it.
 struct Lookahead {
   /// How many commands it is ahead at most: as many as leave what they need in a small cache.
-  private static let distance = 16
+  static let distance = 16
   /// A record's header and, mostly, its key and numbers.
   private static let recordBytes = 128
 
@@ -43,12 +43,12 @@ struct Lookahead {
       count &+= 1
     }
     guard count > 1 else { return }
-    fetch(root.live, keys, count)
+    Self.fetch(root.live, keys, count)
   }
 
   /// Asks for the paths of some keys, level by level, and for the records where they end. Of a node a search needs the
   /// heads, and then the entry that it finds.
-  private func fetch(_ tree: Tree, _ keys: borrowing InlineArray<16, UnsafeRawBufferPointer>, _ count: Int) {
+  static func fetch(_ tree: Tree, _ keys: borrowing InlineArray<16, UnsafeRawBufferPointer>, _ count: Int) {
     guard let root = tree.root else { return }
     var nodes = InlineArray<16, Node>(repeating: root)
     var places = InlineArray<16, Int>(repeating: 0)

@@ -162,8 +162,8 @@ extension LinuxFileSystem {
     }
   }
 
-  /// Makes a new directory's own name durable.
-  private func syncParent(of path: String) throws(PersistenceError) {
+  /// Makes a name, or its removal, durable.
+  func syncParent(of path: String) throws(PersistenceError) {
     try syncDirectory(parent(of: path) ?? ".")
   }
 

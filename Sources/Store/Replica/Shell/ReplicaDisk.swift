@@ -67,7 +67,9 @@ public final class ReplicaDisk: @unchecked Sendable {
       }
     case .purgeSnapshots(let count):
       // What can't be removed now is found and removed at the next start.
-      if let job = catalog.takePurge(keeping: count) { _ = perform(job) }
+      guard let job = catalog.takePurge(keeping: count) else { return .purged }
+      for case .remove(let path) in job.operations { fileSystem.removeGradually(path) }
+      _ = perform(job)
       return .purged
     case .maintainValues(let values):
       do { try values.maintain() } catch { return .valuesMaintained(failure: error) }

@@ -67,6 +67,7 @@ struct MemberBackups: BackupSource {
       digest.update(data: piece)
     }
     return try await Disk.onThread { [checksum = Data(digest.finalize())] in
+      export.discard()
       try file.write(contentsOf: checksum)
       try file.synchronize()
       try verify(partial)
