@@ -80,4 +80,17 @@ struct EventCorrelatorTests {
     #expect(correlator.name(of: "web", at: moment) == "web.17979cfe362a0010")
     #expect(correlator.name(of: "web", at: moment.adding(.seconds(1))) == "web.17979cfe71c4ca0f")
   }
+
+  @Test func `objects that have become quiet are forgotten`() {
+    var (correlator, now) = (EventCorrelator(), MonotonicTime.now)
+    for minute in 0..<500 {
+      now = now + .seconds(60)
+      let subject = EventCorrelator.Subject(
+        component: "c", uid: "\(minute)", field: "", kind: "", reason: "", message: "m")
+      #expect(correlator.judge(subject, now: now).outcome == .create(message: "m"))
+      correlator.note(subject, name: "event", count: 1)
+    }
+    // Events of an hour, messages of ten minutes and buckets of five.
+    #expect((75...80).contains(correlator.rememberedCount))
+  }
 }

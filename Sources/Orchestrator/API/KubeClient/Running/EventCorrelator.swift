@@ -20,6 +20,10 @@ struct EventCorrelator: Sendable {
     static let similarInterval = Duration.seconds(600)
     /// Objects and events remembered; the older half is forgotten when there are more.
     static let remembered = 4_096
+    /// How long the API keeps an event after its last write, by default.
+    static let eventLifetime: Duration = .seconds(3_600)
+    /// Between two searches for entries that no longer matter.
+    static let expiryInterval: Duration = .seconds(60)
   }
 
   /// What tells events apart.
@@ -41,6 +45,7 @@ struct EventCorrelator: Sendable {
   private struct Written: Sendable {
     var name: String
     var count: Int
+    var at: MonotonicTime?
   }
   /// Everything but the message, or the source and the object alone.
   private struct Group: Hashable, Sendable {
@@ -64,6 +69,9 @@ struct EventCorrelator: Sendable {
   private var buckets = Remembered<Group, Bucket>()
   /// The time in the last name, in nanoseconds since 1970.
   private var lastNamed: Int64 = 0
+  private var lastExpiry: MonotonicTime?
+
+  var rememberedCount: Int { written.count + similar.count + buckets.count }
 
   /// The name of an event of this moment about an object. Lists are in the order of names, so the time in them puts one
   /// object's events in the order in which they came; `kubectl` itself looks at whole seconds alone.
@@ -77,6 +85,7 @@ struct EventCorrelator: Sendable {
   mutating func judge(
     _ subject: Subject, now: MonotonicTime
   ) -> (outcome: Outcome, as: Subject) {
+    expire(now)
     let told = aggregate(subject, now)
     guard takeToken(subject, now) else { return (.drop, told) }
     let message =
@@ -87,11 +96,20 @@ struct EventCorrelator: Sendable {
 
   /// An event is in the API, with this count.
   mutating func note(_ subject: Subject, name: String, count: Int) {
-    written[subject] = Written(name: name, count: count)
+    written[subject] = Written(name: name, count: count, at: lastExpiry)
   }
 
   /// An event is gone from the API.
   mutating func forget(_ subject: Subject) { written[subject] = nil }
+
+  /// Drops what can change no outcome any more. Most objects have a few events, and are then quiet or gone.
+  private mutating func expire(_ now: MonotonicTime) {
+    if let lastExpiry, now - lastExpiry < Limits.expiryInterval { return }
+    lastExpiry = now
+    written.removeAll { now - ($0.at ?? now) > Limits.eventLifetime + Limits.expiryInterval }
+    similar.removeAll { now - $0.last > Limits.similarInterval }
+    buckets.removeAll { $0.tokens + (now - $0.at) / Limits.refill >= Limits.burst }
+  }
 
   /// The subject itself, or that of all that are like it. What it says then changes from time to time.
   private mutating func aggregate(_ subject: Subject, _ now: MonotonicTime) -> Subject {
@@ -127,6 +145,13 @@ struct EventCorrelator: Sendable {
 private struct Remembered<Key: Hashable & Sendable, Item: Sendable>: Sendable {
   private var items: [Key: Item] = [:]
   private var order: [Key] = []
+
+  var count: Int { items.count }
+
+  mutating func removeAll(where isExpired: (Item) -> Bool) {
+    items = items.filter { !isExpired($0.value) }
+    order = order.filter { items[$0] != nil }
+  }
 
   subscript(key: Key) -> Item? {
     get { items[key] }
