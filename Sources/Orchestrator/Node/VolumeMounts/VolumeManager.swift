@@ -287,9 +287,9 @@ public actor VolumeManager {
     mount.isMeasuring = true
     Task { [record = mount.record] in
       let usage =
-        !record.hasDriver
-        ? try? await Disk.onThread { VolumeUsage(ofFileSystem: record.target) }
-        : try? await driver(of: mount).usage(handle: record.handle, path: record.target)
+        record.hasDriver
+        ? try? await driver(of: mount).usage(handle: record.handle, path: record.target)
+        : try? await Disk.onThread { VolumeUsage(ofFileSystem: record.target) }
       if !mount.isLeaving { usages.withLock { $0[record.target] = usage } }
       mount.isMeasuring = false
     }
@@ -333,7 +333,7 @@ public actor VolumeManager {
 
   func warn(_ mount: Mount, _ reason: String, _ error: any Error) {
     if error is CancellationError || Task.isCancelled { return }
-    let message = "\(error)" + (!mount.record.hasDriver ? "" : " (driver \(mount.record.driver))")
+    let message = "\(error)" + (mount.record.hasDriver ? " (driver \(mount.record.driver))" : "")
     logger.warning(
       "pod {uid}: {error}",
       metadata: ["msg": "volume operation failed", "uid": "\(mount.record.podUID)", "error": "\(message)"])
