@@ -282,6 +282,22 @@ def drains_a_node(cluster, page):
     assert not cluster.call("GET", "/api/v1/nodes/node")["spec"].get("unschedulable")
 
 
+def draws_the_overview_while_a_right_is_unknown(cluster, page):
+    for right in '"resource":"nodes"', '"path":"/metrics"':
+        delay = page.call("Page.addScriptToEvaluateOnNewDocument", source=f"""
+            const send = fetch;
+            window.delayed = '{right}';
+            window.fetch = (url, options) => String(options?.body).includes(delayed) ? new Promise(() => {{}}) : send(url, options);""")
+        page.go("#/")
+        page.call("Page.reload")
+        page.until(f"window.delayed === '{right}'")
+        page.see("Applications", within="main")
+        page.call("Page.removeScriptToEvaluateOnNewDocument", **delay)
+    page.call("Page.reload")
+    page.until("!window.delayed")
+    page.see("All nodes")
+
+
 def refuses_a_viewer_and_ends_with_the_token(cluster, page):
     page.click("Sign out")
     page.see("You have signed out")
@@ -324,5 +340,6 @@ CASES = [
     says_when_the_server_is_gone_and_comes_back,
     keeps_a_pods_page_from_the_session,
     drains_a_node,
+    draws_the_overview_while_a_right_is_unknown,
     refuses_a_viewer_and_ends_with_the_token,
 ]

@@ -54,10 +54,10 @@ export function overview() {
   const pods = poll('/data/pods', { namespace: podScope });
   const nodes = may('list', Node) && poll('/data/nodes', { limit: ROWS });
   const store = maySeeStore() && storeSurvey();
-  const [census, room] = [pods.value, nodes.value];
+  const [census, room] = [pods.value, nodes?.value];
   const capacity = (name, unit) => meter({ requested: room.requested?.[name], total: room.allocatable[name] }, unit);
   return [
-    heading('Overview', h('span.verdict', null, verdict(census, room, store.value),
+    heading('Overview', h('span.verdict', null, verdict(census, room, store?.value),
       census && podScope && `in the namespace ${podScope}`)),
     h('div.tiles', null,
       census && tile('Pods', number(podTotal(census.counts)), podBar(census.counts)),
@@ -66,7 +66,7 @@ export function overview() {
           capacity('cpu', CORES)),
         tile('Memory', bytes(room.allocatable.memory), capacity('memory')),
       ],
-      store.value && writesTile('Store', store.value,
+      store?.value && writesTile('Store', store.value,
         store.value.leader ? [h('b', null, store.value.leader.name), ' leads'] : 'No leader')),
     pods.error && loaded({ error: pods.error }),
     h('div.columns', null,
