@@ -10,7 +10,8 @@ from typing import Any
 
 HOST, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
 GROUPS = {"deployments": "apps", "statefulsets": "apps", "daemonsets": "apps", "jobs": "batch", "poddisruptionbudgets": "policy",
-          "storageclasses": "storage.k8s.io", "priorityclasses": "scheduling.k8s.io"}
+          "storageclasses": "storage.k8s.io", "priorityclasses": "scheduling.k8s.io",
+          **dict.fromkeys(["deviceclasses", "resourceslices", "resourceclaimtemplates"], "resource.k8s.io")}
 TIMEOUT_SECONDS = 600
 Object = dict[str, Any]
 
@@ -97,7 +98,7 @@ class ApplicationMix:
             self.create("nodes", f"n{number}", "", metadata={"labels": {HOST: f"n{number}", ZONE: f"z{number % 3}"}},
                         status={"capacity": room, "allocatable": room, "conditions": [{"type": "Ready", "status": "True"}]})
         yield "N nodes"
-        for part in self.applications, self.large_workloads, self.volumes, self.full_cluster:
+        for part in self.applications, self.large_workloads, self.volumes, self.devices, self.full_cluster:
             yield from part()
 
     def applications(self) -> Iterator[str]:
@@ -149,6 +150,19 @@ class ApplicationMix:
                       volumeClaimTemplates=[{"metadata": {"name": "data"}, "spec": {**kind, "resources": {"requests": size}}}])
         self.pods(self.nodes // 5)
         yield "N/5 pods choose among N volumes"
+
+    def devices(self) -> Iterator[str]:
+        self.enter("devices")
+        driver = "gpu.example.com"
+        self.create("deviceclasses", "gpu", "", spec={"selectors": [{"cel": {"expression": f"device.driver == '{driver}'"}}]})
+        for node in (f"n{number}" for number in range(self.nodes)):
+            self.create("resourceslices", node, "", spec={
+                "driver": driver, "nodeName": node, "pool": {"name": node, "generation": 1, "resourceSliceCount": 1},
+                "devices": [{"name": f"gpu-{number}"} for number in range(4)]})
+        self.create("resourceclaimtemplates", "gpu", spec={"spec": {"devices": {"requests": [{"name": "gpu", "exactly": {"deviceClassName": "gpu"}}]}}})
+        self.workload("deployments", template("model", resourceClaims=[{"name": "gpu", "resourceClaimTemplateName": "gpu"}]), replicas=self.nodes)
+        self.pods(self.nodes)
+        yield "N pods choose among 4N devices"
 
     def full_cluster(self) -> Iterator[str]:
         self.create("priorityclasses", "urgent", "", value=1000)

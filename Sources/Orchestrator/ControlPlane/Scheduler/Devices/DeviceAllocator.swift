@@ -12,6 +12,9 @@ struct DeviceAllocator {
     static let extraWork: Int = 2_000_000
   }
 
+  /// A claim, and its `requests(of:)`.
+  typealias Wanted = (claim: ResourceClaimView, requests: [[DeviceRequest]])
+
   private struct Match: Hashable {
     let selector, device: ObjectIdentifier
   }
@@ -22,6 +25,9 @@ struct DeviceAllocator {
   private var compiled: [String: DeviceSelector] = [:]
   /// Requests share their class's selectors, and nodes share network-attached devices.
   private var matches: [Match: Result<Bool, EvaluationError>] = [:]
+  /// Shared failures with this pod's claims named, by their reasons.
+  private var namedFailures: [String: AllocationFailure] = [:]
+  private var picksByNode: [String: [DeviceSearch.Pick]] = [:]
   private var extraWork: Int = Limits.extraWork
   /// What is left for the current node.
   private var budget: Int = 0
@@ -46,8 +52,43 @@ struct DeviceAllocator {
     return all
   }
 
-  /// - Parameter claims: the `requests(of:)` each claim.
-  mutating func allocate(_ claims: [[[DeviceRequest]]], on node: NodeView) throws(AllocationFailure) -> [DeviceSearch
+  /// Whether `allocate` would succeed, and the sum of the chosen subrequests' places in their lists. Less is better.
+  mutating func rank(_ wanted: [Wanted], on node: NodeInfo) -> Result<Int, AllocationFailure> {
+    let (shared, specs): (DeviceAnswers?, [Value]) = (
+      inventory.answers(for: node.name), wanted.map { $0.claim.object["spec"] }
+    )
+    if let answer: DeviceAnswers.Answer = shared?.answer(for: specs) {
+      return answer.mapError { failure in
+        let named: AllocationFailure = namedFailures[failure.reason] ?? failure.naming(wanted.map(\.claim))
+        namedFailures[failure.reason] = named
+        return named
+      }
+    }
+    let workBefore: Int = extraWork
+    let answer: Result<Int, AllocationFailure> = Result { () throws(AllocationFailure) in
+      let picks: [DeviceSearch.Pick] = try allocate(wanted, on: node.object)
+      return picks.indices.filter { $0 == 0 || picks[$0].request !== picks[$0 - 1].request }.reduce(0) {
+        $0 + picks[$1].rank
+      }
+    }
+    if case .failure(let failure) = answer, failure.isFatal { return answer }
+    // Only a search within the node's own budget ends alike for every pod.
+    if extraWork == workBefore, budget > 0 {
+      shared?.add(answer.mapError { $0.numbering(wanted.map(\.claim)) }, for: specs)
+    }
+    return answer
+  }
+
+  mutating func allocate(_ wanted: [Wanted], on node: NodeView) throws(AllocationFailure) -> [DeviceSearch.Pick] {
+    // A second search might find the budget spent.
+    if let picks: [DeviceSearch.Pick] = picksByNode[node.name] { return picks }
+    let picks: [DeviceSearch.Pick] = try search(wanted.map(\.requests), on: node)
+    picksByNode[node.name] = picks
+    return picks
+  }
+
+  private mutating func search(_ claims: [[[DeviceRequest]]], on node: NodeView) throws(AllocationFailure)
+    -> [DeviceSearch
     .Pick]
   {
     let loan: Int = extraWork / 2

@@ -41,6 +41,9 @@ struct DeviceInventory: Sendable {
   private var pools: [String: DevicePool] = [:]
   /// The keys of `pools`, by each of their `nodeNames`.
   private var poolsByNode: [String: Set<String>] = [:]
+  /// By the keys of `poolsByNode`.
+  private var answersByNode: [String: DeviceAnswers] = [:]
+  private let answersWithoutDevices: DeviceAnswers = DeviceAnswers()
   /// How many plans, open writes and cached claims hold each device; never zero.
   private var holds: [DeviceID: Int] = [:]
   /// The claims that plans allocate, with the number of those plans, by uid.
@@ -56,6 +59,7 @@ struct DeviceInventory: Sendable {
     let key: ObjectKey = ObjectKey(object)
     if type == .deviceClasses {
       classes[key.name] = isDeleted ? nil : DeviceClassView(object)
+      forgetAnswers(of: Array(poolsByNode.keys))
     } else if type == .resourceSlices {
       update(ResourceSliceView(object), isDeleted: isDeleted)
     } else {
@@ -76,14 +80,25 @@ struct DeviceInventory: Sendable {
       poolsByNode[node]?.remove(slice.poolID)
       if poolsByNode[node]?.isEmpty == true { poolsByNode[node] = nil }
     }
+    forgetAnswers(of: pool.nodeNames)
     pool.update(slice, isDeleted: isDeleted)
     for node in pool.nodeNames { poolsByNode[node, default: []].insert(slice.poolID) }
+    forgetAnswers(of: pool.nodeNames)
     if !pool.isEmpty { pools[slice.poolID] = pool }
   }
 
   /// The pools that may have devices for a node, in the order of their names.
   func pools(for node: String) -> [DevicePool] {
     poolsByNode[node, default: []].union(poolsByNode["", default: []]).sorted().compactMap { pools[$0] }
+  }
+
+  /// Nil if any device may be reached from several nodes: an answer then depends on labels, and its cost on other nodes.
+  func answers(for node: String) -> DeviceAnswers? {
+    poolsByNode[""] == nil ? answersByNode[node] ?? answersWithoutDevices : nil
+  }
+
+  private mutating func forgetAnswers(of nodes: [String]) {
+    for node in nodes { answersByNode[node] = poolsByNode[node] == nil ? nil : DeviceAnswers() }
   }
 
   // MARK: Holding devices
@@ -94,6 +109,7 @@ struct DeviceInventory: Sendable {
     for device in claim?.heldDevices ?? [] {
       let count: Int = holds[device, default: 0] + change
       holds[device] = count > 0 ? count : nil
+      forgetAnswers(of: pools["\(device.driver)/\(device.pool)"]?.nodeNames ?? [])
     }
   }
 

@@ -10,8 +10,6 @@ struct DevicePlan: Sendable {
   var toReserve: [ResourceClaimView] = []
   /// The pod's `status.extendedResourceClaimStatus`; null if it needs no such claim on the node.
   var extendedStatus: Value = .null
-  /// The sum of the chosen subrequests' places in their lists. Less is better.
-  var rank: Int = 0
 }
 
 /// The filter for one pod's ResourceClaims, and for its extended resources that DRA drivers serve.
@@ -21,7 +19,7 @@ struct DevicePlan: Sendable {
 public final class DynamicResources: Sendable {
   private struct State {
     var allocator: DeviceAllocator
-    var plans: [String: Result<DevicePlan, AllocationFailure>] = [:]
+    var ranks: [String: Result<Int, AllocationFailure>] = [:]
   }
 
   static let unavailable: AllocationFailure = AllocationFailure(reason: "resourceclaim not available on the node")
@@ -34,7 +32,7 @@ public final class DynamicResources: Sendable {
   private let inventory: DeviceInventory
   /// The claims that have their devices, or are about to get them for another pod.
   private let settled: DevicePlan
-  private let unallocated: [(claim: ResourceClaimView, requests: [[DeviceRequest]])]
+  private let unallocated: [DeviceAllocator.Wanted]
   /// The DeviceClass's name for each of the pod's extended resources that has one.
   private let classes: [String: String]
   private let state: Mutex<State>
@@ -69,7 +67,7 @@ public final class DynamicResources: Sendable {
     }
     if classes.isEmpty, pod.resourceClaims.isEmpty, pod.extendedResourceClaimName == nil { return nil }
     var (allocator, settled): (DeviceAllocator, DevicePlan) = (DeviceAllocator(inventory), DevicePlan())
-    var unallocated: [(claim: ResourceClaimView, requests: [[DeviceRequest]])] = []
+    var unallocated: [DeviceAllocator.Wanted] = []
     var obstacle: String?
     do {
       for claim in try Self.claims(of: pod, inventory) {
@@ -124,23 +122,44 @@ public final class DynamicResources: Sendable {
     classes[resource] != nil && node.allocatable[resource].isZero
   }
 
-  func plan(on node: NodeInfo) -> Result<DevicePlan, AllocationFailure> {
+  /// See `DeviceAllocator.rank`.
+  func rank(on node: NodeInfo) -> Result<Int, AllocationFailure> {
     state.withLock { state in
-      let plan: Result<DevicePlan, AllocationFailure> =
-        state.plans[node.name] ?? Result { () throws(AllocationFailure) in try makePlan(on: node, &state.allocator) }
-      state.plans[node.name] = plan
-      return plan
+      if let known: Result<Int, AllocationFailure> = state.ranks[node.name] { return known }
+      let rank: Result<Int, AllocationFailure> = Result { () throws(AllocationFailure) in
+        let wanted: [DeviceAllocator.Wanted] = try demand(on: node, &state.allocator).wanted
+        return try state.allocator.rank(wanted, on: node).get()
+      }
+      state.ranks[node.name] = rank
+      return rank
+    }
+  }
+
+  func plan(on node: NodeInfo) -> Result<DevicePlan, AllocationFailure> {
+    if let failure: AllocationFailure = failure(on: node) { return .failure(failure) }
+    return state.withLock { state in
+      Result { () throws(AllocationFailure) in
+        var (plan, wanted): (DevicePlan, [DeviceAllocator.Wanted]) = try demand(on: node, &state.allocator)
+        let picks: [DeviceSearch.Pick] = try state.allocator.allocate(wanted, on: node.object)
+        for (index, entry) in wanted.enumerated() {
+          plan.toAllocate.append(entry.claim.allocating(picks.filter { $0.claim == index }, on: node.name))
+        }
+        return plan
+      }
     }
   }
 
   func failure(on node: NodeInfo) -> AllocationFailure? {
-    if case .failure(let failure) = plan(on: node) { failure } else { nil }
+    if case .failure(let failure) = rank(on: node) { failure } else { nil }
   }
 
-  private func makePlan(on node: NodeInfo, _ allocator: inout DeviceAllocator) throws(AllocationFailure) -> DevicePlan {
+  /// The plan for the claims that have their devices, and the claims that still want some on a node.
+  private func demand(on node: NodeInfo, _ allocator: inout DeviceAllocator) throws(AllocationFailure)
+    -> (settled: DevicePlan, wanted: [DeviceAllocator.Wanted])
+  {
     if let obstacle { throw .fatal(obstacle) }
     var plan: DevicePlan = settled
-    var wanted: [(claim: ResourceClaimView, requests: [[DeviceRequest]])] = unallocated
+    var wanted: [DeviceAllocator.Wanted] = unallocated
     if !classes.isEmpty {
       let served: [String: String] = classes.filter { serves($0.key, on: node) }
       let extended: ExtendedResourceClaim = ExtendedResourceClaim(for: pod, classes: served)
@@ -158,14 +177,7 @@ public final class DynamicResources: Sendable {
     guard (plan.toReserve + plan.toAllocate).allSatisfy({ $0.isAvailable(on: node.object) }) else {
       throw Self.unavailable
     }
-    let picks: [DeviceSearch.Pick] = try allocator.allocate(wanted.map(\.requests), on: node.object)
-    for (index, entry) in wanted.enumerated() {
-      plan.toAllocate.append(entry.claim.allocating(picks.filter { $0.claim == index }, on: node.name))
-    }
-    for index in picks.indices where index == 0 || picks[index].request !== picks[index - 1].request {
-      plan.rank += picks[index].rank
-    }
-    return plan
+    return (plan, wanted)
   }
 
   /// The claims of a pod that fits nowhere, as they are to be written: the pod gives up its reservations, and a claim

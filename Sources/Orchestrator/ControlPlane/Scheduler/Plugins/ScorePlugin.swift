@@ -41,7 +41,7 @@ enum ScorePlugin: String, CaseIterable, Sendable {
     case .interPodAffinity: return cycle.podAffinity.scores ? normalized(slots.map(cycle.podAffinity.weight)) : nil
     case .dynamicResources:
       guard let devices: DynamicResources = cycle.devices else { return nil }
-      return normalized(slots.map { -Int64((try? devices.plan(on: cycle.node($0)).get().rank) ?? 0) })
+      return normalized(slots.map { -Int64((try? devices.rank(on: cycle.node($0)).get()) ?? 0) })
     case .nodeResourcesFit: return slots.map { Utilization(cycle.usages[$0], with: cycle.pod.compute).free }
     case .balancedAllocation: return slots.map { Utilization(cycle.usages[$0], with: cycle.pod.compute).balance }
     }
