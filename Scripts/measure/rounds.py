@@ -26,5 +26,6 @@ def print_table(heading: str, columns: Columns) -> None:
         print(f"| {row} |", " | ".join(cell([each[row] for each in rounds if row in each]) for rounds in columns.values()), "|")
 
 
-def save(file: pathlib.Path, facts: dict[str, Any], columns: Columns) -> None:
-    file.write_text(json.dumps({"facts": facts, "rounds": columns}, indent=1) + "\n")
+def save(file: pathlib.Path | None, facts: dict[str, Any], columns: Columns) -> None:
+    if file:
+        file.write_text(json.dumps({"facts": facts, "rounds": columns}, indent=1) + "\n")
