@@ -99,18 +99,30 @@ public final class MachineSupervisor {
     }
   }
 
-  /// Decides what runs, and remembers what the next start must decide alike.
-  private func nextShape() async throws -> ClusterShape {
-    var state = try MachineState(directory: options.directory)
-    try SupervisorPlan.checkStart(state)
-    if state.workerOf == nil, Disk.exists(options.directory + "/kubeconfig"),
-      !Disk.exists(options.directory + "/pki/sa.key"),
+  /// These don't stop the start: an operator may have removed the key, or chosen the token.
+  private func warnOfLostKeys() {
+    let pki: String = options.directory + "/pki"
+    if Disk.exists(options.directory + "/kubeconfig"), !Disk.exists(pki + "/sa.key"),
       !options.overrides("--service-account-signing-key-file", of: "apiserver")
     {
       say(
         "pki/sa.key is missing, and a new key invalidates the pods' tokens. To keep them valid, copy the key from "
           + "another control-plane machine or a snapshot, and start again")
     }
+    if let token = try? Disk.read(pki + "/admin.token", limit: 4096), (1..<32).contains(token.count),
+      token.last != UInt8(ascii: "\n")
+    {
+      say(
+        "pki/admin.token looks truncated: it is short, and has no line end. If clients with that token are refused, "
+          + "copy the file from another control-plane machine or a snapshot, and start again")
+    }
+  }
+
+  /// Decides what runs, and remembers what the next start must decide alike.
+  private func nextShape() async throws -> ClusterShape {
+    var state = try MachineState(directory: options.directory)
+    try SupervisorPlan.checkStart(state)
+    if state.workerOf == nil { warnOfLostKeys() }
     if options.nodeCount > 0 {
       // A remembered name may be invalid: an earlier release took any host name.
       let known = state.firstNode.flatMap { NodeName.isValid($0.name) || state.workerOf != nil ? $0.baseName : nil }

@@ -39,6 +39,8 @@ DAMAGES = {
 }
 # Other store members' files, snapshots, what users own, images' content, and a running program.
 SPARED = re.compile(r"^store/(?!m1/)|^snapshots/|registries.yaml|/upper/|/layers/|/blobs/|/pause$")
+# Files whose removal (True) or damage (False) invalidates credentials, and doesn't stop a start.
+WARNED = {("pki/sa.key", True), ("pki/admin.token", False)}
 
 
 class Refusal(Failure):
@@ -50,8 +52,10 @@ class Sweep:
         self.cluster = Cluster(site, Build(binary), SHORT_TIMEOUTS)
         self.control = harness.scratch() / "faults"
         self.control.mkdir()
-        self.numbers = itertools.count(2)
+        # With a number of another length, a path would be of another kind.
+        self.numbers = itertools.count(1000)
         self.first = self.install("first")
+        self.first.flags += ["--root-dir", "private"]
         if not has_three_members:
             self.first.flags += ["--store-ports", "2379"]
         registry.serve(self.first)
@@ -179,6 +183,8 @@ class Sweep:
             self.launch(host)
             self.pod(node=host.name)
             self.wait_for_store()
+            if (kind, damaged is None) in WARNED and kind not in host.service.text:
+                raise Failure(f"the start doesn't name the file: {host.service.text}")
             return "recovered"
         except Refusal as refusal:
             if path.name not in str(refusal):

@@ -60,10 +60,42 @@ int open(const char *path, int flags, ...) {
   return flags & O_CREAT && fails("open", path) ? -1 : syscall(SYS_openat, AT_FDCWD, path, flags, mode);
 }
 
+// Calls that take a folder have one kind for each folder: an image has hundreds of files.
+int openat(int folder, const char *name, int flags, ...) {
+  va_list rest;
+  va_start(rest, flags);
+  int mode = va_arg(rest, int);
+  va_end(rest);
+  return flags & O_CREAT && fails_at("openat", folder) ? -1 : syscall(SYS_openat, folder, name, flags, mode);
+}
+
+int mkdirat(int folder, const char *name, mode_t mode) {
+  return faccessat(folder, name, F_OK, 0) != 0 && fails_at("mkdirat", folder) ? -1 : NEXT(mkdirat)(folder, name, mode);
+}
+
+int symlinkat(const char *target, int folder, const char *name) {
+  return fails_at("linkat", folder) ? -1 : NEXT(symlinkat)(target, folder, name);
+}
+
+int linkat(int source, const char *from, int folder, const char *to, int flags) {
+  return fails_at("linkat", folder) ? -1 : NEXT(linkat)(source, from, folder, to, flags);
+}
+
+int renameat(int source, const char *from, int folder, const char *to) {
+  return fails_at("renameat", folder) ? -1 : NEXT(renameat)(source, from, folder, to);
+}
+
+ssize_t pwrite(int file, const void *bytes, size_t count, off_t offset) {
+  return fails_at("write", file) ? -1 : NEXT(pwrite)(file, bytes, count, offset);
+}
+
 ssize_t write(int file, const void *bytes, size_t count) {
   return fails_at("write", file) ? -1 : syscall(SYS_write, file, bytes, count);
 }
 
+int posix_fallocate(int file, off_t at, off_t size) { return fails_at("allocate", file) ? errno : NEXT(posix_fallocate)(file, at, size); }
+int ftruncate(int file, off_t size) { return fails_at("truncate", file) ? -1 : NEXT(ftruncate)(file, size); }
+int link(const char *from, const char *to) { return fails("link", to) ? -1 : NEXT(link)(from, to); }
 int fsync(int file) { return fails_at("sync", file) ? -1 : NEXT(fsync)(file); }
 int fdatasync(int file) { return fails_at("sync", file) ? -1 : NEXT(fdatasync)(file); }
 int syncfs(int file) { return fails_at("sync", file) ? -1 : NEXT(syncfs)(file); }
