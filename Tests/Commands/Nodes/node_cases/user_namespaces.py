@@ -16,6 +16,7 @@ class UserNamespaces(NodeCase):
     @quick("embedded")
     def test_the_pods_root_is_not_the_nodes_and_files_keep_their_owners(self):
         node = self.node()
+        null_owner = node.sh("stat -c %u:%g /dev/null")
         disk = node.machine.disk / self.namespace
         node.sh(f"mkdir -m 700 {disk}; touch {disk}/old; chown 5:6 {disk}/old")
         mounts = [{"name": "disk", "mountPath": "/disk"}, {"name": "disk", "mountPath": "/ro", "readOnly": True},
@@ -27,6 +28,7 @@ class UserNamespaces(NodeCase):
             "runAsUser": 1000, "fsGroup": 7, "sysctls": [{"name": "kernel.shm_rmid_forced", "value": "1"}]})
         address = self.wait_for_pod("user")["status"]["podIP"]
         self.wait_for_pod("root")
+        self.assertEqual(node.sh("stat -c %u:%g /dev/null"), null_owner)
         self.assertNotEqual(self.first_id("root"), self.first_id("user"))
         self.assertEqual(self.exec("root", f"""set -e
             touch /disk/new /part/new /bin/new /dev/shm/new; ip link set lo mtu 2000; ping -c 1 {address} >/dev/null
@@ -37,6 +39,7 @@ class UserNamespaces(NodeCase):
         self.assertEqual(self.exec("user", """set -e; id -u; grep -q . /var/run/secrets/*/*/token
             cd /proc; cat 1/comm sys/kernel/shm_rmid_forced sys/net/ipv4/ping_group_range
             grep -c ' /proc/sys ' mounts""").split(), ["1000", "pause", "1", "0", "65535", "1"])
+        self.assertEqual(node.sh("stat -c %u:%g /dev/null"), null_owner)
 
     @only("embedded")
     def test_the_range_outlives_agent_shim_and_machine(self):

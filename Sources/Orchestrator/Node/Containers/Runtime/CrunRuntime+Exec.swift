@@ -127,7 +127,7 @@ extension CrunRuntime {
         if request.hasOutput { (started.output, program.output) = try pipe(forInput: false) }
         if request.hasError { (started.error, program.error) = try pipe(forInput: false) }
       }
-      started.pid = try program.start()
+      started.pid = try program.startWithOwnNullDevice()
     } catch {
       for descriptor in [started.input, started.output, started.error] where descriptor >= 0 {
         close(descriptor)

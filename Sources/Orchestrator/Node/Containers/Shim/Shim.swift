@@ -146,6 +146,12 @@ public struct Shim: ~Copyable {
     let pauseProcess =
       try holder == nil ? Self.startPauseContainer(record, directory) : Self.adoptPauseContainer(record, directory)
     if holder == nil { Self.startHolder(directory) }
+    self.init(directory, record, listener: listener, pauseProcess: pauseProcess)
+  }
+
+  private init(
+    _ directory: String, _ record: SandboxRecord, listener: consuming Descriptor, pauseProcess: PauseProcess?
+  ) {
     self.listener = listener
     self.pauseProcess = pauseProcess
     self.directory = directory
@@ -307,7 +313,7 @@ struct Crun {
     program.input = input
     program.output = output
     program.error = error
-    guard let pid = try? program.start() else { return nil }
+    guard let pid = try? program.startWithOwnNullDevice() else { return nil }
     let process = clinux_pidfd_open(pid)
     defer { if process >= 0 { close(process) } }
     var wait = pollfd(fd: process, events: Int16(POLLIN), revents: 0)
