@@ -18,7 +18,8 @@ import Testing
     defer { close(witness) }
     fileSystem.removeGradually(path)
     #expect(try fileSystem.size(path) == nil)
-    if holder != "nobody" { #expect(try fileSystem.size("/proc/self/fd/\(witness)") == size) }
+    let left = try #require(try fileSystem.size("/proc/self/fd/\(witness)"))
+    #expect((left < size) == (holder == "nobody"))
     try reader?.close()
   }
 }
