@@ -38,11 +38,12 @@ extension ClusterShape {
     case .found:
       origin += [Self.founders(options).map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")]
     }
-    return [
+    let own: [String] = [
       "store", "--name", member.name, "--data-dir", storeDirectory(member.name),
       "--listen-client-urls", clients.joined(separator: ","), "--advertise-client-urls", advertisedClient,
       "--listen-peer-urls", peers.joined(separator: ","), "--initial-advertise-peer-urls", advertisedPeer,
-    ] + origin + security + storeProtection + storeBudget + storeMetrics(member)
+    ]
+    return own + origin + security + storeProtection + storeBudget + storeMetrics(member)
   }
 
   private func storeMetrics(_ member: Member) -> [String] {

@@ -41,7 +41,8 @@ import Testing
     #expect(try trace() == trace())
   }
 
-  #if PLANTED_BUGS
+  // The cross-compiler for Arm is Swift 6.2, whose exit tests can't capture values.
+  #if PLANTED_BUGS && compiler(>=6.3)
     /// Test the tester: some schedule finds each planted bug, by a broken promise or, in a process of
     /// its own, by a broken invariant.
     @Test(arguments: [
@@ -60,7 +61,9 @@ import Testing
         }
       }
     }
+  #endif
 
+  #if PLANTED_BUGS
     /// The same schedules without a bug: what the test above finds is the bug, not the schedule.
     @Test(arguments: UInt64(1)...40)
     func harshSchedulesAreSafe(seed: UInt64) throws {

@@ -19,6 +19,8 @@ public struct ClockReading: Sendable {
 
   /// Whether the wall clock was set, in either direction, by more than servers tolerate in a token's times.
   public func wasSet(since earlier: ClockReading) -> Bool {
-    !(Duration.seconds(-30) ... .seconds(30)).contains(time.since(earlier.time) - (instant - earlier.instant))
+    let elapsed: Duration = instant - earlier.instant
+    let step: Duration = time.since(earlier.time) - elapsed
+    return step < .seconds(-30) || step > .seconds(30)
   }
 }

@@ -11,7 +11,7 @@ protocol ByteSource: ~Copyable {
 /// A file, hashed while it is read.
 struct FileSource: ByteSource, ~Copyable {
   private let file: Descriptor
-  private var hasher = Digest.Hasher()
+  private var hasher: Digest.Hasher
   /// How much has been read, in bytes.
   private(set) var count: Int64 = 0
 
@@ -19,6 +19,8 @@ struct FileSource: ByteSource, ~Copyable {
 
   init(_ path: String) throws(SystemError) {
     file = try Descriptor(opening: path, O_RDONLY)
+    // No default value: after a throw, Swift 6.2 would destroy that twice.
+    hasher = Digest.Hasher()
   }
 
   mutating func next() throws -> [UInt8] {

@@ -52,7 +52,11 @@ struct LayerUnpacker: ~Copyable {
   ///   - directory: an existing, empty directory.
   ///   - lower: the directories of the layers below, uppermost first.
   init(into directory: String, above lower: [String] = []) throws(SystemError) {
-    root = try Descriptor(opening: directory, O_RDONLY | O_DIRECTORY | O_NOFOLLOW)
+    self.init(root: try Descriptor(opening: directory, O_RDONLY | O_DIRECTORY | O_NOFOLLOW), lower: lower)
+  }
+
+  private init(root: consuming Descriptor, lower: [String]) {
+    self.root = root
     self.lower = lower
   }
 

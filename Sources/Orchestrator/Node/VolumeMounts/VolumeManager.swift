@@ -351,3 +351,8 @@ public actor VolumeManager {
     try await client.find(type, name: name) ?? .null
   }
 }
+
+#if compiler(<6.3)
+  // Swift 6.3 proves that a mount never leaves the actor. Swift 6.2 takes the closures of `step` for another actor's.
+  extension VolumeManager.Mount: @unchecked Sendable {}
+#endif

@@ -117,7 +117,8 @@ struct HPACKTable {
   /// Doubles the ring, which is full.
   private mutating func growRing() {
     // The oldest stands where the next one would go.
-    ring = Array(ring[head...]) + ring[..<head] + Array(repeating: Entry(), count: ring.count)
+    ring = Array(ring[head...] + ring[..<head])
+    ring += repeatElement(Entry(), count: ring.count)
     head = count
   }
 

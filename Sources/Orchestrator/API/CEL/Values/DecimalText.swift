@@ -147,6 +147,6 @@ enum DecimalText {
       rest = rest.dropLast(3)
     }
     groups.insert(rest, at: 0)
-    return sign + groups.joined(separator: ",") + text.dropFirst(sign.count + whole.count)
+    return "\(sign)\(groups.joined(separator: ","))\(text[whole.endIndex...])"
   }
 }

@@ -47,12 +47,17 @@ struct PackedJSON: Sendable {
 
   func append(to bytes: inout [UInt8]) {
     guard isPacked else { return bytes.append(contentsOf: dictionary) }
-    bytes.append(addingCapacity: count) { room in
-      room.withUnsafeMutableBufferPointer { room, length in
-        unpack(into: UnsafeMutableRawBufferPointer(room))
-        length = count
+    #if compiler(>=6.3)
+      bytes.append(addingCapacity: count) { room in
+        room.withUnsafeMutableBufferPointer { room, length in
+          unpack(into: UnsafeMutableRawBufferPointer(room))
+          length = count
+        }
       }
-    }
+    #else
+      bytes += repeatElement(0, count: count)
+      bytes.withUnsafeMutableBytes { unpack(into: UnsafeMutableRawBufferPointer(rebasing: $0.suffix(count))) }
+    #endif
   }
 
   private func unpack(into room: UnsafeMutableRawBufferPointer) {

@@ -37,9 +37,13 @@ public struct ContainerLog: ~Copyable {
   private(set) var lostRecords = 0
 
   init(_ path: String) throws(SystemError) {
-    file = try Self.open(path)
-    self.path = path
+    self.init(path, file: try Self.open(path))
+  }
+
+  private init(_ path: String, file: consuming Descriptor) {
     size = max(0, Int(lseek(file.number, 0, SEEK_END)))
+    self.file = file
+    self.path = path
   }
 
   private static func open(_ path: String) throws(SystemError) -> Descriptor {

@@ -39,6 +39,10 @@ public struct ContainerLogReader: ~Copyable {
   public init(_ path: String, _ options: LogOptions) throws(SystemError) {
     let file = try Descriptor(opening: path, O_RDONLY | O_NOFOLLOW)
     if let lines = options.tailLines { try Self.seekToTail(lines, of: file) }
+    self.init(path, options, file: file)
+  }
+
+  private init(_ path: String, _ options: LogOptions, file: consuming Descriptor) {
     self.file = file
     self.path = path
     self.options = options
