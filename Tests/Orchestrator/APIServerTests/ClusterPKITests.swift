@@ -58,6 +58,17 @@ struct ClusterPKITests {
     #expect(try certificate("10.112.0.1") != last)
   }
 
+  @Test("are completed after an interrupted first start", arguments: [true, false])
+  func interrupted(hasKey: Bool) throws {
+    let directory = TemporaryDirectory()
+    let first = try ClusterPKI(directory: directory.path)
+    try FileManager.default.moveItem(atPath: first.authorityPath, toPath: first.authorityPath + ".first")
+    if !hasKey { try FileManager.default.removeItem(atPath: directory.path + "/pki/ca.key") }
+    #expect((try ClusterPKI(directory: directory.path).authorityPEM == first.authorityPEM) == hasKey)
+    #expect(
+      try FileManager.default.contentsOfDirectory(atPath: directory.path + "/pki").sorted() == ["ca.crt", "ca.key"])
+  }
+
   @Test("are refused where a file is missing or belongs to another authority")
   func damage() throws {
     let directory = TemporaryDirectory()

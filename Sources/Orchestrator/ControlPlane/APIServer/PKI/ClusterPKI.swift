@@ -90,6 +90,7 @@ public struct ClusterPKI: Sendable {
     let files = SecretFiles(directory: folder)
     try SecretFiles(directory: directory).prepare()
     try files.prepare()
+    try Self.finishAuthority(in: files)
     let certificateText = try files.readOriginal("ca.crt").map(PEM.normalized)
     let keyText = try files.readOriginal("ca.key").map(PEM.normalized)
     if let certificateText, let keyText {
@@ -110,9 +111,19 @@ public struct ClusterPKI: Sendable {
       authority = try CertificateAuthority(
         commonName: name, now: now, validity: Self.validity)
       authorityPEM = try authority.certificate.serializeAsPEM().pemString + "\n"
+      try files.write(Self.newCertificate, authorityPEM)
       try files.write("ca.key", try authority.key.serializeAsPEM().pemString + "\n")
-      try files.write("ca.crt", authorityPEM)
+      try Self.finishAuthority(in: files)
     }
+  }
+
+  /// A new authority's certificate until its key is written, so that an interrupted first start can go on.
+  private static let newCertificate: String = "ca.crt.first"
+
+  private static func finishAuthority(in files: SecretFiles) throws {
+    guard let text = try files.read(newCertificate), try files.read("ca.key") != nil else { return }
+    if try files.read("ca.crt") == nil { try files.write("ca.crt", text) }
+    try? FileManager.default.removeItem(atPath: "\(files.directory)/\(newCertificate)")
   }
 
   private static let remedy: String = "copy it from another control-plane machine, or from a snapshot with 'tar -xf'"
