@@ -167,7 +167,12 @@ extension Shim {
     let text = (try? Disk.read(log, limit: 64 << 10)).map { String(decoding: $0, as: UTF8.self) }
     let line = text?.split(separator: "\n").last.map(String.init) ?? "exit code \(code)"
     let message = line.split(separator: "Z: ", maxSplits: 1).last ?? ""
-    return RuntimeError(.startFailed, "crun \(step): \(message)")
+    // crun drops the error of a mount point's creation, and reports only that the file is missing.
+    let lacksMountPoint: Bool =
+      message.hasPrefix("open `") && message.contains("/rootfs/") && message.hasSuffix("No such file or directory")
+    let hint: String =
+      lacksMountPoint ? " (the mount point can't be created: its file system may be full, read-only or failing)" : ""
+    return RuntimeError(.startFailed, "crun \(step): \(message)\(hint)")
   }
 
   /// Mounts an image at `rootfs` in a directory: its layers, lowest first, and a directory for what is written.
