@@ -152,9 +152,9 @@ class Cluster:
     def api(self) -> API:
         return next(host for host in self.control_plane if host.machine.is_on).api
 
-    def install(self, name: str, default_route: bool = True) -> Host:
+    def install(self, name: str, default_route: bool = True, address: str | None = None) -> Host:
         """A fresh machine that belongs to no cluster yet."""
-        return Host(self.site.add(name, default_route), self.build, ["--keep-pods", *self.timeouts.flags])
+        return Host(self.site.add(name, default_route, address), self.build, ["--keep-pods", *self.timeouts.flags])
 
     def found(self, host: Host) -> Host:
         host.up(*self._preloads())

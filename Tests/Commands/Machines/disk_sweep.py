@@ -2,6 +2,7 @@
 
 After each fault a running pod must still have its process, a failure must name its cause, and the same operation must
 work when it is repeated. A start that refuses a damaged file must name it, and the remedy that it prints is tried.
+`found` is a new control plane's first start, and `start` a later one.
 `store` does both to one of three store members, which must become healthy again.
 """
 
@@ -30,7 +31,7 @@ from cluster import CLUSTER_READY, NODE_READY, SHORT_TIMEOUTS, Build, Cluster
 from company_day import existing_file
 from harness import Failure, wait_until
 
-OPERATIONS = ["start", "pull", "pod", "join", "snapshot", "files", "store"]
+OPERATIONS = ["start", "pull", "pod", "join", "snapshot", "files", "store", "found"]
 ERRORS = [errno.ENOSPC, errno.EROFS, errno.EIO]
 DAMAGES = {
     "truncate": lambda path: os.truncate(path, path.stat().st_size // 2),
@@ -62,10 +63,12 @@ class Sweep:
         self.api = self.cluster.found(self.first).api
         run_back(self.api, "bystander", "first", 30080)
         self.joining = None
+        # The network has fewer addresses than there are new machines.
+        self.spare_address = site.new_address()
         self.outcomes = collections.Counter()
 
-    def install(self, name):
-        host = self.cluster.install(name)
+    def install(self, name, address=None):
+        host = self.cluster.install(name, address=address)
         library = host.machine.disk / "failing_writes.so"
         subprocess.run([Path(shutil.which("swift")).resolve().with_name("clang"), "-shared", "-fPIC", "-o", library,
                         f'-DDATA="{host.data}"', f'-DCONTROL="{self.control}"', Path(__file__).with_name("failing_writes.c")], check=True)
@@ -103,14 +106,27 @@ class Sweep:
         self.pod(version=next(self.numbers))
 
     def join(self):
-        host = self.joining = self.joining or self.install(f"worker-{next(self.numbers)}")
+        host = self.joining = self.joining or self.install(f"worker-{next(self.numbers)}", self.spare_address)
         host.flags, host.joined_by = [], self.first.join_command()
         self.launch(host)
-        host.machine.lose_power()
+        self.drop_new_machine()
         self.api.delete("Node", host.name)
+
+    def found(self):
+        host = self.joining = self.joining or self.install(f"founder-{next(self.numbers)}", self.spare_address)
+        host.flags = ["--no-node", "--store-ports", "2379"]
+        self.launch(host)
+        host.api.items("Namespace")
+        self.drop_new_machine()
+
+    def drop_new_machine(self):
+        if self.joining:
+            self.joining.machine.lose_power()
+            shutil.rmtree(self.joining.data, ignore_errors=True)
         self.joining = None
 
     def snapshot(self):
+        shutil.rmtree(self.first.data / "snapshots", ignore_errors=True)
         outcome = self.first.martlet("snapshot", "save", "--data-dir", self.first.data, check=False)
         if outcome.status:
             raise Refusal(outcome.errors)
@@ -128,7 +144,7 @@ class Sweep:
         operation()
         # crun keeps its state in memory.
         found = [kind for kind in dict.fromkeys(kinds.read_text().splitlines()) if "/memory/crun/" not in kind]
-        found = [kind for kind in found if (" store/" in kind) == (name == "store")]
+        found = [kind for kind in found if (" store/" in kind) == (name == "store") or name == "found"]
         kinds.unlink()
         if name == "pull":
             found = [kind for kind in found if "images/" in kind]
@@ -143,13 +159,18 @@ class Sweep:
             return "not reached" if fault.is_symlink() else "unaffected"
         except Refusal as refusal:
             operation()
-            if os.strerror(number).lower() not in str(refusal).lower():
+            # crun writes there, and doesn't tell the errors apart.
+            is_hinted = "/rootfs/" in kind and "full, read-only or failing" in str(refusal)
+            if os.strerror(number).lower() not in str(refusal).lower() and not is_hinted:
                 raise Failure(f"the cause is not named: {refusal}") from None
             return "reported, and recovered"
         finally:
             fault.unlink(missing_ok=True)
 
     def faults(self, name):
+        if name == "found":
+            # Its store would take the new one's faults.
+            self.first.stop(signal.SIGTERM)
         if name == "store":
             return self.write_faults(name) | self.file_faults(name, [self.first])
         if name != "files":
@@ -215,6 +236,7 @@ class Sweep:
         except Failure as failure:
             self.outcomes["failed"] += 1
             print(f"FAILED {label}: {failure}")
+            self.drop_new_machine()
 
 
 def main():
@@ -228,7 +250,7 @@ def main():
     harness.go_outside()
     with harness.Site() as site:
         sweep = Sweep(site, arguments.binary, "store" in arguments.only)
-        for name in arguments.only:
+        for name in sorted(arguments.only, key=OPERATIONS.index):
             faults = sweep.faults(name)
             labels = list(filter(arguments.filter.search, faults))
             if arguments.one_variant:

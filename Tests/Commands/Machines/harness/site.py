@@ -30,9 +30,9 @@ class Site:
     def new_address(self) -> str:
         return self.network.addresses(next(self._hosts))[0]
 
-    def add(self, name: str, default_route: bool = True) -> Machine:
+    def add(self, name: str, default_route: bool = True, address: str | None = None) -> Machine:
         """A fresh machine that is on. `name` is its host name; several may have the same."""
-        machine = Machine(name, next(_machine_numbers), self.network, self.new_address(), default_route)
+        machine = Machine(name, next(_machine_numbers), self.network, address or self.new_address(), default_route)
         self.machines.append(machine)
         machine.power_on()
         return machine
