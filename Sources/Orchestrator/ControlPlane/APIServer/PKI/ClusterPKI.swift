@@ -90,7 +90,7 @@ public struct ClusterPKI: Sendable {
     let files = SecretFiles(directory: folder)
     try SecretFiles(directory: directory).prepare()
     try files.prepare()
-    try Self.finishAuthority(in: files)
+    try Self.finishCA(in: files)
     let certificateText = try files.readOriginal("ca.crt").map(PEM.normalized)
     let keyText = try files.readOriginal("ca.key").map(PEM.normalized)
     if let certificateText, let keyText {
@@ -113,14 +113,14 @@ public struct ClusterPKI: Sendable {
       authorityPEM = try authority.certificate.serializeAsPEM().pemString + "\n"
       try files.write(Self.newCertificate, authorityPEM)
       try files.write("ca.key", try authority.key.serializeAsPEM().pemString + "\n")
-      try Self.finishAuthority(in: files)
+      try Self.finishCA(in: files)
     }
   }
 
-  /// A new authority's certificate until its key is written, so that an interrupted first start can go on.
+  /// A new CA's certificate until its key is written, so that an interrupted first start can go on.
   private static let newCertificate: String = "ca.crt.first"
 
-  private static func finishAuthority(in files: SecretFiles) throws {
+  private static func finishCA(in files: SecretFiles) throws {
     guard let text = try files.read(newCertificate), try files.read("ca.key") != nil else { return }
     if try files.read("ca.crt") == nil { try files.write("ca.crt", text) }
     try? FileManager.default.removeItem(atPath: "\(files.directory)/\(newCertificate)")
