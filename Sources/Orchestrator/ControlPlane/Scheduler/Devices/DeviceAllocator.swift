@@ -88,8 +88,7 @@ struct DeviceAllocator {
   }
 
   private mutating func search(_ claims: [[[DeviceRequest]]], on node: NodeView) throws(AllocationFailure)
-    -> [DeviceSearch
-    .Pick]
+    -> [DeviceSearch.Pick]
   {
     let loan: Int = extraWork / 2
     budget = Limits.workPerNode + loan
