@@ -176,7 +176,10 @@ struct GarbageCollector: Sendable {
     var states: [(owner: OwnerReference, state: OwnerState)] = []
     for owner in owners {
       let state = try await state(of: owner, of: view, informers, departed, context)
-      if state == .gone, isElsewhere(owner, than: view, informers, context) {
+      // Looking elsewhere walks all namespaces, which an owner whose deletion was seen doesn't need.
+      if state == .gone, departed.resourceType(of: owner.uid) == nil,
+        isElsewhere(owner, than: view, informers, context)
+      {
         events.record(
           object, .warning, reason: "OwnerRefInvalidNamespace",
           message: "ownerRef [\(owner.apiVersion)/\(owner.kind), namespace: \(view.namespace), name: \(owner.name), "
