@@ -74,11 +74,11 @@ def build(modules: set[str], needed: set[Tool], options: argparse.Namespace) -> 
     """Builds test modules and the tools' programs, and sets the variables by which tests find those programs."""
     targets = modules | {target for tool in needed for target in tool.targets}
     programs = [] if os.environ.get("MARTLET_BINARY") else sorted({name for tool in needed for name in tool.programs})
-    if options.debug:
-        targets.update(programs)
-    elif programs:
-        if not (options.skip_build or tools.call('build_release "$@"', *programs)):
-            sys.exit(1)
+    products = {product for tool in needed for product in tool.products}
+    (targets if options.debug else products).update(programs)
+    if products and not (options.skip_build or tools.call('build_release "$@"', *sorted(products))):
+        sys.exit(1)
+    if programs and not options.debug:
         os.environ["MARTLET_BINARY"] = ".build/release/martlet"
     for tool in needed:
         if tool.commit and tools.OLDER_BINARY not in os.environ:
@@ -154,8 +154,6 @@ def main() -> None:
         sys.exit(1)
     # Test clusters leave the machine's /var/lib/kubelet alone.
     os.environ.update(MARTLET_ROOT_DIR="private", NO_COLOR="1")
-    if sample:
-        os.environ["OPTIMIZED_CORE"] = "1"
     if others:
         others += [f"--{flag}={choice.pattern}" for flag in ("filter", "skip") for choice in getattr(options, flag)]
         if options.integration and not options.filter:
@@ -166,7 +164,7 @@ def main() -> None:
     tests = [test for test in chosen if test not in sample + long]
     alone = [test for test in chosen if test in long or "quiet" in test.tools]
     background = [test for test in chosen if test in sample and test not in alone]
-    early = [test for test in background if not any(tool.targets or tool.programs for tool in tools_of([test]))]
+    early = [test for test in background if not any(tool.targets or tool.programs or tool.products for tool in tools_of([test]))]
     modules = {test.module for test in tests}
     for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
         signal.signal(number, lambda number, _: sys.exit(128 + number))
