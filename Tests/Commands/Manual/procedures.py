@@ -215,6 +215,8 @@ class Procedures(unittest.TestCase):
     def test_cluster(self):
         old, new = self.machine("old"), self.machine("node-1")
         (old.disk / "martlet-data").symlink_to("martlet-tutorial")
+        # A bridge is named by a hash of its data directory, which may look like the link of node-3.
+        old.run("ip link add mupn2xn2 type bridge".split())
         run_pages(old, "Docs/Start/ClusterTutorial.md", "Docs/Cluster/Backup.md:save")
         old.lose_power()
 
