@@ -25,8 +25,8 @@ struct DeviceAllocator {
   private var compiled: [String: DeviceSelector] = [:]
   /// Requests share their class's selectors, and nodes share network-attached devices.
   private var matches: [Match: Result<Bool, EvaluationError>] = [:]
-  /// Shared failures with this pod's claims named, by their reasons.
-  private var namedFailures: [String: AllocationFailure] = [:]
+  /// Shared failures with this pod's claims named.
+  private var namedFailures: [[AllocationFailure.Shortage]: AllocationFailure] = [:]
   private var picksByNode: [String: [DeviceSearch.Pick]] = [:]
   private var extraWork: Int = Limits.extraWork
   /// What is left for the current node.
@@ -59,8 +59,10 @@ struct DeviceAllocator {
     )
     if let answer: DeviceAnswers.Answer = shared?.answer(for: specs) {
       return answer.mapError { failure in
-        let named: AllocationFailure = namedFailures[failure.reason] ?? failure.naming(wanted.map(\.claim))
-        namedFailures[failure.reason] = named
+        if failure.shortages.isEmpty { return failure }
+        if let named: AllocationFailure = namedFailures[failure.shortages] { return named }
+        let named: AllocationFailure = failure.naming(wanted.map(\.claim))
+        namedFailures[failure.shortages] = named
         return named
       }
     }
@@ -73,9 +75,7 @@ struct DeviceAllocator {
     }
     if case .failure(let failure) = answer, failure.isFatal { return answer }
     // Only a search within the node's own budget ends alike for every pod.
-    if extraWork == workBefore, budget > 0 {
-      shared?.add(answer.mapError { $0.numbering(wanted.map(\.claim)) }, for: specs)
-    }
+    if extraWork == workBefore, budget > 0 { shared?.add(answer, for: specs) }
     return answer
   }
 
@@ -148,7 +148,9 @@ struct DeviceAllocator {
     } else {
       return offer
     }
-    (offer.candidates, offer.shortage) = ([], "request \(request.name) of \(request.claim.name): \(cause)")
+    offer.candidates = []
+    offer.shortage = AllocationFailure.Shortage(
+      claim: claim, claimName: request.claim.name, request: request.name, cause: cause)
     return offer
   }
 

@@ -5,7 +5,7 @@ import Synchronization
 ///
 /// The answers hold for one state of the classes and of these devices. `DeviceInventory` replaces the object at a change.
 final class DeviceAnswers: Sendable {
-  /// The sum of the chosen subrequests' places, or a failure whose reason has the claims' positions for their names.
+  /// The sum of the chosen subrequests' places, or a failure that names the claims of the pod that searched.
   typealias Answer = Result<Int, AllocationFailure>
 
   private static let capacity: Int = 8
@@ -15,17 +15,5 @@ final class DeviceAnswers: Sendable {
 
   func add(_ answer: Answer, for specs: [Value]) {
     entries.withLock { $0 = $0.suffix(Self.capacity - 1) + [(specs, answer)] }
-  }
-}
-
-extension AllocationFailure {
-  func numbering(_ claims: [ResourceClaimView]) -> AllocationFailure {
-    AllocationFailure(
-      reason: claims.indices.reduce(reason) { $0.replacing(" of \(claims[$1].name):", with: " of #\($1):") })
-  }
-
-  func naming(_ claims: [ResourceClaimView]) -> AllocationFailure {
-    AllocationFailure(
-      reason: claims.indices.reduce(reason) { $0.replacing(" of #\($1):", with: " of \(claims[$1].name):") })
   }
 }

@@ -3,14 +3,38 @@ import KubeCEL
 
 /// Why a pod gets no devices.
 struct AllocationFailure: Error, Equatable {
+  /// Why one alternative of a request can't be met even alone.
+  struct Shortage: Hashable {
+    /// The claim's place among those that are allocated together.
+    let claim: Int
+    var claimName: String
+    let request, cause: String
+  }
+
   let reason: String
   /// The fault is in the claim or its class, so the pod must not go to another node either.
   var isFatal: Bool = false
+  /// What `reason` is made of, if it names a claim and isn't fatal.
+  var shortages: [Shortage] = []
 
   static func fatal(_ reason: String) -> AllocationFailure { AllocationFailure(reason: reason, isFatal: true) }
   /// Kubernetes' words, followed by the cause.
   static func unmet(_ cause: String) -> AllocationFailure {
     AllocationFailure(reason: "cannot allocate all claims (\(cause))")
+  }
+
+  static func unmet(_ shortages: [Shortage]) -> AllocationFailure {
+    var failure: AllocationFailure = unmet(
+      shortages.map { "request \($0.request) of \($0.claimName): \($0.cause)" }.joined(separator: "; "))
+    failure.shortages = shortages
+    return failure
+  }
+
+  /// The same shortages for another pod, whose claims differ only in their names.
+  func naming(_ claims: [ResourceClaimView]) -> AllocationFailure {
+    var named: [Shortage] = shortages
+    for index in named.indices { named[index].claimName = claims[named[index].claim].name }
+    return .unmet(named)
   }
 }
 

@@ -33,7 +33,7 @@ struct DeviceSearch {
     var count: Int = 1
     var candidates: [Pick] = []
     /// Why the alternative can't be met even alone. It then has no candidates.
-    var shortage: String?
+    var shortage: AllocationFailure.Shortage?
     /// A selector failed on the device after the last candidate. That matters only if the search gets so far.
     var error: AllocationFailure?
   }
@@ -56,7 +56,7 @@ struct DeviceSearch {
   /// Finds the common failures without a search.
   private func checkCounts() throws(AllocationFailure) {
     for alternatives in offers where alternatives.allSatisfy({ $0.shortage != nil }) {
-      throw .unmet(alternatives.compactMap(\.shortage).joined(separator: "; "))
+      throw .unmet(alternatives.compactMap(\.shortage))
     }
     let exclusive: [[Offer]] = offers.filter { $0.first?.candidates.first?.request.hasAdminAccess != true }
     let needed: Int = exclusive.reduce(0) { $0 + ($1.map(\.count).min() ?? 0) }
