@@ -62,11 +62,8 @@ let fastInside: [SwiftSetting] =
 let fast: [SwiftSetting] =
   fastInside + [.unsafeFlags(["-cross-module-optimization"], .when(configuration: .release))]
 // Unoptimized, a seed of the simulator takes a minute. So debug builds optimize the store's core, and keep its assertions.
-let optimized: [SwiftSetting] =
-  isDependency ? [] : [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
-let core: [SwiftSetting] = fast + optimized
-// CI also counts instructions and simulates clusters with its debug build. These modules take minutes to optimize.
-let optimizedInCI: [SwiftSetting] = Context.environment["OPTIMIZED_CORE"] == nil ? [] : optimized
+let core: [SwiftSetting] =
+  fast + (isDependency ? [] : [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))])
 let internalImports: [SwiftSetting] = [.enableUpcomingFeature("InternalImportsByDefault")]
 // A request to the API server passes through dozens of async functions, and each would look for its executor anew.
 let staysOnExecutor: [SwiftSetting] = [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]
@@ -116,7 +113,7 @@ folder("Sources/System") {
 
 folder("Sources/Shared") {
   library("Primitives", core).uses("CProcessor")
-  library("HostEnvironment", fastBesideFoundation + optimizedInCI)
+  library("HostEnvironment", fastBesideFoundation)
   library("EtcdWire", core).uses("Primitives")
   library("EtcdProto", small, data: ["Protos"]).uses("SwiftProtobuf")
   library("Compression").uses("CZlib")
@@ -127,9 +124,9 @@ folder("Sources/Shared") {
   library("Diagnostics", strict + seldom).uses("Compression Linux Primitives ArgumentParser Logging NIOCore")
   library("PKI", strict + small).uses("TextFiles Primitives X509 SwiftASN1 Crypto")
   library("EventLoops", fastInside).uses("HostEnvironment NIOCore")
-  library("HTTP2", fast + optimizedInCI).uses("Primitives Compression NIOCore")
+  library("HTTP2", fast).uses("Primitives Compression NIOCore")
   library("HTTP1Client", fast).uses("HostEnvironment EventLoops Primitives NIOCore NIOPosix NIOHTTP1 NIOSSL")
-  library("HTTPServer", fast + optimizedInCI)
+  library("HTTPServer", fast)
     .uses("Compression EventLoops HTTP2 Primitives NIOCore NIOPosix NIOHTTP1 NIOWebSocket NIOTLS NIOSSL Crypto Logging")
   library("SPDY").uses("Compression HTTPServer")
   library("EtcdTransport", fast + staysOnExecutor).uses("Primitives EtcdWire EventLoops HTTP2 NIOCore NIOPosix NIOSSL")
@@ -155,7 +152,7 @@ folder("Sources/Store") {
   library("PeerTransport", fastInside).uses("Primitives Raft Replica NIOCore NIOPosix Logging")
   library("TransportSecurity", strictBesideFoundation + small)
     .uses("TextFiles Primitives NIOCore NIOPosix NIOTLS NIOSSL X509 SwiftASN1 Crypto Logging")
-  library("EtcdServer", fastInside + optimizedInCI)
+  library("EtcdServer", fastInside)
     .uses("Primitives Compression EtcdWire EtcdProto MVCC Replica HTTP2 TransportSecurity CCrypt Prometheus TextFiles")
     .uses("PKI NIOCore NIOPosix NIOHTTP1 NIOWebSocket X509 SwiftASN1 Crypto _CryptoExtras Logging SwiftProtobuf")
   library("StoreMember", strict + seldom)
@@ -168,12 +165,12 @@ folder("Sources/Orchestrator/API") {
   library("ZoneInfo", strictBesideFoundation + small).uses("Primitives")
   library("Patterns", fastInside)
   library("CEL", fast).uses("Primitives Patterns")
-  library("KubeAPI", fast + optimizedInCI).uses("Primitives Cron")
+  library("KubeAPI", fast).uses("Primitives Cron")
   library("KubeCEL", fastInside).uses("CEL KubeAPI Patterns Primitives")
-  library("KubeKinds", fast + optimizedInCI).uses("CEL KubeAPI Primitives Patterns KubeCEL")
+  library("KubeKinds", fast).uses("CEL KubeAPI Primitives Patterns KubeCEL")
   library("KubeYAML").uses("KubeAPI TextFiles Yams")
   library("ClusterSettings", strict + staysOnExecutor + seldom).uses("Primitives Crypto")
-  library("KubeClient", fastBesideFoundation + optimizedInCI)
+  library("KubeClient", fastBesideFoundation)
     .uses("HostEnvironment KubeAPI KubeYAML EventLoops HTTP1Client Prometheus TextFiles Linux Primitives HTTPServer")
     .uses("NIOCore NIOPosix NIOSSL Logging")
 }
@@ -189,7 +186,7 @@ folder("Sources/Orchestrator/Network") {
     .uses("NIOPosix")
   library("ServiceProxy")
     .uses("HostEnvironment KubeAPI KubeClient Netfilter Linux Primitives NodeNetwork NIOCore NIOPosix Logging")
-  library("ReverseProxy", fastInside + optimizedInCI)
+  library("ReverseProxy", fastInside)
     .uses("CLinux Primitives HTTP2 Linux Patterns NIOCore NIOPosix NIOHTTP1 NIOTLS NIOSSL Logging")
   library("Ingress", strict + small)
     .uses("KubeAPI KubeClient IngressRules ReverseProxy PKI Primitives CCrypt HTTP1Client NodeNetwork Patterns X509")
@@ -198,7 +195,7 @@ folder("Sources/Orchestrator/Network") {
 
 folder("Sources/Orchestrator/ControlPlane") {
   library("Scheduler", fastInside).uses("HostEnvironment Primitives KubeAPI KubeClient CEL KubeCEL Logging")
-  library("APIServer", fastInside + staysOnExecutor + optimizedInCI)
+  library("APIServer", fastInside + staysOnExecutor)
     .uses("HostEnvironment Primitives KubeAPI KubeYAML PKI HTTP1Client EtcdTransport HTTPServer ClusterSettings")
     .uses("Compression Prometheus IngressRules CWebPage EtcdWire Scheduler SPDY EventLoops CLZ4 TextFiles KubeKinds")
     .uses("Linux Reachability ZoneInfo CEL KubeClient X509 SwiftASN1 Crypto _CryptoExtras NIOCore NIOPosix NIOHTTP1")
@@ -253,7 +250,7 @@ folder("Sources/Testing") {
   library("SimulatedStorage", core).uses("Primitives Persistence")
   library("Verification", core).uses("Primitives")
   library("Simulator", core).uses("Primitives EtcdWire Raft MVCC Persistence Replica SimulatedStorage Verification")
-  library("SimulatedMachines", strictBesideFoundation + optimizedInCI)
+  library("SimulatedMachines", strictBesideFoundation)
     .uses("APIServer EtcdTransport HostEnvironment HTTP1Client HTTPServer Primitives NIOCore")
   library("ClusterSimulator", strictBesideFoundation)
     .uses("APIServer ClusterDNS Containers Controllers EtcdTransport HostEnvironment HTTPServer Images KubeAPI")
@@ -294,7 +291,7 @@ folder("Benchmarks") {
   cLibrary("CCounting")
   program("martlet-bench", fastInside, in: "MartletBench")
     .uses("LoadGenerator KubeAPI KubeClient ArgumentParser Logging")
-  program("martlet-counts", fastInside + optimizedInCI, in: "OperationCounts")
+  program("martlet-counts", fastInside, in: "OperationCounts")
     .uses("CCounting Primitives EtcdWire HTTP2 Raft MVCC Persistence Replica EtcdServer TransportSecurity NIOCore")
     .uses("NIOEmbedded ArgumentParser Logging")
 }

@@ -131,32 +131,39 @@ precompile_headers() {
   export CCC_OVERRIDE_OPTIONS="# x-g X-index-store-path s/-std=c\\+\\+17/--config=$folder/options/"
 }
 
+# build_targets 'TARGET...' FLAG... : `swift build` of these targets and what they need, or of the whole package for none.
+build_targets() (
+  if [ -n "$1" ]; then
+    # SwiftPM would remove the checkouts that these targets don't use, and compile them again for the next ones.
+    shopt -s nullglob
+    local checkouts=(.build/checkouts/*)
+    export ONLY_TARGETS="$1 ${checkouts[*]##*/}"
+  fi
+  # With the plan that `swift build --product` leaves, SwiftPM 6.3 would also build the dependencies' programs, such as protoc.
+  swift build --disable-build-manifest-caching "${@:2}" 2>&1 | sed -u '/is not used by any target$/d'
+)
+
 # build_release PRODUCT... : builds these with all optimizations.
 build_release() {
-  local product minutes
+  local product minutes=36
   precompile_headers
+  if [ -e ".build/release/$1" ] || [ -e .build/release/martlet ]; then
+    say "building $* incrementally"
+  else
+    [ "$*" != martlet-store ] || minutes=20
+    say "building $*: a first build takes about $((minutes / $(nproc) + 1)) minutes on $(nproc) cores, or less"
+    # Together they keep all cores busy; `--product` takes only one.
+    [ $# -eq 1 ] || build_targets "$*" -c release
+  fi
   for product in "$@"; do
-    if [ -e ".build/release/$product" ]; then
-      say "building $product incrementally"
-    else
-      if [ "$product" = martlet-store ]; then minutes=20; else minutes=36; fi
-      say "building $product: a first build takes about $((minutes / $(nproc) + 1)) minutes on $(nproc) cores, or less"
-    fi
     swift build -c release --product "$product"
     case $product in martlet | martlet-store) Scripts/prepare/stamp-build ".build/release/$product" ;; esac
   done
 }
 
 # build_tests [TARGET...] : makes the debug build of the whole package with its tests, or of these targets alone.
-build_tests() (
+build_tests() {
   precompile_headers
-  if [ $# -gt 0 ]; then
-    # SwiftPM would remove the checkouts that these targets don't use, and compile them again for the next ones.
-    shopt -s nullglob
-    local checkouts=(.build/checkouts/*)
-    export ONLY_TARGETS="$* ${checkouts[*]##*/}"
-  fi
-  # With the plan that `swift build --product` leaves, SwiftPM 6.3 would also build the dependencies' programs, such as protoc.
   # shellcheck disable=SC2086
-  swift build --build-tests --disable-build-manifest-caching ${BUILD_FLAGS-} 2>&1 | sed -u '/is not used by any target$/d'
-)
+  build_targets "$*" --build-tests ${BUILD_FLAGS-}
+}

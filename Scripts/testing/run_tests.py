@@ -10,7 +10,6 @@ import re
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import catalog
@@ -45,7 +44,6 @@ def parse_arguments() -> tuple[argparse.Namespace, list[str]]:
     add("--long", action="store_true", help="run the long tests, which take hours")
     add("--sample", action="store_true", help="run CI's share of the long tests")
     add("--debug", action="store_true", help="test the debug martlet instead of the release build; MARTLET_BINARY names any other")
-    add("--debug-after", type=float, metavar="MINUTES", help="act as with --debug if the debug builds take longer than this")
     add("--num-workers", type=int, default=len(os.sched_getaffinity(0)), metavar="N", help="suites at a time (default: the cores)")
     add("--no-parallel", dest="num_workers", action="store_const", const=1, help="run one suite at a time")
     add("--skip-build", action="store_true", help="use what was built last")
@@ -72,38 +70,29 @@ def prepare(tests: list[Test]) -> tuple[list[Test], list[str]]:
     return [test for test in permitted if not tools_of([test]) & missing], reasons
 
 
-def choose_program(path: str) -> None:
-    if not os.access(path, os.X_OK):
-        sys.exit(f"Scripts/test: the program under test is missing: {path}")
-    os.environ["MARTLET_BINARY"] = os.path.realpath(path)
-
-
 def build(modules: set[str], needed: set[Tool], options: argparse.Namespace) -> None:
     """Builds test modules and the tools' programs, and sets the variables by which tests find those programs."""
     targets = modules | {target for tool in needed for target in tool.targets}
     programs = [] if os.environ.get("MARTLET_BINARY") else sorted({name for tool in needed for name in tool.programs})
-    if binary := os.environ.get("MARTLET_BINARY"):
-        choose_program(binary)
-    if options.debug or options.debug_after is not None:
-        targets.update(programs)
-    began = time.monotonic()
+    products = {product for tool in needed for product in tool.products}
+    (targets if options.debug else products).update(programs)
+    # The release build comes first: CI's debug builds reuse some of its libraries.
+    if products and not (options.skip_build or tools.call('build_release "$@"', *sorted(products))):
+        sys.exit(1)
+    if programs and not options.debug:
+        os.environ["MARTLET_BINARY"] = ".build/release/martlet"
     for tool in needed:
         if tool.commit and tools.OLDER_BINARY not in os.environ:
             older = os.environ[tools.OLDER_BINARY] = os.path.abspath(f".cache/releases/{tool.commit}/martlet-store")
             if not (options.skip_build or tools.call('Scripts/prepare/build-older-store "$@"', tool.commit, older)):
                 sys.exit(1)
+    if binary := os.environ.get("MARTLET_BINARY"):
+        if not os.access(binary, os.X_OK):
+            sys.exit(f"Scripts/test: the program under test is missing: {binary}")
+        os.environ["MARTLET_BINARY"] = os.path.realpath(binary)
     is_whole = options.unit and options.integration and not options.filter
     if targets and not (options.skip_build or tools.call('build_tests "$@"', *([] if is_whole else sorted(targets)))):
         sys.exit(1)
-    if options.debug or not programs:
-        return
-    minutes = (time.monotonic() - began) / 60
-    if options.debug_after is not None and minutes > options.debug_after:
-        say(f"the release build is not tested: the debug builds took {minutes:.1f} minutes, more than --debug-after allows")
-        return
-    if not (options.skip_build or tools.call('build_release "$@"', *programs)):
-        sys.exit(1)
-    choose_program(".build/release/martlet")
 
 
 def check_catalog(known: list[Test], modules: set[str]) -> None:
@@ -166,8 +155,6 @@ def main() -> None:
         sys.exit(1)
     # Test clusters leave the machine's /var/lib/kubelet alone.
     os.environ.update(MARTLET_ROOT_DIR="private", NO_COLOR="1")
-    if sample:
-        os.environ["OPTIMIZED_CORE"] = "1"
     if others:
         others += [f"--{flag}={choice.pattern}" for flag in ("filter", "skip") for choice in getattr(options, flag)]
         if options.integration and not options.filter:
@@ -178,7 +165,7 @@ def main() -> None:
     tests = [test for test in chosen if test not in sample + long]
     alone = [test for test in chosen if test in long or "quiet" in test.tools]
     background = [test for test in chosen if test in sample and test not in alone]
-    early = [test for test in background if not any(tool.targets or tool.programs for tool in tools_of([test]))]
+    early = [test for test in background if not any(tool.targets or tool.programs or tool.products for tool in tools_of([test]))]
     modules = {test.module for test in tests}
     for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
         signal.signal(number, lambda number, _: sys.exit(128 + number))

@@ -25,8 +25,9 @@ class Tool:
     debian: Sequence[str] = ()
     fetch: str = ""
     advice: str = ""
-    # What is built for it: programs under test, and targets of the debug build.
+    # What is built for it: programs under test, products of the release build, and targets of the debug build.
     programs: Sequence[str] = ()
+    products: Sequence[str] = ()
     targets: Sequence[str] = ()
     # One suite at a time may use it: namespaces don't separate the cgroup of a node's pods.
     exclusive: bool = False

@@ -32,17 +32,16 @@ import Testing
     #expect(try run(code).hasSuffix(passes ? "\nTrue\n" : "\nFalse\n"))
   }
 
-  @Test(arguments: [("", true), ("--debug-after 21", true), ("--debug-after 19", false), ("--debug", false)])
+  @Test(arguments: [("", true), ("--debug", false)])
   func theReleaseIsTestedUnlessTheFlagsSayOtherwise(flags: String, isRelease: Bool) throws {
     let code = """
       os.environ.pop("MARTLET_BINARY", None)
       os.makedirs(".build/release"); pathlib.Path(".build/release/martlet").touch(0o755)
       builds = []
       tools.call = lambda script, *targets: not builds.append((script.split()[0], targets))
-      run_tests.time.monotonic = lambda: 20 * 60 * len(builds)
       sys.argv[1:] = "--integration \(flags)".split()
       run_tests.build({"ATests"}, tools.resolve(["martlet"]), run_tests.parse_arguments()[0])
-      print(builds[-1][0], "martlet" in builds[-1][1], "MARTLET_BINARY" in os.environ)
+      print(builds[0][0], "martlet" in builds[0][1], "MARTLET_BINARY" in os.environ)
       """
     #expect(try run(code).hasSuffix(isRelease ? "build_release True True\n" : "build_tests True False\n"))
   }
