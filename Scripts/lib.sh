@@ -145,7 +145,7 @@ build_targets() (
 
 # build_release PRODUCT... : builds these with all optimizations.
 build_release() {
-  local product minutes=36
+  local product minutes=36 is_built=false
   precompile_headers
   if [ -e ".build/release/$1" ] || [ -e .build/release/martlet ]; then
     say "building $* incrementally"
@@ -153,10 +153,10 @@ build_release() {
     [ "$*" != martlet-store ] || minutes=20
     say "building $*: a first build takes about $((minutes / $(nproc) + 1)) minutes on $(nproc) cores, or less"
     # Together they keep all cores busy; `--product` takes only one.
-    [ $# -eq 1 ] || build_targets "$*" -c release
+    [ $# -eq 1 ] || { build_targets "$*" -c release; is_built=true; }
   fi
   for product in "$@"; do
-    swift build -c release --product "$product"
+    $is_built || swift build -c release --product "$product"
     case $product in martlet | martlet-store) Scripts/prepare/stamp-build ".build/release/$product" ;; esac
   done
 }
