@@ -156,7 +156,8 @@ build_release() {
     [ $# -eq 1 ] || { build_targets "$*" -c release; is_built=true; }
   fi
   for product in "$@"; do
-    $is_built || swift build -c release --product "$product"
+    # `build_targets` ignores a name that it doesn't know.
+    if ! $is_built || [ ! -e ".build/release/$product" ]; then swift build -c release --product "$product"; fi
     case $product in martlet | martlet-store) Scripts/prepare/stamp-build ".build/release/$product" ;; esac
   done
 }
