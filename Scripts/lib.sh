@@ -131,6 +131,11 @@ precompile_headers() {
   export CCC_OVERRIDE_OPTIONS="# x-g X-index-store-path s/-std=c\\+\\+17/--config=$folder/options/"
 }
 
+# The quickest first debug build there is: one process for each module, and no debugging information.
+# shellcheck disable=SC2034
+quickest_build=(-debug-info-format none -Xswiftc -whole-module-optimization -Xswiftc -no-emit-module-separately-wmo
+  -Xswiftc -num-threads -Xswiftc 2)
+
 # build_targets 'TARGET...' FLAG... : `swift build` of these targets and what they need, or of the whole package for none.
 build_targets() (
   if [ -n "$1" ]; then
