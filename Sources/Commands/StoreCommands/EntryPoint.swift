@@ -38,9 +38,6 @@ public enum EntryPoint {
     if given.first != "store" { LoggingSystem.bootstrap(LogLines.standardError.handler) }
     do {
       try checkArguments(given)
-      #if PLANTED_BUGS
-        try PlantedBug.plantNamed()
-      #endif
       let arguments = try CtlArguments.normalise(StoreFlags.normalise(normalise(given)))
       var command = try root.parseAsRoot(arguments)
       if var asynchronous = command as? any AsyncParsableCommand {

@@ -4,10 +4,6 @@ import Foundation
 import Linux
 import Primitives
 
-#if PLANTED_BUGS
-  extension PlantedClusterBug: ExpressibleByArgument {}
-#endif
-
 @main
 struct MartletClusterSim: ParsableCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
@@ -59,12 +55,14 @@ struct MartletClusterSim: ParsableCommand {
   @Flag(help: "Print every fault, write and log line.")
   var trace: Bool = false
 
-  #if PLANTED_BUGS
-    @Option(help: "Plant this bug; can be repeated.")
-    var plant: [PlantedClusterBug] = []
-  #endif
+  // Debug builds of earlier releases had this flag.
+  @Option(help: .hidden) var plant: [String] = []
 
   func validate() throws {
+    if let bug = plant.first {
+      throw ValidationError(
+        "bugs are planted in a copy of the source: Scripts/find-bugs/simulate-cluster --plant \(bug)")
+    }
     let bounds: [(flag: String, value: Int, range: ClosedRange<Int>)] = [
       ("seeds", Int(seeds), 1...1_000_000), ("seconds", seconds, 1...86_400),
       ("nodes", nodes ?? 1, 1...ClusterSimulation.mostNodes), ("pods", pods, 0...50),
@@ -85,9 +83,6 @@ struct MartletClusterSim: ParsableCommand {
     if !only.isEmpty { flags += " --only " + only.joined(separator: " ") }
     if oldest { flags += " --oldest" }
     if let nodes { flags += " --nodes \(nodes)" }
-    #if PLANTED_BUGS
-      for bug in plant { flags += " --plant \(bug.rawValue)" }
-    #endif
     return flags
   }
 
@@ -101,9 +96,6 @@ struct MartletClusterSim: ParsableCommand {
       execv(Disk.realPath("/proc/self/exe") ?? "", CommandLine.unsafeArgv)
       throw SystemError("exec", CommandLine.arguments[0])
     }
-    #if PLANTED_BUGS
-      for bug in plant { bug.plant() }
-    #endif
     var options = ClusterSimulation.Options()
     (options.faultyTime, options.nodes, options.extraPods) = (.seconds(seconds), nodes, pods)
     (options.sparseness, options.only, options.isTracing) = (sparseness, only, trace)

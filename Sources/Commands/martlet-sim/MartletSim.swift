@@ -1,10 +1,7 @@
 import ArgumentParser
-import Primitives
 import Simulator
 
-#if PLANTED_BUGS
-  extension PlantedBug: ExpressibleByArgument {}
-#endif
+extension Scenario: ExpressibleByArgument {}
 
 /// `martlet-sim`: the store's shipped cores under every fault that they must survive.
 @main
@@ -34,8 +31,8 @@ struct MartletSim: ParsableCommand {
   @Option(help: "Run seeds until this many hours are simulated.")
   var hours: Double?
 
-  @Option(help: "How long faults go on in each run, in simulated seconds.")
-  var seconds = 30
+  @Option(help: "How long faults go on in each run, in simulated seconds. (default: 30, or the scenario's)")
+  var seconds: Int?
 
   @Option(help: "Make faults and requests rarer by this factor, for long runs.")
   var sparseness: UInt64 = 1
@@ -63,22 +60,25 @@ struct MartletSim: ParsableCommand {
   @Flag(help: "Print the counts as a row of a Markdown table at the end.")
   var row = false
 
-  #if PLANTED_BUGS
-    @Option(help: "Plant this bug in the members (debug builds only).")
-    var plant: PlantedBug?
+  @Option(help: "Concentrate on these faults, instead of the general workload.")
+  var scenario: Scenario?
 
-    @Flag(help: "Look for the planted bug with the general workload, not in a world that is made for it.")
-    var general: Bool = false
-  #endif
+  // Debug builds of earlier releases had these two flags.
+  @Option(help: .hidden) var plant: String?
+  @Flag(help: .hidden) var general: Bool = false
 
   func validate() throws {
+    if plant != nil || general {
+      let arguments: String = (general ? "--general " : "") + (plant ?? "BUG")
+      throw ValidationError("bugs are planted in a copy of the source: Scripts/find-bugs/planted-bugs \(arguments)")
+    }
     if let members, !(1...7).contains(members) {
       throw ValidationError("--members must be 1 to 7")
     }
     if !(1...100).contains(sparseness) { throw ValidationError("--sparseness must be 1 to 100") }
     if let bursts, !(1...60_000).contains(bursts) { throw ValidationError("--bursts must be 1 to 60000") }
     if let clients, !(1...1_000).contains(clients) { throw ValidationError("--clients must be 1 to 1000") }
-    if !(1...3_600).contains(seconds) { throw ValidationError("--seconds must be 1 to 3600") }
+    if let seconds, !(1...3_600).contains(seconds) { throw ValidationError("--seconds must be 1 to 3600") }
     if seed != nil, hours != nil || seeds != nil {
       throw ValidationError("--seed runs one seed, and can't be combined with --seeds or --hours")
     }
@@ -86,21 +86,14 @@ struct MartletSim: ParsableCommand {
   }
 
   func run() throws {
-    var options = SimulationOptions()
-    options.faultyTime = .seconds(seconds)
+    var options = scenario?.options ?? SimulationOptions()
+    if let seconds { options.faultyTime = .seconds(seconds) }
     options.sparseness = sparseness
     options.burstInterval = bursts.map { .milliseconds($0) }
     if let clients { options.clientCount = clients }
-    var ownMembers = members
-    #if PLANTED_BUGS
-      plant?.plant()
-      if let plant, !general {
-        plant.prepare(&options)
-        // The world of `PlantedBugTests`, seed by seed.
-        ownMembers = members ?? options.memberCount
-      }
-    #endif
+    let ownMembers: Int? = members ?? scenario?.options.memberCount
     if trace { options.trace = { print($0) } }
+    let scenarioFlag: String = scenario.map { "--scenario \($0.rawValue) " } ?? ""
     var series = Series(first: seed ?? first)
     while !isOver(series) {
       let seed = series.next
@@ -112,7 +105,8 @@ struct MartletSim: ParsableCommand {
         series.failures.append(seed)
         print("seed \(seed): \(error)")
         print(
-          "  replay: martlet-sim --seed \(seed) --seconds \(seconds) --sparseness \(sparseness) "
+          "  replay: martlet-sim --seed \(seed) --seconds \(options.faultyTime.components.seconds) "
+            + "--sparseness \(sparseness) " + scenarioFlag
             + (bursts.map { "--bursts \($0) " } ?? "") + (clients.map { "--clients \($0) " } ?? "")
             + "--members \(options.memberCount) --trace")
       }

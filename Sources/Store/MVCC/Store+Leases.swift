@@ -43,11 +43,7 @@ extension Store {
     root.leases.remove(at: &cursor, arena)
 
     let keys = entry.keys
-    var hasKeys = !keys.isEmpty
-    #if PLANTED_BUGS
-      if PlantedBug.keysOutliveLease.isPlanted { hasKeys = false }
-    #endif
-    if hasKeys {
+    if !keys.isEmpty {
       let revision = root.revision &+ 1
       keys.forEachElement { delete(Record(address: $0), at: revision) }
       root.revision = revision

@@ -59,15 +59,9 @@ extension Store {
   }
 
   private func compactSlice(budget: Int) -> Bool {
-    var target = root.compactRevision
+    let target = root.compactRevision
     if target < 0 { return false }
-    var end = min(target, publishedRevision)
-    #if PLANTED_BUGS
-      if PlantedBug.compactTooMuch.isPlanted {
-        target += 3
-        end = publishedRevision
-      }
-    #endif
+    let end = min(target, publishedRevision)
 
     var left = budget
     defer { if left < budget { compactionEpoch = arena.epoch } }
@@ -83,14 +77,6 @@ extension Store {
       left -= 1
       cursor = root.events.first()
     }
-    #if PLANTED_BUGS
-      if PlantedBug.compactUnderWatcher.isPlanted {
-        while let record = cursor.record, record.modRevision <= target + 1, record.modRevision <= end {
-          root.events.remove(at: &cursor, arena)
-          cursor = root.events.first()
-        }
-      }
-    #endif
     guard left > 0, let first = cursor.record else { return cursor.record != nil }
     guard first.modRevision == target, target <= end else { return false }
 
@@ -114,10 +100,6 @@ extension Store {
   private func removeVersion(before event: Record) {
     // What it superseded hangs on the later event of its transaction, too.
     guard !event.isTransient, let previous = event.links?.previous else { return }
-    #if PLANTED_BUGS
-      if PlantedBug.leakyCompaction.isPlanted { return }
-      if event.modRevision > root.compactRevision { return event.cutLinks() }
-    #endif
     arena.retire(previous)
   }
 

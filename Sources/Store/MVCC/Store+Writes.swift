@@ -27,16 +27,7 @@ extension Store {
   ) throws(ApplyError) {
     var path = BranchPath()
     try root.chooseBranches(request, into: &path, readsFiles: true)
-    #if PLANTED_BUGS
-      if PlantedBug.uncheckedReads.isPlanted, !wantsResults {
-        try root.checkPuts(request, &path)
-        path.rewind()
-      } else {
-        try root.check(request, &path)
-      }
-    #else
-      try root.check(request, &path)
-    #endif
+    try root.check(request, &path)
     var changes = TransactionChanges(revision: root.revision &+ 1)
     let before = counts.puts &+ counts.deletions
     try run(request, &path, &changes, wantsResults, &output)
@@ -65,9 +56,6 @@ extension Store {
     let isSuccess = path.take()
     if wantsResults { TxnResponse.append(succeeded: isSuccess, to: &output) }
     for operation in txn.branch(isSuccess) {
-      #if PLANTED_BUGS
-        if PlantedBug.dividedTransaction.isPlanted, changes.any { changes.revision += 1 }
-      #endif
       guard wantsResults, !changes.isResponseTooLarge else {
         try runSilently(operation, &path, &changes, &output)
         continue
@@ -132,9 +120,6 @@ extension Store {
   ) throws(ApplyError) {
     switch operation.request {
     case .put(let request):
-      #if PLANTED_BUGS
-        if PlantedBug.applyForClients.isPlanted { return }
-      #endif
       _ = try put(request, at: changes.revision)
       changes.any = true
     case .deleteRange(let request):
@@ -163,23 +148,8 @@ extension Store {
     let previous = exists ? cursor.record : nil
     let numbers = previous?.numbers ?? Record.Numbers(createRevision: revision)
     // Wraps after 2^63 puts.
-    var version = numbers.version &+ 1
-    #if PLANTED_BUGS
-      if PlantedBug.undeadVersion.isPlanted, previous == nil, root.tombstone(of: request.key, from: 0) != nil {
-        version += 1
-      }
-    #endif
+    let version = numbers.version &+ 1
     counts.putBytes &+= UInt64(request.key.count &+ value.count)
-    #if PLANTED_BUGS
-      if PlantedBug.firstOfBatchStays.isPlanted, let previous, previous.modRevision > views.last?.root.revision ?? 0 {
-        let lost = Record.make(
-          key: request.key, createRevision: numbers.createRevision, modRevision: revision, version: version, lease: 0,
-          value: value, links: nil)
-        arena.adopt(lost)
-        appendEvent(lost)
-        return previous
-      }
-    #endif
     let lease = request.ignoresLease ? numbers.lease : request.lease
     let whole = Record.make(
       key: request.key, createRevision: numbers.createRevision, modRevision: revision,

@@ -98,10 +98,6 @@ public final class Store {
   /// Bytes of the responses that wait for the next view.
   public internal(set) var responseBytesSincePublish: Int = 0
   var eviction = Eviction()
-  #if PLANTED_BUGS
-    /// For `PlantedValueBug.evictedHistoryLost`.
-    public var losesEvictedHistory = false
-  #endif
   /// Bytes that the responses to the entry that is being applied may still take: all are in memory at once.
   var responseBytesLeft = Limits.maximumResponseBytes
 

@@ -118,15 +118,6 @@ public final class ValueFiles: Sendable {
     throw PersistenceError(.corrupt, "a block in a value file is corrupt", path: path(of: file), offset: extent.offset)
   }
 
-  #if PLANTED_BUGS
-    public func readUnverified(_ extent: Extent, of file: Int) throws(PersistenceError) -> [UInt8] {
-      var extent = extent
-      let stored = try fileSystem.read(path(of: file), at: extent.offset, count: Int(extent.storedSize))
-      extent.checksum = CRC32C.checksum(stored)
-      return try read(extent, of: file)
-    }
-  #endif
-
   public func remove(_ file: Int) throws(PersistenceError) {
     // Without the lock the name may be another process's.
     if writing.withLock({ $0.isPrepared }) { try fileSystem.perform([.remove(path: path(of: file))]) }

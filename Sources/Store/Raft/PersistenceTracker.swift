@@ -52,10 +52,9 @@ struct PersistenceTracker: Sendable {
   }
 
   /// The log from `first` on is being replaced.
-  mutating func truncated(from first: LogIndex, ignoringWrites: Bool) {
+  mutating func truncated(from first: LogIndex) {
     persistedIndex = min(persistedIndex, first.previous)
     firstUnwritten = min(firstUnwritten, first)
-    if ignoringWrites { return }
     for position in writes.indices {
       writes[position].last = min(writes[position].last, first.previous)
     }

@@ -31,9 +31,6 @@ extension RaftCore {
   private var successionTimeout: Int? {
     guard let leader, isVoter else { return nil }
     let rank: Int = peers.count { $0.isVoter && $0.id != leader && $0.id > id }
-    #if PLANTED_BUGS
-      if settings.plantedBugs.contains(.onlyFirstSuccessor), rank > 0 { return .max }
-    #endif
     return settings.electionTicks + min(max(rank, 1), settings.electionTicks)
   }
 
@@ -140,10 +137,7 @@ extension RaftCore {
   }
 
   private var hasDurableVote: Bool {
-    #if PLANTED_BUGS
-      if settings.plantedBugs.contains(.unsyncedVote) { return true }
-    #endif
-    return persistence.durableTerm == term && persistence.durableVote == vote
+    persistence.durableTerm == term && persistence.durableVote == vote
   }
 
   private mutating func requestVotes(
@@ -184,10 +178,7 @@ extension RaftCore {
 
   /// Only early in its first pre-votes: a pre-candidate that can't win must not stand in the way of one that can.
   private var breaksTies: Bool {
-    #if PLANTED_BUGS
-      if settings.plantedBugs.contains(.stubbornPreCandidate) { return true }
-    #endif
-    return leaderlessPreVotes <= Self.orderedPreVotes && electionElapsed * 2 < settings.electionTicks
+    leaderlessPreVotes <= Self.orderedPreVotes && electionElapsed * 2 < settings.electionTicks
   }
 
   /// Refused a pre-vote for the next term to a voter that no longer hears the leader, as this member doesn't: this one
@@ -259,11 +250,7 @@ extension RaftCore {
 
   /// Whether the candidate's log holds all that may be committed in this member's.
   private func isUpToDate(_ request: Message.VoteRequest) -> Bool {
-    #if PLANTED_BUGS
-      if settings.plantedBugs.contains(.voteForShorterLog) { return true }
-      if settings.plantedBugs.contains(.voteDuringRepair), isRepairing { return true }
-    #endif
-    return !isRepairing && (request.lastTerm, request.lastIndex) >= (log.lastTerm, log.lastIndex)
+    !isRepairing && (request.lastTerm, request.lastIndex) >= (log.lastTerm, log.lastIndex)
   }
 
   /// Enough for the votes of the term to come in.

@@ -11,13 +11,7 @@ extension RaftCore {
       return
     }
     if append.previousIndex >= commit {
-      var isMatch = log.term(at: append.previousIndex) == append.previousTerm
-      #if PLANTED_BUGS
-        if settings.plantedBugs.contains(.unmatchedAppend) {
-          isMatch = append.previousIndex <= log.lastIndex
-        }
-      #endif
-      guard isMatch else {
+      guard log.term(at: append.previousIndex) == append.previousTerm else {
         reject(append)
         return
       }
@@ -30,9 +24,6 @@ extension RaftCore {
     for entry in append.entries where entry.index > commit {
       if entry.index <= log.lastIndex {
         if log.term(at: entry.index) == entry.term { continue }
-        #if PLANTED_BUGS
-          if settings.plantedBugs.contains(.keepConflictingEntries) { continue }
-        #endif
         truncateLog(from: entry.index)
       }
       log.append(entry)
@@ -67,12 +58,7 @@ extension RaftCore {
   private mutating func truncateLog(from index: LogIndex) {
     invariant(index > commit, "a committed entry would be replaced")
     log.truncate(from: index)
-    #if PLANTED_BUGS
-      let ignoringWrites = settings.plantedBugs.contains(.stalePersisted)
-    #else
-      let ignoringWrites = false
-    #endif
-    persistence.truncated(from: index, ignoringWrites: ignoringWrites)
+    persistence.truncated(from: index)
     dropMemberships(from: index)
   }
 
@@ -81,16 +67,8 @@ extension RaftCore {
     guard owesAcknowledgement, role == .follower, leader != nil else { return nil }
     // Before the term is durable, a crash could bring back an earlier one, and with it an earlier
     // leader that replaces what is promised here.
-    var durable = persistence.persistedIndex
-    var isTermDurable = persistence.durableTerm == term
-    #if PLANTED_BUGS
-      if settings.plantedBugs.contains(.unsyncedAppend) {
-        durable = log.lastIndex
-        isTermDurable = true
-      }
-    #endif
-    guard isTermDurable else { return nil }
-    let index = min(matched, durable)
+    guard persistence.durableTerm == term else { return nil }
+    let index = min(matched, persistence.persistedIndex)
     return index == matched || index > acknowledged ? index : nil
   }
 
@@ -110,10 +88,7 @@ extension RaftCore {
   mutating func commitWhatIsPromised() {
     guard promisedCommit > commit, role != .leader else { return }
     // As for an acknowledgement: what a crash could take back counts for nothing.
-    var durable = persistence.durableTerm == term ? persistence.persistedIndex : .zero
-    #if PLANTED_BUGS
-      if settings.plantedBugs.contains(.promiseBeforeSync) { durable = log.lastIndex }
-    #endif
+    let durable = persistence.durableTerm == term ? persistence.persistedIndex : .zero
     let reached = min(promisedCommit, matched, durable)
     guard reached > commit, log.term(at: reached) == term else { return }
     advanceCommit(to: reached)

@@ -53,12 +53,6 @@ extension RaftCore {
   }
 
   private mutating func enqueueRead(_ request: ReadQueue.Request) {
-    #if PLANTED_BUGS
-      if settings.plantedBugs.contains(.staleReadIndex) {
-        answer(request, at: commit)
-        return
-      }
-    #endif
     reads.count += 1
     reads.waiting.append(request)
     needsFlush = true
@@ -66,18 +60,12 @@ extension RaftCore {
 
   /// Whether what earlier leaders committed is known to be committed: once an entry of the own term is.
   private var knowsAllCommitted: Bool {
-    #if PLANTED_BUGS
-      if settings.plantedBugs.contains(.readBeforeOwnTerm) { return true }
-    #endif
-    return commit >= termStart
+    commit >= termStart
   }
 
   /// What may have been committed anywhere by now.
   private var readIndex: LogIndex {
-    #if PLANTED_BUGS
-      if settings.plantedBugs.contains(.readBelowPromise) { return commit }
-    #endif
-    return max(commit, highestPromise)
+    max(commit, highestPromise)
   }
 
   /// Begins a round for all reads that wait, if one may begin.

@@ -234,10 +234,7 @@ extension RaftCore {
   }
 
   mutating func sendHeartbeat(at position: Int) {
-    var known = min(commit, peers[position].match)
-    #if PLANTED_BUGS
-      if settings.plantedBugs.contains(.commitPastMatch) { known = commit }
-    #endif
+    let known = min(commit, peers[position].match)
     peers[position].sentCommit = max(peers[position].sentCommit, known)
     send(
       to: peers[position].id, .heartbeat(.init(commit: known, round: reads.lastRound)))
@@ -319,14 +316,9 @@ extension RaftCore {
   /// along with it, never by counting. (Ongaro and Ousterhout, 2014, section 5.4.2.)
   mutating func commitWhatAQuorumHas() {
     guard role == .leader else { return }
-    var own = persistence.persistedIndex
-    var canCommit = termStart
-    #if PLANTED_BUGS
-      if settings.plantedBugs.contains(.countUnpersistedSelf) { own = log.lastIndex }
-      if settings.plantedBugs.contains(.commitOldTerm) { canCommit = .zero }
-    #endif
+    let own = persistence.persistedIndex
     let reached = LogIndex(quorumValue(own: own.rawValue) { $0.match.rawValue })
-    guard reached > commit, reached >= canCommit else { return }
+    guard reached > commit, reached >= termStart else { return }
     let before = commit
     advanceCommit(to: reached)
     membershipCommitted(since: before)

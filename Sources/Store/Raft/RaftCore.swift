@@ -179,9 +179,6 @@ public struct RaftCore: Sendable {
     repairIndex = start.repairIndex
     term = max(start.hardState.term, log.lastTerm)
     vote = term == start.hardState.term ? start.hardState.vote : nil
-    #if PLANTED_BUGS
-      if settings.plantedBugs.contains(.forgottenVote) { vote = nil }
-    #endif
     applied = max(start.applied, start.snapshot.index)
     invariant(applied <= log.lastIndex, "more was applied than the log holds")
     // The commit index may have been written ahead of entries that this member never got to disk.

@@ -16,10 +16,6 @@ public struct Settings: Sendable {
   /// promised is committed. Ticks; 0 promises at all times.
   public var quietTicks: Int = 0
   public var limits = Limits()
-  #if PLANTED_BUGS
-    /// Faults put in on purpose, to prove that the checkers find them.
-    public var plantedBugs: PlantedBugs = []
-  #endif
 
   public init() {}
 }
@@ -55,57 +51,3 @@ public struct Limits: Sendable {
 
   public init() {}
 }
-
-#if PLANTED_BUGS
-  /// Faults that break a promise of Raft. A checker that misses one is itself at fault.
-  public struct PlantedBugs: OptionSet, Sendable {
-    public var rawValue: UInt32
-    public init(rawValue: UInt32) { self.rawValue = rawValue }
-    /// A vote leaves before it is on disk: after a crash the member may vote twice in a term.
-    public static let unsyncedVote = PlantedBugs(rawValue: 1 << 0)
-    /// A leader answers reads without asking a quorum whether it still leads.
-    public static let staleReadIndex = PlantedBugs(rawValue: 1 << 1)
-    /// A write's completion counts although its entries have been replaced since.
-    public static let stalePersisted = PlantedBugs(rawValue: 1 << 2)
-    /// The leader counts its own entries as durable when it has only sent them.
-    public static let countUnpersistedSelf = PlantedBugs(rawValue: 1 << 3)
-    /// A follower acknowledges entries before they are on disk.
-    public static let unsyncedAppend = PlantedBugs(rawValue: 1 << 4)
-    /// A leader commits entries of earlier terms by counting copies.
-    public static let commitOldTerm = PlantedBugs(rawValue: 1 << 5)
-    /// Votes go to candidates whose log lacks what the voter holds.
-    public static let voteForShorterLog = PlantedBugs(rawValue: 1 << 7)
-    /// A new leader starts read rounds before an entry of its own term is committed.
-    public static let readBeforeOwnTerm = PlantedBugs(rawValue: 1 << 8)
-    /// A follower keeps its own entries where the leader has others.
-    public static let keepConflictingEntries = PlantedBugs(rawValue: 1 << 9)
-    /// Heartbeats tell the leader's commit index, whatever the follower has acknowledged.
-    public static let commitPastMatch = PlantedBugs(rawValue: 1 << 10)
-    /// A follower accepts an append whatever precedes it.
-    public static let unmatchedAppend = PlantedBugs(rawValue: 1 << 11)
-    /// A follower commits what the leader promised before it has it on disk.
-    public static let promiseBeforeSync = PlantedBugs(rawValue: 1 << 18)
-    /// A leader's reads ignore what followers may have committed by its promises.
-    public static let readBelowPromise = PlantedBugs(rawValue: 1 << 19)
-    /// Only the first in the order of successors gives up on a silent leader.
-    public static let onlyFirstSuccessor: PlantedBugs = PlantedBugs(rawValue: 1 << 20)
-    /// A pre-candidate always refuses those with a lower id, although it can't win itself.
-    public static let stubbornPreCandidate: PlantedBugs = PlantedBugs(rawValue: 1 << 21)
-    /// A member that repairs itself votes before it has its entries back.
-    public static let voteDuringRepair: PlantedBugs = PlantedBugs(rawValue: 1 << 22)
-    /// A member forgets at restart for whom it voted.
-    public static let forgottenVote = PlantedBugs(rawValue: 1 << 6)
-    /// Learners vote, and count in every quorum.
-    public static let learnersVote = PlantedBugs(rawValue: 1 << 12)
-    /// In a joint membership the incoming half decides alone.
-    public static let incomingHalfAlone = PlantedBugs(rawValue: 1 << 13)
-    /// The membership is changed while an earlier change is not committed.
-    public static let changeWhileUncommitted = PlantedBugs(rawValue: 1 << 14)
-    /// A new leader changes the membership before an entry of its term is committed.
-    public static let changeBeforeOwnTerm = PlantedBugs(rawValue: 1 << 15)
-    /// A membership holds although its entry was replaced.
-    public static let membershipNotTakenBack = PlantedBugs(rawValue: 1 << 16)
-    /// A snapshot carries the oldest membership that the member remembers.
-    public static let staleSnapshotMembership = PlantedBugs(rawValue: 1 << 17)
-  }
-#endif

@@ -106,7 +106,7 @@ extension FaultRunCommand {
     guard told.errors.contains("planted: \(bug)") else {
       throw ValidationError(
         "\(program.path) can't be run with '\(bug)' planted"
-          + (told.errors.isEmpty ? ": it was built without -Xswiftc -DPLANTED_BUGS" : ": \(told.errors)"))
+          + (told.errors.isEmpty ? ": use Scripts/find-bugs/fault-plants" : ": \(told.errors)"))
     }
   }
 }

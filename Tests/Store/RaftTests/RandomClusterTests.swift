@@ -1,3 +1,4 @@
+import Foundation
 import Primitives
 import Testing
 
@@ -41,36 +42,21 @@ import Testing
     #expect(try trace() == trace())
   }
 
-  // The cross-compiler for Arm is Swift 6.2, whose exit tests can't capture values.
-  #if PLANTED_BUGS && compiler(>=6.3)
-    /// Test the tester: some schedule finds each planted bug, by a broken promise or, in a process of
-    /// its own, by a broken invariant.
-    @Test(arguments: [
-      PlantedBugs.unsyncedVote, .staleReadIndex, .stalePersisted, .countUnpersistedSelf,
-      .unsyncedAppend, .promiseBeforeSync, .readBelowPromise,
-    ])
-    func plantedBugsAreFound(bug: PlantedBugs) async throws {
-      await #expect(processExitsWith: .failure) { [rawBug = bug.rawValue as UInt32] in
-        var settings = Settings()
-        settings.plantedBugs = PlantedBugs(rawValue: rawBug)
-        // One entry per message: more states to be cut off in.
-        settings.limits.appendBytes = 1
-        for seed in UInt64(1)..<1000 {
-          var schedule = Schedule(seed: seed, settings: settings, isHarsh: true)
-          try schedule.run(steps: 3000)
-        }
-      }
-    }
-  #endif
+  @Test(arguments: UInt64(1)...40)
+  func harshSchedulesAreSafe(seed: UInt64) throws {
+    var schedule = Schedule(seed: seed, isHarsh: true)
+    try schedule.run(steps: 3000)
+  }
 
-  #if PLANTED_BUGS
-    /// The same schedules without a bug: what the test above finds is the bug, not the schedule.
-    @Test(arguments: UInt64(1)...40)
-    func harshSchedulesAreSafe(seed: UInt64) throws {
-      var schedule = Schedule(seed: seed, isHarsh: true)
+  /// With one entry in each message, a crash can strike in more states. The search for planted bugs tries more seeds.
+  @Test func singleEntryAppendsAreSafe() throws {
+    var settings = Settings()
+    settings.limits.appendBytes = 1
+    for seed in 1...(ProcessInfo.processInfo.environment["RAFT_SEEDS"].flatMap { UInt64($0) } ?? 10) {
+      var schedule = Schedule(seed: seed, settings: settings, isHarsh: true)
       try schedule.run(steps: 3000)
     }
-  #endif
+  }
 }
 
 /// Draws what happens next.

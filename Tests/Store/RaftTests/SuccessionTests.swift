@@ -5,8 +5,8 @@ import Testing
 /// Followers give up on a silent leader in the order of their ids.
 @Suite struct SuccessionTests {
   /// Who leads after how many ticks, when member 1 has led and the members `down` have crashed.
-  private func successor(down: String, _ settings: Settings = Settings()) throws -> String? {
-    let world = TranscriptWorld(settings: settings)
+  private func successor(down: String) throws -> String? {
+    let world = TranscriptWorld()
     func run(_ lines: String...) throws -> [String] { try lines.map { try world.perform(GoldenCommand(text: $0)) } }
     _ = try run("cluster 1 2 3 4 5", "campaign 1", "stabilize", "crash \(down)")
     for tick in 1...40 {
@@ -20,12 +20,4 @@ import Testing
     #expect(try successor(down: "1") == "5 after 11")
     #expect(try successor(down: "1 5") == "4 after 11")
   }
-
-  #if PLANTED_BUGS
-    @Test func waitingForADeadSuccessorIsFound() throws {
-      var settings = Settings()
-      settings.plantedBugs = .onlyFirstSuccessor
-      #expect(try successor(down: "1 5", settings) == nil)
-    }
-  #endif
 }

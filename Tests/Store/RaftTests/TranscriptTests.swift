@@ -12,64 +12,51 @@ import Testing
   }
 }
 
-#if PLANTED_BUGS
-  /// The bug that random schedules find too rarely: an entry of an earlier term, on a majority of disks, is
-  /// not committed for that. (Ongaro and Ousterhout, 2014, figure 8.)
-  @Suite struct EarlierTermTests {
-    static let beginning = [
-      "campaign 1", "stabilize",
-      // Entry 2 of term 1 is on member 1 only.
-      "propose 1 x", "ready 1", "sync 1", "drop", "crash 1",
-      // Entry 2 of term 2 is on member 2 only.
-      "tick 3 times=10", "campaign 2", "ready 2", "deliver to=3", "deliver to=2", "sync 2",
-      "deliver to=3", "sync 3", "deliver to=2", "sync 2", "drop", "crash 2",
-      // Member 1 leads in term 3, and brings its entry 2 to member 3: now it is on a majority of disks.
-      "restart 1", "campaign 1", "ready 1", "deliver to=3", "deliver to=1", "sync 1",
-      "campaign 1", "ready 1", "deliver to=3", "deliver to=1", "sync 1", "deliver to=3", "sync 3",
-      "deliver to=1", "sync 1", "deliver to=3", "deliver to=1", "deliver to=3", "sync 3",
-      "deliver to=1", "drop",
-    ]
-    /// Member 3 hears that entry 3, of term 3, is committed once it has it; but that one was lost on the way.
-    static let promise = ["read 1", "ready 1", "deliver to=3"]
-    /// Yet member 2 can still be elected, and replace entry 2.
-    static let end = [
-      "crash 1", "restart 2", "tick 3 times=10", "campaign 2", "stabilize 2 3", "campaign 2", "stabilize 2 3",
-    ]
-    static let replaced = "first 1, in memory from 1\n1/1 no-op\n2/2 no-op\n3/4 no-op"
+/// The bug that random schedules find too rarely: an entry of an earlier term, on a majority of disks, is
+/// not committed for that. (Ongaro and Ousterhout, 2014, figure 8.)
+@Suite struct EarlierTermTests {
+  static let beginning = [
+    "campaign 1", "stabilize",
+    // Entry 2 of term 1 is on member 1 only.
+    "propose 1 x", "ready 1", "sync 1", "drop", "crash 1",
+    // Entry 2 of term 2 is on member 2 only.
+    "tick 3 times=10", "campaign 2", "ready 2", "deliver to=3", "deliver to=2", "sync 2",
+    "deliver to=3", "sync 3", "deliver to=2", "sync 2", "drop", "crash 2",
+    // Member 1 leads in term 3, and brings its entry 2 to member 3: now it is on a majority of disks.
+    "restart 1", "campaign 1", "ready 1", "deliver to=3", "deliver to=1", "sync 1",
+    "campaign 1", "ready 1", "deliver to=3", "deliver to=1", "sync 1", "deliver to=3", "sync 3",
+    "deliver to=1", "sync 1", "deliver to=3", "deliver to=1", "deliver to=3", "sync 3",
+    "deliver to=1", "drop",
+  ]
+  /// Member 3 hears that entry 3, of term 3, is committed once it has it; but that one was lost on the way.
+  static let promise = ["read 1", "ready 1", "deliver to=3"]
+  /// Yet member 2 can still be elected, and replace entry 2.
+  static let end = [
+    "crash 1", "restart 2", "tick 3 times=10", "campaign 2", "stabilize 2 3", "campaign 2", "stabilize 2 3",
+  ]
+  static let replaced = "first 1, in memory from 1\n1/1 no-op\n2/2 no-op\n3/4 no-op"
 
-    func run(_ script: [String], _ settings: Settings = Settings()) throws -> String {
-      let world = TranscriptWorld(settings: settings)
-      for line in script { _ = try world.perform(GoldenCommand(text: line)) }
-      return try world.perform(GoldenCommand(text: "log 3"))
-    }
-
-    @Test func anEntryOfAnEarlierTermMayBeReplacedOnAMajority() throws {
-      #expect(try run(["cluster 1 2 3 append-bytes=1"] + Self.beginning + Self.end) == Self.replaced)
-    }
-
-    @Test func aPromisedCommitIsNoneOfWhatCameBefore() throws {
-      #expect(
-        try run(["cluster 1 2 3 append-bytes=1 promises=yes"] + Self.beginning + Self.promise + Self.end)
-          == Self.replaced)
-    }
-
-    @Test func committingItByCountingIsFound() {
-      var settings = Settings()
-      settings.plantedBugs = .commitOldTerm
-      #expect(throws: Cluster.Violation.self) {
-        try run(["cluster 1 2 3 append-bytes=1"] + Self.beginning + Self.end, settings)
-      }
-    }
+  func run(_ script: [String]) throws -> String {
+    let world = TranscriptWorld()
+    for line in script { _ = try world.perform(GoldenCommand(text: line)) }
+    return try world.perform(GoldenCommand(text: "log 3"))
   }
-#endif
+
+  @Test func anEntryOfAnEarlierTermMayBeReplacedOnAMajority() throws {
+    #expect(try run(["cluster 1 2 3 append-bytes=1"] + Self.beginning + Self.end) == Self.replaced)
+  }
+
+  @Test func aPromisedCommitIsNoneOfWhatCameBefore() throws {
+    #expect(
+      try run(["cluster 1 2 3 append-bytes=1 promises=yes"] + Self.beginning + Self.promise + Self.end)
+        == Self.replaced)
+  }
+}
 
 /// What the transcripts' commands mean. Members are named by number; where several may be given and none is,
 /// all are meant.
 final class TranscriptWorld {
   private var cluster = Cluster(seed: 1)
-  private let settings: Settings
-
-  init(settings: Settings = Settings()) { self.settings = settings }
 
   func perform(_ command: GoldenCommand) throws -> String {
     cluster.trace = []
@@ -139,7 +126,6 @@ final class TranscriptWorld {
 
   private func makeCluster(_ command: GoldenCommand) throws {
     cluster = Cluster(seed: 1)
-    cluster.settings = settings
     cluster.promisesCommits = command.value("promises") != nil
     cluster.settings.quietTicks = command.integer("quiet-ticks") ?? 0
     if let bytes = command.integer("append-bytes") { cluster.settings.limits.appendBytes = bytes }

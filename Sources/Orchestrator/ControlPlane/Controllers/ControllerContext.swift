@@ -63,9 +63,6 @@ public final class ControllerContext: Sendable {
 
   /// Whether a cached object is the newest version. If not, an event of its informer follows.
   func isCurrent(_ object: some ObjectView, _ type: ResourceType) async throws -> Bool {
-    #if PLANTED_BUGS
-      if PlantedClusterBug.staleOwnStatus.isPlanted { return true }
-    #endif
     let current: Value? = try await client.find(type, namespace: object.namespace, name: object.name)
     return current.map { AnyObjectView($0).resourceVersion } == object.resourceVersion
   }

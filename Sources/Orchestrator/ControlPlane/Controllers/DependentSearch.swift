@@ -36,11 +36,6 @@ struct DependentSearch: Sendable {
   }
 
   private func list(_ type: ResourceType) async throws -> [Dependent] {
-    #if PLANTED_BUGS
-      if PlantedClusterBug.orphanFromCache.isPlanted, let cache = kinds.informers.first(where: { $0.type == type }) {
-        return cache.list(index: GarbageCollector.byOwner, owner.uid).map { (type, AnyObjectView($0)) }
-      }
-    #endif
     // An owner in a namespace has no dependents outside it.
     guard type.isNamespaced || owner.namespace.isEmpty else { return [] }
     do {

@@ -98,9 +98,6 @@ struct DisruptionController: Sendable {
   private static func cacheShowsOutcome(
     ofEvicting name: String, among pods: [PodView], _ budget: Value, _ context: ControllerContext
   ) async throws -> Bool {
-    #if PLANTED_BUGS
-      if PlantedClusterBug.forgottenEviction.isPlanted { return true }
-    #endif
     let isDeleted: Bool? = pods.first { $0.name == name }?.isBeingDeleted
     if isDeleted == true { return true }
     // Kubernetes' role for this controller can't read pods.

@@ -245,9 +245,6 @@ struct GarbageCollector: Sendable {
     let identity = [owner.apiVersion, owner.kind, namespace, owner.name, owner.uid]
     var found = informer?.get(namespace: namespace, name: owner.name)
     if found.map({ AnyObjectView($0).uid != owner.uid }) ?? true {
-      #if PLANTED_BUGS
-        if PlantedClusterBug.absentOwnerIsGone.isPlanted { return .gone }
-      #endif
       if departed.isAbsent(identity) { return .gone }
       do {
         found = try await context.client.get(
@@ -264,9 +261,6 @@ struct GarbageCollector: Sendable {
       return .gone
     }
     let state: OwnerState = waitsForDependents(AnyObjectView(found)) ? .waitsForDependents : .exists
-    #if PLANTED_BUGS
-      if PlantedClusterBug.unseenOwner.isPlanted { return state }
-    #endif
     if state == .exists, !isKnown(owner, of: dependent, informers) { Recheck.request() }
     return state
   }

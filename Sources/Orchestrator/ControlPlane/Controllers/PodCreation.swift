@@ -64,9 +64,6 @@ enum PodCreation {
     @Sendable func end(_ name: String) async throws -> String? {
       guard let uid = uids[name] else { return nil }
       do {
-        #if PLANTED_BUGS
-          let uid: String? = PlantedClusterBug.deleteWithoutUID.isPlanted ? nil : uid
-        #endif
         try await context.client.delete(.pods, namespace: key.namespace, name: name, uid: uid)
         return name
       } catch let error as StatusError where error.code == 404 {

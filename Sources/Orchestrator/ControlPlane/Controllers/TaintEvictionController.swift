@@ -73,9 +73,6 @@ struct TaintEvictionController: Sendable {
   ///
   /// - Parameter seen: since when the controller has watched the pod on its tainted node. Earlier time doesn't count.
   static func verdict(_ pod: PodView, taints: [Value], seen: Timestamp, now: Timestamp) -> Verdict {
-    #if PLANTED_BUGS
-      let seen: Timestamp = PlantedClusterBug.unobservedTimeCounts.isPlanted ? .distantPast : seen
-    #endif
     var verdict = Verdict.stays
     // One that came to a tainted node has its whole time, too.
     let arrival = pod.condition("PodScheduled")?["lastTransitionTime"].timestamp ?? .distantPast

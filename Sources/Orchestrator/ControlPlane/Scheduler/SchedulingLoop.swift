@@ -145,9 +145,6 @@ final class SchedulingLoop: Sendable {
       claims.forget(pod)
     }
     if isGone {
-      #if PLANTED_BUGS
-        if PlantedClusterBug.deletedPodKeepsRoom.isPlanted, pod.nodeName.isEmpty { return }
-      #endif
       update { state in
         state.durations.finished(key, isBound: false)
         state.core.remove(pod, isGone: true, now: .now)
@@ -258,9 +255,6 @@ final class SchedulingLoop: Sendable {
         pod.object, .normal, reason: "Scheduled",
         message: "Successfully assigned \(pod.namespace)/\(pod.name) to \(node)")
     } catch {
-      #if PLANTED_BUGS
-        if PlantedClusterBug.deletedPodKeepsRoom.isPlanted, (error as? StatusError)?.code == 404 { return }
-      #endif
       // The pod may be bound, by this attempt or the one before: it keeps its room until that is known.
       let mayBeBound: Bool = error.leavesOutcomeUnknown || (error as? StatusError)?.code == 409
       if mayBeBound, !pod.isBeingDeleted, nodes.get(name: node) != nil { throw error }

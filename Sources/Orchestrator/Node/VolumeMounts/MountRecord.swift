@@ -91,9 +91,6 @@ struct MountRecord: Sendable, Equatable {
   ///
   /// - Parameter records: all of the node. Two volumes may be one share, and must not wait for each other.
   func checkUnused(aliases: [String], beside records: [MountRecord]) throws {
-    #if PLANTED_BUGS
-      if PlantedClusterBug.ignoredOtherMount.isPlanted { return }
-    #endif
     let others = records.filter { $0.uniqueName != uniqueName }
     // Without the root: the kubelet directory may be mounted at several places, each with copies of its mounts.
     let known = ([staging] + others.flatMap { [$0.staging, $0.target] }).map { $0.dropFirst(root.count) }

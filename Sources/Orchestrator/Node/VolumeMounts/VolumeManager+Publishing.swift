@@ -152,9 +152,6 @@ extension VolumeManager {
     do {
       try await driver(of: mount).call(method, Csi_PathRequest.with { ($0.volumeID, $0.path) = (record.handle, path) })
     } catch let error as RPCError where error.code == .notFound {
-      #if PLANTED_BUGS
-        if PlantedClusterBug.notFoundIsUnstaged.isPlanted { return }
-      #endif
       let attached = try await client.get(.nodes, name: nodeName)["status"]["volumesAttached"].elements
       if attached.contains(where: { $0["name"].string == record.uniqueName }) { throw error }
     }

@@ -10,9 +10,6 @@ extension Store {
     let (revision, overflow) = root.revision.addingReportingOverflow(bump)
     guard bump >= 0, !overflow else { throw .futureRevision }
     appliedIndex = .zero
-    #if PLANTED_BUGS
-      if PlantedBug.restoreWithoutBump.isPlanted { return }
-    #endif
     if bump == 0 { return }
     root.revision = revision
     root.compactRevision = revision

@@ -26,11 +26,6 @@ extension Store {
       links: previous.flatMap { supersede($0, at: keyValue.modRevision, version: keyValue.version) })
     let record = arena.place(whole)
     makeLive(record, lease: keyValue.lease, &cursor, previous, previous?.numbers ?? Record.Numbers())
-    #if PLANTED_BUGS
-      if PlantedBug.restoreWithoutLeaseKeys.isPlanted, record.lease != 0 {
-        detach(record, from: record.lease)
-      }
-    #endif
     if isEvent { appendEvent(record) }
   }
 

@@ -111,9 +111,6 @@ public struct StoreRestorer {
     }
     guard strayRecords == 0 else { throw error(.corrupt, "a key's lease is missing") }
     store.root.revision = revision
-    #if PLANTED_BUGS
-      if PlantedBug.revisionOfRecords.isPlanted { store.root.revision = max(1, lastRevision) }
-    #endif
     store.arena.inlineBytes = store.arena.memory?.inlineBytes ?? .max
     store.arena.spillBytes = store.arena.memory?.spill?.thresholdBytes ?? .max
     store.stateHash = stateHash
@@ -184,11 +181,6 @@ public struct StoreRestorer {
     } catch {
       throw self.error(.corrupt, "invalid users or roles: \(error)").caused(by: error)
     }
-    #if PLANTED_BUGS
-      if PlantedBug.restoreWithoutPermissions.isPlanted {
-        store.auth.roles = store.auth.roles.map { AuthRole(name: $0.name) }
-      }
-    #endif
     state = Self.afterAuth(leases)
     return 4 + length
   }

@@ -168,9 +168,6 @@ final class Arena {
   /// Adopts a spilled copy of a tombstone; nil while memory has room, or the disk has none.
   @inline(__always) func makeSpilledCopy(of tombstone: Record) -> Record? {
     guard allocatedBytes >= spillBytes, let settings = memory?.spill else { return nil }
-    #if PLANTED_BUGS
-      if PlantedBug.unspilledTombstones.isPlanted { return nil }
-    #endif
     if spill == nil { spill = SpillArea(settings) }
     return spill?.allocate(tombstone.allocatedSize).map { tombstone.makeCopy(at: $0) }
   }

@@ -72,17 +72,8 @@ struct Record: Equatable {
 
   /// How older versions of the key are found; nil if this began its key's life.
   @inline(__always) var links: Links? {
-    #if PLANTED_BUGS
-      if flags & Record.cutFlag != 0 { return nil }
-    #endif
-    return isLinked ? address.load(fromByteOffset: -Links.size, as: Links.self) : nil
+    isLinked ? address.load(fromByteOffset: -Links.size, as: Links.self) : nil
   }
-
-  #if PLANTED_BUGS
-    private static let cutFlag: UInt8 = 0x80
-    /// Loses what this superseded.
-    func cutLinks() { flags |= Record.cutFlag }
-  #endif
 
   /// Whether the transaction that made this record superseded it itself, so that no revision shows
   /// it. A server refuses such transactions; the state machine must stand them.

@@ -113,9 +113,6 @@ extension Store {
       if let previous {
         let version = previous.numbers.version &+ 1
         copy.setLinks(previous.linksOfSuccessor(version: version, compactRevision: root.compactRevision))
-        #if PLANTED_BUGS
-          if losesEvictedHistory { copy.cutLinks() }
-        #endif
       }
       if record.modRevision >= root.compactRevision {
         let known = record == newest ? rank.map(root.events.element(atRank:)) : nil

@@ -107,10 +107,7 @@ extension Root {
   ///
   /// Only for events above the compact revision, and for those of the batch after which this root was published.
   func previous(of event: Record) -> Record? {
-    #if PLANTED_BUGS
-      if PlantedBug.wrongPrevious.isPlanted { return liveRecord(event.key) }
-    #endif
-    return event.links?.previous
+    event.links?.previous
   }
 
   /// About how many bytes the events of one revision have that `isWanted` picks; nil if it exceeds a limit.
@@ -175,14 +172,6 @@ extension StoreView {
         !filter.contains(event.isTombstone ? .noDelete : .noPut) && keys.contains(event.key)
       }
       while let record = cursor.record, record.modRevision <= last.rawValue {
-        #if PLANTED_BUGS
-          if PlantedBug.splitRevision.isPlanted, record.modRevision == current,
-            run.parts.last?.revision.rawValue == current
-          {
-            cursor.advance()
-            continue
-          }
-        #endif
         if record.modRevision != current {
           if run.bytes.count >= byteLimit || looked >= eventLimit {
             if current != .min {

@@ -16,11 +16,7 @@ import Primitives
 
   /// Where the first events of a run stand that the watcher is to get; the number of parts if none are. O(parts).
   public func firstPart(in run: EventRun) -> Int {
-    #if PLANTED_BUGS
-      // Nothing comes twice unless this fails, too.
-      if PlantedBug.eventsBeforeStart.isPlanted || PlantedBug.repeatedEvent.isPlanted { return 0 }
-    #endif
-    return run.parts.firstIndex { $0.revision >= next } ?? run.parts.count
+    run.parts.firstIndex { $0.revision >= next } ?? run.parts.count
   }
 
   /// Whether the watcher may be told that it has seen everything up to a revision.
@@ -28,9 +24,6 @@ import Primitives
   /// Not before it has come to its start: a client that went on from there would be told what it didn't ask for.
   /// (etcd#20221)
   public func hasReached(_ revision: Revision) -> Bool {
-    #if PLANTED_BUGS
-      if PlantedBug.progressBeforeStart.isPlanted { return true }
-    #endif
-    return next <= revision.next
+    next <= revision.next
   }
 }

@@ -143,12 +143,7 @@ public struct WatchRegistry {
     var met: [(group: Int, parts: [EventRun.Part])] = []
     var plainBytes: [UInt8] = []
     var bytesWithPrevious: [UInt8] = []
-    var first = batch.after.rawValue &+ 1
-    #if PLANTED_BUGS
-      if PlantedBug.droppedEvent.isPlanted, batch.through.rawValue > first { first += 1 }
-      if PlantedBug.repeatedEvent.isPlanted, first - 1 > root.compactRevision { first -= 1 }
-    #endif
-    var cursor = root.events(from: first)
+    var cursor = root.events(from: batch.after.rawValue &+ 1)
     var matching: [Int] = []
     // An array that grows is in memory twice.
     let limit = root.responseLimit / 2
@@ -168,11 +163,7 @@ public struct WatchRegistry {
       var plain: Range<Int>?
       var withPrevious: Range<Int>?
       for group in matching {
-        var isUnwanted = groups[group].filter & unwanted.rawValue != 0
-        #if PLANTED_BUGS
-          if PlantedBug.ignoredFilter.isPlanted { isUnwanted = false }
-        #endif
-        if isUnwanted { continue }
+        if groups[group].filter & unwanted.rawValue != 0 { continue }
         let place: Range<Int>?
         if groups[group].wantsPrevious {
           place =

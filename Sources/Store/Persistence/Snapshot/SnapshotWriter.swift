@@ -213,13 +213,7 @@ public struct SnapshotWriter: Sendable {
     output.append(littleEndian: checksum)
     var operations = takeOutput(isLast: true)
     let path = directory + "/" + SnapshotFile.name(index: index, term: term) + SnapshotFile.suffix
-    #if PLANTED_BUGS
-      if !PlantedBug.unsyncedSnapshot.isPlanted {
-        operations.append(.syncData(path: temporaryPath))
-      }
-    #else
-      operations.append(.syncData(path: temporaryPath))
-    #endif
+    operations.append(.syncData(path: temporaryPath))
     operations.append(.rename(from: temporaryPath, to: path))
     operations.append(.syncDirectory(path: directory))
     state = .finishing(

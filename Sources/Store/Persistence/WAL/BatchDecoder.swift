@@ -81,10 +81,7 @@ enum BatchDecoder {
     func get<Value: FixedWidthInteger>(_ place: Int, _ type: Value.Type) -> Value {
       Value(littleEndian: bytes.loadUnaligned(fromByteOffset: offset + place, as: Value.self))
     }
-    var isOfGeneration = get(12, UInt16.self) == UInt16(truncatingIfNeeded: generation)
-    #if PLANTED_BUGS
-      if PlantedBug.placelessChecksum.isPlanted { isOfGeneration = true }
-    #endif
+    let isOfGeneration = get(12, UInt16.self) == UInt16(truncatingIfNeeded: generation)
     guard get(14, UInt8.self) == BatchHeader.magic, isOfGeneration else { return nil }
     let count = Int(get(8, UInt32.self))
     guard count >= BatchHeader.size, count <= bytes.count - offset else { return nil }
@@ -119,9 +116,6 @@ enum BatchDecoder {
       // A batch names the low 16 bits of its generation: several in a long range may have these.
       var distance = UInt64(
         UInt16(truncatingIfNeeded: word >> 32) &- UInt16(truncatingIfNeeded: generations.lowerBound))
-      #if PLANTED_BUGS
-        if PlantedBug.placelessChecksum.isPlanted { distance = 0 }
-      #endif
       while distance <= span {
         let generation = generations.lowerBound + distance
         let seed = BatchHeader.seed(generation: generation, offset: UInt64(place))

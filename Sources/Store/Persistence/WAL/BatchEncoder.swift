@@ -19,9 +19,6 @@ enum BatchHeader {
   /// What the checksum of a batch starts from: where in the log's history, and where in the file, the
   /// batch lies. Bytes of another use of the file, or at another place, don't validate.
   static func seed(generation: UInt64, offset: UInt64) -> UInt32 {
-    #if PLANTED_BUGS
-      if PlantedBug.placelessChecksum.isPlanted { return 0 }
-    #endif
     let place = (generation.littleEndian, offset.littleEndian)
     return withUnsafeBytes(of: place) { CRC32C.checksum($0) }
   }

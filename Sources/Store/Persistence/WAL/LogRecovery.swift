@@ -284,14 +284,6 @@ struct LogRecovery {
       }
       return
     }
-    #if PLANTED_BUGS
-      if PlantedBug.cutAtDamage.isPlanted {
-        if let start = tail?.offset {
-          tail?.bytes = [UInt8](bytes[Int(start)..<min(offset, bytes.count)])
-        }
-        return
-      }
-    #endif
     if let later = BatchDecoder.firstBatch(
       in: bytes, from: offset, of: BatchDecoder.generationsNotBehind(segment.generation))
     {
@@ -330,12 +322,6 @@ struct LogRecovery {
         "entries \(last.index.next) to \(first.previous) are missing before this batch; "
           + "restore this member from its peers")
     }
-    #if PLANTED_BUGS
-      if PlantedBug.replacedEntriesReturn.isPlanted, entries.last.map({ $0.index >= first }) == true {
-        stretch(segment: segment, end: place.upperBound)
-        return
-      }
-    #endif
     while let entry = entries.last, entry.index >= first { entries.removeLast() }
     while let run = terms.last, run.first >= first { terms.removeLast() }
     for run in batch.terms where terms.last?.term != run.term { terms.append(run) }
@@ -395,9 +381,6 @@ struct LogRecovery {
   /// bytes in the page cache, where this one read them, that aren't on the disk.
   func rewriteTail(_ fileSystem: some FileSystem) throws(PersistenceError) {
     guard let tail else { return }
-    #if PLANTED_BUGS
-      if PlantedBug.trustedPageCache.isPlanted { return }
-    #endif
     do throws(PersistenceError) {
       try fileSystem.perform([
         .write(path: tail.path, offset: tail.offset, bytes: .array(tail.bytes)),

@@ -102,11 +102,8 @@ extension ReplicaCore {
 
   /// On disk, too: an operator who promotes a learner that has just become ready is not to be told that it lags.
   mutating func noteCatchUp() {
-    var isDue = catchUp.target.map { raft.applied >= $0 && raft.persistedIndex >= $0 } ?? false
-    var isPublished = announcer.isPublished(in: cluster)
-    #if PLANTED_BUGS
-      if PlantedBug.serveBeforeCatchUp.isPlanted { (isDue, isPublished) = (true, true) }
-    #endif
+    let isDue = catchUp.target.map { raft.applied >= $0 && raft.persistedIndex >= $0 } ?? false
+    let isPublished = announcer.isPublished(in: cluster)
     if isDue { catchUp.reachedTarget(at: now) }
     catchUp.finish(isPublished: isPublished, timeout: settings.requestTimeout, now: now)
     if catchUp.isReady { statusChanged = true }

@@ -51,9 +51,6 @@ struct ReadQueue {
   /// open: their answers may only be late.
   mutating func startRound(now: Instant, heartbeat: Duration) -> UInt64? {
     if let newest = rounds.last, now.nanoseconds(since: newest.startedAt) / 5 >= heartbeat.wholeNanoseconds {
-      #if PLANTED_BUGS
-        if PlantedBug.discardedLateRead.isPlanted { roundFailed(context: rounds[0].context) }
-      #endif
       // A round serves its own reads and those before it. The requests' timeout so bounds the rounds.
       rounds.removeFirst(rounds.prefix { $0.reads.isEmpty }.count)
       if rounds.isEmpty, waiting.isEmpty { return nil }
@@ -71,9 +68,6 @@ struct ReadQueue {
   mutating func confirmed(context: UInt64, index: LogIndex, now: Instant) {
     guard var last = rounds.firstIndex(where: { $0.context == context }) else { return }
     roundTrip.note(nanoseconds: now.nanoseconds(since: rounds[last].startedAt))
-    #if PLANTED_BUGS
-      if PlantedBug.earlierRoundConfirms.isPlanted { last = rounds.count - 1 }
-    #endif
     while last >= 0 {
       confirmed.append(Confirmed(index: index, reads: rounds.removeFirst().reads))
       last -= 1
@@ -92,11 +86,7 @@ struct ReadQueue {
     through applied: LogIndex, view: StoreView, term: Term, into effects: inout Effects
   ) {
     while let first = confirmed.first {
-      var isApplied = first.index <= applied
-      #if PLANTED_BUGS
-        if PlantedBug.readBeforeApply.isPlanted { isApplied = true }
-      #endif
-      guard isApplied else { break }
+      guard first.index <= applied else { break }
       for read in first.reads {
         effects.deliver(
           Reply(token: read.token, outcome: .readable(view, term: term)), to: read.sink)

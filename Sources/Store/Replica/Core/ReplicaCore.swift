@@ -132,10 +132,6 @@ public struct ReplicaCore {
   var statusChanged = true
   /// Whether entries were applied since the last root was published.
   var hasApplied = false
-  #if PLANTED_BUGS
-    /// For `PlantedBug.snapshotAhead`.
-    var viewBeforeLast: StoreView?
-  #endif
   public internal(set) var failure: ReplicaFailure?
 
   /// Who takes part in Raft: the newest membership in this member's log, committed or not.
@@ -361,9 +357,6 @@ public struct ReplicaCore {
       statusChanged = true
       announcer.leaderChanged(at: now)
       lessor.leaderChanged(in: raft.term)
-      #if PLANTED_BUGS
-        if PlantedBug.retriedForward.isPlanted, leader != nil { proposals.requeueLost(before: raft.term) }
-      #endif
       changes.leaderChanged(into: &effects)
     }
     let newRole: ReplicaStatus.Role =
@@ -386,13 +379,7 @@ public struct ReplicaCore {
   /// After all applies of a pump: publish one root, then everything that waited for it.
   private mutating func finishBatch() {
     if !catchUp.isReady { noteCatchUp() }
-    #if PLANTED_BUGS
-      if PlantedBug.replyBeforePublication.isPlanted, !effects.deliveries.isEmpty, longEntry == nil { return }
-    #endif
     if hasApplied || statusChanged {
-      #if PLANTED_BUGS
-        if hasApplied, PlantedBug.snapshotAhead.isPlanted { viewBeforeLast = view }
-      #endif
       if hasApplied { view = store.publish() }
       hasApplied = false
       statusChanged = false

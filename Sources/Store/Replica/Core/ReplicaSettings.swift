@@ -78,35 +78,6 @@ extension ReplicaSettings {
     settings.forwardedReadTicks = Int(clamping: requestTimeout.wholeNanoseconds / max(heartbeat, 1))
     settings.watchesEchoes = true
     settings.limits = raftLimits
-    #if PLANTED_BUGS
-      settings.plantedBugs = .planted
-    #endif
     return settings
   }
 }
-
-#if PLANTED_BUGS
-  extension Raft.PlantedBugs {
-    /// Raft's part of the bug that is planted in this process.
-    static var planted: Raft.PlantedBugs {
-      let names: [(PlantedBug, Raft.PlantedBugs)] = [
-        (.acknowledgeBeforeSync, .unsyncedAppend), (.countUnpersistedSelf, .countUnpersistedSelf),
-        (.unsyncedVote, .unsyncedVote),
-        (.voteForShorterLog, .voteForShorterLog), (.staleRead, .staleReadIndex),
-        (.readBeforeOwnTerm, .readBeforeOwnTerm), (.stalePersisted, .stalePersisted),
-        (.keepConflictingEntries, .keepConflictingEntries),
-        (.commitPastMatch, .commitPastMatch), (.unmatchedAppend, .unmatchedAppend),
-        (.promiseBeforeSync, .promiseBeforeSync), (.readBelowPromise, .readBelowPromise),
-        (.commitByCounting, .commitOldTerm), (.forgottenVote, .forgottenVote),
-        (.onlyFirstSuccessor, .onlyFirstSuccessor), (.stubbornPreCandidate, .stubbornPreCandidate),
-        (.voteDuringRepair, .voteDuringRepair),
-        (.learnersVote, .learnersVote), (.incomingHalfAlone, .incomingHalfAlone),
-        (.changeWhileUncommitted, .changeWhileUncommitted),
-        (.changeBeforeOwnTerm, .changeBeforeOwnTerm),
-        (.membershipNotTakenBack, .membershipNotTakenBack),
-        (.staleSnapshotMembership, .staleSnapshotMembership),
-      ]
-      return names.first { $0.0.isPlanted }?.1 ?? []
-    }
-  }
-#endif

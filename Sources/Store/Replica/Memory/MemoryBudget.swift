@@ -43,9 +43,6 @@ public struct MemoryBudget: Sendable {
   public var writeBytes: Int = 1 << 20
   /// The least that a value file grows to. Files grow with the data, so that there are few.
   public var fileBytes: Int = 64 << 20
-  #if PLANTED_BUGS
-    public var plantedBug: PlantedValueBug?
-  #endif
 
   public init(bytes: Int) {
     self.bytes = bytes
@@ -92,25 +89,3 @@ public struct MemoryStatus: Sendable {
   /// What further tombstones may take, in memory and on the disk.
   public var tombstoneRoomBytes: Int = .max
 }
-
-#if PLANTED_BUGS
-  /// Faults that can be put into one member's handling of values, to prove that the simulator finds them.
-  public enum PlantedValueBug: String, CaseIterable, Sendable {
-    /// A block is used whatever its checksum.
-    case unverifiedBlock = "unverified-block"
-    /// Blocks count as written although the write failed.
-    case ignoredWriteError = "ignored-write-error"
-    /// A member goes on after it could not read a value.
-    case ignoredLostValue = "ignored-lost-value"
-    /// A file is removed before its blocks have been moved.
-    case fileRemovedEarly = "file-removed-early"
-    /// Rewriting a block moves its values into the places of those that were released.
-    case shiftedValues = "shifted-values"
-    /// The copies that eviction makes don't lead to their older versions.
-    case evictedHistoryLost = "evicted-history-lost"
-    /// Files are never cleaned or removed.
-    case leakedFiles = "leaked-files"
-    /// A start that applies its log in pieces leaves out the last entry.
-    case skippedReplay = "skipped-replay"
-  }
-#endif

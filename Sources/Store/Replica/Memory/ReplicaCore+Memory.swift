@@ -89,9 +89,6 @@ extension ReplicaCore {
   mutating func evictValues() {
     guard let memory else { return }
     if memory.isEvictionDue {
-      #if PLANTED_BUGS
-        store.losesEvictedHistory = memory.budget.plantedBug == .evictedHistoryLost
-      #endif
       store.evictValues(budget: ReplicaLimits.maintenanceRecordsPerSlice)
       // The next view lets go of the old records.
       hasApplied = true
@@ -133,9 +130,6 @@ extension ReplicaCore {
     var loss = memory.values.loss.map {
       ReplicaFailure("a value could not be read: \($0); the next start writes the value files again").caused(by: $0)
     }
-    #if PLANTED_BUGS
-      if memory.budget.plantedBug == .ignoredLostValue { loss = nil }
-    #endif
     if let failure = memory.startFailure.take() ?? loss.take() {
       // This turn may have applied a command in part. Nobody must see what it made.
       effects = Effects()
@@ -174,12 +168,6 @@ extension ReplicaCore {
         let entries = try wal.read(
           from: raft.applied.next, through: last, maxBytes: memory.budget.startLogBytes, on: replay.fileSystem)
         for entry in entries where failure == nil {
-          #if PLANTED_BUGS
-            if memory.budget.plantedBug == .skippedReplay, entry.index == last {
-              raft.applied(through: last)
-              break
-            }
-          #endif
           if entry.kind == .normal, let work = store.work(of: entry.payload, above: settings.deletionsPerTurn),
             memory.spillBytes(of: work, store) > budgeted.spillRoom()
           {

@@ -199,9 +199,6 @@ public final class ValueLog: ValueStore {
       }
       reads.add(1, ordering: .relaxed)
       do {
-        #if PLANTED_BUGS
-          if budget.plantedBug == .unverifiedBlock { return try files.readUnverified(extent, of: file.number) }
-        #endif
         return try files.read(extent, of: file.number, with: reader)
       } catch {
         // Cleaning may have moved the block and removed the file meanwhile.
@@ -240,9 +237,6 @@ public final class ValueLog: ValueStore {
   }
 
   private func isSparse(_ file: File, _ state: State) -> Bool {
-    #if PLANTED_BUGS
-      if budget.plantedBug == .leakedFiles { return false }
-    #endif
     // A young file would be cleaned again and again for a few bytes.
     if file === state.newest, file.valueBytes < budget.fileBytes / 4 { return false }
     return file.liveBytes * 2 <= file.valueBytes
@@ -300,9 +294,6 @@ public final class ValueLog: ValueStore {
       return file
     }
     guard let file else { return }
-    #if PLANTED_BUGS
-      if budget.plantedBug == .fileRemovedEarly { try files.remove(file.number) }
-    #endif
     var batch: [(block: Block, bytes: [UInt8])] = []
     for block in moving {
       guard let bytes = load(block) else { return }
@@ -327,11 +318,6 @@ public final class ValueLog: ValueStore {
     var output: [UInt8] = []
     let extents = living.map { (_, bytes, live, _) in
       let contents = ValueBlock.keeping(live, of: bytes)
-      #if PLANTED_BUGS
-        if budget.plantedBug == .shiftedValues, live & 1 == 0 {
-          return ValueFiles.encode(Array(contents.dropFirst(4)), at: offset, to: &output)
-        }
-      #endif
       return ValueFiles.encode(contents, at: offset, to: &output)
     }
     do {
@@ -356,9 +342,6 @@ public final class ValueLog: ValueStore {
   }
 
   private func append(_ bytes: [UInt8], to file: Int, at offset: Int) throws(PersistenceError) {
-    #if PLANTED_BUGS
-      if budget.plantedBug == .ignoredWriteError { return (try? files.write(bytes, to: file, at: offset)) ?? () }
-    #endif
     try files.write(bytes, to: file, at: offset)
   }
 

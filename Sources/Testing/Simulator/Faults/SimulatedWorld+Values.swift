@@ -37,9 +37,6 @@ extension SimulatedWorld {
     budget.fileBytes = pick(128, 512, 2 << 10)
     budget.startLogBytes = pick(0, 512, 1 << 20)
     (budget.spillBytes, budget.spillFileBytes) = (pick(0, 12 << 10, 1 << 30), pick(256, 8 << 10))
-    #if PLANTED_BUGS
-      budget.plantedBug = options.plantedValueBug
-    #endif
     return budget
   }
 

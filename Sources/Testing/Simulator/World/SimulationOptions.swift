@@ -25,10 +25,7 @@ public struct SimulationOptions: Sendable {
   var release = FeatureLevel.newest
   /// Whether members have tiny memory budgets; nil in half of the seeds.
   public var limitsMemory: Bool?
-  #if PLANTED_BUGS
-    var plantedValueBug: PlantedValueBug?
-  #endif
-  /// Faults that happen whatever the seed draws, by name: for planted bugs that need one to show.
+  /// Faults that happen whatever the seed draws; see ``Scenario``.
   var required: [Swarm.Fault] = []
   var adjustSwarm: (@Sendable (inout Swarm) -> Void)?
   /// Told of everything that happens, a line each.

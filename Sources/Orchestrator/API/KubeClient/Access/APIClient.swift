@@ -157,9 +157,6 @@ public final class APIClient: Sendable {
   ) async throws -> Value {
     var target = type.path(namespace: namespace)
     target += Self.query(Self.selectors(labelSelector, fieldSelector))
-    #if PLANTED_BUGS
-      if PlantedClusterBug.staleList.isPlanted { target += (target.contains("?") ? "&" : "?") + "resourceVersion=0" }
-    #endif
     let response = try await send("GET", target, accept: answer, isRepeatable: true)
     guard response.status == 200 else { throw try await Self.error(of: response) }
     var reader = ListReader(cache: cache(for: type))

@@ -63,9 +63,6 @@ final class ServerPool: Sendable {
       var settings = HTTPConnectionPool.Settings(host: $0.host, port: $0.port, tls: tls)
       settings.idleConnections = Limits.idleConnections
       settings.bodyTimeout = Limits.silence
-      #if PLANTED_BUGS
-        if PlantedClusterBug.unnoticedHang.isPlanted { settings.bodyTimeout = nil }
-      #endif
       settings.serverName = configuration.serverName
       settings.requiresServerName = configuration.serverName != nil
       settings.proxy = configuration.proxy
@@ -181,9 +178,6 @@ final class ServerPool: Sendable {
   }
 
   private func watch(_ pool: any HTTPTransport) {
-    #if PLANTED_BUGS
-      if PlantedClusterBug.unnoticedHang.isPlanted { return }
-    #endif
     watchdog.watch(pool) { [weak self] in
       self?.turn(from: pool)
       pool.cut()

@@ -279,9 +279,6 @@ public final class Informer: Sendable {
         gone.remove(key)
         changes += state.put(object, key)
       }
-      #if PLANTED_BUGS
-        if PlantedClusterBug.missedDeletion.isPlanted { gone = [] }
-      #endif
       changes += gone.compactMap { state.cache.remove($0).map(Change.deleted) }
       state.isSynced = true
       return state.handlers

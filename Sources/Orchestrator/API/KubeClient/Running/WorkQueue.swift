@@ -161,9 +161,6 @@ public final class WorkQueue<Key: Hashable & Sendable>: Sendable {
       state.working.remove(key)
       return state.again.remove(key) != nil
     }
-    #if PLANTED_BUGS
-      if PlantedClusterBug.lostWakeUp.isPlanted { return }
-    #endif
     if isWantedAgain { add(key) }
   }
 

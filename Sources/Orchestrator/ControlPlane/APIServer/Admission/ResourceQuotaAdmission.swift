@@ -94,9 +94,6 @@ final class ResourceQuotaAdmission: Sendable {
       case .refused where isFirst: continue
       case .refused(let why): throw .forbidden(resource.groupResource, name: name, why: why)
       case .granted(let changed):
-        #if PLANTED_BUGS
-          if PlantedClusterBug.unchargedQuota.isPlanted { return try await write([]) }
-        #endif
         let outcome = try await write(Self.companions(changed))
         guard case .taken(let keys) = outcome, keys.contains(where: { $0.starts(with: Self.quotaPrefix.utf8) })
         else { return outcome }

@@ -46,9 +46,6 @@ struct EvictionHandler: Sendable {
   ) async throws(StatusError) {
     var deletion: DeleteOptions = deletion
     deletion.sparesReadyPod = !PodView(pod.value).isReady
-    #if PLANTED_BUGS
-      if PlantedClusterBug.evictedAsUnready.isPlanted { deletion.sparesReadyPod = false }
-    #endif
     if Self.countsForBudgets(pod.value) {
       // The server writes these statuses. The client owns nothing of them.
       var own = options
@@ -111,9 +108,6 @@ struct EvictionHandler: Sendable {
       }
       if try Self.mayIgnore(budget.value, pod.value) { return false }
       let changed = try spent(budget, for: pod)
-      #if PLANTED_BUGS
-        if PlantedClusterBug.unspentBudget.isPlanted { return true }
-      #endif
       let written = try await pipeline.update(
         budget, to: changed, of: resource, subresource: "status", options)
       // Another eviction was faster: what is left is looked at anew.

@@ -102,9 +102,6 @@ final class StoreWriter: Sendable {
       let epoch: Revision = epochs.current
       var companions: [StoreSwap.Companion] = companions
       if expected == .zero { companions.append(.unchanged(key: CreationEpoch.key, expected: epoch)) }
-      #if PLANTED_BUGS
-        if PlantedClusterBug.lateCreation.isPlanted, expected == .zero { companions.removeLast() }
-      #endif
       var outcome: StoreSwapOutcome?
       do throws(StoreError) {
         outcome = try await WriteFence.swap(
@@ -126,9 +123,6 @@ final class StoreWriter: Sendable {
         }
         continue
       }
-      #if PLANTED_BUGS
-        if PlantedClusterBug.lostAnswerIsConflict.isPlanted { lostAnswer = nil }
-      #endif
       switch (outcome, lostAnswer) {
       case (.done(let revision)?, _):
         anticipate(companions, at: revision)

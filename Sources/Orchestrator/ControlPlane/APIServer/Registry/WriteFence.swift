@@ -26,9 +26,6 @@ struct WriteFence: Sendable {
 
   /// The request's sender still leads.
   static var leadership: [WriteFence] {
-    #if PLANTED_BUGS
-      if PlantedClusterBug.unfencedLeader.isPlanted { return [] }
-    #endif
     guard let term else { return [] }
     let fence = WriteFence(prefix: "/registry/leases/", name: "\(term.lease)", isLease: true) { lease in
       if lease.map(LeaderTerm.init(of:)) == term { return nil }
@@ -39,9 +36,6 @@ struct WriteFence: Sendable {
 
   /// A new object's namespace exists, and is not terminating.
   static func namespace(of object: Value, _ resource: ResourceDefinition) -> [WriteFence] {
-    #if PLANTED_BUGS
-      if PlantedClusterBug.unfencedNamespace.isPlanted { return [] }
-    #endif
     let name: String = AnyObjectView(object).namespace
     guard resource.isNamespaced, !Admission.lastingNamespaces.contains(name) else { return [] }
     let fence = WriteFence(prefix: "/registry/namespaces/", name: name, isLease: false) {

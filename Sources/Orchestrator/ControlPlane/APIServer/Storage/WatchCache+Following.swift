@@ -63,9 +63,6 @@ extension WatchCache {
     func takePage() async {
       for (prefix, object) in await parsing.removeFirst().value {
         resources[prefix, default: CachedResource(oldest: revision)].append(object)
-        #if PLANTED_BUGS
-          if PlantedClusterBug.gapAfterRestart.isPlanted { resources[prefix]?.oldest = .zero }
-        #endif
       }
     }
     while true {

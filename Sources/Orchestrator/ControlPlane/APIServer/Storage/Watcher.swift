@@ -70,9 +70,6 @@ final class Watcher: Sendable {
   func offer(_ event: WatchCache.Event) -> Bool { notice(of: event).map(enqueue) ?? true }
 
   private func notice(of event: WatchCache.Event) -> Notice? {
-    #if PLANTED_BUGS
-      let start: Revision = PlantedClusterBug.repeatedWatchEvent.isPlanted ? .zero : start
-    #endif
     if event.revision <= start { return nil }
     func concerns(_ object: StoredObject) -> Bool { bucket.contains(object) && matches(object) }
     let wasSeen = event.previous.map(concerns) ?? false

@@ -209,9 +209,6 @@ final class WritePipeline: Sendable {
   ) async throws(StatusError) -> StoreWriter.Outcome {
     var claims: [StoreSwap.Companion] =
       ServiceAllocation.concerns(write.resource) ? ServiceAllocation.companions(of: state.object, from: state.old) : []
-    #if PLANTED_BUGS
-      if PlantedClusterBug.unclaimedAddress.isPlanted { claims = [] }
-    #endif
     if let decision = state.naming { claims.append(admission.naming.confirm(decision, of: &state.object)) }
     let object = state.object
     // Kubernetes' storage refuses it: after all admission, and not in a dry run.

@@ -81,10 +81,6 @@ struct DeploymentController: Sendable {
   private static func areCurrent(
     _ sets: [ReplicaSetView], of deployment: DeploymentView, _ context: ControllerContext
   ) async throws -> Bool {
-    #if PLANTED_BUGS
-      if PlantedClusterBug.staleRollout.isPlanted { return true }
-      if PlantedClusterBug.secondFirstSet.isPlanted, sets.isEmpty, deployment.generation == 1 { return true }
-    #endif
     // The first ReplicaSet's name keeps it from being created twice, until a collision changes the name.
     if sets.isEmpty, deployment.generation == 1, deployment.object["status"]["collisionCount"].isNull { return true }
     return try await context.client.listMetadata(

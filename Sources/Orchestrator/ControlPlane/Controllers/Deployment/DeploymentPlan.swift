@@ -288,9 +288,6 @@ struct Rollout {
   private func scaleDownOld(_ new: ReplicaSetView) -> [DeploymentPlan.Step] {
     let active = old.filter { $0.replicas > 0 }
     guard !active.isEmpty else { return [] }
-    #if PLANTED_BUGS
-      let replicas: Int64 = replicas - (PlantedClusterBug.hastyRollout.isPlanted ? 1 : 0)
-    #endif
     let minimum = replicas - deployment.maxUnavailable
     let newUnavailable = max(
       0, new.replicas - (new.object["status"]["availableReplicas"].integer ?? 0))

@@ -77,11 +77,6 @@ struct JobController: Sendable {
       let pods = context.informer(.pods).list(index: ControllerContext.byController, job.uid).map(PodView.init)
       return (pods, JobPlan.decide(job, pods: pods, now: .now))
     }
-    #if PLANTED_BUGS
-      if PlantedClusterBug.releaseBeforeCount.isPlanted {
-        for pod in pods where pod.isFinished { try await release(pod.object, context) }
-      }
-    #endif
     // Counts are written before the pods that they count may go.
     if plan.status != object["status"] {
       var updated = object

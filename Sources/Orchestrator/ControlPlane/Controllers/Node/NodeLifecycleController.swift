@@ -100,9 +100,6 @@ struct NodeLifecycleController: Sendable {
         object, .normal, reason: "NodeNotReady",
         message: "Node \(key.name) status is now: NodeNotReady")
     }
-    #if PLANTED_BUGS
-      if PlantedClusterBug.blindTaintPatch.isPlanted { version = .null }
-    #endif
     if let taints = plan.taints {
       try await context.client.patch(
         .nodes, name: key.name, .merge, ["metadata": ["resourceVersion": version], "spec": ["taints": taints]])

@@ -77,9 +77,6 @@ final class Expectations: Sendable {
     guard let entry = expected.withLock({ $0[key] }), entry.isUncertain || now - entry.since >= Self.patience else {
       return false
     }
-    #if PLANTED_BUGS
-      if PlantedClusterBug.expiringExpectations.isPlanted { return true }
-    #endif
     var renewed = Expected(deleted: entry.deleted, since: now)
     for object in try await client.listMetadata(cache.type, namespace: key.namespace, labelSelector: selector()) {
       renewed.made[object.name] = Int64(object.resourceVersion) ?? .max

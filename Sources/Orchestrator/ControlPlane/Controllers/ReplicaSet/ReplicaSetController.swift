@@ -83,12 +83,6 @@ struct ReplicaSetController: Sendable {
       }
       try await PodCreation.delete(plan.delete, among: pods, of: object, key, context, expectations)
     }
-    #if PLANTED_BUGS
-      if PlantedClusterBug.statusHotLoop.isPlanted {
-        conditions = [["type": "Seen", "status": "True", "lastTransitionTime": Value(Timestamp.now)]]
-        queue.add(key, after: .seconds(20))
-      }
-    #endif
     if !conditions.isEmpty { plan.status["conditions"] = .array(conditions) }
     if sets.type == .replicaSets, context.client.servedVersion.has(.deploymentReplicaSetTerminatingReplicas) {
       plan.status["terminatingReplicas"] = Value(plan.terminating)

@@ -144,9 +144,6 @@ final class AttachDetachController: Sendable {
   private func reconcile(_ id: CSIVolumeID) async throws {
     var memory = memories.withLock { $0[id] } ?? Memory()
     defer { memories.withLock { $0[id] = memory.isEmpty ? nil : memory } }
-    #if PLANTED_BUGS
-      if PlantedClusterBug.lateDetach.isPlanted { memory.deleting = [:] }
-    #endif
     // Even if a pod needs the volume again: the first request may still arrive, and would detach it under that pod.
     try await finishDeletions(&memory)
     let volumes = context.informer(.volumes).list(index: Self.byVolume, id.description).map(VolumeView.init)
@@ -243,9 +240,6 @@ final class AttachDetachController: Sendable {
   /// An attacher keeps a PersistentVolume by a finalizer, but only once it has begun to attach. An attachment that has
   /// lost its volume before that belongs to no plan, and would block the same disk under another name.
   private func deleteIfOrphaned(_ name: String) async throws {
-    #if PLANTED_BUGS
-      if PlantedClusterBug.orphanedAttachment.isPlanted { return }
-    #endif
     // Attachments with other names are somebody else's.
     guard name.hasPrefix("csi-"), let attachment = context.informer(.volumeAttachments).get(name: name),
       AnyObjectView(attachment).finalizers.isEmpty, attachment["status"]["attached"] != true,

@@ -60,9 +60,6 @@ struct AttachmentPlan {
   ///   - isShared: whether several nodes may have the volume.
   ///   - forcesOnTimeout: false for `--disable-force-detach-on-timeout`.
   init(_ id: CSIVolumeID, placements: [String: Placement], isShared: Bool, forcesOnTimeout: Bool, now: Timestamp) {
-    #if PLANTED_BUGS
-      let isShared: Bool = isShared || PlantedClusterBug.multiAttach.isPlanted
-    #endif
     var reported = Set(placements.filter { $0.value.node?.hasAttached(id) == true }.keys)
     var holders = reported.union(placements.filter { $0.value.attachment != nil }.keys)
     for (name, place) in placements.sorted(by: { $0.key < $1.key }) where place.node?.isAttachManaged != false {

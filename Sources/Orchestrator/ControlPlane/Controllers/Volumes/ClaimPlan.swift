@@ -85,9 +85,6 @@ public enum ClaimPlan: Sendable, Equatable {
   /// Why a claim can't have the free volume that it names, in Kubernetes' words. Quotas go by the claim's class.
   private static func mismatch(_ volume: VolumeView, for claim: VolumeClaimView) -> String? {
     if volume.isBeingDeleted { return "the volume is marked for deletion \"\(volume.name)\"" }
-    #if PLANTED_BUGS
-      if PlantedClusterBug.uncheckedVolumeName.isPlanted { return nil }
-    #endif
     let otherMode = hasMode(volume, of: claim) ? nil : "incompatible volumeMode"
     // An operator has recreated the volume that it had.
     if claim.object["status"]["phase"] == "Lost" { return otherMode }
@@ -103,9 +100,6 @@ public enum ClaimPlan: Sendable, Equatable {
 
   /// Whether a deleted claim has to wait for a pod. A pod that has finished counts until it is gone.
   static func isHeld(_ claim: VolumeClaimView, by pod: PodView) -> Bool {
-    #if PLANTED_BUGS
-      if PlantedClusterBug.finishedPodFreesClaim.isPlanted, pod.isFinished { return false }
-    #endif
     let isOwner = claim.controllerUID == pod.uid
     // A pod that is deleted in the foreground waits for the claims that it owns.
     if pod.nodeName.isEmpty || isOwner && pod.waitsOnlyForFinalizers { return false }

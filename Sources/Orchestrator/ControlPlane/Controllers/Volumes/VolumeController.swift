@@ -187,9 +187,6 @@ struct VolumeController: Sendable {
     if isUsed(by: context.informer(.pods).list(index: ControllerContext.byClaim, claim.key)) { return }
     // The cache may lag, and what a volume holds can't be had again.
     if isUsed(by: try await context.client.list(.pods, namespace: claim.namespace)["items"].elements) {
-      #if PLANTED_BUGS
-        if PlantedClusterBug.unseenClaimUser.isPlanted { return }
-      #endif
       return Recheck.request()
     }
     try await context.remove(finalizer: VolumeClaimView.protection, from: claim, .volumeClaims)

@@ -64,9 +64,6 @@ struct DeviceInventory: Sendable {
       update(ResourceSliceView(object), isDeleted: isDeleted)
     } else {
       let claim: ResourceClaimView = ResourceClaimView(object)
-      #if PLANTED_BUGS
-        if PlantedClusterBug.leakedDevice.isPlanted, !claim.isAllocated { hold(claims[key], 1) }
-      #endif
       hold(claims[key], -1)
       claims[key] = isDeleted ? nil : claim
       hold(claims[key], 1)
@@ -143,9 +140,6 @@ struct DeviceInventory: Sendable {
       else { return false }
       close(earlier)
     }
-    #if PLANTED_BUGS
-      if PlantedClusterBug.unheldAllocation.isPlanted { return true }
-    #endif
     openWrites[key] = write
     hold(claim, 1)
     return true

@@ -9,9 +9,6 @@ extension PodLifecycle {
     plan.isFinal = true
     let running = plan.running
     stop(running, grace: plan.pod.deletionGraceSeconds ?? 0, &plan)
-    #if PLANTED_BUGS
-      if PlantedClusterBug.podDeletedWhileRunning.isPlanted { return plan.act(.deleteObject) }
-    #endif
     guard running.isEmpty else { return }
     for sandbox in plan.sandboxes { plan.act(.removeSandbox(sandbox.id)) }
     guard plan.sandboxes.isEmpty else { return }

@@ -115,9 +115,6 @@ public struct PodManifest: Sendable {
     let spec = object["spec"]
     let containers = ["initContainers", "containers", "ephemeralContainers"].flatMap { spec[$0].elements }
     let uses = containers.flatMap { $0["volumeMounts"].elements + $0["volumeDevices"].elements }
-    #if PLANTED_BUGS
-      if PlantedClusterBug.unusedVolumeMounted.isPlanted { return spec["volumes"].elements }
-    #endif
     let names = Set(uses.map { $0["name"].string })
     return spec["volumes"].elements.filter { names.contains($0["name"].string) }
   }

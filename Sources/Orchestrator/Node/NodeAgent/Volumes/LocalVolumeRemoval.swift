@@ -40,9 +40,6 @@ struct LocalVolumeRemoval: Sendable {
     guard isDue(volume), try await !hasNewClaim(volume) else { return false }
     let (path, trash) = (path(of: volume), "\(directory)/\(Self.trashPrefix)\(volume.uid)")
     if MountTable.isMountPoint(path) { throw SystemError("remove", path, number: EBUSY) }
-    #if PLANTED_BUGS
-      if PlantedClusterBug.wipeOnCache.isPlanted { try Disk.removeTree(path) }
-    #endif
     do {
       try await delete(volume.name, volume.uid, volume.resourceVersion)
     } catch let error as StatusError where error.isObjectOutdated {

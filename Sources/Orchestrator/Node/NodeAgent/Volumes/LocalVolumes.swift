@@ -130,9 +130,6 @@ public final class LocalVolumes: Sendable {
     let spec = claim.object["spec"]
     if spec["volumeMode"] == "Block" { return "local volumes are directories: volumeMode Block is not supported" }
     if !spec["selector"].isNull { return "claim Selector is not supported" }
-    #if PLANTED_BUGS
-      if PlantedClusterBug.emptyClone.isPlanted { return nil }
-    #endif
     for field in ["dataSource", "dataSourceRef"] where !spec[field].isEmpty {
       return "local volumes start empty: \(field) is not supported"
     }

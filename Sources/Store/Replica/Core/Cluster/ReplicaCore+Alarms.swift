@@ -10,9 +10,6 @@ extension ReplicaCore {
   @inline(__always) var isOverQuota: Bool {
     if memory?.isFull(store) == true { return true }
     guard let quota = settings.quotaBytes else { return false }
-    #if PLANTED_BUGS
-      if PlantedBug.ignoredQuota.isPlanted { return false }
-    #endif
     return UInt64(clamping: store.bytesInUse) >= quota
   }
 

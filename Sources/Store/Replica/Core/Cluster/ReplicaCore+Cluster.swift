@@ -87,7 +87,7 @@ extension ReplicaCore {
   mutating func proposeChanges() {
     while role == .leader, let next = changes.queued.first {
       // The checks read what was applied, so everything proposed before must be.
-      guard lastChange <= raft.applied && leadsWithAppliedTerm || mayChangeTooEarly else { return }
+      guard lastChange <= raft.applied, leadsWithAppliedTerm else { return }
       switch judgeNextChange() {
       case .undecided: return  // Again when members have answered, or at the next tick.
       case .refused(let error):
@@ -118,14 +118,6 @@ extension ReplicaCore {
       }
     }
   }
-
-  #if PLANTED_BUGS
-    private var mayChangeTooEarly: Bool {
-      PlantedBug.changeWhileUncommitted.isPlanted || PlantedBug.changeBeforeOwnTerm.isPlanted
-    }
-  #else
-    private var mayChangeTooEarly: Bool { false }
-  #endif
 
   /// What a change means to Raft; nil where it doesn't matter who takes part.
   private func raftStep(of command: ClusterCommand) -> MembershipChange.Step? {

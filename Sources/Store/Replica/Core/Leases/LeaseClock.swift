@@ -60,13 +60,6 @@ struct LeaseClock {
     stop()
     isRunning = true
     for lease in leases {
-      #if PLANTED_BUGS
-        if PlantedBug.forgottenLeases.isPlanted { continue }
-        if PlantedBug.leasesWithoutGrace.isPlanted {
-          schedule(lease.id, granted: lease.granted, deadline: now)
-          continue
-        }
-      #endif
       schedule(
         lease.id, granted: lease.granted,
         deadline: LeaseClock.deadline(after: lease.remaining, from: now.advanced(by: grace)))
@@ -93,11 +86,6 @@ struct LeaseClock {
   /// Gives the lease its whole time again, unless it is unknown or its expiry is under way.
   mutating func renew(_ lease: LeaseID, now: Instant) -> LeaseTime? {
     guard var state = states[lease], state.expiring == nil, state.deadline > now else { return nil }
-    #if PLANTED_BUGS
-      if PlantedBug.idleRenewal.isPlanted {
-        return LeaseTime(granted: state.granted, remaining: state.granted)
-      }
-    #endif
     state.deadline = LeaseClock.deadline(after: state.granted, from: now)
     (state.isRenewed, state.isExtended) = (true, false)
     states[lease] = state

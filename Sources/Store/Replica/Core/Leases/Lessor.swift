@@ -37,11 +37,7 @@ struct Lessor {
   /// This member doesn't lead. Its clients' queries wait for the next leader.
   mutating func demote(into effects: inout Effects) {
     waitsForMove = false
-    #if PLANTED_BUGS
-      if !PlantedBug.staleLeaseRevoke.isPlanted { clock.stop() }
-    #else
-      clock.stop()
-    #endif
+    clock.stop()
     refuse(unconfirmed.takeAll(), .notLeader, into: &effects)
   }
 
@@ -221,15 +217,6 @@ struct Lessor {
   ) -> Int {
     guard clock.isRunning else { return 0 }
     let term = raft.term
-    #if PLANTED_BUGS
-      if PlantedBug.staleLeaseRevoke.isPlanted, !leadership.isLeader {
-        let expired = takeExpired(now: now)
-        if expired.isEmpty { return 0 }
-        let payload = sequence.payload { CommandBatch.appendLeaseExpire(term: term, leases: expired, to: &$0) }
-        _ = raft.forward([payload], context: 0)
-        return 0
-      }
-    #endif
     guard leadership.isEstablished else { return 0 }
     let expired = takeExpired(now: now)
     if !expired.isEmpty {

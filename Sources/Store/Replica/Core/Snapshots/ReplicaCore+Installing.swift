@@ -92,11 +92,7 @@ extension ReplicaCore {
     membersChanged()
     snapshots.installed(loaded.summary)
     counters.snapshotsInstalled += 1
-    var startsAnew = raft.firstIndex > metadata.index
-    #if PLANTED_BUGS
-      if PlantedBug.snapshotWithoutLogRestart.isPlanted { startsAnew = false }
-    #endif
-    if startsAnew {
+    if raft.firstIndex > metadata.index {
       // Raft gave its log up: what the disk holds is another history's, or leaves a gap.
       unwritten.entries = []
       let hardState = unwritten.hardState ?? wal.hardState

@@ -88,15 +88,6 @@ extension ReplicaCore {
       let metadata = raft.snapshotMetadata(at: raft.applied)
     else { return }
     snapshots.begin()
-    #if PLANTED_BUGS
-      if PlantedBug.applyTwice.isPlanted,
-        let earlier = raft.snapshotMetadata(at: raft.applied.previous)
-      {
-        let task = SnapshotTask(metadata: earlier, view: self.view, cluster: cluster.encode())
-        return effects.background.append(.takeSnapshot(task))
-      }
-      let view = viewBeforeLast ?? self.view
-    #endif
     effects.background.append(
       .takeSnapshot(SnapshotTask(metadata: metadata, view: view, cluster: cluster.encode())))
   }

@@ -143,9 +143,6 @@ struct SnapshotState {
     previous = newest
     newest = snapshot
     let keepFrom = previous!.metadata.index.next
-    #if PLANTED_BUGS
-      if PlantedBug.logReleasedTooFar.isPlanted { return snapshot.metadata.index.next }
-    #endif
     let enough =
       bytesTotal > ReplicaSettings.keptLogBytes
       ? bytesTotal - ReplicaSettings.keptLogBytes : 0

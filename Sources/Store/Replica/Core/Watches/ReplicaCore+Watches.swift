@@ -9,15 +9,7 @@ extension ReplicaCore {
   public mutating func watch(_ request: WatchRequest, token: UInt64, sink: any ReplySink) {
     // Later entries of this pump may be applied and not published yet; they count as the present.
     let current = store.revision
-    var start = request.startRevision
-    #if PLANTED_BUGS
-      if PlantedBug.watchFromNow.isPlanted { start = .zero }
-    #endif
-    #if PLANTED_BUGS
-      if PlantedBug.silentCompaction.isPlanted, start > .zero, start < store.compactRevision {
-        start = store.compactRevision
-      }
-    #endif
+    let start = request.startRevision
     if start > .zero, start < store.compactRevision {
       effects.deliver(
         Reply(token: token, outcome: .watchCompacted(store.compactRevision)), to: sink)
@@ -35,10 +27,7 @@ extension ReplicaCore {
   /// Answers with the current revision, behind every event up to it.
   public mutating func requestProgress(token: UInt64, sink: any ReplySink) {
     // A snapshot from the leader may just have been installed, and the events that it brings not be delivered yet.
-    var revision = watches.deliveredRevision ?? store.revision
-    #if PLANTED_BUGS
-      if PlantedBug.progressAhead.isPlanted { revision = revision.next }
-    #endif
+    let revision = watches.deliveredRevision ?? store.revision
     effects.deliver(Reply(token: token, outcome: .progress(revision)), to: sink)
   }
 }

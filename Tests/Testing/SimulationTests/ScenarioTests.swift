@@ -1,0 +1,20 @@
+import Testing
+
+@testable import Simulator
+
+/// Without a planted bug every scenario passes, so a failure with one is due to that bug.
+@Suite struct ScenarioTests {
+  @Test(arguments: Scenario.allCases) func isSoundWithoutABug(scenario: Scenario) throws {
+    // The first seeds that found a bug, where those are not just seed 1.
+    let seeds: [UInt64] =
+      switch scenario {
+      case .replacedLeaders: [27]
+      case .rotAndCrashes: [3]
+      default: scenario.options.limitsMemory == true ? [1, 2, 3] : [1]
+      }
+    for seed in seeds {
+      var world = SimulatedWorld(seed: seed, options: scenario.options)
+      _ = try world.run()
+    }
+  }
+}
