@@ -1,2 +1,2 @@
-// The path that the first release had.
+// Keeps the first release's path to this file working.
 #include "find-bugs/sanitize-runtime.c"

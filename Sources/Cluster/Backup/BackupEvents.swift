@@ -5,7 +5,7 @@ import Logging
 import Machines
 import SnapshotStorage
 
-/// Records what becomes of scheduled backups as events of the machine's node.
+/// Records the outcome of each scheduled backup as an Event on the machine's Node.
 public struct BackupEvents: Sendable {
   private let node: Value
   /// Nil without a kubeconfig. Backups go on all the same.

@@ -10,13 +10,13 @@ import Replica
 import SnapshotStorage
 import StoreMember
 
-/// Turns a data directory, fresh or used, into that of the first machine of the cluster in a snapshot.
+/// Restores a snapshot into a new or used data directory, which becomes the first machine of the restored cluster.
 ///
-/// Everything new is made in a staging folder. Only renames follow: the old things aside, the new ones in. Nothing is
-/// deleted, so a restore that was cut short is simply run again.
+/// The new files are written to a staging folder. After that there are only renames: the old files are moved aside and
+/// the new ones into place. Nothing is deleted, so an interrupted restore can simply be run again.
 public struct ClusterRestore {
   public let directory: String
-  /// Of the members that a fresh `martlet up` starts.
+  /// The client ports of the store members that a fresh `martlet up` starts.
   public let storePorts: [Int]
   public let bump: Int64
 
@@ -27,7 +27,7 @@ public struct ClusterRestore {
   }
 
   /// - Parameter path: absolute; an archive, or a snapshot of the store alone.
-  /// - Returns: the revision at which the cluster begins, and the folder of what was replaced, if anything was.
+  /// - Returns: the restored cluster's first revision, and the folder that holds the replaced files, if any.
   public func run(from path: String) throws -> (revision: Int64, aside: String?) {
     try checkNothingRuns()
     let archive = try Self.isStoreSnapshot(path) ? nil : SnapshotArchive(path: path)
@@ -51,7 +51,7 @@ public struct ClusterRestore {
       throw StartFailure("cannot restore \(path): \(StagingFolder.reason(error)); nothing was changed").caused(
         by: error)
     }
-    // The store comes last: it never stands beside another cluster's keys.
+    // The store is moved into place last, so that it is never paired with another cluster's keys.
     let new = (keys == nil ? [] : ["pki"]) + (machine == nil ? [] : [MachineState.fileName]) + ["store"]
     let outdated = ["api-servers", BackupStatus.fileName] + (keys.map(foreignCredentials) ?? [])
     return (revision, try swap(in: new, from: staging.path, outdated: outdated))
@@ -69,7 +69,7 @@ public struct ClusterRestore {
     StartFailure("a cluster is running in \(directory); stop it first: martlet down --data-dir \(directory)")
   }
 
-  /// By the magic number of a bbolt database's first page.
+  /// Recognizes a store snapshot by the magic number in the first page of a bbolt database.
   private static func isStoreSnapshot(_ path: String) throws -> Bool {
     let front = try FileHandle(forReadingFrom: URL(filePath: path)).read(upToCount: 20) ?? Data()
     guard !front.isEmpty else { throw StartFailure("\(path) is not a snapshot: it is empty") }
@@ -91,7 +91,8 @@ public struct ClusterRestore {
     }
   }
 
-  /// The machine keeps its nodes' names and addresses, and forgets its place in the former cluster.
+  /// The new text of `machine.json`. It keeps the nodes' names and addresses, and drops the machine's membership in the
+  /// former cluster.
   private func machineWithoutStore(_ manifest: SnapshotArchive.Manifest?) throws -> String? {
     let path = "\(directory)/\(MachineState.fileName)"
     guard Disk.exists(path) || manifest?.network != nil else { return nil }
@@ -105,7 +106,7 @@ public struct ClusterRestore {
     return machine.indentedJSON() + "\n"
   }
 
-  /// What nodes of this machine got from another cluster's authority, and would go on showing.
+  /// The paths of node credentials that another cluster's CA issued. The nodes would otherwise keep presenting them.
   private func foreignCredentials(beside keys: ClusterKeys) -> [String] {
     let names = (try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []
     return names.filter { $0 == "node" || $0.hasPrefix("node-") }.flatMap { node -> [String] in
@@ -122,8 +123,8 @@ public struct ClusterRestore {
     let members = storePorts.enumerated().map { (name: "m\($0 + 1)", url: "http://127.0.0.1:\($1 + 1)") }
     let cluster = try StoreConfiguration.parseCluster(members.map { "\($0.name)=\($0.url)" }.joined(separator: ","))
     let founders = StoreIdentity.members(of: cluster, token: token)
-    // Every `martlet up` founds its store with the same flags, and so with the same id. With an id of its own, this
-    // one turns away a member of the lost cluster that comes back.
+    // Every `martlet up` bootstraps its store with the same flags, and so with the same cluster ID. A random ID makes
+    // the restored store reject a member of the lost cluster that comes back.
     let stranger = StoreIdentity.memberID(peerURLs: [], token: UUID().uuidString)
     let clusterID = StoreIdentity.clusterID(members: founders.map(\.id) + [stranger])
     mkdir(folder, 0o755)
@@ -140,10 +141,10 @@ public struct ClusterRestore {
     return revision
   }
 
-  /// Renames, and renames back where one fails.
+  /// Moves the old files aside and the staged ones into place. Undoes the renames if one of them fails.
   ///
-  /// - Parameter outdated: goes aside, and nothing takes its place.
-  /// - Returns: the folder of what went aside, if anything did.
+  /// - Parameter outdated: files that are moved aside without a replacement.
+  /// - Returns: the folder that holds the old files; nil if there were none.
   private func swap(in new: [String], from staging: String, outdated: [String]) throws -> String? {
     let old = (Array(new.reversed()) + outdated).filter { access("\(directory)/\($0)", F_OK) == 0 }
     func folder(_ time: Int64) -> String { "\(directory)/before-restore-\(time)" }

@@ -7,12 +7,12 @@ import Linux
 import Machines
 import Primitives
 
-/// One file from which a cluster comes back: a plain tar of a manifest, the cluster's keys and the store's snapshot.
+/// A cluster's backup in one file: a plain tar archive of a manifest, the cluster's keys and the store's snapshot.
 /// `Docs/Internals/Formats/Cluster.md` describes the format.
 ///
 /// The system's `tar` packs it and reads single members to a pipe. No name out of an archive ever becomes a path.
 public struct SnapshotArchive {
-  /// The first member.
+  /// The first file in the archive.
   public struct Manifest: Codable {
     var format = 1
     /// RFC 3339.
@@ -23,17 +23,17 @@ public struct SnapshotArchive {
     var storeBytes: Int64
     /// Nil in the snapshot of an earlier release.
     var network: ClusterNetwork?
-    /// Of each other member, by its name, in hexadecimal.
+    /// The hexadecimal SHA-256 of every other file in the archive, by file name.
     var sha256: [String: String] = [:]
   }
 
   static let manifestName = "martlet-snapshot.json"
   static let storeName = "store.db"
-  /// The most that the manifest or a key may have.
+  /// The maximum size of the manifest or of a key file.
   private static let mostTextBytes = 1 << 20
   private static let tar = SystemProgram("tar")
 
-  /// Absolute: `tar` takes what stands before a colon in another path for a host.
+  /// An absolute path: in a relative one, `tar` would read the text before a colon as a host name.
   let path: String
   public let manifest: Manifest
 
@@ -59,7 +59,7 @@ public struct SnapshotArchive {
   /// Reads the manifest.
   public init(path: String) throws {
     self.path = path
-    // Only the first member, so that an archive that was cut is told from a foreign one.
+    // Read only the first file, so that a truncated snapshot can be distinguished from an unrelated archive.
     let arguments = ["-xOf", path, "--occurrence=1", Self.manifestName]
     let text: Data
     do { text = try Self.tar.output(arguments, mostBytes: Self.mostTextBytes) } catch let said as SystemProgram.Failure
@@ -82,7 +82,7 @@ public struct SnapshotArchive {
   @discardableResult
   public func verify() throws -> ClusterKeys {
     let names = (ClusterKeys.required + ClusterKeys.optional).filter { manifest.sha256["pki/" + $0] != nil }
-    // A key that is passed over would show only when the cluster can't read its own data.
+    // Refuse unknown files: a skipped key would only be noticed when the cluster can't read its own data.
     let known = Set(names.map { "pki/" + $0 } + [Self.storeName])
     if let unknown = manifest.sha256.keys.first(where: { !known.contains($0) }) {
       throw damaged("its manifest names \(GoText.quoted(unknown)), which this release does not know")

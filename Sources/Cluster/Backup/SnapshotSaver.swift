@@ -30,8 +30,8 @@ public struct SnapshotSaver: Sendable {
   private static let downloadTimeout = Duration.seconds(600)
 
   /// - Parameters:
-  ///   - path: absolute. A file that is there is replaced.
-  ///   - needsQuorum: without it, a member that is cut off serves too where no other does; it may be behind.
+  ///   - path: an absolute path. An existing file is replaced.
+  ///   - needsQuorum: if false, a member without a quorum is used when no other one works; its data may be stale.
   public func save(to path: String, needsQuorum: Bool) async throws -> SnapshotArchive.Manifest {
     let keys = try ClusterKeys(dataDirectory: dataDirectory)
     let folder = URL(filePath: path).deletingLastPathComponent().path
@@ -97,7 +97,7 @@ public struct SnapshotSaver: Sendable {
     try await withTaskCancellationHandler {
       try await client.connect()
       if checksQuorum {
-        // Who answers a linearizable read has everything that was acknowledged before it.
+        // A member that answers a linearizable read has every write that was acknowledged before the read.
         var request = Etcdserverpb_RangeRequest()
         request.key = Data("health".utf8)
         let _: Etcdserverpb_RangeResponse = try await client.call("KV/Range", request, isSafe: true)
@@ -110,7 +110,7 @@ public struct SnapshotSaver: Sendable {
 }
 
 extension SnapshotSaver: BackupSource {
-  /// That of the machine's first member; that of the keys where the store runs elsewhere.
+  /// The data directory of the machine's first store member, or the `pki` directory if the store runs elsewhere.
   public var idDirectory: String {
     let members: [String] = Disk.names(in: dataDirectory + "/store").map { "\(dataDirectory)/store/\($0)" }
     return members.filter { Disk.exists($0 + "/LOCK") }.min() ?? dataDirectory + "/pki"

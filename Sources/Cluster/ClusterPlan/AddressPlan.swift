@@ -30,7 +30,8 @@ public struct AddressPlan: Sendable {
     case move(IPAddress)
   }
 
-  /// The last address while the machine has it, else the one that leads to the other machines.
+  /// Chooses the last used address if the machine still has it, else the source address of the route to the other
+  /// machines.
   public static func choose(_ state: MachineState, from addresses: Addresses, isIsolated: Bool) -> Choice {
     let last = state.address.flatMap { IPAddress($0) }
     if let address = addresses.usable.first(where: { $0 == last }) ?? addresses.routed { return .use(address) }
@@ -42,7 +43,7 @@ public struct AddressPlan: Sendable {
   private let address: IPAddress
   /// Whether `--advertise-address` named it.
   private let isFixed: Bool
-  /// The usable addresses at the start. They were passed over, so none of them is a successor.
+  /// The usable addresses at the start. They weren't chosen then, so none of them is guessed as a replacement.
   private let former: [IPAddress]
   private var isLost: Bool = false
 
@@ -50,7 +51,7 @@ public struct AddressPlan: Sendable {
     (self.address, self.isFixed, former) = (address, isFixed, addresses.usable)
   }
 
-  /// Takes all addresses that the machine has now. `candidates` is read only where the used one is gone.
+  /// Takes the machine's current addresses. `candidates` is evaluated only if the address in use is gone.
   ///
   /// - Returns: nil where nothing has changed since the last call.
   public mutating func observed(_ all: [IPAddress], hasPeers: Bool, candidates: @autoclosure () -> Addresses) -> Change?

@@ -13,7 +13,7 @@ public struct ClusterNetwork: Equatable, Sendable, Codable {
 
   /// The flags of the node agent on which nodes must agree, and their defaults.
   public static let agentFlags: [String: String] = ["pod-network": "auto", "vxlan-port": "8472"]
-  /// The first choice of a new cluster, and what a cluster has that recorded none.
+  /// The preferred ranges of a new cluster. A cluster that has recorded no network uses them too.
   public static let standard: ClusterNetwork = ClusterNetwork(
     pods: CIDR.list("10.244.0.0/16"), services: CIDR.list("10.96.0.0/12"))
 
@@ -28,7 +28,7 @@ public struct ClusterNetwork: Equatable, Sendable, Codable {
     agent = values.filter { Self.agentFlags[$0.key] != nil }
   }
 
-  /// By the names of the flags of `martlet up`.
+  /// The settings, keyed by the names of the flags of `martlet up`.
   public var values: [String: String] {
     agent.merging(["cluster-cidr": pods.flagValue, "service-cidr": services.flagValue]) { $1 }
   }
@@ -55,7 +55,7 @@ public struct ClusterNetwork: Equatable, Sendable, Codable {
 }
 
 extension CIDR {
-  /// For constants.
+  /// Parses constant CIDRs; malformed ones are dropped.
   static func list(_ texts: String...) -> [CIDR] { texts.compactMap { CIDR($0) } }
 }
 

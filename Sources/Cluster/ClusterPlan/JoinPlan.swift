@@ -24,7 +24,7 @@ public struct JoinPlan: Sendable {
   }
 
   public private(set) var step: Step
-  /// The machine's state after the join, but for its member.
+  /// The machine's state after the join. Its store member is filled in once the member has been added.
   private var joined: MachineState
   private let name: String
   private let peerURL: String?
@@ -32,9 +32,9 @@ public struct JoinPlan: Sendable {
 
   /// - Parameters:
   ///   - state: the machine's state so far.
-  ///   - name: the name of its node and its member.
-  ///   - peerURL: its member's; nil where the cluster uses an external store.
-  ///   - host: the address of the machine that is asked.
+  ///   - name: the name of the machine's node and of its store member.
+  ///   - peerURL: the peer URL of the new member; nil if the cluster uses an external store.
+  ///   - host: the address of the existing machine through which this one joins.
   public init(_ state: MachineState, name: String, peerURL: String?, host: String) {
     (self.name, self.peerURL, self.host) = (name, peerURL, IPAddress(host)?.urlHost ?? host)
     joined = state

@@ -4,10 +4,10 @@
 public struct MachineState: Codable, Equatable, Sendable {
   /// The first node keeps its name and its data, however many nodes come and go beside it.
   public struct FirstNode: Codable, Equatable, Sendable {
-    /// What the other nodes' names begin with.
+    /// The prefix of the other nodes' names.
     public var baseName: String
     public var name: String
-    /// Its data, below the cluster's; empty for the directory itself.
+    /// The node's data folder, relative to the machine's data directory; empty if it is that directory itself.
     public var folder: String
 
     public init(baseName: String, name: String, folder: String) {
@@ -19,7 +19,7 @@ public struct MachineState: Codable, Equatable, Sendable {
 
   /// This machine's share of a store that has members on other machines, or is about to.
   public struct Store: Codable, Equatable, Sendable {
-    /// The members that run here, by their folders below `store`. Other machines reach the first.
+    /// The members on this machine, by their folder names in `store`. Only the first is reachable from other machines.
     public var members: [String]
     /// `--initial-cluster` of a member that joined; nil on the machine that founded the store.
     public var initialCluster: String?
@@ -42,7 +42,7 @@ public struct MachineState: Codable, Equatable, Sendable {
   }
 
   public var address: String?
-  /// That of the other family, in a dual-stack cluster.
+  /// The machine's address of the second IP family, in a dual-stack cluster.
   public var secondAddress: String?
   /// Nil before the first start, and in the file of an earlier release, which had ``ClusterNetwork/standard``.
   public var network: ClusterNetwork?

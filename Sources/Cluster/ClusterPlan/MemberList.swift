@@ -27,7 +27,8 @@ public struct MemberList: Sendable, Equatable {
     var peerPort: Int? { peerURL.split(separator: ":").last.flatMap { Int($0) } }
     public var isOnLoopback: Bool { IPAddress(host)?.isLoopback ?? false }
 
-    /// A member takes the port before its peer port for clients. Nil for one that other machines don't reach.
+    /// A member's client port is its peer port minus one. Nil for a member on the loopback, which other machines can't
+    /// reach.
     public var clientURL: String? { isOnLoopback ? nil : peerPort.map { "https://\(urlHost):\($0 - 1)" } }
   }
 

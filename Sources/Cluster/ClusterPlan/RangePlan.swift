@@ -11,7 +11,8 @@ public struct RangePlan: Sendable {
   public private(set) var services: [CIDR]?
   /// Given values of ``ClusterNetwork/agentFlags``.
   public var agent: [String: String] = [:]
-  /// Ranges in `--extra-config`. They are older than the checks, and replace any other range of their family.
+  /// Ranges from `--extra-config`, an option that predates the range checks. Each replaces any other range of its IP
+  /// family.
   public var podOverride: CIDR?
   public var serviceOverride: CIDR?
 
@@ -65,8 +66,8 @@ public struct RangePlan: Sendable {
   /// The network of a new cluster.
   ///
   /// - Parameters:
-  ///   - families: for each of the machine's, whether it is IPv6. A given range has precedence.
-  ///   - used: the machine's networks, other clusters' too.
+  ///   - families: for each of the machine's IP families, whether it is IPv6. A range given by flag takes precedence.
+  ///   - used: the networks that the machine uses, including those of other clusters.
   ///   - random: the global ID of the IPv6 ranges. Source: RFC 4193, section 3.2.
   public func found(families: [Bool], among used: [UsedNetwork], random: UInt64) throws -> ClusterNetwork {
     let families = (pods ?? services)?.map(\.isV6) ?? families
@@ -177,7 +178,7 @@ public struct RangePlan: Sendable {
 
   private var given: [CIDR] { (pods ?? []) + (services ?? []) + [podOverride, serviceOverride].compactMap { $0 } }
 
-  /// With the settings that may differ from start to start.
+  /// The recorded network with this start's overrides and agent flags applied. Both may differ from start to start.
   public func applied(to recorded: ClusterNetwork) -> ClusterNetwork {
     var network = recorded
     network.pods = recorded.pods.map { $0.isV6 == podOverride?.isV6 ? podOverride ?? $0 : $0 }

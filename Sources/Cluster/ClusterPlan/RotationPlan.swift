@@ -36,7 +36,7 @@ public enum RotationPlan {
   /// A control-plane machine, as the current step finds it.
   public struct Machine: Sendable, Equatable {
     public enum State: Sendable, Equatable {
-      /// It hasn't answered: it is away, or its release doesn't know rotations.
+      /// The machine hasn't answered: it is unreachable, or its release doesn't support rotations.
       case silent
       case waiting
       case failed(String)
@@ -63,7 +63,7 @@ public enum RotationPlan {
   /// - Parameters:
   ///   - goal: the command's last step.
   ///   - last: the step that was begun last, by any command.
-  /// - Returns: with `resumes`, the first step is `last`, with the keys that it has.
+  /// - Returns: the steps in order. If `resumes` is true, the first one is `last`, and keeps its existing keys.
   public static func steps(
     to goal: Step, last: Step?, isFinished: Bool
   ) throws(StartFailure) -> (steps: [Step], resumes: Bool) {
@@ -72,7 +72,7 @@ public enum RotationPlan {
     guard all.contains(last) else {
       throw StartFailure("the CA is being replaced: finish that first, with 'martlet certificate rotate-ca'")
     }
-    // Also a finished step: a machine may have joined since.
+    // Repeat the last step even if it has finished: a machine may have joined since.
     return (Array(all.drop { $0 != last }), true)
   }
 
@@ -86,7 +86,8 @@ public enum RotationPlan {
     let restarting = open.filter { admitted.contains($0.address) }
     guard restarting.isEmpty else { return .wait(restarting) }
     let absent = open.filter { $0.state != .waiting }
-    // A restart beside an absent machine may interrupt the quorum. Only shutting out a leaked credential is worth that.
+    // Restarting one machine while another is absent may cost the quorum. Only revoking a leaked credential is worth
+    // that risk.
     if let machine = open.first(where: { $0.state == .waiting }), absent.isEmpty || step == .renew {
       return .admit(machine.address)
     }

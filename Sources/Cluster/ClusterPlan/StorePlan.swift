@@ -36,7 +36,7 @@ public struct StorePlan: Sendable {
 
   public var origin: Origin { store.initialCluster.map(Origin.join) ?? (store.peerURL == nil ? .found : .refuse) }
 
-  /// The change that reports a new address to the other machines; nil where they know it.
+  /// The member update that announces a new peer URL to the other machines; nil if they already know the URL.
   public func announcing(peerURL: String) -> MemberChange? {
     guard let id = store.memberID, let known = store.peerURL, known != peerURL else { return nil }
     return .move(id, peerURL: peerURL)
@@ -68,7 +68,7 @@ public struct StorePlan: Sendable {
 
   /// The member that `martlet remove` takes out; nil for a machine without one.
   ///
-  /// A member has its node's name, except the first machine's, which is older than its node and is found by address.
+  /// A member has its node's name. The first machine's member predates its node, so it is found by address instead.
   ///
   /// - Throws: where the name is this machine's own.
   public func member(

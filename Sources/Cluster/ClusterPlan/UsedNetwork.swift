@@ -1,6 +1,6 @@
 import Primitives
 
-/// Addresses that a machine has or reaches, and would lose to a cluster's range that overlaps them.
+/// A network that the machine is on or routes to. It would become unreachable if a cluster's range overlapped it.
 public struct UsedNetwork: Equatable, Sendable, CustomStringConvertible {
   public enum Kind: String, Sendable {
     case subnet = "the subnet"
@@ -12,7 +12,7 @@ public struct UsedNetwork: Equatable, Sendable, CustomStringConvertible {
 
   public var kind: Kind
   public var block: CIDR
-  /// Empty where it has none.
+  /// The name of the network interface; empty if there is none.
   public var interface: String
 
   public init(_ kind: Kind, _ block: CIDR, on interface: String = "") {
@@ -41,13 +41,13 @@ extension [UsedNetwork] {
     return Set(left.map(\.interface)).sorted()
   }
 
-  /// How to get rid of those; nil if there are none.
+  /// Advice on deleting the leftover links; nil if there are none.
   public func leftoverRemedy(in network: ClusterNetwork) -> String? {
     let commands = leftoverLinks(in: network).map { "ip link delete \($0)" }.joined(separator: "; ")
     return commands.isEmpty ? nil : "unless a CNI add-on still runs here, remove the links that it left: \(commands)"
   }
 
-  /// Without what a node of this cluster has made: its links, and its routes to other nodes' pods.
+  /// These networks, except the links that a node of this cluster has created and its routes to other nodes' pods.
   public func foreign(to network: ClusterNetwork, isOwnLink: (String) -> Bool) -> [UsedNetwork] {
     let own = filter { $0.kind == .subnet && isOwnLink($0.interface) }.map(\.block)
     let uplinks = filter { $0.kind == .route && $0.block.prefixLength == 0 }.map(\.interface)

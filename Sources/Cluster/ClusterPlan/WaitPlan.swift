@@ -26,7 +26,8 @@ public struct WaitPlan: Sendable {
   /// Whether the processes worked for most of the wait.
   public var isSlow: Bool { idle < waited / 2 }
 
-  /// The part isn't ready at `time` since the wait began. `isBusy` is a sample that stands for the time since the last.
+  /// Records that the part still isn't ready, `time` after the wait began. The sample `isBusy` counts for the whole
+  /// interval since the previous call.
   public mutating func notReady(at time: Duration, isBusy: Bool) -> Action {
     if !isBusy { idle += time - waited }
     waited = time

@@ -11,11 +11,12 @@ import TransportSecurity
 /// The doctor repairs nothing.
 public struct Checkup: Sendable {
   enum Limits {
-    /// For one answer from the network. TCP has sent three times by then. A longer timeout stretches it.
+    /// The timeout for one network response, long enough for three TCP transmissions. It grows with the checks'
+    /// timeout.
     @TaskLocal static var answer: Duration = .seconds(4)
-    /// Probes at a time. A process may have only 1,024 descriptors.
+    /// The maximum number of concurrent probes. A process may be limited to 1,024 descriptors.
     static let sockets: Int = 256
-    /// Paths to other nodes that the pod tries.
+    /// The maximum number of other nodes that the test pod pings.
     static let podPeers: Int = 8
   }
 

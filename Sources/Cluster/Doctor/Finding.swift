@@ -16,7 +16,7 @@ struct Finding: Error, Codable, Hashable, Sendable {
   var status: Status
   /// A stable name for scripts. Only `ok` has no reason and no remedy.
   var reason: String?
-  /// For `ok`, what was seen.
+  /// The cause of the problem; for `ok`, a description of what the check observed.
   var cause: String
   var remedy: String?
 
@@ -38,7 +38,7 @@ struct Finding: Error, Codable, Hashable, Sendable {
 }
 
 extension [Finding] {
-  /// These findings; `ok` only where there is none, not even a skipped part.
+  /// These findings, or a single `ok` finding if there are none. A skipped part of a check counts as a finding.
   func orOK(_ seen: String) -> [Finding] { isEmpty ? [Finding(status: .ok, cause: seen)] : self }
 }
 

@@ -3,7 +3,8 @@ import Linux
 
 /// The findings of one run.
 public struct Report: Encodable, Sendable {
-  /// For each check, status and reason. In a large cluster one cause may concern thousands of nodes.
+  /// The maximum number of findings with the same check, status and reason. In a large cluster one cause may affect
+  /// thousands of nodes.
   static let maximumAlike: Int = 10
 
   private(set) var findings: [Finding] = []
@@ -36,7 +37,7 @@ public struct Report: Encodable, Sendable {
 
   public var text: String {
     func line(_ status: String, _ check: String, _ text: String) -> String {
-      // Causes quote other machines, which must not write to the terminal.
+      // Escape control characters: a cause may quote text from other machines, which must not control the terminal.
       status.padding(toLength: 9, withPad: " ", startingAt: 0)
         + check.padding(toLength: 14, withPad: " ", startingAt: 0) + text.escapingControls + "\n"
     }

@@ -13,7 +13,7 @@ public struct ClusterKeys: Sendable, Equatable {
   /// Each file's text, by its path below `pki`.
   public let files: [String: String]
 
-  /// Leaves out files that are no keys of a cluster: the names may come from a snapshot.
+  /// Drops files that aren't cluster keys, because the names may come from a snapshot.
   public init(files: [String: String]) throws {
     if let missing = Self.required.first(where: { files[$0] == nil }) {
       throw StartFailure("the cluster's keys lack \(missing)")

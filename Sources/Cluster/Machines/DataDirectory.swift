@@ -5,9 +5,9 @@ import Primitives
 /// Where `martlet up` keeps its data, for the commands that work on it.
 public enum DataDirectory {
   public static let local = "./martlet-data"
-  /// That of a machine that joined by `martlet node`.
+  /// The data directory of a machine that joined with `martlet node`.
   public static let localNode = "./martlet-node"
-  /// That of the systemd service.
+  /// The data directory of the systemd service.
   public static let system = "/var/lib/martlet"
   public static let help =
     "Data directory of 'martlet up' (default: \(local), \(localNode) or \(system), whichever exists)."
@@ -15,9 +15,9 @@ public enum DataDirectory {
     "The machine's data directory (default: \(local) if it exists, else the service's)."
   public static let storeEndpointsFile = "store-endpoints"
   public static let lockFile = "up.lock"
-  /// In the data directory: names the folder that the schedule saves to, where that is not the usual one.
+  /// A file in the data directory that names the folder for scheduled snapshots, if that isn't the default one.
   public static let snapshotFolderFile = "snapshot-dir"
-  /// In the data directory: the schedule's flags about S3, as a JSON list.
+  /// A file in the data directory that holds the snapshot schedule's S3 flags as a JSON list.
   public static let snapshotBucketFile: String = "snapshot-s3.json"
 
   /// - Parameter given: `--data-dir`.

@@ -3,7 +3,7 @@ import KubeClient
 
 /// What an API server's metrics say about its encryption at rest.
 struct EncryptionReport {
-  /// Of its encryption configuration; empty for none.
+  /// The hash of the server's encryption configuration; empty if it has none.
   private(set) var hash: String = ""
   /// Whether it shares that configuration through the store. Servers of earlier releases don't.
   private(set) var isSharing: Bool = false

@@ -19,7 +19,7 @@ public struct MachineRemoval {
   public func leave(stop: () async throws -> Void) async throws {
     let others = ServerFile(directory: directory).servers
     let plan = try LeavePlan(state, knowsOtherAPIServers: !others.isEmpty)
-    // A node may delete its own Node. Its credentials are read now: the files go with the keys.
+    // A node may delete its own Node. Read its credentials now, because leaving deletes them along with the keys.
     let own = state.workerOf == nil ? "kubeconfig" : "\(state.firstNode?.folder ?? "")/node.kubeconfig"
     var credentials = try? Kubeconfig(path: "\(directory)/\(own)")
     if !others.isEmpty { credentials?.servers = others }

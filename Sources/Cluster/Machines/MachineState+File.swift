@@ -5,7 +5,7 @@ import Linux
 import Primitives
 
 extension MachineState {
-  /// The address of one of them.
+  /// The address of one of the other machines that this one depends on.
   public var peerAddress: IPAddress? {
     (store?.peers.first ?? workerOf).flatMap { Kubeconfig.Server(url: $0) }.flatMap { IPAddress($0.host) }
   }
@@ -18,7 +18,7 @@ extension MachineState {
       return
     }
     do { self = try JSONDecoder().decode(Self.self, from: data) } catch {
-      // Without it, a member of a larger cluster would found a store of its own.
+      // Don't fall back to an empty state: a member of a larger cluster would then bootstrap a store of its own.
       throw StartFailure(
         "\(path) is \(data.isEmpty ? "empty" : "damaged"): restore it from a copy, or remove this machine and "
           + "join it again. If no other machine has ever joined this one, delete the file")
@@ -30,7 +30,7 @@ extension MachineState {
     workerOf != nil || isJoining != true && access(directory + "/pki/ca.key", F_OK) == 0
   }
 
-  /// Whether the next start creates a cluster. A first start that failed before the store ran has fixed nothing.
+  /// Whether the next start creates a cluster. A first start that failed before the store ran doesn't count.
   public func isNewCluster(directory: String) -> Bool {
     workerOf == nil && store == nil && Disk.names(in: directory + "/store").isEmpty
       && !Disk.exists(directory + "/kubeconfig") && ServerFile(directory: directory).servers.isEmpty

@@ -20,8 +20,8 @@ public enum NodeName {
         + "'-' and '.', with a letter or digit at both ends and around each dot")
   }
 
-  /// The default name: the host name in lower case, with `-` for each character that a name can't have. Says so where
-  /// that changes more than the case.
+  /// The default name: the host name in lower case, with `-` for each character that a name can't have. Prints a notice
+  /// if that changes more than the case.
   public static func ofThisMachine() throws -> String {
     let host = Machine.hostname
     let labels = host.lowercased().split(separator: ".").map { label in

@@ -8,7 +8,7 @@ import SnapshotStorage
 
 /// Removes Martlet's files from a data directory, which may also be the user's own, such as `--data-dir .`.
 ///
-/// A file is Martlet's if it has one of its names and was not there before the first start.
+/// A file belongs to Martlet if its name is one that Martlet uses and it didn't exist before the first start.
 public struct OwnFiles {
   /// A JSON list of the names that the directory had before the first start. Absent where it was empty.
   private static let noteName = ".martlet-foreign"
@@ -20,7 +20,7 @@ public struct OwnFiles {
     "images", "logs", MachineState.fileName, "manifests", "node", "run", DataDirectory.snapshotFolderFile, "snapshots",
     DataDirectory.snapshotBucketFile,
   ]
-  /// Of a machine that is a node alone, whose folder is the data directory itself.
+  /// The files of a worker, whose node uses the data directory itself as its folder.
   private static let nodeNames: Set<String> = ["image-store", "kubelet", "pods", "routes", "runtime", "volumes"]
 
   private let directory: String
@@ -37,7 +37,7 @@ public struct OwnFiles {
     }
   }
 
-  /// Notes what a directory holds, unless Martlet has used it before.
+  /// Records the names of a directory's existing files, unless Martlet has used the directory before.
   static func noteForeign(in directory: String) throws {
     let names = names(in: directory)
     guard !names.contains(DataDirectory.lockFile), !names.contains(noteName) else { return }
@@ -52,13 +52,14 @@ public struct OwnFiles {
     } catch { throw StartFailure(cause: error) }
   }
 
-  /// Removes the machine's place in its cluster. Volumes, images, logs and snapshots stay.
+  /// Removes the files that make the machine a member of its cluster. Volumes, images, logs and snapshots stay.
   func forgetCluster() throws {
     if let folder = try MachineState(directory: directory).firstNode?.folder, !folder.isEmpty {
       try remove(Self.clusterNames.map { "\(folder)/\($0)" })
     }
     let names = clusterFiles
-    // Martlet has written into these, and the next cluster needs their names.
+    // Move the user's own files of these names aside: Martlet has written to them, and the next cluster needs the
+    // names.
     for name in names where foreign.contains(name) {
       let aside = "\(directory)/\(name).left-\(Int(Date().timeIntervalSince1970))"
       guard rename("\(directory)/\(name)", aside) == 0 else {
@@ -73,7 +74,7 @@ public struct OwnFiles {
 
   /// Removes all that Martlet has made.
   ///
-  /// - Returns: the names of what stays.
+  /// - Returns: the names of the remaining files.
   public func purge() throws -> [String] {
     // A pod's volume may be a mount of the machine's own files.
     if let mount = MountTable.places(below: directory).first {

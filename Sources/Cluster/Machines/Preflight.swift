@@ -10,7 +10,7 @@ public enum Preflight {
   /// Free space below which a start is refused: three members' prepared log segments and some room.
   static let leastFreeBytes: UInt64 = 1 << 30
 
-  /// Takes the data directory for this process. The lock goes with the process.
+  /// Locks the data directory. The lock is released when this process exits.
   public static func lock(_ directory: String) throws {
     // Missing parents are not made: the data may belong on a disk that isn't mounted.
     if mkdir(directory, 0o755) != 0 && errno != EEXIST {
@@ -25,11 +25,12 @@ public enum Preflight {
     }
   }
 
-  /// - Returns: nil where this process has the lock now, or the one that has it; 0 before that one has said so.
+  /// - Returns: nil if this process now holds the lock; otherwise the holder's pid, or 0 if the holder hasn't written
+  ///   its pid yet.
   public static func tryLock(_ directory: String) throws -> pid_t? {
     try OwnFiles.noteForeign(in: directory)
     let path = "\(directory)/\(DataDirectory.lockFile)"
-    // Whoever can read the file can lock it, and so keep the cluster from starting.
+    // Mode 0600, because any user who can read the file can lock it and keep the cluster from starting.
     let file = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
     guard file >= 0 else { throw StartFailure("cannot open \(path): \(errorText(errno))") }
     if flock(file, LOCK_EX | LOCK_NB) != 0 {

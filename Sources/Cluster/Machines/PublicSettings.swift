@@ -25,7 +25,7 @@ public struct PublicSettings: SettingsStore {
   }
 
   public func replaceSetting(at key: String, revision: Revision, with value: [UInt8]) async throws -> Bool {
-    // First, so that a ConfigMap that exists can be read.
+    // Grant read access first, so that the ConfigMap is readable as soon as it exists.
     try await letTokensRead(key)
     var map: Value = ["metadata": ["name": Value(key)], "data": try Value(json: value)]
     do {

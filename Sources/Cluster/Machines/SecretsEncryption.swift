@@ -67,7 +67,8 @@ public struct SecretsEncryption {
     try await waitForServers("Step 2 of 2: Secrets are written unencrypted.")
   }
 
-  /// This file would be copied over those of servers that don't share theirs: it must not lack a key that they have.
+  /// Refuses if a server that doesn't share its configuration has a different one. This machine's file would be copied
+  /// over that server's, and might lack one of its keys.
   private func checkOtherFiles() async throws {
     let reports = try await reports()
     let isShared = reports.first?.report.isSharing == true
@@ -79,7 +80,7 @@ public struct SecretsEncryption {
     }
   }
 
-  /// Reads and writes every Secret: the API server stores those anew that another key has written.
+  /// Rewrites every Secret, so that the API server re-encrypts those that were stored with another key.
   public func rewriteSecrets() async throws {
     try await waitForServers(nil)
     var (count, failures) = (0, 0)
@@ -122,14 +123,14 @@ public struct SecretsEncryption {
     }
   }
 
-  /// Pauses between two looks, and says what is waited for when that takes long or changes.
+  /// Sleeps between polls, and prints the reasons for the wait once it gets long and whenever they change.
   private struct Pause {
     private var rounds: Int = 0
     private var reported: [String] = []
 
     mutating func wait(for reasons: [String]) async throws {
       rounds += 1
-      // This machine's server takes a second by itself.
+      // Stay quiet at first: even this machine's API server needs a second.
       if rounds > 8, !reasons.isEmpty, reasons != reported {
         reported = reasons
         printNow("Waiting: \(reasons.joined(separator: "; ")).")
@@ -143,7 +144,7 @@ public struct SecretsEncryption {
     return report.hash == file.hash ? nil : "has another encryption configuration"
   }
 
-  /// Of this machine's API server, and of all behind the Service `kubernetes`.
+  /// The reports of this machine's API server and of all servers behind the Service `kubernetes`.
   private func reports() async throws -> Reports {
     var servers = Array(kubeconfig.servers.prefix(1))
     let endpoints: Value

@@ -25,7 +25,8 @@ public struct ServerFile: Sendable {
     return lines.flatMap { $0.prefix { $0 != "#" }.split(whereSeparator: \.isWhitespace) }.map(String.init)
   }
 
-  /// Puts `live` first, if one of them is new. Otherwise nothing changes: a change makes all clients connect anew.
+  /// Puts the `live` servers first if one of them is new. Otherwise leaves the file alone, because a change makes all
+  /// clients reconnect.
   public func add(_ live: [Kubeconfig.Server]) throws {
     let known = servers
     let live = Array(live.prefix(Self.mostServers))
@@ -40,7 +41,7 @@ public struct ServerFile: Sendable {
     first + servers.filter { !first.contains($0) }
   }
 
-  /// Keeps a client's servers and credentials what the two files say, until the task is cancelled.
+  /// Keeps a client's servers and credentials in sync with this file and the kubeconfig, until the task is cancelled.
   public func follow(
     _ client: APIClient, kubeconfig: String, known: Kubeconfig, first: [Kubeconfig.Server], log: Logger
   ) async {
@@ -59,7 +60,7 @@ public struct ServerFile: Sendable {
       var found = known.servers
       while found == known.servers || found.isEmpty {
         do { try await Task.sleep(for: Self.followInterval) } catch { return }
-        // Its own machine's server can't vanish in silence, as another machine's does with its power.
+        // Prefer the local API server: unlike one on a machine that loses power, it can't disappear silently.
         if !first.isEmpty { await client.returnToFirstServer() }
         found = servers(after: first)
       }

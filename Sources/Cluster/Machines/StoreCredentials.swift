@@ -3,9 +3,9 @@ import EtcdTransport
 import Linux
 import Primitives
 
-/// The certificate by which a machine's store member knows the others, and they know it: `DATA/pki/etcd`.
+/// The certificate with which a machine's store member and its peers authenticate each other: `DATA/pki/etcd`.
 ///
-/// It has an authority of its own. With the cluster's, every node's certificate would open the store.
+/// The store has a CA of its own. With the cluster's CA, every node's certificate would give access to the store.
 public struct StoreCredentials {
   public let directory: String
 
@@ -17,7 +17,7 @@ public struct StoreCredentials {
   public var certificate: String { directory + "/pki/etcd/member.crt" }
   public var key: String { directory + "/pki/etcd/member.key" }
 
-  /// Makes what is missing, and renews a certificate that ends soon or lacks the address.
+  /// Creates missing files, and renews a certificate that expires soon or lacks the address.
   public func ensure(address: IPAddress) throws {
     do { _ = try ClusterPKI(directory: directory).store().ensureStoreMember(hosts: ["\(address)"]) } catch {
       throw StartFailure(cause: error)

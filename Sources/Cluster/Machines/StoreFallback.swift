@@ -10,7 +10,7 @@ public struct StoreFallback: Sendable {
   var peers: @Sendable () -> [StoreClient.Endpoint]
   var connectToPeer: StoreClient.Connect
 
-  /// - Parameter directory: the machine's, or a folder in it, as a second API server has.
+  /// - Parameter directory: the machine's data directory, or a subfolder of it, such as a second API server's.
   public init(directory: String) {
     let root: String = Disk.exists("\(directory)/\(MachineState.fileName)") ? directory : directory + "/.."
     peers = { ((try? MachineState(directory: root))?.store?.peers ?? []).compactMap { StoreClient.Endpoint($0) } }
@@ -21,7 +21,8 @@ public struct StoreFallback: Sendable {
   public func wrapping(_ connect: @escaping StoreClient.Connect) -> StoreClient.Connect {
     { (endpoint, timeout) async throws(StoreError) in
       do throws(StoreError) { return try await connect(endpoint, timeout) } catch {
-        // One peer for each attempt, so that the machine's own member is tried in between. Only TLS proves who listens.
+        // Try one peer per attempt, so that the local member is retried in between. Use only TLS peers, whose identity
+        // can be verified.
         guard let peer = peers().filter(\.isSecure).randomElement(),
           let transport = try? await connectToPeer(peer, timeout)
         else { throw error }

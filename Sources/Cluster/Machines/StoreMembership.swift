@@ -10,13 +10,13 @@ public final class StoreMembership: Sendable {
   /// How long a change is tried. The store refuses one during an election, and shortly after a member has started.
   private static let timeout: Duration = .seconds(45)
 
-  /// For a call that would only be made again: a slow store needs the time, not another request.
+  /// The timeout for a call that would just be retried: a slow store needs more time, not another request.
   public static let slowCall: Duration = .seconds(5)
 
   private let client: MessageClient
 
   /// - Parameters:
-  ///   - directory: whose certificate to show; nil for members on the loopback.
+  ///   - directory: the data directory that holds the client certificate; nil for members on the loopback.
   ///   - timeout: for connecting and for a call, instead of the defaults.
   public init(endpoints: [String], directory: String? = nil, timeout: Duration? = nil) throws {
     let parsed = endpoints.compactMap { StoreClient.Endpoint($0) }
@@ -33,12 +33,12 @@ public final class StoreMembership: Sendable {
 
   deinit { client.close() }
 
-  /// Without `isLinearizable` a member answers from what it knows, also without a quorum.
+  /// Without `isLinearizable` a member answers from its local state, even if it has no quorum.
   public func list(isLinearizable: Bool = false) async throws -> MemberList {
     try await list(isLinearizable: isLinearizable, timeout: nil)
   }
 
-  /// - Parameter timeout: nil for that of all calls.
+  /// - Parameter timeout: nil for the client's default call timeout.
   public func list(isLinearizable: Bool = false, timeout: Duration?) async throws -> MemberList {
     let request = Etcdserverpb_MemberListRequest.with { $0.linearizable = isLinearizable }
     let answer: Etcdserverpb_MemberListResponse

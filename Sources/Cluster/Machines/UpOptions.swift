@@ -17,7 +17,7 @@ public struct UpOptions: Sendable {
   /// Without `--extra-config`; see ``rangePlan(isWorker:)``.
   public let ranges: RangePlan
   public let storePorts: [Int]
-  /// The store, where it isn't this cluster's.
+  /// The endpoints of an external store; nil if the cluster runs its own.
   public let foreignStore: String?
   /// The user who ran `sudo martlet up`.
   public let sudoUser: UInt32?
@@ -84,7 +84,7 @@ public struct UpOptions: Sendable {
     }
   }
 
-  /// With what the user gave the parts themselves.
+  /// ``ranges``, plus the ranges and agent flags that the user passed directly to the parts.
   public func rangePlan(isWorker: Bool) -> RangePlan {
     var plan = ranges
     let services =

@@ -32,7 +32,8 @@ final class APIAccess {
     if !servers.isEmpty { kubeconfig.servers = servers }
     let client = try APIClient(kubeconfig, userAgent: "martlet-up")
     if ports == nil, let path {
-      // A node's certificate is renewed, and a node alone depends on the other machines' API servers.
+      // Keep the client up to date: a node's certificate gets renewed, and a worker depends on the other machines' API
+      // servers.
       let (file, known) = (shape.serverFile, kubeconfig)
       let log = Logger(label: "up") { _ in SwiftLogNoOpLogHandler() }
       follower = Task { await file.follow(client, kubeconfig: path, known: known, first: local, log: log) }

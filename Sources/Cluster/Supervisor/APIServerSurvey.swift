@@ -24,7 +24,7 @@ struct APIServerSurvey: Sendable {
     else { return }
     let own = shape.isWorker ? [] : (MachineNetwork.addresses + shape.options.externalAddresses).map(\.description)
     let others = slice["endpoints"].elements.flatMap { $0["addresses"].strings }.filter { !own.contains($0) }
-    // A single machine's earlier address is no other machine's.
+    // On a single machine, the only endpoint may be its own former address. Don't record that as another machine.
     guard shape.isWorker || shape.options.foreignStore != nil || slice["endpoints"].elements.count > 1 else { return }
     try? shape.serverFile.add(others.map { Kubeconfig.Server(host: $0, port: Int(port)) })
   }

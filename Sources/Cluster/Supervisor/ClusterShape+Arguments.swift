@@ -51,13 +51,14 @@ extension ClusterShape {
     return ["--listen-metrics-urls", "http://\(address.urlHost):2381"]
   }
 
-  /// Each member would count on the whole machine. One share is left to the other parts and the pods.
+  /// Divides the memory among the members, each of which would otherwise assume that it has the whole machine. One
+  /// share is left for the other parts and the pods.
   private var storeBudget: [String] {
     guard let limit = MemoryLimit.ofThisProcess else { return [] }
     return ["--memory-budget-bytes", "\(max(limit.bytes / (members.count + 1), MemoryBudget.leastBytes))"]
   }
 
-  /// The API server's keys are its objects, and the one by which API servers take turns to compact.
+  /// Protects the API server's keys: its objects, and the key through which API servers take turns to compact.
   private var storeProtection: [String] {
     if options.flags.openStore { return [] }
     return ["--protected-prefixes", "/registry/,compact_rev_key"]
@@ -141,13 +142,13 @@ extension ClusterShape {
     ] + (part == "dns" && network.usesCNI ? ["--address", "\(network.services[0].first)"] : [])
   }
 
-  /// What no Service may take over. The third member's lie among the node ports.
+  /// The ports that no Service may take over. The third store member's ports lie in the NodePort range.
   private var ownPorts: [Int] { members.flatMap { [$0.clientPort, $0.peerPort] } + apiPorts + [options.nodePort] }
 
   private static func list(_ ports: [Int]) -> String { ports.map(String.init).joined(separator: ",") }
 
   private func controlPlaneFlags(_ index: Int) -> [String] {
-    // The first ones have the ports that are known.
+    // Only the first scheduler and the first controller manager serve metrics, on the well-known ports.
     let exposed = options.flags.exposeMetrics ? ["--bind-address", "\(address)"] : []
     return serverFlags(host: "127.0.0.1", first: index) + (index > 0 ? ["--metrics-bind-address", ""] : exposed)
   }

@@ -4,9 +4,9 @@ import KubeClient
 import Machines
 import NodeNetwork
 
-/// What this machine needs of the other machines.
+/// Checks of the connectivity between this machine and the others.
 extension ClusterShape {
-  /// How long a start waits for the probes of its paths. They take up to 7 s to call a new path down.
+  /// How long a start waits for the probes of the paths to other nodes. They take up to 7 s to declare a new path down.
   private static let pathTimeout: Duration = .seconds(10)
 
   /// The commands that admit other machines; nil where no firewall is in the way. Blocks.
@@ -31,7 +31,7 @@ extension ClusterShape {
       + report.paths.compactMap { path in path.problem.map { ("the path to \(path.node) (\(path.podCIDR))", $0) } }
   }
 
-  /// Why a start waits for other machines; nil where nothing points to them.
+  /// Describes the absent machines and the firewall that may be holding up a start; nil if there is no sign of either.
   func obstacles() async -> String? {
     // The other members connect to this one.
     let own = (sharesStore ? firewallCommands : nil).map {

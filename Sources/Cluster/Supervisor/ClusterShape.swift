@@ -3,7 +3,8 @@ import Images
 import Machines
 import Primitives
 
-/// What one start of `martlet up` runs, and where: the flags, made definite by what the machine remembers and has.
+/// The processes, addresses and ports of one start of `martlet up`: its flags, resolved against the machine's saved
+/// state and its network.
 public struct ClusterShape: Sendable {
   struct Member: Sendable {
     var name: String
@@ -16,10 +17,10 @@ public struct ClusterShape: Sendable {
   struct Node: Sendable {
     var name: String
     var directory: String
-    /// That of the primary family first.
+    /// The node's addresses, the primary family's first.
     var addresses: [IPAddress]
     var address: IPAddress { addresses[0] }
-    /// Its place on the bridge, where it has a network namespace; nil where it uses the machine's network.
+    /// The node's index on the bridge if it has its own network namespace; nil if it uses the machine's network.
     var slot: Int?
   }
 
@@ -29,11 +30,11 @@ public struct ClusterShape: Sendable {
 
   let options: UpOptions
   let state: MachineState
-  /// What other machines reach this one by; the loopback's if they don't.
+  /// The address by which other machines reach this one; the loopback address if they can't.
   let address: IPAddress
-  /// With the one of the second family, if there is one.
+  /// `address`, and the address of the second IP family if there is one.
   let addresses: [IPAddress]
-  /// What connects the machine with nodes in namespaces; nil where none is needed.
+  /// The bridge between the machine and the nodes in network namespaces; nil if none is needed.
   let bridge: ClusterBridge?
   let members: [Member]
   let origin: StorePlan.Origin

@@ -9,8 +9,8 @@ import Machines
 import PKI
 import Primitives
 
-/// The life of `martlet up`: joins if it is asked to, runs the parts, and runs them anew when the machine's address
-/// changes.
+/// The main loop of `martlet up`: joins a cluster if asked to, runs the parts, and restarts them when the machine's
+/// address changes.
 public final class MachineSupervisor {
   private let options: UpOptions
   private let signals: StopSignals
@@ -25,8 +25,8 @@ public final class MachineSupervisor {
   }
 
   public func run() async throws {
-    // The parts and the shims inherit it, so the kernel kills pods first, even Guaranteed ones (-997). It needs
-    // CAP_SYS_RESOURCE, without which no pod gets a score below this process's either.
+    // The parts and the shims inherit this OOM score, so the kernel kills pods first, even Guaranteed ones (-997).
+    // Setting it needs CAP_SYS_RESOURCE; without that, no pod gets a score below this process's either.
     try? Descriptor(opening: "/proc/self/oom_score_adj", O_WRONLY).writeAll(Array("-999".utf8))
     var plan = SupervisorPlan(keepsPods: options.flags.keepPods && options.nodeCount > 0, hasPods: runDirectory.exists)
     // The parts of a supervisor that was killed are on their way out.
@@ -118,7 +118,7 @@ public final class MachineSupervisor {
     }
   }
 
-  /// Decides what runs, and remembers what the next start must decide alike.
+  /// Decides what runs, and saves the choices that the next start must repeat.
   private func nextShape() async throws -> ClusterShape {
     var state = try MachineState(directory: options.directory)
     try SupervisorPlan.checkStart(state)
@@ -166,12 +166,12 @@ public final class MachineSupervisor {
     let network: ClusterNetwork
     if state.isNewCluster(directory: options.directory) {
       let families = options.addresses.isEmpty ? [MachineNetwork.lacksIPv4] : options.addresses.map(\.isV6)
-      // Without a node, this cluster takes no route from another one on the machine.
+      // A cluster without a node adds no routes, so it may use the same ranges as another cluster on the machine.
       let used = options.nodeCount > 0 ? used : options.networks(foreignTo: .standard)
       network = try plan.found(families: families, among: used, random: .random(in: 0 ... .max))
     } else {
       network = try plan.resume(state.network ?? .standard)
-      // No refusal: the cluster's applications may matter more than the network that came later.
+      // Only warn: the cluster's applications may matter more than a colliding network that appeared later.
       for collision in plan.collisions(of: network, with: options.networks(foreignTo: network))
       where options.nodeCount > 0 {
         say(
@@ -196,7 +196,7 @@ public final class MachineSupervisor {
   /// Two nodes can't share a network namespace: they would have one table of rules, and want the same ports.
   private func decideIsolation() -> Bool {
     guard options.nodeCount > 0, !options.flags.isolateNetwork else { return true }
-    // The holder of a namespace tells that pods run there; after a restart of the machine there is none.
+    // A running holder process means that pods still use its namespace. After a reboot there is no holder.
     let former = runDirectory.nodes.first
     let holder = former.map { PartName.of("network", node: $0.name) }
     if former?.slot != nil, runDirectory.processes().contains(where: { $0.name == holder }) { return true }

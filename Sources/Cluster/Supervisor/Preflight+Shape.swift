@@ -5,7 +5,7 @@ import Machines
 import Primitives
 
 extension Preflight {
-  /// What doesn't depend on the machine's place in a cluster, in the order in which a user would want to hear of it.
+  /// Runs the checks that don't depend on the machine's role in a cluster, in the order most useful to the user.
   public static func checkMachine(_ options: UpOptions) throws {
     StartReserve(dataDirectory: options.directory).releaseIfNeeded()
     try lock(options.directory)
@@ -37,7 +37,7 @@ extension Preflight {
     }
     if !shape.members.isEmpty { mkdir(shape.directory + "/store", 0o755) }
     for node in shape.nodes { mkdir(node.directory, 0o755) }
-    // Where a single node's images have always been, and where `--image-dir` in users' scripts points.
+    // A single node keeps its images in `node/images`, where `--image-dir` in users' scripts points.
     if shape.state.firstNode?.folder == "node", access(shape.directory + "/images", F_OK) != 0 {
       mkdir(shape.directory + "/node/images", 0o755)
     }

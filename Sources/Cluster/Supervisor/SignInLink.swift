@@ -15,7 +15,8 @@ public enum SignInLink {
     return "\(server)/ui/#link=\(secret)"
   }
 
-  /// What `martlet up` says of the page. Under systemd its output is a log, where no secret belongs.
+  /// The message of `martlet up` about the web UI. It has no sign-in link under systemd, where the output goes to a
+  /// log.
   static func invitation(kubeconfig path: String) async -> String {
     let isJournal = isatty(STDOUT_FILENO) == 0 && ProcessInfo.processInfo.environment["JOURNAL_STREAM"] != nil
     guard !isJournal, let link = try? await link(kubeconfig: path) else {

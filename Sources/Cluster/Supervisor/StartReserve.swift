@@ -18,7 +18,7 @@ struct StartReserve {
     try? Disk.syncDirectory(dataDirectory)
   }
 
-  /// Does nothing while the disk is short. After a failure the next call goes on.
+  /// Refills the reserve, unless the disk is low on space. After a failure, the next call continues.
   func replenish() {
     guard !Disk.exists("\(path)/\(Self.files)"), hasRoom(times: 16) else { return }
     mkdir(path, 0o700)

@@ -42,7 +42,7 @@ public struct Teardown {
         let cleaner = ManagedProcess(name: name, arguments: arguments, logPath: "\(directory)/logs/\(name).log")
         if node.slot != nil {
           let holder = processes.first { $0.name == PartName.of("network", node: node.name) }
-          // Where the namespace is gone, an empty one keeps the cleaner away from the machine's own links.
+          // If the node's namespace is gone, clean up in an empty one, so that the machine's own links aren't touched.
           cleaner.network = holder.flatMap { NetworkNamespace(of: $0.pid) }.map { .joined($0) } ?? .new
         }
         try cleaner.start()

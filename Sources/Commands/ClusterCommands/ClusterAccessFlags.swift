@@ -4,7 +4,7 @@ import DeclaredFlags
 import OrchestratorCommands
 import Primitives
 
-/// The flags of `martlet up` that one machine gives to the API servers of all.
+/// The flags of `martlet up` that are given on one machine and apply to the API servers of all machines.
 struct ClusterAccessFlags: ParsableArguments {
   @OptionGroup var flags: AccessFlags
 
@@ -15,7 +15,7 @@ struct ClusterAccessFlags: ParsableArguments {
     help: "Remove the cluster's settings of: oidc, token-webhook, authorization, audit, service-accounts, or all.")
   var unsetAccess: [String] = []
 
-  /// For this machine's API servers, which publish them.
+  /// The arguments for this machine's API servers, which publish the settings to the cluster.
   func arguments(isWorker: Bool) throws -> [String] {
     let given: AccessOptions.Flags = flags.given.merging(self.given) { $1 }
     guard let first = given.keys.min() else { return [] }

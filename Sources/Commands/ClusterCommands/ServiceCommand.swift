@@ -20,8 +20,8 @@ struct ServiceCommand: ParsableCommand {
       where getenv(name.uppercased()) == nil && getenv(name.lowercased()) == nil {
         setenv(name, value, 0)
       }
-      // Most command lines have no relative path, and must start though the folder is gone. A data directory that is
-      // relative would begin an empty cluster elsewhere.
+      // Most command lines have no relative path, and must start even if the working directory is gone. But with a
+      // relative data directory, that would start an empty cluster somewhere else.
       let directory = settings.workingDirectory ?? "/"
       if chdir(directory) != 0, settings.hasRelativeDataDirectory {
         throw StartFailure("cannot access \(settings.dataDirectory): \(errorText(errno))")

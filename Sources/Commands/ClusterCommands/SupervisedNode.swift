@@ -9,10 +9,10 @@ enum SupervisedNode {
     "address": "advertise-address", "node-ip": "advertise-address", "log-format": "logging-format",
   ]
 
-  /// Returns other command lines as they are.
+  /// Translates `node --supervise` to a command line of `martlet up`. Returns other command lines unchanged.
   ///
-  /// - Parameter machineHasNode: asked only for a node with a bridge of its own. Beside another node it runs alone: a
-  ///   network namespace has one proxy.
+  /// - Parameter machineHasNode: called only for a node with its own `--bridge`. If the machine already has a node, the
+  ///   new one runs without a supervisor, because a network namespace can have only one proxy.
   static func normalise(_ given: [String], machineHasNode: () -> Bool) -> [String] {
     guard given.first == "node", given.contains("--supervise") else { return given }
     let words = given.dropFirst().filter { $0 != "--supervise" }
@@ -22,7 +22,7 @@ enum SupervisedNode {
     var arguments = ["up", "--data-dir", DataDirectory.localNode]
     if !words.contains("--stop-pods-on-exit") { arguments.append("--keep-pods") }
     var takesValue: [String: Bool] = UpCommand.declaredFlags.mapValues { $0 != .nothing }
-    // The agent's flag overrides the cluster's range, which `martlet up` would refuse.
+    // Pass `--service-cidr` to the agent, where it overrides the cluster's range. `martlet up` would refuse that.
     takesValue["service-cidr"] = nil
     var rest = words.filter { !["--keep-pods", "--stop-pods-on-exit"].contains($0) }[...]
     while let word = rest.popFirst() {

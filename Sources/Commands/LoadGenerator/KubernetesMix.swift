@@ -3,7 +3,7 @@ import Primitives
 
 /// The requests of a kube-apiserver whose cluster starts and deletes pods, for one connection.
 ///
-/// Each place for a request is a worker that takes one pod after the other through `life`. The first connection also
+/// Each concurrent request slot is a worker that takes one pod after another through `life`. The first connection also
 /// lists and compacts. `Benchmarks/README.md` has the recording that the mix and the sizes come from.
 struct KubernetesMix {
   struct Plan: Sendable {
@@ -56,7 +56,8 @@ struct KubernetesMix {
   private static let pageSize: Int64 = 500
   private static let revisionsPerList: Int64 = 5_000
   private static let revisionsPerCompaction: Int64 = 20_000
-  /// As kube-apiserver, a worker puts a minute's events on one lease. Ours end sooner than its hour.
+  /// Like kube-apiserver, a worker attaches a minute's events to one lease. The lease expires sooner than
+  /// kube-apiserver's, which lasts an hour.
   private static let leaseReuseSeconds: UInt64 = 60
 
   private let plan: Plan

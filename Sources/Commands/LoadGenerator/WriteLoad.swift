@@ -87,8 +87,8 @@ package struct WriteLoad: ParsableArguments, Sendable {
   /// Runs the load, and blocks until its last answer.
   ///
   /// - Parameters:
-  ///   - token: of a login, where the store has users.
-  ///   - keyPrefix: what all keys begin with.
+  ///   - token: the authentication token, if the store has users.
+  ///   - keyPrefix: the prefix of all keys.
   ///   - observer: gets the progress four times a second, and returns whether to go on.
   package func run(
     on servers: [Server], token: String?, keyPrefix: String, observer: @escaping (LoadProgress) -> Bool

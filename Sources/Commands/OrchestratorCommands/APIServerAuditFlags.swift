@@ -4,7 +4,7 @@ import Diagnostics
 import Foundation
 import Primitives
 
-/// The audit log, by kube-apiserver's flags. Unlike there, its files are bounded by default.
+/// kube-apiserver's flags for the audit log. Unlike kube-apiserver, Martlet limits the log files by default.
 struct APIServerAuditFlags: ParsableArguments {
   @Option(help: ArgumentHelp("Where the audit log is written; - for standard output.", valueName: "file"))
   var auditLogPath: String?
@@ -21,7 +21,7 @@ struct APIServerAuditFlags: ParsableArguments {
   @Option(help: "Whether rotated audit logs are compressed by gzip.")
   var auditLogCompress = false
 
-  // What is always so here.
+  // Accepted for compatibility: JSON is the only format.
   @Option(help: .hidden) var auditLogFormat = "json"
 
   /// Opens the log. The policy is among the access flags, which must have been applied.
@@ -50,7 +50,7 @@ struct APIServerAuditFlags: ParsableArguments {
       at: URL(fileURLWithPath: path).deletingLastPathComponent(), withIntermediateDirectories: true)
     let rotation = LogRotation(
       maxsize: auditLogMaxsize, maxage: auditLogMaxage, maxbackups: auditLogMaxbackup, compress: auditLogCompress)
-    // Events may hold Secrets. A device is not ours to rename.
+    // Mode 0600, because audit events may hold Secrets. A device isn't rotated, since that would rename it.
     let file = try LogFile(
       path, rotation: path.hasPrefix("/dev/") ? nil : rotation, mode: 0o600, flag: "--audit-log-path")
     return { file.append($0) }

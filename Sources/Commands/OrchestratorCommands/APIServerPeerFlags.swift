@@ -2,7 +2,7 @@ import APIServer
 import ArgumentParser
 import Primitives
 
-/// How the API server calls kubelets and servers of other groups, by kube-apiserver's flags.
+/// kube-apiserver's flags for how the API server calls kubelets and aggregated API servers.
 struct APIServerPeerFlags: ParsableArguments {
   @Option(help: "Client certificate (PEM) for kubelets (default: generated).")
   var kubeletClientCertificate: String?
@@ -68,7 +68,8 @@ struct APIServerPeerFlags: ParsableArguments {
     proxy.userHeaders = list(requestheaderUsernameHeaders)
     proxy.groupHeaders = list(requestheaderGroupHeaders)
     proxy.extraPrefixes = list(requestheaderExtraHeadersPrefix)
-    // Other servers would believe a header that clients can set: only these are taken out of forwarded requests.
+    // Only `X-Remote-` headers are stripped from forwarded requests. A client could set any other header, and
+    // aggregated servers would trust it.
     let headers = proxy.userHeaders + proxy.groupHeaders + proxy.extraPrefixes
     if let other = headers.first(where: { !$0.lowercased().hasPrefix("x-remote-") }) {
       throw UsageFailure("--requestheader-*: the header \(other) doesn't begin with X-Remote-")

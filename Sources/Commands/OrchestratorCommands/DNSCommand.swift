@@ -90,7 +90,7 @@ struct DNSCommand: AsyncParsableCommand {
         guard let handover else { return }
         for await _ in opened {
           do { try await handover.takeOver() } catch {
-            // Two that serve do less harm than none.
+            // Keep running: two name servers do less harm than none.
             log.error(
               "--handover-socket: {error}; this process keeps serving, and no successor can stop it",
               metadata: ["error": "\(error)"])

@@ -3,7 +3,7 @@ import Images
 import KubeAPI
 import KubeClient
 
-/// Tells which nodes an import has reached, and which it has not.
+/// Reports which nodes an image import has reached, and which it has not.
 enum ImageImportReport {
   /// How long the API server gets to name the cluster's nodes.
   private static let patience = Duration.seconds(5)
@@ -38,7 +38,7 @@ enum ImageImportReport {
     (names.count == 1 ? "node " : "nodes ") + names.joined(separator: ", ")
   }
 
-  /// By the first kubeconfig that gets an answer.
+  /// Lists the nodes with the first kubeconfig whose API server answers.
   private static func nodeNames(asking kubeconfigs: [Kubeconfig]) async -> [String]? {
     let names = await within(patience) { () async -> [String]? in
       for kubeconfig in kubeconfigs {

@@ -10,7 +10,7 @@ import ServiceProxy
   import Glibc
 #endif
 
-/// `martlet proxy`: leads packets that are sent to services to their pods.
+/// `martlet proxy`: routes Service traffic to the Services' pods.
 struct ProxyCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "proxy",
@@ -26,7 +26,7 @@ struct ProxyCommand: AsyncParsableCommand {
         martlet proxy --kubeconfig node-a.kubeconfig --node-name a
       """)
 
-  /// How packets find their way.
+  /// The mechanism that forwards Service traffic.
   enum Mode: String, ExpressibleByArgument, CaseIterable {
     case nftables, userspace
   }
@@ -133,7 +133,7 @@ struct ProxyCommand: AsyncParsableCommand {
     await component.runUntilStopped { [removeRulesOnExit, services, networkPolicy] in
       await withTaskGroup(of: Void.self) { group in
         if networkPolicy { group.addTask { await enforcer.run(removesRulesOnExit: removeRulesOnExit) } }
-        // The health port is the other proxy's too.
+        // If another proxy routes Services, leave the health port to that proxy too.
         guard services else {
           while (try? await Task.sleep(for: .seconds(3_600))) != nil {}
           return

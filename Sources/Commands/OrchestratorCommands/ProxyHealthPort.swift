@@ -14,7 +14,8 @@ struct ProxyHealthPort: Sendable {
   private let address: String
   private let port: Int
 
-  /// - Parameter place: an address with or without a port, IPv6 in brackets before one. Empty gives nil.
+  /// - Parameter place: an address with an optional port; an IPv6 address needs brackets before a port. An empty string
+  ///   gives nil.
   /// - Throws: `UsageFailure` for anything else.
   init?(_ place: String) throws {
     if place.isEmpty { return nil }
@@ -30,8 +31,7 @@ struct ProxyHealthPort: Sendable {
     (address, port) = (host.isEmpty ? "0.0.0.0" : host, Int(number))
   }
 
-  /// Serves until the task is cancelled. A port that is taken is no reason not to work: a proxy that is about to leave
-  /// may have it.
+  /// Serves until the task is cancelled. A port that is in use isn't fatal: a proxy that is about to exit may hold it.
   func serve(log: Logger, health: @escaping @Sendable () -> ProxyHealth) async {
     let listener = HTTPListener(address: address, port: port, tls: nil, logger: log) { request in
       guard let (status, body) = health().answer(to: request.target.path, now: .now) else {

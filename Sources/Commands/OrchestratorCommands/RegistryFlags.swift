@@ -51,11 +51,11 @@ struct RegistryFlags: ParsableArguments {
   @Option(help: ArgumentHelp("Directory with the credential provider plug-ins.", valueName: "directory"))
   var imageCredentialProviderBinDir: String?
 
-  /// Reads the files once, so that a fault in them is told at the start.
+  /// Reads the files once, so that errors in them are reported at the start.
   ///
   /// - Parameters:
-  ///   - directory: the node's.
-  ///   - direct: ranges and domains within the cluster, which no proxy reaches.
+  ///   - directory: the node's data directory.
+  ///   - direct: ranges and domains inside the cluster, which bypass the proxy.
   func settings(directory: String, direct: [String], log: Logger) throws -> RegistrySettings {
     let paths = [
       ("--private-registry", privateRegistry), ("--hosts-dir", hostsDir),
@@ -78,7 +78,7 @@ struct RegistryFlags: ParsableArguments {
     settings.insecure = Set(insecureRegistry.map { $0.lowercased() })
     settings.usesDefaultEndpoint = disablesDefaultEndpoint != true
     do {
-      // The prefix is k3s' for what concerns pulls alone.
+      // As in k3s, proxy variables with this prefix apply only to image pulls.
       settings.proxies = try ProxySettings(direct: direct, prefix: "CONTAINERD_") { name in
         getenv(name).map { String(cString: $0) }
       }

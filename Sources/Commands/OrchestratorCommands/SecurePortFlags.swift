@@ -9,10 +9,10 @@ import Logging
 import PKI
 import Primitives
 
-/// The HTTPS port of scheduler and controllers, by the flags of Kubernetes' components. kubeadm's probes ask it.
+/// Kubernetes' flags for the HTTPS port of the scheduler and the controllers. kubeadm's probes use this port.
 ///
-/// Everybody may ask for health. For anything else the API server is asked whose the bearer token is, and whether that
-/// user may.
+/// The health endpoints are open to everyone. For any other request, the API server authenticates the bearer token and
+/// authorizes its user.
 struct SecurePortFlags: ParsableArguments {
   @Option(help: "Address of an HTTPS port for health and metrics, which replaces the HTTP port.")
   var bindAddress: String?
@@ -32,9 +32,9 @@ struct SecurePortFlags: ParsableArguments {
 
   /// Serves this port, the plain one or both, for as long as the process runs.
   ///
-  /// - Parameter usual: the component's port.
+  /// - Parameter usual: the component's default port.
   func start(_ component: String, usual: Int, metrics: MetricsOptions, client: APIClient, log: Logger) async throws {
-    // Whoever names reviewers expects them to be asked, which the plain port never does.
+    // A kubeconfig for reviews implies the HTTPS port, because the plain port never checks its clients.
     let hasReviewers = authenticationKubeconfig != nil || authorizationKubeconfig != nil
     let isSecure = bindAddress != nil || securePort != nil || hasReviewers && metrics.metricsBindAddress == nil
     let plain = metrics.metricsBindAddress ?? (isSecure ? "" : "127.0.0.1:\(usual)")
@@ -59,7 +59,7 @@ struct SecurePortFlags: ParsableArguments {
     }
   }
 
-  /// Nobody knows its authority, whose key is thrown away.
+  /// A serving certificate from a throwaway CA, which no client knows and whose key is discarded.
   private static func selfSigned() throws -> TLSSettings {
     let (now, validity) = (Date(), TimeInterval(10 * 365 * 86_400))
     let (certificate, key) = try CertificateAuthority(commonName: "localhost-ca", now: now, validity: validity).issue(

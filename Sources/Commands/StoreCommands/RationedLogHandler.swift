@@ -2,7 +2,8 @@ import Logging
 import Synchronization
 import TransportSecurity
 
-/// Bounds the rate of each warning and error of a member: a slow disk makes every write slow, and a wrong peer redials.
+/// Rate-limits each of a member's warnings and errors. They can repeat endlessly: a slow disk makes every write slow,
+/// and a misconfigured peer keeps reconnecting.
 struct RationedLogHandler: LogHandler {
   var base: any LogHandler
 

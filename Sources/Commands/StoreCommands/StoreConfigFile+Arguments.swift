@@ -18,8 +18,8 @@ extension StoreConfigFile {
     return file.arguments + file.leftOut.map { StoreFlags.leftOut($0.what, because: $0.reason) }
   }
 
-  /// As with etcd, a member that a file tells to listen on every address, and nothing of what to advertise, advertises
-  /// the machine's own.
+  /// As in etcd, if the file makes a member listen on all addresses and has no `advertise-client-urls`, the member
+  /// advertises the machine's address.
   fileprivate mutating func advertiseMachine() {
     guard !flags.contains(where: { $0.name == "advertise-client-urls" }),
       let listened = flags.last(where: { $0.name == "listen-client-urls" })?.value

@@ -12,17 +12,17 @@ struct StoreLogOutputs: Sendable {
   }
 
   private var outputs: [Output] = []
-  /// Nil where the file grows until somebody else looks after it.
+  /// Nil if the file isn't rotated, and grows until an external tool handles it.
   private var rotation: LogRotation?
 
-  /// Names besides paths. What goes to standard error of a service is in systemd's journal.
+  /// The outputs that have special names. A service's standard error goes to systemd's journal.
   private static let names: [String: Output] = [
     "default": .standardError, "stderr": .standardError, "/dev/stderr": .standardError,
     "systemd/journal": .standardError, "stdout": .standardOutput, "/dev/stdout": .standardOutput,
   ]
 
   init(_ flags: StoreOperationFlags) throws {
-    // Lists may stand in brackets, as in the file.
+    // A list may be enclosed in brackets, as in the configuration file.
     let names = flags.logOutputs.trimmingCharacters(in: CharacterSet(charactersIn: "[] ")).split(separator: ",")
     for name in names.map({ $0.trimmingCharacters(in: .whitespaces) }) where !name.isEmpty {
       let path = name.hasPrefix("file://") ? String(name.dropFirst("file://".count)) : name
@@ -43,7 +43,7 @@ struct StoreLogOutputs: Sendable {
 
   /// Opens the files.
   ///
-  /// - Returns: what makes the handler of a logger.
+  /// - Returns: a factory for log handlers.
   /// - Throws: `StartFailure` for a file that can't be written.
   func open() throws -> @Sendable (String) -> any LogHandler {
     let makers = try outputs.map { try maker(for: $0) }

@@ -102,7 +102,7 @@ extension StoreOperation {
     guard flags.maxConcurrentStreams > 0 else {
       throw UsageFailure("--max-concurrent-streams must be at least 1")
     }
-    // etcd's default is "all there can be"; more than a million are not told apart.
+    // etcd's default is effectively unlimited. Values above about a million are capped.
     maximumStreams = Int(min(flags.maxConcurrentStreams, 1 << 20))
     func duration(_ flag: String, _ text: String, atLeast least: Duration) throws -> Duration {
       guard let value = GoDuration.parse(text), value >= least else {
@@ -138,7 +138,7 @@ extension StoreOperation {
       let given = "--watch-progress-notify-interval=\(flags.watchProgressNotifyInterval)"
       notices.append("\(given): using \(watchProgressInterval)")
     }
-    // Released builds took any value of these two.
+    // Released builds accepted any value for these two flags, so a bad value only causes a notice.
     if !["json", "console"].contains(flags.logFormat) {
       notices.append("--log-format=\(flags.logFormat): expected json or console")
     }
@@ -154,7 +154,7 @@ extension StoreOperation {
     timesCalls = flags.metrics == "extensive"
   }
 
-  /// `a: reason`, `b: reason` as `a, b: reason`.
+  /// Merges notices with the same reason: `a: reason` and `b: reason` become `a, b: reason`.
   private static func summary(of notices: [String]) -> String {
     var groups: [(reason: Substring, names: [Substring])] = []
     for notice in notices {

@@ -4,12 +4,12 @@ import Linux
 
 /// Runs each seed in a fork of this process: so a run depends on no earlier one, and a crash is one seed's failure.
 struct SeedProcesses {
-  /// Of CPU time, for a run that hangs within one step.
+  /// The CPU time limit of a run. It ends a run that hangs within one step.
   private static let secondsPerRun: rlim_t = 1_800
 
   let simulation: ClusterSimulation
   let options: ClusterSimulation.Options
-  /// Gets a folder for each process.
+  /// The parent directory of each process's folder.
   let directory: String
   private(set) var running: [pid_t: UInt64] = [:]
 

@@ -46,13 +46,13 @@ struct StoreFacts {
 struct APIFacts {
   struct Server: Sendable {
     var url: String
-    /// Of `/readyz?verbose`; nil without an answer.
+    /// The HTTP status of `/readyz?verbose`; nil if the server didn't answer.
     var status: Int?
     /// The body, or the error.
     var text: String
 
     fileprivate var failedChecks: [String] {
-      // Many checks fail for one reason; the first stands for them.
+      // Many checks can fail for the same reason; only the first of them is listed.
       var reasons: Set<Substring> = []
       return text.split(separator: "\n")
         .filter { line in
@@ -88,7 +88,7 @@ struct APIFacts {
     }.orOK("ready: \(servers.map(\.url).listed)")
   }
 
-  /// The store as a worker sees it, which has no certificate for the members.
+  /// The store's health according to the API servers. A worker has no certificate to ask the members directly.
   var storeFindings: [Finding] {
     if let server = servers.first(where: { $0.text.contains("[+]etcd ok") }) {
       return [Finding(status: .ok, cause: "\(server.url) reports that the store answers")]

@@ -15,7 +15,7 @@ struct KernelFacts {
     }
   }
 
-  /// Those that a node runs, and their packages.
+  /// The programs that a node runs, each with the package that provides it.
   static let programs: [String: String] = ["crun": "crun", "nft": "nftables"]
 
   var release: String
@@ -30,7 +30,7 @@ struct KernelFacts {
     }
     for feature in Feature.allCases {
       guard let error = errors[feature] else { continue }
-      // Routes may do without VXLAN.
+      // Missing VXLAN is only a warning: direct routes may be enough.
       found.append(
         Finding(
           status: feature == .vxlan ? .warning : .failure, reason: "KernelFeatureMissing",
@@ -70,14 +70,14 @@ struct DiskFacts {
   private static let slowSync: Duration = .milliseconds(10)
   /// The store's election timeout.
   private static let stall: Duration = .seconds(1)
-  /// What a first start needs.
+  /// The free space that a first start needs.
   private static let leastFreeBytes: Int64 = 1 << 30
 
   var path: String
   var freeBytes: Int64
   var isInMemory: Bool = false
   var syncTimes: [Duration] = []
-  /// Why writing has ended early.
+  /// The reason why the write test ended early.
   var obstacle: Finding?
 
   var findings: [Finding] {
@@ -108,25 +108,26 @@ struct ClockFacts {
   /// One request for another machine's time.
   struct Reading: Sendable {
     var server: String
-    /// By this machine's clock.
+    /// When the request was sent, by this machine's clock.
     var sent: Date
     var received: Date
-    /// By the server's, rounded down to seconds.
+    /// The server's time, rounded down to seconds.
     var time: Date
 
-    /// How far this machine is ahead at least, whenever the server has read its clock; negative where it is behind.
+    /// The smallest clock skew that fits this reading, at whatever point of the request the server read its clock.
+    /// Positive if this machine is ahead, negative if it is behind.
     var skewSeconds: Double {
       max(0, sent.timeIntervalSince(time) - 1) + min(0, received.timeIntervalSince(time))
     }
   }
 
   private static let toleratedSeconds: Double = 2
-  /// From here on, another machine's new tokens may be refused.
+  /// At this skew or more, tokens just issued by another machine may be refused.
   private static let harmfulSeconds: Double = 60
   private static let remedy: String = "run 'timedatectl set-ntp true', or set the time by 'date --set'"
 
   var now: Date
-  /// When what the machine has was made: the program, certificates.
+  /// Times that must lie in the past: when the program was built and when the machine's certificates were issued.
   var past: [String: Date] = [:]
   var readings: [Reading] = []
   /// Nil where the system doesn't say.

@@ -80,7 +80,7 @@ struct RangeFacts {
 }
 
 struct MTUFacts {
-  /// IPv6's minimum, and the headers of VXLAN over IPv6.
+  /// IPv6's minimum MTU plus the headers of VXLAN over IPv6.
   private static let least: Int = 1_280 + 70
 
   var linkMTU: Int
@@ -139,7 +139,7 @@ extension [PathReport] {
 
 extension PathReport.Problem {
   func finding(prefix: String = "") -> Finding {
-    // A stranger's packets were dropped, and harm nothing.
+    // VXLAN packets from an unknown sender are only a warning: they were dropped and did no harm.
     Finding(
       status: reason == "ForeignVXLANPackets" ? .warning : .failure, reason: reason, cause: prefix + cause,
       remedy: remedy)

@@ -5,7 +5,7 @@ struct RepairFacts {
   private static let day: Int64 = 86_400
   /// For how many days damage is reported.
   private static let reportedDays: Int64 = 7
-  /// A member that finds damage so often within a day gives up repairing.
+  /// A member that finds damage this many times within a day stops repairing itself.
   private static let mostInADay: Int = 3
 
   var directory: String

@@ -2,7 +2,7 @@ import ClusterPlan
 import SnapshotStorage
 
 extension Installation {
-  /// Also works in the data directory of a store alone.
+  /// Also works in the data directory of a standalone store.
   func backup() throws -> BackupFacts {
     let isScheduled: Bool = try Self.isPresent("\(directory)/\(BackupStatus.fileName)")
     return try BackupFacts(

@@ -18,7 +18,7 @@ extension Installation {
     _ = try nodes.get()
     guard Disk.exists(directory + "/store") else { return try await apiServers().storeFindings }
     let endpoints = try DataDirectory.storeEndpoints(directory)
-    // Each by itself: a client of all would wait for one that hangs.
+    // Use one client per endpoint: a client of all endpoints would wait for a member that hangs.
     let views = await endpoints.concurrentMap { url in
       async let committed = try? members(at: url, isLinearizable: true)
       let list = try? await members(at: url)
@@ -30,7 +30,7 @@ extension Installation {
         remedy: "start Martlet, and read the store's logs in \(directory)/logs")
     }
     let asked = await list.members.concurrentMap { member in
-      // A member takes the port before its peer port for clients.
+      // A member's client port is its peer port minus one.
       let url = member.clientURL ?? "http://\(member.host):\((URL(string: member.peerURL)?.port ?? 0) - 1)"
       var facts = StoreFacts.Member(name: member.name, url: url, isLearner: member.isLearner)
       do { _ = try await members(at: url) } catch { facts.error = TLSFailure.plain("\(error)") }
@@ -43,7 +43,7 @@ extension Installation {
     let store = try StoreMembership(
       endpoints: [url], directory: url.hasPrefix("https:") ? directory : nil, timeout: Checkup.Limits.answer / 2)
     return try await Self.answer {
-      // An election is no lost quorum.
+      // Retry, so that a leader election isn't reported as a lost quorum.
       for _ in 0..<(isLinearizable ? 12 : 2) {
         if let list = try? await store.list(isLinearizable: isLinearizable) { return list }
         try await Task.sleep(for: Checkup.Limits.answer / 16)

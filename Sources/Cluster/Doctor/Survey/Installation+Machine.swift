@@ -19,7 +19,7 @@ extension Installation {
     }
     if !has("Seccomp:", in: "/proc/self/status") { facts.errors[.seccomp] = "the kernel was built without it" }
     guard facts.isRoot else { return facts }
-    // What is made in its namespaces goes with it.
+    // A child process holds the test namespaces, so everything created in them disappears when it exits.
     guard let sleep = Executable.find("sleep") else { throw StartFailure("'sleep' is not installed") }
     var holder = ChildProcess(sleep, ["\(timeout.components.seconds)"])
     holder.namespaces = CLINUX_NEW_NETWORK | CLINUX_NEW_MOUNT | CLINUX_NEW_IPC | CLINUX_NEW_UTS
@@ -34,7 +34,7 @@ extension Installation {
     return facts
   }
 
-  /// The kernel's configuration wouldn't show a module that can't be loaded.
+  /// Tries each feature, because the kernel's configuration wouldn't reveal a module that can't be loaded.
   private static func tryNetworkFeatures(beside pid: Int32) throws -> [KernelFacts.Feature: String] {
     var errors: [KernelFacts.Feature: String] = [:]
     func attempt(_ feature: KernelFacts.Feature, _ use: () throws -> Void) {

@@ -15,7 +15,7 @@ extension Installation {
     guard geteuid() == 0 else { throw Finding.needsRoot(to: "read the firewall's rules") }
     let state = try state.get()
     let firewall = try await blocking {
-      // Rules that can't be read must not pass for none.
+      // Unreadable rules must not be mistaken for the absence of a firewall.
       do { try SystemProgram("nft").run(["list", "tables"]) } catch {
         throw Finding.skipped("NoRules", "cannot read the firewall's rules: \(error)", remedy: "see the 'kernel' check")
       }
@@ -63,7 +63,7 @@ extension Installation {
     let agent = await agents.value.settings.first
     let probes = try await blocking(inNetworkOf: agent?.pid) {
       let servers = agent?.upstreamServers ?? ResolverConfiguration(NodeResolver().text).servers
-      // The root zone's record names nothing of this machine, and every resolver has it.
+      // Query the root zone: that reveals nothing about this machine, and every resolver can answer it.
       let query = DomainNameQuery.question("", .zone)
       return Probe.run(servers.prefix(Checkup.Limits.sockets).map { Probe(host: $0, port: 53, query: query) })
     }
@@ -99,7 +99,7 @@ extension Installation {
       throw Finding.skipped(
         "NoAPI", "node \(settings.name) has not loaded any Services yet", remedy: "see the 'api' check")
     }
-    // Paths that are down belong to the check of the nodes.
+    // Paths that are down are reported by the `nodes` check.
     let paths = (PathFiles(ofProcess: "\(settings.pid)").report()?.paths ?? []).filter { $0.state == .up }
       .prefix(Checkup.Limits.podPeers)
     let query = DomainNameQuery.question(
@@ -107,7 +107,8 @@ extension Installation {
     let probes = [Probe(host: "\(address)", port: 443), Probe(host: nameServer, port: 53, query: query)]
     let peers = paths.compactMap { path in CIDR(path.podCIDR).map { (node: path.node, gateway: $0[1]) } }
     let hasPod = settings.usesCNI != true
-    // With plug-ins the sandbox has the node's network, and tests only the runtime. Earlier agents can't start that.
+    // With CNI plug-ins the sandbox uses the node's network, so it only tests the runtime. Agents of earlier releases
+    // can't start such a sandbox.
     let startsSandbox = hasPod || settings.pluginFailures != nil
     let pod = startsSandbox ? try await blocking { try agent.startPod(timeout: timeout) } : settings.pid
     // A node's firewall lets other nodes' pods ping its bridge, but reach none of its ports.

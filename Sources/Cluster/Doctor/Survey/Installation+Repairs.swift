@@ -10,7 +10,7 @@ extension Installation {
     }
   }
 
-  /// - Parameter directory: that of a machine, or of a store alone.
+  /// - Parameter directory: the data directory of a machine or of a standalone store.
   static func repairs(in directory: String, now: Int64 = SnapshotSchedule.now) -> [RepairFacts] {
     func paths(in folder: String, prefix: String = "") -> [String] {
       Disk.names(in: folder).filter { $0.hasPrefix(prefix) }.sorted().map { "\(folder)/\($0)" }

@@ -13,20 +13,20 @@ struct Installation: Sendable {
     var directory: String
   }
 
-  /// What the machine's agents have said.
+  /// The settings and path reports of the machine's node agents.
   struct Agents: Sendable {
     var settings: [DoctorSocket.Settings] = []
     var reports: [PathReport] = []
-    /// Why some of that is missing.
+    /// The reasons why some settings or reports are missing.
     var obstacles: [Finding] = []
 
-    /// For a check whose subject isn't the agent: it hasn't failed, but is incomplete.
+    /// The first obstacle as a `skipped` finding. A check that isn't about the agent is then incomplete, not failed.
     var skipped: Finding? {
       obstacles.first.map { Finding(status: .skipped, reason: $0.reason, cause: $0.cause, remedy: $0.remedy) }
     }
   }
 
-  /// Where the data is, or would be.
+  /// The data directory, which may not exist yet.
   let directory: String
   /// Nil before the first start.
   let state: Result<MachineState?, Finding>
@@ -55,7 +55,7 @@ struct Installation: Sendable {
     agents = Task { await Self.askAgents(of: nodes, timeout: timeout / 3) }
   }
 
-  /// - Throws: where this user can't read the file, or can't tell whether it is there.
+  /// - Throws: if this user may not read the file, or may not check whether it exists.
   static func isPresent(_ path: String) throws -> Bool {
     if access(path, R_OK) == 0 { return true }
     guard errno != EACCES else { throw Finding.needsRoot(to: "read \(path)") }
@@ -65,7 +65,7 @@ struct Installation: Sendable {
   private static func nodes(in directory: String, named name: String? = nil) throws -> [Node] {
     let path = directory + "/run/nodes.json"
     guard try isPresent(path) else {
-      // That of `martlet node` without a supervisor.
+      // The directory of a `martlet node` that runs without a supervisor.
       if try isPresent("\(directory)/\(DoctorSocket.folder)") {
         return [Node(name: name ?? Machine.hostname, directory: directory)]
       }

@@ -14,7 +14,7 @@ struct Probe: Sendable {
   var contact: Contact = .silent
   var response: [UInt8] = []
 
-  /// Blocks until all have ended, or for the time of one answer.
+  /// Blocks until all probes have finished, or for at most `Checkup.Limits.answer`.
   static func run(_ given: [Probe]) -> [Probe] {
     var probes = given
     var waits = probes.indices.map {

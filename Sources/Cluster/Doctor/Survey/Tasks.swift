@@ -31,7 +31,8 @@ extension Sequence where Element: Sendable {
   }
 }
 
-/// What `work` returns; nil where it is late. Late work isn't waited for: a write to a dead disk can't be cancelled.
+/// Returns the result of `work`, or nil after the timeout. Late work is abandoned, because a write to a dead disk can't
+/// be cancelled.
 func abandoning<Answer: Sendable>(
   after timeout: Duration, _ work: @escaping @Sendable () async throws -> Answer
 ) async throws -> Answer? {

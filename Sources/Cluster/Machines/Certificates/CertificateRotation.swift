@@ -13,13 +13,13 @@ public final class CertificateRotation {
     static let pause: Duration = .milliseconds(500)
     /// After this long without progress the command says what it waits for.
     static let quiet: Duration = .seconds(20)
-    /// Machines named in one message.
+    /// The maximum number of machines that one message names.
     static let names: Int = 20
   }
 
   /// How long to wait without progress.
   public var timeout: Duration = .seconds(180)
-  /// What not to wait for: nodes by name, API servers without a store member by address.
+  /// Machines not to wait for: nodes by name, and API servers without a store member by address.
   public var skipped: [String] = []
 
   private let directory: String
@@ -58,7 +58,7 @@ public final class CertificateRotation {
       stored = try await records.order()
       return []
     }
-    // After a restore of the store alone, its order may be older than the files.
+    // If only the store was restored, the stored order may be older than the key files.
     let last = stored.flatMap { $0.serial < own.serial ? nil : $0 }
     let (steps, resumes) = try RotationPlan.steps(to: goal, last: last?.step, isFinished: last?.isFinished ?? true)
     for step in steps {
@@ -68,7 +68,7 @@ public final class CertificateRotation {
         continue
       }
       let keys = try RotatingKeys(directory: directory)
-      // By the clock, so that workers take it for a new one after a restore from a snapshot, too.
+      // The serial is based on the clock, so that workers see it as new even after a restore from a snapshot.
       let serial = max(Int64(Date().timeIntervalSince1970), keys.serial + 1, (stored?.serial ?? 0) + 1)
       let next = try keys.taking(step, serial: serial, now: Date())
       try await carryOut(Order(step: step, serial: serial, sealedKeys: keys.seal(next)))
@@ -86,7 +86,7 @@ public final class CertificateRotation {
 
   private func carryOut(_ first: Order) async throws {
     var order = first
-    // Best effort: whoever has a leaked credential must not stop the first step by breaking the API.
+    // Best effort: the holder of a leaked credential must not be able to block the first step by breaking the API.
     let before = try? RotationObjects(directory: directory)
     names = (try? await before?.nodeNames()) ?? names
     let servers = ((try? await before?.apiServers()) ?? []).filter { !skipped.contains($0) }
@@ -94,7 +94,7 @@ public final class CertificateRotation {
     do {
       try await wait { try await advanceControlPlane(&order, servers: servers, ownNodes: &ownNodes) }
     } catch  where order.step == .renew {
-      // The machines that are missing shut the former administrator out as soon as they can.
+      // Admit all machines, so that the absent ones lock out the former administrator as soon as they can.
       order.admitsAll = true
       try? await save(order)
       try? await RotationObjects(directory: directory).deleteJoinTokens()
@@ -106,7 +106,7 @@ public final class CertificateRotation {
     try await wait {
       try await save(order)
       if order.step != .trust { try await objects.deleteJoinTokens() }
-      // A session doesn't remember the CA of the certificate that began it.
+      // End all web sessions: a session doesn't record which CA issued the certificate that opened it.
       if order.step == .drop { try await records.delete(folder: "/registry/websessions") }
       return order.step == .renew ? [] : try await objects.outdatedPodBundles(except: skipped)
     }
@@ -119,7 +119,7 @@ public final class CertificateRotation {
     }
   }
 
-  /// - Returns: what the control plane waits for.
+  /// - Returns: a line for each machine that holds up the step; empty once the control plane has finished it.
   private func advanceControlPlane(
     _ order: inout Order, servers: [String], ownNodes: inout [String]
   ) async throws -> [String] {
@@ -194,7 +194,7 @@ public final class CertificateRotation {
     "the control-plane machine " + (names[address].map { "\($0) (\(address))" } ?? address)
   }
 
-  /// One spelling for a URL's host and for an address.
+  /// Normalizes a URL's host or an IP address, so that the two can be compared.
   private static func address(_ host: String) -> String {
     IPAddress(host.filter { $0 != "[" && $0 != "]" })?.description ?? host
   }

@@ -19,14 +19,14 @@ public struct RotatingKeys: Codable, Equatable, Sendable {
   /// The key of a CA that is trusted and doesn't sign yet.
   private static let nextKey: String = "ca.next.key"
   private static let serialFile: String = "rotation.serial"
-  /// This value as JSON, from when a machine accepts it until all its files are in place.
+  /// The file that holds these keys as JSON, from the moment a machine accepts them until all are installed.
   private static let stagedFile: String = "rotation.staged"
   /// The files that only a rotation creates.
   static let addedNames: [String] =
     authorities.map { $0.folder + nextKey } + [CABundle.formerFile, Administrator.generationFile, serialFile]
   private static let names: [String] =
     authorities.flatMap { [$0.folder + "ca.crt", $0.folder + "ca.key"] } + ["admin.token"] + addedNames
-  /// What `ClusterPKI` issues, besides the nodes' certificates.
+  /// The certificates that `ClusterPKI` issues, apart from the nodes'.
   private static let leaves: [String] = [
     "admin", "apiserver", "apiserver-kubelet-client", "controller-manager", "scheduler", "etcd/member",
     "front-proxy/" + ClusterPKI.frontProxyName,
@@ -39,7 +39,7 @@ public struct RotatingKeys: Codable, Equatable, Sendable {
     files = try ClusterKeys(dataDirectory: directory).files.filter { Self.names.contains($0.key) }
   }
 
-  /// Names the step that made these files, and grows with each; zero before the first.
+  /// Identifies the rotation step that produced these files. It grows with each step, and is zero before the first.
   var serial: Int64 { Int64((files[Self.serialFile] ?? "").filter { !$0.isWhitespace }) ?? 0 }
   var bundle: String { PEM.normalized(files["ca.crt"] ?? "") }
 
@@ -107,7 +107,7 @@ public struct RotatingKeys: Codable, Equatable, Sendable {
 
   // MARK: On disk
 
-  /// Saves the files as one, for ``installStaged(in:)``: a power loss must not part a CA from its key.
+  /// Saves all files in one staging file for ``installStaged(in:)``: a power loss must not separate a CA from its key.
   func stage(in directory: String) throws {
     try SecretFiles(directory: directory + "/pki").write(Self.stagedFile, bytes: Array(JSONEncoder().encode(self)))
   }
@@ -125,7 +125,7 @@ public struct RotatingKeys: Codable, Equatable, Sendable {
       guard errno == ENOENT else { throw StartFailure("cannot remove \(path.path): \(errorText(errno))") }
     }
     if try pki.read(Administrator.generationFile) != staged.files[Administrator.generationFile] {
-      // A certificate without its key is issued again, and keeps its addresses.
+      // Delete only the keys: a certificate whose key is missing is reissued with the same addresses.
       let nodes = try FileManager.default.contentsOfDirectory(atPath: pki.directory)
         .filter { $0.hasPrefix("node-") && $0.hasSuffix(".key") }
       for name in leaves.map({ $0 + ".key" }) + nodes { try remove(name) }

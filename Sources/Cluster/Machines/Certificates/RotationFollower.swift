@@ -11,9 +11,9 @@ public final class RotationFollower {
   private let externalAddress: String?
   private let nodes: [String]
   private let records: RotationRecords
-  /// With time for a slow store: the first read must not be missed.
+  /// Has a longer timeout than `records`: the first read must succeed even if the store is slow.
   private let recordsAtStart: RotationRecords
-  /// What the store has of this run.
+  /// The report that this run last wrote to the store.
   private var reported: RotationRecords.Report?
   /// The newest order whose keys the machine is known to have.
   private var serial: Int64 = 0
@@ -23,7 +23,7 @@ public final class RotationFollower {
   public init?(directory: String, endpoints: [String], address: IPAddress, externalAddress: IPAddress?, nodes: [String])
   {
     let connect: StoreClient.Connect = StoreFallback(directory: directory).wrapping(HTTP2Transport.connector())
-    // Short: the supervisor restarts no part meanwhile.
+    // A short timeout, because the supervisor can't restart a part while it waits for the store.
     guard let records = RotationRecords(endpoints: endpoints, timeout: .seconds(1), connect: connect),
       let recordsAtStart = RotationRecords(endpoints: endpoints, timeout: .seconds(5), connect: connect)
     else { return nil }
@@ -32,7 +32,7 @@ public final class RotationFollower {
     self.externalAddress = externalAddress?.description
   }
 
-  /// Reads the order, and answers it.
+  /// Reads the current rotation order from the store, and writes this machine's report in response.
   ///
   /// - Parameter isStarting: no API server runs yet. The machine then needn't wait to be admitted, and one that was
   ///   away doesn't serve the former administrator again.

@@ -34,7 +34,8 @@ final class RotationObjects {
       .flatMap { $0["addresses"].strings }
   }
 
-  /// The former administrator could read them, and their join commands hold outdated keys and hashes.
+  /// Deletes the bootstrap tokens: the former administrator could read them, and their join commands hold outdated keys
+  /// and hashes.
   func deleteJoinTokens() async throws {
     let tokens = try await client.list(
       .secrets, namespace: BootstrapToken.namespace, fieldSelector: "type=bootstrap.kubernetes.io/token")
@@ -44,7 +45,7 @@ final class RotationObjects {
     }
   }
 
-  /// - Returns: a line for each namespace whose pods get another `ca.crt` than the machines have.
+  /// - Returns: a line for each namespace whose pods get a different `ca.crt` from the machines' own.
   func outdatedPodBundles(except skipped: [String]) async throws -> [String] {
     if skipped.contains(Self.podBundle) { return [] }
     return try await client.list(.configMaps, fieldSelector: "metadata.name=\(Self.podBundle)")["items"].elements

@@ -7,15 +7,16 @@ import Primitives
 
 /// The store's records through which `martlet certificate` and the control-plane machines' supervisors talk.
 ///
-/// They are no objects, so the API can neither read nor write them. `Docs/Internals/Formats/Cluster.md` has the format.
+/// The records aren't Kubernetes objects, so the API can neither read nor write them.
+/// `Docs/Internals/Formats/Cluster.md` has the format.
 final class RotationRecords: Sendable {
   /// The step that was begun last. Only the command writes it.
   struct Order: Codable, Equatable, Sendable {
     var step: RotationPlan.Step
-    /// That of the sealed keys.
+    /// The serial of the sealed keys.
     var serial: Int64
     var sealedKeys: Data
-    /// New whenever a command begins or resumes a step. A machine that repeats it is alive.
+    /// A new ID each time a command begins or resumes a step. A machine shows that it is alive by echoing the ID.
     var call: String = UUID().uuidString
     /// The addresses of the running machines that may take the step.
     var admitted: [String] = []
@@ -26,12 +27,12 @@ final class RotationRecords: Sendable {
   /// A machine's answer, written while all its parts run.
   struct Report: Codable, Equatable, Sendable {
     var address: String
-    /// What its API server advertises instead, behind a NAT.
+    /// The address that the machine's API server advertises instead of `address`, behind a NAT.
     var externalAddress: String?
     var call: String
-    /// That of the keys with which the parts were started.
+    /// The serial of the keys with which the machine's parts were started.
     var serial: Int64
-    /// Its own nodes, which get their certificates from its files.
+    /// The machine's own nodes, which get their certificates from the machine's files.
     var nodes: [String]
     var failure: String?
   }
@@ -77,7 +78,7 @@ final class RotationRecords: Sendable {
 
   /// May be repeated after an error.
   ///
-  /// - Throws: ``Conflict`` unless the stored order has the call of `order` or of `former`.
+  /// - Throws: ``Conflict`` unless the stored order's `call` equals that of `order` or `former`.
   func write(_ order: Order, replacing former: Order?) async throws {
     try await setting.update(in: StoreSettings(client)) { stored in
       guard [order.call, former?.call].contains(stored?.call) else { throw Conflict() }

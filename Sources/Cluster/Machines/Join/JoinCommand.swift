@@ -10,7 +10,7 @@ public struct JoinCommand {
   private let server: Kubeconfig.Server
   private let authorityHash: String
   private var storeFlags = ""
-  /// What goes into the token's Secret, and its key; nil for a node.
+  /// The encrypted text for the token's Secret, and the key that decrypts it; nil if a worker joins.
   public private(set) var sealedKeys: (text: String, key: String)?
 
   /// - Parameter directory: the data directory of `martlet up`, if the kubeconfig lies in one.
@@ -43,11 +43,11 @@ public struct JoinCommand {
   }
 
   public func text(token: String) -> String {
-    // A shell takes brackets for a pattern.
+    // Quote an IPv6 URL: a shell would treat its brackets as a glob pattern.
     let url = server.host.contains(":") ? "'\(server)'" : "\(server)"
     let flags = "--join \(url) --token \(token) --ca-cert-hash \(authorityHash)"
     guard let sealedKeys else { return "martlet node \(flags) --supervise" }
-    // The endpoints of the Service `kubernetes` have one port.
+    // All API servers must use the same port, because the endpoints of the Service `kubernetes` share one.
     let port = server.port == 6443 ? "" : " --api-port \(server.port)"
     return "martlet up \(flags) --control-plane --certificate-key \(sealedKeys.key)\(port)\(storeFlags)"
   }

@@ -1,11 +1,11 @@
 import KubeClient
 import Primitives
 
-/// What a join command says.
+/// The arguments of a join command.
 public struct JoinRequest: Sendable {
   public var server: Kubeconfig.Server
   public var authorityHash: String?
-  /// False for a machine that is to be a node alone.
+  /// False for a machine that joins as a worker.
   public var isControlPlane: Bool
   public var token: String?
   /// In hexadecimal digits.

@@ -4,17 +4,18 @@ import Foundation
 import KubeAPI
 import KubeClient
 
-/// What a control-plane machine needs to join, sealed in its bootstrap token's Secret.
+/// The keys and settings that a control-plane machine needs to join, encrypted in its bootstrap token's Secret.
 ///
-/// The key stands in the join command alone, so neither the token nor a reader of Secrets or of a backup can open it.
+/// The decryption key appears only in the join command, so neither the token nor access to Secrets or to a backup is
+/// enough to decrypt them.
 /// Source: kubeadm, "upload-certs".
 public struct JoinSecret: Codable, Sendable {
-  /// The Secret's key.
+  /// The name of the entry in the Secret's `data`.
   public static let field = "control-plane-keys"
 
   /// The files of ``ClusterKeys``.
   var files: [String: String]
-  /// The client port of the store member beside the API server of the join command; nil for a store of somebody else's.
+  /// The client port of the store member on the machine that the join command names; nil for an external store.
   var storePort: Int?
 
   /// - Returns: the sealed text in base64, and its new key in hexadecimal digits.
@@ -24,13 +25,13 @@ public struct JoinSecret: Codable, Sendable {
     return (Data(try Seal(key: key).encrypt(JSONEncoder().encode(self))).base64EncodedString(), digits.joined())
   }
 
-  /// Nil where the key is another.
+  /// Returns nil if the key is wrong.
   static func open(_ text: String, key: [UInt8]) -> JoinSecret? {
     guard let bytes = Data(base64Encoded: text), let plain = Seal(key: key).decrypt(bytes) else { return nil }
     return try? JSONDecoder().decode(Self.self, from: plain)
   }
 
-  /// Lets a token read its own Secret. The role and its binding go with the Secret.
+  /// Lets a token read its own Secret. The role and its binding are deleted with the Secret.
   public static func grant(_ secret: Value, tokenID: String, by client: APIClient) async throws {
     let group = "rbac.authorization.k8s.io"
     let name = Value("martlet:control-plane-join:\(tokenID)")

@@ -15,8 +15,8 @@ import Primitives
 /// Makes a machine a member of a cluster, before `martlet up` starts its parts. Does nothing on one that is a member.
 ///
 /// ```
-/// a node           authority by its hash ─▶ certificates by the token (NodeJoin)
-/// a control plane  authority by its hash ─▶ the cluster's keys by token and key ─▶ a learner in the store
+/// a node           CA by its hash ─▶ certificates by the token (NodeJoin)
+/// a control plane  CA by its hash ─▶ the cluster's keys by token and key ─▶ a learner in the store
 /// ```
 public struct MachineJoin: Sendable {
   /// How long a node waits for its certificate where its name may be taken. Controllers take 15 s to replace a leader.
@@ -92,10 +92,10 @@ public struct MachineJoin: Sendable {
       let discovery = ClusterDiscovery(server: request.server)
       let client = try discovery.client(authority: await discovery.authority(hash: hash), token: token)
       let isPublished = try await learnNetwork(&state, by: client)
-      // Martlet's controllers sign for a free name, however slow their machine is.
+      // Martlet's controllers always sign the certificate for an unused name, so allow time for a slow machine.
       if isPublished, (try? await client.get(.nodes, name: name)) == nil { join.patience = Self.slowSignerTimeout }
       if isPublished { join.servingTimeout = join.patience }
-      // Before the certificate: a join that is cut short after that doesn't come here again.
+      // Save the network before getting the certificate: once that exists, a repeated join skips this block.
       var learned = try MachineState(directory: directory)
       learned.network = state.network
       try learned.save(directory: directory)
@@ -119,7 +119,7 @@ public struct MachineJoin: Sendable {
     }
     try await checkVersion(by: client)
     let server = IPAddress(request.server.host)
-    // Beside its control plane, a node finds the cluster's own links and routes.
+    // Skip the collision check on the API server's own machine, which has the cluster's own links and routes.
     let isLocal = server.map(Machine.addresses().contains) ?? false
     let network = try options.rangePlan(isWorker: !request.isControlPlane).join(published) {
       guard !isLocal, options.nodeCount > 0 else { return [] }
@@ -152,7 +152,7 @@ public struct MachineJoin: Sendable {
     guard let token = request.token, let hash = request.authorityHash else {
       throw UsageFailure("--control-plane needs --token and --ca-cert-hash: 'martlet token create' prints them")
     }
-    // Nothing may fail for a reason of this machine's once the store has changed.
+    // Check the local ports first: once the store's members have changed, no local problem may fail the join.
     try Preflight.checkPorts(store: Array(options.storePorts.prefix(1)), api: options.apiPorts)
     let discovery = ClusterDiscovery(server: request.server)
     let authority = try await discovery.authority(hash: hash)
@@ -196,7 +196,8 @@ public struct MachineJoin: Sendable {
       case .save(let state): try state.save(directory: directory)
       case .writeKeys:
         try keys.write(dataDirectory: directory)
-        // The command may be older than the last rotation: the API server takes today's keys from the store.
+        // The join command may predate the last key rotation, so the API server must take the current keys from the
+        // store.
         try SecretsKeyFile(dataDirectory: directory).markAsCopy()
       case .listMembers, .change:
         try StoreCredentials(directory: directory).ensure(address: address)
@@ -241,7 +242,8 @@ public struct MachineJoin: Sendable {
         + "if that server has --encryption-provider-config, give this machine the same file with --extra-config")
   }
 
-  /// Refuses the name of a node that lives. Its status can't tell: after a restore every node looks ready for a while.
+  /// Refuses the name of a live node. The Node's status isn't enough to decide that: after a restore every node looks
+  /// ready for a while.
   private func checkName(_ name: String, by client: APIClient) async throws {
     guard options.nodeCount > 0 else { return }
     let status: Value

@@ -26,7 +26,7 @@ extension UsedNetwork {
 extension UpOptions {
   public var usedNetworks: [UsedNetwork] { UsedNetwork.all(resolvConf: value(of: "--resolv-conf", for: "node")) }
 
-  /// Those that no node of this cluster has made.
+  /// The machine's networks, except those that a node of this cluster has created.
   public func networks(foreignTo network: ClusterNetwork) -> [UsedNetwork] {
     let bridge = value(of: "--bridge", for: "node")
     return usedNetworks.foreign(to: network) { UsedNetwork.isClusterLink($0) || bridge.map($0.hasPrefix) == true }

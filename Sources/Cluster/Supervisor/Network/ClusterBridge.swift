@@ -4,7 +4,7 @@ import Linux
 import Machines
 import Primitives
 
-/// The network of several nodes on one machine: a bridge, and a cable to each node's network namespace.
+/// The network of several nodes on one machine: a bridge, and a veth pair to each node's network namespace.
 ///
 /// Each node has a network namespace of its own, as a machine would; the bridge is the wire between them, and
 /// the machine itself is on it with the block's first address.
@@ -18,9 +18,9 @@ public struct ClusterBridge: Sendable {
   /// The addresses of a node, counted from zero.
   public func addresses(ofNode index: Int) -> [IPAddress] { blocks.map { $0[11 + index] } }
 
-  /// Makes the bridge. One that is there with these addresses stays, with the nodes on it.
+  /// Creates the bridge. An existing bridge with these addresses is kept, along with the nodes attached to it.
   ///
-  /// - Parameter alias: a further address that the machine takes for its own.
+  /// - Parameter alias: an additional address that the machine treats as its own.
   public func ensure(alias: IPAddress?) throws {
     var socket = try RouteSocket()
     if Set(Machine.addresses(of: name)) != Set(blocks.map { $0[1] } + [alias ?? address]) {
@@ -44,7 +44,7 @@ public struct ClusterBridge: Sendable {
 
   private func cable(_ index: Int) -> String { "\(name)n\(index)" }
 
-  /// Connects the network namespace of a process as a node.
+  /// Attaches a process's network namespace to the bridge, as the node with this index.
   public func plug(_ index: Int, pid: pid_t) throws {
     var socket = try RouteSocket()
     let cable = cable(index)
@@ -84,13 +84,14 @@ public struct ClusterBridge: Sendable {
 public enum NodeSpace {
   static let link = "eth0"
 
-  /// Waits for the cable of a `ClusterBridge` and sets the namespace up.
+  /// Waits for the veth pair from a `ClusterBridge`, and configures the namespace.
   ///
   /// - Parameters:
   ///   - addresses: one for each family.
   ///   - gateways: likewise, the primary one first.
-  ///   - neighbours: other addresses of the machine. Its own node has them, and routes to pods need them on the link.
-  /// - Throws: `SystemError` if the cable doesn't come within 5 minutes.
+  ///   - neighbours: the machine's other addresses. The node in the machine's network uses them, and routes to its pods
+  ///     need them to be on-link.
+  /// - Throws: `SystemError` if the veth pair doesn't appear within 5 minutes.
   public static func configure(addresses: [CIDR], gateways: [IPAddress], neighbours: [IPAddress]) throws {
     var socket = try RouteSocket()
     if let loopback = RouteSocket.index(of: "lo") { try socket.setUp(loopback) }

@@ -7,12 +7,13 @@ import Primitives
 
 /// Finds out what the machine's network has: its address, and whether another node uses it.
 public enum MachineNetwork {
-  /// Whether a node's link is there. `martlet node --bridge` may name another.
+  /// Whether one of a node's network links exists. A bridge renamed with `martlet node --bridge` isn't recognized.
   private static var hasNodeLink: Bool { if_nametoindex("martlet0") != 0 || if_nametoindex(NameServerLink.name) != 0 }
 
   static var addresses: [IPAddress] { Machine.addresses() }
 
-  /// Its addresses of a family but the loopback's, those of clusters' bridges, and IPv6's that don't last.
+  /// The machine's addresses of one family, except loopback addresses, those of cluster bridges, and temporary or
+  /// tentative IPv6 addresses.
   private static func usable(isV6: Bool) -> [LocalAddresses.Entry] {
     // A line has the address and, fifth, its flags. 0x01 is a privacy address, 0x40 one that can't be bound yet.
     let lines = (isV6 ? NodeFiles.text("/proc/self/net/if_inet6") ?? "" : "").split(separator: "\n")
@@ -24,8 +25,8 @@ public enum MachineNetwork {
     }
   }
 
-  /// The address from which the machine sends to `peer`, or without one by its default route. Nil where no route leads
-  /// there: any other address might be that of a bridge of containers or virtual machines, which nobody else reaches.
+  /// The source address for packets to `peer`, or of the default route if `peer` is nil. Nil if there is no such route:
+  /// any other address might belong to a container or VM bridge, which other machines can't reach.
   static func routedAddress(toward peer: IPAddress?, isV6: Bool) -> IPAddress? {
     let beyond = isV6 ? Machine.beyondDefaultRouteV6 : Machine.beyondDefaultRoute
     guard let source = Machine.address(toward: peer?.isV6 == isV6 ? peer ?? beyond : beyond) else { return nil }
@@ -34,7 +35,8 @@ public enum MachineNetwork {
     return (usable.first { $0.address == source } ?? usable.first { isV6 && $0.subnet.contains(source) })?.address
   }
 
-  /// Whether a new cluster has to use IPv6. Docker's bridge doesn't make an IPv4 machine, so routes count first.
+  /// Whether a new cluster has to use IPv6. Routes are checked before addresses, because the IPv4 address of Docker's
+  /// bridge doesn't mean that the machine has IPv4 connectivity.
   public static var lacksIPv4: Bool {
     guard routedAddress(toward: nil, isV6: false) == nil else { return false }
     return routedAddress(toward: nil, isV6: true) != nil || usable(isV6: false).isEmpty && !usable(isV6: true).isEmpty
@@ -62,7 +64,7 @@ public enum MachineNetwork {
   /// - Parameter hadIt: whether pods of an earlier start may still run in it.
   static func claim(hadIt: Bool) -> Bool {
     guard hadIt || !hasNodeLink else { return false }
-    // An abstract socket belongs to the network namespace, and goes with the process.
+    // An abstract socket serves as the lock: it is scoped to the network namespace, and closed when the process exits.
     let handle = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
     let address = withUnsafeBytes(of: sa_family_t(AF_UNIX)) { Array($0) } + Array("\0martlet-node".utf8)
     let bound = address.withUnsafeBytes {

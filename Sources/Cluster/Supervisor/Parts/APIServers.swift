@@ -38,7 +38,8 @@ struct APIServers: Part {
     }
   }
 
-  /// Publishes the cluster's network. Ranges that the store has already win: it may be restored, or somebody else's.
+  /// Publishes the cluster's network. Ranges that are already in the store take precedence, because the store may have
+  /// been restored or may be external.
   private func shareNetwork() async throws {
     let network: ClusterNetwork = try await NetworkSetting().update(in: PublicSettings(access.client())) {
       shape.options.rangePlan(isWorker: false).applied(to: $0 ?? shape.network)

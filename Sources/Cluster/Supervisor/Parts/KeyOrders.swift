@@ -1,8 +1,10 @@
 import Machines
 
-/// Takes up the new keys of `martlet certificate`. It has no process, and starts between the store and the API servers.
+/// Picks up the new keys from `martlet certificate`. This part has no process, and starts between the store and the API
+/// servers.
 struct KeyOrders: Part {
-  /// Reads of the store at the start, which may be electing a leader. After the last, `follow` catches up.
+  /// How often the start tries to read the store, which may be electing a leader. If all attempts fail, `follow`
+  /// catches up later.
   private static let attempts: Int = 2
 
   private let follower: RotationFollower?

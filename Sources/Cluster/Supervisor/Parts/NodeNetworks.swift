@@ -10,9 +10,10 @@ import Primitives
 final class NodeNetworks: Part {
   private let shape: ClusterShape
   private let processes: ProcessTable
-  /// By the names of the nodes that have one.
+  /// The network namespaces, by node name. A node in the machine's network has no entry.
   private(set) var namespaces: [String: NetworkNamespace] = [:]
-  /// The holders of an earlier start, which keep the namespaces until the new ones are ready.
+  /// The namespace holder processes of an earlier start. They keep the namespaces alive until the new holders are
+  /// ready.
   private var formerHolders: [RunDirectory.Process] = []
   /// Restores the rules after a reload of the firewall, where no agent of this cluster runs in the machine's network.
   private var firewallKeeper: Task<Void, Never>?
@@ -41,7 +42,7 @@ final class NodeNetworks: Part {
       guard let namespace = kept ?? NetworkNamespace(of: holder.pid) else {
         throw StartFailure("\(name) exited while starting (\(holder.logPath)): \(holder.logTail())")
       }
-      // A holder that dies comes back in the namespace of the pods.
+      // If the holder process dies, restart it in the namespace that the pods still use.
       holder.network = .joined(namespace)
       namespaces[node.name] = namespace
       if kept == nil || !bridge.isPlugged(slot) {
@@ -53,7 +54,7 @@ final class NodeNetworks: Part {
     }
     guard !namespaces.isEmpty || shape.externalAPIAddress != nil else { return }
     do {
-      // Nodes reach what this machine reaches, by its address.
+      // Masquerade the nodes' traffic, so that they reach everything that this machine reaches.
       try await NftCommand.run(
         zip(bridge.blocks, shape.network.pods).map { rules(bridge.name, $0, pods: $1) }.joined())
     } catch {
@@ -81,7 +82,8 @@ final class NodeNetworks: Part {
   /// The namespaces stay for the pods, until the ``Teardown``.
   func stop() { firewallKeeper?.cancel() }
 
-  /// Lets the machine reach pods and services where it has no node in its own network, which would see to that.
+  /// Routes the pod and service ranges to the nodes' namespaces. Only needed if no node runs in the machine's network;
+  /// such a node would add the routes itself.
   func routeToIsolatedNodes(_ podCIDRs: [String: [CIDR]]) {
     guard let bridge = shape.bridge, shape.nodes.first?.slot != nil else { return }
     for node in shape.nodes {
@@ -100,7 +102,8 @@ final class NodeNetworks: Part {
     let ip = block.isV6 ? "ip6" : "ip"
     let table = "\(ip) \(bridge)"
     let (from, to, known) = ("iifname \"\(bridge)\"", "oifname \"\(bridge)\"", "ct state established,related")
-    // What the machine's firewall lets pass. Of the machine's own ports, the nodes get those of the cluster.
+    // Mark the packets that the machine's firewall should accept. Of the machine's ports, the nodes may reach only the
+    // cluster's.
     var input = [known, "meta l4proto { 1, 58 }"] + shape.apiPorts.map { "tcp dport \($0)" }
     if let port = shape.network.vxlanPort { input.append("udp dport \(port)") }
     let hooks = [("input", input.map { "\(from) \($0)" }), ("forward", [from, "\(to) \(known)"]), ("output", [to])]
@@ -119,7 +122,8 @@ final class NodeNetworks: Part {
     guard let external = shape.externalAPIAddress, external.isV6 == block.isV6, let node = shape.nodes.first else {
       return outbound
     }
-    // The API server calls nodes at their external addresses, where the agent of its own machine doesn't listen.
+    // The API server calls nodes at their external addresses. The local agent doesn't listen there, so redirect those
+    // calls to the node's address.
     return outbound + """
       add chain \(table) own { type nat hook output priority -100 ; }
       add rule \(table) own \(ip) daddr \(external) tcp dport \(shape.kubeletPort) dnat to \(node.address)

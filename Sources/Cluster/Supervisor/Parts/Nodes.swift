@@ -37,7 +37,7 @@ final class Nodes: Part {
       var parts = [shape.proxyArguments(node), shape.agentArguments(node), shape.handoverArguments("dns", node)]
       if !shape.options.flags.noIngress { parts.append(shape.handoverArguments("ingress", node)) }
       for arguments in parts {
-        // The agent reports through its Node.
+        // The agent needs no notify socket: it reports readiness through its Node object.
         let socket =
           arguments[0] == "node" ? nil : try NotifySocket(in: processes.runDirectory.path, number: starting.count)
         let process = try processes.launch(
@@ -81,7 +81,8 @@ final class Nodes: Part {
     processes.stop("node", "proxy")
   }
 
-  /// An earlier start's record would bring warnings about pods that use these ports now. The next start tries again.
+  /// Removes the Ingress port annotation of an earlier start, which would cause warnings about pods that now use those
+  /// ports. After a failure, the next start tries again.
   private func forgetIngressPorts(_ api: APIClient) async {
     let patch: Value = ["metadata": ["annotations": ["martlet.io/ingress-port-states": .null]]]
     for node in shape.nodes { _ = try? await api.patch(.nodes, name: node.name, .merge, patch) }
@@ -127,8 +128,8 @@ final class Nodes: Part {
     }
   }
 
-  /// Waits for proxies, name servers and Ingresses. One that can't serve is named, and keeps trying: another program may
-  /// have its port, and the rest of the cluster is of use without it.
+  /// Waits for proxies, name servers and Ingresses. One that can't serve is reported and keeps retrying: another
+  /// program may hold its port, and the rest of the cluster is useful without it.
   private func waitForNetworkParts(_ parts: [(process: ManagedProcess, socket: NotifySocket)]) async throws {
     let began = ContinuousClock.now
     var plan = WaitPlan(idleTimeout: .seconds(15))
@@ -158,7 +159,7 @@ final class Nodes: Part {
     return "the API is reachable; the node's last log lines (\(agent.logPath)): \(agent.logTail(lines: 3))"
   }
 
-  /// Takes away the nodes that an earlier start made here and this one doesn't, so that their pods and volumes
+  /// Deletes the Nodes that an earlier start ran on this machine and this start doesn't, so that their pods and volumes
   /// move at once.
   private func forgetFormerNodes(_ api: APIClient) async {
     // A store that loses its leader just now only delays this until the next start.
@@ -170,7 +171,8 @@ final class Nodes: Part {
         let volumes = try await LocalVolumes.move(
           of: node.name, below: shape.directory, to: heir.name, in: heir.directory, client: api)
         try await api.delete(.nodes, name: node.name)
-        // Their processes have ended. The pod collector can't know that, and would wait for the node to come back.
+        // The pods' processes have ended. The pod garbage collector can't know that, and would wait for the node to
+        // return.
         for pod in try await api.list(.pods, fieldSelector: "spec.nodeName=\(node.name)")["items"].elements {
           let pod = AnyObjectView(pod)
           _ = try? await api.delete(.pods, namespace: pod.namespace, name: pod.name, uid: pod.uid, graceSeconds: 0)

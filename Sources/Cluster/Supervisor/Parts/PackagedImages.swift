@@ -5,7 +5,8 @@ import Linux
 
 /// The OCI image layouts that the package brings, so that the first pods need no registry.
 enum PackagedImages {
-  /// Beside the program's `bin`, wherever an archive was unpacked; otherwise the Debian package's.
+  /// `share/martlet/images` next to the program's `bin` directory, as in an unpacked archive; otherwise the Debian
+  /// package's folder.
   static let folder: String = {
     let bin: String? = Executable.ownPath.map { URL(filePath: $0).deletingLastPathComponent().path }
     return bin.flatMap { Disk.realPath($0 + "/../share/martlet/images") } ?? "/usr/share/martlet/images"

@@ -11,7 +11,7 @@ import Primitives
 final class StoreMembers: Part {
   private let shape: ClusterShape
   private let processes: ProcessTable
-  /// Newer than the shape's, as the store's members change.
+  /// The current machine state. It follows changes of the store's members, so it may be newer than `shape.state`.
   private(set) var state: MachineState
   /// The connection to this machine's first member, kept for as long as it answers.
   private var ownMember: StoreMembership?
@@ -116,7 +116,7 @@ final class StoreMembers: Part {
     state = next
   }
 
-  /// Tells `martlet snapshot` and `martlet remove` where the store is.
+  /// Writes the store's endpoints to a file for `martlet snapshot` and `martlet remove`.
   private func noteEndpoints() throws {
     let running = shape.members.filter { plan.members.contains($0.name) }
     let endpoints = shape.options.foreignStore ?? running.map(\.clientURL).joined(separator: ",")

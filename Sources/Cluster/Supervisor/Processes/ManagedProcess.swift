@@ -13,7 +13,7 @@ final class ManagedProcess {
   let arguments: [String]
   let logPath: String
   private(set) var pid: pid_t = 0
-  /// Where it is recorded for a later supervisor; nil for one that ends by itself soon.
+  /// The directory that records the process for a later supervisor; nil for a short-lived process.
   private let runDirectory: RunDirectory?
   private(set) var record: RunDirectory.Process?
   private var startedAt = ContinuousClock.now
@@ -33,7 +33,7 @@ final class ManagedProcess {
   var network = Network.machine
   var executable: String = ManagedProcess.ownExecutable
 
-  /// Read once: after an upgrade the kernel names the deleted file.
+  /// Read once: after an upgrade, the kernel reports the path of the deleted binary.
   static let ownExecutable: String = Executable.ownPath ?? ""
 
   init(name: String, arguments: [String], logPath: String, runDirectory: RunDirectory? = nil) {
@@ -79,7 +79,7 @@ final class ManagedProcess {
     case .new: child.namespaces = CLINUX_NEW_NETWORK
     case .joined(let namespace): child.networkNamespace = namespace.descriptor
     }
-    // Ctrl-C is for us: the parts stop in their order.
+    // Only the supervisor should receive Ctrl-C, so that it can stop the parts in order.
     child.hasOwnProcessGroup = true
     if let socket { setenv("NOTIFY_SOCKET", socket.path, 1) }
     defer { unsetenv("NOTIFY_SOCKET") }

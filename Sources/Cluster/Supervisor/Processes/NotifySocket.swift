@@ -6,7 +6,8 @@ import Primitives
 ///
 /// A socket in the file system, since an abstract one isn't reached from a node's network namespace.
 final class NotifySocket {
-  /// For the part's `NOTIFY_SOCKET`. It leads through a descriptor, as the directory's path may be too long for a socket.
+  /// The value of the part's `NOTIFY_SOCKET`. The path goes through a file descriptor, because the directory's own path
+  /// may be too long for a socket address.
   let path: String
   private let folder: CInt
   private let descriptor: CInt

@@ -52,11 +52,11 @@ final class ProcessTable {
     return process
   }
 
-  /// Waits for `isReady`, showing how long it takes; fails with a part's last words if one dies that is needed.
+  /// Waits for `isReady`, and reports how long that takes. If a required process dies, fails with the end of its log.
   ///
   /// - Parameters:
-  ///   - cause: why it takes long, where that is this machine's fault.
-  ///   - isNeeded: false ends the wait, without a report.
+  ///   - cause: explains a long wait whose cause lies on this machine.
+  ///   - isNeeded: the wait ends silently once this is false.
   func wait(
     _ what: String, _ detail: String, cause: () async -> String? = { nil },
     while isNeeded: @autoclosure () -> Bool = true, _ isReady: () async -> Bool
@@ -107,7 +107,7 @@ final class ProcessTable {
       ])
   }
 
-  /// Restarts or retires the processes that have ended. Other failures than a removal are logged, and tried again.
+  /// Restarts or retires the processes that have exited. Failures other than a removal are logged and retried.
   func revive() throws(MachineRemoved) {
     for process in all {
       process.poll()

@@ -2,7 +2,8 @@ import Foundation
 import Linux
 import Primitives
 
-/// `DATA/run`: what runs, for whoever comes after this `martlet up`. It is there from a start until a teardown.
+/// `DATA/run`: a record of the running processes, for commands that run after this `martlet up`. It exists from a start
+/// until a teardown.
 ///
 /// Each process has a file `NAME.PID.pid`. A pid may be another process's after a restart of the machine, so the file
 /// holds the boot's id and the process's start time.
@@ -19,16 +20,16 @@ struct RunDirectory: Sendable {
     }
   }
 
-  /// What it takes to end a node's pods without the flags of its start.
+  /// The information needed to stop a node's pods without the original command line.
   struct Node: Codable, Equatable, Sendable {
     var name: String
     var directory: String
     var slot: Int?
-    /// The user's flags of the agent, which may name its bridge and cgroup.
+    /// The flags that the user gave the agent. They may name its bridge and cgroup.
     var flags: [String]
   }
 
-  /// Twice, since the pods of a node that nobody knows of would be restarted, or never ended.
+  /// The node list is stored twice: if it were lost, the nodes' pods would be restarted, or never stopped.
   private static let nodeFiles: [String] = ["nodes.json", "nodes.copy"]
 
   let path: String
@@ -50,8 +51,8 @@ struct RunDirectory: Sendable {
     }
   }
 
-  /// The lasting parts, found by their working directory. One has no file if the disk was full at its start, or if
-  /// `martlet up` was killed just then.
+  /// The parts that outlive `martlet up`, found by their working directory. Such a part has no pid file if the disk was
+  /// full when it started, or if `martlet up` was killed at that moment.
   func lastingProcesses() -> [Process] {
     Disk.names(in: "/proc").compactMap { entry in
       guard let pid = pid_t(entry), let birth = Self.birth(of: pid),
@@ -72,7 +73,7 @@ struct RunDirectory: Sendable {
 
   var nodes: [Node] { readNodes() ?? [] }
 
-  /// - Throws: where nobody can tell which nodes' pods may still run.
+  /// - Throws: if the node list is unreadable, so that it is unknown which nodes' pods may still run.
   func checkNodes() throws {
     guard readNodes() == nil else { return }
     throw StartFailure(

@@ -1,7 +1,7 @@
 import Glibc
 import Linux
 
-/// The signal that asked `martlet up` to stop, for loops that look now and then.
+/// The signal that asked `martlet up` to stop, for loops that poll for it.
 public final class StopSignals: Sendable {
   /// A closed terminal counts as a Ctrl-C.
   public init() { TerminationSignal.installWithHangup() }

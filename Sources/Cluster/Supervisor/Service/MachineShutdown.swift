@@ -1,7 +1,7 @@
 import Foundation
 import Linux
 
-/// Tells a shutdown of the machine from a stop of the service: systemd sends SIGTERM for both.
+/// Distinguishes a shutdown of the machine from a stop of the service: systemd sends SIGTERM for both.
 public enum MachineShutdown {
   /// Whether systemd is powering off or rebooting. Blocks for a moment.
   public static var isUnderway: Bool {

@@ -1,13 +1,13 @@
 import Foundation
 import Linux
 
-/// What the service prints from a moment on, read from systemd's journal.
+/// Reads the service's output from systemd's journal, starting at the moment this value is created.
 struct ServiceJournal {
-  /// At the service's last line that was read; nil while it has printed none.
+  /// The journal cursor of the last line read; nil until the service has printed a line.
   private var cursor: String?
   private static let journalctl = SystemProgram("journalctl")
   private static let cursorPrefix = "-- cursor: "
-  /// By its name and not by its unit, which the journal can't tell of a process that has ended already.
+  /// Filters by identifier, not by unit: the journal can't determine the unit of a process that has already exited.
   ///
   /// Every read has this filter, the first too: in systemd 252, `--after-cursor` skips the first matching line when the
   /// cursor is at a line that doesn't match.

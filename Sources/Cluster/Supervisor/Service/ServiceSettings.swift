@@ -3,12 +3,13 @@ import Linux
 import Machines
 import Primitives
 
-/// What the systemd service runs. It lies in a file that only root reads: a join command holds a token until
-/// the machine has joined, and what stands in a unit every user may ask systemd for.
+/// The command that the systemd service runs. It is kept in a file that only root can read: a join command holds a
+/// token until the machine has joined, and any user can ask systemd for a unit's contents.
 public struct ServiceSettings: Codable, Equatable, Sendable {
   static let folder = "/etc/martlet"
   static let path = folder + "/service.json"
-  /// The proxies, and the choice among credentials for S3, but not the credentials.
+  /// The environment variables that are saved: the proxy settings and the choice of S3 credentials, but not the
+  /// credentials themselves.
   private static let keptVariables: Set<String> = [
     "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE",
   ]
@@ -19,7 +20,7 @@ public struct ServiceSettings: Codable, Equatable, Sendable {
   public private(set) var arguments: [String]
   /// Where the command was typed: relative paths among the arguments begin here.
   public let workingDirectory: String?
-  /// Those of the command's variables that are in `keptVariables`. Those of the unit come first.
+  /// The command's environment variables that are in `keptVariables`. The unit's own variables take precedence.
   public let environment: [String: String]?
 
   /// Adds `--keep-pods` and a data directory where they are missing.
@@ -31,7 +32,8 @@ public struct ServiceSettings: Codable, Equatable, Sendable {
     if givenDataDirectory == nil { arguments += ["--data-dir", DataDirectory.system] }
   }
 
-  /// Puts a join's secrets in the place of their flags: the service may not reach the user's files and variables.
+  /// Replaces the join's secret flags with the secrets' values: the service may have no access to the user's files and
+  /// environment.
   mutating func setJoinCredentials(of join: JoinRequest?) {
     arguments = JoinCredential.extract(from: arguments).rest
     if let token = join?.token { arguments += [JoinCredential.token.flag, token] }
@@ -95,7 +97,7 @@ public struct ServiceSettings: Codable, Equatable, Sendable {
   static func remove() {
     unlink(path)
     try? SecretFiles(directory: folder).sync()
-    // The operator's own files keep the folder.
+    // This fails, as intended, if the folder holds files of the operator's.
     rmdir(folder)
   }
 }

@@ -4,9 +4,9 @@ import Primitives
 /// The text of `martlet.service`: the one in the Debian package, and the one that a plain binary writes for itself.
 public enum ServiceUnit {
   static let name = "martlet.service"
-  /// Where the package has it. The second is the same file where `/usr` is merged.
+  /// The paths of the package's unit. Both name the same file on systems with a merged `/usr`.
   static let packagedPaths = ["/lib/systemd/system/\(name)", "/usr/lib/systemd/system/\(name)"]
-  /// Where a plain binary writes it.
+  /// The path of the unit that a plain binary writes.
   static let ownPath = "/etc/systemd/system/\(name)"
   /// The first line of a unit that a plain binary wrote. The package's `postinst` knows it, too.
   static let ownMark = "# Written by 'martlet up --service'."

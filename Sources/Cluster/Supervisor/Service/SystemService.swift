@@ -6,7 +6,7 @@ import Machines
 import Primitives
 import Synchronization
 
-/// Martlet as a service of systemd: what `--service` and `martlet down` do about it.
+/// Installs and stops Martlet's systemd service, for `--service` and `martlet down`.
 public enum SystemService {
   private static let systemctl = SystemProgram("systemctl")
 
@@ -118,7 +118,7 @@ public enum SystemService {
     var isReady = false
     while true {
       let result = start.result.withLock { $0 }
-      // Before systemd tries again.
+      // Stop a failed service before systemd restarts it.
       if case .failure? = result { try? control("stop") }
       let began = ContinuousClock.now
       let lines = journal.newLines()

@@ -164,7 +164,7 @@ struct ClusterSnapshotCommand: ParsableCommand {
       let directory = place.dataDirectory
       let restore: ClusterRestore = ClusterRestore(directory: directory, storePorts: ports, bump: bumpRevision)
       let snapshot: String = try place.s3.arguments.isEmpty && !file.hasPrefix("s3://") ? localPath() : file
-      // Nobody should wait for a download to learn this.
+      // Check before the download, so that the user doesn't wait for it only to get this error.
       try restore.checkNothingRuns()
       let outcome = try await place.bucketFlags().withPlainFile(snapshot, in: directory) {
         try restore.run(from: NodeFiles.absolute($0))
@@ -194,7 +194,7 @@ struct ClusterSnapshotCommand: ParsableCommand {
   }
 }
 
-/// Of what a path leads to; nil where there is nothing.
+/// The type of the file at a path, following symbolic links; nil if there is no file.
 private func fileType(_ path: String) -> FileAttributeType? {
   let resolved = URL(filePath: path).resolvingSymlinksInPath().path
   return (try? FileManager.default.attributesOfItem(atPath: resolved))?[.type] as? FileAttributeType

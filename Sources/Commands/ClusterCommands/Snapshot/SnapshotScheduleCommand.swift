@@ -44,7 +44,7 @@ struct SnapshotScheduleCommand: AsyncParsableCommand {
       retention: SnapshotRetention(machine: saver.machine, count: retention),
       remote: place.s3.remote(retention: s3Retention))
     if let dir = place.dir {
-      // A folder that can't be written is said now, not in twelve hours.
+      // Report an unwritable folder now, not at the next snapshot in twelve hours.
       try StagingFolder(in: NodeFiles.absolute(dir)).remove()
       try SecretFiles(directory: saver.dataDirectory).write(DataDirectory.snapshotFolderFile, folder)
     } else {

@@ -1,12 +1,12 @@
 #if canImport(Glibc)
-  // `stdin` is a variable there.
+  // Glibc declares `stdin` as a mutable global variable.
   @preconcurrency import Glibc
 #endif
 
-/// Keys and values of any bytes on their way through the argument parser, which knows text alone.
+/// Carries keys and values of arbitrary bytes through the argument parser, which only handles strings.
 ///
-/// A byte that is no UTF-8 becomes one of Unicode's last 128 characters, which mean nothing and stand in no text. Where
-/// they do all the same, each of their own bytes becomes one, too: so every argument comes out as it went in.
+/// A byte that isn't valid UTF-8 is mapped to one of Unicode's last 128 code points, which have no meaning and don't
+/// occur in normal text. If one does occur, each of its bytes is mapped in the same way, so every argument round-trips.
 extension String {
   private static let firstStandIn: UInt32 = 0x10_FF80
 
@@ -20,7 +20,7 @@ extension String {
         scalars.append(scalar)
         rest = rest.dropFirst(UTF8.width(scalar))
       } else {
-        // All below 128 are characters themselves, so this is one of the others.
+        // Bytes below 128 are valid UTF-8, so this byte is at least 128.
         scalars.append(Unicode.Scalar(Self.firstStandIn + UInt32(rest.removeFirst() & 0x7F))!)
       }
     }
@@ -36,13 +36,13 @@ extension String {
     }
   }
 
-  /// Whether something in it is no text.
+  /// Whether the string holds a stand-in for a byte that isn't valid text.
   public var hasStandIns: Bool { unicodeScalars.contains { $0.value >= Self.firstStandIn } }
 }
 
-/// Standard input, by lines, whose bytes are any.
+/// Reads standard input line by line. Lines may hold arbitrary bytes.
 enum CtlInput {
-  /// The next line without its end; nil behind the last.
+  /// The next line without its line ending; nil at the end of the input.
   static func line() -> String? {
     var buffer: UnsafeMutablePointer<CChar>?
     var capacity = 0

@@ -6,10 +6,10 @@ import Primitives
 
 /// Programs that commands run.
 enum CtlProcess {
-  /// Runs a command at this program's terminal, and waits for it, but not for what it leaves in the background.
+  /// Runs a command on this program's terminal and waits for it, but not for background processes that it starts.
   ///
   /// - Returns: the exit status, or the number of the signal that ended it.
-  /// - Throws: ``CtlFailure`` if it can't be started, in Go's words.
+  /// - Throws: ``CtlFailure``, worded like Go's error, if the command can't be started.
   static func run(_ command: [String], environment: [String: String] = [:]) throws(CtlFailure) -> Int32 {
     var child = ChildProcess(try executable(command[0]), Array(command.dropFirst()))
     child.environment = ProcessInfo.processInfo.environment.merging(environment) { $1 }.map { "\($0)=\($1)" }

@@ -1,7 +1,7 @@
 import Diagnostics
 
 extension GoText {
-  /// Reads a Go string literal in double quotes from the start of `text`, and takes it away; nil if none is there.
+  /// Parses and removes a double-quoted Go string literal from the start of `text`; nil if it doesn't start with one.
   static func takeQuoted(_ text: inout Substring) -> [UInt8]? {
     guard text.first == "\"" else { return nil }
     var rest = text.dropFirst()
@@ -55,7 +55,7 @@ extension GoText {
     return UInt32(digits, radix: radix)
   }
 
-  /// Splits a line into words as a shell would, more or less: blanks part them, quotes keep them.
+  /// Splits a line into words roughly as a shell would: at white space, except inside quotes.
   static func words(_ line: String) throws -> [String] {
     var words: [String] = []
     var rest = line[...]

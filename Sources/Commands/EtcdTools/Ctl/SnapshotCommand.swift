@@ -37,7 +37,7 @@ struct SnapshotCommand: ParsableCommand {
     }
   }
 
-  // What etcdctl 3.5 still has, and scripts still call. Flags about endpoints are taken, and mean nothing.
+  // A command that etcdctl 3.5 still has and scripts still call. Endpoint flags are accepted and ignored.
 
   struct Status: ParsableCommand {
     static let configuration = CommandConfiguration(

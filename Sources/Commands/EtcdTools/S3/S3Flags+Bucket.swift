@@ -26,7 +26,8 @@ extension S3Flags {
     return BackupPlan.Remote(url: url, server: host, retention: retention) { try open() }
   }
 
-  /// - Throws: where other flags would be ignored, and their user would believe in backups that aren't made.
+  /// - Throws: if other S3 flags are given without `--etcd-s3`. Ignoring them would let the user rely on backups that
+  ///   aren't made.
   public func isOn() throws -> Bool {
     if !etcdS3, let flag = arguments.first { throw UsageFailure("\(flag.prefix { $0 != "=" }) needs --etcd-s3") }
     return etcdS3
@@ -86,7 +87,7 @@ extension S3Flags {
     guard var url = Self.server(etcdS3Endpoint ?? "s3.amazonaws.com", scheme: etcdS3Insecure ? "http" : "https") else {
       throw UsageFailure("--etcd-s3-endpoint must be HOST[:PORT] or https://HOST[:PORT], without a path or a user")
     }
-    // The global name only redirects to the buckets of many regions.
+    // Use the regional endpoint: for buckets in many regions, the global one only answers with a redirect.
     if url.host == "s3.amazonaws.com" { url.host = "s3.\(region).amazonaws.com" }
     let isInHost: Bool =
       switch etcdS3BucketLookupType?.nilIfEmpty ?? "auto" {

@@ -59,7 +59,7 @@ public struct S3Flags: ParsableArguments, Sendable {
   @Flag(name: Self.names("-unencrypted"), help: "Store snapshots without encryption.")
   var etcdS3Unencrypted: Bool = false
 
-  /// k3s' flags for secrets are known only to say why they are refused.
+  /// k3s' flags for secrets are declared only so that the error can explain why they are refused.
   @Option(
     name: NameSpecification(
       ["access-key", "secret-key", "session-token"].flatMap { [.customLong("etcd-s3-" + $0), .customLong("s3-" + $0)] }),
@@ -102,7 +102,7 @@ public struct S3Flags: ParsableArguments, Sendable {
     }
   }
 
-  /// What was given, for a process with another working directory. It holds no secret.
+  /// The given flags, with absolute paths for a process with another working directory. They hold no secret.
   public var arguments: [String] {
     let switches: KeyValuePairs<String, Bool> = [
       "": etcdS3, "-skip-ssl-verify": etcdS3SkipSslVerify, "-insecure": etcdS3Insecure,

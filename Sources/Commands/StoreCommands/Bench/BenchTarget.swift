@@ -9,7 +9,7 @@ import NIOSSL
 import Primitives
 import SwiftProtobuf
 
-/// A store that `martlet bench` loads, and leaves without the load's keys.
+/// The store under test in `martlet bench`. The benchmark's keys are deleted from it afterwards.
 struct BenchTarget {
   private let settings: MessageClient.Settings
   /// The version of etcd's API that the store reports.

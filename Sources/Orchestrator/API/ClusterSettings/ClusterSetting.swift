@@ -25,7 +25,7 @@ public protocol SettingsStore: Sendable {
 }
 
 extension ClusterSetting {
-  /// Each further attempt follows another machine's write.
+  /// The limit on compare-and-swap attempts. A retry only happens after another machine has written the record.
   private static var mostAttempts: Int { 16 }
 
   public func read(from store: some SettingsStore) async throws -> Content? {

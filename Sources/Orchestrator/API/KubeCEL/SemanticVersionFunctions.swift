@@ -10,7 +10,7 @@ struct VersionDatum: HostDatum {
   private(set) var numbers: [UInt64] = []
   private var prerelease: [Substring] = []
 
-  /// - Parameter isLenient: a `v` in front, zeros before numbers and missing numbers are taken.
+  /// - Parameter isLenient: accepts a leading `v`, leading zeros and missing numbers.
   init(_ source: String, isLenient: Bool) throws(EvaluationError) {
     let text = isLenient ? try Self.normalized(source) : source
     if text.isEmpty { throw EvaluationError("Version string empty") }
@@ -45,7 +45,7 @@ struct VersionDatum: HostDatum {
     return texts.joined(separator: ".")
   }
 
-  /// Takes off the words behind a sign.
+  /// Removes `sign` and the text after it, and returns that text's dot-separated identifiers.
   private static func cut(_ text: inout Substring, at sign: Character) -> [Substring] {
     guard let place = text.firstIndex(of: sign) else { return [] }
     let words = text[place...].dropFirst().split(separator: ".", omittingEmptySubsequences: false)
@@ -74,7 +74,7 @@ struct VersionDatum: HostDatum {
     }
   }
 
-  /// A prerelease comes before its release; of its words numbers come first. The build doesn't count.
+  /// A prerelease precedes its release, and its numeric identifiers precede the others. Build metadata is ignored.
   func precedes(_ other: VersionDatum) -> Bool {
     if numbers != other.numbers { return numbers.lexicographicallyPrecedes(other.numbers) }
     if prerelease.isEmpty || other.prerelease.isEmpty { return !prerelease.isEmpty }

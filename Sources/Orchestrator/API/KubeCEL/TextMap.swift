@@ -1,9 +1,9 @@
 import CEL
 
-/// A map whose keys are texts.
+/// A map with string keys.
 struct TextMap: DatumMap {
   let values: [String: Datum]
-  /// What any other key finds.
+  /// The value for keys that aren't in `values`.
   var fallback: Datum?
 
   var count: Int { values.count }

@@ -1,8 +1,8 @@
 import HostEnvironment
 import KubeAPI
 
-/// What the machine's two clocks say at one moment: the one that tells the time, which people and programs set, and
-/// the one that only goes on.
+/// A reading of both of the machine's clocks at one moment: the wall clock, which people and programs can set, and the
+/// monotonic clock.
 public struct ClockReading: Sendable {
   var time: Timestamp
   var instant: MonotonicTime
@@ -13,8 +13,8 @@ public struct ClockReading: Sendable {
     ClockReading(time: time.adding(duration), instant: instant + duration)
   }
 
-  /// The time from `earlier` to this moment, by the clock that says less: what is due then is not late because the time
-  /// was set back, and is due at once where it was set past it.
+  /// The time from `earlier` to this reading, by whichever clock gives the shorter one. So a deadline isn't delayed if
+  /// the wall clock is set back, and is due at once if the wall clock is set past it.
   public func since(_ earlier: ClockReading) -> Duration { min(time.since(earlier.time), instant - earlier.instant) }
 
   /// Whether the wall clock was set, in either direction, by more than servers tolerate in a token's times.

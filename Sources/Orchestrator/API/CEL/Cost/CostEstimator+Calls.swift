@@ -78,7 +78,8 @@ extension CostEstimator {
       return Estimate(cost: Self.product(size, 1 + reading))
     case "sets.contains", "sets.intersects": return Estimate(cost: 1 + Self.product(size, second))
     case "sets.equivalent": return Estimate(cost: 1 + 2 * Self.product(size, second))
-    // kube-apiserver 1.34 takes none of these in a new rule, so there is no number to match: one pass over the list.
+    // kube-apiserver 1.34 accepts none of these functions in a new rule, so there is no estimate to match. Count one
+    // pass over the list.
     case "distinct", "sort", "reverse", "slice", "flatten": return Estimate(cost: size, size: size, path: first.path)
     case "lists.range":
       let count = first.literal?.int.map { Double(max($0, 0)) } ?? Self.unbounded
@@ -94,7 +95,8 @@ extension CostEstimator {
 
   /// The greatest size of a text in which one text is replaced by another.
   private static func size(of text: Double, _ old: Estimate, by new: Estimate) -> Double {
-    // A field may be empty, and the empty text is found around each character. Other texts count as their longest.
+    // A field may be empty, and the empty string matches around every character. Other search strings are assumed to
+    // have their maximum length.
     let shortest: Double = if case .field? = old.path.first { 0 } else { old.maxSize }
     if shortest == 0 { return text + product(text + 1, new.maxSize) }
     return new.maxSize <= shortest ? text : product((text / shortest).rounded(.up), new.maxSize)

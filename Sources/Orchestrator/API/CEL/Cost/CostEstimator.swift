@@ -22,13 +22,13 @@
 struct CostEstimator {
   /// What is known of a part of the expression. The numbers are whole; `Double` spares the checks for overflow.
   struct Estimate {
-    /// Of the part and all parts in it.
+    /// The cost of the subexpression, including its children.
     var cost: Double
     /// Characters, bytes or elements; nil where unknown.
     var size: Double?
     /// The size of the elements of a list or map that the expression builds.
     var elementSize: Double?
-    /// The way from a variable; empty for a computed value.
+    /// The path from a variable to this value; empty for a computed value.
     var path: [SizePathStep] = []
     var type: DataType = .dynamic
     var literal: Datum?
@@ -81,7 +81,7 @@ struct CostEstimator {
     case .literal(let datum): return Estimate(cost: 0, size: Self.size(of: datum), literal: datum)
     case .name(let name): return Estimate(cost: 1, path: scope.last { $0.name == name }?.path ?? [.field(name)])
     case .select(_, let field, let isOptional):
-      // Without an operand it is the qualified name of a type.
+      // A selection without an operand is the qualified name of a type.
       guard let operand = parts.first else { return Estimate(cost: 1, path: [.field(field)]) }
       if isOptional { return Estimate(cost: 1) }
       return Estimate(cost: operand.type.hasFields ? 1 : 0, path: operand.path + [.field(field)])
@@ -110,7 +110,7 @@ struct CostEstimator {
 
   // MARK: Macros
 
-  /// A macro costs what the comprehension costs that the CEL specification expands it to.
+  /// A macro costs as much as the comprehension that the CEL specification expands it to.
   ///
   /// - Parameter parts: the range, the condition if there is one, and the body.
   private mutating func estimate(_ fold: Node.Fold, _ parts: [TypedNode]) -> Estimate {

@@ -1,4 +1,4 @@
-/// Which labels of Kubernetes' own a node may give itself; other people's labels it may.
+/// The labels in Kubernetes' own domains that a node may set on itself. Labels in other domains are always allowed.
 /// Source: Kubernetes, "Well-Known Labels", and `NodeRestriction`.
 public enum NodeLabels {
   private static let own: Set<String> = [

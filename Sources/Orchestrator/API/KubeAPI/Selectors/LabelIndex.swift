@@ -16,7 +16,8 @@ public struct LabelIndex<ID: Hashable & Sendable>: Sendable {
     lists.remove(id, under: IndexedLabel.all(of: labels, in: namespace))
   }
 
-  /// Every match once, among other objects of the namespace, in no order. The caller applies the selector.
+  /// Returns each matching object once, in no order, possibly along with other objects of the namespace. The caller
+  /// applies the selector.
   public func candidates(for selector: LabelSelector, in namespace: String) -> [ID] {
     lists.ids(under: lists.rarestLabels(of: selector, in: namespace))
   }
@@ -80,7 +81,7 @@ private struct LabelLists<ID: Hashable & Sendable> {
 
   func ids(under labels: [IndexedLabel]) -> [ID] { labels.flatMap { lists[$0] ?? [] } }
 
-  /// Labels of which every match has exactly one.
+  /// The labels with the fewest entries such that every matching object has exactly one of them.
   func rarestLabels(of selector: LabelSelector, in namespace: String) -> [IndexedLabel] {
     if selector.matchesNothing { return [] }
     var best: (labels: [IndexedLabel], count: Int) = ([IndexedLabel(namespace: namespace)], .max)

@@ -4,12 +4,13 @@
 /// what a client sent collects here, or with `mapErrors` and `flatMapErrors`. A full list ends in `overflow`.
 public struct FieldErrors: Sendable {
   public enum Limits {
-    /// More than an answer lists: an update leaves out the errors that the stored object has too.
+    /// More errors are collected than a response lists, because an update drops the errors that the stored object has
+    /// too.
     public static let collected: Int = 1_000
-    /// Errors in an answer, and the bytes of their texts.
+    /// The maximum number of errors in a response, and the maximum total size of their texts.
     public static let listed: Int = 100
     static let listedBytes: Int = 128 << 10
-    /// The parts of one error.
+    /// The maximum sizes of one error's path, value and detail.
     static let pathBytes: Int = 1 << 10
     static let valueBytes: Int = 4 << 10
     public static let detailBytes: Int = 8 << 10

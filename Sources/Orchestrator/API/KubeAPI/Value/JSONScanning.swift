@@ -1,8 +1,8 @@
 // Most bytes of JSON lie in strings. These functions pass over them eight at a time.
 
 extension UnsafeRawBufferPointer {
-  /// How far text from `start` on is printable ASCII without quotation marks and backslashes. It may stop up to seven
-  /// bytes before the end of the buffer.
+  /// The end of the run of printable ASCII, without quotation marks and backslashes, that begins at `start`. The scan
+  /// may stop up to seven bytes before the end of the buffer.
   @inline(__always)
   func endOfPlainText(from start: Int) -> Int {
     let ones: UInt64 = 0x0101_0101_0101_0101
@@ -18,7 +18,8 @@ extension UnsafeRawBufferPointer {
     return next
   }
 
-  /// Where the quotation mark is that ends a string whose text begins at `start`; `count` or more where none does.
+  /// The index of the closing quotation mark of a string whose text begins at `start`; `count` or more if there is
+  /// none.
   func endOfString(from start: Int) -> Int {
     var next = start
     while true {

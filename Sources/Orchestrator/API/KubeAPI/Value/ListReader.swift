@@ -2,7 +2,7 @@
 ///
 /// Items come without `metadata.managedFields`.
 public struct ListReader {
-  /// Bytes that have come and belong to nothing finished: an item, or a string outside the items.
+  /// The received bytes of an incomplete item, or of an incomplete string outside the items.
   private var pending: [UInt8] = []
   /// How far `pending` has been scanned.
   private var position = 0
@@ -34,12 +34,12 @@ public struct ListReader {
   /// - Throws: where the list was cut off.
   public func finish() throws(JSONError) -> Value { try Value(json: envelope + pending) }
 
-  /// - Returns: how many bytes are done with.
+  /// - Returns: the number of bytes consumed.
   private mutating func scan(_ bytes: UnsafeRawBufferPointer, _ item: (Value) -> Void) throws(JSONError) -> Int {
     var done = 0
     while position < bytes.count {
       let byte = bytes[position]
-      // Most items are here whole. Only for the others is the end looked for first.
+      // Most items are complete in the buffer, so try to parse first. Scan for an item's end only if that fails.
       if isInItems, depth == 2, byte == UInt8(ascii: "{"), let (value, length) = try? parseItem(bytes[position...]) {
         item(value)
         position += length

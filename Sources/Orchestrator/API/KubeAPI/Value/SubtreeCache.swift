@@ -47,7 +47,7 @@ public final class SubtreeCache: Sendable {
       return (slots[index].value, length)
     }
 
-    /// - Parameter text: a whole array, object or string, with what closes it.
+    /// - Parameter text: a whole array, object or string, including its closing delimiter.
     func remember(_ value: Value, as text: UnsafeRawBufferPointer, _ hash: UInt64) {
       guard text.count <= Limits.textBytes else { return }
       let index = Int(hash >> (64 - Limits.slotBits))
@@ -62,7 +62,8 @@ public final class SubtreeCache: Sendable {
 
   public init() {}
 
-  /// - Parameter place: where the objects lie whose `metadata.managedFields` are left out; nil keeps them.
+  /// - Parameter place: the position in the JSON of the objects whose `metadata.managedFields` are dropped; nil keeps
+  ///   those fields.
   public func parse(_ bytes: UnsafeRawBufferPointer, withoutManagers place: Value.ObjectPlace?) throws(JSONError)
     -> Value
   {

@@ -1,5 +1,5 @@
 extension Value.Limits {
-  /// The body of a request. Also the most that an object may grow to while it is defaulted, patched and admitted.
+  /// The maximum size of a request body. Also the limit for an object while it is defaulted, patched and admitted.
   public static let requestBytes: Int = 3 << 20
 }
 

@@ -57,8 +57,8 @@ public struct Feature: Sendable {
 }
 
 extension Feature {
-  /// The kinds and fields that features bring, by their names in the schema. Before its feature a kind isn't served, and
-  /// a field is dropped from writes. Those without a feature are off by default in every version.
+  /// The kinds and fields that each feature adds, by their names in the schema. In versions before the feature, a kind
+  /// isn't served and a field is dropped from writes. Entries without a feature are off by default in every version.
   ///
   /// Two gated fields are kept in every version: a StatefulSet's `maxUnavailable`, on which the controller acts, and a
   /// device request's `tolerations`, as in kube-apiserver 1.34.

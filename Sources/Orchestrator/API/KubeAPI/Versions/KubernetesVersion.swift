@@ -5,7 +5,7 @@ public enum KubernetesVersion: Int, Sendable, CaseIterable, Comparable, Lossless
   case v134 = 34
   case v135, v136
 
-  /// What a cluster serves that was founded before it had a setting for its version.
+  /// The version of a cluster that was created before clusters recorded their version.
   public static let oldest: KubernetesVersion = .v134
   /// What a new cluster serves.
   public static let newest: KubernetesVersion = .v136

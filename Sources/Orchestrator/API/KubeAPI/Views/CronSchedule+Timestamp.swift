@@ -1,4 +1,4 @@
-// A CronJob's schedule is part of the API. The type lies below it, since the store's backups have one too.
+// A CronJob's schedule is part of the API. The type lives in a lower module, because the store's backups use it too.
 @_exported import Cron
 
 extension CronSchedule {

@@ -1,11 +1,11 @@
-/// A definition of a custom kind.
+/// A CustomResourceDefinition.
 public struct CustomResourceDefinitionView: ObjectView {
   public let object: Value
   public init(_ object: Value) { self.object = object }
 
   public var group: String { object["spec"]["group"].string ?? "" }
   public var kind: String { object["spec"]["names"]["kind"].string ?? "" }
-  /// Those that the kind has got: others that its definition asks for may be taken.
+  /// The accepted names, or the requested ones until any are accepted. A requested name may already be in use.
   public var names: Value {
     let accepted = object["status"]["acceptedNames"]
     return accepted.isEmpty ? object["spec"]["names"] : accepted
@@ -20,7 +20,7 @@ public struct CustomResourceDefinitionView: ObjectView {
   public var storageVersion: String {
     versions.first { $0["storage"] == true }?["name"].string ?? ""
   }
-  /// The version in which to ask for objects: the same where it is served.
+  /// The version in which to request objects: the storage version if it is served, else the first served version.
   public var servedVersion: String {
     let served = versions.filter { $0["served"] == true }.compactMap { $0["name"].string }
     return served.contains(storageVersion) ? storageVersion : served.first ?? storageVersion

@@ -71,7 +71,7 @@ public struct DeviceClassView: ObjectView {
   public let object: Value
   public init(_ object: Value) { self.object = object }
 
-  /// With a class's name behind it, this is an extended resource that every class has.
+  /// This prefix plus a DeviceClass's name is the implicit extended resource that every class has.
   public static let resourcePrefix: String = "deviceclass.resource.kubernetes.io/"
 
   /// The class that serves an extended resource. Of several the newest wins, then the first by name.
@@ -87,7 +87,7 @@ public struct DeviceClassView: ObjectView {
 
 /// An entry of a pod's `spec.resourceClaims`, with what the pod's status says of it.
 public struct PodResourceClaim: Sendable, Equatable {
-  /// What the containers call it.
+  /// The name by which the containers refer to the claim.
   public let name: String
   /// If there is one, the ResourceClaim counts only if the pod is its controller.
   public let templateName: String?

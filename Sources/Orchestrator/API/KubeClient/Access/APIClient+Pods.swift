@@ -9,7 +9,7 @@ extension APIClient {
       ["metadata": ["uid": Value(pod.uid)], "status": status], subresource: "status")
   }
 
-  /// Says on a pod why the cluster ends it, and deletes it. No disruption budget is asked.
+  /// Sets the pod's `DisruptionTarget` condition and deletes the pod. Disruption budgets aren't checked.
   public func disrupt(_ pod: PodView, reason: String, message: String) async throws {
     try await patchStatus(of: pod, ["conditions": [.disruptionTarget(reason: reason, message: message)]])
     try await delete(.pods, namespace: pod.namespace, name: pod.name, uid: pod.uid)

@@ -2,10 +2,10 @@ import HostEnvironment
 import KubeAPI
 import Logging
 
-/// Asking before doing. Kubernetes' own roles give a node less than Martlet's API server does, and a part that can do
-/// without a right shouldn't be refused again and again.
+/// Permission checks. Kubernetes' own roles grant a node less than Martlet's API server does, and a component that can
+/// work without a permission shouldn't keep sending requests that are refused.
 extension APIClient {
-  /// How often a right that is missing is asked for.
+  /// How often a missing permission is checked again.
   private static let rightsInterval: Duration = .seconds(30)
 
   private static let selfReviews = ResourceType(
@@ -22,12 +22,12 @@ extension APIClient {
     do {
       return try await create(Self.selfReviews, review)["status"]["allowed"] == true
     } catch let error as StatusError where error.code < 500 && error.code != 429 {
-      // The question itself is refused. The list will tell what is wrong.
+      // The access review itself was refused. Let the list request report what is wrong.
       return true
     }
   }
 
-  /// The same, once an API server answers; false when the task is cancelled.
+  /// Like `mayList`, but retries until an API server answers; false when the task is cancelled.
   public func isAllowed(toList type: ResourceType) async -> Bool {
     var backoff = Backoff(first: .milliseconds(100), last: .seconds(5))
     while !Task.isCancelled {

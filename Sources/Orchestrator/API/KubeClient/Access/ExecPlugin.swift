@@ -42,7 +42,7 @@ struct ExecPlugin: Sendable, Equatable {
   var environment: [String: String]
   var installHint: String?
   var interactiveMode: InteractiveMode
-  /// What the plug-in is told about the cluster; nil for nothing.
+  /// The cluster information that is passed to the plug-in; nil if it gets none.
   var cluster: Value?
   var timeout: Duration = Limits.timeout
 
@@ -70,7 +70,8 @@ struct ExecPlugin: Sendable, Equatable {
   private func output(of child: ChildProcess) throws -> [UInt8] {
     var ends: [Int32] = [-1, -1]
     guard pipe(&ends) == 0 else { throw failure("can't be started: \(String(cString: strerror(errno)))") }
-    // The writing end stays open here: the exit ends the output, though a browser that it started may hold the pipe.
+    // The write end stays open here: the plug-in's exit marks the end of its output, not EOF, because a browser that it
+    // started may hold the pipe.
     defer { for end in ends { close(end) } }
     for end in ends { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }
     var child = child

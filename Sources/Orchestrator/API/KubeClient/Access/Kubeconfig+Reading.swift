@@ -97,7 +97,7 @@ extension Kubeconfig {
       do throws(TextFile.Failure) {
         if given == nil { given = try TextFile.read(path) }
       } catch {
-        // What was taken for a relative path may be the token itself.
+        // Show only absolute paths: a value that looks like a relative path may be the token itself.
         let isShown = user.value["tokenFile"].string == path && path.hasPrefix("/")
         throw Failure(description: "cannot read tokenFile\(isShown ? " \(error.path)" : ""): \(error.reason)").caused(
           by: error)
@@ -127,7 +127,7 @@ extension Kubeconfig {
   private mutating func readPlugin(_ user: Section, cluster: Section) throws {
     let exec = try user.section("exec")
     if exec.value.isNull { return }
-    // As for kubectl.
+    // As in kubectl, a token or a client certificate takes precedence over `exec`.
     guard token == nil, certificatePEM == nil else {
       return warnings.append("exec is not used, because the user has a token or a client certificate")
     }
@@ -153,7 +153,7 @@ extension Kubeconfig {
       interactiveMode: mode, cluster: try exec.flag("provideClusterInfo") ? try information(about: cluster) : nil)
   }
 
-  /// What a plug-in with `provideClusterInfo` is told.
+  /// The cluster information for a plug-in with `provideClusterInfo`.
   private func information(about cluster: Section) throws -> Value {
     var information: Value = [:]
     for key in ["server", "tls-server-name", "proxy-url"] {
@@ -185,7 +185,7 @@ extension Kubeconfig {
     }
   }
 
-  /// Without the white space around it.
+  /// Trims white space, and refuses control characters.
   static func headerValue(_ text: String, of what: String) throws -> String {
     let value = text.trimmingCharacters(in: .whitespacesAndNewlines)
     guard value.utf8.allSatisfy({ $0 >= 32 && $0 != 127 }) else {
@@ -197,10 +197,10 @@ extension Kubeconfig {
   /// A mapping of the file, whose scalars are all text.
   private struct Section {
     let value: Value
-    /// What messages call it.
+    /// The section's name in messages.
     let name: String
     let directory: String
-    /// Of an entry of a list: the keys that stand beside it.
+    /// For the section of a list entry: the unexpected keys next to it in that entry.
     private var strays: [String] = []
 
     init(value: Value, name: String, directory: String) {
@@ -225,7 +225,7 @@ extension Kubeconfig {
       return Section(value: value[key], name: "the \(key)", directory: directory)
     }
 
-    /// Warnings. kubectl passes over unknown keys, so files that work elsewhere have them.
+    /// Returns warnings, not errors: kubectl ignores unknown keys, so files that work elsewhere may have them.
     func unknownKeys(besides known: [String]) -> [String] {
       let unknown = value.members.filter { !known.contains($0.key) && !$0.value.isEmpty }.map(\.key)
       return unknown.map { "the key \(TextFile.quotedKey($0)) of \(name) is unknown and has no effect" }

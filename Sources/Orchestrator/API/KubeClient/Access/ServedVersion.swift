@@ -14,7 +14,8 @@ public final class ServedVersion: Sendable {
   fileprivate static let settledInterval: Duration = .seconds(60)
 
   private let state: Mutex<(version: KubernetesVersion, limit: KubernetesVersion)> = Mutex((.oldest, .newest))
-  /// While it is set, a client reads `/version` before any request: so nothing from the API is acted on without it.
+  /// While this is set, a client reads `/version` before any request, so that no API data is acted on before the
+  /// version is known.
   let isAwaited: Atomic<Bool> = Atomic(false)
 
   public init() {}
