@@ -1,12 +1,12 @@
 import KubeAPI
 
-/// Which Ingresses are Martlet's, by the cluster's IngressClasses. The API server, the controller and the nodes all ask
-/// here.
+/// Decides from the cluster's IngressClasses which Ingresses Martlet serves. The API server, the controller and the
+/// nodes all use this type.
 public struct IngressClasses: Sendable {
   public static let name = "martlet"
   public static let controller = "martlet.io/ingress"
   private static let defaultAnnotation = "ingressclass.kubernetes.io/is-default-class"
-  /// On our class while another one has taken its place as the default.
+  /// The annotation that marks our class while another class has replaced it as the default.
   private static let asideAnnotation = "martlet.io/stepped-aside"
 
   private let classes: [AnyObjectView]
@@ -20,7 +20,8 @@ public struct IngressClasses: Sendable {
 
   public func serves(_ ingress: IngressView) -> Bool { serves(className: ingress.className) }
 
-  /// Any class that names our controller counts. Until the class `martlet` is made, it counts as it will be.
+  /// Whether Martlet serves Ingresses of this class. Any class that names our controller counts. Until the class
+  /// `martlet` is created, it is treated as if it already existed.
   public func serves(className: String?) -> Bool {
     guard let name = className else {
       return !hasForeignDefault && (classes.contains(where: Self.isDefault) || !contains(Self.name))
@@ -28,8 +29,9 @@ public struct IngressClasses: Sendable {
     return classes.first { $0.name == name }.map(Self.isOurs) ?? (name == Self.name)
   }
 
-  /// The class `martlet` as it should be written; nil if it is right. It gives up being the default for another class,
-  /// and takes that back when the other goes. If an operator took the mark away, it stays away.
+  /// The IngressClass `martlet` as it should be written; nil if it needs no change. It stops being the default while
+  /// another class is the default, and becomes the default again afterwards. If an operator has removed the default
+  /// annotation, the annotation is not restored.
   public var update: Value? {
     let isAside = classes.contains { Self.isDefault($0) && $0.name != Self.name }
     let (present, absent) =

@@ -11,7 +11,7 @@ public struct IngressPorts: Sendable, Hashable {
   public enum State: String, Sendable {
     /// The Ingress listens at all of the node's addresses, so nothing else can.
     case held
-    /// The Ingress can't listen there.
+    /// The Ingress can't listen on the port.
     case failed
   }
 
@@ -34,7 +34,7 @@ public struct IngressPorts: Sendable, Hashable {
     }
   }
 
-  /// The merge patch that records them on a Node.
+  /// The merge patch that records the ports and their states on a Node.
   public var nodePatch: Value {
     let text: Value = IngressPorts(http: http, https: https) == Self.standard ? .null : Value("\(http),\(https)")
     let entries = states.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value.rawValue)" }

@@ -15,12 +15,12 @@ public enum IngressProblem: Error, Hashable, Sendable {
   case invalidAnnotation(String, String, closes: Bool)
   case invalidPattern(String, String)
   case badPasswords(secret: String, String)
-  /// Annotations of the Ingress.
+  /// The Ingress has access-control annotations that Martlet doesn't enforce. The array holds their keys.
   case missingProtection([String], closesHosts: Bool)
   case missingServiceProtection(service: String, [String])
-  /// - Parameter holder: as `Service kube-system/traefik`.
+  /// - Parameter holder: the object that takes the port, such as `Service kube-system/traefik`.
   case portTaken(Int, holder: String, addresses: Int, of: Int)
-  /// The Ingress has a port that a `hostNetwork` pod declares.
+  /// The Ingress listens on a port that a `hostNetwork` pod declares.
   case portWanted(Int, pod: String)
 
   public var reason: String {
@@ -85,9 +85,9 @@ extension IngressView {
   /// What is wrong with an Ingress of our class, each problem once.
   ///
   /// - Parameters:
-  ///   - now: for certificates' ends.
-  ///   - service: finds a Service in its namespace.
-  ///   - secret: finds a Secret there.
+  ///   - now: the current time, to detect expired certificates.
+  ///   - service: finds a Service in the Ingress's namespace.
+  ///   - secret: finds a Secret in the Ingress's namespace.
   public func problems(now: Timestamp, service: (String) -> Value?, secret: (String) -> Value?) -> [IngressProblem] {
     let settings = IngressSettings(self)
     let foreign = settings.foreign

@@ -1,7 +1,8 @@
 import KubeAPI
 import Patterns
 
-/// All that an Ingress's annotations mean. The API server, the controller and the nodes come to the same result.
+/// The settings that an Ingress's annotations specify. The API server, the controller and the nodes all derive the same
+/// result.
 public struct IngressSettings: Sendable {
   /// The compiled size of all regular expressions of one Ingress: about one step for each character.
   private static let patternSteps: Int = 50_000
@@ -9,11 +10,11 @@ public struct IngressSettings: Sendable {
   public let nginx: NginxAnnotations
   public let foreign: ForeignAnnotations
   public let isCanary: Bool
-  /// Whether it was written for ingress-nginx, and so may rely on how that reads paths.
+  /// Whether the Ingress was written for ingress-nginx, and so may rely on how ingress-nginx interprets paths.
   public let isForNginx: Bool
-  /// Those of `spec.tls`, with or without a Secret. The empty one stands for all.
+  /// The hosts of `spec.tls`, with or without a Secret. An empty string stands for all hosts.
   public let tlsHosts: [String]
-  /// By `patternSource`; an invalid one is missing.
+  /// The compiled regular expressions, keyed by `patternSource`. Invalid expressions are left out.
   public private(set) var patterns: [String: BytePattern] = [:]
   public private(set) var problems: [IngressProblem]
 
@@ -42,7 +43,7 @@ public struct IngressSettings: Sendable {
     if let invalid { problems.append(invalid) }
   }
 
-  /// Whether its backends get no request. Its routes answer 503; a canary has none.
+  /// Whether the Ingress's backends get no requests. Its routes then answer 503; a canary Ingress has no routes at all.
   public var isClosed: Bool {
     problems.contains { if case .invalidAnnotation(_, _, closes: false) = $0 { false } else { true } }
   }

@@ -18,13 +18,13 @@ public struct IngressView: ObjectView {
     /// The port's name or number, as the Ingress gives it.
     public var port: String { portName.isEmpty ? "\(portNumber)" : portName }
 
-    /// The entry of `spec.ports` that is meant.
+    /// The entry of the Service's `spec.ports` that this backend refers to.
     ///
     /// - Parameter object: the Service, if it exists.
     public func port(of object: Value?) throws(IngressProblem) -> Value {
       guard !service.isEmpty else { throw .resourceBackend }
       guard let view = object.map(ServiceView.init) else { throw .missingService(service) }
-      // It would let whoever writes a Service reach any address from the node (CVE-2021-25740).
+      // An ExternalName Service would let its author reach any address from the node (CVE-2021-25740).
       guard view.type != "ExternalName" else { throw .externalName(service) }
       // Kong, HAProxy and GKE take access control from the Service, too.
       let protections = ForeignAnnotations(view.annotations).protections
@@ -58,7 +58,7 @@ public struct IngressView: ObjectView {
       .first { !$0.isEmpty }
   }
 
-  /// Of all rules; empty for a rule without a host.
+  /// The host of each rule; an empty string for a rule without a host.
   public var hosts: [String] { object["spec"]["rules"].elements.map { $0["host"].string ?? "" } }
 
   public var paths: [Path] {
@@ -78,7 +78,7 @@ public struct IngressView: ObjectView {
 
   public var backends: [Backend] { paths.map(\.backend) + [defaultBackend].compactMap { $0 } }
 
-  /// The Secrets of `spec.tls`, and the hosts of each: the rules' where the entry names none.
+  /// The Secrets of `spec.tls`, each with its hosts. An entry that lists no hosts gets the hosts of the rules.
   public var certificates: [(secret: String, hosts: [String])] {
     object["spec"]["tls"].elements.compactMap { entry in
       guard let secret = entry["secretName"].string, !secret.isEmpty else { return nil }

@@ -3,16 +3,17 @@ import Primitives
 
 /// The annotations of ingress-nginx that Martlet honours. Source: ingress-nginx, "Annotations".
 public struct NginxAnnotations: Sendable {
-  /// Nil where the Ingress leaves it to the controller.
+  /// Whether HTTP requests are redirected to HTTPS; nil if the controller's default applies.
   public let redirectsToHTTPS: Bool?
-  /// Also for a host without a certificate.
+  /// Whether HTTP requests are redirected to HTTPS even for a host without a certificate.
   public let forcesHTTPS: Bool
   /// The answer to every request.
   public let redirect: (status: Int, url: NginxTemplate)?
   public let isCanary: Bool
-  /// Request headers that a snippet would replace. It isn't run, so the client's own must not pass.
+  /// Request headers that a configuration snippet would replace. Snippets aren't run, so the client's values for these
+  /// headers must not reach the backend.
   public private(set) var replacedHeaders: [String] = []
-  /// Nil for all.
+  /// The allow list of client addresses; nil allows all clients.
   public let allowed: [CIDR]?
   public let denied: [CIDR]
   public let passwords: PasswordSecret?
@@ -86,7 +87,7 @@ public struct NginxAnnotations: Sendable {
     self.reader = reader
   }
 
-  /// Whether it keeps anybody out.
+  /// Whether the Ingress has any access control.
   public var isProtected: Bool { allowed != nil || !denied.isEmpty || passwords != nil || externalAuth != nil }
 
   /// An address or a CIDR.
@@ -103,7 +104,8 @@ public struct NginxAnnotations: Sendable {
     return (code.flatMap { Int($0) } ?? status, url)
   }
 
-  /// Nil for a header that the proxy writes itself, or that the statement passes on.
+  /// The header that a `proxy_set_header` statement replaces. Nil if the proxy writes that header itself, or if the
+  /// statement only forwards the client's value.
   private static func replacedHeader(_ statement: String) -> String? {
     let words = statement.lowercased().split { " \"'".contains($0) }.map(String.init)
     guard words.count >= 2, words[0] == "proxy_set_header", case let name = words[1],

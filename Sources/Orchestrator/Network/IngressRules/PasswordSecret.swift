@@ -75,7 +75,7 @@ public struct PasswordSecret: Sendable, Hashable {
   private func isUsable(_ hash: String) -> Bool {
     if ["{SHA}", "{SSHA}", "{PLAIN}"].contains(where: { hash.hasPrefix($0) }) { return true }
     let parts = hash.split(separator: "$", omittingEmptySubsequences: false)
-    // DES. In a map, any value of this length would pass for one, and be shown to nodes.
+    // DES crypt hashes aren't accepted in a map: any 13-character value would look like one and be exposed to nodes.
     guard parts.count >= 4, parts[0].isEmpty else {
       return !isMap && hash.count == 13 && hash.allSatisfy { $0.isWord && $0 != "_" || $0 == "." || $0 == "/" }
     }

@@ -16,7 +16,7 @@ import Primitives
 /// The segment is a SYN+ACK because conntrack starts no entry for one, and lets it pass on an established connection,
 /// as in a router before the client. A healthy connection that gets one is unharmed.
 public enum ChallengeSegment {
-  /// Sends one to the client of each flow. Needs CAP_NET_RAW.
+  /// Sends a challenge segment to the client of each flow. Needs CAP_NET_RAW.
   public static func send(to flows: [ConntrackTable.Flow]) throws(SystemError) {
     for (family, flows) in Dictionary(grouping: flows, by: \.source.socketFamily) {
       let number = socket(family, Int32(SOCK_RAW.rawValue | SOCK_CLOEXEC.rawValue), Int32(IPPROTO_RAW))

@@ -1,14 +1,15 @@
 import Glibc
 
-/// Lets connections to 127.0.0.1 be led to pods, and keeps everybody else away from the loopback.
+/// Allows connections to 127.0.0.1 to be forwarded to pods, while blocking outside access to the loopback addresses.
 ///
-/// Such a connection leaves the machine with the source 127.0.0.1 until it is masqueraded, and its answers get that
+/// Such a connection leaves the machine with the source 127.0.0.1 until it is masqueraded, and its replies get that
 /// destination back before they are routed. The kernel allows both only with `route_localnet`. That setting also makes
-/// it accept a neighbour's packets to 127.0.0.1, where services listen that trust their callers (CVE-2020-8558). So
-/// whoever sets it has the guard in its table first, and clears it before the table goes.
+/// the kernel accept a neighbour's packets to 127.0.0.1, where services that trust their callers listen
+/// (CVE-2020-8558). So a caller must add the guard chain to its table before it enables the setting, and must disable
+/// the setting before it deletes the table.
 public enum LoopbackRouting {
-  /// A chain that drops what arrives with a loopback address. It runs before any address is translated: answers to
-  /// the machine's own connections don't have one yet.
+  /// A chain that drops incoming packets with a loopback address. It runs before NAT, when replies to the machine's own
+  /// connections don't have a loopback address yet.
   public static func guardChain(in table: String) -> [String] {
     [
       "add chain \(table) loopback { type filter hook prerouting priority -300 ; }",

@@ -2,7 +2,7 @@ import CLinux
 import Dispatch
 import Glibc
 
-/// Hears from the kernel when an nftables table goes. A firewall that is reloaded often clears all of them.
+/// Listens for the kernel's notifications of deleted nftables tables. A firewall reload often deletes all tables.
 public enum NftMonitor {
   /// `NFNLGRP_NFTABLES`, as a bit of `sockaddr_nl`'s groups.
   private static let group: UInt32 = 1 << 6
@@ -12,7 +12,8 @@ public enum NftMonitor {
   /// Larger than any datagram of the kernel's notifications.
   private static let datagramBytes = 32 << 10
 
-  /// Yields after a table was removed, whoever's it was. Ends at once where the kernel doesn't tell.
+  /// Yields after any nftables table is deleted, including other programs' tables. The stream ends immediately if the
+  /// kernel's notifications are unavailable.
   public static func tableRemovals() -> AsyncStream<Void> {
     let (stream, continuation) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
     let socket = clinux_netfilter_socket()
@@ -45,7 +46,7 @@ public enum NftMonitor {
     return bind(socket, &address, 12) == 0
   }
 
-  /// Reads all that waits. True if it tells of a removed table, or may have.
+  /// Reads all pending notifications. Returns true if one reports a deleted table, or if some were lost.
   private static func drain(_ socket: Int32) -> Bool {
     var buffer = [UInt8](repeating: 0, count: datagramBytes)
     var isRemoved = false

@@ -12,12 +12,13 @@ public enum NameServerLink {
   public static let name: String = "dummy-martlet"
   private static let annotation: String = "martlet.io/cluster-dns"
 
-  /// What a Node with plug-ins has announced; nil for other Nodes.
+  /// The cluster DNS address that a Node with CNI plug-ins has announced; nil for other Nodes.
   public static func address(of node: Value) -> IPAddress? {
     node["metadata"]["annotations"][annotation].string.flatMap { IPAddress($0) }
   }
 
-  /// The merge patch that announces an address or none. With plug-ins a node has no paths, and is nobody's witness.
+  /// The merge patch that announces an address, or removes it for nil. An address also clears the path and witness
+  /// annotations, because a node with CNI plug-ins keeps no paths and is not a witness.
   public static func patch(announcing address: IPAddress?) -> Value {
     var annotations: Value = [:]
     annotations.set(annotation, to: Value(address?.description))

@@ -8,9 +8,9 @@ public struct NetworkSettings: Sendable {
 
   var node: ClusterNode
   let bridge: String
-  /// The node agent's.
+  /// The node agent's directory.
   let directory: String
-  /// `--pod-mtu`; nil where it is found out.
+  /// The value of `--pod-mtu`; nil if the MTU is detected automatically.
   let podMTU: Int?
 
   public init(node: ClusterNode, bridge: String, directory: String, podMTU: Int?) {

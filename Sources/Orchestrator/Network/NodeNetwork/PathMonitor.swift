@@ -25,7 +25,7 @@ public actor PathMonitor {
     static let startTicks: Int = 25
   }
 
-  /// A wish for one more round of a task. Wishes that pile up count once.
+  /// Requests another round of a background task. Pending requests are coalesced into one.
   private typealias Signal = (stream: AsyncStream<Void>, continuation: AsyncStream<Void>.Continuation)
 
   private let settings: NetworkSettings
@@ -40,14 +40,16 @@ public actor PathMonitor {
   private var schedule: ProbeSchedule = ProbeSchedule()
   private var prober: Prober
   private var routes: PodRoutes
-  /// This node as it is now: it may be unable to probe.
+  /// This node with its current options. Probing is turned off here while the node is unable to probe.
   private var own: ClusterNode
-  /// Nil until the API has listed them. Until then the last agent's routes stay as they are.
+  /// The cluster's nodes; nil until they have been listed from the API. Until then the previous agent's routes are
+  /// kept.
   private var nodes: [ClusterNode]?
   private var isGuarded: Bool = false
   private var firewallProblems: [PathReport.Problem] = []
   private var report: PathReport?
-  /// The nodes that the last agent had lost. They stay out of use until this one has had the time to judge them.
+  /// The nodes that the previous agent found unreachable. They stay out of use until this agent has had time to probe
+  /// them.
   private var inherited: Set<String>
 
   public init(_ settings: NetworkSettings, client: APIClient, logger: Logger) {
@@ -129,7 +131,7 @@ public actor PathMonitor {
         heartbeat = .now + PathFiles.heartbeat
       }
       (isPending, schedule.hasChanged) = (isPending || schedule.hasChanged, false)
-      // At once in a small cluster; at most every five seconds with 5,000 paths.
+      // Changes are applied immediately in a small cluster, and at most every five seconds with 5,000 paths.
       if isPending, schedule.now - appliedAt > schedule.paths.count / 200 {
         (isPending, appliedAt) = (false, schedule.now)
         firewallDue.continuation.yield()

@@ -40,7 +40,7 @@ public final class PingSocket {
 
   /// A packet that can't be sent counts as lost.
   ///
-  /// - Parameter size: of the whole IP packet, at least.
+  /// - Parameter size: the minimum size of the whole IP packet.
   public func send(_ token: UInt64, to target: IPAddress, size: Int) {
     var packet = [UInt8](repeating: 0, count: max(size - (isV6 ? 40 : 20), Self.messageBytes))
     packet.withUnsafeMutableBytes { bytes in

@@ -48,18 +48,18 @@ func listed(_ names: [String]) -> String {
 func counted(_ number: Int, _ noun: String) -> String { "\(number) \(noun)\(number == 1 ? "" : "s")" }
 
 extension Value {
-  /// Of a port in a Service, a container or a policy.
+  /// The protocol of a port in a Service, a container or a policy.
   var transport: String { self["protocol"].string ?? "TCP" }
   /// A port's name or number.
   var portText: String { string ?? jsonString }
-  /// Of a Service or an Ingress.
+  /// The load balancer addresses in the status of a Service or an Ingress.
   var balancerAddresses: [String] {
     self["status"]["loadBalancer"]["ingress"].elements.compactMap { $0["ip"].string ?? $0["hostname"].string }
   }
 }
 
 extension PodView {
-  /// Those of its containers and sidecars.
+  /// The ports of the pod's containers and sidecars.
   var ports: [Value] {
     (containers + initContainers.filter { $0["restartPolicy"] == "Always" }).flatMap { $0["ports"].elements }
   }

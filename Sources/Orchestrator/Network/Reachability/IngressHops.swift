@@ -9,7 +9,8 @@ struct IngressHops {
   private let settings: IngressSettings
   private let readings: Readings
   private let now: Timestamp
-  /// For a caller who may not list them, none: then the class `martlet` counts as ours, and the hop is unknown.
+  /// The cluster's IngressClasses. Empty if the caller may not list them: the class `martlet` then counts as ours, and
+  /// the hop is unknown.
   private let classes: IngressClasses
 
   init(_ object: Value, _ readings: Readings, now: Timestamp) {

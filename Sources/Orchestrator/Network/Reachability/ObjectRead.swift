@@ -65,7 +65,7 @@ final class Readings {
     return (Array(objects.prefix(read.limit)), objects.count <= read.limit)
   }
 
-  /// For a list of which a part would prove nothing.
+  /// Returns a complete list, or throws if it is too long. For checks that can conclude nothing from a partial list.
   func all(
     _ resource: ObjectRead.Resource, in namespace: String = "", matching selector: String = ""
   ) throws(Unread) -> [Value] {
@@ -77,7 +77,7 @@ final class Readings {
   private func answer(_ read: ObjectRead) throws(Unread) -> [Value] {
     if let answer = answers[read] { return try answer.get() }
     if objectCount < Trace.Limits.objects, !missing.contains(read) { missing.append(read) }
-    // Reaches a user only when the read is never made: otherwise the core runs again.
+    // A user sees this error only if the read is never made. Otherwise the core runs again with the result.
     throw Unread(cause: "one trace reads at most \(Trace.Limits.objects) objects")
   }
 }

@@ -21,7 +21,7 @@ struct PolicyHops {
   /// The policies that select a pod in one direction, none of which opens the port to everybody.
   private struct Isolation {
     let policies: [AnyObjectView]
-    /// Those of all rules that have the port.
+    /// The peers of all rules that allow the port.
     let peers: [Value]
 
     func hop(_ state: Hop.State, _ verb: String, _ object: String, advice: String = "") -> Hop {
@@ -49,7 +49,7 @@ struct PolicyHops {
   }
 
   private static let namespaceName: String = "kubernetes.io/metadata.name"
-  /// What cluster DNS counts as.
+  /// The pod that stands in for cluster DNS when policies are evaluated.
   private static let nameServer: PodView = PodView([
     "metadata": ["namespace": "kube-system", "labels": ["k8s-app": "kube-dns"]],
     "spec": ["containers": [["ports": [["name": "dns", "containerPort": 53, "protocol": "UDP"]]]]],
@@ -60,7 +60,7 @@ struct PolicyHops {
   /// The Service's primary family.
   var isV6: Bool = false
 
-  /// For a client pod: whether it may ask for the Service's address.
+  /// The hop that checks whether a client pod may reach cluster DNS to resolve the Service's name.
   var nameLookup: [Hop] {
     guard case .pod(let client) = source else { return [] }
     let hop = Hop("DNS") {
@@ -110,7 +110,7 @@ struct PolicyHops {
 
   /// Nil if the target admits the source.
   ///
-  /// - Parameter refused: by a list of peers, the nodes that it lacks. Replicas share the answer.
+  /// - Parameter refused: a cache of the nodes that each list of peers doesn't admit. Replicas share an entry.
   private func ingress(_ target: Target, _ refused: inout [String: [(name: String, byGateway: Bool)]]) throws -> Hop? {
     guard let isolation = try isolation(of: target.pod, isEgress: false, target) else { return nil }
     switch source {

@@ -88,7 +88,7 @@ struct ServiceHops {
     if ended > 0 { return Hop(.broken, "All pods with the labels \(selector) have ended.") }
     let text = "No pod in namespace \(service.namespace) has the labels \(selector)."
     let wanted = service.selector.members
-    // Common starts of values find `web` for `web-v2` and for `wbe`.
+    // Scores a pod by the common prefixes of its label values, which finds `web` for both `web-v2` and `wbe`.
     func likeness(_ pod: PodView) -> Int {
       wanted.reduce(0) {
         $0 + Array(zip(pod.labels[$1.key].string ?? "", $1.value.string ?? "")).prefix(while: ==).count

@@ -10,12 +10,12 @@ public struct Trace: Sendable {
   enum Limits {
     /// Paths of an Ingress, or ports of a Service.
     static let routes: Int = 100
-    /// These are large, and mostly alike.
+    /// The limit for a list of pods or nodes, which are large and mostly alike.
     static let podsOrNodes: Int = 200
     static let listed: Int = 1_000
     /// No further read begins once this many objects are held.
     static let objects: Int = 4_000
-    /// Named in one sentence.
+    /// The maximum number of names in one sentence.
     static let names: Int = 4
   }
 
@@ -28,7 +28,7 @@ public struct Trace: Sendable {
     let hops: [Hop]
   }
 
-  /// The first has the hops that all others begin with.
+  /// The first route holds the hops that all other routes have in common at their start.
   let routes: [Route]
 
   /// - Parameters:

@@ -10,10 +10,11 @@ protocol ClientSide: AnyObject {
   func sendContinue()
   func sendHead(_ head: MessageHead, hasBody: Bool)
   func sendBody(_ bytes: Bytes)
-  /// Passes on what has arrived of the body at a backend's socket, without a copy. Returns how much; 0 if it can't.
+  /// Forwards the body bytes that have arrived at a backend's socket, without copying them. Returns the number of
+  /// bytes; 0 if splicing isn't possible.
   func spliceBody(from socket: CInt, atMost limit: Int) -> Int
   func sendEnd(trailers: [HeaderField])
-  /// The response can't be completed, and the client must be able to tell.
+  /// The response can't be completed. Ends it in a way that the client can recognize as a failure.
   func abort()
   /// The backend takes more of the request.
   func resumeRequest()
@@ -71,7 +72,7 @@ final class Exchange {
   private var body: ByteBuffer?
   private var trailers: [HeaderField] = []
   private var isRequestComplete = false
-  /// Whether the current backend has got all that came so far.
+  /// Whether the current backend has been sent all of the request that has arrived so far.
   private var isForwarding = false
   private var canReplay = true
   private var hasResponded = false
@@ -175,7 +176,7 @@ final class Exchange {
 
   func requestEnd(trailers: [HeaderField]) {
     isRequestComplete = true
-    // Some servers merge trailers into the headers, where they could pass for those that a filter vouches for.
+    // Some servers merge trailers into the headers, where a trailer could spoof a header that a filter sets.
     let trailers =
       trailers.isEmpty || terms?.verdict.droppedNames.isEmpty == false
       ? [] : trailers.filter { !loop.settings.dropsAmbiguousHeaders || $0.name.allSatisfy(\.isPlainName) }
@@ -293,7 +294,7 @@ final class Exchange {
       let next = service.pick(except: tried, now: loop.now)
         ?? (failure.mayPass ? service.pick(except: [], now: loop.now) : nil)
     {
-      // The pool that gave one closed connection may hold more.
+      // Retry on a fresh connection: a pool that held one closed connection may hold more.
       return attempt(next, of: service, isFresh: true)
     }
     warn("\(failure)")

@@ -19,7 +19,7 @@ enum ProxyLimits {
 
   // MARK: Memory
 
-  /// Of a request's body this much is kept, to send it again to another endpoint.
+  /// How much of a request's body is kept, so that the request can be retried at another endpoint.
   static let replayBytes = 64 << 10
   /// Above this much output within one event-loop tick, the connection counts as congested.
   static let outputBytes = 512 << 10
@@ -30,7 +30,7 @@ enum ProxyLimits {
   static let keptBufferBytes = 16 << 10
   /// Streams of one HTTP/2 connection, on either side.
   static let streams = 128
-  /// What an HTTP/2 peer may send on a stream before the other side has taken it.
+  /// The flow-control window of an HTTP/2 stream: how much a peer may send before the other side has consumed it.
   static let streamWindowBytes = 256 << 10
   /// What all HTTP/2 clients together may leave unread.
   static let unreadBytes = 512 << 20
@@ -51,9 +51,9 @@ enum ProxyLimits {
   /// Between our FIN and the close. A socket that is closed while bytes arrive is reset, and its peer may then lose
   /// the response. Source: RFC 9112, section 9.6.
   static let lingerSeconds = 2
-  /// After a handover, an idle connection gets this long to send a request, whose response tells it to leave.
+  /// After a handover, an idle connection gets this long to send one more request. The response closes the connection.
   static let idleAfterHandoverSeconds = 10
-  /// For requests in flight when the process is told to stop.
+  /// How long requests in flight may continue after the process is asked to stop.
   static let stopSeconds = 5
 
   // MARK: Backends

@@ -3,18 +3,19 @@ import Logging
 import NIOCore
 import NIOSSL
 
-/// What one event loop has of the proxy: its copy of the routes, its connections, and its pools. Loops share nothing on
-/// the way of a request.
+/// One event loop's share of the proxy's state: its copy of the routes, its connections, and its pools. Loops share
+/// nothing on the request path.
 ///
 /// Handling input never touches a socket. It fills output buffers and calls `Link.needsFlush`; the loop flushes all
 /// those links at the end of its tick. So a message leaves in one write, and NIO, which reports a failed write or a
-/// close at once, never calls back into a parser that is at work. Only large bodies pass at once, and past NIO
-/// (`SplicePipe`).
+/// close at once, never calls back into a parser that is at work. Only large bodies are forwarded immediately,
+/// bypassing NIO (`SplicePipe`).
 final class ProxyLoop {
-  /// How far the process is on its way out.
+  /// How far the process has progressed in shutting down.
   enum Phase: Comparable {
     case serving
-    /// A successor has the ports. Clients are sent there as they come with their next request.
+    /// A successor has the ports. Each connection is closed after its next request, so the client reconnects to the
+    /// successor.
     case handingOver
     case stopping
   }
@@ -59,7 +60,7 @@ final class ProxyLoop {
     leaveLostNodes()
   }
 
-  /// Also every second: a service whose endpoints were all lost may have got another.
+  /// Also called every second, because a service whose endpoints were all on lost nodes may have gained a new endpoint.
   private func leaveLostNodes() {
     if !routes.lostNodes.isEmpty { for link in Array(links.values) { link.leave(lostNodes: routes.lostNodes) } }
   }
@@ -79,7 +80,7 @@ final class ProxyLoop {
   }
 
   private func flush() {
-    // A flush may let a link go on, which adds to the list.
+    // Flushing one link may resume another, which appends to the list during the loop.
     var index = 0
     while index < unflushed.count {
       let link = unflushed[index]
@@ -127,7 +128,7 @@ class Link {
     loop.add(self)
   }
 
-  /// Has `flush` called at the end of the event-loop tick.
+  /// Schedules a call to `flush` at the end of the event-loop tick.
   @inline(__always)
   final func needsFlush() {
     if isUnflushed { return }
@@ -135,7 +136,7 @@ class Link {
     loop.flushLater(self)
   }
 
-  /// Does to the socket what was decided: connects, writes, closes.
+  /// Performs the pending socket operations: connecting, writing and closing.
   func flush() {}
   /// A second has passed.
   func tick() {}

@@ -145,7 +145,8 @@ public final class ProxyServer: Sendable {
       .withBoundSocket(descriptor).get()
   }
 
-  /// Closes a channel of `accept`. NIO would drop a connection that is on its way to another event loop meanwhile.
+  /// Closes a channel that `accept` returned. It first waits for every event loop, because NIO would drop an accepted
+  /// connection that is still being handed to another loop.
   func stopAccepting(on channel: any Channel) async {
     try? await channel.setOption(.autoRead, value: false).get()
     _ = await onEachLoop { _ in }

@@ -2,7 +2,7 @@ import KubeAPI
 import Netfilter
 import Primitives
 
-/// A node's block of pod addresses, as its agent divides it: the first is the gateway, the last is nobody's.
+/// A node's pod CIDR, as its agent divides it: the first host address is the gateway, and the last address is unused.
 extension CIDR {
   /// Nil for a node that has no block of that family, or one without room for a pod.
   init?(podsOf node: Value, _ family: IPFamily) {
@@ -11,7 +11,7 @@ extension CIDR {
     self = block
   }
 
-  /// Where the node is its pods' router and name server.
+  /// The address at which the node serves as its pods' router and name server.
   var gateway: IPAddress { self[1] }
   var pods: ClosedRange<IPAddress> { self[2]...last.previous }
   var range: ClosedRange<IPAddress> { first...last }

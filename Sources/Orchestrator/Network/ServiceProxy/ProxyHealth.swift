@@ -1,6 +1,6 @@
 import KubeAPI
 
-/// Whether a proxy keeps its rules current, as kube-proxy tells it on its health port.
+/// Whether a proxy keeps its rules current, as kube-proxy reports it on its health port.
 ///
 /// Source: Kubernetes, "Virtual IPs and Service Proxies", external traffic policy.
 public struct ProxyHealth: Sendable {
@@ -9,7 +9,7 @@ public struct ProxyHealth: Sendable {
 
   /// When rules were last written; nil before the first time.
   private var updatedAt: Timestamp?
-  /// Since when a change waits; nil where none does.
+  /// When the oldest pending change arrived; nil if no change is pending.
   private var waitingSince: Timestamp?
   /// False for a node that is about to go: load balancers are to drain it.
   private var isNodeEligible = true
@@ -27,7 +27,8 @@ public struct ProxyHealth: Sendable {
       && !node["spec"]["taints"].elements.contains { $0["key"] == "ToBeDeletedByClusterAutoscaler" }
   }
 
-  /// The answer to `/healthz` or `/livez`; nil for another path. Only the first needs rules and an eligible node.
+  /// The answer to `/healthz` or `/livez`; nil for another path. Only `/healthz` requires that rules have been written
+  /// and that the node is eligible.
   public func answer(to path: String, now: Timestamp) -> (status: Int, body: Value)? {
     var isWell = waitingSince.map { now.since($0) < Self.patience } ?? true
     var body: Value = [

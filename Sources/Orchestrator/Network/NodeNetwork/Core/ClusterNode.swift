@@ -41,7 +41,7 @@ public struct ClusterNode: Hashable, Sendable {
   var isReady: Bool = true
   /// In RFC 3339, which sorts by time.
   var created: String = ""
-  /// The nodes that it reports as their witness. See ``Witnesses``.
+  /// The nodes that this node, as their witness, reports as unreachable. See ``Witnesses``.
   var unreachable: [String] = []
 
   public init(

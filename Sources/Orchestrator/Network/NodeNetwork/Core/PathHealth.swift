@@ -19,15 +19,16 @@ struct PathHealth: Sendable {
     static let tick: Duration = .milliseconds(200)
     /// Unanswered probes in a row that mean a loss. With 5% loss each way that happens by chance to one probe in 10⁸.
     static let misses: Int = 8
-    /// The same for a path that never worked: the other node must learn of this one, and both transports be tried.
+    /// The limit on misses for a path that has never worked. It allows time for the other node to learn of this node,
+    /// and for both transports to be tried.
     static let firstMisses: Int = 30
     /// The ticks for which a lost path must answer again, by the number of its recent losses.
     static let holds: [Int] = [0, 10, 40, 150, 300]
     /// Losses are forgotten after five minutes without one.
     static let memoryTicks: Int = 1_500
-    /// Every so many visits a path over VXLAN tries routes again.
+    /// A path that uses VXLAN probes the direct route again once in this many visits.
     static let directRetry: Int = 25
-    /// A search for the MTU begins every so many visits, and lasts `searchVisits`.
+    /// An MTU search begins once in this many visits, and lasts `searchVisits` visits.
     static let searchInterval: Int = 150
     static let searchVisits: Int = 12
     /// MTUs of common links: PPPoE, tunnels, clouds, VPNs.
@@ -37,7 +38,7 @@ struct PathHealth: Sendable {
   }
 
   enum Probe: Hashable, Sendable {
-    /// Between the bridges, by the current transport.
+    /// A ping between the two nodes' bridge addresses, over the current transport.
     case pods
     /// The same, with a packet of this size that may not be fragmented.
     case size(Int)
@@ -51,7 +52,7 @@ struct PathHealth: Sendable {
   private(set) var state: PathReport.State = .unknown
   /// Nil until the path has worked. It keeps its value through a loss, so that a lost machine changes no pod's MTU.
   private(set) var mtu: Int?
-  /// Probes of each kind since its last answer.
+  /// The number of consecutive unanswered probes, for each kind of probe.
   private(set) var misses: Int = 0
   private var directMisses: Int = 0
   private var machineMisses: Int = Limits.misses
@@ -59,7 +60,7 @@ struct PathHealth: Sendable {
   private var losses: Int = 0
   private(set) var lostAt: Int = 0
   private var answeringSince: Int?
-  /// Visits since the last search for the MTU began, and the largest packet that it has got through.
+  /// The number of visits since the last MTU search began, and the largest packet size that got through in that search.
   private var searchAge: Int = 0
   private var largest: Int?
 
@@ -133,7 +134,8 @@ struct PathHealth: Sendable {
 
   private mutating func use(_ next: PathReport.Transport) { (transport, searchAge, largest) = (next, 0, nil) }
 
-  /// Tries the expected size, and soon all smaller ones with it. Switches drop large frames without an ICMP error.
+  /// Probes with the expected MTU first, and soon adds all smaller common MTUs. Switches drop oversized frames without
+  /// an ICMP error.
   private mutating func searchMTU() -> [Probe] {
     defer { searchAge = (searchAge + 1) % Limits.searchInterval }
     if searchAge == 0 { largest = nil }

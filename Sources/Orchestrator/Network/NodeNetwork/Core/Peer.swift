@@ -1,6 +1,6 @@
 import Primitives
 
-/// One pod CIDR of another node, and the ways to it that both nodes allow.
+/// One pod CIDR of another node, and the transports to it that both nodes allow.
 struct Peer: Hashable, Sendable {
   /// Where the machine's own routes send a packet first.
   enum Hop: Hashable, Sendable {
@@ -18,9 +18,9 @@ struct Peer: Hashable, Sendable {
   /// Why VXLAN can't be used; nil where it can.
   let tunnelObstacle: String?
   let isProbed: Bool
-  /// Whether silence from the start means failure. An earlier release doesn't open its firewall to probes.
+  /// Whether a path that has never answered counts as down. Earlier releases don't open their firewall to probes.
   let promisesAnswers: Bool
-  /// Of this machine's link.
+  /// The MTU of this machine's link.
   let linkMTU: Int
 
   /// Nil while `other` has no address.

@@ -6,7 +6,7 @@ import Primitives
 /// that misses an answer is visited at every tick until it is judged.
 struct ProbeSchedule {
   enum Limits {
-    /// Paths that get their turn in one tick. As many suspects come on top.
+    /// The number of paths that get their turn in one tick. Up to as many suspect paths are visited in addition.
     static let visits: Int = 100
     /// No further path is visited in a tick that has this many probes.
     static let probes: Int = 400

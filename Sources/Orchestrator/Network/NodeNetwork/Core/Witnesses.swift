@@ -13,13 +13,13 @@ struct Witnesses {
     ring = nodes.filter { $0.isReady && $0.options?.probes == true }.sorted { $0.name < $1.name }
   }
 
-  /// The nodes whose witness `name` is.
+  /// The nodes for which the node `name` is a witness.
   func watched(by name: String) -> [String] { neighbours(of: name, step: -1).map(\.name) }
 
   /// The witnesses that outvote a node; empty where its network counts as available. In a tie the side with the oldest
   /// node wins, so that a misconfigured second machine doesn't stop scheduling on the first.
   ///
-  /// - Parameter lost: the nodes that it doesn't reach itself. Reports of the others are out of date.
+  /// - Parameter lost: the nodes that `name` itself can't reach. A report from any other witness is out of date.
   func against(_ name: String, lost: Set<String>) -> [String] {
     let voters = neighbours(of: name, step: 1) + ring.filter { $0.name == name }
     let accusers = voters.filter { $0.unreachable.contains(name) && lost.contains($0.name) }.map(\.name)

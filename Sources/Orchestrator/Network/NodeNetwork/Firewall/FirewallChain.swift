@@ -1,13 +1,13 @@
 import KubeAPI
 
-/// A base chain of somebody else's firewall, and the edits that let marked packets through it.
+/// A base chain of another program's firewall, and the edits that let marked packets through it.
 ///
-/// The pods' rule stands behind the operator's rules, so that those still apply, but before a final catch-all. A rule for
-/// the probes stands first in the input chain: many firewalls drop or limit pings.
+/// The rule for pod traffic goes after the operator's rules, so that they still apply, but before a final catch-all.
+/// The rule for probes goes first in the input chain, because many firewalls drop or rate-limit pings.
 struct FirewallChain: Equatable {
   enum Rule: Equatable {
     case probes, pods
-    /// Drops whatever comes this far.
+    /// A rule that drops every packet that reaches it.
     case catchAll
     case other
   }
@@ -50,7 +50,7 @@ extension FirewallChain.Rule {
   /// The rule's comment, by which it is found again.
   var comment: String { self == .probes ? "martlet-probes" : "martlet-pods" }
 
-  /// - Parameter words: a line of `iptables -S`, behind `-A CHAIN`.
+  /// - Parameter words: the words that follow `-A CHAIN` in a line of `iptables -S`.
   init(iptables words: [String]) {
     let isUnconditional =
       words.first == "-j" || words.starts(with: ["-m", "comment"]) && words.count { $0 == "-m" } == 1

@@ -11,11 +11,12 @@ struct FirewallKeeper: Sendable {
   /// The generation of nftables at the start of the last round without a problem.
   private(set) var checked: UInt32?
 
-  /// - Parameter nodes: nil until the API has listed them. The last agent's table then stays, since it knows more.
+  /// - Parameter nodes: nil until the nodes have been listed from the API. Until then the previous agent's table is
+  ///   kept, because it is more complete.
   mutating func repair(nodes: [ClusterNode]?) async -> [PathReport.Problem] {
     let table = PathTable.name(bridge: settings.bridge)
     let script = PathTable.script(settings, nodes: nodes ?? [])
-    // A node that has just joined may have sent before it was known here.
+    // Report dropped senders only if the table is current: a new node may have sent packets before it was known here.
     let dropped = script == written ? (try? await Disk.onThread { [self] in strangers(in: table) }) ?? [] : []
     let generation = NftListing.generation
     // Legacy iptables has no generation.

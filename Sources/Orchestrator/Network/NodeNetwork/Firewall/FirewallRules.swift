@@ -63,7 +63,7 @@ public enum FirewallRules {
     Set(chains.compactMap(iptablesProgram)).sorted() + legacyPrograms
   }
 
-  /// Only those whose table exists: asking the program would create it.
+  /// The legacy iptables programs whose `filter` table already exists. Running any other would create its table.
   static var legacyPrograms: [String] {
     ["ip", "ip6"].filter { NodeFiles.text("/proc/self/net/\($0)_tables_names")?.contains("filter") == true }
       .map { $0 + "tables-legacy" }.filter { Executable.find($0) != nil }
@@ -106,7 +106,7 @@ public enum FirewallRules {
       try SystemProgram(program).run(["-w", "5"] + command + only + rest)
     }
     for (name, listed) in try list(iptables: program) {
-      // By text, not by number: the chain may have changed meanwhile, and a number be the operator's rule.
+      // Delete by rule text, not by number: if the chain has changed meanwhile, the number may be an operator's rule.
       var chain = listed
       while let index = chain.edits(opening: opening).lazy.compactMap(\.deleted).first {
         let rule = chain.rules[index]

@@ -1,17 +1,18 @@
 import Netfilter
 import Primitives
 
-/// The nftables table that marks the pods' traffic for ``FirewallRules``, and keeps strangers out of the tunnel.
+/// The nftables table that marks the pods' traffic for ``FirewallRules``, and drops VXLAN packets from unknown senders.
 ///
-/// VXLAN has no authentication: whoever reaches its port could send packets as any pod. So only nodes may, and no node
-/// forwards such a packet for a pod or a Service, since masquerading would give it a node's address.
+/// VXLAN has no authentication: any host that reaches its port could send packets as any pod. So only nodes may reach
+/// the port. Nodes also don't forward VXLAN packets for a pod or a Service, since masquerading would give those packets
+/// a node's address.
 enum PathTable {
   static func name(bridge: String) -> String {
     (bridge.hasPrefix("martlet") ? "" : "martlet-") + bridge.filter { $0.isASCII && ($0.isLetter || $0.isNumber) }
       + "-paths"
   }
 
-  /// - Parameter nodes: the others.
+  /// - Parameter nodes: all nodes except this one.
   static func script(_ settings: NetworkSettings, nodes: [ClusterNode]) -> String {
     let (table, all) = ("inet " + name(bridge: settings.bridge), nodes + [settings.node])
     let vxlan = "udp dport \(settings.options.vxlanPort) @th,96,24 \(NetworkSettings.vxlanID)"

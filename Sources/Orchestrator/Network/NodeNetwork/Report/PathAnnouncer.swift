@@ -8,13 +8,13 @@ struct PathAnnouncer: Sendable {
   let client: APIClient
   let events: EventRecorder
   let logger: Logger
-  /// What has had its event, and still holds.
+  /// The problems that persist and for which an event has already been recorded.
   var announced: Set<PathReport.Problem> = []
   var podMTU: Int?
 
   /// A write that fails is repeated at the next call.
   ///
-  /// - Parameter lost: the nodes that this one reports as their witness.
+  /// - Parameter lost: the nodes that this node, as their witness, reports as unreachable.
   mutating func announce(_ report: PathReport, options: PathOptions?, witnessing lost: Set<String>) async {
     guard let own = informer.get(name: report.node) else { return }
     var current = Set(report.problems)

@@ -57,7 +57,7 @@ public struct PathFiles: Sendable {
 
   func write(tunnelConfiguration text: String) throws { try write(Array(text.utf8), to: tunnelPath) }
 
-  /// The other direction: what `martlet dns` has counted, for the agent's `/metrics`.
+  /// The metrics of `martlet dns`. This file goes in the other direction: the agent reads it for its `/metrics`.
   public var nameMetrics: String {
     String(decoding: (try? Disk.read(nameMetricsPath, limit: Self.maximumBytes)) ?? [], as: UTF8.self)
   }

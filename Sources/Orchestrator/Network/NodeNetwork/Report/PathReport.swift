@@ -20,7 +20,7 @@ public struct PathReport: Codable, Equatable, Sendable {
     var message: String { "\(cause); \(remedy)" }
   }
 
-  /// A dual-stack node has two.
+  /// The path to one pod CIDR of another node. A dual-stack node has two paths.
   public struct Path: Codable, Equatable, Sendable {
     public var node: String
     /// The other node's address.
@@ -28,7 +28,7 @@ public struct PathReport: Codable, Equatable, Sendable {
     public var podCIDR: String
     public var transport: Transport
     public var state: State
-    /// The largest packet of a pod that arrives.
+    /// The size of the largest pod packet that gets through this path.
     public var mtu: Int
     /// The MTU that this machine's link suggests. Where `mtu` is lower, something on the way drops large packets.
     public var expectedMTU: Int
@@ -38,6 +38,6 @@ public struct PathReport: Codable, Equatable, Sendable {
   public var node: String
   public var podMTU: Int
   public var paths: [Path]
-  /// Those of this node that concern no single path.
+  /// This node's problems that aren't specific to one path.
   public var problems: [Problem]
 }

@@ -22,8 +22,8 @@ struct PodRoutes {
     recorded = RouteRecord(directory: settings.directory).read()
   }
 
-  /// - Parameter isGuarded: whether the rules stand that keep strangers out of the tunnel.
-  /// - Returns: what failed. A direct route that the kernel refuses isn't among it where VXLAN will take its place.
+  /// - Parameter isGuarded: whether the rules that drop VXLAN packets from unknown senders are in place.
+  /// - Returns: the failures. A direct route that the kernel refuses isn't reported if VXLAN will replace it.
   mutating func apply(_ paths: [PathHealth], to table: RouteTable, isGuarded: Bool) throws -> [PathReport.Problem] {
     var socket = try RouteSocket()
     var problems: [PathReport.Problem] = []
@@ -86,8 +86,8 @@ struct PodRoutes {
       if table.toPods[probed] != nil { try socket.deleteRoute(to: probed) }
       return try routeDirectly(peer.podCIDR)
     }
-    // Without this route a direct probe would take the tunnel, and be mistaken for a success. So at worst it leads to a
-    // next hop that doesn't exist.
+    // Without this route a direct probe would take the tunnel, and be mistaken for a success. So if the direct route
+    // can't be added, add a route to a next hop that doesn't exist.
     do { try routeDirectly(probed) } catch {
       try? socket.addRoute(to: probed, via: probed.first, out: tunnel)
     }

@@ -4,7 +4,8 @@ import Primitives
 
 /// The file `routes`: the pod CIDRs of other nodes to which the agent has made routes, one a line.
 ///
-/// Routes outlive the agent. With this file they can be told from the machine's own when no API server says which.
+/// Routes outlive the agent. This file distinguishes them from the machine's own routes when no API server is
+/// available.
 struct RouteRecord: Sendable {
   let directory: String
 

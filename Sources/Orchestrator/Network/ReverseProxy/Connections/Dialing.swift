@@ -58,7 +58,7 @@ extension AdaptiveRecvByteBufferAllocator {
 }
 
 extension BackendFailure {
-  /// Of a connection that was in use and ended, perhaps with an error.
+  /// The failure of a connection that ended while it was in use, with or without an error.
   init(_ error: (any Error)?, wasReused: Bool) {
     let code = (error as? IOError)?.errnoCode
     self = code == ETIMEDOUT || code == EHOSTUNREACH ? .silent : .closed(wasReused: wasReused)
@@ -66,19 +66,20 @@ extension BackendFailure {
 }
 
 extension Channel {
-  /// Whether what we sent was retransmitted in vain for so long. TCP_USER_TIMEOUT would also
-  /// end connections to a backend that merely doesn't read.
+  /// Whether sent data has been retransmitted without an acknowledgement for `seconds`. TCP_USER_TIMEOUT isn't used,
+  /// because it would also end connections to a backend that merely doesn't read.
   func isPeerSilent(for seconds: Int) -> Bool {
     guard let info = tcpInfo else { return false }
     return info.tcpi_unacked > 0 && info.tcpi_retransmits >= 3
       && info.tcpi_last_ack_recv >= seconds * 1_000
   }
 
-  /// Makes the close a reset. Otherwise the kernel would deliver a request that was given up when its node is back.
+  /// Makes closing the socket send a reset. Otherwise the kernel would still deliver an abandoned request once the
+  /// backend's node is reachable again.
   func dropUnsentAtClose() { _ = (self as? any SocketOptionProvider)?.setSoLinger(linger(l_onoff: 1, l_linger: 0)) }
 
-  /// After the peer's FIN: whether it closed before all that we sent had reached it. A FIN acknowledges all that came
-  /// before it, and later bytes are answered with a reset.
+  /// Whether the peer closed before it had received all the data that we sent. Valid after the peer's FIN: a FIN
+  /// acknowledges all data received before it, and later data is answered with a reset.
   var didPeerCloseFirst: Bool {
     guard let info = tcpInfo else { return false }
     return info.tcpi_unacked > 0 || info.tcpi_state == TCP_CLOSE

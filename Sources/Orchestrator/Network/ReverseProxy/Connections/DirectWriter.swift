@@ -10,7 +10,7 @@ final class DirectWriter: ChannelOutboundHandler {
   typealias OutboundOut = ByteBuffer
 
   private var socket: (any NIOTransportAccessibleChannelCore<NIOBSDSocket.Handle>)?
-  /// Writes that NIO has not finished. Nothing may pass them.
+  /// The number of writes that NIO has not finished. Direct writes must not overtake them.
   private var queued = 0
 
   func handlerAdded(context: ChannelHandlerContext) {
@@ -40,8 +40,8 @@ final class DirectWriter: ChannelOutboundHandler {
   /// Whether NIO has nothing left to send.
   var isIdle: Bool { queued == 0 && socket != nil }
 
-  /// Sends `output` and then what the pipe holds, past the pipeline: only while it is idle, and without TLS. What the
-  /// kernel doesn't take is in `output` afterwards.
+  /// Sends `output` and then the pipe's content, bypassing the pipeline. Call it only while `isIdle`, and only without
+  /// TLS. Bytes that the kernel doesn't accept are left in `output`.
   func send(_ output: inout ByteBuffer, then pipe: SplicePipe) {
     try? socket?.withUnsafeTransport { socket in
       if output.readableBytes > 0 {

@@ -12,7 +12,7 @@ final class HTTP1Backend: HTTP1Socket, BackendSide {
   private(set) var isReady = false
   private var wasReused = false
 
-  // Of the current exchange.
+  // The state of the current exchange.
   private var sendsChunks = false
   private var mayUpgrade = false
   private var isTunnel = false
@@ -90,7 +90,7 @@ final class HTTP1Backend: HTTP1Socket, BackendSide {
 
   override func consume(_ bytes: Bytes) -> Int {
     guard let exchange, hasSent else {
-      // Nobody asked. Some servers say 408 before they close an idle connection.
+      // No request is outstanding. Some servers send a 408 before they close an idle connection.
       fail(.unread)
       return bytes.count
     }
@@ -112,7 +112,7 @@ final class HTTP1Backend: HTTP1Socket, BackendSide {
     return offset
   }
 
-  /// Lets the kernel move the rest of the body, as far as it has arrived. All that was read has been passed on.
+  /// Splices as much of the remaining body as has arrived. All bytes read so far must already have been forwarded.
   private func splice(to exchange: Exchange) {
     guard let channel = context?.channel,
       let socket = channel as? any NIOTransportAccessibleChannelCore<NIOBSDSocket.Handle>,
@@ -165,7 +165,7 @@ final class HTTP1Backend: HTTP1Socket, BackendSide {
       if seconds > ProxyLimits.handshakeSeconds + (exchange?.connectSeconds ?? 0) { fail(.noHandshake) }
     } else {
       let limit = hasHead ? ProxyLimits.unacknowledgedStreamSeconds : ProxyLimits.unacknowledgedSeconds
-      // Asking costs a system call, and there may be thousands of WebSockets.
+      // Check only now and then: the check costs a system call, and there may be thousands of WebSockets.
       guard hasHead ? seconds.isMultiple(of: limit) : seconds >= limit else { return }
       if context?.channel.isPeerSilent(for: limit) == true { fail(.silent) }
     }
@@ -184,13 +184,13 @@ final class HTTP1Backend: HTTP1Socket, BackendSide {
   }
 
   override func ended(_ error: (any Error)?) {
-    // Many servers close without TLS's own last message.
+    // Many servers close without sending TLS's `close_notify`.
     if case NIOSSLError.uncleanShutdown? = error as? NIOSSLError, let context { return inputClosed(context.channel) }
     guard isReady else { return fail(.noHandshake) }
     fail(!hasSent ? .unread : BackendFailure(error, wasReused: wasReused))
   }
 
-  /// Gives the connection up, and tells the exchange if there is one.
+  /// Closes the connection, and reports the failure to the exchange if there is one.
   private func fail(_ failure: BackendFailure) {
     close()
     guard let exchange = exchange.take() else { return endpoint.idle.removeAll { $0 === self } }

@@ -8,7 +8,7 @@ final class HTTP1Client: HTTP1Socket, ClientSide {
   private let origin: Origin
   /// Nil between a response's end and the next request.
   private var exchange: Exchange?
-  /// The current request's. What comes of it after the response has ended is dropped.
+  /// The current request's body. Any part of it that arrives after the response has ended is discarded.
   private var body = BodyReader()
   private var isFirstRequest = true
   /// The next head has begun to arrive, and `seconds` count from its first byte.
@@ -105,7 +105,7 @@ final class HTTP1Client: HTTP1Socket, ClientSide {
     output.put(number: Int64(head.status))
     output.put(text: " ")
     if head.reason.isEmpty {
-      // HTTP/2 has none, and some clients miss the status without it.
+      // HTTP/2 has no reason phrase, and some clients fail to read the status without one.
       output.writeString(HTTPResponseStatus(statusCode: head.status).reasonPhrase)
     } else {
       output.put(head.reason)

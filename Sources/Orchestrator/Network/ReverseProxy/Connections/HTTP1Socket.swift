@@ -1,7 +1,7 @@
 import NIOCore
 
-/// What HTTP/1 connections to clients and to backends share: input that waits for its end, output that waits for the
-/// end of the tick, back-pressure, and closing.
+/// The base class of HTTP/1 connections to clients and to backends. It buffers incomplete input, holds output until the
+/// end of the event-loop tick, and handles back-pressure and closing.
 class HTTP1Socket: Link, ChannelDuplexHandler, RemovableChannelHandler {
   typealias InboundIn = ByteBuffer
   typealias InboundOut = ByteBuffer
@@ -22,7 +22,7 @@ class HTTP1Socket: Link, ChannelDuplexHandler, RemovableChannelHandler {
   private(set) final var context: ChannelHandlerContext?
   private(set) final var state = State.open
   final var output = ByteBuffer()
-  /// Seconds in the current state, or in what the subclass waits for.
+  /// Seconds spent in the current state, or in the subclass's current wait.
   final var seconds = 0
   /// What `consume` has left: a line without its end, or requests that wait for their turn.
   private var input: ByteBuffer?

@@ -8,7 +8,7 @@ final class HTTP2Backend: Link, HTTP2Delegate {
     var exchange: Exchange?
     /// Nil until the connection is made.
     var id: StreamID?
-    /// Bytes of the response for which the backend has got no new window.
+    /// Response bytes for which the backend has not been sent a window update yet.
     var unconsumed = 0
 
     init(for exchange: Exchange, of owner: HTTP2Backend) {
@@ -71,14 +71,14 @@ final class HTTP2Backend: Link, HTTP2Delegate {
   private let connection: HTTP2Connection
   private var handler: HTTP2Handler?
   private var streams: [StreamID: Stream] = [:]
-  /// Those that wait for the connection. Once it is ready: those for which the backend had no room.
+  /// Streams that wait for the connection. Once it is ready, the streams that exceeded the backend's stream limit.
   private var unopened: [Stream] = []
   /// The backend's SETTINGS have come: it speaks HTTP/2, and has said how many streams it takes.
   private var isReady = false
   private var isClosed = false
-  /// Without a stream, or without being ready.
+  /// Seconds for which the connection has had no open stream, including the time before it is ready.
   private var idleSeconds = 0
-  /// That of the first request's route.
+  /// The connect timeout of the first request's route.
   private var connectSeconds: Int?
 
   init(to endpoint: Endpoint, on loop: ProxyLoop) {
@@ -111,7 +111,7 @@ final class HTTP2Backend: Link, HTTP2Delegate {
     guard let stream = streams[id], let exchange = stream.exchange else { return }
     let head = loop.response
     let isBodiless = exchange.isHead || headers.status == 204 || headers.status == 304
-    // A length that no body follows would make an HTTP/1 client wait for it.
+    // A Content-Length without a body would make an HTTP/1 client wait for that body.
     guard (try? head.fill(from: headers)) != nil, isBodiless || !endStream || head.contentLength <= 0 else {
       stream.leave()?.backendFailed(.invalidResponse)
       return

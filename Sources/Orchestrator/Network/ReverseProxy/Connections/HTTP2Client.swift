@@ -7,7 +7,7 @@ final class HTTP2Client: Link, HTTP2Delegate {
     let id: StreamID
     let owner: HTTP2Client
     var exchange: Exchange?
-    /// Bytes of the request for which the client has got no new window.
+    /// Request bytes for which the client has not been sent a window update yet.
     var unconsumed = 0
 
     init(_ id: StreamID, of owner: HTTP2Client) {

@@ -5,7 +5,7 @@ import NIOCore
 /// Carries a response's body from socket to socket within the kernel, by splice(2). That saves both copies, which are a
 /// third of what a large response costs.
 ///
-/// All connections of an event loop share one pipe. So whoever fills it empties it before it returns.
+/// All connections of an event loop share one pipe. So a caller that fills the pipe must empty it before returning.
 final class SplicePipe {
   private let exit: CInt
   private let entry: CInt
@@ -24,7 +24,7 @@ final class SplicePipe {
     close(entry)
   }
 
-  /// Takes what has arrived at a socket. Its end and its errors are left for the next read.
+  /// Moves the bytes that have arrived at a socket into the pipe. EOF and errors are left for the next ordinary read.
   func fill(from socket: CInt, atMost limit: Int) -> Int {
     precondition(count == 0, "the pipe holds another connection's bytes")
     count = max(0, clinux_splice(socket, entry, min(limit, ProxyLimits.spliceBytes)))

@@ -15,7 +15,7 @@ import Linux
 /// The ports are never closed, so no connection is refused. If the successor dies before its byte, the predecessor goes
 /// on. Both bytes are 1; later releases must keep to this.
 public final class HandoverSocket: Sendable {
-  /// What the system says is wrong.
+  /// A system error, described by its `strerror` text.
   public struct Failure: Error, CustomStringConvertible {
     public let description: String
 
@@ -24,15 +24,15 @@ public final class HandoverSocket: Sendable {
 
   private enum Limits {
     static let descriptors = 8
-    /// For the other process's byte.
+    /// The timeout for the other process's one-byte message.
     static let milliseconds: CInt = 10_000
-    /// Well below that: a keeper that hangs must not make a handover fail.
+    /// The timeout for the `SocketKeeper`. It is much shorter, so that a keeper that hangs can't make a handover fail.
     static let renewalMilliseconds: CInt = 2_000
   }
 
   private let directory: String
   private let name: String
-  /// A file beside the socket. Whoever takes over holds its lock, so that two successors come one after the other.
+  /// A lock file beside the socket. A successor holds the lock while it takes over, so that takeovers are serialized.
   private let lock: CInt
 
   /// - Throws: if the path's directory can't be written to, or something else lies at the path.
@@ -71,10 +71,10 @@ public final class HandoverSocket: Sendable {
     }
   }
 
-  /// Sends the predecessor away, closes the inherited descriptors, and takes its place.
+  /// Signals the predecessor to exit, closes the inherited descriptors, and starts listening at the socket's path.
   ///
   /// - Parameter successor: gets the connection of each process that wants to take over, for `offer`.
-  /// - Returns: what must be cancelled to stop listening.
+  /// - Returns: the dispatch source; cancel it to stop listening.
   public func complete(
     _ inheritance: Inheritance, successor: @escaping @Sendable (CInt) -> Void
   ) throws(Failure) -> any DispatchSourceRead {
@@ -178,7 +178,7 @@ public final class HandoverSocket: Sendable {
     }
   }
 
-  /// The descriptors that come with the other's byte; nil if that doesn't come.
+  /// Receives the other process's one-byte message and returns its descriptors; nil if the message doesn't arrive.
   static func receive(from connection: CInt, milliseconds: CInt = Limits.milliseconds) -> [CInt]? {
     var wait = pollfd(fd: connection, events: Int16(POLLIN), revents: 0)
     var ready: CInt

@@ -2,7 +2,7 @@ import Glibc
 import Logging
 import NIOCore
 
-/// The proxy's listening sockets. A port that can't be had is no reason to stop: the machine may run a web server.
+/// The proxy's listening sockets. A port that can't be opened isn't fatal: the machine may run a web server.
 public struct ProxyPorts {
   public struct Port: Sendable {
     /// Nil for all addresses of both families.
@@ -29,7 +29,7 @@ public struct ProxyPorts {
       return candidates.contains { $0 == bound }
     }
 
-    /// The second is for a machine without IPv6.
+    /// The addresses to try to bind, in order. `0.0.0.0` is the fallback for a machine without IPv6.
     fileprivate var candidates: [SocketAddress] {
       (address.map { [$0] } ?? ["::", "0.0.0.0"]).compactMap { try? SocketAddress(ipAddress: $0, port: number) }
     }
@@ -56,7 +56,7 @@ public struct ProxyPorts {
   public var descriptors: [CInt] { slots.compactMap { $0.open?.descriptor } }
 
   public var openPorts: [Port] { slots.filter { $0.open != nil }.map(\.port) }
-  /// Those that `open` has failed to open.
+  /// The ports that `open` has failed to open.
   public var failedPorts: [Port] { slots.filter { !$0.problem.isEmpty }.map(\.port) }
 
   /// Opens the ports that are not open, and returns whether all are now.

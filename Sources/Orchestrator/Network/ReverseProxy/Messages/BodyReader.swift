@@ -26,7 +26,7 @@ struct BodyReader {
     state = head.isChunked ? .chunkLine : remaining > 0 ? .counted : .done
   }
 
-  /// All that comes until the connection ends.
+  /// A body that lasts until the connection closes.
   static var untilClose: BodyReader {
     var reader = BodyReader()
     reader.state = .untilClose
@@ -38,7 +38,7 @@ struct BodyReader {
   /// What is left of a body of known length; 0 for others.
   var knownRest: Int { state == .counted ? Int(remaining) : 0 }
 
-  /// Counts bytes of `knownRest` that have gone another way.
+  /// Accounts for bytes of `knownRest` that were forwarded without passing through this reader.
   mutating func skip(_ count: Int) {
     remaining -= Int64(count)
     if remaining == 0 { state = .done }
@@ -67,7 +67,7 @@ struct BodyReader {
     return nil
   }
 
-  /// Reads what stands between chunks, and returns its size.
+  /// Reads the framing between chunks, and returns its size in bytes.
   private mutating func readFraming(_ bytes: Bytes) throws(Refusal) -> Int? {
     var cursor = LineCursor(bytes, allowsBareLineFeed: false, limit: ProxyLimits.chunkLineBytes)
     switch state {

@@ -12,11 +12,11 @@ extension UnsafeRawBufferPointer {
   @inline(__always)
   func part(_ start: Int, _ end: Int) -> Bytes { Bytes(rebasing: self[start..<end]) }
 
-  /// Whether the bytes are `text`, which is in lower case, in any case.
+  /// Whether the bytes equal `text`, ignoring case. `text` must be in lower case.
   @inline(__always)
   func spells(_ text: StaticString) -> Bool { count == text.utf8CodeUnitCount && begins(text) }
 
-  /// Whether the bytes start with `text`, which is in lower case, in any case.
+  /// Whether the bytes start with `text`, ignoring case. `text` must be in lower case.
   @inline(__always)
   func begins(_ text: StaticString) -> Bool {
     guard count >= text.utf8CodeUnitCount else { return false }
@@ -62,22 +62,22 @@ extension UInt8 {
   @inline(__always) var isBlank: Bool { self == 0x20 || self == 0x09 }
   @inline(__always) var isDigit: Bool { self &- 0x30 < 10 }
 
-  /// Whether a method or a field's name may have it. Source: RFC 9110, section 5.6.2.
+  /// Whether a method or a field's name may contain this byte. Source: RFC 9110, section 5.6.2.
   @inline(__always) var isToken: Bool {
     let mask: UInt64 = self < 64 ? 0x03FF_6CFA_0000_0000 : self < 128 ? 0x57FF_FFFF_C7FF_FFFE : 0
     return mask &>> UInt64(self & 63) & 1 != 0
   }
 
-  /// Whether it is a letter, a digit or `-`. Names of these alone can't pass for other names.
+  /// Whether the byte is a letter, a digit or `-`. A field name of only these bytes can't be mistaken for another name.
   @inline(__always) var isPlainName: Bool { (self | 0x20) &- 0x61 < 26 || self == 0x2D || isDigit }
 
-  /// As a backend may read it in a field's name: CGI, WSGI and PHP don't tell `_` or `.` from `-`.
+  /// The byte as a backend may read it in a field name: CGI, WSGI and PHP treat `_` and `.` like `-`.
   @inline(__always) var folded: UInt8 { isPlainName ? lowercased : 0x2D }
 
-  /// Whether a field's value may have it: all but control characters.
+  /// Whether a field's value may contain this byte. Only control characters other than tab are excluded.
   @inline(__always) var isFieldText: Bool { self >= 0x20 ? self != 0x7F : self == 0x09 }
 
-  /// Whether a request's target may have it.
+  /// Whether a request's target may contain this byte.
   @inline(__always) var isVisible: Bool { self > 0x20 && self != 0x7F }
 
   @inline(__always) var hexValue: UInt8? {

@@ -78,7 +78,7 @@ struct ForwardedRequest {
       if field.kind == .cookie { hasCookies = true } else { head.putField(field.name, field.value) }
     }
     guard hasCookies else { return }
-    // HTTP/2 sends them apart, HTTP/1.1 in one line. Source: RFC 9113, section 8.2.3.
+    // HTTP/2 sends cookies as separate fields; HTTP/1.1 needs them in one line. Source: RFC 9113, section 8.2.3.
     var separator: StaticString = "Cookie: "
     for field in request.fields where field.kind == .cookie {
       head.put(text: separator)

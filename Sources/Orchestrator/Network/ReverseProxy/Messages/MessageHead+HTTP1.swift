@@ -1,5 +1,5 @@
-// Reads HTTP/1 heads where they lie. What two parsers could read in two ways is refused: a space before the colon, a
-// folded line, a bare CR, and in requests a bare LF. Source: RFC 9112.
+// Parses HTTP/1 heads in place. Syntax that two parsers could interpret differently is refused: a space before the
+// colon, a folded line, a bare CR, and in requests a bare LF. Source: RFC 9112.
 
 extension MessageHead {
   /// - Returns: the head's size; nil if its end has not arrived.
@@ -81,7 +81,7 @@ struct LineCursor {
   private let limit: Int
   private(set) var offset = 0
 
-  /// - Parameter limit: what has no end within this many bytes is refused.
+  /// - Parameter limit: a head or line that doesn't end within this many bytes is refused.
   @inline(__always)
   init(_ bytes: Bytes, allowsBareLineFeed: Bool, limit: Int = ProxyLimits.headBytes) {
     self.bytes = bytes.part(0, min(bytes.count, limit))

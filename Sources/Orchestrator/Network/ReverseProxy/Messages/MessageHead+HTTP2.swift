@@ -23,9 +23,9 @@ extension MessageHead {
   }
 }
 
-/// Builds the fields of an HTTP/2 head in the memory of the head before.
+/// Builds the fields of an HTTP/2 head, reusing the memory of the previous head.
 final class HTTP2Fields {
-  /// All fields go as a head's `extra`.
+  /// An empty template: all fields are passed to `sendHeaders` as `extra`.
   let template = HeaderTemplate([], isReusable: false)
   private var fields: [HeaderField] = []
   private var count = 0

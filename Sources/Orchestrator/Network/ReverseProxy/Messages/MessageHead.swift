@@ -1,8 +1,8 @@
 /// The head of a request or a response, or trailers, whichever version of HTTP brought them.
 ///
 /// It borrows all its bytes. An event loop fills the same few heads again and again, so a message allocates nothing
-/// here. What the fields say of framing and of the connection is taken out of them: the proxy writes these anew for the
-/// next hop, so that both ends agree with it on where a message ends.
+/// here. Framing and connection headers are removed from the fields: the proxy writes its own for the next hop, so that
+/// both peers agree with the proxy on where a message ends.
 final class MessageHead {
   struct Field {
     var name: Bytes
@@ -17,7 +17,7 @@ final class MessageHead {
   var status = 0
   var reason = Bytes.empty
   var isHTTP10 = false
-  /// Those that may go on to the next hop.
+  /// The fields that may be forwarded to the next hop.
   private(set) var fields: [Field] = []
 
   /// Negative where the head names none.
@@ -58,7 +58,8 @@ final class MessageHead {
       Field(name: Bytes(text: "Content-Type"), value: Bytes(text: "text/plain; charset=utf-8"), kind: .other))
   }
 
-  /// Has the fields of `Verdict.responseFields` while `body` runs. Values with control characters are left out.
+  /// Adds the fields of `Verdict.responseFields` for the duration of `body`. Values with control characters are left
+  /// out.
   func with(_ extra: [TextField], _ body: () -> Void) {
     extra.flatMap { Array($0.name.utf8) + $0.value.utf8 }.withUnsafeBytes { bytes in
       var (added, end): ([Field], Int) = ([], 0)
@@ -77,7 +78,7 @@ final class MessageHead {
     }
   }
 
-  /// Takes a field whose characters are checked.
+  /// Adds a field. The caller must have validated its characters.
   func add(_ name: Bytes, _ value: Bytes) throws(Refusal) {
     count += 1
     guard count <= fieldLimit else { throw .headTooLarge }
@@ -133,7 +134,7 @@ final class MessageHead {
   }
 }
 
-/// The fields that the proxy treats apart.
+/// The fields that the proxy handles specially.
 enum FieldKind: UInt8 {
   case other, host, contentLength, contentType, transferEncoding, connection, upgrade, expect, te, cookie
   /// Concerns one connection only. `Proxy` too: CGI programs take it for the variable `HTTP_PROXY`.

@@ -2,14 +2,14 @@ import Linux
 import NIOCore
 import Primitives
 
-/// What backends are told of a client's connection.
+/// The details of a client's connection that backends receive in forwarding headers.
 final class Origin {
   /// Nil if it is unknown.
   let client: IPAddress?
   let isSecure: Bool
   /// Whether the client is a trusted proxy, so that each request has an origin of its own.
   let isProxy: Bool
-  /// The lines that are the same for all its requests.
+  /// The header lines that are the same for all requests of this origin.
   let fields: ByteBuffer
   /// A trusted proxy's `X-Forwarded-Host`.
   private(set) var forwardedHost: [UInt8]?

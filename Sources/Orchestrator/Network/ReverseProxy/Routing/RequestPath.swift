@@ -5,9 +5,9 @@
 /// segments resolved. The backend gets the client's own spelling, but without the dot segments.
 enum RequestPath {
   struct Normalized: Equatable {
-    /// To match.
+    /// The path that routes are matched against.
     var path: [UInt8]
-    /// To forward, with the query.
+    /// The target that is forwarded to the backend, including the query.
     var target: [UInt8]
   }
 
@@ -83,7 +83,7 @@ enum RequestPath {
       }
       bytes.append(high << 4 | low)
     }
-    // Some servers take `..%2F`, `..\` or `..;` for a step up and some don't, so no reading is safe.
+    // Only some servers treat `..%2F`, `..\` or `..;` as the parent directory, so no interpretation is safe.
     let parts = bytes.split(omittingEmptySubsequences: false) {
       $0 == .slash || $0 == UInt8(ascii: "\\") || $0 == UInt8(ascii: ";")
     }

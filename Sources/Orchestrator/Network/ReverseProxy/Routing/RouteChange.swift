@@ -1,6 +1,7 @@
 import Patterns
 
-/// What is different about where requests go. Applying it costs as much as it holds, however many routes there are.
+/// An incremental change to the routing table. The cost of applying it depends on its own size, not on the total number
+/// of routes.
 public struct RouteChange: Sendable {
   /// How a route's path is compared with a request's. Among paths of one length, the order here is the precedence.
   public enum PathMatch: Sendable, Comparable {
@@ -45,7 +46,7 @@ public struct RouteChange: Sendable {
     /// For a `pattern` route.
     public var pattern: BytePattern?
     /// Enables patterns for all routes of the host, and makes the literal ones ignore case. A literal route that has
-    /// this set only holds the place of its twin, the `pattern` route, and matches nothing.
+    /// this set is only a placeholder for the corresponding `pattern` route, and matches nothing.
     public var enablesPatterns: Bool = false
 
     public init(backend: String) { self.backend = backend }
@@ -73,7 +74,7 @@ public struct RouteChange: Sendable {
     }
   }
 
-  /// Endpoints that serve the same, and how they are spoken to.
+  /// A group of interchangeable endpoints, and the protocol that they speak.
   public struct Backend: Sendable, Equatable {
     public var endpoints: [Address]
     public var isTLS: Bool

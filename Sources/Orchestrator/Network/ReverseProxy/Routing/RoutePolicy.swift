@@ -4,9 +4,9 @@ public final class RoutePolicy: Sendable {
   public struct Limits: Sendable, Equatable {
     public var bodyBytes: Int64?
     public var connectSeconds: Int?
-    /// While the backend takes no more of the request.
+    /// The timeout while the backend accepts no more of the request.
     public var sendSeconds: Int?
-    /// While the backend sends nothing, before or within its response.
+    /// The timeout while the backend sends nothing, before or within its response.
     public var readSeconds: Int?
     public var attempts: Int?
 

@@ -3,7 +3,7 @@ import Primitives
 
 /// One event loop's form of a `RouteChange.Target`.
 final class Destination {
-  /// How much a route refuses.
+  /// How restrictive a route's access control is.
   fileprivate enum Strictness: Comparable {
     case open
     /// It has a policy, but admits every client.
@@ -69,7 +69,7 @@ struct Router {
   }
 
   private final class Site {
-    /// A wildcard's starts with its dot.
+    /// The host name. For a wildcard host, the name starts at the dot after `*`.
     let name: [UInt8]
     /// In the order of precedence.
     var paths: [Path] = []
@@ -85,7 +85,7 @@ struct Router {
   /// The sites that have a route, by the hash of their names.
   private var buckets: [UInt64: [Site]] = [:]
 
-  /// Adds a route, changes it, or removes it for nil.
+  /// Adds or changes a route, or removes it if `destination` is nil.
   mutating func lead(_ route: RouteChange.Route, to destination: Destination?) {
     let site = makeSite(route.host)
     defer { removeIfEmpty(site) }
@@ -141,10 +141,10 @@ struct Router {
     return try find(path, in: anyHost, &budget) ?? fallback
   }
 
-  /// The same for a target that had to be normalized to `path`.
+  /// Finds the destination of a target that had to be normalized to `path`.
   ///
-  /// Many servers decode `%2F`, so `/admin%2Fusers` must not pass by a public `/` while `/admin` is protected, nor
-  /// `/files/a%2Fb` by `/files/[^/]+$`.
+  /// Many servers decode `%2F`, so `/admin%2Fusers` must not get through a public `/` while `/admin` is protected, and
+  /// `/files/a%2Fb` must not get through `/files/[^/]+$`.
   func destination(host: Bytes, path: [UInt8], of target: Bytes) throws(Refusal) -> Destination? {
     func find(_ path: [UInt8]) throws(Refusal) -> Destination? {
       try path.withUnsafeBufferPointer { path throws(Refusal) in try destination(host: host, path: Bytes(path)) }

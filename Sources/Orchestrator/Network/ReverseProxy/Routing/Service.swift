@@ -5,7 +5,7 @@ final class Service {
   let name: String
   /// All of the backend's endpoints.
   private(set) var listed: [Endpoint] = []
-  /// Those on nodes that answer. If there is none, all: the probes may be wrong.
+  /// The endpoints on reachable nodes. If there are none, all endpoints, because the probes may be wrong.
   private(set) var endpoints: [Endpoint] = []
   private(set) var hasReachableEndpoint: Bool = false
   var isHTTP2 = false
@@ -27,7 +27,7 @@ final class Service {
       if tried.contains(where: { $0 === endpoint }) { continue }
       guard let until = endpoint.avoidedUntil else { return endpoint }
       if until <= now {
-        // One request finds out whether it is back; the others don't wait with it.
+        // Only this request tests whether the endpoint has recovered; other requests keep avoiding it.
         endpoint.avoidedUntil = now + ProxyLimits.avoidSeconds
         return endpoint
       }
@@ -47,7 +47,7 @@ final class Endpoint {
   var avoidedUntil: Int?
   /// No backend lists it any more: its connections end with their requests.
   private(set) var isRetired = false
-  /// The last is the one used last, and the least likely to be closed by the pod.
+  /// Idle connections, with the most recently used last. That one is the least likely to be closed by the pod.
   var idle: [HTTP1Backend] = []
   var shared: [HTTP2Backend] = []
 

@@ -14,16 +14,19 @@ import Primitives
 ///   ports: [port: sql]
 /// ```
 ///
-/// **The name server** is no pod here: it listens at each node's gateway address. Policies are written for clusters
-/// where it is one, so it counts as a pod `k8s-app=kube-dns` of `kube-system` with the ports `dns` and `dns-tcp`.
+/// **The name server** is not a pod in Martlet: it listens at each node's gateway address. Policies are written for
+/// clusters where it is a pod, so it counts as a pod `k8s-app=kube-dns` of `kube-system` with the ports `dns` and
+/// `dns-tcp`.
 ///
-/// **A starting pod** may send before its address is in the API. While an isolated pod of the node has none, every
-/// unknown address of the node's block is held to that pod's rules; with several such pods, to those of each.
+/// **A starting pod** may send before its address is in the API. While an isolated pod of the node has no known
+/// address, every unknown address of the node's block is held to that pod's rules; with several such pods, to those of
+/// each.
 ///
-/// **Another node** arrives with its own address or with its gateway's, depending on a path that policies don't know.
-/// So an ingress `ipBlock` that has the node's address admits its gateway too, and one that excepts it excepts both.
+/// **Another node's traffic** arrives from that node's own address or from its gateway address, depending on a path
+/// that policies don't know. So an ingress `ipBlock` that has the node's address admits its gateway too, and one that
+/// excepts it excepts both.
 ///
-/// Left out: pods on their node's network, which are the node to everybody.
+/// Left out: `hostNetwork` pods, whose traffic is treated as their node's.
 struct PolicyCompiler {
   private typealias Allowance = PolicyRules.Allowance
   private typealias Direction = PolicyRules.Direction
@@ -45,7 +48,8 @@ struct PolicyCompiler {
     /// Which pods belong in each of `podSets`.
     fileprivate var selections: [String: [Selection]] = [:]
 
-    /// Adds or removes a pod that ``PolicyCompiler/setPeer(_:at:isPresent:)`` has taken. Returns whether a set changed.
+    /// Adds or removes a pod that ``PolicyCompiler/setPeer(_:at:isPresent:)`` has accepted. Returns whether a set
+    /// changed.
     mutating func setPeer(_ pod: PolicyPod, at address: IPAddress, isPresent: Bool) -> Bool {
       var hasChanged: Bool = portSets.setPorts(of: pod, at: address, isPresent: isPresent)
       for (set, peers) in selections
@@ -76,7 +80,7 @@ struct PolicyCompiler {
   private let nodes: [PolicyNode]
   let family: IPFamily
   let podCIDR: CIDR?
-  /// The port sets made so far. Each takes a look at every pod, and policies share them.
+  /// The port sets built so far. They are cached because building one scans every pod, and policies share them.
   private var portSets: [String: Set<ServicePort.Target>] = [:]
 
   /// - Parameter namespaces: Namespace objects.
@@ -119,7 +123,8 @@ struct PolicyCompiler {
     return true
   }
 
-  /// A pod's object may outlast its sandbox. An address is the youngest pod's that names it. Oldest first.
+  /// A Pod object may outlast its sandbox, so several pods may list the same address. Keeps only the youngest pod for
+  /// each address, and returns the pods oldest first.
   private static func withoutOutdatedAddresses(_ pods: some Sequence<PolicyPod>, _ family: IPFamily) -> [PolicyPod] {
     var taken: Set<IPAddress> = []
     let youngestFirst = pods.sorted { ($0.createdAt, $0.namespace, $0.name) > ($1.createdAt, $1.namespace, $1.name) }
@@ -132,7 +137,7 @@ struct PolicyCompiler {
   mutating func compile(_ object: Value) -> Fragment? {
     let policy = Policy(object)
     guard let near = ownByNamespace[policy.namespace] else { return nil }
-    // What can't be read isolates all pods and, as a peer, admits none.
+    // An invalid selector selects all pods here, and so isolates them. In a peer, an invalid selector admits no pod.
     let selector = Self.selector(object["spec"]["podSelector"], or: .everything)
     let selected = near.filter { selector.matches(own[$0].labels) }
     if selected.isEmpty { return nil }
@@ -206,7 +211,7 @@ struct PolicyCompiler {
 
   // MARK: Peers
 
-  /// No peer at all where the list names only addresses of the other family.
+  /// Resolves a rule's peers. The result is empty if the list names only addresses of the other IP family.
   private func peers(
     _ list: [Value], _ direction: Direction, _ policy: Policy, set: String, _ fragment: inout Fragment
   ) -> [PolicyRules.Peer] {
@@ -238,7 +243,7 @@ struct PolicyCompiler {
     return namespaces.compactMap { selector.matches($0.value) ? $0.key : nil }
   }
 
-  /// An `ipBlock`'s addresses, and the further gateways whose nodes are among those addresses.
+  /// An `ipBlock`'s address ranges, and the gateways that it also admits because it contains their nodes' addresses.
   private func resolve(
     _ block: Value, nodes: [PolicyNode]
   ) -> (ranges: [ClosedRange<IPAddress>], gateways: [IPAddress]) {
@@ -262,9 +267,9 @@ struct PolicyCompiler {
 
   // MARK: Ports
 
-  /// No port at all where the list has only names that the receiver lacks.
+  /// Resolves a rule's ports. The result is empty if the list has only named ports that the receiver lacks.
   ///
-  /// - Parameter receiver: whose names count; nil for those of whichever pod a connection goes to.
+  /// - Parameter receiver: the pod that resolves port names; nil to resolve them by each connection's destination pod.
   private mutating func ports(_ list: [Value], of receiver: PolicyPod?) -> [PolicyRules.Ports] {
     if list.isEmpty { return [.all] }
     var numbers: [ServicePort.Transport: [ClosedRange<UInt32>]] = [:]
@@ -309,7 +314,7 @@ struct PolicyCompiler {
 
   // MARK: The name server
 
-  /// What an egress rule would allow of the name server if that were a pod.
+  /// The access to the name server that an egress rule would allow if the name server were a pod.
   private func nameServer(allowedBy rule: Value, _ policy: Policy) -> [Allowance] {
     let (peers, ports) = (rule["to"].elements, rule["ports"].elements)
     let isPeer =

@@ -8,21 +8,21 @@ import NodeNetwork
 import Primitives
 import Synchronization
 
-/// Keeps a node's packet filter what the cluster's network policies say.
+/// Keeps a node's packet filter in sync with the cluster's network policies.
 ///
 /// ```
 /// policies, pods, namespaces ──▶ PolicyPlan ──▶ compare ──▶ PolicyScript: one transaction
 /// ```
 ///
-/// Pods and all nodes are watched only while there is a policy. Nothing is written before all caches are filled, so
-/// the rules of an earlier proxy hold until then. What can't be enforced is told in the log and on the policies.
+/// Pods and all nodes are watched only while there is a policy. Nothing is written before all caches are filled, so the
+/// rules of an earlier proxy hold until then. A policy that can't be enforced is reported in the log and in an event.
 public final class PolicyEnforcer: Sendable {
   enum Limits {
     /// The pause after a write, in which changes collect. A starting pod waits for the next one.
     static let collect = Duration.milliseconds(10)
     /// The longest pause between two attempts that the kernel refuses.
     static let retry = Duration.seconds(30)
-    /// How often is looked whether the rules are still there.
+    /// The interval between checks that the rules are still in the kernel.
     static let check = Duration.seconds(30)
     /// The part of nft's complaint that goes into an event.
     static let eventCharacters = 600
@@ -40,14 +40,14 @@ public final class PolicyEnforcer: Sendable {
   private let policies: Informer
   /// This node's object alone, for its pod CIDR.
   private let nodes: Informer
-  /// Whether a table was removed since the rules were last looked for.
+  /// Whether an nftables table was deleted since the last check that the rules are still in the kernel.
   private let isInDoubt = Atomic(false)
   /// The policies that have changed since the last compilation.
   private let changedPolicies: Mutex<Set<ObjectKey>> = Mutex([])
   private let signals: AsyncStream<Void>
   private let signal: AsyncStream<Void>.Continuation
 
-  /// - Parameter hasNftables: false for a proxy that has no say in the kernel, and can only warn.
+  /// - Parameter hasNftables: false for a proxy that can't write nftables rules, and can only warn.
   public init(nodeName: String, hasNftables: Bool, client: APIClient, log: Logger) {
     self.nodeName = nodeName
     self.hasNftables = hasNftables
@@ -94,7 +94,7 @@ public final class PolicyEnforcer: Sendable {
   private func keepRules() async {
     await policies.waitUntilSynced()
     await nodes.waitUntilSynced()
-    // Only now: a handler hears of all known objects at once, so the first compilation has every policy.
+    // Add the handler only after the sync: it then gets all objects at once, so the first compilation has every policy.
     policies.addHandler { change in
       self.changedPolicies.withLock { _ = $0.insert(ObjectKey(change.object)) }
       self.signal.yield()
@@ -106,7 +106,7 @@ public final class PolicyEnforcer: Sendable {
     signal.yield()
     for await _ in signals {
       let rules = await compile(&plans, &subjects)
-      // A wait that was cancelled leaves half a picture.
+      // If the wait for the caches was cancelled, the rules are incomplete.
       if Task.isCancelled { return }
       if isInDoubt.exchange(false, ordering: .sequentiallyConsistent), let last = written, await !isIntact(last) {
         log.warning("the network policy rules were removed externally; rewriting them")
@@ -128,7 +128,7 @@ public final class PolicyEnforcer: Sendable {
         backoff.reset()
         try? await Task.pause(for: Limits.collect)
       } catch {
-        // A change may fail where everything anew doesn't.
+        // An incremental update may fail where a full rewrite succeeds, so only a failed full rewrite is reported.
         if written == nil {
           log.error("cannot apply the network policy rules: {error}", metadata: ["error": "\(error)"])
           complain(of: rules.policies, "Not enforced on node \(nodeName), whose kernel refuses the rules: \(error)")
@@ -140,7 +140,7 @@ public final class PolicyEnforcer: Sendable {
     }
   }
 
-  /// - Parameter subjects: made for the first policy, and given up with the last.
+  /// - Parameter subjects: created when the first policy appears, and released when the last one is deleted.
   private func compile(
     _ plans: inout [IPFamily: PolicyPlan], _ subjects: inout PolicySubjects?
   ) async -> DualPolicyRules {

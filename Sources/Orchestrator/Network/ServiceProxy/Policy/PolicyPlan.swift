@@ -12,9 +12,9 @@ struct PolicyPlan {
   /// By namespace and name; no namespace is empty.
   private var policies: [String: [String: Value]] = [:]
   private var compiler: PolicyCompiler = PolicyCompiler(pods: [], namespaces: [], node: "", podCIDR: nil)
-  /// Of the policies that select a pod of this node.
+  /// The compiled fragments of the policies that select a pod of this node.
   private var fragments: [ObjectKey: PolicyCompiler.Fragment] = [:]
-  /// What the fragments make together; nil after one has changed.
+  /// The rules joined from all fragments; nil after a fragment has changed.
   private var joined: PolicyRules?
   /// How often a policy was compiled or its fragment joined with the others.
   private(set) var steps: Int = 0
@@ -29,7 +29,7 @@ struct PolicyPlan {
     compile(key, policy)
   }
 
-  /// Goes on with other pods, namespaces or another pod CIDR.
+  /// Switches to a compiler with different pods, namespaces or pod CIDR, and recompiles the policies.
   mutating func update(_ compiler: PolicyCompiler) {
     self.compiler = compiler
     (fragments, joined) = ([:], nil)
@@ -38,7 +38,7 @@ struct PolicyPlan {
     }
   }
 
-  /// Takes a pod's change; nil stands for no pod.
+  /// Applies a change to one pod. `old` is nil for a new pod, and `new` is nil for a deleted one.
   ///
   /// - Returns: false if the plan needs a new compiler instead, before any other use.
   mutating func replace(_ old: PolicyPod?, by new: PolicyPod?) -> Bool {

@@ -15,15 +15,15 @@ struct PolicyRules: Equatable, Sendable {
     case anybody
     /// A key of ``PolicyRules/podSets``.
     case pods(String)
-    /// In order, apart, and never none.
+    /// The ranges are sorted and disjoint, and there is at least one.
     case addresses([ClosedRange<IPAddress>])
   }
 
   /// A connection's protocol and destination port.
   enum Ports: Hashable, Sendable {
-    /// Of every protocol, too.
+    /// All ports of all protocols.
     case all
-    /// In order, apart, and never none.
+    /// The ranges are sorted and disjoint, and there is at least one.
     case numbers(ServicePort.Transport, [ClosedRange<UInt32>])
     /// A key of ``PolicyRules/portSets``.
     case named(ServicePort.Transport, String)
@@ -39,7 +39,7 @@ struct PolicyRules: Equatable, Sendable {
 
   /// One direction of the node's pods.
   struct Side: Equatable, Sendable {
-    /// By a pod's address, all that it is allowed. A pod that isn't here is allowed everything.
+    /// The allowed connections of each isolated pod, by its address. A pod without an entry is allowed everything.
     var isolated: [IPAddress: [Allowance]] = [:]
     /// The same for isolated pods whose address isn't known yet, without repetitions.
     var starting: [[Allowance]] = []
@@ -50,7 +50,7 @@ struct PolicyRules: Equatable, Sendable {
   var sides: [Direction: Side] = [:]
   /// The addresses of the pods that a rule's selectors match, on any node, and the gateways that it admits.
   var podSets: [String: Set<IPAddress>] = [:]
-  /// Where pods have a port of one name.
+  /// For each named port, the addresses and port numbers of the pods that declare it.
   var portSets: [String: Set<ServicePort.Target>] = [:]
   /// The addresses of this node's pods; empty unless one is starting.
   var known: Set<IPAddress> = []
@@ -91,7 +91,7 @@ extension IPAddress: RangeBound {
 }
 
 extension ClosedRange where Bound: RangeBound {
-  /// The same numbers in order, with ranges that overlap or touch made one. The kernel takes no others.
+  /// Sorts the ranges, and merges those that overlap or are adjacent. The kernel accepts ranges only in this form.
   static func merging(_ ranges: [Self]) -> [Self] {
     var result: [Self] = []
     for range in ranges.sorted(by: { $0.lowerBound < $1.lowerBound }) {

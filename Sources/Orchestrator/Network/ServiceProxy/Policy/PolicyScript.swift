@@ -26,11 +26,11 @@ enum PolicyScript {
   /// IPv6's ARP, without which an isolated pod would lose its gateway.
   private static let neighbourDiscovery: String = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept"
 
-  /// What leads from one state of the kernel to another; empty if nothing does.
+  /// The nft script that changes the kernel's rules from `old` to `new`; empty if no change is needed.
   ///
   /// - Parameters:
-  ///   - old: what was applied last; nil where nobody knows. An IPv6 table that is not needed then stays,
-  ///     since the kernel may lack that family.
+  ///   - old: the rules that were applied last; nil if they are unknown. An IPv6 table that is not needed is then left
+  ///     alone, since the kernel may lack that family.
   ///   - hasBridgeFamily: false for a kernel that can't filter frames.
   static func change(from old: DualPolicyRules?, to new: DualPolicyRules, hasBridgeFamily: Bool = true) -> String {
     var (removals, lines): (String, [String]) = ("", [])
@@ -61,7 +61,7 @@ enum PolicyScript {
       "add map \(table) outOf { type \(ip.addressType) : verdict ; }",
       "add chain \(table) in-starting",
       "add chain \(table) out-starting",
-      // After the services' chains, which refuse what nobody serves.
+      // Runs after the service proxy's chains, which reject connections to Services without endpoints.
       "add chain \(table) forward { type filter hook forward priority 10 ; }",
       "add rule \(table) forward ct state established,related accept",
       "add rule \(table) forward \(ip) saddr vmap @outOf",
@@ -92,7 +92,7 @@ enum PolicyScript {
     }
     var lines: [String] = [
       "add table \(bridgeTable)",
-      // Before br_netfilter, which passes on as a frame what a service leads to a neighbour.
+      // Runs before br_netfilter, which bridges a packet directly if a Service sends it to a pod on the same bridge.
       "add chain \(bridgeTable) prerouting { type filter hook prerouting priority -200 ; }",
       "add rule \(bridgeTable) prerouting ether daddr \(pods) drop",
     ]
@@ -103,7 +103,7 @@ enum PolicyScript {
     ]
   }
 
-  /// What changes within the frame, in nft's words.
+  /// The sets, maps and chains that vary within the table's fixed structure (`frame`), in nft syntax.
   private struct Contents {
     /// Each set's type.
     var sets: [String: String] = [:]
@@ -167,12 +167,14 @@ enum PolicyScript {
     return items.count == 1 ? items[0] : "{ \(items.joined(separator: ", ")) }"
   }
 
-  /// Text from the API as a name or comment: nothing in it ends a word, and it is as short as nft wants it.
+  /// Makes text from the API safe as an nft name or comment: keeps only characters that can't end a token, and
+  /// truncates the text to nft's length limit.
   private static func word(_ text: String) -> String {
     String(text.filter { $0.isASCII && ($0.isLetter || $0.isNumber || "-./".contains($0)) }.prefix(128))
   }
 
-  /// Makes things before others refer to them, and deletes them after the last reference.
+  /// The nft commands that turn `old` into `new`. Objects are created before anything refers to them, and deleted after
+  /// their last reference.
   private static func difference(_ old: Contents, _ new: Contents, in table: String) -> [String] {
     var lines: [String] = []
     func change(_ verb: String, _ container: String, _ elements: some Collection<String>) {

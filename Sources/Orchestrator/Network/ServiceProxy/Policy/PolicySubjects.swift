@@ -3,7 +3,7 @@ import KubeClient
 import Logging
 import Synchronization
 
-/// The cluster's pods, namespaces and nodes, watched for as long as this object lives. For one task.
+/// The cluster's pods, namespaces and nodes, watched for as long as this object lives. Use it from one task only.
 final class PolicySubjects {
   private final class Changes: Sendable {
     let keys = Mutex<Set<ObjectKey>>([])

@@ -1,7 +1,8 @@
 /// `sessionAffinity: ClientIP` for one service port: the target that each client had last.
 struct SessionAffinity {
   enum Limits {
-    /// Clients remembered; beyond them the half that came least recently is forgotten. The kernel's sets hold as many.
+    /// The maximum number of clients remembered. Beyond it, the least recently seen half is evicted. The kernel's sets
+    /// have the same limit.
     static let clients = 65_536
   }
 

@@ -76,7 +76,7 @@ struct CDIEditor {
     var mount = edit.picking("type", "options")
     (mount["source"], mount["destination"]) = (Value(source), Value(target))
     var mounts = bundle["mounts"].elements.filter { $0["destination"].string != target }
-    // Before the mounts below it, which it would hide.
+    // Insert the mount before any mounts below its target, which it would otherwise hide.
     let place = mounts.firstIndex { $0["destination"].string?.hasPrefix(target + "/") == true }
     mounts.insert(mount, at: place ?? mounts.count)
     bundle["mounts"] = .array(mounts)
@@ -103,7 +103,7 @@ extension Value {
     keys.reduce(into: [:]) { if !self[$1].isNull { $0[$1] = self[$1] } }
   }
 
-  /// Appends an element in place of those that it replaces.
+  /// Removes the elements that match `isReplaced`, and appends `element`.
   fileprivate mutating func put(_ element: Value, replacing isReplaced: (Value) -> Bool) {
     self = .array(elements.filter { !isReplaced($0) } + [element])
   }

@@ -9,7 +9,7 @@ import Linux
 /// only containers whose device no other file has. Source: CNCF, "Container Device Interface Specification".
 struct CDIRegistry {
   enum Limits {
-    /// In one directory.
+    /// The maximum number of specification files read from one directory.
     static let files: Int = 1_024
     static let fileBytes: Int = 4 << 20
     /// For a hook without a timeout of its own.
@@ -35,7 +35,7 @@ struct CDIRegistry {
   static func inject(
     _ configuration: ContainerConfiguration, into bundle: Value, directories: [String] = directories
   ) throws -> Value {
-    // Plug-ins that are older than the field name their devices in annotations.
+    // Device plug-ins that predate the CDI devices field name their devices in annotations.
     let annotated = configuration.annotations.sorted(by: <).filter { $0.key.hasPrefix("cdi.k8s.io/") }
     let names = configuration.cdiDevices + annotated.flatMap { $0.value.split(separator: ",").map(String.init) }
     return names.isEmpty ? bundle : try CDIRegistry(directories).inject(names, into: bundle)

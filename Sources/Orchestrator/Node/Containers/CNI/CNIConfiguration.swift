@@ -54,7 +54,7 @@ struct CNIConfiguration: Sendable, Equatable {
     return input
   }
 
-  /// What a pod has to say for each capability that a plug-in of this network declares.
+  /// The pod's arguments for each capability that a plug-in of this network declares.
   func capabilities(of pod: SandboxConfiguration, cgroupPath: String, podCIDRs: [CIDR]) throws -> Value {
     var all: Value = ["cgroupPath": Value(cgroupPath)]
     for (port, hostIP) in pod.portMappings {

@@ -133,7 +133,7 @@ actor CNINetwork {
       Self.unmountNamespace(for: id)
       return report(error, id)
     } catch {
-      // A network that was mended or replaced must not hold its pods for ever.
+      // If the network configuration has since been fixed or replaced, retry with it, so pods aren't stuck for ever.
       guard let network = try? current().network.json, network != attachment["network"] else { throw error }
       report(error, id)
       (attachment["network"], attachment["result"]) = (network, .null)
@@ -145,7 +145,8 @@ actor CNINetwork {
     released.remove(id)
   }
 
-  /// Goes on after a failure, so that one broken plug-in doesn't keep what the others hold.
+  /// Runs DEL on each plug-in. It continues after a failure, so that one broken plug-in doesn't prevent the others from
+  /// releasing their resources.
   private static func delete(_ id: SandboxID, _ attachment: Value, timeout: Duration) async throws {
     let network = try CNIConfiguration(attachment["network"])
     let previous = network.version >= "0.4.0" ? attachment["result"] : .null
@@ -189,7 +190,7 @@ actor CNINetwork {
 
   private static func environment(_ id: SandboxID, _ attachment: Value) -> [String] {
     let pod = ["namespace", "name", "uid"].map { "K8S_POD_\($0.uppercased())=\(attachment[$0].string ?? "");" }
-    // After a reboot there is none.
+    // After a reboot the network namespace no longer exists.
     let exists = clinux_file_system_type(namespace(for: id)) == clinux_file_system_type("/proc/self/ns/net")
     return [
       "CNI_CONTAINERID=\(id)", "CNI_NETNS=\(exists ? namespace(for: id) : "")",

@@ -6,9 +6,9 @@ import Linux
 /// The program of a network plug-in. It is polled, so that any number of them can hang without taking a thread.
 struct CNIPlugin: Sendable {
   private enum Limits {
-    /// Of standard output, and of what is kept of standard error.
+    /// The maximum size of standard output, and the amount of standard error that is kept.
     static let outputBytes: Int = 1 << 20
-    /// The part of a complaint that goes into an event.
+    /// How much of a plug-in's error message goes into an event.
     static let messageBytes: Int = 800
     static let longestPause: Duration = .milliseconds(100)
   }
@@ -71,7 +71,7 @@ struct CNIPlugin: Sendable {
 
   /// - Parameter pipes: gets standard output and error, which the caller closes.
   private func start(_ input: Value, _ environment: [String], pipes: inout [Int32]) throws -> pid_t {
-    // A file: a plug-in that reads nothing can't block the writer.
+    // Standard input is a file, not a pipe, so that a plug-in that reads nothing can't block the writer.
     let file = Descriptor(owning: try SystemError.check(clinux_memory_file(), "create a file in memory"))
     try file.writeAll(input.json)
     lseek(file.number, 0, SEEK_SET)

@@ -24,7 +24,7 @@ public enum BridgePlugin {
     return String(decoding: value.json, as: UTF8.self)
   }
 
-  /// The program, then the configuration that names it.
+  /// The files to install: first the plug-in's script, then the CNI configuration that refers to it.
   static func files(for daemon: CRIDaemon, shimCommand: [String]) -> [(path: String, content: [UInt8], mode: mode_t)] {
     let command = shimCommand.map { "'" + $0.replacing("'", with: #"'\''"#) + "'" }.joined(separator: " ")
     let script = """
@@ -73,7 +73,7 @@ public enum BridgePlugin {
     let name = PodNetwork.linkName(id)
     var node = try RouteSocket()
     try PodNetwork.inNetwork(namespace) {
-      // The socket still speaks to the node's namespace, and this thread stands for the pod's.
+      // The netlink socket still belongs to the node's namespace. This thread's id identifies the pod's namespace.
       let thread = Disk.target(ofLink: "/proc/thread-self")?.split(separator: "/").last.flatMap { pid_t($0) }
       try node.createPair(
         name, peer: "eth0", peerHardwareAddress: [0x0A, 0x58] + lowest.bytes.suffix(4), mtu: UInt32(clamping: mtu),

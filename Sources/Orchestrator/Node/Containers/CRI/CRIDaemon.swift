@@ -1,7 +1,7 @@
 import CRIProto
 import KubeAPI
 
-/// What a daemon says of itself. Pure.
+/// The status and configuration that a CRI daemon reports. Pure.
 ///
 /// CRI has no fields for the directories of network plug-ins, and containerd 1 none for the cgroup driver. These come
 /// from the configuration that containerd adds to a verbose status.
@@ -32,7 +32,7 @@ struct CRIDaemon: Sendable {
     return listed.isEmpty ? ["/opt/cni/bin"] : listed
   }
 
-  /// The name of the network that pods get; nil if the daemon doesn't tell.
+  /// The name of the network that pods get; nil if the daemon doesn't report it.
   var networkName: String? {
     status.info.json("cniconfig")["Networks"].elements.first { $0["IFName"] == "eth0" }?["Config"]["Name"].string
   }

@@ -55,7 +55,7 @@ extension CRISandboxConfig {
     }
   }
 
-  /// By these crictl and monitoring agents know a container's pod.
+  /// The labels by which crictl and monitoring agents identify a container's pod.
   fileprivate var podLabels: [String: String] {
     [
       "io.kubernetes.pod.name": metadata.name, "io.kubernetes.pod.namespace": metadata.namespace,
@@ -151,7 +151,8 @@ extension CRIContainerConfig.Security {
 }
 
 extension CRIResources {
-  /// - Parameter limitsSwap: whether the cgroups can. Otherwise runc fails at the missing file.
+  /// - Parameter limitsSwap: whether the cgroups support swap limits. If they don't, setting one makes runc fail on the
+  ///   missing cgroup file.
   init(_ resources: ContainerConfiguration.Resources, _ cgroups: Cgroups, limitsSwap: Bool) {
     self.init()
     cpuShares = resources.cpuShares ?? 0

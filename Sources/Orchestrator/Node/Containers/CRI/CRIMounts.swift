@@ -6,7 +6,7 @@ import Linux
 /// Mounts in the node's namespace for what CRI can't ask for: memory volumes, `subPath`, mount options, and image
 /// volumes and recursively read-only mounts, which containerd 1 lacks. All of it blocks.
 enum CRIMounts {
-  // Of mount(2). statvfs(3) reports the lowest four bits alike.
+  // Flags of mount(2). statvfs(3) uses the same values for the lowest four bits.
   private static let remount: UInt = 32
   private static let flags: [String: UInt] = ["ro": 1, "nosuid": 2, "nodev": 4, "noexec": 8]
 
@@ -67,14 +67,14 @@ enum CRIMounts {
     if isRecursive { for below in MountTable.places(below: place) { try add(1, to: below) } }
     if options != 0 {
       try add(options | (mount.isReadOnly ? 1 : 0), to: place)
-      // runc would remount it, and so clear the other flags.
+      // The mount is read-only already. With this flag runc would remount it, and so clear the other mount flags.
       result.isReadOnly = false
     }
     return result
   }
 
-  /// containerd's view of the image goes at once, so that none is left to leak. The bind needs only the layers, which
-  /// stay with the image.
+  /// Bind-mounts a part of an image. containerd's snapshot view of the image is removed immediately, so that it can't
+  /// leak. The bind mount needs only the layers, which exist as long as the image does.
   private static func bind(_ part: String, of image: Image, at place: String, socket: String) throws {
     // The path names the view, and ctr would reuse one that a crash has left.
     let view: String = "\(place)-\(image.id.hex.prefix(16))"

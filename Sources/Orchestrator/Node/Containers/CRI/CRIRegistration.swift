@@ -3,12 +3,13 @@ import Images
 import KubeAPI
 import Linux
 
-/// `cri.json` in the runtime's directory: the daemon that has the node's pods. Without it the embedded runtime has them.
+/// `cri.json` in the runtime's directory, which names the daemon that runs the node's pods. If the file is absent, the
+/// embedded runtime runs them.
 ///
-/// A cleanup and a change of runtime go by this file, and not by flags.
+/// Cleanup and a change of runtime rely on this file, not on command-line flags.
 public struct CRIRegistration: Sendable, Equatable {
   public var socket: String
-  /// As the daemon last told them.
+  /// The name and version that the daemon last reported.
   var name: String = "cri"
   var version: String = "unknown"
   /// What ``BridgePlugin`` has written into the daemon's directories.

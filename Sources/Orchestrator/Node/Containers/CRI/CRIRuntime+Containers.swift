@@ -78,7 +78,7 @@ extension CRIRuntime {
         let _: CRIEmpty = try await runtimeService.call("StartContainer", CRIText(id.rawValue), timeout: Limits.request)
       } catch let error as RPCError {
         try? await refresh(id)
-        // The worker makes a container that is still "created" again at once.
+        // Pause, because the pod worker immediately recreates a container that is still in the state "created".
         if container(id)?.phase == .created { try await Task.sleep(for: Limits.pollInterval) }
         throw RuntimeError(.startFailed, error.message)
       }
@@ -94,7 +94,7 @@ extension CRIRuntime {
     notify(uid)
   }
 
-  /// Asks the daemon, and writes a change to the disk. Nil if there is none.
+  /// Queries the container's state from the daemon, and saves it to disk if it has changed. Nil if it is unchanged.
   func newState(of id: ContainerID) async throws -> ContainerState? {
     guard let known = container(id), known.phase != .exited, let owner = sandbox(of: id)?.record.id else { return nil }
     var reported: ContainerStatus.State?
@@ -144,7 +144,8 @@ extension CRIRuntime {
     return CrunRuntime.discards(container.record.stopSignal, pid: pid_t(clamping: pid))
   }
 
-  /// The daemon counts the time only while the call lasts, so the call is made again after a restart of either side.
+  /// Stops a container by the deadline. The daemon counts down the grace period only while the call lasts, so the call
+  /// is repeated after a restart of the agent or the daemon.
   func stop(_ id: ContainerID, by deadline: Timestamp) {
     state.withLock { state in
       guard let known = state[id], known.phase == .running else { return }
@@ -179,7 +180,7 @@ extension CRIRuntime {
   public func removeContainer(_ id: ContainerID) async throws {
     guard let sandbox = sandbox(of: id), let known = container(id) else { return }
     if known.phase == .created, sandbox.request != nil {
-      // The answer to its start may have been lost. It must not run a second time.
+      // The response to StartContainer may have been lost. Check first, so that the container doesn't run twice.
       try await refresh(id)
       guard container(id)?.phase == .created else {
         throw RuntimeError(.system, "container \(id) has already started")
@@ -202,7 +203,7 @@ extension CRIRuntime {
 }
 
 extension CRIRuntime.Container {
-  /// The end of a running container that the daemon doesn't have any more.
+  /// The exit state to record for a running container that the daemon no longer has.
   var unknownEnd: ContainerStatus.State? {
     guard case .running(let since) = state.state else { return nil }
     return .exited(
@@ -213,7 +214,7 @@ extension CRIRuntime.Container {
 }
 
 extension CRIContainerStatus.Detail {
-  /// Nil unless it runs or has exited.
+  /// The container's state if it is running or has exited; otherwise nil.
   fileprivate var advanced: ContainerStatus.State? {
     if state == .running { return .running(since: Timestamp(nanoseconds: startedAt)) }
     guard state == .exited else { return nil }

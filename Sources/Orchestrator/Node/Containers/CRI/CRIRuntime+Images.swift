@@ -7,8 +7,9 @@ import PluginRPC
 import SwiftProtobuf
 import Synchronization
 
-/// The daemon pulls and keeps the images. Two kinds come through Martlet's own store, and are copied to containerd when a
-/// pod needs them: imported ones, and those of registries that Martlet's settings speak of, which CRI can't pass on.
+/// The daemon pulls and stores the images. Two kinds go through Martlet's own store instead, and are copied to
+/// containerd when a pod needs them: imported images, and images from registries that are configured in Martlet's
+/// settings, because CRI can't pass those settings to the daemon.
 extension CRIRuntime {
   public var imageDirectory: String { state.withLock { $0.daemon?.imageDirectory } ?? settings.root }
 
@@ -63,7 +64,7 @@ extension CRIRuntime {
 
   /// On a machine without a registry, the daemon's pause image is imported like any other.
   func provideSandboxImage(of daemon: CRIDaemon) async throws {
-    // containerd 2 doesn't tell the name.
+    // containerd 2 doesn't report the name of its pause image.
     let stored = try await Disk.onThread { [store = settings.images] in try store.list().flatMap(\.names) }
     for name in daemon.sandboxImage.map({ [$0] }) ?? stored.filter(Self.isPauseImage) {
       guard try await imageStatus(name) == nil, let repository = ImageName(name)?.repository,
@@ -110,7 +111,7 @@ extension CRIRuntime {
     } catch {
       throw ImageError(.system, "cannot copy \(name) to containerd: \(error)")
     }
-    // Its CRI plug-in learns of the image by an event.
+    // containerd's CRI plug-in learns of the image asynchronously, through an event, so wait for it.
     let deadline = ContinuousClock.now + Limits.query
     while try await daemonImage(name)?.id != image.id {
       guard ContinuousClock.now < deadline else {
@@ -120,7 +121,7 @@ extension CRIRuntime {
     }
   }
 
-  /// Of both stores. `isPulled` says whether an image may be collected.
+  /// The images of both Martlet's store and the daemon. `isPulled` says whether an image may be garbage-collected.
   public func listImages() async throws -> [Image] {
     var images = try await Disk.onThread { [store = settings.images] in try store.list() }
     guard outage == nil else { return images }
@@ -151,7 +152,7 @@ extension CRIRuntime {
   private func removeImages(_ choose: ([(image: Image, lastUse: Timestamp)]) -> [Digest]) async throws -> Int {
     guard outage == nil else { return 0 }
     let images = try await listImages()
-    // The daemon's other clients count, and so do containers that wait for their restart.
+    // An image is also in use if another client of the daemon uses it, or a container that is waiting to restart.
     let references =
       (try await query("ListContainers") as CRIContainerList).items.map(\.image)
       + pods().filter(\.isReady).flatMap(\.containers).map(\.imageID)
@@ -184,8 +185,8 @@ extension CRIRuntime {
 
 extension CRIImage {
   /// - Parameters:
-  ///   - repository: which of its names comes first.
-  ///   - document: the `config` of its OCI configuration, if the daemon has told.
+  ///   - repository: the repository whose name for the image is listed first.
+  ///   - document: the `config` of the image's OCI configuration, if the daemon has reported it.
   fileprivate func image(in repository: String?, _ document: Value) -> Image? {
     guard let id = Digest(id) ?? Digest("sha256:" + id) else { return nil }
     // `ctr images import` invents names of this form.

@@ -29,7 +29,7 @@ extension CRIRuntime {
     return daemon.problem("NetworkReady")
   }
 
-  /// Removes all others that an agent has written, and saves the registration.
+  /// Removes the network files that an agent has written, except for `paths`, and saves the registration.
   func keepNetworkFiles(_ paths: [String]) throws {
     for path in state.withLock({ $0.registration.networkFiles }) where !paths.contains(path) { unlink(path) }
     state.withLock { $0.registration.networkFiles = paths }

@@ -52,7 +52,7 @@ extension CRIRuntime {
   private func load(_ id: SandboxID) -> Sandbox? {
     let directory = directory(id)
     guard let record = (try? Disk.readJSON(SandboxFiles.record(directory))).flatMap({ SandboxRecord($0) }) else {
-      // A poll removes what the daemon has of it.
+      // A later poll removes the sandbox from the daemon, if the daemon still has it.
       try? removeFiles(of: id)
       return nil
     }
@@ -138,7 +138,8 @@ extension CRIRuntime {
     do { return try installNetwork(for: daemon).map { prefix + $0 } } catch { return "\(prefix)\(error)" }
   }
 
-  /// Pods with `hostNetwork` and the plug-ins would be there, too.
+  /// Whether the daemon runs in a different network namespace than this node. `hostNetwork` pods and the CNI plug-ins
+  /// would then run in that namespace too.
   private var isInOtherNetwork: Bool {
     let path = runtimeService.socket
     guard let slash = path.lastIndex(of: "/") else { return false }
@@ -154,7 +155,7 @@ extension CRIRuntime {
   }
 
   func compare() async throws {
-    // Taken before the lists, which may lack what is made meanwhile.
+    // Take this snapshot before listing: the daemon's lists may lack sandboxes that are created in the meantime.
     let known = sandboxes.filter { $0.request != nil && $0.stop == nil }
     let containers: CRIContainerList = try await query("ListContainers")
     let listed: CRISandboxList = try await query("ListPodSandbox")
@@ -172,7 +173,7 @@ extension CRIRuntime {
         continue
       }
       for (id, container) in sandbox.containers where ![.exited, phases[id.rawValue]].contains(container.phase) {
-        // Its shim doesn't answer, and it may still run.
+        // In the state `unknown` the container's shim doesn't answer, but the container may still be running.
         if phases[id.rawValue] == .unknown { stop(id, by: .wallClock()) } else { try? await refresh(id) }
       }
     }
@@ -196,7 +197,8 @@ extension CRIRuntime {
     }
   }
 
-  /// Removes from the daemon what has ended, or what a call made whose answer was lost. A later poll tries again.
+  /// Removes a sandbox or container from the daemon, because it has ended or was created by a call whose response was
+  /// lost. After a failure, a later poll tries again.
   private func discard(_ id: String, by methods: [String], if isUnwanted: (State) -> Bool) {
     guard state.withLock({ isUnwanted($0) && $0.discarding.insert(id).inserted }) else { return }
     Task {

@@ -4,7 +4,7 @@ import KubeClient
 import Linux
 import Synchronization
 
-/// Limits and usage. The daemon makes the containers' cgroups; those above them are the agent's.
+/// Limits and usage. The daemon makes the containers' cgroups; the agent manages their parent cgroups.
 extension CRIRuntime {
   var usesSystemd: Bool { state.withLock { $0.daemon?.usesSystemd == true } }
 
@@ -26,7 +26,7 @@ extension CRIRuntime {
     }
   }
 
-  /// Sets the node's limits, and gives a pod its own and the weight of its containers. Blocks.
+  /// Applies the node's limits, and sets a pod's own limits and the CPU weight of its containers. Blocks.
   func limitPod(_ id: SandboxID, adding new: ContainerConfiguration.Resources? = nil, replacing old: ContainerID? = nil)
     throws
   {

@@ -17,7 +17,7 @@ extension CRIRuntime {
     let (known, outage) = state.withLock { ($0.daemon, $0.outage) }
     guard let daemon = known, outage == nil else { throw RuntimeError(.unavailable, outage ?? "no container runtime") }
     try daemon.check(pod)
-    // It has the same cgroup and memory volumes.
+    // Stop the pod's earlier sandboxes first: they use the same cgroup and memory volumes as the new one.
     for earlier in pods(uid: pod.uid) where !earlier.isReady { try await stopPodSandbox(earlier.id) }
     try await provideSandboxImage(of: daemon)
     // A failed start may leave a sandbox that the daemon can't remove, and whose name stays taken.
@@ -103,7 +103,7 @@ extension CRIRuntime {
     for volume in pod.memoryVolumes { try CRIMounts.mount(volume) }
     if let process = sandbox.process { try Disk.write(process.json, to: SandboxFiles.process(directory)) }
     try Disk.write(try request.serializedBytes() as [UInt8], to: SandboxFiles.request(directory), mode: 0o600)
-    // Last: a directory with a record is a sandbox.
+    // Write the record last: a directory counts as a sandbox once it has a record.
     try Disk.write(record.json, to: SandboxFiles.record(directory))
   }
 
@@ -152,7 +152,7 @@ extension CRIRuntime {
     }
     state.withLock { state in
       state.sandboxes[record.id]?.request = nil
-      // No poll looks at these again.
+      // Polls no longer check this sandbox's containers, so mark any that still appear to be running as exited.
       for (id, container) in state.sandboxes[record.id]?.containers ?? [:] {
         if let last = container.unknownEnd { state[id]?.state.state = last }
       }
@@ -185,7 +185,7 @@ extension CRIRuntime {
   // MARK: The node's shutdown
 
   public func beginShutdown() async {
-    // What has completed since the last poll was not interrupted.
+    // Poll first, so that a container that has completed since the last poll isn't marked as interrupted.
     _ = try? await within(Limits.pollInterval) { try await self.compare() }
     state.withLock { $0.isShuttingDown = true }
     for sandbox in sandboxes where sandbox.isReady {

@@ -10,9 +10,10 @@ import Synchronization
 
 /// Runs pods by a daemon that serves the Container Runtime Interface, such as containerd.
 ///
-/// The daemon holds only what runs. What the agent asked for and how it ended lies in the same records as the embedded
-/// runtime's (``SandboxFiles``). So an agent that starts before the daemon knows its pods, and a node that changes its
-/// runtime keeps their exit codes, restart counts and logs. A sandbox's directory also has:
+/// The daemon holds only the sandboxes and containers that are running. Their configurations and exit states are stored
+/// in the same records that the embedded runtime uses (``SandboxFiles``). So an agent knows its pods even if it starts
+/// before the daemon, and a node that changes its runtime keeps their exit codes, restart counts and logs. A sandbox's
+/// directory also has:
 ///
 /// ```
 /// cri.pb                   the request that made it; there for as long as the daemon may have the sandbox
@@ -25,7 +26,7 @@ import Synchronization
 public final class CRIRuntime: NodeRuntime, CgroupOwner {
   enum Limits {
     static let pollInterval: Duration = .seconds(1)
-    /// The daemon's settings and statistics are read at every so many polls.
+    /// The daemon's settings and statistics are read once in this many polls.
     static let pollsPerSurvey: Int = 5
     /// For a call that only reads.
     static let query: Duration = .seconds(10)
@@ -38,7 +39,7 @@ public final class CRIRuntime: NodeRuntime, CgroupOwner {
     static let exitedAge: Duration = .seconds(10)
     /// Between two tries to remove what the daemon should no longer have.
     static let removalInterval: Duration = .seconds(15)
-    /// A pod with so many sandboxes that can't be removed gets no further one.
+    /// A pod that has this many sandboxes that the daemon can't remove gets no new sandbox.
     static let leftSandboxes: Int = 3
     /// Go's durations overflow at 292 years.
     static let longestSeconds: Int64 = 1 << 31
@@ -47,9 +48,9 @@ public final class CRIRuntime: NodeRuntime, CgroupOwner {
   struct Container {
     var record: ContainerRecord
     var state: ContainerState
-    /// Whether it had not ended when a shutdown of the node began.
+    /// Whether the container had not exited yet when the node began to shut down.
     var isInterrupted: Bool = false
-    /// When it is killed; nil until it is asked to stop.
+    /// When the container will be killed; nil until it is asked to stop.
     var deadline: Timestamp?
     var stop: Task<Void, Never>?
 
@@ -67,9 +68,9 @@ public final class CRIRuntime: NodeRuntime, CgroupOwner {
     /// Nil once the daemon has removed the sandbox.
     var request: CRIRunSandbox?
     var isReady: Bool = false
-    /// Whether it can't go on, and is to be stopped.
+    /// Whether the sandbox is no longer usable and must be stopped.
     var isLost: Bool = false
-    /// Nil if the daemon doesn't tell.
+    /// The sandbox's pause process; nil if the daemon doesn't report it.
     var process: ProcessIdentity?
     var containers: [ContainerID: Container] = [:]
     var stop: Task<Void, any Error>?
@@ -78,16 +79,16 @@ public final class CRIRuntime: NodeRuntime, CgroupOwner {
   struct State {
     var sandboxes: [SandboxID: Sandbox] = [:]
     var owners: [ContainerID: SandboxID] = [:]
-    /// The uids of pods of which the daemon may have something that has no record yet.
+    /// The uids of pods for which the daemon may have a sandbox or container that has no record yet.
     var creating: Set<String> = []
     /// Ids that a poll is removing from the daemon.
     var discarding: Set<String> = []
     var registration: CRIRegistration
-    /// Nil until it has answered.
+    /// Nil until the daemon has answered for the first time.
     var daemon: CRIDaemon?
     var lastAnswer: ContinuousClock.Instant?
     var outage: String? = "container runtime status check may not have completed yet"
-    /// What the daemon was told last.
+    /// The pod CIDRs that were last sent to the daemon.
     var podCIDRs: String = ""
     var stats: [ContainerID: CRIStatsList.Item] = [:]
     /// When each image was first seen or last used, by its id.
@@ -113,7 +114,8 @@ public final class CRIRuntime: NodeRuntime, CgroupOwner {
   let cgroups: Cgroups = .detect()
   let logger: Logger
   let state: Mutex<State>
-  /// Whether it only ends an earlier agent's pods, and so leaves their network as it is until then.
+  /// Whether this runtime exists only to stop an earlier agent's pods. It then leaves their network unchanged until
+  /// they have stopped.
   let isCleaningUp: Bool
 
   /// - Parameter socket: the daemon's, which needn't be there yet.
@@ -147,7 +149,7 @@ public final class CRIRuntime: NodeRuntime, CgroupOwner {
     eventSink.finish()
   }
 
-  /// The suffix tells the control plane that no kubelet runs here.
+  /// The runtime version for the Node's status. The suffix shows the control plane that no kubelet runs on this node.
   public var version: String { state.withLock { "\($0.registration.name)://\($0.registration.version)+martlet" } }
   public var features: Value { state.withLock { $0.daemon }?.features ?? [:] }
   public var writesBesideImages: Bool { true }
@@ -197,7 +199,7 @@ public final class CRIRuntime: NodeRuntime, CgroupOwner {
     try await runtimeService.call(method, request, timeout: Limits.query)
   }
 
-  /// Stops or removes something. What the daemon doesn't have needs neither.
+  /// Calls a method that stops or removes a sandbox or container. "Not found" counts as success.
   func end(_ method: String, _ id: String, seconds: Int64 = 0) async throws {
     do {
       let _: CRIEmpty = try await runtimeService.call(

@@ -23,7 +23,7 @@ struct SystemdSlice: Sendable {
   static func properties(_ resources: ContainerConfiguration.Resources?, pids: Int64?, _ cgroups: Cgroups) -> [String] {
     let tasks = "TasksMax=" + (pids.map { "\(min($0, 4 << 20))" } ?? "infinity")
     guard let resources else { return [tasks] }
-    // On version 1 systemd makes 1024 shares of the weight 100.
+    // On cgroup v1, systemd converts a weight of 100 to 1024 shares.
     let weight = resources.cpuShares.map { cgroups == .version2 ? 1 + ($0 - 2) * 9_999 / 262_142 : $0 * 100 / 1_024 }
     let period: [String] = resources.cpuPeriod == 100_000 ? [] : ["CPUQuotaPeriodSec=\(resources.cpuPeriod)us"]
     return [
@@ -34,7 +34,7 @@ struct SystemdSlice: Sendable {
     ] + period
   }
 
-  /// Blocks. Without `resources`, those limits stay as they are.
+  /// Sets the slice's limits. If `resources` is nil, only the limit on pids changes. Blocks.
   func limit(to resources: ContainerConfiguration.Resources?, pids: Int64?, _ cgroups: Cgroups) throws {
     let properties = Self.properties(resources, pids: pids, cgroups)
     do { try SystemProgram("systemctl").run(["set-property", "--runtime", "--", unit] + properties) } catch {

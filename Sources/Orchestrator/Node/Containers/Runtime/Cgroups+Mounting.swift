@@ -2,8 +2,8 @@ import CLinux
 import Glibc
 import Linux
 
-/// Machines on which `/sys/fs/cgroup` doesn't show the kernel's hierarchies. `ip netns exec` mounts `/sys` anew, which
-/// leaves an empty directory there.
+/// Support for machines on which `/sys/fs/cgroup` doesn't show the kernel's hierarchies. `ip netns exec` mounts a fresh
+/// `/sys`, in which that directory is empty.
 extension Cgroups {
   /// A hierarchy of the kernel, and how it is mounted.
   struct Hierarchy: Equatable {
@@ -13,8 +13,8 @@ extension Cgroups {
     var options: String
   }
 
-  /// Looks at the machine, after mounting the hierarchies where they are missing. The kernel has each only once, so
-  /// every mount of it shows the same cgroups.
+  /// Detects the machine's cgroup layout, after mounting the hierarchies if they are missing. Each hierarchy exists
+  /// only once in the kernel, so every mount of it shows the same cgroups.
   static func detectOrMount() -> Cgroups {
     // Several nodes may start at once in one mount namespace.
     let lock = open("/sys/fs", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
@@ -69,7 +69,7 @@ extension Cgroups {
       // A pod may share `/sys/fs` with the node, as Calico's does. The node keeps its mount.
       _ = clinux_mount("none", Self.root, nil, CLINUX_MOUNT_PRIVATE, nil)
       _ = clinux_unmount_lazily(Self.root + "/unified")
-    // crun looks there even if it isn't to use cgroups, and gives up at anything but cgroups or a tmpfs.
+    // crun checks the cgroup root even with cgroups disabled, and fails unless it is a cgroup file system or a tmpfs.
     case .none where Disk.names(in: Self.root).isEmpty: _ = clinux_mount("tmpfs", Self.root, "tmpfs", 0, "mode=755")
     case .none, .version1, .version2: break
     }

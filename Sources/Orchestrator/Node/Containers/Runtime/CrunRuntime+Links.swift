@@ -42,8 +42,9 @@ extension CrunRuntime {
     try? socket.allowHairpin(link)
   }
 
-  /// Connects pods again whose bridge or link went while no agent ran, for instance with the node's network namespace.
-  /// One that can't be connected is given up, and made anew. Call once, when the bridge is there.
+  /// Reconnects pods whose bridge or veth pair disappeared while no agent was running, for instance together with the
+  /// node's network namespace. A sandbox that can't be reconnected is abandoned and recreated. Call once, after the
+  /// bridge exists.
   public func reconnectPods() async {
     guard let network, let bridge = RouteSocket.index(of: settings.bridge) else { return }
     for sandbox in state.withLock({ Array($0.sandboxes.values) }) {

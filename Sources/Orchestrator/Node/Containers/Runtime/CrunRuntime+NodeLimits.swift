@@ -5,7 +5,8 @@ import Linux
 import Primitives
 import Synchronization
 
-/// Writes ``NodeLimits`` to the cgroups. The pods' parent goes with the last pod, so each container's start does it.
+/// Writes ``NodeLimits`` to the cgroups. The pods' parent cgroup is removed with the last pod, so the limits are
+/// written at every container start.
 extension CrunRuntime: CgroupOwner {
   /// Gives the pods that outlived the last agent this agent's limits.
   ///
@@ -21,7 +22,7 @@ extension CrunRuntime: CgroupOwner {
   public var memoryLeftForPods: Int64? { memoryLeft(in: settings.cgroupParent) }
 }
 
-/// A runtime that keeps the cgroups above its containers'.
+/// A runtime that manages the parent cgroups of its containers.
 protocol CgroupOwner {
   var settings: RuntimeSettings { get }
   var cgroups: Cgroups { get }

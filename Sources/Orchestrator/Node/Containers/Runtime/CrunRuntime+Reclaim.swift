@@ -5,7 +5,7 @@ import KubeClient
 import Linux
 import Synchronization
 
-/// What can go when the disk is full. Each function returns how many things it has removed.
+/// Frees disk space when the disk is full. Each function returns the number of items that it has removed.
 extension CrunRuntime {
   /// Removes images that nobody uses, if the disk is nearly full.
   public func garbageCollectImages(_ rules: ImageGarbageCollection) async throws -> Int {
@@ -15,7 +15,7 @@ extension CrunRuntime {
     }
   }
 
-  /// Removes images worth so many bytes. Pods that have ended don't keep theirs.
+  /// Removes unused images to free `bytes` of disk space. The images of pods that have ended count as unused.
   public func removeUnusedImages(bytes: Int64, minimumAge: Duration) async throws -> Int {
     let used = Self.images(of: pods().filter(\.isReady))
     return try await removeImages { known, _ in

@@ -46,7 +46,7 @@ extension CrunRuntime {
         group.addTask { [self] in
           let own = record.graceSeconds.map { Duration.seconds($0) } ?? grace
           let running = runningContainers(in: record.id)
-          // Beside it: a shim that doesn't answer must not hold the shutdown up.
+          // Stop the containers in a separate task: a shim that doesn't answer must not delay the shutdown.
           let asking = Task { for id in running { try? await stopContainer(id, timeout: min(own, grace)) } }
           let deadline = ContinuousClock.now + min(own, grace)
           while !runningContainers(in: record.id).isEmpty, ContinuousClock.now < deadline {
@@ -98,10 +98,12 @@ extension CrunRuntime {
     }
   }
 
-  /// Whether waiting for a process is in vain. The kernel discards a signal for process 1 of a container unless the
-  /// process catches it, blocks it or waits for it. Source: pid_namespaces(7), proc_pid_status(5).
+  /// Whether the kernel would discard the signal, so that waiting for the process is pointless. The kernel discards a
+  /// signal for process 1 of a container unless the process catches it, blocks it or waits for it. Source:
+  /// pid_namespaces(7), proc_pid_status(5).
   ///
-  /// - Parameter waitsIn: the kernel function in which it sleeps; `0` where it runs, or the kernel doesn't tell.
+  /// - Parameter waitsIn: the kernel function in which the process sleeps; `0` if it is running, or if the kernel
+  ///   doesn't report the function.
   static func discards(_ signal: Int32, status: String, waitsIn: String?) -> Bool {
     var fields: [Substring: [Substring]] = [:]
     for line in status.split(separator: "\n") {

@@ -8,7 +8,7 @@ public struct HostPort: Sendable, Hashable {
   public enum Transport: String, Sendable {
     case tcp, udp, sctp
   }
-  /// The node's address that it is a port of; nil for all of IPv4, `::` for all of IPv6.
+  /// The node address on which the port is open; nil for all IPv4 addresses, `::` for all IPv6 addresses.
   public var address: IPAddress?
   public var port: UInt16
   public var containerPort: UInt16
@@ -43,7 +43,8 @@ public struct HostPort: Sendable, Hashable {
   }
 }
 
-/// Leads the node's ports to pods: one small nftables table for each family, written anew as a whole at each change.
+/// Forwards the node's ports to pods, with one small nftables table for each family. Every change rewrites the whole
+/// table.
 ///
 /// ```
 /// table ip martlet-hostports, ip6 martlet-hostports
@@ -53,7 +54,8 @@ public struct HostPort: Sendable, Hashable {
 ///   loopback               keeps others away from 127.0.0.0/8 (``LoopbackRouting``)
 /// ```
 ///
-/// The source address stays the client's: `0x8000` in the packet's mark tells the proxy of an earlier release so.
+/// The client's source address is preserved. The bit `0x8000` in the packet's mark signals this to the service proxy of
+/// an earlier release.
 public actor HostPortTable {
   private static func table(_ family: IPFamily) -> String { "\(family) martlet-hostports" }
 
@@ -62,7 +64,7 @@ public actor HostPortTable {
   private var hasV6: Bool = false
   private let bridge: String
   private let apply: @Sendable (String) async throws -> Void
-  /// Writes follow each other: a later one never comes first.
+  /// The most recent write. Each write waits for the previous one, so that writes are applied in order.
   private var last: Task<Void, any Error>?
 
   package init(
@@ -78,7 +80,7 @@ public actor HostPortTable {
     try? await NftCommand.run(NftCommand.removal(of: table(.v6)))
   }
 
-  /// Makes the tables what the sandboxes of an earlier run need.
+  /// Rebuilds the tables for the sandboxes of an earlier run.
   func restore(_ known: [(id: SandboxID, addresses: [IPAddress], ports: [HostPort])]) async throws {
     for pod in known where !pod.ports.isEmpty { pods[pod.id] = (pod.addresses, pod.ports) }
     guard NftCommand.path != nil else { return }
@@ -86,9 +88,10 @@ public actor HostPortTable {
     if !hasV6 { try? await apply(NftCommand.removal(of: Self.table(.v6))) }
   }
 
-  /// Opens the ports of those families of which the pod has an address.
+  /// Opens the ports of each IP family in which the pod has an address.
   ///
-  /// - Throws: ``RuntimeError`` with code `network` if the kernel doesn't take it; then it isn't kept either.
+  /// - Throws: ``RuntimeError`` with code `network` if the kernel rejects the rules; the pod's ports are then not
+  ///   recorded either.
   func open(_ ports: [HostPort], to addresses: [IPAddress], for id: SandboxID) async throws {
     guard !ports.isEmpty else { return }
     pods[id] = (addresses, ports)
@@ -96,7 +99,7 @@ public actor HostPortTable {
       pods[id] = nil
       throw RuntimeError(.network, "opening the pod's host ports: \(error)").caused(by: error)
     }
-    // Clients of UDP that never stop sending would go on to the pod that had the port before.
+    // Remove stale conntrack entries, or a UDP client that keeps sending would still reach the port's previous pod.
     guard ports.contains(where: { $0.transport == .udp }) else { return }
     let node = Set(Machine.addresses())
     _ = try? await Disk.onThread {
@@ -104,7 +107,7 @@ public actor HostPortTable {
     }
   }
 
-  /// Whether a flow to one of a pod's ports on the node is answered by somebody else.
+  /// Whether a UDP flow to one of a pod's host ports is answered from an address other than the pod's.
   static func isStale(
     _ flow: ConntrackTable.Flow, _ ports: [HostPort], _ address: IPAddress, node: Set<IPAddress>
   ) -> Bool {
@@ -116,7 +119,7 @@ public actor HostPortTable {
       }
   }
 
-  /// Writes the table anew where others have cleared the machine's rules.
+  /// Rewrites the table if another program has flushed the machine's rules.
   public func repair() async {
     for family in IPFamily.allCases where isUsed(family) {
       if await NftCommand.isMissing(chain: "\(Self.table(family)) ports", run: apply) { try? await write() }
@@ -206,7 +209,7 @@ public actor HostPortTable {
         + "meta l4proto . th dport map @anywhere",
       // Before the service proxy's chains.
       "add chain \(table) prerouting { type nat hook prerouting priority -101 ; }",
-      // And the pods' name server at the bridge's address.
+      // Host ports must not capture the pods' queries to the name server at the bridge's address.
       "add rule \(table) prerouting iifname \"\(bridge)\" th dport 53 fib daddr . iif type local return",
       "add rule \(table) prerouting jump ports",
       "add chain \(table) output { type nat hook output priority -101 ; }",

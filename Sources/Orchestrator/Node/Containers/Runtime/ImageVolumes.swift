@@ -6,12 +6,14 @@ import Linux
 /// The directories that an image declares as `VOLUME`. Each container gets a copy of its own, which it can write even
 /// where its root is read-only, and which goes with it.
 enum ImageVolumes {
-  /// Most volumes of one image.
+  /// The maximum number of volumes of one image.
   static let limit = 64
-  /// In `shim.json` of a shim that fills them. Under one of an earlier release they would hide the image's files.
+  /// The key in `shim.json` by which a shim declares that it fills these volumes. A shim of an earlier release would
+  /// leave them empty, so they would hide the image's files.
   static let shimFeature = "imageVolumes"
 
-  /// Those that a container gets, parents first: not where the pod mounts something of its own there or above.
+  /// The paths of the volumes that a container gets, parents first. A path is left out if the pod has its own mount at
+  /// that path or above it.
   ///
   /// - Parameter declared: `Volumes` of the image's configuration.
   static func paths(declared: Value, mounts: [ContainerConfiguration.Mount]) throws -> [String] {
@@ -70,7 +72,7 @@ enum ImageVolumes {
     throw RuntimeError(.startFailed, "filling the image's volume \(volume): \(reason)")
   }
 
-  /// Gives the directory to the container's user, unless that may write there already.
+  /// Makes the container's user the directory's owner, unless that user can already write to it.
   private static func makeWritable(_ place: String, for user: Value, offset: uid_t) throws(SystemError) {
     guard let id = user["uid"].integer.flatMap({ uid_t(exactly: $0 + Int64(offset)) }), id != 0 else { return }
     var info = stat()

@@ -38,7 +38,7 @@ public protocol NodeRuntime: ContainerRuntime {
 
   /// A directory on the file system that holds the images.
   var imageDirectory: String { get }
-  /// Whether what containers write lies there, too.
+  /// Whether the containers' writable layers are on the same file system as the images.
   var writesBesideImages: Bool { get }
   func garbageCollectImages(_ rules: ImageGarbageCollection) async throws -> Int
   func removeUnusedImages(bytes: Int64, minimumAge: Duration) async throws -> Int

@@ -1,7 +1,7 @@
 import Glibc
 import Linux
 
-/// The `oom_score_adj` of what runs pods: below every container's, which is at least -997.
+/// The `oom_score_adj` of the processes that run pods. It is below every container's score, which is at least -997.
 public enum OOMScore: Int64, Sendable {
   /// As kubelet.
   case agent = -999

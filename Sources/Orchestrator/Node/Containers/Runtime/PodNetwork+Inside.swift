@@ -15,7 +15,7 @@ extension PodNetwork {
     try body()
   }
 
-  /// Of both ends.
+  /// Sets the MTU of both ends of the veth pair.
   static func setMTU(_ mtu: UInt32, of link: String, namespace: String) throws {
     func set(_ link: String) throws {
       var socket = try RouteSocket()
@@ -31,8 +31,8 @@ extension PodNetwork {
     var socket = try RouteSocket()
     // A neighbour must not make itself the pod's router, and the node knows that the addresses are unique.
     for name in ["accept_ra", "accept_redirects", "accept_dad"] { try? Forwarding.set("ipv6/conf/eth0/\(name)", to: 0) }
-    // Not its neighbours' block: all that a pod sends goes through the node, and so do the answers, in which a
-    // service's address must be put back.
+    // Use a host prefix, not the pod CIDR, so that even traffic to neighbouring pods goes through the node. Replies
+    // must pass the node too, so that it can restore a Service's address in them.
     try socket.addAddress(address, prefixLength: address.bitWidth, to: index)
     try socket.setUp(index)
     try socket.addRoute(to: CIDR(host: gateway), out: index)

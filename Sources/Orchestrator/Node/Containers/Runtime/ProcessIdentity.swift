@@ -4,7 +4,7 @@ import Images
 import KubeAPI
 import Linux
 
-/// A process, for good: ids are reused, an id with its start time is not.
+/// Identifies a process permanently: a pid can be reused, but a pid together with its start time is unique.
 struct ProcessIdentity: Sendable {
   var pid: pid_t
   var startTime: UInt64
@@ -30,7 +30,7 @@ struct ProcessIdentity: Sendable {
 
   /// The path of a directory in this process's mount namespace.
   func path(_ directory: String) -> String {
-    // Without links: an absolute one would lead back into the caller's namespace.
+    // Resolve symlinks first: an absolute symlink would lead back into the caller's mount namespace.
     "/proc/\(pid)/root" + (Disk.realPath(directory) ?? directory)
   }
 
@@ -38,13 +38,13 @@ struct ProcessIdentity: Sendable {
   func open() -> Int32? {
     let process = clinux_pidfd_open(pid)
     guard process >= 0 else { return nil }
-    // Asked afterwards: only then it is sure that the descriptor stands for this process.
+    // Check after opening: only then is it certain that the pidfd refers to this process.
     if isAlive { return process }
     close(process)
     return nil
   }
 
-  /// Waits for its end, and kills it when the time is over.
+  /// Waits for the process to exit, and kills it after the timeout.
   func end(afterMilliseconds milliseconds: Int32 = 0) {
     guard let process = open() else { return }
     defer { close(process) }
@@ -54,14 +54,16 @@ struct ProcessIdentity: Sendable {
     _ = poll(&wait, 1, 5_000)
   }
 
-  /// The exit code of a process that has ended and is no child of ours; nil where the kernel doesn't tell.
+  /// The exit code of a process that has ended and is no child of ours; nil if the kernel doesn't report it.
   ///
-  /// - Parameter process: a pidfd that was opened while it lived.
+  /// - Parameter process: a pidfd that was opened while the process was alive.
   static func exitCode(of pid: pid_t, process: Int32) -> Int32? {
-    // Until its parent has waited for it. The state is the field after the name, the status the last: proc_pid_stat(5).
+    // Until its parent reaps it, the process is a zombie in /proc. The state is the field after the name, and the exit
+    // status is the last field: proc_pid_stat(5).
     let fields = Disk.readLine("/proc/\(pid)/stat")?.split(separator: ")").last?.split(separator: " ") ?? []
     var status = fields.first == "Z" ? fields.last.flatMap { Int32($0) } : nil
-    // Afterwards, since Linux 6.15: PIDFD_GET_INFO fills 64 bytes, which begin with a mask and end with the status.
+    // Once the process is reaped, PIDFD_GET_INFO has the status (since Linux 6.15). It fills 64 bytes, which begin with
+    // a mask and end with the status.
     let hasExit: Int32 = 1 << 3
     var info = [hasExit] + [Int32](repeating: 0, count: 15)
     let outcome = info.withUnsafeMutableBytes { ioctl(process, 0xC040_FF0B, $0.baseAddress!) }

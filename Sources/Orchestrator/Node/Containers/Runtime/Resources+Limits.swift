@@ -15,7 +15,8 @@ extension ContainerConfiguration.Resources {
     memoryLimitBytes = limits["memory"].quantity.flatMap { $0.isZero ? nil : $0.value }
   }
 
-  /// A pod's `limits` of CPU and memory, with its overhead, where each container has one and the pod has none of its own.
+  /// A pod's summed CPU and memory `limits`, including its overhead. A resource is included only if every container has
+  /// a limit for it and the pod has no pod-level limit for it.
   public static func summedLimits(of pod: PodView) -> Value {
     var result: Value = [:]
     for name in ["cpu", "memory"] where !pod.object["spec"]["resources"]["limits"].has(name) {
@@ -29,10 +30,11 @@ extension ContainerConfiguration.Resources {
 
   /// The limits and the weight of a pod's cgroup.
   ///
-  /// During a resize the containers differ in their pod-level resources, and the largest count. So the pod grows before
-  /// its first container and shrinks after its last, as cgroup v1 demands.
+  /// During a resize the containers differ in their pod-level resources, and the largest values apply. So the pod grows
+  /// before its first container and shrinks after its last, as cgroup v1 demands.
   ///
-  /// - Parameter containers: those that run or are about to; first the one that changes, whose summed limits count.
+  /// - Parameter containers: the containers that are running or about to start. The one that is changing comes first,
+  ///   and its summed limits are used.
   init(ofPodWith containers: [Self], cpuPeriod: Int64) {
     self.init()
     func largest(_ amount: (Value) -> Int64?) -> Int64? {
@@ -51,9 +53,9 @@ extension ContainerConfiguration.Resources {
     cpuShares = largest { $0["requests"].has("cpu") ? Self.cpuShares($0) : nil } ?? max(2, min(sum, 262_144))
   }
 
-  /// The manifest's resources that a container has.
+  /// The manifest resources that a container currently holds, from its record.
   ///
-  /// - Parameter sibling: has the pod-level resources for a record of an earlier release, which lacks them.
+  /// - Parameter sibling: supplies the pod-level resources if the record is from an earlier release and lacks them.
   init(heldBy record: ContainerRecord, sibling: Self?) {
     self.init()
     (specification, podSpecification) = (

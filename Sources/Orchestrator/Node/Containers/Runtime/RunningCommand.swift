@@ -1,4 +1,4 @@
-/// The programs' end: something that runs and has streams.
+/// The process side of an exec or attach session: a running command and its streams.
 public protocol RunningCommand: Sendable {
   /// Hands all output on until the command has ended.
   func pump(_ send: @escaping @Sendable ([UInt8], _ isError: Bool) async throws -> Void) async

@@ -85,7 +85,7 @@ struct PodUsers {
   /// Rewrites a bundle's configuration for the namespace, and stages its mounts while crun creates the container.
   func withBundle<Result>(_ bundle: String, _ create: () throws -> Result) throws -> Result {
     try withStaging { staging in
-      // Behind the link, so that the environment stays in memory.
+      // `config.json` is a symlink to a file in memory. Rewrite its target, so that the environment stays in memory.
       guard let path = Disk.realPath(bundle + "/config.json") else { throw SystemError("find the bundle", bundle) }
       var document = try Disk.readJSON(path)
       let mapping: Value = [["containerID": 0, "hostID": Value(firstHostID), "size": Value(Self.length)]]
@@ -93,8 +93,9 @@ struct PodUsers {
       document["linux"]["namespaces"].append(["type": "user", "path": Value(namespace)])
       try bind(bundle + "/rootfs", at: staging + "/rootfs", isMapped: false)
       document["root"]["path"] = Value(staging + "/rootfs")
-      // A user namespace may mount these only beside a mount of which nothing is covered, and the machine may cover
-      // files, as lxcfs does. They leave the container with its old root.
+      // A user namespace may mount proc or sysfs only if a fully visible mount of that type exists, and the machine may
+      // mount over some of their files, as lxcfs does. So add unobscured mounts. They disappear from the container
+      // together with its old root.
       for type in ["proc", "sysfs"] {
         let place = "\(staging)/whole/\(type)"
         try Disk.makeDirectories(place, mode: 0o700)

@@ -2,11 +2,11 @@ import CLinux
 import Glibc
 import Linux
 
-/// The machine shuts down, and no agent has stopped the pod.
+/// Handles a machine shutdown during which no agent has stopped the pod.
 ///
 /// At the very end of a shutdown init sends SIGTERM to all processes, and waits 90 s for them. The containers get that
 /// signal directly, so their exit codes say nothing about their work. systemd suspends all processes while it sends the
-/// signals: the shim has its own before it can see a container exit.
+/// signals, so the shim receives its own signal before it can see a container exit.
 extension Shim {
   mutating func beginShutdown() {
     isShuttingDown = true
@@ -20,7 +20,8 @@ extension Shim {
   }
 }
 
-/// SIGTERM from process 1, or SIGPWR from anybody. Other senders of SIGTERM, such as `pkill martlet`, mean the agent.
+/// The signal of a machine shutdown: SIGTERM from process 1, or SIGPWR from any process. A SIGTERM from another sender,
+/// such as `pkill martlet`, is meant for the agent.
 ///
 /// The shim has one thread, so the handler never runs beside the code that reads these variables.
 enum ShutdownSignal {

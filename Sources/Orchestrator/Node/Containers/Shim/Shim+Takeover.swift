@@ -36,7 +36,7 @@ extension Shim {
     }
   }
 
-  /// Enters those of the holder's namespaces in which the agent has not started this process.
+  /// Enters the holder's IPC and UTS namespaces. The agent has already started this process in the others.
   static func enter(_ holder: ProcessIdentity) throws(SystemError) {
     for (name, kind) in [("ipc", CLINUX_NEW_IPC), ("uts", CLINUX_NEW_UTS)] {
       let namespace = try Descriptor(opening: "/proc/\(holder.pid)/ns/\(name)", O_RDONLY)
@@ -46,14 +46,15 @@ extension Shim {
 
   /// Makes the pipe of one of a container's streams.
   ///
-  /// - Returns: the shim's end, and the container's. With the latter no write ever fails for want of a reader.
+  /// - Returns: the shim's end and the container's end. The container's end is also open for reading, so a write never
+  ///   fails for lack of a reader.
   static func makePipe(_ stream: Int, in container: String) throws(SystemError) -> (ours: Int32, theirs: Int32) {
     let path = SandboxFiles.pipe(container, stream)
     unlink(path)
     guard mkfifo(path, 0o600) == 0 else { throw SystemError("mkfifo", path) }
     let theirs = try Descriptor(opening: path, O_RDWR)
     let ours = try Descriptor(opening: path, O_RDONLY | O_NONBLOCK)
-    // Programs open it anew as /dev/stdout, also after they have changed their user.
+    // Programs reopen the pipe as /dev/stdout, even after they have changed their user.
     fchmod(theirs.number, 0o666)
     return (ours.release(), theirs.release())
   }
@@ -102,7 +103,7 @@ extension Shim {
     containers[id] = RunningContainer(
       pid: identity.pid, process: process, pipes: pipes, input: -1, terminal: -1, startedAt: since, record: container,
       killAt: nil, log: .init(log))
-    // Its deadline went with the other shim: its time begins again.
+    // The stop deadline was lost with the previous shim, so the grace period starts again.
     if states[id]?.isStopping == true { stop(id, milliseconds: min(record.graceSeconds ?? 30, 86_400) * 1_000) }
   }
 

@@ -1,6 +1,6 @@
 import Linux
 
-/// What a container's cgroup tells beyond CPU time and memory: limits, throttling, disks.
+/// A container's cgroup statistics other than CPU time and memory: limits, throttling, disks.
 ///
 /// Source: Linux, "Control Group v2"; "CFS Bandwidth Control"; "Block IO Controller".
 public struct ContainerDetail: Sendable, Equatable {
@@ -21,7 +21,7 @@ public struct ContainerDetail: Sendable, Equatable {
   public var cpuPeriod: UInt64 = 100_000
   /// Nil without a limit.
   public var memoryLimitBytes: UInt64?
-  /// Periods in which it wanted to run, and those in which it reached its limit.
+  /// The CFS periods in which the container was runnable, and the periods in which it was throttled.
   public var periods: UInt64 = 0
   public var throttledPeriods: UInt64 = 0
   public var throttledNanoseconds: UInt64 = 0

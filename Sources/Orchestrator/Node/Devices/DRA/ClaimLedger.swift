@@ -14,13 +14,14 @@ struct ClaimLedger: Sendable, Equatable {
     let uid: String
     let namespace: String
     let name: String
-    /// The allocation's results, as far as they say which device is meant and whether it is shared.
+    /// The allocation's results, reduced to the fields that identify each device and say whether it is shared.
     let results: [Value]
-    /// Their uids; never empty in the ledger.
+    /// The uids of the pods that use the claim; never empty in the ledger.
     var pods: Set<String> = []
     /// By driver. An entry is missing until the driver has answered.
     var devices: [String: [Device]] = [:]
-    /// The drivers that have answered this agent. Not stored: a reboot undoes what they did.
+    /// The drivers that have prepared the claim since this agent started. Not stored, because a reboot undoes the
+    /// preparation.
     var confirmed: Set<String> = []
 
     var drivers: [String] { Set(results.map { DeviceID($0).driver }).sorted() }
@@ -30,7 +31,7 @@ struct ClaimLedger: Sendable, Equatable {
     }
   }
 
-  /// What a container gets by one entry of `resources.claims`, or by one request for an extended resource.
+  /// The devices that a container gets from one entry of `resources.claims`, or from one extended resource request.
   struct Use {
     /// As in `allocatedResourcesStatus`.
     let name: String

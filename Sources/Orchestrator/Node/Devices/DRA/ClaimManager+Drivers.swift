@@ -81,7 +81,7 @@ extension ClaimManager: PluginHandler {
         "deleted the ResourceSlice {slice}: its driver {driver} is gone",
         metadata: ["slice": "\(slice.name)", "driver": "\(name)"])
     }
-    // One that is still registered may come back, and go again, without a word.
+    // Keep tracking a driver that is still registered: it may restart and stop again without any notification.
     if lastSeen[name] == seen { lastSeen[name] = instances.contains { $0.driver.plugin.name == name } ? .now : nil }
   }
 

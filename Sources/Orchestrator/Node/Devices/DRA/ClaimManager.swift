@@ -13,19 +13,19 @@ import Logging
 /// wait for each other.
 public actor ClaimManager {
   enum Limits {
-    /// One call to a driver; kubelet's time.
+    /// The timeout of one call to a driver; the same as kubelet's.
     static let call: Duration = .seconds(45)
-    /// How long a driver may be away before its ResourceSlices are deleted; kubelet's time.
+    /// How long a driver may be away before its ResourceSlices are deleted; the same as in kubelet.
     static let absence: Duration = .seconds(30)
-    /// Between two looks at the drivers, and two attempts to follow their devices' health.
+    /// The interval between checks of the drivers, and between attempts to watch their devices' health.
     static let check: Duration = .seconds(5)
-    /// How long a device's health is believed if its driver names no time; kubelet's time.
+    /// How long a device's health report is valid if its driver sets no timeout; the same as in kubelet.
     static let healthSeconds: Int64 = 30
     /// The devices of one driver whose health is kept.
     static let healthReports: Int = 16_384
   }
 
-  /// A driver without a socket.
+  /// A call to an in-process driver, which has no socket.
   package typealias DriverCall = @Sendable (_ method: String, _ claimUIDs: [String]) async throws -> Void
 
   let nodeName: String
@@ -71,7 +71,7 @@ public actor ClaimManager {
   public func prepare(_ pod: PodView) async throws {
     let wanted: [ClaimLedger.Claim] = try await currentClaims(of: pod)
     try await operation("PrepareResources", on: wanted) {
-      // Before anything is recorded: a pod whose driver never came must not need it to be deleted.
+      // Find the drivers before recording anything, so a pod whose driver never appeared can be deleted without it.
       var calls: [(driver: DRADriver, claims: [ClaimLedger.Claim])] = []
       for name in Set(wanted.flatMap(\.drivers)).sorted() {
         let open: [ClaimLedger.Claim] = wanted.filter {
