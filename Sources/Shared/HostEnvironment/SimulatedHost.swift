@@ -7,7 +7,7 @@ package protocol SimulatedHost: AnyObject {
   /// The wall clock, since 1970.
   var wallTime: Duration { get }
   func random() -> UInt64
-  /// Runs `work` later, in the process that asks.
+  /// Runs `work` after `delay`, in the calling simulated process.
   func schedule(after delay: Duration, _ work: @escaping () -> Void)
   /// As `Task.sleep`.
   func sleep(for duration: Duration) async throws

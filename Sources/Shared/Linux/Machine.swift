@@ -28,8 +28,8 @@ public enum Machine {
     return line.flatMap { UInt64(String($0.dropFirst(field.count)).trimmingSpace, radix: 16) } ?? .max
   }()
 
-  /// The least `oom_score_adj` that this process may give to others. Without CAP_SYS_RESOURCE, which root lacks in many
-  /// containers and virtual machines, the kernel lets nobody be safer than its parent.
+  /// The lowest `oom_score_adj` that this process may give to other processes. Without CAP_SYS_RESOURCE, which root
+  /// lacks in many containers and virtual machines, the kernel doesn't let a child have a lower value than its parent.
   public static let leastOOMScoreAdjustment: Int64 = {
     let resources: UInt64 = 1 << 24
     if heldCapabilities & resources != 0 { return -1_000 }
@@ -47,7 +47,7 @@ extension Machine {
   /// The machine's memory.
   public static var memoryBytes: Int64 { Int64(memory("MemTotal:") ?? 0) }
 
-  /// What could be used without swapping.
+  /// Memory that could be used without swapping.
   public static var availableMemoryBytes: Int64 { Int64(memory("MemAvailable:") ?? 0) }
 
   /// Memory that nothing uses at all.
@@ -59,7 +59,7 @@ extension Machine {
 
   /// How many processes and threads there are, and how many there may be.
   public static var tasks: (count: Int64, most: Int64)? {
-    // The fourth word: how many run, and how many there are.
+    // The fourth field is `running/total`.
     let word = Disk.readLine("/proc/loadavg")?.split(separator: " ").dropFirst(3).first
     let limits = ["pid_max", "threads-max"].compactMap { Disk.readLine("/proc/sys/kernel/\($0)").flatMap { Int64($0) } }
     guard let count = word?.split(separator: "/").last.flatMap({ Int64($0) }), let most = limits.min() else {
@@ -98,8 +98,8 @@ extension Machine {
   /// 2001:db8:ffff::1, likewise.
   public static let beyondDefaultRouteV6: IPAddress = IPAddress(0x2001_0DB8_FFFF << 80 | 1, isV6: true)
 
-  /// The machine's address on the way to another. A datagram socket that is connected sends nothing, but makes the
-  /// kernel choose a route.
+  /// The local source address for packets to `peer`. Connecting a datagram socket sends nothing, but makes the kernel
+  /// choose a route.
   public static func address(toward peer: IPAddress) -> IPAddress? {
     let socket = socket(peer.socketFamily, Int32(SOCK_DGRAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
     guard socket >= 0 else { return nil }

@@ -7,19 +7,21 @@ import HTTP1Client
 /// broken connection costs one part. Every request may be repeated, since its answer may be lost.
 public struct Bucket: Sendable {
   enum Limits {
-    /// Of an upload's parts, a download's ranges, and any answer. S3 demands at least 5 MiB.
+    /// The size of an upload part and of a download range, and the limit for any response body. S3 requires parts of at
+    /// least 5 MiB.
     static let partBytes: Int = 8 << 20
     /// S3's limit. Objects above 78 GiB get larger parts.
     static let parts: Int = 10_000
-    /// For each request. The pause between them doubles.
+    /// Maximum attempts per request. The pause between attempts doubles.
     static let attempts: Int = 5
     static let firstPause: Duration = .milliseconds(250)
-    /// Of one list, so that a server that repeats itself can't keep it going.
+    /// Maximum pages and objects in one listing, so that a server that repeats itself can't cause an endless loop.
     static let pages: Int = 10_000
     static let listedObjects: Int = 200_000
-    /// A refusal is put down to the clocks when they differ by more. Servers tolerate 5 to 15 minutes.
+    /// A rejected request is blamed on clock skew if the clocks differ by more than this. Servers tolerate 5 to 15
+    /// minutes.
     static let skewSeconds: Int64 = 240
-    /// For aborting an upload, which may hold up the end of the process.
+    /// The timeout for aborting an upload, which may delay the process's exit.
     static let abortTimeout: Duration = .seconds(2)
   }
 
@@ -27,7 +29,7 @@ public struct Bucket: Sendable {
     /// Names the bucket in its host or its path, and ends with a slash.
     public var url: HTTPTarget
     public var region: String
-    /// For one request with its answer.
+    /// The timeout for one request and its response.
     public var timeout: Duration
     /// Replaces the system's CAs.
     public var caFile: String?
@@ -55,7 +57,7 @@ public struct Bucket: Sendable {
     client = try S3Client(settings, credentials: credentials)
   }
 
-  /// All objects whose keys have no further slash behind `prefix`. It throws rather than return a part of them.
+  /// All objects whose keys have no further slash after `prefix`. Throws rather than returning a partial list.
   public func list(prefix: String) async throws -> [Object] {
     var request: S3Request = S3Request(method: "GET", query: ["list-type": "2", "delimiter": "/", "prefix": prefix])
     var objects: [String: Object] = [:]
@@ -139,7 +141,7 @@ public struct Bucket: Sendable {
       }
       try await complete(key, id: id, parts: parts)
     } catch {
-      // A task of its own also runs when this one is cancelled.
+      // A separate task, so that the abort runs even if the current task is cancelled.
       _ = await Task { try await within(Limits.abortTimeout) { try await abort(key, id: id) } }.result
       throw error
     }
@@ -161,7 +163,7 @@ public struct Bucket: Sendable {
         S3Request(
           method: "POST", key: key, query: ["uploadId": id], headers: ["content-type": "application/xml"], body: body))
     } catch let error as S3Error where error.code == "NoSuchUpload" {
-      // An earlier attempt, whose answer was lost, may have completed it.
+      // An earlier attempt, whose response was lost, may have completed the upload.
     }
   }
 

@@ -6,7 +6,7 @@ import Primitives
 import Synchronization
 import TextFiles
 
-/// Sends signed requests to a bucket's server, and repeats those that fail for a passing reason. It follows no redirect.
+/// Sends signed requests to a bucket's server, and retries after transient failures. It doesn't follow redirects.
 final class S3Client: Sendable {
   struct Answer: Sendable {
     let head: IncomingResponse
@@ -56,7 +56,7 @@ final class S3Client: Sendable {
     let signedAt: Int64 = Int64(time(nil)) + clockOffset.load(ordering: .relaxed)
     let answer: Answer = try await exchange(
       request.signed(for: settings.url, region: settings.region, by: credentials, at: signedAt))
-    // The completion of an upload sends its status first, and may fail afterwards.
+    // CompleteMultipartUpload sends its HTTP status first, and may then report an error in the body.
     let failedLate: Bool = request.method == "POST" && answer.xml.hasEnd(of: "Error")
     if (200..<300).contains(answer.head.status), !failedLate { return answer }
     var error: S3Error = S3Error(

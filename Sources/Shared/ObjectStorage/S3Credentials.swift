@@ -15,7 +15,7 @@ public struct S3Credentials: Sendable, Equatable {
     case secretKey = "AWS_SECRET_ACCESS_KEY"
     case sessionToken = "AWS_SESSION_TOKEN"
 
-    /// By the names that AWS, k3s, MinIO, rclone and s3cmd use, in any case and with any separators.
+    /// Recognizes the field names that AWS, k3s, MinIO, rclone and s3cmd use, ignoring case and separators.
     init?(named name: some StringProtocol) {
       let plain: String = name.lowercased().filter { $0.isLetter || $0.isNumber }
       switch plain.trimmingPrefix("export").trimmingPrefix("aws").trimmingPrefix("etcds3") {
@@ -72,7 +72,7 @@ public struct S3Credentials: Sendable, Equatable {
     let lines: [String] = text.split(whereSeparator: \.isNewline).map { $0.trimmingCharacters(in: .whitespaces) }
       .filter { !$0.hasPrefix("#") }
     guard !lines.contains(where: { $0.hasPrefix("{") }) else { throw StartFailure("\(path) is not valid JSON") }
-    // The table that AWS' console saves, perhaps after a spreadsheet has saved it again.
+    // The CSV file that the AWS console exports, possibly re-saved by a spreadsheet.
     let rows: [[Substring]] = lines.map { $0.split(omittingEmptySubsequences: false) { ",;\t".contains($0) } }
     if let head = rows.firstIndex(where: { $0.count { Field(named: $0) != nil } >= 2 }) {
       return rows[(head + 1)...].flatMap { zip(rows[head], $0).map { (Field(named: $0), unquoted($1)) } }

@@ -4,7 +4,7 @@ import Foundation
 ///
 /// Foundation's parser would make the programs depend on libxml2.
 struct XMLText {
-  /// With its markup.
+  /// The text, including XML markup.
   let raw: String
 
   private static let entities: [String: String] = ["amp": "&", "lt": "<", "gt": ">", "quot": "\"", "apos": "'"]

@@ -5,7 +5,8 @@ import X509
 
 /// The text of a `ca.crt`. Its first certificate signs; while a CA is being replaced, a second one is trusted as well.
 public struct CABundle: Sendable {
-  /// Beside `ca.crt`: the hashes of the CAs that the cluster had before, one a line. A saved join command names one.
+  /// The file next to `ca.crt` that lists the hashes of the cluster's former CAs, one per line. A saved join command
+  /// may still use one of these hashes.
   public static let formerFile: String = "ca.former"
   private static let mostFormer: Int = 1_024
   private static let algorithms: [Certificate.SignatureAlgorithm] = [
@@ -16,7 +17,7 @@ public struct CABundle: Sendable {
 
   public init(_ pem: String) { self.pem = pem }
 
-  /// Without those that can't be parsed.
+  /// The bundle's certificates, skipping any that can't be parsed.
   public var certificates: [Certificate] {
     PEM.all("CERTIFICATE", in: pem).compactMap { try? Certificate(pemEncoded: $0) }
   }
@@ -53,7 +54,8 @@ public struct CABundle: Sendable {
     }
   }
 
-  /// The bundle with a later end for its first CA. Key, name and start stay, so all that it has signed stays valid.
+  /// The bundle with a later expiry date for its first CA. The CA's key, name and start date are unchanged, so the
+  /// certificates that it has signed stay valid.
   public func extended(to end: Date, keyPEM: String) throws -> String {
     let authority = try CertificateAuthority(certificatePEM: pem, keyPEM: keyPEM)
     let old = authority.certificate

@@ -5,7 +5,7 @@ import SwiftASN1
 import TextFiles
 import X509
 
-/// Certificates as files name them.
+/// Helpers for certificates in PEM or DER form.
 public enum CertificateText {
   public static func pem(_ certificate: Certificate) throws -> String {
     try certificate.serializeAsPEM().pemString + "\n"
@@ -19,7 +19,7 @@ public enum CertificateText {
     }
   }
 
-  /// The same for a certificate as TLS shows it; nil for what is none.
+  /// The same hash for a DER certificate, as TLS presents it; nil if the bytes are not a certificate.
   public static func publicKeyHash(der: [UInt8]) -> String? { try? hash(of: Certificate(derEncoded: der).publicKey) }
 
   private static func hash(of key: Certificate.PublicKey) throws -> String {
@@ -35,7 +35,7 @@ public enum CertificateText {
     return names?.contains(GeneralName(host: host)) ?? false
   }
 
-  /// The annotation in which a Node tells the ``selfSignedKeyHash(_:)`` of its port's certificate.
+  /// The annotation in which a Node publishes the ``selfSignedKeyHash(_:)`` of its serving certificate.
   public static let servingKeyAnnotation = "martlet.io/serving-key"
 
   /// The hash of the public key of a certificate that is its own issuer; nil for any other.
@@ -46,7 +46,7 @@ public enum CertificateText {
     return try? hash(of: certificate.publicKey)
   }
 
-  /// Makes a key and a server's certificate that nobody vouches for, both in PEM.
+  /// Generates a key and a self-signed server certificate, both in PEM.
   public static func selfSigned(
     commonName: String, hosts: [String], seconds: Int
   ) throws -> (certificate: String, key: String) {
@@ -65,7 +65,8 @@ public enum CertificateText {
     return (try pem(certificate), key.pemRepresentation + "\n")
   }
 
-  /// Whether a certificate belongs to a key, and how much of its life is left, from one to zero.
+  /// The remaining fraction of a certificate's lifetime, from one down to zero. Zero if the certificate doesn't match
+  /// the key.
   public static func life(
     certificatePEM: String, keyPEM: String, secondsSinceEpoch: Int64
   ) -> Double {
@@ -79,7 +80,7 @@ public enum CertificateText {
     return whole > 0 ? max(0, left / whole) : 0
   }
 
-  /// When a certificate becomes valid; nil for text that is none.
+  /// When a certificate becomes valid; nil if the text is not a certificate.
   public static func start(of pem: String) -> Date? { (try? Certificate(pemEncoded: pem))?.notValidBefore }
 }
 

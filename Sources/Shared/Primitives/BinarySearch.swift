@@ -1,5 +1,6 @@
 extension Array {
-  /// The first place where `isBehind` holds, in an array where it holds for a suffix; `count` for none. O(log n).
+  /// The index of the first element that satisfies `isBehind`, or `count` if none does. All matching elements must be
+  /// at the end of the array. O(log n).
   @inlinable
   public func partitioningIndex(where isBehind: (Element) -> Bool) -> Int {
     var (low, high) = (0, count)

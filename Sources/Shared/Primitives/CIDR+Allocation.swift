@@ -1,6 +1,6 @@
 /// A CIDR as a pool, from which addresses or smaller blocks are assigned.
 extension CIDR {
-  /// Nil unless the block has at least four addresses. Bits behind the prefix are dropped.
+  /// Nil unless the block has at least four addresses. Host bits are cleared.
   public init?(pool text: String) {
     guard let block = CIDR(text), block.size >= 4 else { return nil }
     self = block.masked
@@ -13,14 +13,14 @@ extension CIDR {
     return Set(pools.map(\.isV6)).count == parts.count ? pools : nil
   }
 
-  /// All addresses but the first, which names the block, and IPv4's broadcast address. Of an IPv6 block only the first
-  /// 2²⁰ are used, which bounds the record of assignments.
+  /// The number of addresses, excluding the network address and IPv4's broadcast address. Only the first 2²⁰ addresses
+  /// of an IPv6 block are used, which bounds the size of the allocation record.
   public var assignableCount: UInt64 { UInt64(isV6 ? min(size, 1 << 20) - 1 : max(size - 2, 0)) }
 
-  /// Counted from 0.
+  /// The assignable address at a zero-based index.
   public func assignableAddress(_ index: UInt64) -> String { self[Int(index) + 1].description }
 
-  /// Whether a client may ask for this address, which for IPv6 may lie behind the first 2²⁰.
+  /// Whether a client may request this address. For IPv6 it may lie beyond the first 2²⁰ addresses.
   public func isAssignable(_ text: String) -> Bool {
     IPAddress(text).map { first < $0 && (isV6 ? $0 <= last : $0 < last) } ?? false
   }
@@ -30,7 +30,7 @@ extension CIDR {
     (prefixLength...address.bitWidth).contains(length) ? CIDR(first, prefixLength: length) : nil
   }
 
-  /// The first block of that length in this one that begins behind `other`; nil if there is none.
+  /// The first subnet of this block that has the given prefix length and starts after `other`; nil if there is none.
   public func block(behind other: CIDR, prefixLength length: Int) -> CIDR? {
     guard isV6 == other.isV6, (prefixLength...address.bitWidth).contains(length) else { return nil }
     let end = CIDR(other.last, prefixLength: length).last

@@ -1,6 +1,6 @@
 /// A block of IP addresses, as `10.9.8.0/24` or `2001:db8::/64`. Source: RFC 4632, section 3.1.
 public struct CIDR: Hashable, Sendable, CustomStringConvertible {
-  /// As it was written: bits behind the prefix may be set.
+  /// The address as it was written, so host bits may be set.
   public let address: IPAddress
   public let prefixLength: Int
 
@@ -21,14 +21,14 @@ public struct CIDR: Hashable, Sendable, CustomStringConvertible {
     self.init(address, prefixLength: length)
   }
 
-  /// For callers that don't support IPv6. Bits behind the prefix must be zero.
+  /// For callers that don't support IPv6. Host bits must be zero.
   public init?(v4Network text: String) {
     self.init(text)
     if isV6 || address != first { return nil }
   }
 
-  /// Reads a flag such as `--cluster-cidr`: one network, or one of each family with a comma between them. Bits behind
-  /// the prefix must be zero.
+  /// Parses a flag such as `--cluster-cidr`: one network, or one of each family separated by a comma. Host bits must be
+  /// zero.
   public static func networks(_ text: String) -> [CIDR]? {
     var blocks: [CIDR] = []
     for part in text.split(separator: ",", omittingEmptySubsequences: false) {
@@ -47,7 +47,7 @@ public struct CIDR: Hashable, Sendable, CustomStringConvertible {
   public var first: IPAddress { IPAddress(address.number & ~hostMask, isV6: isV6) }
   public var last: IPAddress { IPAddress(address.number | hostMask, isV6: isV6) }
 
-  /// The same block with nothing behind the prefix.
+  /// The same block with its host bits cleared.
   public var masked: CIDR { CIDR(first, prefixLength: prefixLength) }
 
   /// The number of its addresses, at most `Int.max`.

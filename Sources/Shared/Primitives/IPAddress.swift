@@ -54,7 +54,7 @@ public struct IPAddress: Hashable, Comparable, Sendable, CustomStringConvertible
   /// 169.254.0.0/16 or fe80::/10.
   public var isLinkLocal: Bool { isV6 ? number >> 118 == 0x3FA : number >> 16 == 0xA9FE }
 
-  /// As it stands before a port: IPv6 in brackets.
+  /// The address as the host of a URL: IPv6 is in brackets.
   public var urlHost: String { isV6 ? "[\(description)]" : description }
 
   public var description: String { Self.text(number, isV6: isV6) }

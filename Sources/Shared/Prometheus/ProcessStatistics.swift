@@ -2,13 +2,13 @@ import Glibc
 
 /// What the kernel knows of this process, for the `process_…` metrics that all Prometheus clients have.
 public enum ProcessStatistics {
-  /// User and system time. POSIX counts it in millionths, whatever the machine's ticks are.
+  /// User and system CPU time. POSIX's `clock()` counts microseconds, regardless of the kernel's tick rate.
   public static var cpuSeconds: Double { Double(clock()) / 1e6 }
 
   /// Seconds since 1970.
   public static let startTime: Double = Double(time(nil)) - (seconds(since: "/proc/self/stat") ?? 0)
 
-  /// How long ago the process began: the system's age less field 22 of its `stat`, in ticks.
+  /// Seconds since the process started: the system's uptime minus field 22 of `stat`, which is the start time in ticks.
   private static func seconds(since path: String) -> Double? {
     guard let stat = contents(path), let uptime = contents("/proc/uptime"),
       let age = uptime.split(separator: " ").first.flatMap({ Double($0) }),
@@ -38,8 +38,8 @@ public enum ProcessStatistics {
     return getrlimit(__rlimit_resource_t(resource.rawValue), &limit) == 0 ? UInt64(limit.rlim_cur) : nil
   }
 
-  /// Bytes that came over the network that the process sees, whoever's they are, and that left. Source: proc(5), whose
-  /// first line names what the second one counts.
+  /// Bytes received and sent by all processes in this network namespace. Source: proc(5); the first `IpExt` line has
+  /// the counters' names, and the second their values.
   public static var networkBytes: (received: UInt64, sent: UInt64)? {
     let lines = (contents("/proc/self/net/netstat") ?? "").split(separator: "\n").filter { $0.hasPrefix("IpExt: ") }
     guard lines.count == 2 else { return nil }
@@ -57,7 +57,7 @@ public enum ProcessStatistics {
     defer { closedir(folder) }
     var count: UInt64 = 0
     while readdir(folder) != nil { count += 1 }
-    // The folder itself, `.` and `..`.
+    // Don't count `.`, `..` and the descriptor that `opendir` opened.
     return count > 3 ? count - 3 : 0
   }
 

@@ -10,7 +10,7 @@ public final class SPDYConnection: Sendable {
 
   public init(_ stream: ByteStream) { self.stream = stream }
 
-  /// The next event, pings apart, which are answered here; nil at the end.
+  /// The next event; nil at the end of the stream. Pings are answered here and not returned.
   public func next() async throws -> SPDYEvent? {
     let back = putBack.withLock { event in
       defer { event = nil }
@@ -29,7 +29,7 @@ public final class SPDYConnection: Sendable {
     }
   }
 
-  /// Has `next` return an event once more.
+  /// Puts an event back, so that `next` returns it again.
   public func unread(_ event: SPDYEvent) { putBack.withLock { $0 = event } }
 
   public func open(_ id: UInt32, _ headers: [SPDYHeader]) async throws {

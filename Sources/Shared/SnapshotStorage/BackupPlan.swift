@@ -1,14 +1,14 @@
 import Foundation
 import Linux
 
-/// What the operator has asked of scheduled backups.
+/// The operator's settings for scheduled backups.
 public struct BackupPlan: Sendable {
-  /// The copies in a bucket.
+  /// The settings for uploading snapshots to a bucket.
   public struct Remote: Sendable {
     let url: String
     /// Host and port, which `url` doesn't show.
     let server: String
-    /// Nil for as many as are kept locally.
+    /// How many snapshots to keep in the bucket; nil means as many as are kept locally.
     let retention: Int?
     /// Reads the credentials and the key. It is called for each attempt, so that they can be replaced.
     let open: @Sendable () throws -> SnapshotBucket
@@ -37,8 +37,9 @@ public struct BackupPlan: Sendable {
 
   /// The objects that this machine makes in the bucket, and may delete.
   ///
-  /// Machine names and cluster ids repeat: the empty cluster on a reinstalled machine has those of the lost one, whose
-  /// backups it must not delete. So the names carry a random id, which is kept with the data and lost with it.
+  /// Machine names and cluster ids can repeat: the empty cluster on a reinstalled machine has the same ones as the lost
+  /// cluster, and must not delete that cluster's backups. So object names include a random id, which is stored with the
+  /// data and is lost together with it.
   func series(in bucket: SnapshotBucket, idDirectory: String) throws -> SnapshotRetention {
     let files: SecretFiles = SecretFiles(directory: idDirectory)
     var id: String = try files.read("backup-id") ?? ""

@@ -9,14 +9,15 @@ import Prometheus
 /// schedule that hangs or has died shows as overdue.
 public struct BackupStatus: Codable, Equatable, Sendable {
   public static let fileName: String = "backup-status.json"
-  /// A backup is overdue when the next one is due, but within these bounds of seconds.
+  /// The range of the grace period in seconds. A backup is overdue after one interval of the schedule, clamped to this
+  /// range.
   private static let grace: ClosedRange<Int64> = 5...3600
 
   /// The folder or the `s3://` URL that a backup must reach.
   public var destination: String
   /// The bucket's server; nil for a folder.
   var server: String?
-  /// When the backup that is still to succeed was, or will be, due.
+  /// When the next outstanding backup was, or will be, due.
   public private(set) var due: Int64 = 0
   private var overdueAfter: Int64 = 0
   /// The time of the newest local snapshot.
@@ -40,7 +41,7 @@ public struct BackupStatus: Codable, Equatable, Sendable {
     overdueAfter = time + min(max(schedule.next(after: next) - next, Self.grace.lowerBound), Self.grace.upperBound)
   }
 
-  /// The local snapshot whose upload is still owed, until the schedule calls for a newer one.
+  /// The time of the local snapshot that still has to be uploaded; nil if there is none or a newer one is due.
   ///
   /// A new snapshot for each retry would push all older ones out of the local folder while the bucket is down.
   func unsent(at now: Int64, _ schedule: SnapshotSchedule) -> Int64? {
@@ -72,7 +73,7 @@ public struct BackupStatus: Codable, Equatable, Sendable {
     try SecretFiles(directory: directory).write(Self.fileName, bytes: Array(JSONEncoder().encode(self)))
   }
 
-  /// For a start without a schedule, after which nothing is due.
+  /// Removes the status file. Called when starting without a schedule, since no backup is due then.
   public static func remove(in directory: String) { unlink("\(directory)/\(fileName)") }
 
   public static func addMetrics(of directory: String, to page: inout PrometheusText) {

@@ -1,17 +1,18 @@
 import Foundation
 import Linux
 
-/// The names of the scheduled snapshots that this data's schedule has saved in a folder. Only these expire.
+/// The names of the scheduled snapshots that were saved in a folder from this data directory. Only these expire.
 ///
-/// A name proves nothing: a reinstalled machine has the name of the lost one, and two machines may share one. So the list is
-/// kept with the data, and lost with it. Losing it, or a crash before a new entry, only leaves snapshots in place.
+/// A file name doesn't prove ownership: a reinstalled machine has the same name as the lost one, and two machines may
+/// share a name. So the list is stored with the data, and is lost together with it. If the list is lost, or the process
+/// crashes before adding an entry, the only effect is that some snapshots are never deleted.
 struct OwnSnapshots {
   private static let fileName: String = "own-snapshots.json"
 
   let idDirectory: String
   let folder: String
 
-  /// Records a new snapshot, and returns the names of all own ones.
+  /// Records a new snapshot, and returns the names of all recorded snapshots that still exist.
   func add(_ name: String) throws -> [String] {
     let files: SecretFiles = SecretFiles(directory: idDirectory)
     let bytes: [UInt8] = (try? Disk.read("\(idDirectory)/\(Self.fileName)")) ?? []

@@ -19,7 +19,8 @@ public protocol BackupSource: Sendable {
 
 /// Makes a backup at each time of a schedule: saves a snapshot, uploads it, and removes old ones.
 ///
-/// Nothing is removed from a place before a newer snapshot was read back from there, not even to make room.
+/// Old snapshots are removed from the folder or bucket only after a newer one has been read back from it, even if space
+/// is short.
 public actor ScheduledSnapshots {
   public enum Event: String, Sendable {
     case completed = "BackupCompleted"
@@ -31,11 +32,12 @@ public actor ScheduledSnapshots {
   private enum Limits {
     /// Seconds until a backup that failed is tried again, unless the schedule comes first. The pause doubles.
     static let retryPause: ClosedRange<Int64> = 10...600
-    /// How long after a failed deletion further ones may fail, before the rest waits for the next backup.
+    /// Deletions continue for this long after the first failure. If one fails later than that, the rest are left for
+    /// the next backup.
     static let failingDeletions: Duration = .seconds(60)
-    /// Seconds that are tried for a snapshot's name.
+    /// How many timestamps, a second apart, are tried to find an unused snapshot name.
     static let nameAttempts: Int = 60
-    /// How often the clock is read, which may be set.
+    /// How often the wall clock is polled, since it can be changed at any time.
     static let tick: Duration = .seconds(1)
     /// An overdue backup is reported again before its event expires.
     static let reminderSeconds: Int64 = 1800
@@ -83,7 +85,7 @@ public actor ScheduledSnapshots {
     repeat {
       let time: Int64 = now
       let next: Int64 = plan.schedule.next(after: time)
-      // The schedule may be another since the last start, and the clock may have gone back.
+      // The schedule may have changed since the last start, or the clock may have been set back.
       if status.due > time { status.expect(at: next, plan.schedule) }
       retry.at = min(retry.at, next)
       if status != shown { publish() }
@@ -105,7 +107,7 @@ public actor ScheduledSnapshots {
     } while (try? await Task.sleep(for: Limits.tick)) != nil
   }
 
-  /// Runs beside the backups, since one that hangs is overdue too.
+  /// Runs concurrently with the backups, so that a hanging backup is reported as overdue too.
   private func reportOverdue() async {
     var last: (due: Int64, at: Int64) = (0, 0)
     while (try? await Task.sleep(for: Limits.tick)) != nil {
@@ -135,9 +137,10 @@ public actor ScheduledSnapshots {
     succeeded(try await bucket.upload(path(at: time), as: name))
     log.info("uploaded {url}", metadata: ["url": "\(bucket.url + name)"])
     do {
-      // Each of them was read back when it was new.
+      // All of these snapshots count as intact, because each was read back after its upload.
       let names: [String] = try await bucket.list(prefix: series.prefix).map(\.name)
-      // A locked object must not keep the others. The oldest come first, as their locks end first.
+      // A locked object must not block the deletion of the others. Delete the oldest first, since their locks expire
+      // first.
       var failure: (error: any Error, at: ContinuousClock.Instant)?
       for old in series.expired(among: names, new: name, isSound: { _ in true }).reversed() {
         do {
@@ -168,12 +171,13 @@ public actor ScheduledSnapshots {
 
   private func claimPath(at time: Int64) -> String { "\(plan.folder)/.\(plan.retention.name(at: time)).claim" }
 
-  /// Waits for a second that names no other snapshot: machines with one host name may share folder and schedule.
+  /// Waits for a timestamp that no other snapshot uses, and claims it. Machines with the same host name may share the
+  /// folder and the schedule.
   private func claimTime() async throws -> Int64 {
     for _ in 0..<Limits.nameAttempts {
       let time: Int64 = now
       let isFree: Bool = try await Disk.onThread { [plan, claim = claimPath(at: time), file = path(at: time)] in
-        // The save reports a folder that can't be written.
+        // Ignore errors here: saving the snapshot reports an unwritable folder.
         try? SecretFiles(directory: plan.folder).prepare()
         guard mkdir(claim, 0o700) == 0 || errno != EEXIST else { return false }
         guard Disk.exists(file) else { return true }

@@ -17,7 +17,7 @@ public struct SnapshotBucket: Sendable {
   private let bucket: Bucket
   /// Empty, or ends with a slash.
   private let folder: String
-  /// Nil where snapshots are stored as they are.
+  /// The encryption key; nil if snapshots are stored unencrypted.
   private let key: SnapshotKey?
   /// `s3://BUCKET/FOLDER/`.
   public let url: String
@@ -31,7 +31,7 @@ public struct SnapshotBucket: Sendable {
 
   static let encryptedSuffix: String = ".enc"
 
-  /// What an object's name has beyond that of its file.
+  /// The suffix that is appended to a file's name to form the object's name.
   var suffix: String { key == nil ? "" : Self.encryptedSuffix }
 
   /// Oldest first.
@@ -61,8 +61,8 @@ public struct SnapshotBucket: Sendable {
         throw StartFailure("its SHA-256 is not that of \(path): it is damaged, or another upload has replaced it")
       }
     } catch {
-      // A copy that is known to be bad must not count as a backup. One that merely can't be fetched stays, and so does
-      // one that may be another machine's upload of the same name.
+      // A copy that is known to be bad must not count as a backup, so delete it. Keep a copy that merely can't be
+      // fetched, and one that may be another machine's upload under the same name.
       if error is StartFailure, uniqueName != nil { try? await delete(name) }
       throw StartFailure("cannot read \(url + name) back", cause: error)
     }

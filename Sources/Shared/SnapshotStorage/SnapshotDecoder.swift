@@ -3,7 +3,8 @@ import Primitives
 
 /// Turns a stored snapshot, which arrives in pieces of any length, into the plain one.
 ///
-/// With a key it accepts only an encrypted snapshot: whoever can write to the bucket must not be able to plant a cluster.
+/// With a key, only encrypted snapshots are accepted. Otherwise anyone with write access to the bucket could have a
+/// forged cluster restored.
 public struct SnapshotDecoder {
   private enum State {
     case header
@@ -13,7 +14,7 @@ public struct SnapshotDecoder {
 
   private let key: SnapshotKey?
   private var state: State = .header
-  /// The beginning of the header, or of the next chunk.
+  /// The bytes received so far of the header or of the next chunk.
   private var pending: Data = Data()
   private var receivedBytes: Int = 0
 
@@ -40,7 +41,7 @@ public struct SnapshotDecoder {
     }
   }
 
-  /// What was emitted is the whole snapshot only if this returns.
+  /// Throws if the snapshot was truncated. The emitted data is complete only if this returns normally.
   func finish() throws {
     switch state {
     case .header: throw StartFailure("it is truncated: it has only \(receivedBytes) bytes; use another snapshot")

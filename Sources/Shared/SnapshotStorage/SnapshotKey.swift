@@ -29,7 +29,7 @@ public struct SnapshotKey: Sendable {
     }
   }
 
-  /// Stands in each snapshot, so that a wrong key can be told from damage.
+  /// Identifies the key. It is stored in each snapshot, to distinguish a wrong key from corruption.
   var id: [UInt8] { derive("martlet snapshot key id", salt: []).withUnsafeBytes { Array($0.prefix(8)) } }
 
   func derive(_ purpose: String, salt: [UInt8]) -> SymmetricKey {

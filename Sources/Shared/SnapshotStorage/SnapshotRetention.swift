@@ -1,8 +1,8 @@
-/// Which scheduled snapshots of one machine go, when a new one has been made.
+/// Decides which of one machine's scheduled snapshots are deleted after a new one has been saved.
 public struct SnapshotRetention: Sendable {
-  /// Machines may share a folder: each minds its own.
+  /// The machine's name. Machines may share a folder, and each deletes only its own snapshots.
   public let machine: String
-  /// How many sound ones stay; zero keeps all.
+  /// How many intact snapshots are kept; zero keeps all.
   public let count: Int
   let suffix: String
   /// Names with this in place of `suffix` belong to the series too.
@@ -16,7 +16,7 @@ public struct SnapshotRetention: Sendable {
 
   var prefix: String { "etcd-snapshot-\(machine)-" }
 
-  /// As k3s names them.
+  /// A snapshot's name, in the format that k3s uses.
   func name(at secondsSinceEpoch: Int64) -> String { "\(prefix)\(secondsSinceEpoch)\(suffix)" }
 
   /// Nil for a name that doesn't belong to the series.
@@ -31,7 +31,8 @@ public struct SnapshotRetention: Sendable {
   /// - Parameters:
   ///   - names: the candidates. Only those of the series can expire.
   ///   - new: the snapshot that was just made. It stays, even where the clock went back.
-  ///   - isSound: a damaged snapshot takes no sound one's place. It goes when it is older than all that stay.
+  ///   - isSound: whether a snapshot is intact. A damaged snapshot doesn't count toward `count`, and expires once it is
+  ///     older than all the snapshots that are kept.
   func expired(among names: [String], new: String, isSound: (String) -> Bool) -> [String] {
     let older = names.compactMap { name -> (time: Int64, name: String)? in
       guard name != new, let time = time(of: name) else { return nil }

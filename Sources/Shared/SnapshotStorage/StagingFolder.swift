@@ -2,7 +2,7 @@ import Foundation
 import Linux
 import Primitives
 
-/// A hidden folder of mode 0700 in which something is made whole before it is renamed into place.
+/// A hidden folder of mode 0700 in which output is assembled before it is renamed into place.
 public struct StagingFolder {
   public let path: String
   /// Held while the folder is in use: one whose lock is free was left by a process that died.
@@ -19,7 +19,8 @@ public struct StagingFolder {
     }
     path = "\(parent)/\(Self.prefix)\(UUID().uuidString)"
     guard mkdir(path, 0o700) == 0 else { throw StartFailure("cannot write in \(parent): \(errorText(errno))") }
-    // Others see the lock only once it is held. Where the file system has no locks, they never do.
+    // The lock file gets its final name only once it is locked, so other processes never see it unlocked. On a file
+    // system without locks it is never renamed.
     lock = open(path + "/lock.new", O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
     if flock(lock, LOCK_EX) == 0 { rename(path + "/lock.new", path + "/lock") }
   }
@@ -43,7 +44,7 @@ public struct StagingFolder {
     return flock(file, LOCK_SH | LOCK_NB) != 0
   }
 
-  /// The system's words for an error of Foundation, which prints a dump; other errors as they are.
+  /// An error's message. Foundation's errors print as a dump, so they are replaced by the system's error text.
   public static func reason(_ error: any Error) -> String {
     guard let error = error as? CocoaError else { return "\(error)" }
     guard let cause = error.userInfo[NSUnderlyingErrorKey] as? any Error else { return error.localizedDescription }

@@ -1,9 +1,9 @@
 /// Rewrites PEM text into the one form that all our parsers take. Source: RFC 7468, sections 2 and 3.
 ///
-/// BoringSSL passes over a block whose first line has anything before the dashes, and swift-asn1 wants lines of exactly
-/// 64 characters. Go, and so etcd and Kubernetes, is more lenient, and people's files show it.
+/// BoringSSL skips a block whose first line has anything before the dashes, and swift-asn1 requires lines of exactly 64
+/// characters. Go, and therefore etcd and Kubernetes, is more lenient, so users have files that rely on that.
 public enum PEM {
-  /// How base64 of PEM text begins.
+  /// The prefix of base64-encoded PEM text.
   static let startInBase64: String = "LS0tLS1CRUdJTi"
   private static let dashes: String = "-----"
   private static let begin: String = "-----BEGIN "
@@ -12,7 +12,7 @@ public enum PEM {
 
   private struct Block {
     var label: Substring
-    /// As `Proc-Type: 4,ENCRYPTED`.
+    /// Header lines, such as `Proc-Type: 4,ENCRYPTED`.
     var headers: [Substring] = []
     var body: [UInt8] = []
     /// Nil where the text ends, or the next block begins, without an END line. The parser then refuses the block.
@@ -32,7 +32,7 @@ public enum PEM {
   /// The blocks of a text, each with lines of 64 characters and a final LF. Indentation, trailing spaces, byte order
   /// marks and what stands between blocks are gone. A text without blocks stays as it is.
   public static func normalized(_ text: String) -> String {
-    // OpenSSL writes the curve's name in front of a key, which names it again.
+    // OpenSSL writes the curve's name in a block before an EC key. The key names the curve too, so drop that block.
     let blocks = blocks(in: text).filter { $0.label != "EC PARAMETERS" }
     return blocks.isEmpty ? text : blocks.map(\.text).joined()
   }
@@ -57,7 +57,8 @@ public enum PEM {
     var blocks: [Block] = []
     var isInside = false
     for var rest in text.split(whereSeparator: \.isNewline) {
-      // `cat` joins files without a final LF into one line, and forms that lose line ends make one line of a block.
+      // A line may hold several parts: `cat` joins files that lack a final LF, and input forms that drop line breaks
+      // put a whole block on one line.
       while true {
         rest = rest.drop { $0.isWhitespace || $0 == "\u{FEFF}" }
         if let label = takeLabel(after: begin, from: &rest) {

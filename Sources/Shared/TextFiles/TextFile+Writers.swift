@@ -1,7 +1,7 @@
 import Glibc
 
 extension TextFile {
-  /// Linux's commands of fcntl(2), which glibc shows only to `_GNU_SOURCE`.
+  /// Linux-specific fcntl(2) commands, which glibc declares only under `_GNU_SOURCE`.
   private static let setSignal: Int32 = 10
   private static let setLease: Int32 = 1_024
 
@@ -18,14 +18,16 @@ extension TextFile {
     // A writer that comes during the lease raises a signal. The usual SIGIO would end the process; SIGURG is ignored.
     guard fcntl(descriptor, setSignal, SIGURG) == 0 else { return nil }
     guard fcntl(descriptor, setLease, F_RDLCK) != 0 else {
-      // Closing alone would leave the lease to a child that another thread has just forked.
+      // Release the lease explicitly. After a plain close, a child that another thread has just forked would still hold
+      // it.
       _ = fcntl(descriptor, setLease, F_UNLCK)
       return false
     }
     return errno == EAGAIN && !isRemote(descriptor) ? true : nil
   }
 
-  /// NFS and SMB refuse a lease in the same way whenever their server has granted none.
+  /// Whether the file is on NFS or SMB. They refuse a lease with the same error whenever their server has not granted
+  /// one.
   private static func isRemote(_ descriptor: Int32) -> Bool {
     func lines(_ path: String) -> [[Substring]] {
       let text = (try? read(path, invalidBytes: .replace)) ?? ""

@@ -12,16 +12,17 @@ import Glibc
 /// Parsers need the LF: to Swift, CRLF is one `Character` that is not equal to `"\n"`.
 public enum TextFile {
   public enum Limits {
-    /// Where the caller has no bound of its own. The certificates of all public CAs take a quarter of a megabyte.
+    /// The default size limit for a file. The certificates of all public CAs take a quarter of a megabyte.
     public static let bytes: Int = 16 << 20
-    /// The longest key that a message shows, and the longest one with digits: keys and tokens are longer.
+    /// The longest field name that a message quotes, and the longest if it contains digits. Secret keys and tokens are
+    /// longer than that.
     static let shownKey: Int = 64
     static let shownKeyWithDigits: Int = 15
   }
 
   /// Why a file can't be read. It quotes nothing of the content.
   public struct Failure: Error, Equatable, CustomStringConvertible {
-    /// Fit for a message: a private key that was given in place of a path is left out.
+    /// The path, safe to print: a private key that was given in place of a path is redacted.
     public let path: String
     public let reason: String
     /// The kernel's error number; 0 where the content is at fault.
@@ -50,7 +51,7 @@ public enum TextFile {
   /// What to do with bytes that are not UTF-8, such as an umlaut in Latin-1.
   public enum InvalidBytes: Sendable {
     case refuse
-    /// With U+FFFD. For formats whose content is ASCII, and whose comments may be anything.
+    /// Replace them with U+FFFD. For formats whose content is ASCII, but whose comments may contain anything.
     case replace
   }
 
@@ -92,7 +93,7 @@ public enum TextFile {
   /// The text of a file's bytes.
   public static func decode(_ bytes: [UInt8], invalidBytes: InvalidBytes = .refuse) throws(EncodingFailure) -> String {
     let start = Array(bytes.prefix(2))
-    // Without a byte order mark UTF-16 shows by the zero half of its first character.
+    // Without a byte order mark, UTF-16 is recognized by the zero byte in its first character.
     let isUnmarked = start.count == 2 && start.count { $0 == 0 } == 1
     let isBigEndian = start == [0xFE, 0xFF] || isUnmarked && start[0] == 0
     guard isBigEndian || isUnmarked || start == [0xFF, 0xFE] else {
@@ -136,8 +137,8 @@ public enum TextFile {
     }
   }
 
-  /// A key of a file, in quotes for a message. A slip turns a value into a key: `password:secret` lacks a space. So
-  /// only the first word is shown, and only if it doesn't look like a token.
+  /// Quotes a field name from a file for a message. A typo can make a secret part of the name: `password:secret` lacks
+  /// a space. So only the first word is shown, and only if it doesn't look like a token.
   public static func quotedKey(_ key: String) -> String {
     let word = key.prefix { $0 != ":" && $0 != "=" && !$0.isWhitespace }
     let limit = word.contains(where: \.isNumber) ? Limits.shownKeyWithDigits : Limits.shownKey

@@ -1,15 +1,15 @@
 import Primitives
 
-/// How long things took, in several series with the same buckets, each bound twice the one before.
+/// Several duration histograms (series) with the same buckets. Each bucket's upper bound is twice the previous one.
 ///
 /// Recording is a few instructions without a loop or a floating-point number: it is done for every write.
 struct DurationTable: Sendable {
   /// Nanoseconds of the first bound.
   private let first: UInt64
   private let bounds: Int
-  /// For each series: durations up to each bound and above the one before, and those above the last.
+  /// The bucket counts of each series, not cumulative: one per bound, and one for durations above the last bound.
   private var counts: [UInt64]
-  /// Nanoseconds of each series.
+  /// The sum of each series' durations, in nanoseconds.
   private var sums: [UInt64]
 
   init(series: Int, firstBound: Duration, bounds: Int) {
@@ -19,11 +19,11 @@ struct DurationTable: Sendable {
     sums = Array(repeating: 0, count: series)
   }
 
-  /// Counts `times` things that took as long.
+  /// Records the same duration `times` times.
   @inline(__always)
   mutating func record(_ series: Int, nanoseconds: UInt64, times: Int = 1) {
     let units = nanoseconds / first
-    // A bound belongs to its bucket.
+    // A bucket's upper bound is inclusive.
     let above = units &* first == nanoseconds && units > 0 ? units &- 1 : units
     let bucket = min(bounds, UInt64.bitWidth &- above.leadingZeroBitCount)
     counts[series &* (bounds &+ 1) &+ bucket] &+= UInt64(truncatingIfNeeded: times)
@@ -38,7 +38,7 @@ struct DurationTable: Sendable {
   /// The upper bounds in seconds.
   var upperBounds: [Double] { (0..<bounds).map { Double(first << UInt64($0)) / 1e9 } }
 
-  /// What a series has counted; nil for nothing yet.
+  /// The bucket counts of a series and their sum in seconds; nil if the series is empty.
   func histogram(of series: Int) -> (counts: [UInt64], sum: Double)? {
     let own = counts[(series * (bounds + 1))..<((series + 1) * (bounds + 1))]
     return own.contains { $0 > 0 } ? (Array(own), Double(sums[series]) / 1e9) : nil

@@ -1,6 +1,6 @@
 import Primitives
 
-/// What was answered at `/livez` and `/readyz`, check by check.
+/// The results of the individual checks at `/livez` and `/readyz`.
 struct HealthChecks: Sendable {
   private struct Check: Hashable, Comparable {
     /// `livez` or `readyz`.

@@ -7,7 +7,7 @@ extension MetricsPage {
       return "grpc_method=\"\(parts[1])\",grpc_service=\"\(parts[0])\","
         + "grpc_type=\"\(method.shape.rawValue)\""
     }
-    // As in etcd, what never was is there with zero: a rate needs a first value.
+    // As in etcd, methods that were never called are exported with zero, because a rate needs an initial sample.
     func values(_ count: (EtcdMethod) -> UInt64) -> [(labels: String, value: UInt64)] {
       EtcdMethod.allCases.map { (labels($0), count($0)) }
     }

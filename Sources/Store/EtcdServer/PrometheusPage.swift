@@ -39,7 +39,8 @@ struct PrometheusPage {
       name, help, bounds: DurationHistogram.bounds, values.map { ($0, $1.counts, $1.sum) })
   }
 
-  /// The same for counts in other buckets: one for each bound, and one for what is above the last.
+  /// Writes histograms with custom buckets. `counts` has one element per bound, and one for values above the last
+  /// bound.
   mutating func histogram(
     _ name: String, _ help: String, bounds: [Double],
     _ values: [(labels: String, counts: [UInt64], sum: Double)]
@@ -63,7 +64,7 @@ struct PrometheusPage {
     return "\(digits.prefix(1))\(fraction.isEmpty ? "" : ".")\(fraction)e+\(exponent < 10 ? "0" : "")\(exponent)"
   }
 
-  /// The process, by the names that all Prometheus clients use.
+  /// Adds the standard process metrics, under the names that all Prometheus clients use.
   mutating func addProcess() {
     plain("process_cpu_seconds_total", "counter", "CPU time of the process.", "\(ProcessStatistics.cpuSeconds)")
     plain(

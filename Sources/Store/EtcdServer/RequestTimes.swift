@@ -1,30 +1,30 @@
 import HTTP2
 import Primitives
 
-/// How long requests took, as etcd 3.7 tells in `etcd_server_request_duration_seconds`, and 3.6 for reads in
+/// Request durations, as etcd 3.7 reports them in `etcd_server_request_duration_seconds`, and etcd 3.6 for reads in
 /// `etcd_server_range_duration_seconds`.
 ///
-/// Two looks at the clock for each call would cost a small read a tenth of its time. But calls come and are answered
-/// many at a time. So a call begins when the bytes came that it was read from, and ends with its batch: writes when the
-/// replica has told their results, reads when the last one is answered that was read from the same view.
+/// Reading the clock twice per call would add a tenth to the time of a small read. But calls arrive and are answered in
+/// batches. So a call's time starts when its bytes were received, and ends with its batch: for writes when the replica
+/// has returned their results, and for reads when the last read from the same view has been answered.
 struct RequestTimes: Sendable {
-  /// By method, and one place for transactions that only read; for each what failed and what succeeded.
+  /// Two series, failed and succeeded, for each method and for read-only transactions.
   private var requests = DurationTable(
     series: 2 * (EtcdMethod.allCases.count + 1), firstBound: .milliseconds(1), bounds: 14)
-  /// What failed, and what succeeded.
+  /// Two series of Range durations: failed and succeeded.
   private var ranges = DurationTable(series: 2, firstBound: .microseconds(100), bounds: 20)
 
   var slowReads: SlowReads?
 
   private static let readOnlyTransaction = EtcdMethod.allCases.count
 
-  /// A call that went through the log, or through a line of its own.
+  /// Records one call that was timed individually, such as a write that went through the log.
   @inline(__always)
   mutating func record(_ method: EtcdMethod, isOK: Bool, nanoseconds: UInt64) {
     requests.record(2 &* method.rawValue &+ (isOK ? 1 : 0), nanoseconds: nanoseconds)
   }
 
-  /// A Range that was read in steps, beside others.
+  /// Records a large Range that was read in steps, interleaved with other requests.
   mutating func recordRange(nanoseconds: UInt64) {
     record(.range, isOK: true, nanoseconds: nanoseconds)
     ranges.record(1, nanoseconds: nanoseconds)
@@ -34,8 +34,8 @@ struct RequestTimes: Sendable {
   /// Reads that were answered together.
   ///
   /// - Parameters:
-  ///   - waiting: from when they came until the last one was answered.
-  ///   - reading: what reading took, for all of them.
+  ///   - waiting: nanoseconds from the reads' arrival until the last one was answered.
+  ///   - reading: nanoseconds spent executing all the reads.
   mutating func record(_ reads: ReadTally, waiting: UInt64, reading: UInt64) {
     if reads.count > 0 { slowReads?.check(nanoseconds: waiting, "read-only requests: \(reads.count)") }
     let share = reading / UInt64(max(reads.count, 1))

@@ -3,8 +3,8 @@ import Synchronization
 
 /// Lets clients in once the member serves.
 ///
-/// Until then their connections are open and silent, as at the port of an etcd that starts: a client with several
-/// endpoints goes to another one, and nobody reads a state that isn't whole. Health checks and metrics pass.
+/// Until then, connections are accepted but get no response, as with an etcd that is starting. So a client with several
+/// endpoints tries another one, and no client reads an incomplete state. Health checks and metrics are still served.
 final class ServingGate: Sendable {
   private let isOpen: Atomic<Bool>
   private let opened: EventLoopPromise<Void>
@@ -17,14 +17,14 @@ final class ServingGate: Sendable {
 
   deinit { shut() }
 
-  /// What a client has to wait for; nil if the gate is open. It fails if the member stops first.
+  /// A future that succeeds when the gate opens, and fails if the member stops first. Nil if the gate is already open.
   var opening: EventLoopFuture<Void>? { isOpen.load(ordering: .acquiring) ? nil : opened.futureResult }
 
   func open() {
     if !isOpen.exchange(true, ordering: .acquiringAndReleasing) { opened.succeed() }
   }
 
-  /// The member stops: whoever waits is sent away.
+  /// Called when the member stops. Fails `opening` for all waiting clients.
   func shut() {
     if !isOpen.exchange(true, ordering: .acquiringAndReleasing) { opened.fail(ChannelError.eof) }
   }

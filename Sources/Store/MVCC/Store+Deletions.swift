@@ -6,7 +6,7 @@ struct DeletedKeys {
   var count: Int = 0
   /// The records for `prev_kv` in the order of keys, as far as a response can hold them. Valid until the next maintenance.
   var previous: [Record] = []
-  /// What all of them would take in a response.
+  /// The bytes that the previous records of all deleted keys would take in a response.
   var previousBytes: Int = 0
 
   var isEmpty: Bool { count == 0 }
@@ -68,13 +68,13 @@ extension Store {
     bury(tombstone)
   }
 
-  /// Takes a new tombstone into the trees that hold them, or a spilled copy in its place.
+  /// Inserts a new tombstone, or a spilled copy of it, into the tombstone and event trees.
   func bury(_ made: Record) {
     let tombstone: Record = arena.makeSpilledCopy(of: made) ?? made
     if tombstone == made { arena.adopt(made) } else { made.deallocate() }
     arena.spillsNodes = tombstone != made
     defer { arena.spillsNodes = false }
-    // Behind those of the same revision, so that the last one stands last.
+    // Insert after the key's other tombstones of the same revision, to keep them in order of creation.
     let place = TreeKey(tombstone.key, revision: tombstone.modRevision &+ 1)
     var cursor = root.tombstones.descend(to: place).0
     root.tombstones.insert(

@@ -1,7 +1,7 @@
 extension Store {
-  /// A store without keys and leases that takes this one's place while a snapshot is loaded, so that memory never holds
-  /// two states, or while another thread applies an entry. It keeps the revisions, users and roles.
-  /// Its views refuse every read.
+  /// An empty stand-in for this store, with no keys or leases. It is used while a snapshot is loaded, so that memory
+  /// never holds two states, and while another thread applies an entry. It keeps the revisions, users and roles. Its
+  /// views refuse every read.
   public func unloaded() -> Store {
     var empty = Root()
     empty.revision = root.revision

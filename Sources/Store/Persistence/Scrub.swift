@@ -1,7 +1,7 @@
 import Primitives
 
-/// One pass over the bytes that a start would need: the log, then the newest snapshot. It reads in steps, on any thread,
-/// while the log grows.
+/// One verification pass over the files that a restart would need: the log, then the newest snapshot. It reads in
+/// steps, on any thread, while the log grows.
 public struct Scrub: Sendable {
   /// The file that is being read.
   public enum Subject: Sendable, Equatable {
@@ -13,9 +13,9 @@ public struct Scrub: Sendable {
   /// Where the durable batches of the last segment ended when the pass began.
   private let end: UInt64
   private var snapshot: SnapshotFile?
-  /// How far the first of these files is verified.
+  /// How many bytes of the current file have been verified.
   private var offset: UInt64 = 0
-  /// That of the last batch, or of the snapshot's bytes so far.
+  /// The checksum of the last verified batch, or of the snapshot's bytes so far.
   private var checksum: UInt32 = 0
 
   /// Nil while the first batch of a segment is being written.
@@ -37,9 +37,10 @@ public struct Scrub: Sendable {
     (offset, checksum) = (0, 0)
   }
 
-  /// Verifies about so many bytes. Blocks.
+  /// Verifies about `bytes` bytes. Blocks.
   ///
-  /// - Throws: what is wrong with `subject`. That means nothing if the file has been released since the pass began.
+  /// - Throws: an error that describes the damage to `subject`. Ignore it if the file has been released since the pass
+  ///   began.
   public mutating func step(bytes: Int, on fileSystem: any FileSystem) throws(PersistenceError) {
     if let segment = segments.first {
       try verify(segment, bytes, fileSystem)
@@ -58,7 +59,8 @@ public struct Scrub: Sendable {
       (offset, checksum) = (UInt64(SegmentHeader.size), header.chain)
     }
     if let next = segments.dropFirst().first {
-      // Damage to that header shows next, and costs this segment too.
+      // If the next segment's header is damaged, the next step reports that, and this segment is abandoned along with
+      // it.
       guard let chain = (try? Self.header(of: next, fileSystem))?.chain, chain != checksum else { return endFile() }
     } else if offset >= end {
       return endFile()
@@ -113,10 +115,11 @@ extension WriteAheadLog {
     generation >= segments[0].generation && generation > damagedGeneration
   }
 
-  /// Gives up a damaged segment and those before it. They go once `lastAbandonedIndex` is released.
+  /// Abandons a damaged segment and all earlier ones. They are removed once `lastAbandonedIndex` is released.
   public mutating func abandon(segment generation: UInt64) { damagedGeneration = max(damagedGeneration, generation) }
 
-  /// Whether the next batch begins a new segment for that reason. On a full disk the old one has to do.
+  /// Whether the next batch starts a new segment because the current one is damaged. On a full disk the log keeps using
+  /// the damaged segment.
   @inline(__always) public var isLeavingDamagedSegment: Bool { damagedGeneration >= durableGeneration && canLeave }
 
   private var canLeave: Bool { segments.last?.generation == damagedGeneration && !spares.isEmpty }

@@ -2,7 +2,7 @@ import CLZ4
 import Primitives
 import Synchronization
 
-/// A directory of scratch files that hold compressed blocks, one behind the other.
+/// A directory of scratch files, each holding a sequence of compressed blocks.
 ///
 /// Only the process that wrote a file can read it: a block's place, sizes and checksum are in its `Extent` alone. Any
 /// thread may read; one at a time may write and remove. All of it blocks.
@@ -34,8 +34,8 @@ public final class ValueFiles: Sendable {
 
   /// Removes the files of an earlier run. The directory is made by the first write.
   ///
-  /// - Throws: `locked` if another process uses the directory. Other failures come again with the first write: they must
-  ///   not keep a member from starting that needs no files.
+  /// - Throws: `locked` if another process uses the directory. Other errors are deferred to the first write, so that a
+  ///   member that needs no value files can still start.
   public init(directory: String, fileSystem: any FileSystem) throws(PersistenceError) {
     self.directory = directory
     self.fileSystem = fileSystem
@@ -85,8 +85,8 @@ public final class ValueFiles: Sendable {
     try prepare()
     let path = path(of: file)
     try fileSystem.perform([.write(path: path, offset: UInt64(offset), bytes: .array(bytes))])
-    // Nothing needs to be durable. But dirty pages are memory that the kernel can't take back, and the log's syncs would
-    // wait for all that piled up.
+    // The data need not be durable. But the kernel can't reclaim dirty pages, and the log's syncs would wait for all
+    // the dirty pages that had piled up.
     let isDue = writing.withLock { writing in
       writing.unsyncedBytes += UInt64(bytes.count)
       if writing.unsyncedBytes < SnapshotLimits.syncBytes / 2 { return false }
@@ -119,7 +119,7 @@ public final class ValueFiles: Sendable {
   }
 
   public func remove(_ file: Int) throws(PersistenceError) {
-    // Without the lock the name may be another process's.
+    // Without the directory lock, a file of this name may belong to another process.
     if writing.withLock({ $0.isPrepared }) { try fileSystem.perform([.remove(path: path(of: file))]) }
   }
 }

@@ -1,9 +1,9 @@
 public import Primitives
 
 extension RaftCore {
-  /// Leaves the committed entries through `index` to the caller, who reads them from disk and applies them before the first
-  /// event. They are not handed out, and followers get them by ``LogRead``: ``StartState/entries`` need not have their
-  /// payloads, but for those of memberships.
+  /// Leaves the committed entries through `index` to the caller, which must read them from disk and apply them before
+  /// the first event. Raft doesn't hand these entries out, and fetches them for followers with
+  /// ``LogRead``. So ``StartState/entries`` may omit their payloads, except for membership entries.
   public mutating func replayFromDisk(through index: LogIndex) {
     invariant(index <= commit && handedOut == applied, "entries that aren't committed were to be replayed")
     handedOut = max(handedOut, index)

@@ -1,12 +1,14 @@
 import Primitives
 
-// A leader that hears a quorum may still get nothing done. It then makes way for a follower.
+// A leader that is in contact with a quorum may still make no progress. It then hands leadership to a follower.
 
 /// Measures how long a quorum takes to echo a heartbeat.
 struct EchoWatch: Sendable {
-  /// So many checks must find a round unanswered for two election timeouts, without a quick round between them.
+  /// The leader steps down after this many checks have found a round unanswered for two election timeouts, with no
+  /// quickly answered round in between.
   static let lateChecks: Int = 3
-  /// A member steps down for that once in so many election timeouts: the others may be as slow.
+  /// A member steps down for slowness at most once in this many election timeouts, since the other members may be just
+  /// as slow.
   static let pauseTimeouts: UInt64 = 300
 
   /// The round that is measured, and how many checks have found it unanswered.
@@ -20,8 +22,8 @@ struct EchoWatch: Sendable {
 }
 
 extension RaftCore {
-  /// A quorum that answers heartbeats may include a member whose disk takes nothing. The voters that this leader doesn't
-  /// reach may be within reach of a follower.
+  /// Transfers leadership if the commit index is stuck. The quorum that answers heartbeats may include a member whose
+  /// disk has stalled, and a follower may be able to reach the voters that this leader can't.
   mutating func transferIfCommitsStall() {
     let isStalled: Bool = commit == commitStall.index && commit < log.lastIndex
     commitStall = (commit, isStalled ? commitStall.ticks + settings.electionTicks : 0)
@@ -32,13 +34,13 @@ extension RaftCore {
     transferLeadership(to: successor.id)
   }
 
-  /// Whether this leader should step down because its link is so congested that all it hears is old.
+  /// Whether this leader should step down because its link is so congested that all heartbeat responses arrive late.
   mutating func checkEchoes() -> Bool {
     echoes.stalls = 0
     guard settings.watchesEchoes else { return false }
     if quorumValue(own: .max, { $0.echoedRound }) >= echoes.round {
       if echoes.misses == 0 { echoes.lateChecks = 0 }
-      // The next heartbeat carries the new number.
+      // The next heartbeat carries the new round number.
       reads.lastRound &+= 1
       (echoes.round, echoes.misses) = (reads.lastRound, 0)
       return false
@@ -48,8 +50,9 @@ extension RaftCore {
     return echoes.lateChecks >= EchoWatch.lateChecks && takeStepDown()
   }
 
-  /// The process stood still for an election timeout, without ticks. A leader that keeps doing so steps down: its
-  /// followers give it up each time, and hear it again before they have elected another.
+  /// Called when the process was paused for an election timeout, without ticks. A leader that pauses repeatedly steps
+  /// down. Otherwise its followers would time out on each pause, and hear from it again before they could elect a new
+  /// leader.
   public mutating func stoodStill() {
     guard role == .leader, voterCount > 1 else { return }
     echoes.stalls += 1

@@ -2,7 +2,7 @@ import Foundation
 import Primitives
 import TextFiles
 
-/// Files that only their owner may read, replaced atomically. What a call has made survives a power loss.
+/// Files that only their owner may read, replaced atomically. Once a call returns, its changes survive a power loss.
 public struct SecretFiles: Sendable {
   public let directory: String
 
@@ -19,7 +19,7 @@ public struct SecretFiles: Sendable {
     guard mkdir(directory, mode) == 0 || errno == EEXIST && access(directory + "/.", F_OK) == 0 else {
       throw StartFailure("can't create the directory \(directory): \(reason())")
     }
-    // A parent that may be written and not read can't be opened for a sync.
+    // A parent directory with write permission but no read permission can't be opened for a sync.
     if access(above, R_OK) == 0 { try parent.sync() }
   }
 
@@ -32,7 +32,8 @@ public struct SecretFiles: Sendable {
     guard fsync(descriptor) == 0 || errno == EINVAL else { throw StartFailure("can't sync \(directory): \(reason())") }
   }
 
-  /// As `read`, for a file that must not be made again when it has lost its content, since others rely on it.
+  /// Like `read`, but throws if the file is blank. Use it for a file that must not be regenerated, since others rely on
+  /// its content.
   public func readOriginal(_ name: String) throws -> String? {
     let text = try read(name)
     // After a power loss some file systems show zeros in place of what wasn't synced.
@@ -54,7 +55,7 @@ public struct SecretFiles: Sendable {
     return text
   }
 
-  /// The same for certificates and keys, which an operator may have put there.
+  /// Like `read`, but normalizes the PEM text, since an operator may have supplied the certificate or key.
   public func readPEM(_ name: String) throws -> String? { try read(name).map(PEM.normalized) }
 
   public func write(_ name: String, _ text: String, mode: mode_t = 0o600) throws {

@@ -5,7 +5,7 @@ extension IPAddress {
   /// `AF_INET` or `AF_INET6`.
   public var socketFamily: Int32 { isV6 ? AF_INET6 : AF_INET }
 
-  /// Nil for another family.
+  /// Nil unless the address family is `AF_INET` or `AF_INET6`.
   public init?(socketAddress: UnsafePointer<sockaddr>) {
     let start = UnsafeRawPointer(socketAddress)
     switch Int32(socketAddress.pointee.sa_family) {

@@ -11,7 +11,7 @@ extension Machine {
     return links.compactMap { mtu(of: $0.interface) }.reduce(1_500, min)
   }
 
-  /// Not from `/sys`, which may show another network namespace. Source: netdevice(7).
+  /// Reads a link's MTU with an ioctl, because `/sys` may show another network namespace. Source: netdevice(7).
   public static func mtu(of link: String) -> UInt32? {
     let handle = socket(AF_INET, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
     defer { close(handle) }

@@ -1,4 +1,4 @@
-/// What went through a network interface since it came up.
+/// The traffic counters of a network interface since it came up.
 public struct NetworkUsage: Sendable, Equatable {
   public var name: String
   public var receivedBytes: UInt64
@@ -10,13 +10,13 @@ public struct NetworkUsage: Sendable, Equatable {
   public var sentPackets: UInt64 = 0
   public var sendDrops: UInt64 = 0
 
-  /// All but the loopback that a process sees.
+  /// The counters of every interface in a process's network namespace, except loopback.
   public static func interfaces(ofProcess pid: String) -> [NetworkUsage] {
     guard let bytes = try? Disk.read("/proc/\(pid)/net/dev", limit: 1 << 20) else { return [] }
     return parse(String(decoding: bytes, as: UTF8.self))
   }
 
-  /// Lines of `NAME: NUMBER …`, after two with titles: proc_pid_net(5).
+  /// Parses two header lines followed by lines of `NAME: NUMBER …`. Source: proc_pid_net(5).
   static func parse(_ text: String) -> [NetworkUsage] {
     text.split(separator: "\n").compactMap { line in
       let halves = line.split(separator: ":", maxSplits: 1)

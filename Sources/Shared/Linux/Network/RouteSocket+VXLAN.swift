@@ -3,7 +3,7 @@ import Primitives
 
 /// A VXLAN link with static tables. Source of the numbers: `linux/if_link.h` and `linux/neighbour.h`.
 extension RouteSocket {
-  /// Creates a link that learns nothing from the packets it receives.
+  /// Creates a VXLAN link with address learning turned off.
   public mutating func createVXLAN(
     _ name: String, id: UInt32, port: UInt16, local: IPAddress, hardwareAddress: [UInt8]
   ) throws(SystemError) {

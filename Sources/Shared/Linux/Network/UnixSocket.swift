@@ -1,7 +1,7 @@
 import Glibc
 
 public enum UnixSocket {
-  /// Lends the address of a Unix socket to `body`; nil if no address holds the path.
+  /// Calls `body` with the `sockaddr_un` for `path`. Returns nil if the path is too short or too long for one.
   public static func withAddress<Result>(_ path: String, _ body: (UnsafePointer<sockaddr>, socklen_t) -> Result)
     -> Result?
   {

@@ -6,7 +6,7 @@ import Glibc
 /// Foundation's `Process` can't start a program in other namespaces, so this goes through `clinux_spawn`. The child
 /// gets its three standard streams and no other descriptor.
 public struct ChildProcess: Sendable {
-  /// Why nothing runs: the fork, a step in the child, or the exec failed.
+  /// The program could not be started: the fork, a setup step in the child, or the exec failed.
   public struct Failure: Error, CustomStringConvertible {
     /// The kernel's error number.
     public let number: Int32
@@ -36,7 +36,7 @@ public struct ChildProcess: Sendable {
   public var isDetached = false
   /// Whether it gets a process group of its own, which the terminal's signals don't reach.
   public var hasOwnProcessGroup = false
-  /// With a mount namespace of its own: where its mounts show in the caller's, too.
+  /// If the child has its own mount namespace: the paths under which its mounts propagate to the caller's namespace.
   public var sharedPaths: [String] = []
 
   public init(_ path: String, _ arguments: [String]) {

@@ -1,8 +1,8 @@
 import Glibc
 
-/// Where programs are.
+/// Locates executables.
 public enum Executable {
-  /// Searches the directories of `PATH`, and the system's where users' paths often lack them.
+  /// Searches the directories of `PATH`, then the standard system directories, which a user's `PATH` often lacks.
   public static func find(_ name: String) -> String? {
     let path = getenv("PATH").map { String(cString: $0) } ?? ""
     let directories =

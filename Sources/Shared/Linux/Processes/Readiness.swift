@@ -4,7 +4,8 @@
 
 /// Reports to systemd, or to `martlet up`, that this process is ready.
 public enum Readiness {
-  /// Keeps systemd's socket from this process's children: a store member among them would speak for all.
+  /// Hides `NOTIFY_SOCKET` from child processes. Otherwise a child that runs a store member would report readiness for
+  /// the whole service.
   public static func keepNotificationsOwn() {
     _ = socketPath
     unsetenv("NOTIFY_SOCKET")

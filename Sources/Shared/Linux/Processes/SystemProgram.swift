@@ -18,7 +18,8 @@ public struct SystemProgram: Sendable {
 
   /// Blocks, and hands standard output over piece by piece.
   ///
-  /// - Throws: `Failure`; `StartFailure` where the program can't be started; what `receive` throws, which ends it.
+  /// - Throws: `Failure`; `StartFailure` if the program can't be started; or the error of `receive`, after killing the
+  ///   program.
   public func run(_ arguments: [String], receive: (Data) throws -> Void = { _ in }) throws {
     guard let path = Executable.find(name) else { throw StartFailure("'\(name)' is needed and is not installed") }
     let errors = Pipe()
@@ -62,7 +63,7 @@ public struct SystemProgram: Sendable {
     return all
   }
 
-  /// Reads pipes side by side until all have ended, so that the program never waits at a full one.
+  /// Reads all pipes concurrently until each reaches EOF, so that the program never blocks on a full pipe.
   private static func drain(_ descriptors: [CInt], receive: (_ index: Int, Data) throws -> Void) throws {
     var watched = descriptors.map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) }
     let number = nfds_t(watched.count)

@@ -5,7 +5,7 @@ struct ChangeBatcher {
   /// The revision that the store has once all commands taken so far are applied.
   private(set) var taken: Int64
   private var records: [UInt8] = []
-  /// The revision of the newest record, of which more records may come.
+  /// The revision of the newest record. More records with this revision may still arrive.
   private(set) var newest: Int64
   /// The newest revision that is complete, and where its records end.
   private var complete: (revision: Int64, bytes: Int)
@@ -31,7 +31,7 @@ struct ChangeBatcher {
     }
   }
 
-  /// No more records come of the revisions up to and including this one.
+  /// Marks all revisions up to and including `revision` as complete.
   mutating func close(through revision: Int64) {
     newest = revision
     complete = (revision, records.count)

@@ -24,8 +24,8 @@ import Replica
 //     every member   acknowledge committed    it has bound etcd's client URLs
 //     leader         finish                   clients are served, and the leases start to run
 //
-// `commit` and `abort` of one attempt exclude each other by the order of the log. A fence carries its attempt's
-// number, so whoever knows that an attempt was aborted may lift that fence, however late.
+// Of an attempt's `commit` and `abort`, only the one that comes first in the log takes effect. A fence carries its
+// attempt's number, so any member that knows that an attempt was aborted may lift that fence, however late.
 //
 // A fenced etcd still answers reads and renews leases. That is why no client is served before etcd has stopped,
 // and why `martlet util move cut-over` keeps it from starting again (`EtcdDataDirectory`).
@@ -38,7 +38,7 @@ enum CutOverRules {
   enum Step: Equatable {
     case wait
     case acknowledge
-    /// Its operator no longer waits for the cut-over.
+    /// The member's operator is no longer waiting for the cut-over.
     case abort
     case takeClientURLs
     case serve
@@ -69,7 +69,7 @@ enum CutOverRules {
     2 * missing(members, in: state).count < members.count
   }
 
-  /// Why these members can't replace etcd's one for one; nil if they can.
+  /// Why `members` can't replace etcd's members one for one; nil if they can.
   static func mismatch(_ members: [ClusterMember], etcd: [Etcdserverpb_Member]) -> String? {
     if let learner = etcd.first(where: \.isLearner) {
       return "etcd's member \(NodeID(learner.id)) is a learner: promote or remove it"

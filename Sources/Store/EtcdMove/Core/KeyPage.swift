@@ -16,7 +16,7 @@ struct KeyPage: Sendable {
   /// Where the next page starts; nil after the last one.
   let next: Start?
 
-  /// May wait for the disk.
+  /// Reads a page from `view`. May block on disk reads.
   init(_ view: StoreView, from first: Start, keysOnly: Bool = false, limit: Int64 = MoveLimits.comparedKeys) throws {
     var pager = try first.withUnsafeBytes { key in
       try Self.firstKey.withUnsafeBytes { noEnd in

@@ -3,8 +3,9 @@ import Primitives
 
 /// What the leader knows of etcd's leases, and how much time each gets after the move.
 ///
-/// A fenced etcd still renews leases, and nobody can learn of a renewal just before it stops. So a lease that is likely
-/// to be renewed then (a short one, or one that was seen renewed) gets its whole time. The others keep what they had left.
+/// A fenced etcd still renews leases, and a renewal just before etcd stops can't be observed. So a lease that is likely
+/// to be renewed then (a short one, or one that was seen to be renewed) gets its full TTL. Other leases keep their
+/// remaining time.
 struct LeaseLedger {
   private struct Sample {
     var grantedSeconds: Int64
@@ -40,7 +41,7 @@ struct LeaseLedger {
       isRenewed: isRenewed ?? false)
   }
 
-  /// The command that makes a store's leases etcd's; nil if they are.
+  /// The command that makes the store's leases match etcd's; nil if they already match.
   func command(for stored: [LeaseStatus]) -> MoveCommand? {
     var wanted = samples.mapValues { sample in
       let isWhole = sample.isRenewed || sample.grantedSeconds <= MoveLimits.shortLeaseSeconds

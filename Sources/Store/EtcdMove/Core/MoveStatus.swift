@@ -6,18 +6,18 @@ public struct MoveStatus: Sendable, Equatable, Codable, CustomStringConvertible 
   public var phase: MoveState.Phase?
   public var attempt: UInt32 = 0
   public var revision: Int64 = 0
-  /// As of the last second in which etcd answered.
+  /// etcd's revision, from the last successful poll. etcd is polled every second.
   public var etcdRevision: Int64?
   /// The names of the members that have not acknowledged the phase.
   public var waitingFor: [String] = []
   /// Why the last cut-over was aborted, or the move has failed.
   public var reason: String = ""
-  /// What keeps failing on this member.
+  /// A message for each task that keeps failing on this member.
   public var problems: [String] = []
   public var hasClientURLs: Bool = false
-  /// The flags that the member was started with. Nil from release 1c59386f.
+  /// The flags that the member was started with. Nil if the member runs release 1c59386f.
   public var flags: [String: String]?
-  /// The cluster that the member follows. Nil from that release too.
+  /// The ID of the etcd cluster that the member follows. Nil if the member runs release 1c59386f.
   public var etcdClusterID: UInt64?
 
   public init() {}

@@ -28,8 +28,8 @@ struct SnapshotReplay {
     if view.keyCount > 0 { try deleteVanishedKeys(of: view, backend, compacted) }
   }
 
-  /// A key that etcd has deleted and compacted has left no record. Nobody can read the revisions before the compaction,
-  /// so the store may delete it at the first of them.
+  /// Deletes the keys that etcd has deleted and then compacted, for which the snapshot has no record. Revisions before
+  /// the compaction can't be read, so the store may place these deletions at the first revision that it replays.
   private mutating func deleteVanishedKeys(of view: StoreView, _ backend: EtcdBackend, _ compacted: Int64) throws {
     var known: Set<[UInt8]> = []
     var survey = try backend.records()

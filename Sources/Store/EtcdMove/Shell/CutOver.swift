@@ -9,20 +9,21 @@ import Replica
 
 /// One attempt of the leader to cut over. See the essay in `CutOverRules.swift`.
 ///
-/// The proof of equality has two parts, so that its long part is no part of the pause. Before the fence, every key is
-/// compared with etcd's. Every revision after that was replayed without a gap, and the store has checked that each
-/// record follows from its state. Behind the fence it is enough to compare revisions, leases and users.
+/// The store is proved equal to etcd in two steps, so that the slow step doesn't pause writes. Before etcd is fenced,
+/// every key is compared with etcd's. Every later revision is replayed without a gap, and the store checks that each
+/// record follows from its state. So while etcd is fenced, it is enough to compare revisions, leases and users.
 struct CutOver: Sendable {
   let context: MoveContext
   let term: Term
   let etcd: EtcdSource
   let leases: LeaseCopier
-  /// As it was when the attempt began.
+  /// The state of the move when the attempt began.
   let state: MoveState
 
   /// Returns when the cut-over is committed.
   ///
-  /// - Throws: why it is not known to be. The caller must abort the attempt, which settles it.
+  /// - Throws: if the cut-over failed or its outcome is unknown. The caller must then abort the attempt, which settles
+  ///   the outcome.
   func run() async throws {
     context.log.info("cut-over: comparing all keys with etcd's")
     try await checkClusters()
@@ -43,8 +44,8 @@ struct CutOver: Sendable {
         try await fenceAndCopy()
       }
     } catch {
-      // Only this task could have committed the attempt. So the fence can go without waiting for the log, even if the
-      // task was cancelled. Should this fail, the fence is lifted after the abort.
+      // Only this task could have committed the attempt, so the fence can be lifted without waiting for the log, even
+      // if the task was cancelled. If this call fails, the fence is lifted after the abort.
       _ = await Task { await context.callEverywhere { try await $0.alarms(.deactivate, state.fence) } }.value
       throw error
     }
@@ -117,7 +118,7 @@ struct CutOver: Sendable {
     return count
   }
 
-  /// Only a snapshot has the hashes of passwords.
+  /// Copies etcd's users and roles if they changed. That takes a snapshot, the only source of the password hashes.
   private func copyAuth() async throws {
     if try await etcd.hasAuth(context.replica.view.auth) { return }
     context.log.info("cut-over: etcd's users or roles have changed; reading them from a snapshot")

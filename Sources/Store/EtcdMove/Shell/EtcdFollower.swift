@@ -8,7 +8,8 @@ import Replica
 import SwiftProtobuf
 import Synchronization
 
-/// The leader's task that keeps the store's keys etcd's: by a watch, and by a snapshot where a watch can't.
+/// The leader's task that keeps the store's keys in sync with etcd. It uses a watch, or a snapshot when a watch can't
+/// provide the changes.
 struct EtcdFollower: Sendable {
   let context: MoveContext
   let term: Term
@@ -34,7 +35,7 @@ struct EtcdFollower: Sendable {
     }
   }
 
-  /// An etcd that has gone on after the commit makes the move fail, rather than the members serve an old state.
+  /// Fails the move if etcd accepted writes after the commit, so that the members don't serve stale data.
   private func checkUnchanged(_ etcd: EtcdSource) async throws {
     let (ours, theirs) = (context.revision, try await etcd.head().revision)
     guard theirs > ours else { return try await Task.sleep(for: .seconds(1)) }
@@ -76,7 +77,7 @@ struct EtcdFollower: Sendable {
     try await withThrowingTaskGroup(of: Void.self) { group in
       defer { group.cancelAll() }
       group.addTask { try await receive(etcd, after: start, into: inbox) { arrival.yield() } }
-      // What arrives while one entry is written goes into the next.
+      // Events that arrive while one log entry is being written go into the next entry.
       group.addTask {
         for await _ in arrivals {
           if let command = inbox.batcher.withLock({ $0.take(isCompacted: false) }) { try await propose(command) }

@@ -8,7 +8,7 @@ import NIOPosix
 import Primitives
 import SwiftProtobuf
 
-/// A snapshot of etcd, in a file without a name: it holds secrets, and is gone when the process ends in whatever way.
+/// A snapshot of etcd in an unlinked file. It holds secrets, so it must disappear however the process exits.
 ///
 /// `@unchecked Sendable`: one task uses it, and waits for each job that it gives to the thread pool.
 final class EtcdSnapshot: @unchecked Sendable {

@@ -9,7 +9,7 @@ import SwiftProtobuf
 /// The calls that a move makes of etcd.
 struct EtcdSource: Sendable {
   let client: MessageClient
-  /// The cluster that the move began with; nil before it has.
+  /// The ID of the etcd cluster that the move began with; nil until the move has begun.
   let clusterID: UInt64?
 
   /// The header of a linearizable read: its member has applied every write that was acknowledged before this call.
@@ -51,7 +51,8 @@ struct EtcdSource: Sendable {
     }
   }
 
-  /// The oldest of some revisions that etcd can read; nil if it can read none. No call tells the compact revision.
+  /// Binary-searches `revisions` for the oldest one that etcd can read; nil if it can read none. No etcd call returns
+  /// the compact revision.
   func oldestReadable(of revisions: ClosedRange<Int64>) async throws -> Int64? {
     guard try await hasCompacted(revisions.lowerBound) else { return revisions.lowerBound }
     if try await hasCompacted(revisions.upperBound) { return nil }
@@ -96,7 +97,8 @@ struct EtcdSource: Sendable {
 
   /// The IDs of all leases, as of this call or later.
   func leaseIDs() async throws -> [Int64] {
-    // A member lists what it has, without asking the leader.
+    // An etcd member lists leases from its local state without asking the leader, so do a linearizable read on it
+    // first.
     let current = try await head()
     let response: Etcdserverpb_LeaseLeasesResponse = try await client.call(
       "Lease/LeaseLeases", Etcdserverpb_LeaseLeasesRequest(), isSafe: true)
@@ -106,7 +108,7 @@ struct EtcdSource: Sendable {
     return response.leases.map(\.id)
   }
 
-  /// The times of leases, in no order.
+  /// Reads the granted and remaining TTL of each lease, with the time of the response. The results are unordered.
   func leases(_ ids: [Int64]) async throws -> [(lease: MoveCommand.Lease, time: ContinuousClock.Instant)] {
     try await withThrowingTaskGroup(of: (lease: MoveCommand.Lease, time: ContinuousClock.Instant).self) { group in
       var answers: [(lease: MoveCommand.Lease, time: ContinuousClock.Instant)] = []

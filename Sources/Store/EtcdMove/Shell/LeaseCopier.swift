@@ -2,7 +2,7 @@ import MVCC
 import Primitives
 import Replica
 
-/// Reads etcd's leases, and proposes how the store's differ.
+/// Reads etcd's leases, and proposes the changes that make the store's leases match them.
 actor LeaseCopier {
   private let context: MoveContext
   private let term: Term

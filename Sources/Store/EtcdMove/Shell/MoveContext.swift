@@ -5,16 +5,17 @@ import Primitives
 import Replica
 import Synchronization
 
-/// What the tasks of one member's move share: the member's log, the way to etcd, and what they report.
+/// The state that one member's move tasks share: the member's replica, the settings for connecting to etcd, and the
+/// status that the tasks report.
 final class MoveContext: Sendable {
   let replica: ReplicaService
   let directory: String
   let log: Logger
   private let settings: @Sendable () throws -> MessageClient.Settings
-  /// By the name of the task that fails.
+  /// The current error messages, keyed by the name of the failing task.
   let problems: Mutex<[String: String]> = Mutex([:])
   let etcdRevision: Mutex<Int64?> = Mutex(nil)
-  /// Of each of etcd's members, as of the last second in which etcd answered.
+  /// The peer URLs of each etcd member, from the last successful poll. etcd is polled every second.
   let etcdPeerURLs: Mutex<[[String]]> = Mutex([])
   /// Nil unless the cut-over's command has read it from etcd's flags.
   let etcdElectionTimeout: Mutex<Duration?> = Mutex(nil)
@@ -44,7 +45,8 @@ final class MoveContext: Sendable {
 
   /// Returns when this member has applied the command.
   ///
-  /// - Parameter term: of the leader that decided it; zero for what any member may say at any time.
+  /// - Parameter term: the term of the leader that decided on the command; zero for a command that any member may
+  ///   propose at any time.
   /// - Throws: `MoveFailure` if the store refused it, or its outcome is unknown.
   func propose(_ command: MoveCommand, in term: Term) async throws {
     guard let parts = command.logCommands(term: term, id: .random(in: 1 ... .max)) else {
@@ -66,7 +68,7 @@ final class MoveContext: Sendable {
 
   // MARK: etcd
 
-  /// A client of its own. The caller closes it.
+  /// Creates a new etcd client. The caller must close it.
   ///
   /// - Parameter turn: which endpoint is tried first.
   func connect(turn: Int = 0) throws -> EtcdSource {
@@ -129,7 +131,7 @@ final class MoveContext: Sendable {
   }
 
   private func report(_ error: any Error, _ name: String) {
-    // From the commit on, etcd is meant to stop.
+    // After the commit etcd is expected to stop, so errors are not reported.
     guard state?.phase != .committed, state?.phase != .done else { return }
     let problem = "\(name) fails: \(error)"
     if problems.withLock({ $0.updateValue(problem, forKey: name) }) != problem { log.warning("\(problem)") }

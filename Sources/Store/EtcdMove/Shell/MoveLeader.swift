@@ -23,14 +23,15 @@ struct MoveLeader: Sendable {
       group.addTask { await EtcdFollower(context: context, term: term).run() }
       group.addTask { await liftFences() }
       group.addTask { await coordinate() }
-      // Clients are let in at the first of three proofs that etcd answers no more.
+      // Clients are admitted as soon as any of these three checks proves that etcd no longer answers.
       group.addTask { await finish(when: allHaveTakenOver) }
       group.addTask { await finish(when: mostOfEtcdHasExited) }
       group.addTask { await finish(when: etcdStaysWithoutQuorum) }
     }
   }
 
-  /// Also catches a fence that reached etcd after its attempt had given up on the call.
+  /// Lifts the fences of aborted attempts, including a fence that reached etcd after its attempt had given up on the
+  /// call.
   private func liftFences() async {
     var checked: (attempt: UInt32, time: ContinuousClock.Instant) = (0, .now)
     await context.repeating("lifting the fence", every: .milliseconds(20)) { etcd in
@@ -59,7 +60,7 @@ struct MoveLeader: Sendable {
         try await copyCompaction(etcd)
         try await leases.copy(from: etcd, rereadingUpTo: 0)
         nextHousekeeping = .now + MoveLimits.housekeepingInterval
-      // No task of this leader works on it.
+      // No task of this leader is running this attempt, so abort it.
       case .confirming: try await abort(state, because: "Martlet's leader changed, or lost its quorum")
       default: break
       }
@@ -87,7 +88,8 @@ struct MoveLeader: Sendable {
 
   // MARK: Letting clients in
 
-  /// - Parameter isEtcdGone: asked again and again once a majority has etcd's client URLs, with the time of that.
+  /// - Parameter isEtcdGone: polled once a majority of the members has taken over etcd's client URLs. Its argument is
+  ///   the time when that majority was reached.
   private func finish(when isEtcdGone: (ContinuousClock.Instant) async throws -> Bool) async {
     var majoritySince: ContinuousClock.Instant?
     while (try? await Task.sleep(for: .milliseconds(context.state?.phase == .following ? 50 : 2))) != nil {

@@ -23,9 +23,9 @@ public final class MoveMember {
 
   /// What the move needs of the program that it runs in.
   public struct Host: Sendable {
-    /// For `martlet util move`, which compares them with etcd's.
+    /// The member's flags, which `martlet util move` compares with etcd's.
     public var flags: [String: String]?
-    /// Whether a URL's machine answers that nothing listens there.
+    /// Whether a connection to the URL is refused.
     public var isRefused: @Sendable (String) async -> Bool = { _ in false }
 
     public init() {}
@@ -36,12 +36,13 @@ public final class MoveMember {
   private let socket: MoveSocket
   private var hasClientURLs: Bool = false
   private var leading: (term: Term, task: Task<Void, Never>)?
-  /// What the log has said last.
+  /// The status that was last logged, and when.
   private var logged: (status: MoveStatus, time: ContinuousClock.Instant) = (MoveStatus(), .now)
 
   /// - Parameters:
   ///   - directory: the member's data directory.
-  ///   - etcd: asked for each new client, so that renewed certificates come into use.
+  ///   - etcd: returns the settings for an etcd client. It is called for each new client, so that renewed certificates
+  ///     are picked up.
   public init(
     replica: ReplicaService, directory: String, clientURLs: ClientURLs, host: Host = Host(), log: Logger,
     etcd: @escaping @Sendable () throws -> MessageClient.Settings
@@ -57,7 +58,8 @@ public final class MoveMember {
   public func run() async throws {
     let probe = Task { [context] in
       await context.repeating("reading etcd's revision", every: .seconds(1)) { etcd in
-        // A member that restarts long after the move must not call its own successor.
+        // Don't poll after the move: a member that restarts much later would reach the Martlet member that replaced
+        // etcd.
         guard !context.replica.restrictions.contains(.catchingUp), context.state?.phase != .done else { return }
         let revision = try await etcd.head().revision
         context.etcdRevision.withLock { $0 = revision }
@@ -76,7 +78,7 @@ public final class MoveMember {
         try await Task.sleep(for: .milliseconds(isIdle ? 50 : 4))
       }
     } catch {
-      // A cut-over that is cut short lifts its fence.
+      // Wait for the leader's task, so that an interrupted cut-over lifts its fence.
       leading?.task.cancel()
       await leading?.task.value
       throw error
@@ -140,7 +142,7 @@ public final class MoveMember {
     socket.exchange(status)
     context.etcdElectionTimeout.withLock { [timeout = socket.etcdElectionTimeout] in $0 = timeout }
     let isNews = (status.phase, status.attempt) != (logged.status.phase, logged.status.attempt)
-    // Every later start passes through `done`, and has nothing to tell.
+    // Every restart after the move passes through `done`, so reaching that phase is not logged.
     guard isNews && status.phase != .done || logged.time.duration(to: .now) >= .seconds(10) else { return }
     let isKeptWaiting = status.isCommitted && !isNews
     context.log.log(level: status.phase == .failed ? .error : isKeptWaiting ? .warning : .info, "move: \(status)")

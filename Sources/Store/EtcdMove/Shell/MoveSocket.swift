@@ -8,7 +8,7 @@ import Linux
 // packet with the attempt's number (u32, little-endian), and withdraws by closing the connection. So a command that is
 // killed leaves no request behind. A second u32 may follow: etcd's election timeout in milliseconds, or zero.
 
-/// The member's end. No method blocks.
+/// The member's end of the socket. No method blocks.
 final class MoveSocket {
   private struct Connection {
     var descriptor: CInt
@@ -19,7 +19,7 @@ final class MoveSocket {
   private let listener: CInt
   private let path: String
   private var connections: [Connection] = []
-  /// As the last request gave it.
+  /// etcd's election timeout, from the most recent request.
   private(set) var etcdElectionTimeout: Duration?
 
   init(directory: String) throws {
@@ -34,7 +34,7 @@ final class MoveSocket {
 
   func isRequested(attempt: UInt32) -> Bool { connections.contains { $0.attempt == attempt } }
 
-  /// Accepts connections, reads their requests, and tells each the status.
+  /// Accepts connections, reads their requests, and sends the status to each connection.
   func exchange(_ status: MoveStatus) {
     while connections.count < MoveLimits.connections, case let descriptor = accept(listener, nil, nil), descriptor >= 0
     {
@@ -68,7 +68,7 @@ final class MoveSocket {
   }
 }
 
-/// A command's end. Its methods block.
+/// The CLI command's end of the socket. Its methods block.
 public final class MoveConnection {
   private let descriptor: CInt
 

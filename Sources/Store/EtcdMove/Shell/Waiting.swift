@@ -1,6 +1,6 @@
 /// Runs `body`, and cancels it after `timeout`.
 ///
-/// - Throws: `MoveFailure` with `complaint` then, and what `body` throws.
+/// - Throws: `MoveFailure` with the message `complaint` on timeout, or the error that `body` throws.
 func within<Value: Sendable>(
   _ timeout: Duration, _ complaint: String, _ body: @escaping @Sendable () async throws -> Value
 ) async throws -> Value {

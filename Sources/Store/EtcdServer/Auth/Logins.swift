@@ -39,7 +39,8 @@ final class Logins {
       return responder.fail(
         call, GRPCStatus(.unknown, "auth: authentication failed, password was given for no password user"))
     }
-    // Hashing again would take so long that the next change of another user overtakes this login too.
+    // On a retry, skip hashing if the stored hash is unchanged. Hashing takes so long that another user change could
+    // invalidate this attempt too.
     if login.matchedHash == user.passwordHash { return issueToken(login, call, authRevision: auth.revision) }
     let bound = NIOLoopBound((self, call), eventLoop: context.eventLoop)
     let isTaken = passwords.run(on: context.eventLoop) {
@@ -59,7 +60,7 @@ final class Logins {
     if !isTaken { responder.fail(call, EtcdError.tooManyRequests) }
   }
 
-  /// - Parameter authRevision: the one at which the password was right.
+  /// - Parameter authRevision: the auth revision at which the password was verified.
   private func issueToken(_ login: Login, _ call: Call, authRevision: UInt64) {
     guard case .jwt(let tokens) = context.settings.authTokens else {
       return proposeSimpleToken(login, call, authRevision: authRevision)
@@ -91,7 +92,7 @@ final class Logins {
     checkPassword(login, call, context.front.view.auth)
   }
 
-  /// Sixteen letters that nobody guesses, 95 bits; etcd's tokens begin so too.
+  /// Sixteen random alphanumeric characters (95 bits). etcd's tokens have a prefix of the same form.
   private static func tokenPrefix() -> [UInt8] {
     let letters = Array("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789".utf8)
     var random = SystemRandomNumberGenerator()

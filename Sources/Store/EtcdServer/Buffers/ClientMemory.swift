@@ -5,8 +5,8 @@ import Synchronization
 ///
 /// # The problem
 ///
-/// A limit for each stream is no limit for thousands of them. Yet a client that stops reading must lose nothing, and
-/// those that read must not wait for it.
+/// A per-stream limit doesn't bound the memory of thousands of streams. Yet a client that stops reading must not lose
+/// data, and must not delay the clients that do read.
 ///
 /// # The design
 ///
@@ -18,7 +18,8 @@ import Synchronization
 ///     full       up to the limit           large pieces wait; stalled connections that hold the most are closed
 ///     exceeded                             all pieces wait; a connection that holds more than a little is closed
 ///
-/// A revision can't be cut, so a stalled stream may keep the rest of one. gRPC streams share it (`SharedEvents`).
+/// A revision can't be split, so a stalled stream may hold the unsent rest of a revision. gRPC streams share that
+/// buffer (`SharedEvents`).
 ///
 /// # What is left out
 ///
@@ -51,7 +52,8 @@ final class ClientMemory: Sendable {
   /// in line with thousands of the gateway's stalled ones, which need a copy each.
   func admitsShared(_ bytes: Int) -> Bool { held.count + bytes <= held.bound / 6 * 5 }
 
-  /// The size of a piece while memory is scarce. Any socket may refuse its next piece, so all must fit together.
+  /// The size of a piece while memory is scarce. Any socket may block on its next piece, so one piece for every
+  /// connection must fit in memory.
   var pieceBytes: Int {
     min(max(connectionShare, EtcdServerLimits.leastPieceBytes), EtcdServerLimits.socketWriteBytes)
   }

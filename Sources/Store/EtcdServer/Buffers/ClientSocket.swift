@@ -1,10 +1,12 @@
 import HTTP2
 import NIOCore
 
-/// Stands between a client's protocol and its socket or TLS, and counts what waits there in `ClientMemory`.
+/// A channel handler between a client's protocol handler and its socket or TLS handler. It counts the connection's
+/// buffered bytes in `ClientMemory`.
 ///
-/// One write is under way at a time. NIO would queue any number unseen, and under TLS each takes 16 KiB or more, however
-/// short it is. Following a write takes a promise, so HTTP/2's writes pass straight through until the socket is found full.
+/// Only one write is in flight at a time. NIO would queue any number of writes without accounting, and under TLS each
+/// takes 16 KiB or more, however short it is. Tracking a write costs a promise, so HTTP/2 writes pass straight through
+/// until the socket is found to be full.
 final class ClientSocket: ChannelDuplexHandler {
   typealias InboundIn = ByteBuffer
   typealias OutboundIn = ByteBuffer
@@ -16,14 +18,14 @@ final class ClientSocket: ChannelDuplexHandler {
   }
 
   private struct Write {
-    /// What has not been passed on.
+    /// The bytes that have not been passed to the next handler yet.
     var rest: ByteBuffer
     let promise: EventLoopPromise<Void>?
-    /// Its memory, with that of the promise and its callbacks.
+    /// The memory that the write takes, including its promise and the promise's callbacks.
     let cost: Int
   }
 
-  /// Nil for HTTP/1.1 and WebSocket. It counts its own queues and requests.
+  /// The HTTP/2 handler, which accounts for its own queues and requests. Nil for HTTP/1.1 and WebSocket.
   var http2: HTTP2Handler?
   /// Calls that go on when the socket has caught up.
   var waiting: [StreamKey: Call] = [:]
@@ -35,7 +37,7 @@ final class ClientSocket: ChannelDuplexHandler {
   private let log: (String) -> Void
   private var context: ChannelHandlerContext?
   private var writes: CircularBuffer<Write> = CircularBuffer(initialCapacity: 4)
-  /// How many of `writes` end with the write under way.
+  /// How many of `writes` are complete once the socket write in flight completes.
   private var passedWrites: Int = 0
   private var isWriting: Bool = false
   private var isReadDeferred: Bool = false
@@ -43,15 +45,15 @@ final class ClientSocket: ChannelDuplexHandler {
   private var flood: (start: NIODeadline, bytes: Int)?
   private var takesTurns: Bool = false
   private var writeBytes: Int = 0
-  /// The memory of the writes that passed straight through since the socket was last seen to have taken all.
+  /// The memory of the writes that passed straight through since the socket was last seen to be drained.
   private var uncheckedBytes: Int = 0
   private var requestBytes: Int = 0
   private var accountedBytes: Int = 0
-  /// Bytes in either direction, and calls of `checkStall`, since that last saw progress.
+  /// The bytes read or written, and the number of `checkStall` calls, since `checkStall` last saw progress.
   private var movedBytes: Int = 0
   private var idleChecks: Int = 0
 
-  /// - Parameter log: told why the connection is closed, if for its memory.
+  /// - Parameter log: called with the reason if the connection is closed to free memory.
   init(pacer: SendPacer, usesTLS: Bool, log: @escaping (String) -> Void) {
     self.pacer = pacer
     self.usesTLS = usesTLS
@@ -85,7 +87,8 @@ final class ClientSocket: ChannelDuplexHandler {
   /// Unsent bytes that other connections may hold too.
   var sharedBytes: Int { http2.map { max($0.connection.queuedBytes - $0.connection.queueMemory, 0) } ?? 0 }
 
-  /// Whether the client has moved less than an eighth of what is held for it, over several calls of this.
+  /// Whether the client is stalled: over several calls of this method, it has transferred less than an eighth of the
+  /// bytes that are buffered for it.
   func checkStall() -> Bool {
     if movedBytes >= (ownBytes + sharedBytes) / 8 { (movedBytes, idleChecks) = (0, 0) } else { idleChecks += 1 }
     return idleChecks >= EtcdServerLimits.stallChecks
@@ -110,7 +113,8 @@ final class ClientSocket: ChannelDuplexHandler {
     if mode == .all, ownBytes > pacer.memory.held.share { closeSocket() }
   }
 
-  /// TLS would wait seconds for the client to confirm, and the memory would stay for as long.
+  /// Closes the socket without a TLS shutdown, which would wait seconds for the client to confirm and hold the memory
+  /// meanwhile.
   private func closeSocket() {
     guard let context else { return }
     ((try? context.pipeline.syncOperations.context(handlerType: BeforeTLS.self)) ?? context).close(promise: nil)
@@ -127,10 +131,10 @@ final class ClientSocket: ChannelDuplexHandler {
     account()
   }
 
-  /// A request of HTTP/1.1 or WebSocket has come whole.
+  /// Called when a complete HTTP/1.1 or WebSocket request has been received.
   func finishRequest() { requestBytes = 0 }
 
-  /// A client that doesn't read its responses can't ask for more.
+  /// Applies backpressure: stops reading requests from a client that doesn't read its responses.
   func read(context: ChannelHandlerContext) {
     if let (start, bytes) = flood.take() {
       let mustWait: Bool = pacer.readTurns.didRead(since: start, on: context.eventLoop)
@@ -159,7 +163,7 @@ final class ClientSocket: ChannelDuplexHandler {
     context.writeAndFlush(data, promise: nil)
     guard usesTLS || uncheckedBytes >= EtcdServerLimits.uncheckedWriteBytes, self.context != nil else { return }
     if (try? context.channel.syncOptions?.getOption(.bufferedWritableBytes)) != 0 {
-      // An empty write ends when those before it have.
+      // An empty write completes when all earlier writes have completed.
       enqueue(Write(rest: ByteBuffer(), promise: nil, cost: uncheckedBytes))
     }
     uncheckedBytes = 0
@@ -185,7 +189,8 @@ final class ClientSocket: ChannelDuplexHandler {
     limitPump()
   }
 
-  /// What HTTP/2 takes from its queues is copied, and no longer shared.
+  /// Limits how much HTTP/2 moves from its queues to its output at once. Those bytes are copied, and so no longer
+  /// shared.
   func limitPump() { http2?.connection.pumpLimit = pacer.memory.level == .ample ? .max : pacer.memory.pieceBytes }
 
   private func startWrite(_ context: ChannelHandlerContext) {
@@ -193,7 +198,7 @@ final class ClientSocket: ChannelDuplexHandler {
     let written = context.eventLoop.makePromise(of: Void.self)
     written.futureResult.assumeIsolatedUnsafeUnchecked().whenComplete { [self] result in
       guard case .success = result else { return closeSocket() }
-      // A write that ends later does so in the middle of NIO's flush.
+      // A write that completes asynchronously does so inside NIO's flush, so defer `caughtUp`.
       if isWriting { isBehind = false } else { context.eventLoop.assumeIsolated().execute { self.caughtUp() } }
     }
     isBehind = true

@@ -2,15 +2,15 @@ import NIOCore
 
 /// Lets flooded connections take turns at being read, while an event loop can't keep up with them.
 ///
-/// NIO reads up to a megabyte from every ready socket before it looks at any again. Under overload that takes seconds, in
-/// which heartbeats, answers and other clients' keep-alives wait. What is not read stays with its sender, and costs less
-/// than a refusal.
+/// NIO reads up to a megabyte from every ready socket before it polls again. Under overload that takes seconds, during
+/// which heartbeats, responses and other clients' keep-alives wait. Unread data stays with its sender, which is cheaper
+/// than rejecting the requests.
 final class ReadTurns {
-  /// A connection that had less to read never waits.
+  /// A connection counts as flooded if one read returns at least this many bytes. Other connections never wait.
   static let floodedBytes: Int = 16 << 10
-  /// Turns begin when one pass of the loop has spent so long on flooded connections.
+  /// Connections start taking turns when one pass of the event loop has spent this long on flooded connections.
   private static let longPass: TimeAmount = .milliseconds(50)
-  /// A pass reads about so much of them, and twice as much after each short one.
+  /// About how many bytes one pass reads from flooded connections. The amount doubles after each short pass.
   private static let leastBytesPerPass: Int = 128 << 10
   private static let shortPass: TimeAmount = .milliseconds(2)
 
@@ -34,7 +34,7 @@ final class ReadTurns {
     return spent > Self.longPass || !waiting.isEmpty
   }
 
-  /// - Parameter bytes: what its last read brought.
+  /// - Parameter bytes: the size of the connection's last read.
   func wait(bytes: Int, resume: @escaping () -> Void) { waiting.append((bytes, resume)) }
 
   private func endPass(on loop: any EventLoop) {
@@ -46,7 +46,7 @@ final class ReadTurns {
       resume()
     }
     if waiting.isEmpty { return }
-    // Behind the tasks that are queued, or the timer could fire before the sockets are read.
+    // Start the timer after the queued tasks have run, or it could fire before the sockets are read.
     loop.assumeIsolated().execute { [self] in
       timer = loop.assumeIsolated().scheduleTask(in: Self.shortPass) { self.endPass(on: loop) }
     }

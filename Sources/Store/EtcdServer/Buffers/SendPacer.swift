@@ -2,12 +2,12 @@ import HTTP2
 import NIOCore
 import Synchronization
 
-/// Tells the calls of one event loop how much they may send, and when they may go on. `ClientMemory` has the rules.
+/// Decides how much the calls of one event loop may send, and when they may resume. `ClientMemory` describes the rules.
 final class SendPacer {
   let memory: ClientMemory
   let readTurns: ReadTurns = ReadTurns()
   let sharedEvents: SharedEvents
-  /// Told when a call that waits should try again. Set once, by `ServerLoop`.
+  /// Called when a waiting call should try again. Set once, by `ServerLoop`.
   var onRoom: (Call) -> Void = { _ in }
 
   private let eventLoop: any EventLoop
@@ -41,7 +41,8 @@ final class SendPacer {
   func room(for call: Call, ahead: Int) -> Int {
     if memory.level == .ample { return call.queuedBytes < ahead ? ahead : 0 }
     if call.queuedBytes > 0 || call.socket?.isBehind == true { return 0 }
-    // At a closed window too: only a stream with something queued is told when it opens.
+    // Allow one byte even if the flow-control window is closed: only a stream with queued data is notified when it
+    // opens.
     return max(min(call.connection.sendWindow(on: call.stream), memory.pieceBytes), 1)
   }
 
@@ -72,7 +73,7 @@ final class SendPacer {
 
   /// For a call without room or memory: its service's `writable` is called when it should try again.
   func wait(_ call: Call) {
-    // The connection tells when the stream's queue is empty.
+    // The connection reports when the stream's queue is empty.
     if call.queuedBytes > 0 { return }
     if let socket = call.socket, socket.isBehind { socket.waiting[call.key] = call } else { waitForMemory(call) }
   }
@@ -82,7 +83,7 @@ final class SendPacer {
     scheduleRetry()
   }
 
-  /// By a timer, since any event loop may free the memory.
+  /// Retries the waiting calls on a timer, since any event loop may free the memory.
   private func scheduleRetry() {
     if isRetryScheduled || waiting.isEmpty { return }
     isRetryScheduled = true

@@ -7,10 +7,10 @@ final class SharedEvents {
     weak var events: SharedBytes?
   }
 
-  /// The memory of all that wait.
+  /// The total size of the shared events that are waiting to be sent.
   private(set) var bytes: Int = 0
   private let held: HeldBytes
-  /// By a hash of the length and the first bytes, which hold a key and its revision.
+  /// Keyed by a hash of the events' length and first bytes, which contain a key and its revision.
   private var entries: [Int: Entry] = [:]
 
   init(held: HeldBytes) { self.held = held }

@@ -1,4 +1,4 @@
-/// What may stand for a member's address: a scheme, a host and a port, and nothing behind them.
+/// Validates a member's peer URL: a scheme, a host and a port, with nothing after them.
 enum PeerURL {
   static func areValid(_ urls: [String]) -> Bool { !urls.isEmpty && urls.allSatisfy(isValid) }
 

@@ -13,7 +13,7 @@ import Replica
 ///
 /// Trusted connections have the loop itself as their delegate, so the checks cost them nothing.
 final class GuestGate: GRPCServerDelegate {
-  /// It begins with etcd's text, which scripts look for.
+  /// The status for a denied request. Its message begins with etcd's error text, which scripts match on.
   static let refusal: GRPCStatus = GRPCStatus(
     .permissionDenied,
     "\(EtcdError.permissionDenied.text): only root outside of pods and the user who started the cluster may do this "
@@ -40,7 +40,7 @@ final class GuestGate: GRPCServerDelegate {
     }
     switch call.method {
     case .leaseGrant:
-      // The Lease service would choose a reserved id.
+      // Choose the id here, because the Lease service would choose a reserved one.
       guard var request = try? LeaseGrantRequest(message), request.id == 0 else { break }
       request.id = leaseIDs.next(now: Date()).rawValue
       return request.encoded().withUnsafeBytes { server.grpc(connection, unary: method, stream: stream, message: $0) }
@@ -65,14 +65,14 @@ final class GuestGate: GRPCServerDelegate {
     guard let status = refusal(of: call.method, message) else {
       return server.grpc(connection, received: message, method: method, stream: stream)
     }
-    // The stream's other watchers go on.
+    // Refuse only this watcher; the stream's other watchers continue.
     if call.method == .watch, status == Self.refusal { return server.watches.refuseCreation(on: call, status) }
     responder.fail(call, status)
   }
 
   private func refusal(of method: EtcdMethod, _ message: UnsafeRawBufferPointer) -> GRPCStatus? {
     let view = front.view
-    // The policy looks at the keys of leases.
+    // The policy reads the keys attached to leases, so the store must be loaded.
     do throws(ApplyError) { try view.checkLoaded() } catch { return GRPCStatus(error) }
     guard let isAllowed = try? policy.allows(method, message, in: view) else { return .malformedRequest }
     guard isAllowed else { return Self.refusal }

@@ -6,9 +6,9 @@ import SwiftProtobuf
 
 /// What a guest may ask of a store that holds a cluster: nothing that reveals or changes the protected keys.
 ///
-/// A lease's end deletes its keys, so leases are protected too. Looking at their keys is not enough: between the grant
-/// of a lease and its first put it has none, and this member may lag behind. So the leases that trusted clients are
-/// granted have ids that guests can't use (`LeaseIDs.isReserved`). The keys decide for all other leases.
+/// Ending a lease deletes its keys, so leases are protected too. Checking a lease's keys is not enough: a lease has
+/// none between its grant and its first put, and this member may lag behind. So trusted clients get lease ids that
+/// guests can't use (`LeaseIDs.isReserved`). Any other lease is protected if a protected key is attached to it.
 struct GuestPolicy {
   /// Each protected prefix, and its end as `range_end` has it.
   private let ranges: [(prefix: [UInt8], end: [UInt8])]
@@ -33,7 +33,7 @@ struct GuestPolicy {
     case .leaseTimeToLive: return allows(lease: try LeaseTimeToLiveRequest(message).id, in: view)
     // `etcdctl endpoint health` lists the alarms, and Status shows them anyway.
     case .alarm: return try Etcdserverpb_AlarmRequest(serializedBytes: Array(message)).action == .get
-    // Clients with a password begin with these. A guest who has logged in is still a guest.
+    // Clients with a password call these methods first. A guest who has logged in is still a guest.
     case .authStatus, .authenticate: return true
     case .status, .healthCheck, .healthList, .healthWatch: return true
     // `GuestGate` filters the list, and checks each call that a lock or an election is made of.
@@ -50,7 +50,7 @@ struct GuestPolicy {
     ranges.allSatisfy { prefix, end in
       if range.key.starts(with: prefix) { return false }
       if range.isSingleKey { return true }
-      // It lies wholly behind the prefix, or wholly before it.
+      // The range is allowed if it lies entirely after or entirely before the protected prefix.
       if end != [0], !range.key.lexicographicallyPrecedes(end) { return true }
       return !range.isUnbounded && !prefix.lexicographicallyPrecedes(range.rangeEnd)
     }
@@ -60,7 +60,8 @@ struct GuestPolicy {
     allows(KeyRange(key: request.key, rangeEnd: .none)) && allows(lease: request.lease, in: view)
   }
 
-  /// Comparisons count, since they reveal values, and so do both branches. The decoder has bounded the nesting.
+  /// Checks both branches and also the comparisons, since they reveal values. The decoder has bounded the nesting
+  /// depth.
   private func allows(_ request: TxnRequest, in view: StoreView) -> Bool {
     for comparison in request.compare where !allows(comparison.range) { return false }
     for branch in [request.success, request.failure] {

@@ -4,8 +4,9 @@ import NIOPosix
 
 /// Runs reads that may need a value file on NIO's thread pool, so that the event loop never waits for the disk.
 ///
-/// A read starts at once while few are under way. Those that had to wait go over together, and share the two wake-ups.
-/// Each read must be small: a step of a transfer, or a response of about that size.
+/// A read starts at once if few are running. Reads that had to wait go to the thread pool as one batch, and share the
+/// wake-ups of the pool's thread and of the event loop. Each read must be small: a step of a transfer, or a response of
+/// about that size.
 final class FileReads {
   enum Limits {
     /// Batches under way: enough to keep a disk busy, and to get past one slow read.
@@ -20,7 +21,7 @@ final class FileReads {
   struct Piece: Sendable {
     var bytes: [UInt8] = []
     var isMore: Bool = false
-    /// Goes on behind this piece.
+    /// The pager, positioned after this piece.
     var rest: RangePager
   }
 

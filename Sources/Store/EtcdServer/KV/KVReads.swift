@@ -219,7 +219,7 @@ final class KVReads {
 }
 
 extension TxnRequest {
-  /// Whether a range in any branch names a later revision.
+  /// Whether a range request in any branch asks for a revision later than `revision`.
   fileprivate func reads(after revision: Revision) -> Bool {
     func isLater(_ operation: RequestOp) -> Bool {
       switch operation.request {

@@ -7,7 +7,7 @@ struct ReadGroup {
   struct Read {
     let call: Call
     fileprivate let count: UInt32
-    /// A place in `callers`, counted from one; zero for `Caller.unchecked`.
+    /// A one-based index into `callers`; zero for `Caller.unchecked`.
     fileprivate let caller: UInt32
     /// Where the request is in the group's bytes.
     fileprivate let start: Int
@@ -23,7 +23,7 @@ struct ReadGroup {
   private(set) var begun = Instant.origin
   /// When its round was requested.
   var askedAt: Instant = .origin
-  /// The requests, one behind the other.
+  /// The encoded requests, concatenated.
   private(set) var bytes: [UInt8] = []
   private var callers: [Caller] = []
 

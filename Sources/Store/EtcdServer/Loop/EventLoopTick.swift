@@ -1,10 +1,10 @@
 import NIOCore
 import Primitives
 
-/// Tells when the event loop has read what all its sockets had.
+/// Calls `onEnd` once the event loop has read from all its ready sockets.
 ///
-/// A task that the first call queues runs behind the reads under way. So a tick's batch holds the requests of many
-/// connections.
+/// The first call of a tick queues a task, which runs after the socket reads in progress. So a tick's batch holds the
+/// requests of many connections.
 final class EventLoopTick {
   /// Hands the tick's batches to the replica. Set once, by `ServerLoop`.
   var onEnd: () -> Void = {}

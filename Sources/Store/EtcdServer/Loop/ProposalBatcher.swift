@@ -81,7 +81,7 @@ final class ProposalBatcher {
   ) {
     guard let user = caller.user else { return responder.fail(call, EtcdError.userEmpty) }
     var revision = authRevision(of: user)
-    // As in etcd, a change of users that overtakes a command refuses only one that touches keys.
+    // As in etcd, a user change that is applied before a command only invalidates that command if it touches keys.
     if touchesNoKey(kind, body), user.revision == nil || revision >= front.view.auth.revision { revision = .max }
     user.user.withUnsafeBytes { name in
       let authorization = CommandBatch.Authorization(revision: revision, user: name)

@@ -23,7 +23,7 @@ final class ReplicaRequests {
     eventLoop: any EventLoop, front: any ReplicaFront, sink: LoopSink, responder: Responder, electionTimeout: Duration
   ) {
     self.eventLoop = eventLoop
-    // Enough for a change of leader.
+    // Long enough for a leader election.
     catchUpTimeout = electionTimeout * 2
     self.front = front
     self.sink = sink

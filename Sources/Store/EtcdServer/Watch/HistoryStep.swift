@@ -4,7 +4,7 @@ import Primitives
 
 /// One bounded step through a watcher's history, which any thread may read.
 struct HistoryStep: Sendable {
-  /// All that decides the events of a step, but for the view's end.
+  /// All the inputs that determine a step's events, except for the view's current revision.
   struct Query: Equatable, Sendable {
     let start: Revision
     let compactRevision: Revision
@@ -32,7 +32,8 @@ struct HistoryStep: Sendable {
   }
 }
 
-/// The events of the step that was read last. Watchers that return together take the same steps in turn.
+/// Caches the events of the last step that was read. Watchers that reconnect together read the same steps one after
+/// another.
 struct LastHistoryStep {
   private var last: (query: HistoryStep.Query, events: EventRun)?
 

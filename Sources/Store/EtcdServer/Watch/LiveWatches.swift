@@ -11,10 +11,10 @@ final class LiveWatches {
   private let responder: Responder
   private let pacer: SendPacer
   private let sender: WatchSender
-  /// The most event bytes that go into one response uncut.
+  /// The maximum bytes of events that are sent in one response without splitting.
   private let responseLimit: Int
-  /// By the slot of the writer's id: a dictionary would hash for each event of each watcher. The writer reuses slots, so
-  /// a lookup also compares the id in the watcher's state.
+  /// Indexed by the slot of the `WatcherID`, because a dictionary would cost a hash for each event of each watcher. The
+  /// writer reuses slots, so a lookup also compares the id in the watcher's state.
   private var entries = ChunkedArray<Watch?>()
   private(set) var count = 0
 
@@ -99,8 +99,8 @@ final class LiveWatches {
             guard let stream else { return }
             responder.metrics.sentBytes &+= UInt64(fanOut.send(to: stream))
             let connection = stream.call.connection
-            // Large output is flushed at once, so that its client reads while the next stream's is written. A connection
-            // that comes up again has many streams, which share a write.
+            // Large output is flushed at once, so that its client can read while the next stream's output is written. A
+            // connection with a flush already pending has many streams, so let them share a larger write.
             if connection.unflushedBytes >= (isDone && !connection.isFlushPending ? 8 << 10 : 64 << 10) {
               connection.flush()
             }

@@ -5,8 +5,8 @@ extension CommandKind {
   public static let move = CommandKind(rawValue: 17)
 }
 
-/// A step of a move from a running etcd. Each one names the state that it expects, and changes nothing in another:
-/// a command that comes late or twice is harmless.
+/// A step of a move from a running etcd. Each command names the state that it expects, and has no effect in any other
+/// state. So a late or duplicate command is harmless.
 public enum MoveCommand: Sendable {
   case begin(source: UInt64, id: UInt32)
   case changes(Changes)
@@ -66,11 +66,11 @@ public enum MoveCommand: Sendable {
 }
 
 extension MoveCommand {
-  /// The commands of a log entry that carry this one, in order: itself, or its parts.
+  /// Encodes this command for the log: as one log command, or as its parts in order if it is large.
   ///
   /// - Parameters:
   ///   - term: the only term in which it may be applied; zero for any.
-  ///   - id: tells its parts from those of other commands.
+  ///   - id: distinguishes this command's parts from those of other commands.
   /// - Returns: nil if it is too large.
   public func logCommands(term: Term, id: UInt64) -> [[UInt8]]? {
     let whole = encoded()
@@ -137,7 +137,7 @@ extension MoveCommand {
     return output
   }
 
-  /// Reads a body; what is malformed in any way throws.
+  /// Decodes a command's body. Throws if the body is malformed in any way.
   init(_ body: UnsafeRawBufferPointer) throws(ByteReaderError) {
     var reader = ByteReader(body)
     guard let action = Action(rawValue: try reader.read()) else { throw ByteReaderError(.outOfRange, offset: 0) }

@@ -16,14 +16,14 @@ public struct MoveState: Sendable, Hashable {
     case committed
     /// Clients are served.
     case done
-    /// The store is no copy of etcd, and never serves.
+    /// The store's data doesn't match etcd's, so it never serves clients.
     case failed
   }
 
   public internal(set) var phase: Phase = .following
   /// etcd's cluster ID.
   public let source: UInt64
-  /// Random: tells this move's fences from every other alarm of etcd.
+  /// A random ID that distinguishes this move's fences from all other alarms in etcd.
   public let id: UInt32
   /// Counts cut-overs. Every earlier one was aborted, and can never commit.
   public internal(set) var attempt: UInt32 = 0
@@ -57,7 +57,7 @@ public struct MoveState: Sendable, Hashable {
 }
 
 extension MoveState {
-  /// The section of a snapshot: `Docs/Internals/Formats.md`.
+  /// Encodes the state as a section of a snapshot: see `Docs/Internals/Formats.md`.
   public func encoded() -> [UInt8] {
     var output: [UInt8] = [phase.rawValue]
     output.append(littleEndian: source)

@@ -1,8 +1,8 @@
 import EtcdWire
 import Primitives
 
-// Applying the commands of a move. Like every command they are total: whatever stands in the log leaves a state that
-// a snapshot can hold.
+// Applies the commands of a move. Like all commands, they handle any input: whatever the log contains, the resulting
+// state can be written to a snapshot.
 
 extension Store {
   /// Gives a restored store the move that its snapshot had.
@@ -15,9 +15,10 @@ extension Store {
     guard let onlyTerm = try? extra.read(UInt64.self), let step = try? MoveCommand(command.body) else {
       throw .malformedRequest
     }
-    // What an earlier leader read from etcd may be older than what this one has copied.
+    // Reject a command from an earlier term: that leader's reads from etcd may be older than the data that the current
+    // leader has copied.
     guard onlyTerm == 0 || onlyTerm == term.rawValue, accept(step) else { throw .unsupportedCommand }
-    // `.put` stands for all effects: the command's bytes decide them.
+    // Mix the command into the state hash as a single `.put`, since its bytes determine all its effects.
     mix(.put, UInt64(CRC32C.checksum(command.body)))
     return .empty
   }
@@ -110,7 +111,7 @@ extension Store {
     return problem ?? (root.revision == changes.through ? nil : "etcd's revision \(changes.through) has no records")
   }
 
-  /// - Returns: whether the record is what the same write would have made here.
+  /// - Returns: whether the record matches the one that the same write would have produced in this store.
   private func copy(_ record: KeyValue, at revision: Int64, isDeletion: Bool, isCompacted: Bool) -> Bool {
     let previous = root.liveRecord(record.key)
     if isDeletion {
@@ -125,7 +126,7 @@ extension Store {
       let numbers = previous?.numbers ?? Record.Numbers(createRevision: revision)
       guard record.createRevision == numbers.createRevision, record.version - 1 == numbers.version else { return false }
     }
-    // A watch tells nothing of leases but their IDs. Their times come with `leases`.
+    // Watch events carry only a lease's ID, so create a placeholder. A later `leases` command sets the TTL.
     if record.lease != 0, root.lease(record.lease) == nil { restoreLease(id: record.lease, granted: 1, remaining: 1) }
     restoreRecord(record, isEvent: true)
     return true

@@ -3,21 +3,23 @@ import Primitives
 // Tombstones beyond the memory budget
 // ===================================
 //
-// The problem. A deletion frees nothing until it is compacted. It adds a tombstone for each key, which is about as large as
-// the key's record. So the way out of a full store doubles its memory first, and a committed entry can't be refused.
+// The problem. A deletion frees nothing until it is compacted. It adds a tombstone for each key, which is about as
+// large as the key's record. So deleting keys to make room in a full store first doubles its memory, and a committed
+// entry can't be refused.
 //
-// The design. Beyond a threshold, tombstones and the tree nodes that they need lie in *chunks*: scratch files that are
-// mapped into memory. The kernel writes their pages out and takes them back as the member's limit demands. They are
-// reached by ordinary pointers, so no reader knows of this, and nothing that is replicated depends on it.
+// The design. Beyond a threshold, tombstones and their tree nodes are allocated in *chunks*: memory-mapped scratch
+// files. The kernel writes their pages out and reclaims them as the member's memory limit demands. They are reached
+// through ordinary pointers, so readers are unaffected, and no replicated state depends on spilling.
 //
-// Chunks are filled in order, and compaction frees tombstones in the same order. So a chunk only counts what is in use, and
-// goes as a whole. Nodes come and go with every published view, and are reused.
+// Chunks are filled in order, and compaction frees tombstones in the same order. So a chunk only counts its bytes in
+// use, and is freed as a whole. Tree nodes are allocated and freed with every published view, so their blocks are
+// reused.
 
-/// Memory that the kernel can take back, because a file is behind it. It lives as long as this object.
+/// File-backed memory, which the kernel can reclaim. It stays valid as long as this object lives.
 public protocol SpillChunk: AnyObject {
   /// Aligned to 16 bytes at least.
   var bytes: UnsafeMutableRawBufferPointer { get }
-  /// Writes the changed pages out, which the kernel could not take back quickly. Blocks.
+  /// Writes out the dirty pages, which the kernel can't reclaim quickly. Blocks.
   func flush()
 }
 
@@ -48,11 +50,11 @@ final class SpillArea {
     }
   }
 
-  /// After the disk has refused a chunk, so many allocations fail without asking it.
+  /// After creating a chunk has failed, this many allocations fail without trying the disk again.
   private static let allocationsPerRetry: Int = 256
 
   private let settings: SpillSettings
-  /// By address.
+  /// Sorted by address.
   private var chunks: [Chunk] = []
   private var newest: Chunk?
   /// Freed blocks of the sizes of leaves and inner nodes.

@@ -3,8 +3,8 @@ import Primitives
 // Evicting values
 // ===============
 //
-// The problem. The values that a store got while it was small stand in their records. As keys and versions grow, they
-// need that memory. But a record can't shrink, and later versions point to it.
+// The problem. Values that were written while the store was small are stored inline in their records. As keys and
+// versions accumulate, they need that memory. But a record can't shrink, and later versions point to it.
 //
 // The design. A key's whole chain of versions is replaced by external copies, oldest first, in all trees. That is a
 // change like any other: nodes are copied, the old records are retired, and views keep what they show. Nothing that is
@@ -22,15 +22,15 @@ struct Eviction {
     case end
   }
 
-  /// One slice, and the longest chain: some milliseconds of the writer.
+  /// The limits for one slice and for the longest chain. They keep the writer busy for a few milliseconds.
   static let sliceBytes: Int = 1 << 20
   static let chainBytes: Int = 16 << 20
   static let chainVersions: Int = 8_192
 
   var place: Place = .end
-  /// The store's, when the round began.
+  /// The store's compact revision when the round began.
   var compactRevision: Int64 = -1
-  /// The round has left a chain for after the next compaction.
+  /// Whether the round skipped a chain that was too long. It is retried after the next compaction.
   var hasSkipped: Bool = false
   /// Memory of evicted records that views from before `epoch` may still hold.
   var retiredBytes: Int = 0
@@ -43,7 +43,8 @@ extension Store {
   /// Whether `evictValues` has something to do now.
   public var wantsEviction: Bool {
     guard let share = arena.memory?.inlineBytes else { return false }
-    // Behind a reader of minutes, eviction would free nothing, and the quota would count the values twice.
+    // While a long-running reader holds an old view, eviction would free nothing, and the quota would count the values
+    // twice.
     let retired = arena.oldestViewEpoch < eviction.epoch ? eviction.retiredBytes : 0
     guard arena.allocatedBytes - retired > share + share / 8, retired <= min(share / 8, Eviction.chainBytes),
       eviction.transientRevision < root.compactRevision, isCompactionFinished
@@ -92,7 +93,8 @@ extension Store {
     }
   }
 
-  /// - Parameter rank: of `newest` among the events, if known: a deletion may have a million in one revision.
+  /// - Parameter rank: the rank of `newest` among the events, if known. It saves a search, since a deletion may create
+  ///   a million events in one revision.
   private func evictChain(endingWith newest: Record, rank: Int?) -> Int {
     var chain = [newest]
     while let last = chain.last, chain.count <= Eviction.chainVersions, last.modRevision > root.compactRevision,

@@ -13,7 +13,7 @@
 // A value lives exactly as long as its record: `Arena` releases it when it frees the record, so views need no rule of
 // their own.
 
-/// Names a value in a ``ValueStore``, which alone knows what the parts mean.
+/// Identifies a value in a ``ValueStore``. Only that store interprets the fields.
 public struct ValueHandle {
   public var block: UnsafeRawPointer
   public var index: UInt8
@@ -41,7 +41,8 @@ public protocol ValueStore: AnyObject, Sendable {
   /// snapshot and log.
   var hasLostValue: Bool { get }
 
-  /// Why no more values may be added: they can't be written, and don't fit into memory beside `storeBytes`. Nil if they may.
+  /// An error if no more values may be added, because values can't be written to disk and don't fit in memory next to
+  /// `storeBytes`. Otherwise nil.
   func overflow(storeBytes: Int) -> (any Error)?
 }
 
@@ -98,8 +99,8 @@ extension StoreView {
   /// Whether reading values from this view may need the disk.
   public var hasExternalValues: Bool { published.hasExternalValues }
 
-  /// To be called after reading by a method that doesn't throw, and before using what it gave: such methods end early at a
-  /// value that can't be read.
+  /// Call this after a non-throwing read method and before using its result. Such methods stop early at a value that
+  /// can't be read.
   ///
   /// - Throws: `.valueUnavailable`.
   public func checkValues() throws(ApplyError) {

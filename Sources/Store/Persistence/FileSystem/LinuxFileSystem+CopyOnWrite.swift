@@ -1,6 +1,6 @@
 import Glibc
 
-// File systems that copy on write need free space even to overwrite a block, so a prewritten file is no reserve there.
+// Copy-on-write file systems need free space even to overwrite a block, so a prewritten file reserves no space on them.
 
 extension LinuxFileSystem {
   /// Source: ioctl_iflags(2), linux/fs.h. The requests' numbers are those of x86-64 and arm64.
@@ -17,7 +17,7 @@ extension LinuxFileSystem {
     var flags: Int32 = 0
     guard ioctl(handle.descriptor, InodeFlags.get, &flags) == 0 else { return }
     if flags & InodeFlags.compress != 0 {
-      // Inherited from the directory. btrfs wants it cleared by a call of its own.
+      // The compression flag is inherited from the directory. btrfs requires a separate call to clear it.
       flags &= ~InodeFlags.compress
       _ = ioctl(handle.descriptor, InodeFlags.set, &flags)
     }

@@ -1,11 +1,12 @@
 import Glibc
 
 extension LinuxFileSystem {
-  /// A file system that discards freed blocks keeps the drive busy in proportion to their number.
+  /// How many bytes are truncated per step. A file system that discards freed blocks keeps the drive busy in proportion
+  /// to their number.
   private static let removalStepBytes: Int = 8 << 20
   /// What is left after this time is freed at once, so that a slow disk doesn't hold up the next snapshot.
   private static let removalTime: Duration = .seconds(3)
-  /// `F_SETLEASE`, which the C library only shows to GNU's programs.
+  /// `F_SETLEASE`, which glibc declares only under `_GNU_SOURCE`.
   private static let setLease: Int32 = 1_024
 
   public func removeGradually(_ path: String) {
@@ -14,7 +15,7 @@ extension LinuxFileSystem {
     guard file >= 0 else { return }
     defer { close(file) }
     var status: stat = stat()
-    // The name goes first, and durably: a crash must not leave a short file under it.
+    // Unlink the file durably before truncating it, so that a crash can't leave a truncated file under its name.
     guard lseek(file, 0, SEEK_END) > Self.removalStepBytes, unlink(path) == 0, (try? syncParent(of: path)) != nil,
       fstat(file, &status) == 0, status.st_nlink == 0
     else { return }

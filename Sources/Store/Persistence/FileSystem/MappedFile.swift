@@ -1,6 +1,6 @@
 import Glibc
 
-/// A scratch file in memory. Both go with this object.
+/// A memory-mapped scratch file. The mapping and the file are released with this object.
 public final class MappedFile {
   public let bytes: UnsafeMutableRawBufferPointer
   /// False where ordinary memory stands in for the file.
@@ -16,7 +16,8 @@ public final class MappedFile {
   /// Writes the changed pages to the disk. Blocks.
   public func flush() {
     guard isMapped, msync(bytes.baseAddress, bytes.count, MS_SYNC) != 0 else { return }
-    // The kernel takes pages that it failed to write for clean, and would read other bytes back. A start rebuilds them.
+    // The kernel marks pages as clean even if writing them failed, and could later read different bytes back. A restart
+    // rebuilds the contents.
     fatalError("a scratch file could not be written: \(String(cString: strerror(errno))); check the disk")
   }
 }
@@ -39,7 +40,7 @@ extension LinuxFileSystem {
     let handle: Handle = Handle(descriptor: descriptor)
     defer { withExtendedLifetime(handle) {} }
     unlink(path)
-    // A page that finds no space later would end the process with SIGBUS.
+    // On a full disk, writing to a page that has no block reserved would kill the process with SIGBUS.
     disableCopyOnWrite(handle)
     let error: Int32 = posix_fallocate(descriptor, 0, off_t(bytes))
     guard error == 0 else { throw failure("fallocate", error, path: path) }

@@ -21,10 +21,10 @@ struct SegmentSizing: Sendable {
   /// Whether the log is too quiet for any but the smallest segments.
   var isQuiet: Bool { wanted < largest && wanted == smallest }
 
-  /// Whether segments of this size are prepared under some load.
+  /// Whether `bytes` is one of the sizes that `wanted` can return.
   func isRegular(_ bytes: UInt64) -> Bool { size(atMost: bytes) == bytes }
 
-  /// The size of a segment that a write must wait for: as small as `bytes` allow.
+  /// The size for a segment that a write is waiting for: the smallest size that holds `bytes`.
   func size(holding bytes: UInt64) -> UInt64 {
     var size = smallest
     while size < bytes { size = size < largest ? min(size * 2, largest) : size + largest }

@@ -1,11 +1,11 @@
 import Primitives
 import Raft
 
-// A start that doesn't hold the whole log in memory.
+// Recovery that doesn't hold the whole log in memory.
 
 extension WriteAheadLog {
-  /// Like ``recover(directory:identity:snapshotIndex:snapshotTerm:fileSystem:settings:)``, but every entry passes through
-  /// `outline` as it is read, which may drop its payload. `read` gets that back.
+  /// Like ``recover(directory:identity:snapshotIndex:snapshotTerm:fileSystem:settings:)``, but passes each entry
+  /// through `outline`, which may drop the entry's payload. `read` can load a dropped payload later.
   public static func recover(
     directory: String, identity: LogIdentity, snapshotIndex: LogIndex, snapshotTerm: Term, fileSystem: some FileSystem,
     settings: LogSettings, outline: @escaping (Entry) -> Entry

@@ -3,26 +3,26 @@ import Raft
 
 /// Whether a member that has started may serve its clients.
 ///
-/// A member comes back with its last snapshot and the log behind it, but only a leader can tell which of those entries are
-/// committed; a new member comes with nothing. Who read from it at once would miss keys that were there before, and find
-/// authentication off. So a member asks for a read index first, as for a linearizable read, and serves when it has
-/// applied, and has on disk, everything through that index, and when the cluster knows its name and client URLs.
+/// A restarted member has its last snapshot and the log after it, but only a leader knows which of those entries are
+/// committed. A new member has nothing. A client that read from such a member at once would miss existing keys, and
+/// find authentication turned off. So the member first requests a read index, as for a linearizable read. It serves
+/// once it has applied and persisted all entries through that index, and the cluster knows its name and client URLs.
 ///
-/// Where no leader shows up, a member serves what it knows to be committed after a while, so that an operator can look at
-/// what is left of a cluster. Not so one that joins and has never run: it knows nothing of what there is. A
-/// member that serves alone is not ready, and goes on asking.
+/// If no leader appears for a while, the member serves the entries that it knows to be committed, so that an operator
+/// can inspect what is left of the cluster. A joining member that has never run doesn't do this, since it has none of
+/// the cluster's data. A member that serves alone is not ready, and keeps requesting a read index.
 struct CatchUp {
-  /// The questions' contexts lie apart from those of clients' reads, which count from 1, and of questions about leases,
-  /// which count from 1 << 63.
+  /// The first ReadIndex context for catching up. The range is disjoint from those of client reads, which count from 1,
+  /// and of lease queries, which count from 1 << 63.
   private static let firstContext: UInt64 = 1 << 62
 
   private enum State {
     /// The leader is to be asked for a read index.
     case unasked
     case asked(context: UInt64, at: Instant)
-    /// To be applied first.
+    /// The member must first apply the log through this index.
     case behind(LogIndex)
-    /// Nothing is missing but the member's own name and client URLs.
+    /// The member has caught up, and waits for its name and client URLs to be published.
     case unpublished(since: Instant)
     case ready
   }
@@ -46,10 +46,10 @@ struct CatchUp {
   /// Whether clients are let in.
   var isDone: Bool { servesAlone || isReady }
 
-  /// The entry that must be applied first, once the leader has told.
+  /// The index through which the member must apply the log; nil until the leader has returned it.
   var target: LogIndex? { if case .behind(let index) = state { index } else { nil } }
 
-  /// The context of a question that is due now; nil if none is. One that got lost is asked again after `timeout`.
+  /// The context for a ReadIndex request, if one is due now. An unanswered request is repeated after `timeout`.
   mutating func nextQuestion(at now: Instant, timeout: Duration) -> UInt64? {
     switch state {
     case .unasked: break
@@ -62,7 +62,7 @@ struct CatchUp {
     return context
   }
 
-  /// The answer to any of its questions counts: all were asked after the start.
+  /// Accepts the answer to any of the ReadIndex requests so far, since all were sent after the member started.
   mutating func confirmed(context: UInt64, index: LogIndex) {
     guard (Self.firstContext..<nextContext).contains(context) else { return }
     switch state {
@@ -78,8 +78,8 @@ struct CatchUp {
   /// Everything through `target` is applied.
   mutating func reachedTarget(at now: Instant) { state = .unpublished(since: now) }
 
-  /// Becomes ready once the member's attributes are published, or after `timeout`: a cluster whose disks are full takes no
-  /// entry, and its operator must get in.
+  /// Becomes ready once the member's attributes are published, or after `timeout`. A cluster with full disks can't
+  /// commit the attributes, and its operator still needs access.
   mutating func finish(isPublished: Bool, timeout: Duration, now: Instant) {
     guard case .unpublished(let since) = state, isPublished || now >= since.advanced(by: timeout) else { return }
     state = .ready
@@ -89,18 +89,19 @@ struct CatchUp {
 }
 
 extension ReplicaCore {
-  /// Whether, since its start, this member has had everything that its cluster had committed when it started.
+  /// Whether this member has caught up with everything that the cluster had committed when the member started.
   public var hasCaughtUp: Bool { catchUp.isReady }
 
   mutating func askWhereToCatchUp() {
     guard !catchUp.isReady, leader != nil else { return }
-    // Clients wait for it, so it can't wait for the next tick.
+    // Announce now rather than at the next tick, because clients are waiting for the member to become ready.
     announceAttributes()
     guard let context = catchUp.nextQuestion(at: now, timeout: settings.heartbeatInterval * 5) else { return }
     raft.requestRead(context: context)
   }
 
-  /// On disk, too: an operator who promotes a learner that has just become ready is not to be told that it lags.
+  /// Checks whether the member has caught up. The entries must be persisted as well as applied, so that promoting a
+  /// learner that has just become ready isn't refused for lagging.
   mutating func noteCatchUp() {
     let isDue = catchUp.target.map { raft.applied >= $0 && raft.persistedIndex >= $0 } ?? false
     let isPublished = announcer.isPublished(in: cluster)

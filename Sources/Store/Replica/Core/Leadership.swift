@@ -1,6 +1,6 @@
 import Primitives
 
-/// Who leads, as this member last concluded. The core passes it to its parts.
+/// This member's latest knowledge of the leader. The core passes it to its components.
 struct Leadership {
   let leader: NodeID?
   let isLeader: Bool

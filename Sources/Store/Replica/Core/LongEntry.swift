@@ -4,9 +4,10 @@ import Raft
 
 /// A committed entry that takes too long for a turn of the core, such as the deletion of a million keys.
 ///
-/// All members meet it at once. If they fell silent for it, the leader would lose its term and clients their leases. So the
-/// core lends its store to another thread, and keeps an empty one in its place. Meanwhile Raft goes on, keep-alives are
-/// answered, and readers have the view from before the entry. Later entries are committed, and wait to be applied.
+/// All members reach the entry at the same time. If they stopped responding while applying it, the leader would lose
+/// its term and clients their leases. So the core lends its store to another thread, and keeps an empty one in its
+/// place. Meanwhile Raft keeps running, keep-alives are answered, and readers see the view from before the entry. Later
+/// entries are committed, and wait to be applied.
 ///
 ///     met ──the turn ends──▶ lent ──applied──▶ done ──Raft hands the entry out again──▶ the core has its store back
 ///                            │  ▲
@@ -25,7 +26,7 @@ final class LongEntry {
 
   var state: State = .met
   let task: ApplyTask
-  /// This member's clients among the entry's.
+  /// The clients of this member that are waiting for the entry's results.
   let clients: PendingProposals.Entry?
   /// What the core reported before it lent the store; nil until then.
   var statusBefore: ReplicaStatus?
@@ -44,7 +45,7 @@ public struct ApplyTask: @unchecked Sendable {
   let store: Store
   let entry: Entry
   let wantsResults: Bool
-  /// What the entry's tombstones need of the disk.
+  /// The disk space that the entry's tombstones need.
   let spillBytes: Int
 }
 
@@ -85,7 +86,7 @@ extension ReplicaCore {
     didApply(entry)
   }
 
-  /// Ends a turn during a long entry. All that was applied before it is published by now.
+  /// Called at the end of each turn during a long entry. By then all entries applied before it have been published.
   mutating func attend(to long: LongEntry) {
     if leadership.isEstablished {
       lessor.answerRenewals(through: long.lastIndex, except: long.endedLeases, now: now, into: &effects)

@@ -2,16 +2,17 @@ import MVCC
 import Persistence
 import Primitives
 
-/// What the founders of a restored or imported cluster began with.
+/// Identifies the initial state of the founding members of a restored or imported cluster.
 ///
-/// Raft takes two logs for equal up to an entry whose index and term are equal. A restored state stands at index 1 of
-/// term 1, like the first entry of most clusters, and the same flags give the same ids. So a member of the lost cluster, or
-/// one restored from another backup, would pass Raft's check, and its log would be applied to the wrong state.
+/// Raft assumes that two logs are identical up to an entry with the same index and term. A restored state is at index 1
+/// of term 1, like the first entry of most clusters, and the same flags give the same ids. So a member of the lost
+/// cluster, or one restored from another backup, would pass Raft's check, and its log would be applied to the wrong
+/// state.
 ///
 /// Founders therefore show each other a hash of that state before they exchange a message. Clusters that began empty have
 /// no mark. Nor do members that are added later need one: their ids are random, and they get their state from a leader.
 public struct FoundingMark: Sendable, Equatable {
-  /// Never zero, which stands for no mark between members.
+  /// The hash of the initial state. Never zero, because members send zero to mean that they have no mark.
   public let hash: UInt64
   public let founders: [NodeID]
 

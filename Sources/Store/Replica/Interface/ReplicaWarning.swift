@@ -16,7 +16,7 @@ extension ReplicaWarning {
   /// etcd's threshold for `slowSync`.
   static let slowSyncDuration: Duration = .seconds(1)
 
-  /// - Parameter request: what the requests were. They are applied, read and timed by the batch.
+  /// - Parameter request: a description of the requests. They are applied, read and timed in batches.
   public static func slowRequest(_ request: String, took: Duration, expected: Duration) -> ReplicaWarning {
     ReplicaWarning("apply request took too long", ["request": request, "took": took, "expected-duration": expected])
   }

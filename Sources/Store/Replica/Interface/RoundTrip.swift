@@ -1,8 +1,10 @@
 /// How long a read round takes when nothing else delays it.
 ///
-/// It follows a shorter round at once and longer ones slowly, so a busy moment isn't mistaken for distance.
+/// The estimate drops at once after a shorter round and rises slowly after longer ones, so that a burst of load isn't
+/// mistaken for network latency.
 public struct RoundTrip: Sendable {
-  /// From here on, waiting for the round before costs a read more than a round of its own costs the members.
+  /// At this round-trip time and above, rounds overlap: making a read wait for the previous round would cost more than
+  /// an extra round costs the members.
   private static let longNanoseconds: UInt64 = 2_000_000
 
   /// Zero before the first round.

@@ -2,17 +2,17 @@ import Synchronization
 
 /// Decides which written blocks of a `ValueLog` keep their contents in memory: the last ones that were written or read.
 ///
-/// Each shard has its own lock and an equal part of the room, so threads that read files seldom meet.
+/// Each shard has its own lock and an equal share of the capacity, so threads that read files rarely contend.
 struct BlockCache: Sendable {
   private struct Queue {
-    /// Oldest first. Each block has its contents, and only `trim` takes them away.
+    /// The cached blocks, oldest first. Each has its contents in memory, and only `trim` drops them.
     var blocks: [(block: ValueLog.Block, size: Int)] = []
     var bytes: Int = 0
     var room: Int = 0
 
     mutating func trim() {
       guard bytes > room else { return }
-      // Many at once, since the rest of the array moves.
+      // Evict many blocks at once, since each removal shifts the rest of the array.
       var count: Int = 0
       while count < blocks.count, bytes > room - room / 64 {
         let (block, size) = blocks[count]
@@ -38,7 +38,7 @@ struct BlockCache: Sendable {
     resize(bytes: budget.cacheBytes)
   }
 
-  /// - Parameter block: has its contents, and is not in the cache.
+  /// - Parameter block: must have its contents in memory, and must not be in the cache yet.
   func insert(_ block: ValueLog.Block, size: Int) {
     shards[Int(block.number) % shards.count].queue.withLock { queue in
       queue.blocks.append((block, size))

@@ -7,9 +7,10 @@ struct LogReplay {
   let through: LogIndex
   let fileSystem: any FileSystem
 
-  /// Recovers a log. If its entries have more than `keptBytes`, the committed ones may lack their clients' commands.
+  /// Recovers a log. If its entries total more than `keptBytes`, the payloads of committed client entries may be left
+  /// on disk.
   ///
-  /// - Returns: also the bytes of all entries, and what is left to be replayed.
+  /// - Returns: the recovered log, the total payload bytes of its entries, and the replay that is still needed, if any.
   static func recover(
     _ directory: String, _ identity: LogIdentity, behind snapshot: SnapshotFile, keptBytes: Int,
     _ fileSystem: some FileSystem, _ settings: LogSettings
@@ -29,7 +30,8 @@ struct LogReplay {
     guard bytes > keptBytes, let first = log.entries.first?.index else {
       return (wal, log, log.entries.reduce(0) { $0 + UInt64($1.payload.count) }, nil)
     }
-    // Raft may yet have to send or replace what isn't known to be committed.
+    // Reload the payloads of entries that aren't known to be committed, since Raft may still have to send or replace
+    // them.
     var next = max(first, log.hardState.commit.next)
     while next <= log.lastIndex {
       for entry in try wal.read(from: next, through: log.lastIndex, maxBytes: keptBytes, on: fileSystem) {

@@ -2,13 +2,13 @@ import MVCC
 import Persistence
 import Primitives
 
-/// What a member with a budget needs to keep within it.
+/// The components that keep a member within its memory budget.
 struct MemberMemory: Sendable {
   let budget: MemoryBudget
   let values: ValueLog
-  /// For each store that the member builds.
+  /// The memory settings for every store that the member builds.
   let store: StoreMemory
-  /// Asks how much of the disk tombstones may take. Blocks.
+  /// Returns how many bytes of disk space tombstones may use. Blocks.
   let spillRoom: @Sendable () -> Int
 
   /// Removes the value files of an earlier run. Blocks.

@@ -3,7 +3,7 @@ import Raft
 
 /// The memory that a member may use, and the share of each thing that grows. `Docs/Store/Running.md` has the table.
 ///
-/// What the shares leave is for connections, writes on their way, and the allocator's own use.
+/// The memory outside these shares is for connections, writes in flight, and allocator overhead.
 public struct MemoryBudget: Sendable {
   /// Below this the program and its buffers leave nothing for data.
   public static let leastBytes = 128 << 20
@@ -13,9 +13,11 @@ public struct MemoryBudget: Sendable {
   public var inlineBytes: Int
   /// Tombstones go to scratch files while the state takes this much.
   public var spillBytes: Int
-  /// What must stay in memory: keys, versions, leases, and the values that stayed in their records. NOSPACE beyond it.
+  /// The limit for data that must stay in memory: keys, versions, leases and inline values. Exceeding it raises
+  /// NOSPACE.
   public var residentBytes: Int
-  /// The same with values that could not be written to their files. Beyond it the member stops, before it is killed.
+  /// The limit for resident data plus the values that could not be written to their files. Beyond it the member stops
+  /// itself, before it is killed.
   public var overflowBytes: Int
   /// Responses that clients have not read, and requests that they have not finished.
   public var clientBytes: Int
@@ -27,17 +29,19 @@ public struct MemoryBudget: Sendable {
   public var proposalBytes: Int
   /// The log that a start reads into memory at once. A longer one is applied in pieces.
   public var startLogBytes: Int
-  /// Entries since the last snapshot that call for the next: a start needs some 100 bytes for each.
+  /// A snapshot is taken after this many entries since the last one, because a restart needs about 100 bytes for each
+  /// entry.
   public var logEntries: UInt64
-  /// A response that is built in one piece. It is copied once more on its way out.
+  /// The maximum size of a response that is built in one piece. It is copied once more when it is sent.
   public var responseBytes: Int
 
-  /// Shorter values cost about as much as their handle and their share of a block.
+  /// The smallest value that is stored externally. A shorter value costs about as much as its handle and its share of a
+  /// block.
   public var leastValueBytes: Int = 128
   /// Values are compressed and read together up to this size: a get reads that much, and each block costs memory.
   /// Room for 8 KiB of values and their lengths.
   public var blockBytes: Int = 8_320
-  /// One scratch file for tombstones. Its pages are memory that the kernel can't take back until the file is full.
+  /// The size of one scratch file for tombstones. The kernel can't reclaim its pages until the file is full.
   public var spillFileBytes: Int
   /// One write to a value file.
   public var writeBytes: Int = 1 << 20
@@ -75,7 +79,7 @@ public struct MemoryBudget: Sendable {
 /// How much of its budget a member uses.
 public struct MemoryStatus: Sendable {
   public var budgetBytes: Int
-  /// What must stay in memory, and how much of that raises NOSPACE.
+  /// The bytes that must stay in memory, and the limit at which they raise NOSPACE.
   public var residentBytes: Int
   public var residentLimitBytes: Int
   /// Values outside of their records.
@@ -86,6 +90,6 @@ public struct MemoryStatus: Sendable {
   public var fileReads: Int
   /// Tombstones in scratch files.
   public var spilledBytes: Int = 0
-  /// What further tombstones may take, in memory and on the disk.
+  /// The bytes still available for tombstones, in memory and on disk.
   public var tombstoneRoomBytes: Int = .max
 }

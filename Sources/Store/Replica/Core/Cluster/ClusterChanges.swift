@@ -1,25 +1,25 @@
 import Primitives
 import Raft
 
-/// Changes of members and alarms on their way: those that this member's clients wait for, and on a leader those
-/// that wait for an earlier change of the membership.
+/// Membership and alarm changes in progress: the changes that this member's clients are waiting for and, on a leader,
+/// the changes queued behind an earlier membership change.
 struct ClusterChanges {
-  /// Who hears what became of a change.
+  /// The requester of a change, which receives the result.
   enum Origin {
     case client(token: UInt64, sink: any ReplySink)
     case peer(NodeID, id: UInt64)
-    /// This member itself, which looks again later.
+    /// This member itself. It needs no reply, because it checks the state again later.
     case nobody
   }
 
-  /// A client's change that the leader was asked for, and has not answered.
+  /// A client's change that was forwarded to the leader and has no answer yet.
   struct Asked {
     let token: UInt64
     let sink: any ReplySink
     let deadline: Instant
   }
 
-  /// A client's change that stands in the log.
+  /// A client's change that has been appended to the log.
   private struct Proposed {
     let index: LogIndex
     let term: Term
@@ -37,7 +37,8 @@ struct ClusterChanges {
     let command: ClusterCommand
     let origin: Origin
     let deadline: Instant
-    /// The members were asked, then, whether they are there: the quorum that the change leaves must be.
+    /// The number and time of the ping that checks which members are reachable. A quorum of the membership after the
+    /// change must respond.
     var ping: (number: UInt64, sentAt: Instant)?
 
     func refuse(_ error: ReplicaError, into effects: inout Effects) {
@@ -54,7 +55,8 @@ struct ClusterChanges {
   private var proposed: [Proposed] = []
   var queued: [Queued] = []
 
-  /// - Parameter firstID: far from the ids of earlier runs, whose answers may still arrive. Zero asks for no answer.
+  /// - Parameter firstID: must be far from the ids of earlier runs, whose answers may still arrive. The id zero is
+  ///   reserved for requests that need no answer.
   init(firstID: UInt64) { nextID = max(firstID, 1) }
 
   var isFull: Bool {
@@ -119,16 +121,16 @@ struct ClusterChanges {
     queued.removeAll { $0.deadline <= now || !isLeader }
   }
 
-  /// The outcome of what the old leader was asked is unknown.
+  /// Fails the changes that were forwarded to the old leader, since their outcome is unknown.
   mutating func leaderChanged(into effects: inout Effects) {
     for client in asked.values { effects.fail(client.token, .timedOutLeaderFailed, to: client.sink) }
     asked = [:]
   }
 }
 
-/// What the leader made of a change that another member sent.
+/// The leader's response to a change that another member forwarded.
 public enum ClusterAnswer: Sendable, Equatable {
-  /// It stands in the log at this index, if the entry there is of this term.
+  /// The change was appended at `index`. It takes effect only if the entry committed at that index has this term.
   case accepted(index: LogIndex, term: Term)
   case refused(ReplicaError)
 }

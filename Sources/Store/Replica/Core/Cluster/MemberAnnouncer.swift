@@ -1,8 +1,8 @@
 import Primitives
 import Raft
 
-/// Decides what this member tells the cluster about itself: its name and client URLs, its feature levels, its release,
-/// and that it wants to be promoted.
+/// Decides what this member announces to the cluster: its name and client URLs, its feature levels, its release, and
+/// its request to be promoted.
 ///
 /// Nobody answers an announcement. The member repeats each after an election time-out, until the applied state shows it.
 /// Each method returns the command that is due, or nil. Call them only while there is a leader.
@@ -32,7 +32,8 @@ struct MemberAnnouncer {
     if case .announceLevels(member, settings.levels) = command { levelsTerm = term }
   }
 
-  /// The member keeps checking: an announcement of its earlier run may be applied after its own.
+  /// The command that publishes the member's name and client URLs. The member keeps checking them, because an
+  /// announcement from an earlier run may be applied after the current one.
   mutating func attributes(in cluster: ClusterState, now: Instant) -> ClusterCommand? {
     guard now >= nextAttributes else { return nil }
     nextAttributes = now.advanced(by: settings.electionTimeout)
@@ -55,7 +56,7 @@ struct MemberAnnouncer {
     return .announceLevels(id: member, settings.levels)
   }
 
-  /// The member tells its release only once all members can read that command.
+  /// The member announces its release only once all members can decode that command.
   mutating func release(in cluster: ClusterState, now: Instant) -> ClusterCommand? {
     guard cluster.level >= .releases, now >= nextRelease, !settings.release.isEmpty else { return nil }
     let own = MemberRelease(member: member, release: settings.release)

@@ -11,7 +11,7 @@ struct QuotaAlarm {
 
   private let quota: UInt64?
   private var nextCheck = Instant.origin
-  /// Until then a compaction is about to free space, and no alarm is raised.
+  /// No alarm is raised before this time, because a compaction is about to free space.
   private var spaceExpectedUntil = Instant.origin
   /// The size of the state when the alarm was raised, at most the quota. For an alarm of an earlier run it is the quota.
   private var bytesAtAlarm: UInt64?
@@ -23,10 +23,10 @@ struct QuotaAlarm {
 
   func isDue(at now: Instant) -> Bool { now >= nextCheck }
 
-  /// An alarm is being set or was cleared. The next check waits, and repeats a proposal that got lost.
+  /// Delays the next check after proposing to raise or clear an alarm. That check repeats the proposal if it was lost.
   mutating func pause(at now: Instant) { nextCheck = now.advanced(by: ReplicaLimits.alarmCheckInterval) }
 
-  /// All that `check` does below the quota while no alarm is raised.
+  /// A shortcut for `check` when the state is below the quota and no alarm is raised.
   mutating func noteNoAlarm() { bytesAtAlarm = nil }
 
   /// - Parameters:
@@ -38,8 +38,8 @@ struct QuotaAlarm {
   ) -> Action? {
     if isOverQuota {
       bytesAtAlarm = quota
-      // A member that applied much at once, as after a start, still holds what compactions removed. An alarm would stop
-      // the whole cluster for that, so the member only refuses its own clients.
+      // A member that has applied many entries at once, as after a restart, still holds compacted data that is not yet
+      // freed. An alarm would stop writes in the whole cluster, so the member only refuses its own clients' writes.
       if isCompacting { spaceExpectedUntil = now.advanced(by: ReplicaLimits.alarmCheckInterval) }
       return isAutomatic == nil && now >= spaceExpectedUntil ? .raise : nil
     }
@@ -48,7 +48,7 @@ struct QuotaAlarm {
       return nil
     }
     if isMemoryTight { return nil }
-    // The alarm was for memory, or an earlier run had a quota.
+    // There is no quota, so the alarm was raised for memory, or by an earlier run that had a quota.
     guard let quota else { return .clear }
     // A write that would have crossed the quota raises the alarm too, at any size of the state.
     let reached = bytesAtAlarm ?? bytes

@@ -13,13 +13,14 @@ struct ReconfigurationCheck {
   let persistedIndex: LogIndex
   let now: Instant
 
-  /// How many of which members must be there for a change; nil where it doesn't matter.
+  /// The quorum that must be reachable for a change: its size, and the members that count toward it. Nil if the change
+  /// needs no such check.
   func quorumLeft(by command: ClusterCommand) -> (size: Int, members: [NodeID])? {
     let voters = votingMembers.map(\.id)
     switch command {
     case .addMember:
-      // The new one can't answer yet, and counts as a voter even where it is a learner at first. A lone member may
-      // always get a second.
+      // The new member can't respond yet, but counts toward the quorum size even if it starts as a learner. A
+      // single-member cluster may always add a second member.
       return voters.count == 1 ? nil : ((voters.count + 1) / 2 + 1, voters)
     case .removeMember(let id):
       guard voters.contains(id) else { return nil }
@@ -36,7 +37,7 @@ struct ReconfigurationCheck {
       if new.isLearner { return true }
       let started = votingMembers.count(where: isStarted)
       let members = votingMembers.count + 1
-      // A cluster of one may grow however it came to be one.
+      // A single-member cluster may always add a second member.
       return started == 1 && members == 2 || started >= members / 2 + 1
     case .removeMember(let id):
       if cluster.member(id)?.isLearner == true { return true }
@@ -66,7 +67,8 @@ struct ReconfigurationCheck {
 
   private var votingMembers: [ClusterMember] { cluster.members.filter { !$0.isLearner } }
 
-  /// Whether a member has started: it has told its name, or speaks, even if the log doesn't say so yet.
+  /// Whether a member has started: it has published its name, or it is connected although the log doesn't have its name
+  /// yet.
   private func isStarted(_ member: ClusterMember) -> Bool {
     !member.name.isEmpty || activity.isConnected(member.id, at: now)
   }
@@ -77,7 +79,7 @@ struct ReconfigurationCheck {
     }
   }
 
-  /// One that has caught up never harms a working quorum, whoever else is down.
+  /// Promoting a learner that has caught up never breaks a working quorum, even if other members are down.
   private func checkPromotion(of id: NodeID) -> ReplicaError? {
     guard let member = cluster.member(id) else { return .memberNotFound }
     if let peer = peers.first(where: { $0.id == id }) {

@@ -2,8 +2,8 @@ import MVCC
 import Primitives
 import Raft
 
-// The quota. A member whose state has grown to its quota takes no more from its own clients at once, and
-// raises an alarm through the log, which every member heeds from the same entry on.
+// The quota. A member whose state has reached its quota immediately refuses writes from its own clients. It also raises
+// an alarm through the log, so that all members enforce the alarm from the same entry on.
 
 extension ReplicaCore {
   /// Whether this member's state has reached the quota, or its share of the memory budget.
@@ -25,7 +25,8 @@ extension ReplicaCore {
     return restrictions
   }
 
-  /// Raises this member's alarm, or clears what it raised. Cheap: it is asked after every batch.
+  /// Raises this member's NOSPACE alarm, or clears it if the member raised it itself. It must be cheap, since it runs
+  /// after every batch.
   mutating func checkQuota() {
     guard quotaAlarm.isDue(at: now), leader != nil else { return }
     let isOverQuota = isOverQuota
@@ -38,7 +39,8 @@ extension ReplicaCore {
     if let action { setOwnAlarm(alarm, isActive: action == .raise) }
   }
 
-  /// A member that is down or stuck can't clear its alarm, which stops all writes. The leader does, once it has room itself.
+  /// Clears the NOSPACE alarms of members that are down or stuck. They can't clear their own, and an alarm stops all
+  /// writes. The leader does this only once it has room itself.
   mutating func clearAlarmsOfAbsentMembers() {
     guard leadership.isEstablished, cluster.has(.noSpace) else {
       absenceCheck = nil
@@ -59,9 +61,10 @@ extension ReplicaCore {
     }
   }
 
-  /// Something is refused: compaction, or readers that let old views go, may have made room meanwhile.
+  /// Called while writes are refused for lack of space. Compaction, or readers that released old views, may have freed
+  /// space meanwhile.
   mutating func noteSpace() {
-    // The published view may be the last one to show what compaction took out; a new one lets it go.
+    // The published view may hold the last reference to compacted data. Publishing a new view lets that data be freed.
     hasApplied = true
   }
 

@@ -24,7 +24,7 @@ extension ReplicaCore {
     if let command { _ = raft.forward([command.encode()], context: 0) }
   }
 
-  /// Raises the cluster's level to what all members know.
+  /// Raises the cluster's feature level to the highest one that all members support.
   private mutating func raiseLevel() {
     guard role == .leader, leadsWithAppliedTerm, lastChange <= raft.applied,
       let common = cluster.commonLevel, common > cluster.level, settings.levels.contains(common)
@@ -34,12 +34,13 @@ extension ReplicaCore {
     }
   }
 
-  /// Stops where the cluster has left this release behind. Also after a snapshot from the leader.
+  /// Stops the member if the cluster's feature level is higher than this release supports. Also called after installing
+  /// a snapshot from the leader.
   mutating func stopIfLevelIsUnknown() {
     guard cluster.level > settings.levels.upperBound,
       let refusal = settings.levels.refusal(of: cluster.level)
     else { return }
-    // One that was removed gets the log for a while yet, and may hear that the others have risen without it.
+    // A removed member still receives the log for a while, and may see the remaining members raise the level.
     fail(cluster.removed.contains(identity.member) ? .removed : refusal)
   }
 }

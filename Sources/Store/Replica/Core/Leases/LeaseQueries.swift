@@ -1,20 +1,20 @@
 import MVCC
 import Primitives
 
-/// A client's question about a lease, on its way to the leader, whoever that is by then.
+/// A client's keep-alive or TTL query, which must be answered by the current leader.
 struct LeaseQuery {
   let lease: LeaseID
   let renew: Bool
   let token: UInt64
   let sink: any ReplySink
-  /// When the client is told that nobody answered.
+  /// When the query fails with a timeout.
   let deadline: Instant
 }
 
-/// Questions about leases that this follower has sent to the leader, and those that nobody can be asked now.
+/// Lease queries that this follower has forwarded to the leader, and queries that are waiting for a leader.
 ///
-/// A lease outlives its leader, and so must the wait of whoever renews it: clients take a refusal for the end of their
-/// session.
+/// A lease survives a leader change, so a pending renewal must survive it too: clients treat an error as the end of
+/// their session.
 struct LeaseQueries {
   private var asked: [UInt64: (query: LeaseQuery, retry: Instant)] = [:]
   /// Ids in order of asking; answered ones are skipped.
@@ -24,7 +24,7 @@ struct LeaseQueries {
 
   init(firstID: UInt64) { nextID = firstID }
 
-  /// Notes a question that is sent now; nil where too many wait.
+  /// Records a query that is being sent now, and returns its id; nil if too many queries are pending.
   ///
   /// - Parameter retry: when it is asked again.
   mutating func ask(_ query: LeaseQuery, retry: Instant) -> UInt64? {
@@ -71,14 +71,14 @@ struct LeaseQueries {
     postponed.removeAll { $0.deadline <= now }
   }
 
-  /// The leader changed: whom we asked will not answer.
+  /// Postpones all forwarded queries after a leader change, since the old leader will not answer them.
   mutating func postponeAll() {
     postponed += order.compactMap { asked[$0]?.query }
     asked = [:]
     order = []
   }
 
-  /// Those that may be asked now that there is somebody.
+  /// Removes and returns the postponed queries, to be sent now that there is a leader.
   mutating func takePostponed() -> [LeaseQuery] {
     defer { postponed = [] }
     return postponed

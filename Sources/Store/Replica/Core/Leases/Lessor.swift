@@ -15,7 +15,8 @@ struct Lessor {
   private var unconfirmed = UnconfirmedLeaseQueries()
   private var nextCheckpoint = Instant.origin
   private let electionTimeout: Duration
-  /// This member leads while the store follows an etcd, whose leader expires the leases. Promote it again afterwards.
+  /// True if this member leads while the store still follows an etcd, whose leader expires the leases. Call `promote`
+  /// again after the move.
   private(set) var waitsForMove: Bool = false
 
   /// - Parameter firstQueryID: far from the ids of earlier runs, whose answers may still arrive.
@@ -41,13 +42,15 @@ struct Lessor {
     refuse(unconfirmed.takeAll(), .notLeader, into: &effects)
   }
 
-  /// An earlier term's leader will not answer what it was asked. This term's may only be slow.
+  /// Postpones the queries that were forwarded in an earlier term, since that leader will not answer them. The current
+  /// term's leader may just be slow.
   mutating func leaderChanged(in term: Term) {
     if term != forwardedTerm { forwarded.postponeAll() }
     forwardedTerm = term
   }
 
-  /// The process stood still until now. Keep-alives that were sent in time may wait in its sockets.
+  /// Called after the process was paused. Extends the leases, because keep-alives that were sent in time may still be
+  /// waiting in the sockets.
   mutating func resumed(at now: Instant) { clock.extendOnce(until: now.advanced(by: electionTimeout)) }
 
   /// The store has granted or revoked a lease.
@@ -148,7 +151,7 @@ struct Lessor {
     refuse(unconfirmed.takeFailed(context: context), .notLeader, into: &effects)
   }
 
-  /// Answers the confirmed queries that the state at `applied` is new enough for. Call it on the established leader.
+  /// Answers the confirmed queries whose read index is at most `applied`. Call it on the established leader.
   mutating func answerConfirmed(through applied: LogIndex, now: Instant, into effects: inout Effects) {
     while true {
       let queries = unconfirmed.take(through: applied)
@@ -198,7 +201,7 @@ struct Lessor {
     if queries.isEmpty { return }
     let renewed = clock.renewShortInLog(queries.map(\.lease), now: now)
     if renewed.isEmpty {
-      // They expired just now. A round confirms whether they are gone.
+      // The leases have just expired. A ReadIndex round confirms whether they are gone.
       for query in queries { _ = unconfirmed.append(query, isForLog: false) }
     } else if let entry = checkpoint(renewed, raft: &raft, sequence: &sequence) {
       unconfirmed.wait(queries, for: entry)
@@ -256,7 +259,7 @@ struct Lessor {
 }
 
 extension ReplicaSettings {
-  /// How often the remaining time of leases that nobody keeps alive is written to the log, so that a new leader doesn't
-  /// give them their whole time again; and by how much the log may be wrong. etcd's interval is five minutes.
+  /// How often the remaining time of unrenewed leases is written to the log, so that a new leader doesn't reset them to
+  /// their full TTL. This is also the maximum error of the logged time. etcd's interval is five minutes.
   static let leaseCheckpointInterval = Duration.seconds(5)
 }

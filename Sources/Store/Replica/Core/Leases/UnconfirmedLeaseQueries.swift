@@ -2,11 +2,11 @@ import MVCC
 import Primitives
 import Raft
 
-/// Questions about leases that this leader may answer once a quorum has said that it still leads.
+/// Lease queries that this leader may answer once a quorum has confirmed that it still leads.
 ///
-/// A leader that was deposed and doesn't know it yet has missed what its successor granted: it would tell
-/// a client that its lease is gone, or promise it time that the successor doesn't give. So the answer waits
-/// for a round of ReadIndex, which all questions that wait share.
+/// A deposed leader that hasn't noticed yet doesn't know the leases that its successor granted. It could report a live
+/// lease as gone, or promise time that the successor won't honor. So all waiting queries share one ReadIndex round, and
+/// are answered after it.
 struct UnconfirmedLeaseQueries {
   enum Asker {
     case client(LeaseQuery)
@@ -20,11 +20,11 @@ struct UnconfirmedLeaseQueries {
   }
 
   private var waiting: [Query] = []
-  /// Renewals that the log must hear of first.
+  /// Renewals that must be written to the log before they are answered.
   private var unlogged: [Query] = []
   private var round: (context: UInt64, queries: [Query])?
   private var confirmed: [(index: LogIndex, queries: [Query])] = []
-  /// Apart from the contexts of clients' reads, which count from one.
+  /// The next ReadIndex context. The range is disjoint from that of client reads, which count from one.
   private var nextContext: UInt64 = 1 << 63
   private var count = 0
 
@@ -36,7 +36,7 @@ struct UnconfirmedLeaseQueries {
     return true
   }
 
-  /// Takes out what the log must hear of.
+  /// Removes and returns the renewals that must be written to the log.
   mutating func takeUnlogged() -> [Query] {
     let taken = unlogged
     unlogged = []
@@ -44,14 +44,14 @@ struct UnconfirmedLeaseQueries {
     return taken
   }
 
-  /// Puts questions back that may be answered when `entry` has been applied. That this leader's own entry is committed
-  /// says as much as a round.
+  /// Requeues queries, to be answered once `entry` has been applied. Committing this leader's own entry confirms its
+  /// leadership just as a ReadIndex round does.
   mutating func wait(_ queries: [Query], for entry: LogIndex) {
     confirmed.append((entry, queries))
     count += queries.count
   }
 
-  /// Starts a round for all that wait, if none runs; returns its context.
+  /// Starts a ReadIndex round for all waiting queries, unless one is running. Returns the round's context.
   mutating func startRound() -> UInt64? {
     guard round == nil, !waiting.isEmpty else { return nil }
     let context = nextContext
@@ -67,16 +67,17 @@ struct UnconfirmedLeaseQueries {
     round = nil
   }
 
-  /// The questions that may be answered from a state in which `applied` is.
+  /// Removes and returns one group of confirmed queries whose index is at most `applied`.
   mutating func take(through applied: LogIndex) -> [Query] {
-    // Those that wait for an entry hold up no others.
+    // Search all groups, so that a group that waits for a later entry doesn't block the others.
     guard let place = confirmed.firstIndex(where: { $0.index <= applied }) else { return [] }
     let queries = confirmed.remove(at: place).queries
     count -= queries.count
     return queries
   }
 
-  /// Some of the questions that wait for entries through `index`. O(n) in those.
+  /// Removes and returns the confirmed queries that satisfy `isTaken` and whose index is at most `index`. O(n) in the
+  /// queries up to that index.
   mutating func take(through index: LogIndex, where isTaken: (Query) -> Bool) -> [Query] {
     var taken: [Query] = []
     for position in confirmed.indices where confirmed[position].index <= index {
@@ -88,7 +89,7 @@ struct UnconfirmedLeaseQueries {
     return taken
   }
 
-  /// Takes out what clients have waited for too long, in whatever state. O(n) in all that wait.
+  /// Removes and returns the client queries whose deadline has passed, in any state. O(n) in all pending queries.
   mutating func takeExpired(at now: Instant) -> [LeaseQuery] {
     var expired: [LeaseQuery] = []
     func isExpired(_ query: Query) -> Bool {
@@ -113,7 +114,7 @@ struct UnconfirmedLeaseQueries {
     return running.queries
   }
 
-  /// All that wait, in whatever state.
+  /// Removes and returns all pending queries, in any state.
   mutating func takeAll() -> [Query] {
     let all = confirmed.flatMap(\.queries) + (round?.queries ?? []) + waiting + unlogged
     confirmed = []

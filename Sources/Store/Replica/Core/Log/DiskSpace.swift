@@ -8,12 +8,12 @@ import Primitives
 /// quota, and transfers leadership. When the reserve has shrunk to what votes need, the member takes no entries at all.
 /// The leader treats that as lost messages, and the member catches up later.
 ///
-/// A write may find no space all the same: where files are copied on write, or if it needs a larger segment than is
-/// ready. It is repeated until there is space. To Raft that is a disk that stalls.
+/// A write may still fail for lack of space: on a copy-on-write file system, or if it needs a larger segment than the
+/// prepared ones. The write is retried until there is space. To Raft this looks like a stalled disk.
 struct DiskSpace {
-  /// How long after a write that found no space it is repeated.
+  /// The delay before retrying a write that failed for lack of space.
   static let writeRetry = Duration.seconds(1)
-  /// A segment is about as large as what the log takes in this time.
+  /// The period over which the log's load is measured. A segment holds about the bytes that are logged in one period.
   static let loadPeriod = Duration.seconds(30)
 
   /// Whether the log has only its reserve left.

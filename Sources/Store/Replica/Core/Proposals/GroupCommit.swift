@@ -1,6 +1,6 @@
 import Primitives
 
-/// Decides whether a leader whose log is free waits for more commands before it proposes.
+/// Decides whether a leader with no log write in progress waits for more commands before it proposes.
 ///
 /// # The problem
 /// An entry costs every member a sync and several wake-ups, however few commands it holds. Under full load hundreds of
@@ -12,24 +12,28 @@ import Primitives
 ///
 /// - A client that waits for each answer is never concurrent with itself, so it never waits here.
 /// - Ten such clients are at most ten concurrent commands. The wait ends when the tenth is back.
-/// - Commands that arrive regardless of answers look like those of a few such clients. So where many overlap, the leader
-///   now and then *probes*: it waits a whole interval. Clients that wait for answers send nothing more meanwhile. Others
-///   do, and from then on the size of a group follows their rate. Below a few commands an interval nobody waits any more.
+/// - Commands that arrive without waiting for answers look like the commands of a few such clients. So when many
+///   commands overlap, the leader occasionally *probes*: it waits a whole interval. Clients that wait for answers send
+///   nothing more during a probe. Other clients keep sending, and from then on the group size follows their rate. Below
+///   a few commands per interval, the leader stops waiting.
 ///
 /// The interval counts from the last proposal, and is a multiple of the time that a sync takes: a fast disk keeps its
 /// low latency.
 struct GroupCommit {
   enum Limits {
-    /// Fewer concurrent commands don't wait: one busy client would be held up by the occasional write of another.
+    /// With fewer concurrent commands than this, the leader doesn't wait. Otherwise one busy client would be delayed by
+    /// another's occasional write.
     static let fewestCommands = 4
-    /// So many commands, or bytes, are worth a sync. To wait for more would leave the disk and the clients idle in turn.
+    /// This many commands, or bytes, justify a sync. Waiting for more would leave the disk and the clients idle in
+    /// turn.
     static let enoughCommands = 16
     static let enoughBytes = 128 << 10
     /// The interval, in syncs.
     static let syncsPerInterval: UInt64 = 10
     /// The least time between two probes, which then delay about one in a thousand commands of busy clients.
     static let probeNanoseconds: UInt64 = 500_000_000
-    /// Overlaps that it takes within that time: at least a hundred commands. A lone client has none.
+    /// A probe requires this many overlaps within `probeNanoseconds`, which takes at least a hundred commands. A single
+    /// client causes no overlaps.
     static let overlapsForProbe = 200
   }
 
@@ -39,7 +43,7 @@ struct GroupCommit {
   private var proposedAt = Instant.origin
   /// The last entry of the last proposal.
   private var proposedIndex = LogIndex.zero
-  /// Its commands, and those that arrived before they could be answered.
+  /// The number of commands in the last proposal, plus those that arrived before that proposal could be answered.
   private var unanswered = 0
   /// How many commands the next proposal waits for.
   private var concurrentCommands = 0
@@ -63,7 +67,7 @@ struct GroupCommit {
     proposedIndex = index
     unanswered = commands
     overlaps += commands - 1
-    // One small group among large ones is chance.
+    // One small group among large ones may be chance, so lower the estimate by only one.
     let isChance = commands >= Limits.fewestCommands && !isProbing
     concurrentCommands = isChance ? max(commands, min(concurrentCommands, Limits.enoughCommands) - 1) : commands
     isProbing = false
@@ -75,11 +79,11 @@ struct GroupCommit {
   }
 
   mutating func synced(nanoseconds: UInt64) {
-    // One stall must not count for long.
+    // Cap the sample, so that one stall doesn't inflate the average for long.
     syncNanoseconds = (syncNanoseconds * 7 + min(nanoseconds, longestNanoseconds)) / 8
   }
 
-  /// Until when the commands that are here wait for others; nil if they are proposed now.
+  /// The time until which the queued commands wait for more; nil if they should be proposed now.
   func deadline(forCommands commands: Int, bytes: Int, at now: Instant) -> Instant? {
     guard concurrentCommands >= Limits.fewestCommands, commands < min(concurrentCommands, Limits.enoughCommands),
       bytes < Limits.enoughBytes

@@ -1,34 +1,34 @@
 import Primitives
 
-/// Bounds the writes that wait by the time that they will take.
+/// Limits the queue of pending writes by the time that it will take to drain.
 ///
-/// A bound in bytes suits one speed. On a slow disk or link the same queue takes longer than its clients wait, so all work
-/// is in vain, and one write of the log can outlast the leader's term. So while answers are late, the queue holds what
-/// the member has lately answered within `target`.
+/// A limit in bytes suits only one throughput. On a slow disk or link, the same queue takes longer to drain than
+/// clients wait, so all the work is wasted, and one log write can outlast the leader's term. So while answers are late,
+/// the queue is limited to the amount that the member can answer within `target`, at its recent rate.
 ///
-/// While no answer comes, the bound grows at that rate. So a stall or an election sheds nothing of a steady load.
+/// While no answers come, the limit grows at that rate. So a stall or an election doesn't shed any of a steady load.
 struct LoadShedding {
-  /// So much may always wait. Clients that wait for their answers bound the queue themselves.
+  /// A queue of up to this size is always allowed. Clients that wait for their answers limit the queue themselves.
   private static let floor: (cost: Int, commands: Int) = (1 << 20, 128)
   /// An answer is late after this part of the target.
   private static let lateShare: Double = 0.25
 
   /// In nanoseconds, as all times here.
   private let target: Double
-  /// What was answered since `measuredAt`.
+  /// The cost of the writes that were answered since `measuredAt`.
   private var answeredCost: Int = 0
   private var measuredAt: Instant
-  /// Moving sums over about `target` of the time in which there was work.
+  /// Moving sums of answered cost and of busy time, over about the last `target` of busy time.
   private var recent: (cost: Double, time: Double) = (0, 1)
   private var limit: Int = .max
 
   init(target: Duration, now: Instant) { (self.target, measuredAt) = (Double(target.wholeNanoseconds), now) }
 
-  /// A command takes work beside its bytes.
+  /// The cost of writes: their bytes plus a fixed overhead per command.
   @inline(__always)
   private static func cost(bytes: Int, commands: Int) -> Int { bytes &+ commands &* 256 }
 
-  /// Whether a write may join those that wait.
+  /// Whether a new write is admitted behind this many queued bytes and commands.
   @inline(__always)
   func admits(behindBytes bytes: Int, commands: Int) -> Bool {
     commands < Self.floor.commands || Self.cost(bytes: bytes, commands: commands) <= limit
@@ -37,7 +37,7 @@ struct LoadShedding {
   @inline(__always)
   mutating func answered(bytes: Int, commands: Int) { answeredCost &+= Self.cost(bytes: bytes, commands: commands) }
 
-  /// - Parameter oldest: when the write came that has waited longest; nil if none waits.
+  /// - Parameter oldest: the arrival time of the oldest pending write; nil if there is none.
   mutating func tick(oldest: Instant?, now: Instant) {
     var silence: Double = Double(now.nanoseconds(since: measuredAt))
     if answeredCost > 0 {

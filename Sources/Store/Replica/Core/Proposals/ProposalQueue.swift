@@ -18,7 +18,8 @@ struct ProposalQueue {
   private var pending = PendingProposals()
   /// The term of the newest applied entry.
   private var appliedTerm = Term.zero
-  /// Bytes of own commands that may wait, and of forwarded ones. One batch is taken whatever its size.
+  /// The limit on waiting bytes, applied separately to local and to forwarded commands. An empty queue accepts one
+  /// batch of any size.
   var byteLimit = ReplicaLimits.pendingProposalBytes
   /// How many commands were answered with an error.
   private(set) var failedCommands: UInt64 = 0
@@ -82,7 +83,7 @@ struct ProposalQueue {
     let term = raft.term
     var payloads: [[UInt8]] = []
     var others: [ForwardedEntry] = []
-    // Where not all fits, the own and the forwarded commands leave the same part of themselves.
+    // If the commands don't all fit into one proposal, hold back the same fraction of local and of forwarded bytes.
     let excess: Int = isLeader ? unproposedBytes - ReplicaLimits.bytesPerProposal : 0
     let (ownLeft, forwardedLeft): (Int, Int) =
       excess > 0 ? (inboxBytes * excess / unproposedBytes, forwardedBytes * excess / unproposedBytes) : (-1, -1)
@@ -148,7 +149,7 @@ struct ProposalQueue {
     for batch in batches { payload.append(contentsOf: batch.commands) }
     let entry = PendingProposals.Entry(
       firstSequence: header.firstSequence, count: count, bytes: bytes, batches: batches,
-      // A batch that is proposed again shares the later deadline of a new one.
+      // The entry gets the latest deadline of its batches, so a re-proposed batch shares a newer batch's deadline.
       deadline: batches.reduce(now) { max($0, $1.deadline) }, leader: leader, term: term)
     return (payload, entry)
   }
@@ -165,8 +166,8 @@ struct ProposalQueue {
 
   /// Puts the entries of terms before `term` back into the inbox. They get new sequence numbers.
   ///
-  /// Once an entry of `term` is applied, these never will be. Terms only rise in a log, so a committed entry of an earlier
-  /// term would have come first; and no leader takes what it was sent in another term.
+  /// Once an entry of `term` is applied, these entries never will be. Terms only rise in a log, so a committed entry of
+  /// an earlier term would have come first. And a leader never accepts an entry that was forwarded in another term.
   mutating func requeueLost(before term: Term) {
     let lost = pending.takeAll(before: term)
     guard !lost.isEmpty else { return }
@@ -202,7 +203,7 @@ struct ProposalQueue {
     if let entry = pending.take(firstSequence) { fail(entry, .tooManyRequests, into: &effects) }
   }
 
-  /// Fails what waited too long. The outcome of a proposed command is unknown.
+  /// Fails the commands whose deadline has passed. For a command that was already proposed, the outcome is unknown.
   mutating func giveUpExpired(leader: NodeID?, now: Instant, into effects: inout Effects) {
     for entry in pending.takeExpired(at: now) {
       fail(entry, entry.leader == leader ? .timedOut : .timedOutLeaderFailed, into: &effects)
@@ -226,7 +227,7 @@ struct ForwardedEntry {
   var term: Term?
   var payload: [UInt8]
 
-  /// The bytes that it counts for while it waits.
+  /// The bytes that the entry counts against the queue's limit.
   var cost: Int { payload.count + ReplicaLimits.forwardedEntryCost }
 
   func refuse(into effects: inout Effects) {

@@ -26,7 +26,8 @@ extension ReplicaCore {
     let entry = ForwardedEntry(
       from: peer, firstSequence: header.firstSequence, count: Int(header.count), term: term, payload: payload)
     if let term {
-      // Too late, and no answer is needed: the sender proposes it again when it sees that the term is over.
+      // Drop an entry from another term without answering. The sender proposes it again when it sees that the term is
+      // over.
       guard raft.role == .leader, raft.term == term else { return }
     } else if role != .leader {
       return entry.refuse(into: &effects)
@@ -37,7 +38,7 @@ extension ReplicaCore {
 
   /// Whether the inbox can become an entry right now.
   var canPropose: Bool {
-    // Mutating, because a read of a value as large as this one copies it.
+    // The getter is mutating because a non-mutating one would copy this large struct.
     @inline(__always) mutating get {
       guard raft.leader != nil else { return false }
       guard raft.role == .leader else { return proposals.hasOwn }
@@ -61,7 +62,7 @@ extension ReplicaCore {
     if raft.role == .leader { groupCommit.proposed(commands: commands, through: raft.lastIndex, at: now) }
   }
 
-  /// Compacts what the operator does not want to keep.
+  /// Proposes a compaction when the auto-compaction settings call for one.
   mutating func compactByItself() {
     guard
       let revision = autoCompaction?.tick(
@@ -72,8 +73,8 @@ extension ReplicaCore {
     request.revision = revision
     let body = request.encoded()
     sequence.propose(to: &raft) { payload in
-      // While authentication is on, whoever compacts has to be somebody. Root always is then, and the member's own wish
-      // grows no older when users are changed.
+      // With authentication on, a compaction needs a user, and root always exists then. The auth revision `.max` keeps
+      // the command valid if users change before it is applied.
       AuthState.root.withUnsafeBytes { root in
         body.withUnsafeBytes { body in
           CommandBatch.append(

@@ -14,7 +14,7 @@ extension ReplicaCore {
     let offered = SnapshotMetadata(index: chunk.index, term: chunk.snapshotTerm, membership: Membership())
     guard raft.snapshotOffered(offered, by: peer, term: chunk.term) else {
       if chunk.index <= raft.commit {
-        // It arrived by other ways: nothing is missing.
+        // This member has already committed the snapshot's entries, so report the transfer as complete.
         answerProgress(chunk.index, offset: chunk.fileBytes, to: peer)
       }
       return
@@ -32,7 +32,8 @@ extension ReplicaCore {
     } else if let file = stored.file {
       snapshots.received = (file, peer)
     } else if snapshots.received?.file.index != stored.index, stored.index > raft.commit {
-      // Not for a last chunk that was repeated while the file was verified: the leader would begin again.
+      // Don't answer a last chunk that was repeated while the file was being verified: the leader would restart the
+      // transfer.
       answerProgress(stored.index, offset: stored.offset, to: peer)
     }
   }
@@ -41,10 +42,11 @@ extension ReplicaCore {
     effects.sends.append((peer, .snapshotProgress(index: index, offset: offset, accepted: true)))
   }
 
-  /// Drops the state if a snapshot is to be loaded now. To be asked before each `pump`; only a turn that `hasMaintenance`
-  /// has called for gets an answer.
+  /// Drops the state if a snapshot is to be loaded now. Call it before each `pump`. It returns non-nil only in a turn
+  /// that `hasMaintenance` requested.
   ///
-  /// - Returns: the file, whose state `finishLoading` must get next, and what readers are to see meanwhile.
+  /// - Returns: the snapshot file, which the caller must load and pass to `finishLoading` next, and the view and status
+  ///   that readers see meanwhile.
   @inline(__always)
   public mutating func beginLoading() -> (file: SnapshotFile, view: StoreView, status: ReplicaStatus)? {
     snapshots.isLoadDue ? dropState() : nil
@@ -54,7 +56,8 @@ extension ReplicaCore {
     snapshots.isLoadDue = false
     guard let (file, sender) = snapshots.received, writing == nil, failure == nil else { return nil }
     snapshots.received = nil
-    // Effects leave after the load, so the sender hears of it when Raft is ready for the entries that follow.
+    // Effects are sent only after the load, so the sender gets this acknowledgment when Raft is ready for the following
+    // entries.
     answerProgress(file.index, offset: file.bytes, to: sender)
     guard raft.wouldInstallSnapshot(at: file.index) else { return nil }
     snapshots.isLoading = true
@@ -63,7 +66,8 @@ extension ReplicaCore {
     return (file, view, currentStatus())
   }
 
-  /// Takes the state that `beginLoading` asked for. Without it the member stops: a start rebuilds its state from its files.
+  /// Installs the snapshot that `beginLoading` asked for. If loading failed, the member stops, and a restart rebuilds
+  /// the state from its files.
   public mutating func finishLoading(_ result: Result<LoadedSnapshot, ReplicaFailure>) {
     switch result {
     case .success(let loaded):
@@ -81,10 +85,10 @@ extension ReplicaCore {
     invariant(isInstalled, "an event reached the core while it loaded a snapshot")
     let before = store.revision
     store = loaded.store
-    // What was remembered is of another past.
+    // The recorded state hashes belong to the state that was just replaced.
     agreement = StateAgreement()
     proposals.snapshotInstalled(term: metadata.term)
-    // What the skipped entries said about logins is unknown; clients log in again.
+    // The skipped entries may have changed logins, so invalidate all tokens. Clients log in again.
     effects.auth.append(.allInvalidated)
     cluster = loaded.cluster
     store.refusals = cluster.refusals
@@ -93,7 +97,8 @@ extension ReplicaCore {
     snapshots.installed(loaded.summary)
     counters.snapshotsInstalled += 1
     if raft.firstIndex > metadata.index {
-      // Raft gave its log up: what the disk holds is another history's, or leaves a gap.
+      // Raft discarded its log, because the entries on disk conflict with the snapshot or end before it. Restart the
+      // WAL too.
       unwritten.entries = []
       let hardState = unwritten.hardState ?? wal.hardState
       let job = wal.restart(after: metadata.index, term: metadata.term, hardState: hardState)

@@ -3,11 +3,10 @@ import Persistence
 import Primitives
 import Raft
 
-// Snapshots taken, and the rest of the work that nothing waits for.
+// Taking snapshots, and other background work that no request waits for.
 
 extension ReplicaCore {
-  /// Whether physical compaction is left, or an entry or a snapshot that takes long, so that the next turn should follow at
-  /// once.
+  /// Whether the next turn should follow at once: physical compaction, a postponed entry or a snapshot load is pending.
   public var hasMaintenance: Bool { (maintenanceDue || postponed != nil || snapshots.isLoadDue) && failure == nil }
 
   mutating func startBackgroundWork() {
@@ -17,10 +16,11 @@ extension ReplicaCore {
     if longEntry != nil { maintenanceDue = false }
     if maintenanceDue {
       maintenanceDue = store.runMaintenance(budget: ReplicaLimits.maintenanceRecordsPerSlice)
-      // What went is freed when no reader can get at it any more, which the next root sees to.
+      // Compacted records are freed only when no reader can reach them, so publish a new root.
       if store.hasUnpublishedCompaction { (hasApplied, maintenanceDue) = (true, true) }
       if physicallyCompacted != store.compactRevision, store.isCompactionFinished { reportCompactionOnceFreed() }
-      // Without that a store that is only read would be as large as before to whoever asks, and its quota used up.
+      // Publish the new size. Otherwise a store that gets no writes would keep reporting its old size, and its quota as
+      // used up.
       if !maintenanceDue, store.bytesInUse != publishedBytes { statusChanged = true }
       if !maintenanceDue { evictValues() }
     }
@@ -47,7 +47,7 @@ extension ReplicaCore {
     case .snapshotTaken(.success(let summary)):
       snapshotTaken(summary)
     case .snapshotTaken(.failure(let failure)):
-      // The log still holds everything.
+      // No data is lost, because the log still holds all entries.
       snapshots.failed(now)
       effects.warnings.append(ReplicaWarning("a snapshot could not be written: {error}", ["error": failure]))
     case .snapshotPiece(let request, let chunk):
@@ -81,8 +81,8 @@ extension ReplicaCore {
   // MARK: Taking
 
   private mutating func takeSnapshot() {
-    // The view of a snapshot would keep a state in memory that is about to be replaced.
-    // Early in a repair the members are today's, not those at the applied entry.
+    // Don't take a snapshot while a received one is pending: its view would keep the outgoing state in memory. Don't
+    // take one early in a repair either: the member list is then the current one, not the one at the applied entry.
     guard snapshots.received == nil, raft.applied >= repair.index ?? .zero,
       raft.applied > snapshots.newest.metadata.index || snapshots.mustReplace,
       let metadata = raft.snapshotMetadata(at: raft.applied)
@@ -108,8 +108,8 @@ extension ReplicaCore {
     effects.background.append(.purgeSnapshots(keeping: snapshots.keptFiles))
   }
 
-  /// Writes the state that readers see to a file for a client. Answered by `.exported`; refused while there are
-  /// ``ReplicaLimits/clientSnapshots``.
+  /// Writes the published state to a snapshot file for a client. Answered by `.exported`; refused while
+  /// ``ReplicaLimits/clientSnapshots`` such snapshots already exist.
   public mutating func exportSnapshot(token: UInt64, sink: any ReplySink) {
     guard failure == nil, let metadata = raft.snapshotMetadata(at: raft.applied) else {
       return effects.fail(token, .stopped, to: sink)

@@ -2,7 +2,7 @@ import Persistence
 import Primitives
 import Raft
 
-/// Sends the leader's snapshot to followers, one chunk at a time, and tells Raft how each transfer ended.
+/// Sends the leader's snapshot to followers, one chunk at a time, and reports to Raft how each transfer ended.
 struct SnapshotSender {
   /// At most one for each follower.
   private(set) var outgoing: [OutgoingSnapshot] = []
@@ -57,7 +57,8 @@ struct SnapshotSender {
     } else if offset >= transfer.snapshot.file.bytes {
       end(position, through: index, raft: &raft)
     } else if offset != transfer.offset {
-      // The same offset answers a chunk that was sent twice. The next chunk is on its way already.
+      // An unchanged offset would be the reply to a duplicate chunk. It is ignored, since the next chunk is already on
+      // its way.
       outgoing[position].pace.answered(after: .nanoseconds(now.nanoseconds(since: transfer.lastProgress)))
       outgoing[position].lastProgress = now
       outgoing[position].offset = offset
@@ -115,7 +116,7 @@ struct OutgoingSnapshot {
   let snapshot: SnapshotSummary
   /// When the follower last took a piece.
   var lastProgress: Instant
-  /// Where the piece lies that it has not taken yet, and when that was last sent on its way.
+  /// The offset of the chunk that the follower has not acknowledged yet, and when that chunk was last sent.
   var offset: UInt64 = 0
   var lastAttempt: Instant
   var pace: SnapshotPace

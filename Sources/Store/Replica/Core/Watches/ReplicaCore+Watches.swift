@@ -2,12 +2,12 @@ import MVCC
 import Primitives
 
 extension ReplicaCore {
-  /// Sets up a watcher from `request.startRevision` on, or says why it can't stand here yet.
+  /// Registers a watcher from `request.startRevision` on, or replies that this revision is compacted or in the past.
   ///
-  /// A start in the past is only taken if nothing has happened since: the server reads the past from a
-  /// view on its own thread, and asks again from where the view ends.
+  /// A watcher is registered only if the store has no events from its start revision on. Otherwise the server reads the
+  /// history from a view on its own thread, and asks again from the end of that view.
   public mutating func watch(_ request: WatchRequest, token: UInt64, sink: any ReplySink) {
-    // Later entries of this pump may be applied and not published yet; they count as the present.
+    // Use the store's revision, which includes entries that this pump has applied but not yet published.
     let current = store.revision
     let start = request.startRevision
     if start > .zero, start < store.compactRevision {
@@ -24,7 +24,7 @@ extension ReplicaCore {
 
   public mutating func cancelWatch(_ id: WatcherID) { watches.remove(id) }
 
-  /// Answers with the current revision, behind every event up to it.
+  /// Replies with the current revision. The reply is delivered after all events up to that revision.
   public mutating func requestProgress(token: UInt64, sink: any ReplySink) {
     // A snapshot from the leader may just have been installed, and the events that it brings not be delivered yet.
     let revision = watches.deliveredRevision ?? store.revision
