@@ -1,9 +1,8 @@
 /// What a client says about compressed answers. Source: RFC 9110, section 12.5.3.
 public enum AcceptEncoding {
-  /// Whether a client would rather have gzip than the plain bytes. One that likes both as much gets the latter, as from
-  /// etcd.
+  /// Whether a client prefers gzip to an uncompressed response. On a tie the response is uncompressed, as in etcd.
   ///
-  /// - Parameter fields: its `Accept-Encoding` headers.
+  /// - Parameter fields: the request's `Accept-Encoding` headers.
   public static func prefersGzip(_ fields: [String]) -> Bool {
     var gzip: Double?
     var plain: Double?
@@ -20,7 +19,7 @@ public enum AcceptEncoding {
     return (gzip ?? others ?? 0) > (plain ?? others ?? 0)
   }
 
-  /// The weight among a coding's parameters: 1 where there is none, and 0 for what is no number.
+  /// The `q` value among a coding's parameters: 1 if it is absent, and 0 if it isn't a number.
   private static func quality(_ parameters: ArraySlice<String>) -> Double {
     guard let weight = parameters.first(where: { $0.hasPrefix("q=") }) else { return 1 }
     return Double(weight.dropFirst(2)).map { min(max($0, 0), 1) } ?? 0

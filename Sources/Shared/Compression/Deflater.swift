@@ -12,9 +12,9 @@ public final class Deflater {
   public enum Flush: Sendable {
     /// zlib may hold bytes back to compress them better.
     case asNeeded
-    /// All of it, and the stream goes on.
+    /// Flushes all input so far, and keeps the stream open.
     case sync
-    /// All of it, and the stream ends.
+    /// Flushes all input so far, and ends the stream.
     case finish
 
     fileprivate var code: Int32 {
@@ -32,7 +32,7 @@ public final class Deflater {
 
   private let stream = ZlibStream()
 
-  /// - Returns: nil where there is no memory for it.
+  /// - Returns: nil if zlib can't allocate its memory.
   public init?(_ format: CompressionFormat, level: Level) {
     var status = deflateInit2_(
       stream.pointer, level.rawValue, Z_DEFLATED, format.windowBits, Self.memoryLevel, Z_DEFAULT_STRATEGY,

@@ -1,10 +1,10 @@
 /// Compresses bytes into the gzip format (RFC 1952), as fast as zlib can.
 public final class GzipWriter {
-  /// What has been compressed; whole once the last piece was added.
+  /// The compressed bytes so far. They are complete once the last piece has been added.
   public private(set) var output: [UInt8] = []
   private let deflater: Deflater
 
-  /// - Returns: nil where there is no memory for it.
+  /// - Returns: nil if zlib can't allocate its memory.
   public init?() {
     guard let deflater = Deflater(.gzip, level: .fastest) else { return nil }
     self.deflater = deflater
@@ -12,7 +12,7 @@ public final class GzipWriter {
 
   /// Compresses everything at once.
   ///
-  /// - Returns: nil where there is no memory for it.
+  /// - Returns: nil if zlib can't allocate its memory.
   public static func compress(_ bytes: [UInt8]) -> [UInt8]? {
     guard let writer = GzipWriter(), writer.add(bytes[...], isLast: true) else { return nil }
     return writer.output

@@ -7,7 +7,7 @@ public final class Inflater {
   private let stream = ZlibStream()
   private let format: CompressionFormat
 
-  /// - Returns: nil where there is no memory for it.
+  /// - Returns: nil if zlib can't allocate its memory.
   public init?(_ format: CompressionFormat) {
     self.format = format
     guard inflateInit2_(stream.pointer, format.windowBits, ZLIB_VERSION, ZlibStream.size) == Z_OK else { return nil }
@@ -17,7 +17,7 @@ public final class Inflater {
 
   /// Decompresses until the input is used up, `limit` bytes have come out, or the stream ends.
   ///
-  /// - Parameter input: less than 4 GiB. It loses the bytes that were read.
+  /// - Parameter input: less than 4 GiB. The consumed bytes are removed from it.
   /// - Returns: nil for damaged data. `isEnd` says that the stream is complete and its checksum is right.
   public func inflate(_ input: inout ArraySlice<UInt8>, limit: Int) -> (bytes: [UInt8], isEnd: Bool)? {
     let (bytes, status) = stream.process(&input, limit: limit) {

@@ -1,6 +1,6 @@
 import CZlib
 
-/// What stands around the deflate blocks of a stream.
+/// The container format around a stream's deflate blocks.
 public enum CompressionFormat: Sendable {
   /// RFC 1952.
   case gzip
@@ -32,14 +32,14 @@ final class ZlibStream {
   /// Points the stream at its input and at a new output buffer, and calls zlib.
   ///
   /// - Parameters:
-  ///   - input: less than 4 GiB. It loses the bytes that zlib has read.
+  ///   - input: less than 4 GiB. The consumed bytes are removed from it.
   ///   - limit: the size of the output buffer.
   ///   - call: returns zlib's status.
   func process(_ input: inout ArraySlice<UInt8>, limit: Int, _ call: () -> Int32) -> (output: [UInt8], status: Int32) {
     var status = Z_OK
     let output = input.withUnsafeBufferPointer { source in
       [UInt8](unsafeUninitializedCapacity: limit) { buffer, count in
-        // zlib only reads there.
+        // The cast to a mutable pointer is safe, because zlib only reads the input.
         pointer.pointee.next_in = UnsafeMutablePointer(mutating: source.baseAddress)
         pointer.pointee.avail_in = UInt32(source.count)
         pointer.pointee.next_out = buffer.baseAddress

@@ -4,7 +4,7 @@
 /// EDNS options. When the newer of two generations is full, the older one is dropped.
 public struct DomainNameCache: Sendable {
   enum Limits {
-    /// As in the configuration that kubeadm gives CoreDNS.
+    /// The maximum time to cache a response, as in the configuration that kubeadm gives CoreDNS.
     static let seconds: UInt32 = 30
     /// Entries in each generation, and bytes of one query with its response: 16 MiB in all.
     static let generation: Int = 4_096
@@ -13,7 +13,7 @@ public struct DomainNameCache: Sendable {
 
   private struct Entry {
     var response: [UInt8]
-    /// Where its TTLs are.
+    /// The byte offsets of the TTL fields in `response`.
     var offsets: [Int]
     var expiry: Duration
   }
@@ -47,7 +47,7 @@ public struct DomainNameCache: Sendable {
   ) throws(DomainNameMessageError) -> (seconds: UInt32, offsets: [Int])? {
     var reader = DomainNameReader(bytes: response)
     try reader.skip(2)
-    // The bits for response, opcode, truncation and outcome.
+    // The mask keeps the QR, opcode, TC and RCODE bits.
     let flags = try reader.number() & 0xFA0F
     let isMissing = flags == 0x8003
     guard flags == 0x8000 || isMissing, try reader.number() == 1 else { return nil }

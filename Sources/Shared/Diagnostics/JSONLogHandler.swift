@@ -39,7 +39,7 @@ struct JSONLogHandler: LogHandler {
     output("{" + fields.map { "\(Self.quoted($0.key)):\($0.json)" }.joined(separator: ",") + "}\n")
   }
 
-  /// Fields that the original calls by another name than the text log does.
+  /// The fields that etcd or Kubernetes names differently from Martlet's text log.
   private static let etcdNames: [String: String] = [
     "client": "remote-addr", "remote": "remote-addr", "reason": "error",
   ]

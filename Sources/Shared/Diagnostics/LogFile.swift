@@ -3,15 +3,15 @@ import Foundation
 import Primitives
 import Synchronization
 
-/// When a log's file is put aside, and which of those files stay: `--log-rotation-config-json`.
+/// When a log file is rotated, and which rotated files are kept: `--log-rotation-config-json`.
 public struct LogRotation: Decodable, Sendable {
-  /// Megabytes; 0 for 100.
+  /// The file size in megabytes that triggers a rotation; 0 means 100.
   var maxsize: Int?
-  /// Days; 0 for all.
+  /// The days to keep rotated files; 0 means no limit.
   var maxage: Int?
-  /// Files; 0 for all.
+  /// The number of rotated files to keep; 0 means no limit.
   var maxbackups: Int?
-  /// Names tell the machine's time instead of UTC.
+  /// Whether the names of rotated files use local time instead of UTC.
   var localtime: Bool?
   var compress: Bool?
 
@@ -35,8 +35,8 @@ public struct LogRotation: Decodable, Sendable {
 
 /// A file that lines of the log are appended to.
 ///
-/// With rotation, a file that would grow too large is put aside under the time at which that happened:
-/// `etcd-2026-01-31T10-20-30.123.log`. Names are those of etcd, so that what collects its files goes on.
+/// With rotation, a file that would grow too large is renamed to include the current time:
+/// `etcd-2026-01-31T10-20-30.123.log`. The names are the same as etcd's, so existing log collectors keep working.
 public final class LogFile: TextOutputStream, Sendable {
   private struct State {
     var descriptor: Int32
@@ -50,9 +50,9 @@ public final class LogFile: TextOutputStream, Sendable {
   private static let timeFormat = "yyyy-MM-dd'T'HH-mm-ss.SSS"
 
   /// - Parameters:
-  ///   - mode: of the files that it makes.
-  ///   - flag: the one that named the file.
-  /// - Throws: `StartFailure` where it can't be written.
+  ///   - mode: the permissions of new log files.
+  ///   - flag: the command-line flag that named the file, for the error message.
+  /// - Throws: `StartFailure` if the file can't be opened for writing.
   public init(_ path: String, rotation: LogRotation?, mode: mode_t = 0o644, flag: String = "--log-outputs") throws {
     self.mode = mode
     self.path = path
@@ -81,7 +81,7 @@ public final class LogFile: TextOutputStream, Sendable {
     state.withLock { state in
       if let rotation, state.bytes > 0, state.bytes + line.utf8.count > rotation.bytes { rotate(&state, rotation) }
       let isWritten = Self.write(line, to: state.descriptor)
-      // What a full disk refuses doesn't count: rotation would push out the files that hold something.
+      // Don't count failed writes. On a full disk they would cause rotations that push out the files with content.
       if isWritten { state.bytes += line.utf8.count }
       return isWritten
     }
@@ -104,17 +104,17 @@ public final class LogFile: TextOutputStream, Sendable {
     let (start, end) = Self.halves(of: path)
     let formatter = Self.formatter(isLocal: rotation.localtime == true)
     guard rename(path, start + formatter.string(from: Date()) + end) == 0, let next = Self.open(path, mode) else {
-      // It goes on in the old one, and tries again when that has doubled.
+      // Keep writing to the old file, and try again after another `maxsize` of output.
       state.bytes = 0
       return
     }
     close(state.descriptor)
     state = State(descriptor: next.descriptor, bytes: next.bytes)
-    // Whoever logs doesn't wait for that.
+    // Compress and remove old files in the background, so that logging doesn't wait.
     tidying.async { [path, mode] in Self.tidy(path, rotation, mode) }
   }
 
-  /// What stands before the time in the names of files that were put aside, and what behind.
+  /// The parts of a rotated file's path before and after the timestamp.
   private static func halves(of path: String) -> (start: String, end: String) {
     let name = path.split(separator: "/").last ?? ""
     let end = name.lastIndex(of: ".").map { String(name[$0...]) } ?? ""
@@ -129,7 +129,7 @@ public final class LogFile: TextOutputStream, Sendable {
     return formatter
   }
 
-  /// Compresses and removes files that were put aside.
+  /// Removes the rotated files beyond `maxage` or `maxbackups`, and compresses the others if `compress` is set.
   private static func tidy(_ path: String, _ rotation: LogRotation, _ mode: mode_t) {
     let (start, end) = halves(of: path)
     let folder = start.contains("/") ? String(start[...start.lastIndex(of: "/")!]) : "./"
@@ -139,7 +139,7 @@ public final class LogFile: TextOutputStream, Sendable {
     let aside: [(name: String, time: Date)] = names.compactMap { name in
       let plain = name.hasSuffix(".gz") ? String(name.dropLast(3)) : name
       guard plain.hasPrefix(first), plain.hasSuffix(end), plain.count > first.count + end.count,
-        // Somebody else's file may begin and end in the same way.
+        // An unrelated file may have the same prefix and suffix, so require a valid timestamp.
         let time = formatter.date(from: String(plain.dropFirst(first.count).dropLast(end.count)))
       else { return nil }
       return (name, time)
@@ -155,7 +155,7 @@ public final class LogFile: TextOutputStream, Sendable {
     }
   }
 
-  /// Leaves the file as it is where that fails.
+  /// Replaces a file with its gzipped copy. Keeps the original if compression fails.
   private static func compress(_ path: String, _ mode: mode_t) {
     guard let source = FileHandle(forReadingAtPath: path), let deflater = Deflater(.gzip, level: .standard) else {
       return

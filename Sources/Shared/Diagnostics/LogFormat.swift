@@ -31,14 +31,14 @@ public enum LogFormat: Sendable {
     chosen.withLock { $0 = value != "json" ? .text : isStore ? .etcd : .kubernetes }
   }
 
-  /// The flag that gives a part of `martlet up` this format.
+  /// The flags that make a component of `martlet up` log in this format.
   public func flags(forPart part: String) -> [String] {
     if self == .text || part == "node-space" { return [] }
     return [part == "store" ? "--log-format=json" : "--logging-format=json"]
   }
 }
 
-/// Tells the operator what `martlet up` and its siblings do.
+/// Prints a progress message of `martlet up` or a related command for the operator.
 ///
 /// - Parameter line: a template, as `LogTemplate` describes.
 public func say(_ line: String, metadata: Logger.Metadata = [:], file: String = #fileID, at number: UInt = #line) {

@@ -1,19 +1,19 @@
 import EtcdWire
 
-// Locks and elections stand on one recipe, that of etcd's own client library, so that programs in any language take
-// part in the same ones: each candidate makes a key below the name, with a lease. The oldest key has the lock, or
-// leads. The others wait, each for the one before it to go, so that one deletion wakes one waiter.
+// Locks and elections use the same recipe as etcd's own client library, so that programs in any language can share
+// them. Each candidate creates a key under the name, with a lease. The oldest key holds the lock, or leads. Every other
+// candidate waits for its predecessor's key to be deleted, so that one deletion wakes one waiter.
 
-/// A key below a name, of somebody who wants to be first there.
+/// A contender for a lock or an election, represented by a key under the lock's or election's name.
 struct Candidate: Sendable {
   let etcd: Etcd
   let prefix: String
   let key: String
   let lease: Etcd.Lease
-  /// The revision at which the key was made: whose is the lowest is first.
+  /// The key's create revision. The candidate with the lowest one wins.
   let revision: Int64
 
-  /// Enters the key.
+  /// Creates the candidate's key, unless it already exists.
   init(_ etcd: Etcd, name: String, value: [UInt8], lease: Etcd.Lease) async throws(EtcdClientError) {
     let prefix = name + "/"
     let key = prefix + String(UInt64(bitPattern: lease.id), radix: 16)
@@ -26,12 +26,12 @@ struct Candidate: Sendable {
     revision = result.succeeded ? result.revision : result.results.first?.keyValue?.createRevision ?? result.revision
   }
 
-  /// Holds as long as the key that was entered exists.
+  /// A comparison that succeeds as long as the candidate's key exists.
   var ownership: Etcd.Comparison { .createRevision(of: key, .equal, revision) }
 
-  /// Who came last of all that came before.
+  /// The key of the candidate just ahead of this one, and the revision of the read; nil if this candidate is first.
   ///
-  /// - Throws: `.leaseExpired` where the own key is gone.
+  /// - Throws: `.leaseExpired` if this candidate's key is gone.
   func predecessor() async throws(EtcdClientError) -> (key: [UInt8], revision: Int64)? {
     let older = Etcd.GetOptions(
       limit: 1, order: .descending(.createRevision), keysOnly: true, createRevisions: 0...(revision - 1))
@@ -47,7 +47,7 @@ struct Candidate: Sendable {
           .makeAsyncIterator()
         _ = try await events.next()
       } catch {
-        // Compacted meanwhile: who is still there shows the next look.
+        // If the revision was compacted meanwhile, the next iteration looks up the predecessor again.
         if error.code != .compacted { throw error }
       }
     }

@@ -100,7 +100,7 @@ extension Etcd.Configuration {
       if tls != nil, !text.contains("://") { member.isSecure = true }
       members.append(member)
     }
-    // Files that are missing or no certificates show now, not as a server that can't be reached.
+    // Read the TLS files now, so that a missing or invalid file isn't reported later as an unreachable server.
     let tls = tls ?? Etcd.TLS()
     _ = try tls.read()
     var login: Login?

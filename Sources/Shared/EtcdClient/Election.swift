@@ -81,7 +81,7 @@ extension Etcd.Election {
     /// An iterator over an election's leaders.
     public struct Iterator: AsyncIteratorProtocol {
       private let election: Etcd.Election
-      /// Of the leader that was told last.
+      /// A watch on the key of the leader that was returned last.
       private var changes: Etcd.Watch.Iterator?
 
       fileprivate init(election: Etcd.Election) { self.election = election }
@@ -99,13 +99,13 @@ extension Etcd.Election {
               changes = try await election.etcd.watch(.key(leader.key), from: revision + 1).makeAsyncIterator()
               return leader
             }
-            // Whoever comes is the first, unless it leaves again meanwhile.
+            // There is no leader, so wait for a candidate. The next one becomes the leader, unless it has already left.
             var candidates = try await election.etcd.watch(
               .prefix(election.name + "/"), from: revision + 1, kinds: [.put]
             ).makeAsyncIterator()
             _ = try await candidates.next(isolation: actor)
           } catch {
-            // Compacted meanwhile: who leads shows the next look.
+            // If the revision was compacted meanwhile, the next iteration reads the leader again.
             changes = nil
             if error.code != .compacted { throw error }
           }

@@ -27,7 +27,7 @@ extension Etcd {
       private enum Page {
         static let firstLimit = 100
         static let largestLimit = 10_000
-        /// Pages grow towards this many bytes: large enough to hide the way there, small enough to hold.
+        /// The target size of a page: large enough to amortize the round trip, and small enough to hold in memory.
         static let bytes = 1 << 20
       }
 
@@ -78,7 +78,7 @@ extension Etcd {
         if let wanted { self.wanted = Swift.max(0, wanted - result.keyValues.count) }
         rest = result.keyValues.last.flatMap { result.hasMore ? range.after($0.key) : nil }
         let size = result.keyValues.reduce(1) { $0 + $1.key.count + $1.value.count }
-        // At most four times as many at once: the next ones may be larger.
+        // Grow the page at most fourfold per request, because the next values may be larger.
         limit = Swift.min(4 * limit, Page.largestLimit, Swift.max(1, result.keyValues.count * Page.bytes / size))
         page = result.keyValues.reversed()
       }

@@ -167,13 +167,13 @@ extension Etcd {
     var request = CompactionRequest()
     request.revision = revision
     request.physical = isPhysical
-    // Made twice, the second says "compacted", which would be wrong for a caller that compacted once.
+    // Not safe to retry: a second attempt would fail with "compacted", although the caller compacted only once.
     try await call("KV/Compact", request.encoded(), isSafe: false) { (_: HeaderOnlyResponse) in }
   }
 }
 
 extension Etcd.GetOptions {
-  /// Hands on the request, which borrows the range's bytes.
+  /// Calls `body` with the request, which borrows the range's bytes.
   func withRequest<Result>(_ range: Etcd.KeyRange, _ body: (RangeRequest) -> Result) -> Result {
     range.withBytes { first, end in
       var request = RangeRequest()
@@ -189,7 +189,7 @@ extension Etcd.GetOptions {
       request.minCreateRevision = createRevisions?.lowerBound ?? 0
       request.maxCreateRevision = createRevisions?.upperBound ?? 0
       switch order {
-      // The store's own order: asking for it would cost a sort.
+      // This is the store's default order. Requesting it explicitly would cost a sort.
       case .ascending(.key): break
       case .ascending(let property):
         request.sortOrder = .ascending

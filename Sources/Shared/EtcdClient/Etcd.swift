@@ -51,7 +51,7 @@ public struct Etcd: Sendable {
 
   var store: StoreClient { connection.store }
 
-  /// Ends with the last copy of its client.
+  /// Closes the connection when the last copy of its client is released.
   private final class SharedConnection: Sendable {
     let store: StoreClient
     init(_ store: StoreClient) { self.store = store }
@@ -63,8 +63,8 @@ public struct Etcd: Sendable {
   /// Makes a call and reads its answer.
   ///
   /// - Parameters:
-  ///   - isSafe: it may be made again after its outcome became unknown.
-  ///   - timeout: nil for the client's.
+  ///   - isSafe: whether the call may be retried after its outcome became unknown.
+  ///   - timeout: nil to use ``requestTimeout``.
   func call<Message: WireMessage, Answer>(
     _ method: String, _ request: [UInt8], isSafe: Bool, timeout: Duration? = nil, _ read: (Message) -> Answer
   ) async throws(EtcdClientError) -> Answer {

@@ -60,7 +60,8 @@ extension Etcd {
     /// All keys from `first` up to, but not including, `end`.
     public static func range(from first: some EtcdBytes, to end: some EtcdBytes) -> KeyRange {
       let (first, end) = (first.etcdBytes, end.etcdBytes)
-      // No key lies before these two, which on the wire mean "the first alone" and "no end".
+      // No key sorts before these two ends, so the range is empty. They can't be sent as they are, because on the wire
+      // they mean "only the first key" and "no upper bound".
       if end.isEmpty || end == [0] { return KeyRange([1], [1]) }
       return KeyRange(first.isEmpty ? [0] : first, end)
     }
@@ -76,10 +77,10 @@ extension Etcd {
 
     var storeRange: StoreRange { StoreRange(first: bounds.first, end: bounds.end) }
 
-    /// What is left of the range behind a key.
+    /// The part of the range after a key.
     func after(_ key: [UInt8]) -> KeyRange { KeyRange(key + [0], bounds.end) }
 
-    /// Hands on the range as the wire has it.
+    /// Calls `body` with the range's `key` and `range_end` in their wire form.
     func withBytes<Result>(_ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Result) -> Result {
       bounds.first.withUnsafeBytes { first in bounds.end.withUnsafeBytes { end in body(first, end) } }
     }

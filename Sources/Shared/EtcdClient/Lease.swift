@@ -57,7 +57,7 @@ extension Etcd {
           try await keepAlive(lease, since: start)
           return nil
         }
-        // The first to end cancels the other; the renewal ends by an error alone.
+        // The first task to finish cancels the other. The renewal task only ever finishes by throwing.
         defer { group.cancelAll() }
         while let result = try await group.next() {
           if let result { return result }
@@ -72,7 +72,7 @@ extension Etcd {
     }
   }
 
-  /// Revokes a lease even if the task is cancelled; should that fail, it ends by itself.
+  /// Revokes a lease even if the task is cancelled. If that fails, the lease is left to expire.
   private func giveUp(_ lease: Lease) async {
     let timeout = min(requestTimeout, lease.ttl)
     await Task {
@@ -88,7 +88,7 @@ extension Etcd {
     try await keepAlive(lease, since: try await renewed(lease))
   }
 
-  /// - Parameter start: a moment before the last renewal, from which on the time to live counts at the latest.
+  /// - Parameter start: a time just before the last renewal, so the lease lasts at least until `start` plus its TTL.
   private func keepAlive(_ lease: Lease, since start: ContinuousClock.Instant) async throws(EtcdClientError) {
     var start = start
     var pause = lease.ttl / 3
@@ -135,7 +135,7 @@ extension Etcd {
   public func grantLease(ttl: Duration) async throws(EtcdClientError) -> Lease {
     var request = LeaseGrantRequest()
     request.timeToLive = ttl.components.seconds + (ttl.components.attoseconds > 0 ? 1 : 0)
-    // A lease too many does no harm: it expires. So this may be made again.
+    // Safe to retry, because a surplus lease does no harm: it expires.
     return try await call("Lease/LeaseGrant", request.encoded(), isSafe: true) { (answer: LeaseGrantResponse) in
       Lease(id: answer.id, ttl: .seconds(answer.timeToLive))
     }
@@ -167,7 +167,7 @@ extension Etcd {
   private func keepAliveOnce(_ lease: Lease, timeout: Duration?) async throws(EtcdClientError) -> Duration {
     var request = LeaseKeepAliveRequest()
     request.id = lease.id
-    // A call with many requests and answers, of which this makes one each.
+    // LeaseKeepAlive is a bidirectional stream, of which this uses one request and one response.
     return try await call("Lease/LeaseKeepAlive", request.encoded(), isSafe: true, timeout: timeout) {
       (answer: LeaseKeepAliveResponse) in .seconds(max(0, answer.timeToLive))
     }

@@ -5,9 +5,9 @@ import Synchronization
 
 /// A name and password, and the token that the store gave for them last. All connections of a client share it.
 final class Login: Sendable {
-  /// What a login brought.
+  /// The result of a login.
   struct Token: Sendable {
-    /// Nil where the store asks nobody who they are.
+    /// The token; nil if the store has authentication disabled.
     let text: String?
     /// Rises with each login.
     let number: Int
@@ -15,7 +15,7 @@ final class Login: Sendable {
 
   private struct State {
     var token: Token?
-    /// The login that is under way: one for all who wait, as each costs the store a slow hash.
+    /// The login in progress. All waiting calls share it, because each login costs the store a slow password hash.
     var renewal: Task<Result<Token, StoreError>, Never>?
   }
 
@@ -31,7 +31,7 @@ final class Login: Sendable {
 
   /// The token in use, or a new one in its place.
   ///
-  /// - Parameter refused: the token that a server takes no more.
+  /// - Parameter refused: the token that a server has rejected, if any.
   func token(
     after refused: Token?, over transport: HTTP2Transport
   ) async throws(StoreError) -> Token {
@@ -119,7 +119,7 @@ final class AuthenticatedTransport: CallTransport {
   }
 
   func renewLogin(after error: StoreError) async throws(StoreError) -> Bool {
-    // A watch is told "permission denied" by etcd before 3.5.5 when its token has run out.
+    // Before 3.5.5, etcd fails a watch with "permission denied" when its token has expired.
     guard Self.asksForLogin(error) || error.status?.code == .permissionDenied else { return false }
     use(try await login.token(after: token.withLock { $0 }, over: transport))
     return true

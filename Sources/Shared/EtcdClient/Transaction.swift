@@ -230,7 +230,7 @@ extension Etcd.Operation {
 }
 
 extension Etcd.Operation.Put {
-  /// Hands on the request, which borrows the key's and value's bytes.
+  /// Calls `body` with the request, which borrows the key's and value's bytes.
   func withRequest<Result>(_ body: (PutRequest) -> Result) -> Result {
     key.withUnsafeBytes { key in
       value.withUnsafeBytes { value in

@@ -126,7 +126,7 @@ extension Etcd.Watch {
       Iterator(client: start.client, watch: start.takeWatch())
     }
 
-    /// Where a watch begins. The first loop takes the stream that is open, others open their own.
+    /// The starting point of a watch. The first iterator takes the open stream, and later iterators open their own.
     private final class Start: Sendable {
       /// Keeps the connection.
       let client: Etcd

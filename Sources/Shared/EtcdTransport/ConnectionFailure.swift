@@ -1,7 +1,7 @@
 import NIOCore
 import NIOSSL
 
-/// Why no connection came about, in words for whoever configured it.
+/// Describes a failed connection attempt for the person who configured the client.
 enum ConnectionFailure {
   static func text(_ error: any Error) -> String {
     let reasons: [String]
@@ -13,8 +13,8 @@ enum ConnectionFailure {
     return reasons.isEmpty ? "TLS: \(error)" : "TLS: " + reasons.joined(separator: ", ")
   }
 
-  /// BoringSSL's own words: `CERTIFICATE_VERIFY_FAILED`, without its numbers and the places in its source, which name
-  /// folders of the machine that built the program.
+  /// BoringSSL's reasons, such as `CERTIFICATE_VERIFY_FAILED`, as lowercase words. Error numbers and source locations
+  /// are dropped; the locations would name directories of the build machine.
   private static func words(_ error: BoringSSLError) -> [String] {
     guard case .sslError(let errors) = error else { return [] }
     return errors.compactMap { error in

@@ -7,10 +7,10 @@ struct LateAnswer: Error {
   /// Yields once.
   let outcomes: AsyncStream<Outcome>
 
-  /// Waits for the call beside another attempt, and cancels the one that loses.
+  /// Races the open call against another attempt, and cancels the loser.
   ///
   /// - Parameters:
-  ///   - isSafe: the other attempt repeats the call, so that only a success of the first counts.
+  ///   - isSafe: whether `other` repeats the call. If so, a failure of the first call is ignored.
   ///   - other: returns nil to leave the outcome to the first call.
   func race(
     isSafe: Bool, against other: @escaping @Sendable () async -> Outcome?

@@ -1,17 +1,17 @@
 import Synchronization
 
-/// Asks a silent stream for progress and cuts it where it stays silent, so that a frozen member can't
-/// hold a watch for ever.
+/// Sends a progress request on a silent stream, and cancels the stream if it stays silent, so that a frozen member
+/// can't stall a watch forever.
 final class SilenceWatchdog: Sendable {
   private let heardAnything = Atomic<Bool>(false)
-  /// A reader that is busy elsewhere hears nothing, however much the member sends.
+  /// Silence counts only while the reader is waiting: a busy reader receives nothing, however much the member sends.
   private let isReaderWaiting: Atomic<Bool> = Atomic(true)
   private let cut = Atomic<Bool>(false)
   private let task: Mutex<Task<Void, Never>?> = Mutex(nil)
 
   /// - Parameters:
-  ///   - beginning: within which the server confirms the watch.
-  ///   - limit: for which the stream may be silent later.
+  ///   - beginning: the time within which the server must confirm the watch.
+  ///   - limit: how long the stream may be silent after that.
   init(stream: any CallStream, beginning: Duration, limit: Duration) {
     task.withLock {
       $0 = Task { [weak self] in
@@ -42,8 +42,7 @@ final class SilenceWatchdog: Sendable {
     stream.cancel()
   }
 
-  /// Whether the stream ended by this watchdog's doing, which looks to its reader like a call that its own task
-  /// cancelled.
+  /// Whether this watchdog cancelled the stream. To the reader, that looks the same as a cancellation of its own task.
   var hasCut: Bool { cut.load(ordering: .acquiring) }
 
   func beginWaiting() { isReaderWaiting.store(true, ordering: .relaxed) }

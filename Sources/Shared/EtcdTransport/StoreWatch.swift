@@ -4,8 +4,8 @@ import Primitives
 
 /// A watch that outlives its streams.
 ///
-/// When a stream breaks, or its member was cut off from the others or is silent, the next one begins where it ended,
-/// on the endpoint that is then in use: nothing is lost or doubled. What can't be resumed is a revision that was
+/// When a stream breaks, or its member is partitioned or unresponsive, a new stream resumes at the same revision on the
+/// client's current endpoint. No event is lost or duplicated. The watch can't resume if that revision has been
 /// compacted.
 public struct StoreWatch: Sendable {
   private let topic: StoreWatchTopic
@@ -13,21 +13,21 @@ public struct StoreWatch: Sendable {
   /// The first revision that was not delivered; nil until the store has said where a watch from "now" begins.
   public private(set) var nextRevision: Revision?
   private var stream: OpenStream?
-  /// Streams that broke since anything was heard.
+  /// The number of streams that have failed since the last message was received.
   private var failures = 0
   /// Streams that the watchdog has cut since a member last sent more than a confirmation.
   private var silences: Int = 0
-  /// A login was renewed, and nothing was heard since.
+  /// Whether the login was renewed and no message has been received since.
   private var hasRenewedLogin = false
 
-  /// - Parameter revision: the first revision wanted; nil for what comes after `start`.
+  /// - Parameter revision: the first revision to deliver; nil for the changes after `start` is called.
   public init(_ topic: StoreWatchTopic, from revision: Revision?, client: StoreClient) {
     self.topic = topic
     self.client = client
     nextRevision = revision
   }
 
-  /// A watch of the same from the same revision on, with a stream of its own.
+  /// A copy of this watch, with the same topic and next revision, that opens its own stream.
   public func restarted() -> StoreWatch { StoreWatch(topic, from: nextRevision, client: client) }
 
   /// One stream, which ends with the last copy of its watch.
@@ -56,9 +56,9 @@ public struct StoreWatch: Sendable {
     case nothing
   }
 
-  /// Returns when the store has taken up the watch: what changes from now on is delivered.
+  /// Returns when the store has confirmed the watch. All changes from then on are delivered.
   ///
-  /// - Throws: `.unavailable` when that takes longer than a request may.
+  /// - Throws: `.unavailable` if that takes longer than `timeout`.
   public mutating func start(within timeout: Duration) async throws(StoreError) {
     let deadline = ContinuousClock.now + timeout
     while true {
@@ -87,13 +87,13 @@ public struct StoreWatch: Sendable {
     }
   }
 
-  /// Throws the error on if another stream would fare no better; else waits until it is time for one.
+  /// Rethrows the error if a new stream would fail in the same way. Otherwise waits until the next attempt is due.
   private mutating func recover(from error: StoreError) async throws(StoreError) {
     let open = stream
     stream = nil
     if error.code == .compacted || (error.code == .cancelled && Task.isCancelled) { throw error }
     if error.isRefusal {
-      // Some releases of etcd call it "permission denied" where it is the login that ran out.
+      // Some releases of etcd report an expired token as "permission denied".
       guard !hasRenewedLogin, let open, try await open.transport.renewLogin(after: error) else { throw error }
       hasRenewedLogin = true
       return
@@ -137,7 +137,7 @@ public struct StoreWatch: Sendable {
     let timeout = deadline.map { max($0 - ContinuousClock.now, .milliseconds(1)) } ?? limits.requestTimeout
     let transport = try await client.connection(within: timeout)
     do throws(StoreError) {
-      // A member that was cut off from the others would stay silent for ever: it ends this stream instead.
+      // A partitioned member would stay silent forever. With `requiresLeader` it ends the stream instead.
       let calls = try await transport.open(
         "/etcdserverpb.Watch/Watch", requiresLeader: true, timeout: limits.attemptTimeout)
       let stream = OpenStream(calls, transport, limits)
@@ -172,7 +172,7 @@ public struct StoreWatch: Sendable {
     // An answer to the watchdog.
     if message.isRequestedProgress { return .nothing }
     guard let last = message.changes.last else {
-      // The notifications that a server sends by itself: everything up to here was delivered.
+      // A progress notification that the server sent unasked: all changes up to its revision were delivered.
       if message.revision.next > nextRevision ?? .zero { nextRevision = message.revision.next }
       return .update(.progress(message.revision))
     }
@@ -182,7 +182,7 @@ public struct StoreWatch: Sendable {
 }
 
 extension StoreError {
-  /// Whether the store refused what any of its members would refuse.
+  /// Whether every member would reject the request in the same way.
   var isRefusal: Bool {
     switch status?.code {
     case .permissionDenied, .unauthenticated, .invalidArgument, .unimplemented: true

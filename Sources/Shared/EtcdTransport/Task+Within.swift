@@ -1,7 +1,8 @@
 import Synchronization
 
 extension Task where Failure == Never {
-  /// Waits for the value no longer than asked, and no longer than the caller lives: the task goes on for others.
+  /// Waits for the task's value until the timeout passes or the caller is cancelled. The task itself keeps running for
+  /// other waiters.
   ///
   /// - Returns: nil where the time is over or the caller was cancelled.
   func value(within timeout: Duration) async -> Success? {
@@ -22,7 +23,7 @@ extension Task where Failure == Never {
   }
 }
 
-/// Goes on with what comes first.
+/// Resumes a continuation once, with the first result that arrives.
 private final class Waiter<Value: Sendable>: Sendable {
   private enum State {
     case idle

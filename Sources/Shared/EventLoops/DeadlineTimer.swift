@@ -2,15 +2,16 @@ import NIOCore
 
 /// One timeout of a connection that is set and cleared for every request, and hardly ever fires.
 ///
-/// Scheduling a task allocates, and cancelling one searches the loop's heap, which holds a task for each connection. This
-/// timer only notes the deadline. Its task stays scheduled, and moves itself when it comes too early. A task that would
-/// come too late stays, too, for the timeouts after this one.
+/// Scheduling a task allocates, and cancelling one searches the loop's heap, which holds a task for each connection. So
+/// this timer only records the deadline. Its task stays scheduled, and reschedules itself if it fires before the
+/// deadline. If the deadline is earlier than the scheduled task, another task is added, and the later task is kept for
+/// future timeouts.
 ///
 /// It belongs to its event loop. Its owner calls `stop` when the connection ends.
 public final class DeadlineTimer {
   private let loop: any EventLoop
   private var timeout: (deadline: NIODeadline, action: () -> Void)?
-  /// The earliest last.
+  /// The scheduled tasks, sorted so that the earliest deadline is last.
   private var scheduled: [(deadline: NIODeadline, task: Scheduled<Void>)] = []
 
   public init(on loop: any EventLoop) { self.loop = loop }

@@ -22,7 +22,7 @@ public final class EventLoopExecutor: TaskExecutor {
 extension EventLoopGroup {
   /// Waits a moment, and can't be cancelled. `Task.sleep` would wake two other threads on its way back to the caller's loop.
   public func pause(for duration: Duration) async {
-    // Unchecked, since the timers of a simulated process that crashes never fire.
+    // The continuation is unchecked, because it never resumes if a simulated process crashes before the timer fires.
     await withUnsafeContinuation { continuation in
       run(after: duration) { continuation.resume() }
     }

@@ -3,7 +3,7 @@ import NIOCore
 import NIOPosix
 
 extension HTTPClientError {
-  /// Why a server gave no response, as an operator tells the cases apart.
+  /// Why a server gave no response, in the categories that matter to an operator.
   public enum Reason: Equatable, Sendable {
     case unknownHost
     /// With the kernel's words, such as "connection refused".
@@ -12,7 +12,7 @@ extension HTTPClientError {
     case untrustedCertificate
     case otherName
     case clientCertificate
-    /// TLS was spoken to a server that doesn't.
+    /// The client used TLS, but the server doesn't speak it.
     case notTLS
     /// With BoringSSL's words.
     case handshake(String)
@@ -34,7 +34,7 @@ extension HTTPClientError {
       return .unreachable(String(cString: strerror(failure.errnoCode)).lowercased())
     }
     if case .connectTimeout? = cause as? ChannelError { return .unreachable("connection timed out") }
-    // BoringSSL's reasons are to be had as text only.
+    // BoringSSL's reasons are available only as text.
     let text = "\(cause)"
     if text.contains("CERTIFICATE_VERIFY_FAILED") { return .untrustedCertificate }
     if text.contains("failedToValidateHostname") { return .otherName }

@@ -1,7 +1,7 @@
 import NIOCore
 import NIOPosix
 
-/// Looks whether a part answers.
+/// Checks whether a component accepts connections or answers HTTP requests.
 public enum HTTPProbe {
   private static let timeout = TimeAmount.seconds(2)
 

@@ -5,11 +5,11 @@ import NIOCore
 public struct HTTPProxy: Sendable, Equatable {
   /// Where it listens; the path doesn't count.
   public var address: HTTPTarget
-  /// The value of `Proxy-Authorization`; nil where it wants none.
+  /// The value of `Proxy-Authorization`; nil if the proxy needs no authentication.
   public var authorization: String?
 
   private(set) var isSOCKS: Bool = false
-  /// For a SOCKS5 proxy; nil where it wants none.
+  /// The credentials for a SOCKS5 proxy; nil if the proxy needs none.
   private(set) var login: Login?
 
   public struct Login: Sendable, Equatable {
@@ -33,7 +33,7 @@ public struct HTTPProxy: Sendable, Equatable {
     self.authorization = authorization
   }
 
-  /// The proxy's answer to `CONNECT`, where that is no tunnel.
+  /// The error for a `CONNECT` request that didn't open a tunnel.
   public struct Refusal: Error, Sendable, CustomStringConvertible {
     /// Nil where the answer isn't HTTP, or none came.
     public var status: Int?
@@ -46,7 +46,7 @@ public struct HTTPProxy: Sendable, Equatable {
   }
 }
 
-/// Asks a proxy for a tunnel. The handlers behind it hear that the channel is active only once the tunnel stands.
+/// Requests a tunnel from a proxy. Later handlers receive `channelActive` only once the tunnel is established.
 ///
 /// Source: RFC 9110, section 9.3.6.
 final class ProxyTunnelHandler: ChannelInboundHandler {

@@ -1,7 +1,7 @@
 import Foundation
 import Primitives
 
-/// Which proxy requests go through, by `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` as Go's programs read them.
+/// Chooses the proxy for a request from `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`, as Go programs do.
 public struct ProxySettings: Sendable {
   private var secure: HTTPProxy?
   private var plain: HTTPProxy?
@@ -12,10 +12,10 @@ public struct ProxySettings: Sendable {
   public init() {}
 
   /// - Parameters:
-  ///   - direct: further exceptions: what lies within the cluster.
-  ///   - prefix: of variables that take precedence over the usual ones.
-  ///   - environment: the value of a variable.
-  /// - Throws: `UsageFailure` that names a variable whose value is no proxy's URL.
+  ///   - direct: additional `NO_PROXY` entries, for destinations inside the cluster.
+  ///   - prefix: variables with this prefix take precedence over the usual ones.
+  ///   - environment: returns the value of a variable.
+  /// - Throws: `UsageFailure` that names a variable whose value isn't a valid proxy URL.
   public init(direct: [String] = [], prefix: String = "", environment: (String) -> String?) throws {
     func variable(_ name: String) -> (name: String, value: String)? {
       for name in [prefix + name, name, name.lowercased()] {
@@ -71,7 +71,7 @@ public struct ProxySettings: Sendable {
     if name == host { return true }
     if name.isEmpty || IPAddress.isValid(host) { return false }
     if name.hasPrefix("*.") { name.removeFirst() }
-    // With a dot in front it stands for subdomains alone.
+    // An entry with a leading dot matches only subdomains.
     return host.hasSuffix(name.hasPrefix(".") ? String(name) : ".\(name)")
   }
 }

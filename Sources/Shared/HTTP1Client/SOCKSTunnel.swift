@@ -2,7 +2,7 @@ import Glibc
 import NIOCore
 import Primitives
 
-/// Asks a SOCKS5 proxy for a tunnel. The handlers behind it hear that the channel is active only once the tunnel stands.
+/// Requests a tunnel from a SOCKS5 proxy. Later handlers receive `channelActive` only once the tunnel is established.
 ///
 /// Source: RFC 1928, and RFC 1929 for passwords.
 final class SOCKSTunnelHandler: ChannelInboundHandler {
@@ -18,7 +18,7 @@ final class SOCKSTunnelHandler: ChannelInboundHandler {
   private let login: HTTPProxy.Login?
   private let request: [UInt8]
   private var state: State = .greeting
-  /// Of the answer that is awaited, which has 262 bytes at most.
+  /// The bytes received so far of the proxy's next reply, which has at most 262 bytes.
   private var received: [UInt8] = []
 
   /// - Parameter host: a name is resolved by the proxy.

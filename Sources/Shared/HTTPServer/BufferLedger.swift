@@ -45,7 +45,7 @@ final class BufferLedger: Sendable {
       return evicted
     }
     for channel in evicted {
-      // Past TLS, whose closing alert would wait behind the unread bytes and keep them in memory.
+      // Bypass the TLS handler, whose closing alert would wait behind the unread bytes and keep them in memory.
       channel.eventLoop.execute {
         let tls = try? channel.pipeline.syncOperations.context(handlerType: NIOSSLServerHandler.self)
         if let tls { tls.close(promise: nil) } else { channel.close(promise: nil) }

@@ -1,7 +1,7 @@
 import NIOCore
 import NIOHTTP1
 
-/// Writes a response as HTTP/1.1 has it, and says how its body ends. Source: RFC 9112, sections 4 to 7.
+/// Encodes an HTTP/1.1 response, and determines how its body is delimited. Source: RFC 9112, sections 4 to 7.
 ///
 /// NIO's encoder takes head, body and end one by one through four handlers. Here they make one buffer, and one TLS record.
 enum HTTP1Framing: Equatable {
@@ -9,7 +9,7 @@ enum HTTP1Framing: Equatable {
   case noBody
   case length(Int)
   case chunked
-  /// By the handler's own `Content-Length`, or by the end of the connection.
+  /// The body is sent unframed. The handler's own `Content-Length` or the end of the connection delimits it.
   case asItComes
 
   init(_ response: HTTPResponse, version: HTTPVersion) {
@@ -22,8 +22,8 @@ enum HTTP1Framing: Equatable {
     }
   }
 
-  /// - Parameter body: what is to leave with the head.
-  /// - Returns: nil where a field has a byte that could end it, and begin a field or a response of somebody else's making.
+  /// - Parameter body: body bytes to send in the same buffer as the head.
+  /// - Returns: nil if a header field contains a byte that would allow header injection or response splitting.
   func head(of response: HTTPResponse, version: HTTPVersion, closes: Bool, body: [UInt8] = []) -> ByteBuffer? {
     // Small writes to an array take fewer instructions than those to a `ByteBuffer`.
     var head: [UInt8] = []

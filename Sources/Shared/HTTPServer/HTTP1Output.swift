@@ -1,9 +1,9 @@
 import EventLoops
 import NIOCore
 
-/// The way from a request's task to its HTTP/1.1 connection.
+/// Passes a response from the request's task to its HTTP/1.1 connection.
 final class HTTP1Output: Sendable {
-  /// Where the request's tasks run; nil for any processor.
+  /// The executor of the request's tasks; nil for the global executor.
   let executor: EventLoopExecutor?
   private let connection: NIOLoopBound<(handler: HTTP1Handler, context: ChannelHandlerContext)>
   private let channel: any Channel
@@ -30,7 +30,7 @@ final class HTTP1Output: Sendable {
     }
   }
 
-  /// Runs the producer of a body whose head has left.
+  /// Runs the producer of a streamed body, after the response head has been sent.
   func run(_ produce: @Sendable (ResponseWriter) async throws -> Void) async {
     do {
       try await produce(

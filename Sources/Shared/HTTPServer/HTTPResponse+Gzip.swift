@@ -1,8 +1,8 @@
 import Compression
 
 extension HTTPResponse {
-  /// The same answer, compressed if that is what the request's client prefers. For pages of a few hundred kilobytes at
-  /// most: it is done at once.
+  /// This response, gzipped if the client prefers that. The body is compressed in one synchronous step, so use this
+  /// only for a few hundred kilobytes at most.
   public func compressed(for request: HTTPRequest) -> HTTPResponse {
     guard case .bytes(let bytes) = body, !fields.contains("Content-Encoding") else { return self }
     var response = self

@@ -8,7 +8,7 @@ enum VanishedClients {
   private static let intervalSeconds: Int = 30
   private static let probes: Int = 4
 
-  /// For idle connections, which inherit these options.
+  /// Enables TCP keep-alive, which covers idle connections. Accepted connections inherit the listener's options.
   static func enableKeepAlive(_ bootstrap: ServerBootstrap) -> ServerBootstrap {
     bootstrap.serverChannelOption(.socketOption(.so_keepalive), value: 1)
       .serverChannelOption(

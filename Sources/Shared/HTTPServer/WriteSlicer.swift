@@ -2,8 +2,8 @@ import NIOCore
 
 /// Hands large writes to TLS in slices.
 ///
-/// NIOSSL encrypts all that is flushed together into one buffer, and keeps that buffer for as long as the connection
-/// lives. Each of 5,000 nodes would hold on to the size of its largest list.
+/// NIOSSL encrypts everything that is flushed together into one buffer, and keeps that buffer for as long as the
+/// connection lives. The connection of each of 5,000 nodes would keep a buffer the size of its largest list response.
 final class WriteSlicer: ChannelOutboundHandler {
   typealias OutboundIn = ByteBuffer
   typealias OutboundOut = ByteBuffer
@@ -15,10 +15,11 @@ final class WriteSlicer: ChannelOutboundHandler {
     static let bulkSliceBytes = 128 << 10
   }
 
-  /// The bytes of large writes since a time.
+  /// The start of the current one-second window, and the bytes of large writes within it.
   private var burst = (start: NIODeadline.distantPast, bytes: 0)
   private var isSlicing = false
-  /// A flush may tell the handlers above that there is room again. What they write then must not get between the slices.
+  /// Writes that arrive during slicing. A flush may notify the handlers above that the channel is writable again, and
+  /// their writes must not land between the slices.
   private var reentered: [(data: NIOAny, promise: EventLoopPromise<Void>?)] = []
 
   func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {

@@ -1,6 +1,6 @@
 import Glibc
 
-/// A reading of the clock that nobody sets. It counts on while the machine is suspended.
+/// A reading of the monotonic clock, which keeps counting while the machine is suspended.
 public struct MonotonicTime: Sendable, Hashable, Comparable {
   private static let origin: ContinuousClock.Instant = .now
   private var sinceOrigin: Duration
@@ -31,7 +31,7 @@ public enum WallClock {
 }
 
 extension Task<Never, Never> {
-  /// `Task.sleep` on the host's clock.
+  /// `Task.sleep` on the simulated host's clock in a simulation, and on the real clock otherwise.
   public static func pause(for duration: Duration) async throws {
     if let simulatedHost { try await simulatedHost.sleep(for: duration) } else { try await sleep(for: duration) }
   }

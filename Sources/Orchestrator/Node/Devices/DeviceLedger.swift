@@ -12,13 +12,13 @@ struct DeviceLedger: Sendable {
     var topology: Data = Data()
   }
 
-  /// What one container asks for of one resource.
+  /// One container's request for one resource.
   struct Request: Sendable, Equatable {
     var pod: String
     var container: String
     var resource: String
     var count: Int
-    /// False for an init container that is no sidecar.
+    /// False for an init container that isn't a sidecar.
     var keepsRunning: Bool
   }
 
@@ -56,7 +56,8 @@ struct DeviceLedger: Sendable {
     Set(devices[resource, default: [:]].filter(\.value.isHealthy).keys)
   }
 
-  /// The devices that a container takes over from its pod, and those that no pod holds. Both are sorted.
+  /// The devices that a container reuses from earlier containers of its pod, and the devices that no pod holds. Both
+  /// lists are sorted.
   func candidates(for request: Request) -> (reused: [String], free: [String]) {
     if let earlier = assignment(for: request) { return (earlier.ids, []) }
     let all = assignments.filter { $0.request.resource == request.resource }

@@ -16,7 +16,7 @@ extension DeviceManager {
 
   /// Has the plug-ins prepare a container's devices, and adds what the container needs to use them.
   public func equip(_ configuration: ContainerConfiguration, of pod: PodView) async throws -> ContainerConfiguration {
-    // Static pods pass no admission, and neither do pods after a reboot.
+    // Allocate here too, because static pods skip admission, and so do all pods after a reboot.
     try await allocate(for: pod)
     var configuration = configuration
     for one in ledger.assignments where one.request.pod == pod.uid && one.request.container == configuration.name {
@@ -84,7 +84,7 @@ extension DeviceManager {
 }
 
 extension ContainerConfiguration {
-  /// What the pod's manifest or an earlier plug-in has set stays, as in kubelet.
+  /// Adds a plug-in's response. As in kubelet, settings from the pod's manifest or from an earlier plug-in win.
   fileprivate mutating func add(_ access: WireAccess, of resource: String) throws {
     for (name, value) in access.environment.sorted(by: <) where !environment.contains(where: { $0.name == name }) {
       environment.append((name, value))

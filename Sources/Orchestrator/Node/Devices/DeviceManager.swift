@@ -9,7 +9,7 @@ public protocol DeviceHost: Sendable {
   /// The pods that haven't ended, static ones too.
   func activePods() async -> [Value]
   func hold(ofPod uid: String) async -> DeviceHold
-  /// The Node's status is out of date, and so may be the pods'.
+  /// Signals that the Node's status is out of date, and that the pods' statuses may be too.
   func devicesChanged()
   /// Records a warning about the Node.
   func warnOfDevices(reason: String, message: String)
@@ -26,21 +26,21 @@ public enum DeviceHold: Sendable {
 /// kubelet's side of the device plug-in protocol: the shell around ``DeviceLedger``.
 ///
 /// A plug-in registers a resource, such as `nvidia.com/gpu`, and streams its devices. A pod gets devices when it is
-/// admitted. They are in the checkpoint before a container sees them, so the next agent can't give them out again.
-/// Only pods of the same resource wait for each other.
+/// admitted. They are in the checkpoint before a container sees them, so a restarted agent can't assign them again.
+/// Allocations wait for each other only if they are for the same resource.
 public actor DeviceManager: PluginHandler {
   enum Limits {
     static let resources: Int = 256
-    /// Of one resource. Plug-ins that share out GPU memory list one device for each MiB.
+    /// The maximum devices of one resource. Plug-ins that share out GPU memory list one device for each MiB.
     static let devices: Int = 1 << 20
     /// One container's response to Allocate, or one claim's to NodePrepareResources, which the checkpoint holds.
     static let accessBytes: Int = 256 << 10
     static let checkpointBytes: Int = 256 << 20
     /// The devices of one resource that a container's status lists.
     static let healthEntries: Int = 256
-    /// Until a plug-in that has registered must answer.
+    /// How long a plug-in may take to answer after it has registered.
     static let connection: Duration = .seconds(10)
-    /// For any other call; kubelet's for PreStartContainer.
+    /// The timeout of all other calls to a plug-in. It is kubelet's timeout for PreStartContainer.
     static let call: Duration = .seconds(30)
     /// How long new pods wait for a plug-in that has gone, or hasn't noticed the agent's restart yet.
     static let reconnection: Duration = .seconds(30)
@@ -60,18 +60,18 @@ public actor DeviceManager: PluginHandler {
   private var checkpoint: CheckpointFile
   /// The other source of devices, whose results this manager passes on to containers, statuses and exporters.
   public nonisolated let claims: ClaimManager?
-  /// Where a socket that a plug-in names is on this node.
+  /// Maps the socket path that a plug-in reports to the real path on this node.
   private let resolve: @Sendable (String) -> String
   private let logger: Logger
   private(set) var host: (any DeviceHost)?
   var ledger: DeviceLedger = DeviceLedger()
   private var connections: [String: Connection] = [:]
-  /// The resources whose plug-in sends no list now.
+  /// When each resource lost its plug-in's device list. The entry is removed when a new list arrives.
   private var lostSince: [String: ContinuousClock.Instant] = [:]
   /// The resources for which an allocation is under way.
   var busy: Set<String> = []
 
-  /// - Parameter directory: kubelet's, in which plug-ins look for the sockets.
+  /// - Parameter directory: the kubelet directory, in which plug-ins look for the sockets.
   public init(
     directory: String, checkpointPath: String, resolve: @escaping @Sendable (String) -> String,
     claims: ClaimManager? = nil, logger: Logger
@@ -95,7 +95,7 @@ public actor DeviceManager: PluginHandler {
     }
   }
 
-  /// Serves both sockets until the task is cancelled.
+  /// Serves the registration and pod-resources sockets until the task is cancelled.
   public func run() async {
     let plugins = directory + "/device-plugins"
     // A plug-in registers again when its own socket goes, or when kubelet.sock is created.
@@ -212,14 +212,15 @@ public actor DeviceManager: PluginHandler {
 
   /// A Node's status with the plug-ins' resources.
   ///
-  /// - Parameter status: with the extended resources that the API has now.
+  /// - Parameter status: the Node's status, with the extended resources that the API has now.
   public func advertising(in status: Value, now: ContinuousClock.Instant = .now) async -> Value {
     var status = status
     await releaseEndedPods()
     let known = ledger.devices.count
     for (name, devices) in ledger.devices.sorted(by: { $0.key < $1.key }) {
       let isWithdrawn = connections[name] == nil && lostSince[name].map { now >= $0 + Limits.withdrawal } == true
-      // Not before: a resource that is forgotten is a mere number, with which pods start without a device.
+      // Forget the resource only once the API shows a capacity of 0. Otherwise its capacity would remain as a plain
+      // extended resource, and pods would start without a device.
       if isWithdrawn, status["capacity"][name] == "0",
         !ledger.assignments.contains(where: { $0.request.resource == name })
       {
@@ -232,7 +233,8 @@ public actor DeviceManager: PluginHandler {
     return status
   }
 
-  /// A Node without the plug-ins' resources, for general admission: its status lags behind the ledger.
+  /// Returns the Node without the plug-ins' resources. General admission must not check those, because the Node's
+  /// status lags behind the ledger.
   public func hidingResources(of node: Value) -> Value {
     var node = node
     for name in ledger.devices.keys { node["status"]["allocatable"].remove(name) }

@@ -22,7 +22,7 @@ public struct HugePages: Sendable, Equatable {
     return pages
   }
 
-  /// Adds the pools to a Node's resources. Pods can't have their memory as ordinary memory.
+  /// Adds the pools to a Node's resources, and subtracts their size from the allocatable ordinary memory.
   public func advertise(capacity: inout Value, allocatable: inout Value) {
     var memory = allocatable["memory"].quantity?.value ?? 0
     for (size, count) in pools.sorted(by: <) {
@@ -34,8 +34,8 @@ public struct HugePages: Sendable, Equatable {
     allocatable["memory"] = Value("\(max(0, memory) >> 10)Ki")
   }
 
-  /// A container's limits by the cgroups' names of page sizes. Without a limit of its own or of its pod, it gets no
-  /// pages: the pools are promised to the pods that asked.
+  /// A container's huge page limits, keyed by page size as cgroups spell it (`2MB`). If neither the container nor its
+  /// pod sets a limit, the limit is 0: the pools are reserved for the pods that requested pages.
   public func limits(of container: Value, in pod: PodView) -> [String: Int64] {
     var bytes: [Int64: Int64] = pools.filter { $0.value > 0 }.mapValues { _ in 0 }
     for owner in [pod.object["spec"], container] {

@@ -8,7 +8,7 @@ import Linux
 struct DockerArchive {
   /// The unpacked archive.
   let source: String
-  /// Gets the new manifests, and links to the archive's files.
+  /// The directory of the OCI layout, which receives the new manifests and symlinks to the archive's files.
   let layout: String
 
   /// - Parameter keepsTags: whether an image gets a descriptor for each of its tags, or one without a name.

@@ -1,7 +1,7 @@
 import KubeAPI
 import Linux
 
-// What a container runtime with an image store of its own needs of this module.
+// Support for container runtimes that have their own image store.
 
 extension Image {
   /// An image in another store.
@@ -13,7 +13,7 @@ extension Image {
 extension ImageStore {
   /// Calls `body` with the path of an OCI archive of one image. Blocks.
   ///
-  /// - Parameter directory: for the archive; it is removed afterwards.
+  /// - Parameter directory: a temporary directory for the archive, which is removed afterwards.
   public func withArchive(of image: Image, as name: String, in directory: String, _ body: (String) throws -> Void)
     throws
   {
@@ -49,7 +49,7 @@ extension RegistrySettings {
 }
 
 extension RegistryCredential {
-  /// User, password and identity token of those for a repository, in the order of trying.
+  /// The user, password and identity token of each credential that matches a repository, in the order to try them.
   public static func logins(in credentials: [RegistryCredential], for repository: String) -> [(String, String, String)]
   {
     // containerd takes the token only without a user.

@@ -43,12 +43,12 @@ struct ImagePlatform {
     return variant.isEmpty ? 1 : (1...level).first { variant == "v\($0)" }
   }
 
-  /// Whether it is this machine's 32-bit architecture.
+  /// Whether a platform is the 32-bit counterpart of this machine's architecture.
   func isFallback(_ platform: Value) -> Bool {
     Self.architecture(of: platform) == ["amd64": "386", "arm64": "arm"][architecture]
   }
 
-  /// Of an index entry's platform or an image's configuration, in Go's spelling; empty if it names none.
+  /// The architecture in an index entry's platform or an image's configuration, in Go's spelling; empty if unset.
   static func architecture(of platform: Value) -> String {
     let name: String = platform["architecture"].string?.lowercased() ?? ""
     let spellings: [String: String] = [

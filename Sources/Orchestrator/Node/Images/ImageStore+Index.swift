@@ -33,7 +33,7 @@ extension ImageStore {
   /// Adds entries to the index. Each replaces an older one of its name.
   func addToIndex(_ entries: [Value]) throws {
     let names: Set<String> = Set(entries.compactMap(Self.name))
-    // The index must not name a blob or a layer whose rename a power loss takes back.
+    // Sync the directories first, so that the index never names a blob or layer whose rename a power loss could undo.
     for directory in [root + "/blobs/sha256", layersDirectory] { try Disk.syncDirectory(directory) }
     try locked { try writeIndex(descriptors().filter { Self.name(of: $0).map(names.contains) != true } + entries) }
   }

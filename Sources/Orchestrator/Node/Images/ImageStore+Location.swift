@@ -4,8 +4,8 @@ import Linux
 // Which stores belong to a data directory.
 
 extension ImageStore {
-  /// The store that all nodes of `martlet up` share. A data directory keeps the one that it began with: earlier
-  /// releases had it in `node/images` for one node.
+  /// The path of the store that all nodes of `martlet up` share. A data directory keeps using its existing store, which
+  /// is `node/images` if an earlier release created it for a single node.
   public static func root(ofCluster directory: String) -> String {
     let (single, shared) = (directory + "/node/images", directory + "/images")
     return Disk.exists(single + "/index.json") || Disk.exists(single) && !Disk.exists(shared) ? single : shared
@@ -13,7 +13,7 @@ extension ImageStore {
 
   /// The stores that the nodes of a data directory read, or will read when they start. Never empty.
   ///
-  /// - Parameter directory: absolute; that of `martlet up`, or of a node.
+  /// - Parameter directory: the absolute path of the data directory of `martlet up`, or of a node.
   public static func all(in directory: String) -> [ImageStore] {
     let directory = Disk.realPath(directory) ?? directory
     let cluster = cluster(of: directory)
@@ -29,12 +29,12 @@ extension ImageStore {
     }
     guard stores.isEmpty else { return stores }
     guard let cluster else { return [ImageStore(root: directory + "/images")] }
-    // Agents of earlier releases leave no word, and may read either.
+    // Agents of earlier releases write no pointer file, and may use either of these stores.
     let found = [cluster + "/node/images", cluster + "/images"].filter(Disk.exists)
     return (found.isEmpty ? [root(ofCluster: cluster)] : found).map(ImageStore.init(root:))
   }
 
-  /// The directory of `martlet up` that a directory is, or whose node it belongs to.
+  /// The data directory of `martlet up`, given that directory itself or one of its node directories; otherwise nil.
   public static func cluster(of directory: String) -> String? {
     func isCluster(_ path: String) -> Bool {
       !Disk.exists(path + "/runtime") && !Disk.exists(ImageStoreReader.pointer(in: path))

@@ -3,7 +3,7 @@ import KubeAPI
 import Linux
 
 extension ImageStore {
-  /// Notes that a container gets the image. The time is that of the manifest's file.
+  /// Records that a container uses the image, by updating the modification time of the manifest's file.
   public func noteUse(of image: Image) { _ = utimensat(AT_FDCWD, blobPath(image.manifest), nil, 0) }
 
   public func lastUse(of image: Image) -> Timestamp {
@@ -15,8 +15,8 @@ extension ImageStore {
   /// Whether a pod of any node that uses the store has a container of the image.
   public func isHeld(_ image: Image) -> Bool { image.layers.last.map { !isFree(layerPath($0)) } ?? false }
 
-  /// Whether no pull holds a manifest, or no shim a layer: a container's root may have the layer though its image is gone,
-  /// or another has its name.
+  /// Whether a path is unlocked. Pulls lock their manifests, and shims lock their layers: a container's root file
+  /// system may still use a layer after the image was removed or its name moved to another image.
   private func isFree(_ path: String) -> Bool {
     let file: Int32 = open(path, O_RDONLY | O_CLOEXEC)
     guard file >= 0 else { return errno == ENOENT }
@@ -24,7 +24,8 @@ extension ImageStore {
     return flock(file, LOCK_EX | LOCK_NB) == 0
   }
 
-  /// Removes what belongs to no image: those whose name another has got, and pulls that never came to their end.
+  /// Removes the blobs and layers that belong to no image. They are left over from images whose name has moved to
+  /// another image, and from pulls that never finished.
   ///
   /// - Parameter keepsDownloads: whether the blobs of a failed pull stay for a day, for the next attempt.
   /// - Returns: whether anything was removed.
@@ -41,7 +42,7 @@ extension ImageStore {
       let blobs = Set(parts.flatMap(\.blobs).map(\.hex))
       for directory in [root + "/blobs/sha256", incoming] {
         for name in Disk.names(in: directory) where !blobs.contains(name) {
-          // Blobs come one by one, before there is an image.
+          // A pull stores its blobs one by one before the image exists, so recent blobs may still be needed.
           var info = stat()
           guard stat("\(directory)/\(name)", &info) == 0 else { continue }
           let isSpared: Bool = keepsDownloads || name.hasPrefix(Self.smallPrefix)
@@ -54,7 +55,7 @@ extension ImageStore {
     }
   }
 
-  /// The caller holds the lock. Returns whether there were any.
+  /// The caller holds the lock. Returns whether any workspace was removed.
   @discardableResult
   func removeAbandonedWorkspaces() throws -> Bool {
     let paths: [String] = Disk.names(in: staging).map { "\(staging)/\($0)" }.filter(isFree)
@@ -62,7 +63,7 @@ extension ImageStore {
     return !paths.isEmpty
   }
 
-  /// The name goes first: a later pull would take a half removed layer for a whole one.
+  /// Renames the layer before deleting it, or a later pull would mistake a half-removed layer for a complete one.
   @discardableResult
   private func removeUnlessHeld(layer name: String) throws -> Bool {
     var path: String = "\(layersDirectory)/\(name)"
@@ -79,7 +80,7 @@ extension ImageStore {
       .map { ["digest": Value("\($0)")] }
   }
 
-  /// Takes images out of the store, and of their blobs and layers those that no other image has.
+  /// Removes images from the store, along with the blobs and layers that no other image uses.
   ///
   /// Their names go first, in one step: a crash leaves unused files, never half an image.
   public func remove(_ manifests: Set<Digest>) throws {

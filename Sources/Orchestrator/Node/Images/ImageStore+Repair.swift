@@ -8,7 +8,7 @@ extension ImageStore {
   /// Whether the store has a blob, with the right content.
   func isIntact(_ blob: Digest) -> Bool { (try? Self.digest(ofFile: blobPath(blob))) == blob }
 
-  /// Removes those of the blobs whose content is wrong, so that a pull fetches them again.
+  /// Removes each of these blobs whose content is wrong, so that a pull fetches it again.
   func removeDamaged(among descriptors: [Value]) {
     for blob in descriptors.compactMap({ Digest($0["digest"].string ?? "") }) {
       if let actual: Digest = try? Self.digest(ofFile: blobPath(blob)), actual != blob { unlink(blobPath(blob)) }

@@ -3,8 +3,8 @@ import KubeAPI
 import Linux
 import Logging
 
-/// A node that runs the images of a store. Agents leave word of themselves, so that `martlet image` can find their
-/// store and say whom an import reaches.
+/// A node that runs the images of a store. Each agent registers in two files, so that `martlet image` can find the
+/// agent's store and report which nodes an import reaches.
 ///
 /// ```
 /// NODE-DIRECTORY/image-store    the path of the store
@@ -30,9 +30,9 @@ public struct ImageStoreReader: Sendable, Equatable {
 
   static func pointer(in directory: String) -> String { directory + "/image-store" }
 
-  /// Says that this node reads a store from now on.
+  /// Registers this node as a reader of a store.
   ///
-  /// - Returns: nil where that can't be written. A full disk is no reason to leave the node's pods alone.
+  /// - Returns: nil if the registration can't be written. A full disk must not stop the agent from managing its pods.
   public func register(with store: ImageStore, logger: Logger) -> Presence? {
     do { return try register(with: store) } catch {
       logger.warning("'martlet image import' may not find this node: {error}", metadata: ["error": "\(error)"])

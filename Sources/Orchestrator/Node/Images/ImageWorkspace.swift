@@ -25,6 +25,6 @@ final class ImageWorkspace {
     return try work(workspace)
   }
 
-  /// The caller holds the store's lock, so that no removal is under way that has missed this claim.
+  /// Locks a path against removal. The caller holds the store's lock, so no removal in progress can miss this lock.
   func hold(_ path: String) throws(SystemError) { locks.append(try ImageStore.sharedLock(on: path)) }
 }

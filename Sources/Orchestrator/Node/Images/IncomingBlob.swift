@@ -1,17 +1,17 @@
 import Glibc
 import Linux
 
-/// A blob on its way into the store. It appears there only once it is whole and has its digest.
+/// A blob that is being downloaded. It appears in the store only once it is complete and matches its digest.
 ///
-/// What has come so far lies in `incoming/HEX` and outlives the agent, so the next download goes on at its end. A lock on
-/// that file keeps apart two images with a common layer, and two nodes with a common store.
+/// The partial download is kept in `incoming/HEX` and survives an agent restart, so the next download resumes it. A
+/// lock on that file serializes the pulls of two images that share a layer, and of two nodes that share a store.
 ///
-/// Used by one task at a time. All of it blocks on the disk.
+/// Used by one task at a time. The instance methods block on the disk.
 final class IncomingBlob: @unchecked Sendable {
   let digest: Digest
-  /// What the manifest says; more isn't taken.
+  /// The size according to the manifest. Bytes beyond it are rejected.
   let size: Int64
-  /// Bytes that are here.
+  /// The number of bytes downloaded so far.
   private(set) var count: Int64 = 0
 
   private let store: ImageStore
@@ -21,7 +21,7 @@ final class IncomingBlob: @unchecked Sendable {
   /// Whether `path` still names this file.
   private var isIncoming = true
 
-  /// How long is waited between two tries for a blob that somebody else is fetching.
+  /// The delay between attempts to lock a blob that another pull is fetching.
   private static let pause = Duration.milliseconds(100)
 
   /// Waits until nobody else fetches the blob.
@@ -38,9 +38,9 @@ final class IncomingBlob: @unchecked Sendable {
     }
   }
 
-  /// - Returns: nil while another has the file, or has just finished it.
+  /// - Returns: nil if another pull holds the file's lock, or has just finished the blob.
   private static func open(_ digest: Digest, size: Int64, in store: ImageStore) throws -> IncomingBlob? {
-    // Not in `staging`, which whoever imports an image empties.
+    // Not in `staging`, because every image import cleans that directory up.
     let path = "\(store.incoming)/\(digest.hex)"
     try Disk.makeDirectories(store.incoming, mode: 0o700)
     let file = try Descriptor(opening: path, O_RDWR | O_CREAT | O_APPEND | O_NOFOLLOW)
@@ -48,7 +48,7 @@ final class IncomingBlob: @unchecked Sendable {
       guard errno == EWOULDBLOCK else { throw SystemError("lock", path) }
       return nil
     }
-    // The last holder may have renamed or removed it between the two calls.
+    // The lock's previous holder may have renamed or removed the file between `open` and `flock`.
     var (opened, named) = (stat(), stat())
     guard fstat(file.number, &opened) == 0, stat(path, &named) == 0, opened.st_ino == named.st_ino else { return nil }
     let blob = IncomingBlob(digest, size: size, store: store, path: path, file: file)
@@ -76,7 +76,7 @@ final class IncomingBlob: @unchecked Sendable {
     count += Int64(bytes.count)
   }
 
-  /// Forgets what has come.
+  /// Discards the bytes downloaded so far.
   func restart() throws {
     guard ftruncate(file.number, 0) == 0 else { throw SystemError("truncate", path) }
     hasher = Digest.Hasher()
@@ -91,14 +91,14 @@ final class IncomingBlob: @unchecked Sendable {
       try store.checkRoom(Int64(bytes.count))
       try file.writeAll(bytes)
     } catch {
-      // A full disk gets its room back.
+      // Discard the partial download, which frees its space if the disk is full.
       try? restart()
       throw error
     }
     note(bytes)
   }
 
-  /// Moves the whole blob into the store. One with another digest is forgotten.
+  /// Moves the complete blob into the store. Discards the content and throws if the digest doesn't match.
   func finish() throws {
     guard hasher.finish() == digest else {
       try restart()

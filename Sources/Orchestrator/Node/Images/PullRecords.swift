@@ -9,12 +9,12 @@ import Linux
 /// pod with all those keys would have got the image too. A grant without keys admits everybody; the images that were
 /// there before the file have one.
 ///
-/// Where a grant is missing or unreadable, the registry is asked. All of it blocks.
+/// If a grant is missing or unreadable, the registry is asked. All methods block.
 public struct PullRecords: Sendable {
   enum Limits {
-    /// Of one repository; the oldest go.
+    /// The maximum grants for one repository. The oldest are dropped first.
     static let grants: Int = 1_000
-    /// How long the file of a repository stays from which no pull has succeeded, in seconds. No pull takes that long.
+    /// How long to keep a repository's file if none of its pulls has succeeded, in seconds. No pull takes that long.
     static let unusedSeconds: Int = 7 * 86_400
   }
 
@@ -63,7 +63,7 @@ public struct PullRecords: Sendable {
     !keys.credentials.isEmpty && keys.repository.map { grants(in: path($0)).isEmpty } == true
   }
 
-  /// - Parameter stored: all images of the node.
+  /// - Parameter stored: all images of the node. Those of the repository stay usable without keys.
   public func protect(_ keys: Keys, sparing stored: [Image], now: Timestamp) throws {
     guard let repository: String = keys.repository else { return }
     try Disk.makeDirectories(directory, mode: 0o700, isDurable: true)

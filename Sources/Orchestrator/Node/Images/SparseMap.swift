@@ -2,7 +2,7 @@
 ///
 /// Source: GNU tar's sparse formats, each of which lists pairs of offset and length.
 struct SparseMap: Equatable {
-  /// Most extents of one file.
+  /// The maximum number of extents in one file.
   static let maximumExtents: Int = 1 << 17
 
   /// The file's length, holes included.

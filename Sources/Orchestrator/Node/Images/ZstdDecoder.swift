@@ -8,7 +8,7 @@ final class ZstdDecoder {
   /// Whether the input may end here.
   private(set) var isBetweenFrames = false
 
-  /// - Returns: nil where there is no memory for it.
+  /// - Returns: nil if the decoder's memory can't be allocated.
   init?() {
     guard let context = ZSTD_createDCtx() else { return nil }
     self.context = context
@@ -24,7 +24,7 @@ final class ZstdDecoder {
 
   /// Decompresses until the input is used up, `limit` bytes have come out, or a frame ends.
   ///
-  /// - Parameter input: loses the bytes that were read. With none, what the decoder still holds comes out.
+  /// - Parameter input: the consumed bytes are removed from it. Empty input drains the decoder's buffered output.
   func decode(_ input: inout ArraySlice<UInt8>, limit: Int) throws -> [UInt8] {
     var bytes = [UInt8](repeating: 0, count: limit)
     let (status, read, written) = input.withUnsafeBytes { source -> (Int, Int, Int) in

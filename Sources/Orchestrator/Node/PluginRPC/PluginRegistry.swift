@@ -19,7 +19,7 @@ public struct PluginInfo: Sendable, Equatable {
   }
 }
 
-/// Takes the plug-ins of one type.
+/// Handles the registration of the plug-ins of one type.
 public protocol PluginHandler: Sendable {
   /// An error is passed on to the plug-in, and the registration is tried again later.
   func register(_ plugin: PluginInfo) async throws
@@ -45,7 +45,7 @@ public struct PluginRegistry: Sendable {
 
   /// - Parameters:
   ///   - handlers: by type, such as `CSIPlugin`.
-  ///   - period: between two looks at the directory.
+  ///   - period: the interval between scans of the directory.
   public init(
     directory: String, handlers: [String: any PluginHandler], period: Duration = .seconds(1), logger: Logger
   ) {
@@ -87,7 +87,7 @@ public struct PluginRegistry: Sendable {
     }
   }
 
-  /// A restarted plug-in often gets the same inode again, so the time counts too.
+  /// Identifies a socket by inode and modification time, because a restarted plug-in often gets the same inode again.
   private func identity(ofSocket path: String) -> [Int]? {
     var status = stat()
     guard stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFSOCK else { return nil }

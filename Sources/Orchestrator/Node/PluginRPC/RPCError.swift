@@ -7,7 +7,7 @@ public struct RPCError: Error, Equatable, CustomStringConvertible {
   public let code: Code
   public let message: String
 
-  /// Keeps 2,048 characters, since the message ends up in events. Its end has the cause.
+  /// Shortens the message to 2,048 characters, since it ends up in events. The end is kept, because it has the cause.
   public init(_ code: Code, _ message: String) {
     self.code = code
     self.message = message.count > 2_048 ? "\(message.prefix(1_021))...\(message.suffix(1_024))" : message

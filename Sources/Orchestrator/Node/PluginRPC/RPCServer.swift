@@ -6,7 +6,7 @@ import SwiftProtobuf
 
 /// Serves unary gRPC methods at a Unix socket that only its owner may use.
 public enum RPCServer {
-  /// What answers the calls of one method.
+  /// The handler of one method.
   public struct Method: Sendable {
     let answer: @Sendable ([UInt8]) async throws -> [UInt8]
 

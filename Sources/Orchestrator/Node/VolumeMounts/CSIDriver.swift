@@ -31,7 +31,7 @@ struct CSIDriver: Sendable {
     self.inProcess = inProcess
     self.plugin = plugin
     client = RPCClient(socket: socket, service: "csi.v1.Node")
-    // It becomes the name of a directory.
+    // The driver's name is used as a directory name.
     guard let first = plugin.name.first, first != ".", !plugin.name.contains("/") else {
       throw MountError("\"\(plugin.name)\" is not a valid name for a CSI driver")
     }

@@ -3,13 +3,15 @@ import Glibc
 import KubeAPI
 import Linux
 
-/// A `local` volume whose path is a block device, for pods that want files. Each pod has a mount of the one file system.
+/// A `local` volume whose path is a block device, for pods that need a file system. Each pod has its own mount of the
+/// same file system.
 ///
-/// A device is formatted only if nobody uses it and both its ends read as zeros. A missing signature alone would also
-/// fit a damaged superblock, or a database's raw data.
+/// A device is formatted only if it isn't in use and both its ends read as zeros. A missing signature isn't enough: the
+/// device could have a damaged superblock, or hold a database's raw data.
 struct DeviceMount: Sendable {
   enum Limits {
-    /// At each end. File systems, RAID, LVM, LUKS and partition tables have their signatures within this.
+    /// The bytes that must be zero at each end. File systems, RAID, LVM, LUKS and partition tables have their
+    /// signatures in this range.
     static let blankBytes: Int = 8 << 20
     /// For `mkfs` and for growing, which take minutes on large disks.
     static let format: Duration = .seconds(3_600)
@@ -18,7 +20,7 @@ struct DeviceMount: Sendable {
   let request: MountRequest
   let target: String
 
-  /// Without links, so that two names of one device take turns.
+  /// The device's path with symlinks resolved, so that operations through two names of one device are serialized.
   var device: String { request.source["path"].string.flatMap(Disk.realPath) ?? "" }
 
   func mount() async throws {

@@ -4,7 +4,7 @@ import KubeAPI
 import Linux
 import Primitives
 
-/// What it takes to undo one pod's mount of one volume, when the API no longer knows either.
+/// The state needed to undo one pod's mount of one volume, even after the API has forgotten the pod and the volume.
 ///
 /// The paths are kubelet's, because drivers mount and parse them: see `Docs/Internals/Formats/Node.md`.
 struct MountRecord: Sendable, Equatable {
@@ -21,7 +21,8 @@ struct MountRecord: Sendable, Equatable {
   let isLocal: Bool
   /// Whether the Node lists it in `volumesInUse`.
   var isInUse: Bool = false
-  /// These two are on the disk before the driver is called: a call whose answer is lost may have had its effect.
+  /// `mayBeStaged` and `mayBePublished` are saved to disk before the driver is called, because a call may take effect
+  /// even if its response is lost.
   var mayBeStaged: Bool = false
   var mayBePublished: Bool = false
   /// Whether containers may use it.
@@ -72,7 +73,7 @@ struct MountRecord: Sendable, Equatable {
     try Disk.write(note.json, to: stagingNote, mode: 0o644, isDurable: false)
   }
 
-  /// The target itself is for the driver to create.
+  /// Creates the target's parent directory and metadata. The driver creates the target itself.
   func prepareTarget(node: String, isInline: Bool) throws {
     for path in [target, targetNote] { try Disk.makeDirectories(Self.parent(path), mode: 0o750) }
     if isBlock {
@@ -89,10 +90,12 @@ struct MountRecord: Sendable, Equatable {
 
   /// Throws if the staged file system is mounted elsewhere: the detach would pull the disk from under that mount.
   ///
-  /// - Parameter records: all of the node. Two volumes may be one share, and must not wait for each other.
+  /// - Parameter records: all mount records of the node. Two volumes may be the same network share, and must not wait
+  ///   for each other to be unmounted.
   func checkUnused(aliases: [String], beside records: [MountRecord]) throws {
     let others = records.filter { $0.uniqueName != uniqueName }
-    // Without the root: the kubelet directory may be mounted at several places, each with copies of its mounts.
+    // Compare paths without the root, because the kubelet directory may be mounted at several places, each with copies
+    // of its mounts.
     let known = ([staging] + others.flatMap { [$0.staging, $0.target] }).map { $0.dropFirst(root.count) }
     let foreign = aliases.filter { alias in !known.contains { alias.hasSuffix($0) } }
     if foreign.isEmpty { return }
@@ -108,12 +111,12 @@ struct MountRecord: Sendable, Equatable {
     for var path in [path, note] {
       unlink(path)
       rmdir(path)
-      // Drivers mount the directories at which this stops.
+      // Remove empty parents, but not the pods and plug-in directories, which drivers have mounted.
       repeat { path = Self.parent(path) } while path != root + "/pods" && path != plugin && rmdir(path) == 0
     }
   }
 
-  /// The mounts at and below a path, the latest first. None of them is touched.
+  /// The mounts at and below a path, the latest first. The mounted file systems aren't accessed.
   static func mounts(at path: String) -> [String] {
     guard let above = Disk.realPath(parent(path)) else { return [] }
     let prefix = above + path.dropFirst(parent(path).count) + "/"

@@ -7,12 +7,12 @@ struct MountError: MessageError, CustomStringConvertible {
   init(_ message: String) { description = message }
 }
 
-/// A pod's wish for a `csi` or `nfs` volume or a local device, and what follows from the API's objects. Pure.
+/// A pod's request for a `csi` or `nfs` volume or a local device, and the settings derived from the API objects. Pure.
 public struct MountRequest: Sendable {
   let pod: Value
   /// An element of the pod's `spec.volumes`.
   let volume: Value
-  /// Null for a volume that the pod describes itself.
+  /// The PersistentVolume; null for an inline volume.
   let persistentVolume: Value
 
   /// Nil for other types of volumes. `isDevice` says that the path of a `local` volume is a block device.
@@ -26,7 +26,7 @@ public struct MountRequest: Sendable {
   var isInline: Bool { persistentVolume.isNull }
   var spec: Value { isInline ? volume : persistentVolume["spec"] }
   var source: Value { spec.find("csi") ?? spec.find("nfs") ?? spec["local"] }
-  /// In paths and events.
+  /// The volume's name in paths and events.
   var name: String { (isInline ? volume : persistentVolume["metadata"])["name"].string ?? "" }
   var podUID: String { pod["metadata"]["uid"].string ?? "" }
   var namespace: String { pod["metadata"]["namespace"].string ?? "" }
@@ -52,7 +52,7 @@ public struct MountRequest: Sendable {
     throw MountError("volume mode \"\(mode)\" not supported by driver \(source["driver"].string ?? "") (\(reason))")
   }
 
-  /// Whether the node gives the files to `fsGroup`, unless the driver does.
+  /// Whether the node changes the files' group to `fsGroup`, provided that the driver doesn't do so itself.
   func changesOwner(_ policy: Value) -> Bool {
     guard fsGroup != nil, !isBlock, !isReadOnly, policy["fsGroupPolicy"] != "None" else { return false }
     if policy["fsGroupPolicy"] == "File" { return true }

@@ -27,7 +27,8 @@ enum NFSMount {
   }
 }
 
-/// Takes mounts out of the tree. The kernel then flushes them, for ever if their server is dead, so the wait is limited.
+/// Unmounts lazily. The kernel then flushes the mounts, which never ends if their server is dead, so the wait has a
+/// timeout.
 func detachMounts(at paths: [String]) async {
   let (ends, signal) = AsyncStream.makeStream(of: Void.self)
   for path in paths {

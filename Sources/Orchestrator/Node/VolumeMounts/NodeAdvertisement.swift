@@ -2,7 +2,8 @@ import KubeAPI
 
 /// What the Node and its CSINode must say about the drivers. Pure.
 ///
-/// Entries of drivers that this agent hasn't met stay: after a restart they are about to register again.
+/// Entries of drivers that haven't registered with this agent are kept: after an agent restart they are about to
+/// register again.
 struct NodeAdvertisement {
   var drivers: [String: Csi_NodeInfo]
   /// The drivers that have deregistered.
@@ -12,7 +13,8 @@ struct NodeAdvertisement {
 
   private static let idsKey: String = "csi.volume.kubernetes.io/nodeid"
 
-  /// Volumes were placed by the label's present value.
+  /// Rejects a driver whose topology contradicts a Node label, because volumes were placed by the label's current
+  /// value.
   static func checkTopology(_ info: Csi_NodeInfo, on node: Value) throws {
     for (key, value) in info.topology.segments {
       guard let label = node["metadata"]["labels"][key].string, label != value else { continue }

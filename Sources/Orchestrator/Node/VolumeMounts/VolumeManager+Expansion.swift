@@ -61,7 +61,7 @@ extension VolumeManager {
     let conditions = claim["status"]["conditions"].elements.filter { $0["type"] != "NodeResizeError" }
     do { try await resize() } catch let error as RPCError where error.isFinal {
       let failure: Value = ["type": "NodeResizeError", "status": "True", "message": Value("\(error)")]
-      // The resizer takes up a changed request only once the node has given up the old size.
+      // The driver's resizer handles a changed request only after the node has marked the old size as infeasible.
       let isSuperseded =
         claim["status"]["allocatedResourceStatuses"].has("storage")
         && Self.bytes(claim["spec"]["resources"]["requests"]) != wanted

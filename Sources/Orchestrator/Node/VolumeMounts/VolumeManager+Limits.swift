@@ -28,7 +28,8 @@ extension VolumeManager {
     }
   }
 
-  /// The limit is corrected first, so that the scheduler doesn't send the pod's successor here again.
+  /// Marks the mount if its attachment failed because the node has no slot left. The limit is corrected first, so that
+  /// the scheduler doesn't send the pod's replacement here again.
   func checkAttachmentLimit(_ mount: Mount, attachment name: String) async {
     guard await limitPeriod(of: mount.record.driver) != nil,
       let status: Value = try? await find(.volumeAttachments, name)["status"], status["attached"] != true,

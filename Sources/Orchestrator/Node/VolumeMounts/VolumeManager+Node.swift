@@ -6,7 +6,7 @@ import PluginRPC
 
 /// The drivers, and what the Node and the CSINode say about them and their volumes.
 extension VolumeManager: PluginHandler {
-  /// A driver's node service without a socket. The messages are in protobuf's JSON form.
+  /// An in-process call to a driver's node service, without a socket. The messages are in protobuf's JSON form.
   package typealias DriverCall = @Sendable (_ method: String, _ request: Value) async throws -> Value
 
   public func register(_ plugin: PluginInfo) async throws { try await register(plugin, inProcess: nil) }
@@ -17,7 +17,7 @@ extension VolumeManager: PluginHandler {
     if let node = try? await find(.nodes, nodeName) { try NodeAdvertisement.checkTopology(driver.info, on: node) }
     drivers.append(driver)
     do { try await advertise() } catch let error as StatusError where [403, 422].contains(error.code) {
-      // What the API refuses of one driver must not keep the others out.
+      // Drop a driver whose entry the API rejects, so that it can't block the updates for the other drivers.
       deregister(plugin)
       throw error
     } catch {
@@ -40,7 +40,7 @@ extension VolumeManager: PluginHandler {
     return driver
   }
 
-  /// Keeps both objects true until the task is cancelled. The mounts stay.
+  /// Keeps the Node and the CSINode up to date until the task is cancelled. Cancellation leaves the volumes mounted.
   public func run() async {
     var backoff = Backoff(first: .milliseconds(500), last: Limits.check)
     var repaired = MonotonicTime.now
@@ -68,7 +68,7 @@ extension VolumeManager: PluginHandler {
     }
   }
 
-  /// Returns the Node as it is with the list in it.
+  /// Updates the Node's `volumesInUse`, and returns the updated Node.
   func reportVolumesInUse() async throws -> Value {
     await takeTurn("volumesInUse")
     defer { endTurn("volumesInUse") }
@@ -76,7 +76,7 @@ extension VolumeManager: PluginHandler {
       let node = try await client.get(.nodes, name: nodeName)
       let names = Set(mounts.values.map(\.record).filter(\.isInUse).map(\.uniqueName)).sorted()
       if node["status"]["volumesInUse"].strings == names { return node }
-      // With the version, a patch that was delayed can't replace a later list.
+      // The resource version keeps a delayed patch from overwriting a newer list.
       var patch: Value = ["metadata": ["resourceVersion": node["metadata"]["resourceVersion"]]]
       patch["status"].set("volumesInUse", to: names.isEmpty ? .null : Value(names))
       do {

@@ -7,7 +7,7 @@ import PluginRPC
 import Primitives
 import SwiftProtobuf
 
-/// From the attachment to the pod's directory, and back.
+/// The CSI steps from waiting for the attachment to publishing in the pod's directory, and their reversal.
 extension VolumeManager {
   /// kubelet's words, which clients match.
   public static let takenMessage: String =
@@ -63,7 +63,7 @@ extension VolumeManager {
     }
   }
 
-  /// Returns what the driver's controller has to say to the node, such as a device's name.
+  /// Returns the publish context from the driver's controller, which holds data such as a device's name.
   private func waitForAttachment(_ mount: Mount) async throws -> [String: String] {
     try await update(mount) { $0.isInUse = true }
     let name = mount.record.attachmentName(node: nodeName)
@@ -106,7 +106,8 @@ extension VolumeManager {
     staged.insert(call.stagingPath)
   }
 
-  /// Records a call before it is made. A driver that refuses it isn't asked to undo it: it might refuse that for ever.
+  /// Records a call before it is made. If the driver rejects the call, the record is reverted, because the driver might
+  /// also reject every attempt to undo the call.
   private func attempt(
     _ mount: Mount, _ flag: WritableKeyPath<MountRecord, Bool>, at path: String, _ call: () async throws -> Void
   ) async throws {

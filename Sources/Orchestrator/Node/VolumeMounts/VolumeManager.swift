@@ -14,26 +14,26 @@ import Synchronization
 /// listed in volumesInUse ─▶ attached (by the control plane) ─▶ staged (once a node) ─▶ published ─▶ ready
 /// ```
 ///
-/// The control plane detaches no volume that a healthy node lists. So the attachment is checked after the listing, and
-/// the listing ends only when the mount table shows that the driver has let go. Each step is in a ``MountRecord`` before
-/// it is taken, so an agent that follows a crash or a power cut can undo it.
+/// The control plane detaches no volume that a healthy node lists. So the attachment is checked after the volume is
+/// listed, and the volume stays listed until the mount table shows that the driver has unmounted it. Each step is saved
+/// in a ``MountRecord`` before it is taken, so the agent can undo it after a crash or a power cut.
 ///
 /// Callers never wait for a driver or a server: they state what they want, and are called back. Operations on one
 /// volume take turns; those on different volumes run in parallel.
 public actor VolumeManager {
   enum Limits {
-    /// One call to a driver, or one `mount`; kubelet's time.
+    /// The timeout of one call to a driver, or of one `mount`. The value is kubelet's.
     static let call: Duration = .seconds(120)
     static let longestBackoff: Duration = .seconds(30)
     /// How long a pod waits for an attachment before an event says so.
     static let quietAttachment: Duration = .seconds(15)
-    /// Between two looks at a mounted volume and its claim's size.
+    /// The interval between checks of a mounted volume and its claim's size.
     static let check: Duration = .seconds(10)
-    /// Between two measurements, republications, and repairs of the Node.
+    /// The interval between usage measurements, between republish calls, and between repairs of the Node.
     static let refresh: Duration = .seconds(60)
     /// How long an unmount waits for the server.
     static let flush: Duration = .seconds(10)
-    /// Of `mount`, for an event.
+    /// The maximum bytes of a command's output, such as that of `mount`, that an event quotes.
     static let outputBytes: Int = 1_024
   }
 
@@ -42,21 +42,22 @@ public actor VolumeManager {
 
   final class Mount {
     var record: MountRecord
-    /// Nil for a record of an earlier agent, until the pod's worker asks.
+    /// Nil for a mount recovered from an earlier agent's record, until the pod's worker requests the volume.
     var request: MountRequest?
-    /// What events are about; null while unknown.
+    /// The pod that events refer to; null while unknown.
     var pod: Value = .null
-    /// Never reset.
+    /// Whether teardown has been requested. Once set, it is never reset.
     var isLeaving: Bool = false
     /// Whether the target was a mount point when it became ready. A driver may also just fill a directory.
     var wasMounted: Bool = false
     var isMeasuring: Bool = false
     var exceedsAttachmentLimit: Bool = false
-    /// The size that this node knows the file system to have; nil before the first look.
+    /// The file system's size as this node knows it; nil before the first check.
     var sizeBytes: Int64?
     var changed: @Sendable () -> Void = {}
     var task: Task<Void, Never>?
-    /// What the task waits for, if that may be cut short. Never a call to a driver: it could overtake its own undoing.
+    /// The task's current wait, if it may be cancelled. Never a call to a driver, because a cancelled call could still
+    /// take effect after the call that undoes it.
     var wait: Task<Void, any Error>?
 
     init(_ record: MountRecord) { self.record = record }
@@ -78,7 +79,7 @@ public actor VolumeManager {
   var limitTasks: [String: Task<Void, Never>] = [:]
   /// The staging paths that this agent has set up.
   var staged: Set<String> = []
-  /// Who waits for each turn that is taken: at most one task a mount.
+  /// The held locks by key, each with its queue of waiting tasks. Each mount has at most one waiting task.
   private var turns: [String: [CheckedContinuation<Void, Never>]] = [:]
   /// Whether the Node or the CSINode may be out of date.
   var isNodeStale: Bool = true
@@ -87,7 +88,7 @@ public actor VolumeManager {
   /// - Parameters:
   ///   - root: the kubelet directory.
   ///   - records: a directory of the agent's own.
-  ///   - resolve: where a socket that a driver names is on this node.
+  ///   - resolve: maps the socket path that a driver reports to the real path on this node.
   public init(
     nodeName: String, root: String, records: String, resolve: @escaping @Sendable (String) -> String,
     client: APIClient, events: EventRecorder, logger: Logger
@@ -101,7 +102,7 @@ public actor VolumeManager {
     self.logger = logger
   }
 
-  /// Takes over from the agent before. Call it first.
+  /// Loads the mount records of the previous agent. Call it before any other method.
   ///
   /// - Returns: the uids of the pods that have mounts.
   public func recover() -> Set<String> {
@@ -142,7 +143,7 @@ public actor VolumeManager {
     guard mount.record.uniqueName == record.uniqueName else {
       throw MountError("an inline volume and a PersistentVolume of the pod are both named \(record.name)")
     }
-    // A pod may name one claim twice, and write by only one of the names.
+    // A pod may list one claim as two volumes, of which only one is writable. The writable request wins.
     if mount.request?.isReadOnly != false { mount.request = request }
     (mount.pod, mount.changed) = (request.pod, changed)
     mounts[record.target] = mount
@@ -150,9 +151,10 @@ public actor VolumeManager {
     return mount.record.isReady && !mount.isLeaving ? record.target : nil
   }
 
-  /// Returns whether the pod has no mounts left. Otherwise `changed` is called as they go.
+  /// Starts unmounting a pod's volumes. Returns whether none is published any more; otherwise `changed` is called as
+  /// they are unmounted.
   ///
-  /// None of its containers may run.
+  /// The pod must have no running containers.
   public func tearDown(pod: Value, changed: @escaping @Sendable () -> Void) -> Bool {
     let own = mounts.values.filter { $0.record.podUID == pod["metadata"]["uid"].string }
     for mount in own where !mount.isLeaving {
@@ -200,7 +202,7 @@ public actor VolumeManager {
         } else if mount.record.isLocal {
           await expand(mount, request)
         } else if mount.record.hasDriver {
-          // The pod doesn't need the driver now, and after a restart it hasn't registered yet.
+          // After a restart the driver may not have registered yet. Don't warn, because the pod doesn't need it now.
           guard (try? driver(of: mount)) != nil else { throw CancellationError() }
           await expand(mount, request)
           if isDue { try await republish(mount, request) }
@@ -227,7 +229,7 @@ public actor VolumeManager {
         if mount.isLeaving { throw CancellationError() }
         try Disk.makeDirectories(target, mode: 0o750)
         if mount.record.isLocal {
-          // Never cut short: half a file system is no longer blank.
+          // Never cancel this step: a half-formatted device is no longer blank, so it wouldn't be formatted again.
           let local: DeviceMount = DeviceMount(request: request, target: target)
           let device: String = local.device
           await takeTurn(device)
@@ -252,7 +254,7 @@ public actor VolumeManager {
     let target = mount.record.target
     while !Task.isCancelled {
       do {
-        // A full disk must not keep a pod from leaving. The next agent would only repeat the calls.
+        // A full disk must not block the teardown. If this write fails, the next agent merely repeats the calls.
         try? await update(mount) { $0.isReady = false }
         try await unpublish(mount)
         let file = "\(records)/\(mount.record.fileName)"
@@ -281,7 +283,7 @@ public actor VolumeManager {
     mount.wait?.cancel()
   }
 
-  /// Beside the mount's task, and one at a time: the answer may never come.
+  /// Measures a volume's usage. The call may never return, so it runs outside the mount's task, and one at a time.
   func measure(_ mount: Mount) {
     guard !mount.isMeasuring else { return }
     mount.isMeasuring = true
@@ -353,6 +355,7 @@ public actor VolumeManager {
 }
 
 #if compiler(<6.3)
-  // Swift 6.3 proves that a mount never leaves the actor. Swift 6.2 takes the closures of `step` for another actor's.
+  // Swift 6.3 proves that a mount never leaves the actor. Swift 6.2 treats the closures passed to `step` as isolated to
+  // another actor.
   extension VolumeManager.Mount: @unchecked Sendable {}
 #endif

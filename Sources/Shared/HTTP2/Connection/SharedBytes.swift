@@ -1,4 +1,5 @@
-/// Bytes that wait on many streams and are in memory once. Their owner accounts for them, and no connection does.
+/// Bytes that are queued on many streams but stored only once. They count toward their owner's memory budget, not
+/// toward any connection's.
 public final class SharedBytes {
   public let bytes: [UInt8]
   private let onRelease: () -> Void

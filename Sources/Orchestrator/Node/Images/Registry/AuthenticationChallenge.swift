@@ -11,7 +11,7 @@ struct AuthenticationChallenge: Equatable {
     var challenges: [AuthenticationChallenge] = []
     for element in headers.flatMap(elements) {
       var rest = Substring(element)
-      // Commas part challenges and parameters alike. A scheme is a word that no equals sign follows.
+      // Commas separate both challenges and parameters. A scheme is a word that isn't followed by an equals sign.
       let word = rest.prefix { !$0.isWhitespace && $0 != "=" }
       let behind = rest[word.endIndex...].drop(while: \.isWhitespace)
       if behind.first != "=" {
@@ -25,7 +25,7 @@ struct AuthenticationChallenge: Equatable {
     return challenges
   }
 
-  /// What stands between the commas that are outside of quotes.
+  /// Splits a header at the commas that are outside of quotes.
   private static func elements(of header: String) -> [String] {
     var elements = [""]
     var (isQuoted, isEscaped) = (false, false)

@@ -6,9 +6,10 @@ import Synchronization
 /// Source: RFC 9110, section 14, "Range Requests".
 struct BlobDownload {
   enum Limits {
-    /// Tries in a row that bring nothing new. Then the next endpoint is asked, or the pod's back-off begins.
+    /// The maximum consecutive attempts without progress. Then the next endpoint is tried, or the pod's back-off
+    /// begins.
     static let fruitlessTries = 3
-    /// The pause after the first of them; it grows with each.
+    /// The pause after the first attempt without progress. It grows with each further one.
     static let pause = Duration.milliseconds(200)
   }
 
@@ -32,7 +33,7 @@ struct BlobDownload {
         furthest = 0
         continue
       } catch is ConnectionFailure where isInterrupted {
-        // The server may be starting again.
+        // The server may be restarting.
       }
       fruitless = blob.count > furthest ? 0 : fruitless + 1
       furthest = max(furthest, blob.count)
@@ -48,7 +49,7 @@ struct BlobDownload {
     }
   }
 
-  /// One request. Returns when its body ends, breaks off or stands still.
+  /// Sends one request for the missing bytes. Returns when the response body ends, is interrupted or stalls.
   private func fetchRest() async throws {
     var headers: [(name: String, value: String)] = [("accept", "*/*")]
     if blob.count > 0 { headers.append(("range", "bytes=\(blob.count)-")) }
@@ -57,7 +58,7 @@ struct BlobDownload {
     case 206 where answer.response.header("content-range")?.hasPrefix("bytes \(blob.count)-") == true:
       try await receive(answer.response.body)
     case 200:
-      // The server knows no ranges.
+      // The server doesn't support range requests.
       try await ImageStore.onThread { [blob] in try blob.restart() }
       try await receive(answer.response.body)
     case 206 where blob.count > 0, 416 where blob.count > 0:

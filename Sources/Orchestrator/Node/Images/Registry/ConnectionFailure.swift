@@ -12,13 +12,13 @@ public struct ConnectionFailure: Error, CustomStringConvertible {
     self.proxy = proxy
   }
 
-  /// Whether this is how a TLS server treats a plain request.
+  /// Whether the failure looks like a TLS server's reaction to a plain HTTP request.
   var suggestsTLS: Bool { !url.isSecure && (reason == .closed || reason == .notHTTP) }
 
   public var description: String {
     let server = url.authority
     let variable = url.isSecure ? "HTTPS_PROXY" : "HTTP_PROXY"
-    // The first connection is the proxy's, where there is one.
+    // If there is a proxy, the node connects to the proxy instead of the server.
     let peer = proxy.map { "the proxy \($0.address.authority)" } ?? server
     let otherScheme =
       url.isSecure

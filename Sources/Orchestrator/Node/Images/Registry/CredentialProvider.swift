@@ -14,7 +14,7 @@ public final class CredentialProvider: Sendable {
     static let timeout: Duration = .seconds(60)
     /// Polling holds no thread, so a plug-in that hangs delays only the pulls that need it.
     static let pollInterval: Duration = .milliseconds(20)
-    /// Of standard output, and of standard error.
+    /// The size limit for standard output, and separately for standard error.
     static let outputBytes: Int = 1 << 20
     static let loggedBytes: Int = 2_048
     static let cachedAnswers: Int = 1_024

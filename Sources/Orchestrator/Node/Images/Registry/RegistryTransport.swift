@@ -4,20 +4,20 @@ import NIOSSL
 import Primitives
 import Synchronization
 
-/// The connections of one pull to one endpoint, and to the servers that it sends the node to for tokens and blobs.
+/// The connections of one pull to one endpoint, and to the token and blob servers that the endpoint refers to.
 final class RegistryTransport: Sendable {
   enum Limits {
     /// Redirects that one request may follow.
     static let redirects = 10
     static let headTimeout = TimeAmount.seconds(30)
-    /// Repetitions of a request that a busy server turns away, and the pause before the first; it doubles.
+    /// The maximum retries when a server is busy, and the delay before the first retry. The delay doubles each time.
     static let retries: Int = 4
     static let retryMilliseconds: Int = 100
     /// The longest `Retry-After` that a pull waits for. Longer ones are left to the pod's back-off.
     static let retryAfterSeconds: Int = 10
   }
 
-  /// A response, and who gave it.
+  /// A response, and the URL that returned it.
   typealias Answer = (response: IncomingResponse, url: HTTPTarget)
 
   private let endpoint: RegistryEndpoint
@@ -35,7 +35,7 @@ final class RegistryTransport: Sendable {
   /// Sends a request and follows redirects, but never from TLS to plain HTTP.
   ///
   /// - Parameters:
-  ///   - confidential: headers that go to the origin of `start` alone. What a server hands on to may be anybody's.
+  ///   - confidential: headers that are sent only to the origin of `start`, since a redirect may lead to any server.
   ///   - form: makes it a POST, which follows no redirect.
   /// - Throws: ``ConnectionFailure``, ``ImageError``.
   func send(
@@ -44,7 +44,7 @@ final class RegistryTransport: Sendable {
   ) async throws -> Answer {
     var url = start
     for _ in 0...Limits.redirects {
-      // Signed URLs cover the host as it is written in them: without the scheme's own port.
+      // A signed URL's signature covers the host as written in the URL, which omits the scheme's default port.
       var fields: [(name: String, value: String)] = [("host", url.authority), ("user-agent", "martlet")]
       fields += headers
       if url.origin == start.origin {
@@ -114,7 +114,7 @@ final class RegistryTransport: Sendable {
 
   private func pool(_ url: HTTPTarget, _ proxy: HTTPProxy?) async throws -> HTTPConnectionPool {
     if let known = pools.withLock({ $0[url.origin] }) { return known }
-    // It reads files (the system's authorities, and the endpoint's), and waits for name servers.
+    // Creating a pool blocks: it reads the system's and the endpoint's CA files, and waits for name servers.
     let made = try await ImageStore.onThread { [endpoint] () -> HTTPConnectionPool in
       var settings = HTTPConnectionPool.Settings(
         host: url.host, port: url.port, tls: url.isSecure ? try endpoint.tls.configuration() : nil)

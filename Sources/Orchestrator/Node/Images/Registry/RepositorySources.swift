@@ -33,7 +33,7 @@ final class RepositorySources: Sendable {
     try await first(resolving: false) { try await BlobDownload(client: $0, blob: blob).run() }
   }
 
-  /// - Throws: ``ImageError`` that tells of every endpoint why it failed.
+  /// - Throws: ``ImageError`` that lists why each endpoint failed.
   private func first<Content>(resolving: Bool, _ fetch: (RegistryClient) async throws -> Content) async throws
     -> Content
   {
@@ -52,7 +52,7 @@ final class RepositorySources: Sendable {
       } catch let error as ImageError where error.code != .system {
         failure = ImageError(error.code, "\(client.endpoint.title): \(error)").caused(by: error)
       }
-      // Nothing else tells of a broken mirror while another endpoint steps in.
+      // Log the failure, because a broken mirror would go unnoticed when a later endpoint succeeds.
       if index < clients.count - 1, failure.code != .notFound {
         logger?.warning("{error}", metadata: ["msg": "a registry mirror failed", "error": "\(failure)"])
       }

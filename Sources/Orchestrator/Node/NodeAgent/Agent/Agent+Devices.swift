@@ -8,10 +8,11 @@ import Synchronization
 
 /// The node's part in dynamic resource allocation.
 extension Agent {
-  /// Before any pod has a worker.
+  /// Recovers the prepared claims. Call it before any pod has a worker.
   package func recoverClaims() async {
     do {
-      // The directory makes a pod that the API has forgotten a stranger, whose worker unprepares its claims.
+      // Recreate each pod's directory. If the API no longer has the pod, `removeStrangers` then finds it and starts a
+      // worker that unprepares its claims.
       for uid in try await claims.recover() {
         try? Disk.makeDirectories(environment.paths.pod(uid), mode: 0o750)
       }
@@ -39,7 +40,8 @@ extension Agent: DeviceHost {
   public func hold(ofPod uid: String) async -> DeviceHold {
     let isSynced = pods.isSynced
     let onceStopped: DeviceHold = runtime.pods(uid: uid).contains(where: \.hasRunningContainers) ? .ending : .ended
-    // The informer before the worker: it has seen whatever the scheduler saw when it bound the next pod.
+    // Prefer the informer to the worker: the informer has seen every change that the scheduler had seen when it bound
+    // the next pod.
     if let pod = pods.unordered(index: Self.byUID, uid).first.map({ PodView($0) }) {
       return pod.isFinished ? onceStopped : pod.isBeingDeleted ? .ending : .lasting
     }

@@ -20,7 +20,7 @@ extension Agent {
 }
 
 extension PodWorker {
-  /// Ends the back-off of containers whose image was brought to the node. No registry is asked for those.
+  /// Ends the back-off of containers whose image has been imported. Imported images need no request to a registry.
   fileprivate func retryImported() async {
     for (name, failure) in lifecycle.failures
     where failure.reason == PodLifecycle.pullError || failure.reason == "ErrImageNeverPull" {

@@ -10,16 +10,16 @@ import Synchronization
 
 /// Whether the CNI plug-ins of a node can connect pods.
 final class PluginNetworkState: Sendable {
-  /// Nil while they can.
+  /// The reason why the plug-ins can't connect pods; nil if they can.
   let problem: Mutex<String?> = Mutex(nil)
-  /// The Node's, as last read.
+  /// The Node's pod CIDRs, as last read.
   let podCIDRs: Mutex<[CIDR]> = Mutex([])
 }
 
 extension Agent.Settings {
   var usesCNI: Bool { pathOptions.mode == .cni }
 
-  /// The address of the agent's own name server, where there is no bridge for it.
+  /// The address of the agent's own name server in CNI mode, which has no bridge to listen on; otherwise nil.
   func linkAddress(_ runtime: any NodeRuntime) -> IPAddress? {
     usesCNI ? runtime.settings.serviceBlocks.first?.first : nil
   }
@@ -27,7 +27,7 @@ extension Agent.Settings {
 
 /// The node's side of the pod network, and the readiness that follows from network and runtime.
 extension Agent {
-  /// Sets up the bridge, or what plug-ins need, and removes what the other kind of network has left.
+  /// Sets up either the built-in bridge or the prerequisites of CNI plug-ins, and removes the other mode's leftovers.
   func prepareNetwork() async throws {
     guard settings.usesCNI else {
       try NameServerLink.remove()
@@ -60,7 +60,7 @@ extension Agent {
   /// The message of the condition `Ready` while that is false.
   var notReadyMessage: String? { runtime.outage ?? environment.pluginNetwork?.problem.withLock { $0 } }
 
-  /// Has the Node's status written as soon as its readiness changes. Runs until it is cancelled.
+  /// Triggers an update of the Node's status as soon as its readiness changes. Runs until the task is cancelled.
   func watchReadiness() async {
     var known = notReadyMessage
     while (try? await Task.pause(for: Limits.retry)) != nil {
@@ -71,7 +71,7 @@ extension Agent {
     }
   }
 
-  /// Passes the Node's pod CIDRs to the plug-ins, and tells controllers and proxy where cluster DNS is.
+  /// Passes the Node's pod CIDRs to the plug-ins, and publishes the cluster DNS address for controllers and the proxy.
   func syncNetwork(with node: Value) async throws {
     environment.pluginNetwork?.podCIDRs.withLock { $0 = CIDR.allAssigned(to: node) }
     await checkPlugins()

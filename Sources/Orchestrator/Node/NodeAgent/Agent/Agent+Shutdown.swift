@@ -5,7 +5,7 @@ import Logging
 import Synchronization
 import VolumeMounts
 
-/// The orderly end of all pods, while the agent still serves their names and runs their hooks.
+/// Graceful shutdown of all pods, while the agent still serves DNS for them and runs their hooks.
 /// Source: Kubernetes, "Node Shutdowns".
 extension Agent {
   /// How long drivers get to unmount the volumes of the pods that have stopped.
@@ -13,13 +13,14 @@ extension Agent {
   /// How long CNI plug-ins get to release their addresses.
   private static let detachTimeout: Duration = .seconds(10)
 
-  /// What containers may still take to stop; nil until the node shuts down.
+  /// The time that containers have left to stop; nil until the node shuts down.
   var shutdownTimeLeft: Duration? {
     shutdownDeadline.withLock { $0 }.map { max($0 - .now, .seconds(PodLifecycle.Limits.leastGraceSeconds)) }
   }
 
-  /// Stops the pods as a deletion would, with preStop hooks, stop signals and sidecars last; their objects stay. Call
-  /// it while ``run()`` runs, and cancel that afterwards: it then ends the sandboxes, and pods that have no worker.
+  /// Stops the pods as a deletion would, with preStop hooks, stop signals and sidecars last, but keeps their API
+  /// objects. Call this while ``run()`` is running, and cancel ``run()`` afterwards, which stops the sandboxes and any
+  /// pods that have no worker.
   ///
   /// The later ``ShutdownStage``s share the last third of `grace`. Privileged pods count as critical while CSI or NFS
   /// volumes are mounted: they may be needed to unmount these.
@@ -55,7 +56,8 @@ extension Agent {
   private func shutDown(_ group: [PodWorker], by deadline: MonotonicTime) async {
     let seconds = max(0, (deadline - .now + .milliseconds(500)).components.seconds)
     for worker in group { await worker.shutDown(graceSeconds: seconds) }
-    // A container whose hook has used up its time still gets a moment, and its end is still to be published.
+    // Allow for the minimum grace period that a container gets after its hook used up the time, and for publishing the
+    // container's final status.
     let end = deadline + .seconds(PodLifecycle.Limits.leastGraceSeconds) + PodWorker.Limits.shutdownPublication
     for worker in group {
       while await !worker.hasShutDown, podWorkers.contains(where: { $0 === worker }), MonotonicTime.now < end {

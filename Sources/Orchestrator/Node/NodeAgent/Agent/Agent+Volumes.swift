@@ -6,16 +6,17 @@ import VolumeMounts
 
 /// The node's part in `csi` and `nfs` volumes.
 extension Agent {
-  /// Before any pod has a worker. A failure costs only the pods that need a driver.
+  /// Recovers the mounts. Call it before any pod has a worker. A failure affects only the pods that need a driver.
   package func recoverVolumes() async {
-    // The directory makes a pod that the API has forgotten a stranger, whose worker unmounts its volumes.
+    // Recreate each pod's directory. If the API no longer has the pod, `removeStrangers` then finds it and starts a
+    // worker that unmounts its volumes.
     for uid in await volumeManager.recover() { try? Disk.makeDirectories(environment.paths.pod(uid), mode: 0o750) }
     do {
       for name in KubeletDirectory.folders {
         try Disk.makeDirectories("\(settings.kubeletDirectory)/\(name)", mode: 0o750)
       }
       settings.rootDirectory.removePodFolders(except: Set(Disk.names(in: environment.paths.pods)))
-      // A data directory gets no mount until a pod needs it.
+      // A kubelet directory inside the data directory becomes a shared mount only when a pod needs that.
       if !settings.rootDirectory.isSubstitute { try await volumeManager.shareRoot() }
     } catch {
       logger.error("cannot prepare the directory of plug-ins: {error}", metadata: ["error": "\(error)"])

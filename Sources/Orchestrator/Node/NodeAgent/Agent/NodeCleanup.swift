@@ -10,20 +10,20 @@ import VolumeMounts
 
 /// Ends the pods of a data directory and removes what their node has put on the machine, without an API server.
 ///
-/// Records, logs and volumes stay: the next agent tells how the containers ended, and starts again what their restart
-/// policy wants.
+/// Records, logs and volumes stay, so the next agent reports how the containers ended and restarts them according to
+/// their restart policy.
 public enum NodeCleanup {
   /// Does nothing where there is nothing to remove, and never makes the directory.
   ///
   /// - Parameters:
-  ///   - directory: the agent's.
+  ///   - directory: the agent's data directory.
   ///   - settings: as the agent had them; the pod CIDR isn't needed.
   ///   - grace: the longest that containers get to stop.
   /// - Throws: ``RuntimeError`` if an agent still uses the directory, or something could not be removed.
   public static func run(
     directory: String, _ settings: CrunRuntime.Settings, grace: Duration, logger: Logger
   ) async throws {
-    // Without root no agent has ever run here.
+    // The caller isn't root and the runtime's directory doesn't exist, so no agent has ever run here.
     if geteuid() != 0, access(settings.root, F_OK) != 0, errno == ENOENT { return }
     var lock: AgentLock?
     var sandboxes: [SandboxID] = []
@@ -45,7 +45,8 @@ public enum NodeCleanup {
     try await removeSharedParts(directory: directory, settings, sandboxes: sandboxes)
   }
 
-  /// Other pods may serve the `csi` and `nfs` volumes. Those must run until the last writes are flushed.
+  /// Stops the pods that use `csi` and `nfs` volumes first. Other pods may serve these volumes, and must keep running
+  /// until the last writes are flushed.
   private static func stopVolumeUsers(_ runtime: any NodeRuntime, records: String, grace: Duration) async {
     let uids = VolumeManager.pods(records: records)
     let users = runtime.pods().filter { uids.contains($0.podUID) && $0.isReady }
@@ -55,8 +56,8 @@ public enum NodeCleanup {
     await VolumeManager.detachAll(records: records)
   }
 
-  /// Removes mounts, routes, the bridge, the host ports and the common cgroup, after the pods have ended. What the
-  /// pods of another data directory still use stays.
+  /// Removes mounts, routes, the bridge, the host ports and the common cgroup, after the pods have ended. Keeps
+  /// anything that the pods of another data directory still use.
   static func removeSharedParts(
     directory: String, _ settings: CrunRuntime.Settings, sandboxes: [SandboxID]
   ) async throws {
@@ -79,8 +80,8 @@ public enum NodeCleanup {
     }
   }
 
-  /// A file system at `images`, `volumes` or `volumes/NAME` is no pod's. Without it the next agent would find an empty
-  /// directory in the place of the data.
+  /// Whether a mount is the operator's instead of a pod's, such as a file system at `images`, `volumes` or
+  /// `volumes/NAME`. If it were unmounted, the next agent would find an empty directory instead of the data.
   ///
   /// - Parameter path: relative to the data directory.
   static func isOperatorsDisk(_ path: Substring) -> Bool {
@@ -90,7 +91,7 @@ public enum NodeCleanup {
 
   private static func removeLinks(bridge: String, sandboxes: [SandboxID]) throws {
     var socket = try RouteSocket()
-    // The kernel removes them with their namespaces, but takes its time.
+    // The kernel removes the pods' links along with their network namespaces, but only after a delay.
     for id in sandboxes { try? socket.delete(PodNetwork.linkName(id)) }
     let ports = "/sys/class/net/\(bridge)/brif"
     if !hasPodLinks || Disk.exists(ports) && Disk.names(in: ports).isEmpty { try socket.delete(bridge) }

@@ -10,7 +10,7 @@ extension NodeRuntime {
   ///   - timeout: for the sandboxes after that, with their CNI DEL.
   func stopEarly(_ sandboxes: [SandboxStatus], grace: Duration, timeout: Duration) async {
     let ids = Set(sandboxes.map(\.id))
-    // In tasks: a sandbox that waits for a dead server doesn't answer.
+    // Stop the containers in separate tasks, because a sandbox that waits for a dead server doesn't answer.
     for id in sandboxes.filter(\.hasRunningContainers).flatMap(\.containers).map(\.id) {
       Task { try? await stopContainer(id, timeout: grace) }
     }

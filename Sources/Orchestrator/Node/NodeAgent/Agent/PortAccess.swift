@@ -9,24 +9,26 @@ import Logging
 import Synchronization
 import X509
 
-/// Who may ask what at the node's port. Source: Kubernetes, "Kubelet authentication/authorization".
+/// Authenticates and authorizes requests to the node's port. Source: Kubernetes, "Kubelet
+/// authentication/authorization".
 ///
-/// The API server, known by its certificate, may do everything. Others show a certificate of the cluster's authority or
-/// a bearer token, for which the API server vouches (TokenReview). It also says whether they may use the subresource
-/// of this node that stands for the path (SubjectAccessReview). Its answers are kept for a while.
+/// The API server, identified by its certificate, may do everything. Other clients present a certificate from the
+/// cluster's CA, or a bearer token that the API server verifies (TokenReview). The API server also decides whether the
+/// client may use the Node subresource that corresponds to the path (SubjectAccessReview). Its answers are cached for a
+/// while.
 final class PortAccess: Sendable {
   /// The common name in the API server's client certificate.
   static let apiServerName = "kube-apiserver-kubelet-client"
 
   enum Limits {
-    /// How long a user's token and a permission count without asking again; kubelet's times.
+    /// How long an accepted token and a granted permission are cached. The values are kubelet's.
     static let user: Duration = .seconds(120)
     static let permission: Duration = .seconds(300)
-    /// The same for a refusal: short, since somebody may be mending a role binding.
+    /// How long a denial is cached. It is short, since somebody may be fixing a role binding.
     static let refusal: Duration = .seconds(5)
-    /// Answers that are kept, of each kind.
+    /// The maximum cached answers for each kind of review.
     static let answers = 1_024
-    /// Reviews under way at a time, of each kind. Strangers can't make the node flood the API server.
+    /// The maximum concurrent reviews of each kind, so that unknown clients can't make the node flood the API server.
     static let reviews = 16
     static let review: Duration = .seconds(10)
     static let tokenBytes = 16 << 10
@@ -36,7 +38,7 @@ final class PortAccess: Sendable {
   typealias Review = @Sendable (ResourceType, _ spec: Value) async throws -> Value
 
   private struct Answers {
-    /// By the hash of the question: tokens aren't kept.
+    /// The cached answers, keyed by the hash of the review's spec so that tokens aren't kept.
     var known: [SHA256.Digest: (status: Value, isGranted: Bool, until: MonotonicTime)] = [:]
     var pending = 0
   }
@@ -97,13 +99,13 @@ final class PortAccess: Sendable {
       logger.debug(
         "cannot authenticate or authorize a request from {client}: {error}",
         metadata: ["client": "\(request.connection.peerAddress)", "error": "\(error)"])
-      // The reason may name servers, and the client is a stranger so far.
+      // The error may contain server names, and the client isn't authorized yet, so send only the status code.
       let code = (error as? StatusError).map { " (status \($0.code))" } ?? ""
       return .text(503, "Service Unavailable: the node can't check access with the API server\(code)")
     }
   }
 
-  /// What a request needs: the verb, for any one of these subresources of `nodes`.
+  /// The permission that a request needs: the verb on any one of the returned subresources of `nodes`.
   static func attributes(method: String, segments: [String]) -> (verb: String, subresources: [String]) {
     let verb = ["POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"][method] ?? "get"
     return switch segments.first {
@@ -114,7 +116,7 @@ final class PortAccess: Sendable {
     case "configz", "flagz": (verb, ["configz", "proxy"])
     case "statusz": (verb, ["statusz", "proxy"])
     case "pods", "runningpods": (verb, ["pods", "proxy"])
-    // A WebSocket begins with GET, but who may only read must not run programs.
+    // A WebSocket begins with GET, but a user with read-only access must not run programs.
     case "exec", "attach", "portForward": ("create", ["proxy"])
     default: (verb, ["proxy"])
     }
@@ -128,7 +130,7 @@ final class PortAccess: Sendable {
     return String(words[1])
   }
 
-  /// As a TokenReview names a user. TLS has checked the certificate.
+  /// The client certificate's user, in the form that a TokenReview returns. TLS has verified the certificate.
   private static func user(ofCertificate connection: ConnectionFacts) -> Value? {
     guard connection.isSecure, let bytes = connection.clientCertificate,
       let certificate = try? Certificate(derEncoded: bytes)
@@ -142,9 +144,9 @@ final class PortAccess: Sendable {
     return user["username"].isNull ? nil : user
   }
 
-  /// The status of a review, from the API server or from the last time.
+  /// The status of a review, from the cache or else from the API server.
   ///
-  /// - Parameter verdict: the member of the status that says yes.
+  /// - Parameter verdict: the name of the status field that is true if the review succeeded.
   private func ask(_ type: ResourceType, _ spec: Value, _ verdict: String, keep: Duration) async throws -> Value {
     let key = SHA256.hash(data: spec.json)
     let known = try answers.withLock { answers -> Value? in
@@ -162,7 +164,7 @@ final class PortAccess: Sendable {
     }
     let isGranted = status[verdict] == true
     answers.withLock { answers in
-      // Refusals go first: wrong tokens don't push out the right ones.
+      // Evict denials first, so that invalid tokens don't push valid ones out of the cache.
       if let all = answers[type]?.known, all.count >= Limits.answers,
         let old = all.first(where: { !$0.value.isGranted })?.key
           ?? all.min(by: { $0.value.until < $1.value.until })?.key

@@ -25,7 +25,7 @@ extension ResourceReservation {
     case .pid: return Machine.tasks?.most
     case .storage:
       guard var path = directory else { return nil }
-      // Before the first start only an ancestor exists.
+      // The directory doesn't exist before the first start, so measure its nearest existing ancestor.
       while !Disk.exists(path + "/"), let slash = path.lastIndex(of: "/") { path = String(path[..<slash]) }
       return Disk.capacity(of: path + "/")?.total
     }

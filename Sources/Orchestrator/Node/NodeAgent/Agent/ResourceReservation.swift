@@ -3,7 +3,7 @@ import KubeAPI
 import Linux
 import Primitives
 
-/// What pods don't get of a machine: kubelet's `--system-reserved`, `--kube-reserved` and `--pod-max-pids`. Pure.
+/// The resources withheld from pods: kubelet's `--system-reserved`, `--kube-reserved` and `--pod-max-pids`. Pure.
 ///
 /// With 8Gi of memory, 1Gi reserved and `memory.available<100Mi`, the pods' parent cgroup is limited to 7Gi. Pods may
 /// request 7Gi less 100Mi, and are evicted when they use more than that, so before the kernel would kill one.
@@ -23,7 +23,7 @@ public struct ResourceReservation: Sendable {
   private(set) var system: [Resource: Int64] = [:]
   private(set) var kube: [Resource: Int64] = [:]
   private(set) var pidsPerPod: Int64?
-  /// Its hard thresholds aren't allocatable either.
+  /// The eviction policy, whose hard thresholds are also subtracted from the allocatable resources.
   public var eviction: EvictionPolicy = EvictionPolicy()
 
   init() {}
@@ -47,7 +47,7 @@ public struct ResourceReservation: Sendable {
       guard let resource = Resource(rawValue: parts[0]) else {
         throw UsageFailure("\(flag) can reserve cpu, memory, ephemeral-storage and pid, not '\(parts[0])'")
       }
-      // Small enough to be added to others.
+      // Cap the amount so that sums of amounts can't overflow.
       amounts[resource] = min(resource == .cpu ? quantity.milliValue : quantity.value, 1 << 60)
     }
     return amounts

@@ -9,7 +9,7 @@ import NIOPosix
 ///
 /// Neither runtime can adopt the other's pods. Starting regardless would run each of them twice on the same volumes.
 public enum RuntimeChoice {
-  /// How many pods a refusal names.
+  /// The maximum number of pods listed in the error about an undrained node.
   private static let namedPods: Int = 5
 
   /// - Parameter socket: nil for the embedded runtime.
@@ -39,7 +39,7 @@ public enum RuntimeChoice {
     return try CrunRuntime(settings, group: MultiThreadedEventLoopGroup.singleton, logger: logger)
   }
 
-  /// The runtime that has a directory's pods, to end them.
+  /// The runtime that is recorded as running a data directory's pods. It is used to stop those pods.
   static func recorded(_ settings: RuntimeSettings, logger: Logger) throws -> any NodeRuntime {
     guard let socket = try CRIRegistration(in: settings.root)?.socket else {
       return try CrunRuntime(settings, group: MultiThreadedEventLoopGroup.singleton, logger: logger)
@@ -47,7 +47,8 @@ public enum RuntimeChoice {
     return try CRIRuntime(socket: socket, settings, isCleaningUp: true, logger: logger)
   }
 
-  /// A drain leaves the pods of DaemonSets, and static pods, whose uids the API doesn't have.
+  /// Throws unless the node is drained. A drain leaves DaemonSet pods and static pods, so both are ignored; the uids of
+  /// static pods aren't in the API.
   private static func checkDrained(_ running: Set<String>, _ node: String, _ change: String, _ client: APIClient)
     async throws
   {

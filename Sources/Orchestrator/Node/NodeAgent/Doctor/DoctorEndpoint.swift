@@ -7,12 +7,12 @@ import Synchronization
 
 /// `/doctor` of the node's port: the output of `martlet doctor --json`.
 ///
-/// The checks run in a child process, so one that hangs takes nothing from the agent. There is one such process at a
-/// time, and all requests until shortly after its end share its report.
+/// The checks run in a child process, so a check that hangs doesn't affect the agent. Only one such process runs at a
+/// time. All requests that arrive while it runs, or shortly afterwards, share its report.
 final class DoctorEndpoint: Sendable {
   private enum Limits {
     static let reuse: Duration = .seconds(2)
-    /// Between the doctor's own timeout and that of the API server.
+    /// How long to wait for the report: longer than the doctor's own timeout, but shorter than the API server's.
     static let milliseconds: Int32 = 28_000
     static let reportBytes: Int = 1 << 20
   }
@@ -34,7 +34,7 @@ final class DoctorEndpoint: Sendable {
     var started: pid_t?
     defer {
       Task { [started] in
-        // A process that waits for a dead disk can't end. Its report stays until it does.
+        // A process that is blocked on a dead disk can't exit. Its result is reused until it does.
         if let started {
           kill(-started, SIGKILL)
           _ = await ChildReaper().wait(for: started)
@@ -51,7 +51,7 @@ final class DoctorEndpoint: Sendable {
   }
 
   private static func start(node: String, directory: String) throws -> (pid: pid_t, output: Int32) {
-    // Not by its path, where an upgrade may have put another version.
+    // Use `/proc/self/exe`, because an upgrade may have put another version at the executable's path.
     var child = ChildProcess("/proc/self/exe", ["doctor", "--json", "--data-dir", directory, "--node-name", node])
     var ends: [Int32] = [-1, -1]
     try SystemError.check(clinux_pipe(&ends), "create a pipe")
@@ -68,9 +68,9 @@ final class DoctorEndpoint: Sendable {
 }
 
 extension Descriptor {
-  /// Blocks for a line that the other side follows with nothing until it is asked.
+  /// Reads one line, blocking. The peer must send nothing after the line until it gets the next request.
   ///
-  /// - Parameter milliseconds: the longest silence.
+  /// - Parameter milliseconds: the longest time to wait for more data.
   public func readLine(upTo limit: Int, milliseconds: Int32) throws(SystemError) -> [UInt8] {
     var line: [UInt8] = []
     while line.last != UInt8(ascii: "\n") {

@@ -14,8 +14,9 @@ import Primitives
 /// The Unix socket by which the agent helps `martlet doctor`. Only root can connect.
 ///
 /// The agent sends its ``Settings`` as a line of JSON. If the client then sends a byte, the agent starts a pod sandbox
-/// and sends a ``Pod``. The sandbox has a pod's network but no container, so it needs no image, and the API doesn't know
-/// it. It is removed when the client ends its side; then the agent ends its own.
+/// and sends a ``Pod``. The sandbox has a pod's network but no container, so it needs no image, and the API doesn't
+/// know it. When the client closes its side of the connection, the agent removes the sandbox and then closes its own
+/// side.
 public struct DoctorSocket: Sendable {
   public struct Settings: Codable, Sendable {
     public var name: String
@@ -31,10 +32,11 @@ public struct DoctorSocket: Sendable {
     public var domain: String
     /// The cluster IP of the Service `kubernetes`; nil until the agent has reached the API.
     public var serviceAddress: String?
-    /// Whether plug-ins connect the pods; nil from an earlier release.
+    /// Whether the node uses CNI plug-ins; nil if the agent is of an earlier release.
     public var usesCNI: Bool?
     public var notReadyMessage: String?
-    /// Why plug-ins don't connect pods although the node is ready; nil without plug-ins, and from an earlier release.
+    /// Why CNI plug-ins fail to connect pods although the node is ready; nil if the node doesn't use CNI, or if the
+    /// agent is of an earlier release.
     public var pluginFailures: [String]?
   }
 
@@ -46,9 +48,9 @@ public struct DoctorSocket: Sendable {
   /// Below the node's directory.
   public static let folder: String = "runtime/doctor"
   public static let name: String = "agent.sock"
-  /// Further clients wait.
+  /// The maximum number of clients served at once. Further clients wait.
   private static let maximumClients: Int = 4
-  /// A stopped client keeps its sandbox no longer.
+  /// The time limit for one connection, so that a suspended client can't keep its sandbox indefinitely.
   private static let lifetime: Duration = .seconds(60)
   private typealias Connection = NIOAsyncChannel<ByteBuffer, ByteBuffer>
 
@@ -82,7 +84,8 @@ public struct DoctorSocket: Sendable {
   }
 
   private func serve(_ channel: any Channel) async throws {
-    // Wrapped only now: a wrapper that is dropped unused traps. The client sends nothing before the first line.
+    // Wrap the channel only now, because a `NIOAsyncChannel` traps if it is dropped unused. No input is lost: the
+    // client sends nothing before it has received the first line.
     let connection = try await channel.eventLoop.submit { try Connection(wrappingChannelSynchronously: channel) }.get()
     try await connection.executeThenClose { input, output in
       func send(_ message: some Encodable) async throws {
@@ -94,7 +97,7 @@ public struct DoctorSocket: Sendable {
       try await send(settings)
       guard try await requests.next() != nil else { return }
       let runtime = agent.runtime
-      // In tasks of their own, which cancellation doesn't stop halfway.
+      // Create and remove the sandbox in separate tasks, so that cancellation can't interrupt either step halfway.
       switch await Task(operation: { try await runtime.runPodSandbox(sandbox) }).result {
       case .failure(let error): try await send(Pod.failed("\(error)"))
       case .success(let id):
@@ -107,7 +110,7 @@ public struct DoctorSocket: Sendable {
 
   private func pluginFailures() async -> [String] {
     if let missing = await agent.runtime.missingPlugins() { return [missing] }
-    // One pod stands for all.
+    // The first pod's failure is enough for the report.
     for worker in agent.podWorkers { if let failure = await worker.networkFailure { return [failure] } }
     return []
   }

@@ -6,18 +6,18 @@ import KubeClient
 import Linux
 import Logging
 
-/// The shell around ``PressureTracker``: measures, frees the disk, tells the node's conditions, and evicts.
+/// The shell around ``PressureTracker``: measures, frees disk space, publishes the node's conditions, and evicts pods.
 ///
 /// Nothing here waits for the API server, whose store may lie on the disk that is full.
 struct EvictionManager: Sendable {
   enum Limits {
     /// How often the node is measured. It costs a few system calls.
     static let interval: Duration = .seconds(2)
-    /// The same after a look that found a shortage and no remedy, which costs more.
+    /// The interval after a check that found a shortage and couldn't relieve it. Such a check is more expensive.
     static let helplessInterval: Duration = .seconds(10)
-    /// How long beyond its grace period an evicted pod is waited for before the next may go.
+    /// How long to wait for an evicted pod beyond its grace period before the next pod may be evicted.
     static let podEnd: Duration = .seconds(30)
-    /// How long a shortage spares an image after its last use: a container may be about to get it.
+    /// How long an image is kept after its last use even in a shortage, because a container may be about to use it.
     static let imageAge: Duration = .seconds(5)
     /// How long the space of removed files may take to become free: a log shipper may have one open, and some file
     /// systems free blocks in the background.
@@ -119,14 +119,14 @@ struct EvictionManager: Sendable {
 
   private enum Remedy { case downloads, images, rotatedLogs, endedContainers }
 
-  /// Removes what no pod needs while a disk is short, first what can be had again.
+  /// While disk space is low, removes files that no pod needs, starting with those that can be downloaded again.
   ///
   /// - Parameter hasRemoved: whether files were removed just before.
-  /// - Returns: how the node stands afterwards.
+  /// - Returns: the measurements taken afterwards.
   private func reclaim(_ tracker: PressureTracker, hasRemoved: Bool) async -> Measurements {
     var hasRemoved: Bool = hasRemoved
     var measurements = await measure()
-    // Images twice: on a disk without a free block their index can't be written.
+    // Images are tried twice, because the image index can't be written while the disk has no free block.
     for remedy in [Remedy.downloads, .images, .rotatedLogs, .endedContainers, .images] {
       let all = tracker.shortages(measurements).filter { $0.signal.pressure == .disk }
       if all.isEmpty { break }
@@ -136,7 +136,7 @@ struct EvictionManager: Sendable {
       if await apply(remedy, to: shortages) { hasRemoved = true }
       measurements = await measure()
     }
-    // No pod goes for space that is about to be free. A shortage of memory or PIDs can't wait.
+    // Wait for the space to become free instead of evicting a pod for it. A shortage of memory or PIDs can't wait.
     let deadline: MonotonicTime = .now + Limits.release
     while hasRemoved, Set(tracker.shortages(measurements).map(\.signal.pressure)) == [.disk], .now < deadline {
       guard (try? await Task.pause(for: .milliseconds(100))) != nil else { break }
@@ -180,7 +180,7 @@ struct EvictionManager: Sendable {
 
   // MARK: Evicting
 
-  /// - Returns: whether a pod went.
+  /// - Returns: whether a pod was evicted.
   private func evictOne(for shortage: Shortage, _ tracker: PressureTracker) async -> Bool {
     record("EvictionThresholdMet", "Attempting to reclaim \(shortage.signal.resource)")
     var workers: [String: PodWorker] = [:]
@@ -202,7 +202,7 @@ struct EvictionManager: Sendable {
       "evicting pod {pod}: {details}", metadata: ["pod": "\(ObjectKey(victim.pod.object))", "details": "\(message)"])
     AgentMetrics.countEviction(shortage.signal)
     await worker.evict(message, graceSeconds: grace)
-    // What it frees must be measured before another one goes.
+    // Wait for the pod to stop, so that the resources it frees are measured before another pod is evicted.
     let deadline = MonotonicTime.after(seconds: grace) + Limits.podEnd
     while runtime.pods(uid: victim.pod.uid).contains(where: \.isReady), MonotonicTime.now < deadline {
       guard (try? await Task.pause(for: .milliseconds(100))) != nil else { break }

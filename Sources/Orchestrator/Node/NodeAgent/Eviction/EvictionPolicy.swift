@@ -2,9 +2,9 @@ import KubeAPI
 import Linux
 import Primitives
 
-/// Something of the node that can run out. Source: Kubernetes, "Node-pressure Eviction", eviction signals.
+/// A node resource that can run out. Source: Kubernetes, "Node-pressure Eviction", eviction signals.
 enum EvictionSignal: String, Sendable, CaseIterable {
-  // In the order in which they are acted on: without memory the kernel acts first.
+  // The cases are in order of urgency. Memory is first, because the kernel kills processes when it runs out.
   case memory = "memory.available"
   case nodeBytes = "nodefs.available"
   case imageBytes = "imagefs.available"
@@ -20,7 +20,7 @@ enum EvictionSignal: String, Sendable, CaseIterable {
     }
   }
 
-  /// What messages call it.
+  /// The resource's name in messages.
   var resource: String {
     switch self {
     case .memory: "memory"
@@ -32,7 +32,7 @@ enum EvictionSignal: String, Sendable, CaseIterable {
 
   var isOfImages: Bool { self == .imageBytes || self == .imageInodes }
 
-  /// An amount of it, as messages spell it.
+  /// Formats an amount of the resource for messages.
   func text(_ amount: Int64) -> String {
     ["inodes", "pids"].contains(resource) ? "\(amount)" : Quantity(amount / 1_024 * 1_024, format: .binary).description
   }
@@ -44,7 +44,7 @@ enum Pressure: String, Sendable, CaseIterable {
   case disk = "DiskPressure"
   case processes = "PIDPressure"
 
-  /// kubelet's words: the ending of the reasons of conditions and events, and the condition's message.
+  /// kubelet's wording: the suffix of the reason in conditions and events, and the condition's message.
   func words(isOn: Bool) -> (reason: String, message: String) {
     switch (self, isOn) {
     case (.memory, true): ("HasInsufficientMemory", "kubelet has insufficient memory available")
@@ -74,7 +74,7 @@ public struct EvictionPolicy: Sendable {
         percent = number == 100 ? 0 : number
       } else {
         guard let quantity = try? Quantity(text), !quantity.isNegative else { return nil }
-        // Small enough to be added to another.
+        // Cap the amount so that the sum of two amounts can't overflow.
         units = min(quantity.value, 1 << 61)
       }
     }
@@ -87,16 +87,17 @@ public struct EvictionPolicy: Sendable {
     public let description: String
   }
 
-  /// The disks' are those of k3s: kubelet's own 10% and 15% are a lot of a large disk.
+  /// The default hard thresholds. The disk thresholds are k3s', because kubelet's 10% and 15% waste much of a large
+  /// disk.
   public static let defaultHard =
     "memory.available<100Mi,nodefs.available<5%,imagefs.available<5%,nodefs.inodesFree<5%,imagefs.inodesFree<5%"
 
   var hard: [EvictionSignal: Amount] = [:]
-  /// Each has a grace period.
+  /// The soft thresholds. Each has an entry in `gracePeriods`.
   var soft: [EvictionSignal: Amount] = [:]
   var gracePeriods: [EvictionSignal: Duration] = [:]
   var minimumReclaim: [EvictionSignal: Amount] = [:]
-  /// The most that pods get to stop at a soft threshold, in seconds; negative for what they ask for.
+  /// The maximum grace period of a pod evicted at a soft threshold, in seconds. If negative, the pod's own applies.
   public var maxPodGraceSeconds: Int64 = 0
   /// How long a condition stays after its threshold was last met.
   public var transitionPeriod: Duration = .seconds(300)
@@ -121,7 +122,7 @@ public struct EvictionPolicy: Sendable {
     }
   }
 
-  /// - Parameter example: the operator, and a value.
+  /// - Parameter example: the operator followed by a sample value, such as `<5%`.
   private static func read<Setting>(
     _ list: String, _ flag: String, like example: String, _ parse: (String) -> Setting?
   ) throws(Failure) -> [EvictionSignal: Setting] {

@@ -1,14 +1,14 @@
 import KubeAPI
 
-/// Which pod goes first under pressure, and which the node still takes. Pure.
+/// Decides which pod is evicted first under pressure, and which new pods the node still admits. Pure.
 ///
 /// Source: Kubernetes, "Node-pressure Eviction", pod selection for kubelet eviction.
 enum EvictionRanking {
-  /// A pod that runs, and what it uses of the resource that is short.
+  /// A running pod, and its usage of the scarce resource.
   struct Candidate: Sendable {
     var pod: PodView
     var usage: Int64
-    /// By the names of its containers, as far as known.
+    /// The usage by container name, for the containers whose usage is known.
     var containers: [String: Int64] = [:]
   }
 
@@ -17,8 +17,8 @@ enum EvictionRanking {
     pod.priority >= 2_000_000_000 || pod.object["metadata"]["annotations"].has(StaticManifest.mirrorAnnotation)
   }
 
-  /// The order in which they go: those that use more than they requested, by priority, and then by how much more.
-  /// Nobody can request inodes or processes, so priority comes first there.
+  /// Sorts pods into eviction order. Pods that use more than they requested come first; ties are broken by priority,
+  /// and then by the excess usage. Inodes and PIDs can't be requested, so for these signals priority comes first.
   static func rank(_ candidates: [Candidate], for signal: EvictionSignal) -> [Candidate] {
     func key(_ candidate: Candidate) -> (Int, Int64, Int64, String) {
       let requested = max(0, candidate.pod.requests[signal.resource].value)

@@ -10,7 +10,7 @@ final class PressureState: Sendable {
   }
   private let state = Mutex(State())
 
-  /// Nil before the first look.
+  /// The current conditions; nil before the first measurement.
   var conditions: Set<Pressure>? { state.withLock { $0.conditions } }
 
   func set(_ conditions: Set<Pressure>) {

@@ -1,24 +1,24 @@
-/// Decides when a node is under pressure, and when a pod has to go for it.
+/// Decides when a node is under pressure, and when a pod has to be evicted.
 ///
 /// ## The problem
-/// A full disk stops every pod and the store, and without memory the kernel kills whom it likes. The node must act
-/// before that, and not change its mind each time a number crosses a line.
+/// A full disk stops every pod and the store, and when memory runs out the kernel kills processes of its own choosing.
+/// The node must act before that, and must not flap each time a measurement crosses a threshold.
 ///
 /// ## The design
-/// A value without I/O or clock. The shell (``EvictionManager``) measures, and asks ``shortages(_:)``. While a disk is
-/// short it removes what no pod needs and measures again. Only what is still short then goes to
-/// ``decide(_:now:)``, which answers with the node's conditions and the shortage for which one pod must go.
+/// The tracker is a value without I/O or clock. The shell (``EvictionManager``) measures, and calls ``shortages(_:)``.
+/// While disk space is low, the shell removes files that no pod needs and measures again. Only then does it call
+/// ``decide(_:now:)``, which returns the node's conditions and the shortage for which one pod must be evicted.
 ///
 /// Three rules keep it steady. A threshold that is met stays so until its minimum reclaim is free, too. A soft threshold
 /// evicts only when it has been met for its grace period. A condition outlasts its threshold by the transition period.
 ///
 /// ## A worked example
-/// With `nodefs.available<5Gi` and a minimum reclaim of 1Gi, 4Gi are free. Unused images give 2Gi: nothing else happens.
-/// Had they given nothing, the node would say DiskPressure and evict a pod at each look until 6Gi are free. It takes
-/// pods again five minutes later.
+/// With `nodefs.available<5Gi` and a minimum reclaim of 1Gi, 4Gi are free. If removing unused images frees 2Gi, nothing
+/// else happens. If it frees nothing, the node reports DiskPressure and evicts a pod at each check until 6Gi are free.
+/// It admits pods again five minutes later.
 ///
 /// ## What is left out
-/// Which pod goes: ``EvictionRanking``. Source: Kubernetes, "Node-pressure Eviction".
+/// ``EvictionRanking`` chooses the pod to evict. Source: Kubernetes, "Node-pressure Eviction".
 struct PressureTracker: Sendable {
   struct Measurement: Sendable {
     var available: Int64
@@ -37,7 +37,7 @@ struct PressureTracker: Sendable {
 
   struct Decision: Sendable {
     var conditions: Set<Pressure> = []
-    /// Why a pod has to go now; nil if none has to.
+    /// The shortage for which a pod must be evicted now; nil if there is none.
     var eviction: Shortage?
   }
 
@@ -74,7 +74,7 @@ struct PressureTracker: Sendable {
     return shortages
   }
 
-  /// - Parameter now: of a clock that only goes on.
+  /// - Parameter now: a reading of a monotonic clock.
   mutating func decide(_ measurements: [EvictionSignal: Measurement], now: Duration) -> Decision {
     var decision = Decision()
     var met: [Key: Duration] = [:]
@@ -92,7 +92,7 @@ struct PressureTracker: Sendable {
     return decision
   }
 
-  /// What the containers of a pod that goes get to stop, in seconds.
+  /// The grace period for the containers of an evicted pod, in seconds.
   func graceSeconds(for shortage: Shortage, asked: Int64) -> Int64 {
     let least = PodLifecycle.Limits.evictionGraceSeconds
     if shortage.isHard { return least }

@@ -9,14 +9,14 @@ import Logging
 import Primitives
 import Synchronization
 
-/// Watches what pods need of the machine. It restores what the agent has set up, and reports the rest in the Node's
-/// condition `Ready`.
+/// Monitors the parts of the machine that pods depend on. It repairs the agent's own setup, and reports other problems
+/// in the Node's condition `Ready`.
 struct MachineMonitor: Sendable {
   private enum Limits {
     static let interval: Duration = .seconds(2)
-    /// Only one check in so many writes to the disks. The others merely open a file for writing.
+    /// Only every Nth check writes to the disks. The other checks merely open a file for writing.
     static let checksPerWrite: Int = 15
-    /// A disk that takes longer for one block is no longer merely slow.
+    /// A disk that takes longer than this to write one block counts as failed, not merely slow.
     static let diskTimeout: Duration = .seconds(120)
   }
 
@@ -64,7 +64,7 @@ struct MachineMonitor: Sendable {
           guard fdatasync(file.number) == 0 else { throw SystemError("sync") }
           return nil
         } catch {
-          // That is the condition DiskPressure, and evictions relieve it.
+          // A full disk is reported as the condition DiskPressure instead, and evictions relieve it.
           if error.number == ENOSPC { return nil }
           return "cannot write to \(path): \(errorText(error.number)); look for disk errors in 'dmesg'"
         }
@@ -72,7 +72,8 @@ struct MachineMonitor: Sendable {
     }
   }
 
-  /// What is missing from the start, this node does without: it may have no cgroups, or a read-only image store.
+  /// The prerequisites to monitor. An optional one that is already missing at startup is skipped: the node may have no
+  /// cgroups, or a read-only image store.
   private func findNeeds() -> [Need] {
     let (root, images) = (runtime.settings.root, runtime.settings.images.root)
     var optional: [Need] = ["", "/cpu", "/memory", "/pids"].map { .cgroups("/sys/fs/cgroup\($0)/cgroup.procs") }
@@ -95,7 +96,7 @@ struct MachineMonitor: Sendable {
 
   // MARK: The network
 
-  /// Returns what can't be restored.
+  /// Repairs IP forwarding and the bridge. Returns a description of the problem if a repair fails.
   private func restoreNetwork() async -> String? {
     let blocks: [CIDR] =
       agent.settings.usesCNI ? runtime.settings.serviceBlocks : runtime.network?.settings.blocks ?? []

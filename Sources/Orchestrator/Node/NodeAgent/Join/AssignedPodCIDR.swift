@@ -6,7 +6,7 @@ import Linux
 import Logging
 import Primitives
 
-/// The node's pod CIDR, where the controller manager assigns it.
+/// Obtains the node's pod CIDR in clusters where the controller manager assigns it.
 ///
 /// A node that was deleted and comes back has lost its CIDR, and another node may have it by now. So the agent asks at
 /// each start. It keeps the last answer in its directory, because pods must also start while no API server answers.
@@ -15,8 +15,8 @@ public struct AssignedPodCIDR: Sendable {
   enum Limits {
     /// The pause between two polls for the CIDR.
     static let pause: Duration = .milliseconds(500)
-    /// How long is waited for an answer: a little longer than the client waits before it asks the next of several API
-    /// servers, or a first one that hangs would be asked for ever.
+    /// The timeout for reading the Node. It is a little longer than the client's delay before it fails over to the next
+    /// API server. Otherwise every attempt would go to a first server that hangs.
     static let answer: Duration = .seconds(12)
   }
 
@@ -24,14 +24,14 @@ public struct AssignedPodCIDR: Sendable {
   let directory: String
   /// Reads the node's object.
   let find: @Sendable () async throws -> Value
-  /// Makes one for the controllers to assign a CIDR to. The agent fills the rest in.
+  /// Creates a minimal Node for the controllers to assign a CIDR to. The agent fills in the rest.
   let register: @Sendable () async throws -> Void
   let logger: Logger
 
   /// The CIDR for an agent that starts: the one that the API has or, while no API server answers, the one that the
   /// node had last.
   ///
-  /// - Throws: what keeps the CIDR from being saved, or cancellation.
+  /// - Throws: if the CIDR can't be saved, or the task is cancelled.
   public func obtain() async throws -> [CIDR] {
     while true {
       do {
@@ -54,7 +54,7 @@ public struct AssignedPodCIDR: Sendable {
 
   /// Returns when the API has a CIDR for the node.
   ///
-  /// - Throws: what keeps the API server from answering, or the CIDR from being saved; cancellation.
+  /// - Throws: if the API request fails, the CIDR can't be saved, or the task is cancelled.
   func current() async throws -> [CIDR] {
     var hasTold = false
     while true {
@@ -110,13 +110,13 @@ extension AssignedPodCIDR {
             ],
           ])
       } catch let error as StatusError where error.code == 409 {
-        // Somebody else has made it.
+        // The Node already exists.
       }
     }
   }
 }
 
 extension [CIDR] {
-  /// As flags take them.
+  /// The CIDRs separated by commas, as in command-line flags.
   var listed: String { map(\.description).joined(separator: ",") }
 }

@@ -10,7 +10,7 @@ import SwiftASN1
 import TextFiles
 import X509
 
-/// How a machine that knows an API server's address and the hash of the cluster's authority comes to trust that server.
+/// Establishes trust in an API server, given its address and the hash of the cluster's CA.
 ///
 /// Source: kubeadm, "Token-based discovery with CA pinning".
 public struct ClusterDiscovery: Sendable {
@@ -20,7 +20,7 @@ public struct ClusterDiscovery: Sendable {
 
   public init(server: Kubeconfig.Server) { self.server = server }
 
-  /// The authority's certificate from `kube-public/cluster-info`. Nothing of the answer is believed before the hash fits.
+  /// Fetches the CA certificate from `kube-public/cluster-info`. The response isn't trusted until the hash matches.
   ///
   /// - Parameter hash: `sha256:` and 64 hexadecimal digits.
   public func authority(hash expected: String) async throws -> String {
@@ -39,7 +39,7 @@ public struct ClusterDiscovery: Sendable {
           being intercepted
           """)
     }
-    // Otherwise a TLS handshake would fail later, in words that don't name the clock.
+    // Check for clock skew now. Otherwise a TLS handshake would fail later, with an error that doesn't mention clocks.
     if let theirs = date.flatMap(Self.time), let problem = Self.clockProblem(own: .wallClock(), server: theirs) {
       throw NodeJoin.Failure(description: problem)
     }
@@ -56,7 +56,8 @@ public struct ClusterDiscovery: Sendable {
     return pem
   }
 
-  /// Trust in one CA alone. BoringSSL wants chains to end at a root, so an intermediate CA gets a temporary one.
+  /// Trust roots for exactly one CA. BoringSSL requires chains to end at a root, so an intermediate CA is reissued
+  /// under a temporary root.
   private static func roots(trusting ca: Certificate) throws -> [Certificate] {
     if ca.issuer == ca.subject { return [ca] }
     let root = try CertificateAuthority(commonName: "pinned", now: Timestamp.now.date, validity: 3_600)
@@ -68,12 +69,13 @@ public struct ClusterDiscovery: Sendable {
     return [reissued, root.certificate]
   }
 
-  /// A client that trusts the authority alone.
+  /// A client that trusts only the given CA.
   public func client(authority: String, token: String) throws -> APIClient {
     let text = Self.kubeconfig(server: "\(server)", authority: authority, user: "{}")
     var configuration = try Kubeconfig(text: text, directory: "")
     configuration.token = token
-    // The server refuses a build that lacks the cluster's version.
+    // The user agent names this build's newest Kubernetes version, so that the server can reject a build that doesn't
+    // support the cluster's version.
     return try APIClient(configuration, userAgent: "martlet-join/\(KubernetesVersion.newest)")
   }
 

@@ -3,8 +3,8 @@ import PKI
 
 /// One step of a certificate rotation, for a node that has joined: an annotation of its Node.
 ///
-/// Whoever may write Nodes must not choose what they trust. So an order is signed by a CA that the node trusts already,
-/// for that Node alone, and a node never goes back to an earlier serial.
+/// Permission to write Nodes must not allow choosing the CAs that nodes trust. So an order is signed by a CA that the
+/// node already trusts, is valid for that Node only, and a node never goes back to an earlier serial.
 public struct NodeOrder: Sendable, Equatable {
   /// `SERIAL.ACTION.BUNDLE.SIGNATURE`, the last two in base64.
   private static let annotation: String = "martlet.io/certificate-order"
@@ -43,7 +43,8 @@ public struct NodeOrder: Sendable, Equatable {
     return ["metadata": ["annotations": [Self.annotation: Value("\(fields).\(signature)")]]]
   }
 
-  /// The merge patch that confirms it. Should that remove a newer order, the command sends it again.
+  /// The merge patch that confirms the order. If the patch removes a newer order, the rotation command resends that
+  /// one.
   var confirmation: Value {
     ["metadata": ["annotations": [Self.annotation: .null, Self.doneAnnotation: Value("\(serial)")]]]
   }

@@ -9,7 +9,7 @@ import PKI
 struct NodeOrderWatcher: Sendable {
   private enum Limits {
     static let retry: Duration = .seconds(3)
-    /// Until the agent, the proxy, DNS and the Ingress have all read the new files.
+    /// The time until the agent, the proxy, DNS and the Ingress have all read the new files.
     static let reload: Duration = APIClient.followInterval + .seconds(2)
   }
 

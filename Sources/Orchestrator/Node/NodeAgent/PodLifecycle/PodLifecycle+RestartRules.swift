@@ -20,7 +20,7 @@ extension PodLifecycle {
         continue
       }
       mayStart = false
-      // `isStopping` won't do: an earlier stop may have left it a grace period.
+      // `isStopping` alone isn't enough: an earlier stop may have given the container a grace period.
       guard !latest.isStopping || !killed.contains(latest.id) else { continue }
       killed.insert(latest.id)
       plan.act(.stopContainer(latest.id, name: container.name, graceSeconds: 0, message: "Restarting all containers"))
@@ -34,7 +34,8 @@ extension PodLifecycle {
 }
 
 extension PodLifecycle.Plan {
-  /// - Parameter replaced: containers that the agent has stopped for another image or size. They trigger nothing.
+  /// - Parameter replaced: containers that the agent has stopped for an image change or a resize. Their exits don't
+  ///   trigger a restart.
   mutating func findRound(ignoring replaced: Set<ContainerID>) {
     let containers: [PodManifest.Container] = pod.initContainers + pod.containers
     round = containers.compactMap { latest($0)?.round }.max() ?? 0

@@ -2,9 +2,9 @@ import Containers
 import KubeAPI
 import Linux
 
-/// What becomes of the settings by which a pod asks to be confined: each is enforced, or keeps the pod from starting.
+/// Handles a pod's AppArmor and SELinux settings: each is either enforced, or keeps the pod from starting.
 ///
-/// A refused pod stays `Pending` with an event. Were it `Failed`, its controller would replace it without end.
+/// A refused pod stays `Pending` with an event. If it were `Failed`, its controller would replace it endlessly.
 struct Confinement: Sendable {
   var hasAppArmor: Bool
   var hasSELinux: Bool
@@ -40,7 +40,8 @@ struct Confinement: Sendable {
     return name
   }
 
-  /// Without SELinux a label confines nothing on any Kubernetes node, and ``unsupported(_:usesCNI:)`` reports it.
+  /// Rejects SELinux labels on a node that enforces SELinux. On other nodes a label has no effect, as everywhere in
+  /// Kubernetes, and ``unsupported(_:usesCNI:)`` reports it.
   func checkSELinux(_ pod: PodManifest, _ container: Value) throws {
     guard hasSELinux, Self.hasLabel(container) || Self.hasLabel(pod.object["spec"]) else { return }
     throw PreparationError("Cannot enforce seLinuxOptions: this node gives containers no SELinux labels")

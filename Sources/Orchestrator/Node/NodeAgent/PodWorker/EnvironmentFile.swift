@@ -35,13 +35,13 @@ enum EnvironmentFile {
     defer { close(number) }
     let opened: String = "/proc/self/fd/\(number)"
     guard Disk.type(opened) == S_IFREG else { throw PreparationError("it is not a regular file") }
-    // A container's lease on the file would block the call.
+    // Without `O_NONBLOCK`, a container that holds a lease on the file would block the `open`.
     let bytes: [UInt8] = try Descriptor(opening: opened, O_RDONLY | O_NONBLOCK).read(upTo: mostBytes + 1)
     guard bytes.count <= mostBytes else { throw PreparationError("it has more than \(mostBytes) bytes") }
     return bytes
   }
 
-  /// The first assignment counts. What stands between the quotes is taken as it is, and may span lines.
+  /// The key's first assignment wins. The text between the quotes is taken literally, and may span lines.
   private static func value(of key: String, inText text: String) throws -> String? {
     var rest: Substring.UnicodeScalarView = text[...].unicodeScalars
     func take(until ends: Unicode.Scalar...) -> String {

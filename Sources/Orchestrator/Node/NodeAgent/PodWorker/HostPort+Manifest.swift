@@ -17,9 +17,9 @@ extension HostPort {
     }
   }
 
-  /// The host ports that stay closed, in words.
+  /// A description of each host port that can't be opened.
   ///
-  /// - Parameter podCIDRs: the node's; none stands for IPv4 alone.
+  /// - Parameter podCIDRs: the node's pod CIDRs. An empty list means IPv4 only.
   static func omissions(_ pod: PodManifest, podCIDRs: [CIDR] = []) -> [String] {
     let families: [Bool] = podCIDRs.isEmpty ? [false] : podCIDRs.map(\.isV6)
     let expected = families.map { $0 ? "a routable IPv6 address" : "an IPv4 address" }.joined(separator: " or ")

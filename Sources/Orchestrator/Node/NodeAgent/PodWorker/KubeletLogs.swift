@@ -31,7 +31,7 @@ struct KubeletLogs: Sendable {
     guard flock(lock.number, LOCK_EX | LOCK_NB) == 0 else { throw SystemError("lock", Self.root) }
     defer { flock(lock.number, LOCK_UN) }
     for (own, place) in directories where !Disk.isSameFile(own, place) {
-      // The mount of a data directory that was deleted without a cleanup.
+      // Unmount a stale mount of a data directory that was deleted without a cleanup.
       var info = stat()
       if stat(place, &info) == 0, info.st_nlink == 0 { _ = clinux_unmount_lazily(place) }
       try Disk.makeDirectories(place)
@@ -48,7 +48,8 @@ struct KubeletLogs: Sendable {
     }
   }
 
-  /// Where the machine's directories are another node's, a container that mounts them gets this node's instead.
+  /// If the machine's log directories belong to another node, redirects a container's mounts of them to this node's
+  /// logs.
   func showingOwnLogs(in mounts: [ContainerConfiguration.Mount]) -> [ContainerConfiguration.Mount] {
     var result = mounts
     for (index, mount) in mounts.enumerated()
@@ -64,7 +65,7 @@ struct KubeletLogs: Sendable {
     return result
   }
 
-  /// - Parameter log: as ``PodPaths`` names it.
+  /// - Parameter log: the path of the container's log file, as ``PodPaths`` builds it.
   func link(_ log: String, of id: ContainerID) {
     let names = Array(log.split(separator: "/").suffix(3))
     guard names.count == 3, case let pod = names[0].split(separator: "_"), pod.count == 3 else { return }

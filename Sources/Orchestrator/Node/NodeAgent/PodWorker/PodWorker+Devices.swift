@@ -6,12 +6,12 @@ import Logging
 
 /// The pod's devices and huge pages.
 extension PodWorker {
-  /// How long after a failure to unprepare the pod's claims the next try comes.
+  /// The delay before retrying after a failure to unprepare the pod's claims.
   private static let unprepareRetry: Duration = .seconds(5)
 
   /// Allocates a new pod's devices. A static pod can't go to another node, so its containers wait for them instead.
   ///
-  /// - Throws: while the pod is to wait.
+  /// - Throws: if the devices are temporarily unavailable and the pod should wait.
   func deviceRejection() async throws -> PodAdmission.Rejection? {
     guard environment.admission?.isForStaticPods == false else { return nil }
     do {
@@ -44,12 +44,13 @@ extension PodWorker {
 
   /// Adds the devices' health to a decision, and unprepares the claims of a pod that has ended.
   ///
-  /// The control plane gives a claim's devices to others once the pod has a final phase or is gone. So both wait.
+  /// The control plane gives a claim's devices to other pods once this pod has a final phase or is deleted. So the
+  /// final phase and the deletion are both held back until the claims are unprepared.
   func settleDevices(_ decision: inout PodLifecycle.Decision) async {
     let view: PodView = PodView(pod.object)
     guard let devices: DeviceManager = environment.devices, isGone || view.mayHaveDevices else { return }
     defer {
-      // A newer object may have come during the waits, with a condition such as DisruptionTarget.
+      // The pod may have been updated while this method was suspended, with a condition such as DisruptionTarget.
       if let own: Value = decision.status?["conditions"] {
         decision.status?["conditions"] = KubePodAPI.conditions(
           own, after: view.object["status"]["conditions"], now: pod.object["status"]["conditions"])
@@ -61,7 +62,7 @@ extension PodWorker {
       await claims.hasClaims(ofPod: pod.uid), await !unprepare(claims)
     else { return }
     if isFinal { decision.status?["phase"] = Value(view.phase.rawValue) }
-    // The final status is still to be made from the containers' records.
+    // Keep the sandbox, because the final status still has to be built from its containers' records.
     decision.actions.removeAll { if case .removeSandbox = $0 { !isGone } else { $0 == .deleteObject } }
     let retry: Timestamp = Timestamp.wallClock().adding(Self.unprepareRetry)
     decision.wakeAt = min(decision.wakeAt ?? retry, retry)
@@ -71,14 +72,14 @@ extension PodWorker {
     let sandboxes: [SandboxStatus] = environment.runtime.pods(uid: pod.uid)
     if sandboxes.contains(where: \.hasRunningContainers) { return false }
     do {
-      // A network device belongs to the sandbox.
+      // Stop the sandbox first, because it holds any claimed network device.
       for sandbox in sandboxes where sandbox.isReady { try await perform(.stopSandbox(sandbox.id)) }
       try await claims.unprepare(pod: pod.uid)
       return true
     } catch {
       guard !Task.isCancelled else { return false }
       announce("FailedUnprepareDynamicResources", "Failed to unprepare dynamic resources: \(error)", isWarning: true)
-      // Once: the driver may be gone for good.
+      // Log only once, because the driver may never come back.
       if deviceWaits.insert("unprepare").inserted {
         environment.logger.warning(
           "cannot unprepare the claims of pod {uid}: {error}", metadata: ["uid": "\(pod.uid)", "error": "\(error)"])

@@ -5,7 +5,7 @@ import Linux
 import Synchronization
 import VolumeMounts
 
-/// Keeps the pod's ``KubeletPodFolder``. A failure is an event, and doesn't hold up the pod.
+/// Maintains the pod's ``KubeletPodFolder``. A failure is reported as an event, and doesn't hold up the pod.
 extension PodWorker {
   enum KubeletFolderState: Equatable {
     case shown(SandboxID, hasVolumes: Bool, count: Int)

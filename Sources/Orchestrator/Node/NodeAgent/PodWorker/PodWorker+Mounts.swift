@@ -17,12 +17,13 @@ extension PodWorker {
     poke()
   }
 
-  /// Returns whether none is mounted for the pod any more.
+  /// Starts unmounting the pod's volumes. Returns whether all of them are unmounted.
   func releaseMounts() async -> Bool {
     await environment.mounts?.tearDown(pod: pod.object, changed: mountsChanged) ?? true
   }
 
-  /// A pod that has ended, or whose node shuts down, stays in the API. Its volumes may be needed elsewhere.
+  /// Releases the volumes of a pod that has ended, or whose node shuts down. Such a pod stays in the API, but its
+  /// volumes may be needed elsewhere.
   func releaseMountsIfEnded() async {
     if PodView(pod.object).isFinished, !environment.runtime.pods(uid: pod.uid).contains(where: \.hasRunningContainers) {
       try? volumes.releaseReservations(of: pod)
@@ -38,14 +39,14 @@ extension PodWorker {
     _ = await releaseMounts()
   }
 
-  /// Returns false, and has the volumes prepared again, if one is no longer mounted.
+  /// Returns false, and has the volumes prepared again, if any of the pod's volumes is no longer mounted.
   func checkMounts() async -> Bool {
     guard await environment.mounts?.isIntact(pod: pod.uid) == false else { return true }
     lifecycle.hasVolumes = false
     return false
   }
 
-  /// Whether other pods' volumes may depend on it, as on a CSI driver or a storage engine.
+  /// Whether other pods' volumes may depend on this pod, as they do on a CSI driver or a storage engine.
   var mayServeVolumes: Bool {
     pod.object["spec"]["containers"].elements.contains { $0["securityContext"]["privileged"] == true }
   }

@@ -4,7 +4,7 @@ import Synchronization
 
 /// Gives each pod with `hostUsers: false` ids that no other pod of the node and no user of the machine has.
 ///
-/// A file in the pod's directory holds its range, which is so kept over restarts and freed with the pod.
+/// A file in the pod's directory holds its range, so the range survives restarts and is freed with the pod.
 enum UserNamespaceRanges {
   private static let length: Int = Int(SandboxConfiguration.UserNamespace.length)
   private static let lock: Mutex<Void> = Mutex(())
@@ -26,7 +26,8 @@ enum UserNamespaceRanges {
     }
   }
 
-  /// - Parameter subordinateIDs: lines as in subuid(5). As in Kubernetes, a range of the user `kubelet` is the pods'.
+  /// - Parameter subordinateIDs: lines as in subuid(5). As in Kubernetes, if the user `kubelet` has a range, pods get
+  ///   their ids from that range.
   static func firstFree(taken: Set<UInt32>, subordinateIDs: String) -> UInt32? {
     let usable = length..<Int(UInt32.max)
     var pool = usable

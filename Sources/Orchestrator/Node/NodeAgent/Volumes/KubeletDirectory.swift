@@ -6,13 +6,14 @@ import Primitives
 
 /// The directory in which plug-ins look for a kubelet: `--root-dir`.
 ///
-/// Their manifests name `/var/lib/kubelet`, and a machine has only one. The first node to come takes it. Any other uses
-/// `kubelet` in its data directory, and its pods get that one when they ask for the machine's.
+/// Plug-in manifests hard-code `/var/lib/kubelet`, and a machine has only one such directory. The first node to start
+/// claims it. Any other node uses `kubelet` in its data directory, and substitutes that when its pods mount the
+/// standard path.
 public struct KubeletDirectory: Sendable {
   static let standard: String = "/var/lib/kubelet"
-  /// Manifests mount them with `type: Directory`.
+  /// These subdirectories must exist, because plug-in manifests mount them with `type: Directory`.
   static let folders: [String] = ["pods", "plugins", "plugins_registry"]
-  /// A link to the data directory of the node that uses the directory. It outlasts the agent, as mounts do.
+  /// A symlink to the data directory of the node that owns the kubelet directory. It outlasts the agent, as mounts do.
   private static let ownerLink: String = "/martlet-node"
 
   public let path: String
@@ -27,7 +28,7 @@ public struct KubeletDirectory: Sendable {
   /// - Parameter given: an absolute path, `private`, or nil for the standard directory if that is free.
   public init(claiming given: String?, dataDirectory: String, logger: Logger) throws {
     let own = KubeletDirectory(in: dataDirectory)
-    // Drivers that run have mounted the directory of the agent before this one.
+    // If the previous agent used the private directory, keep using it: running drivers have it mounted.
     guard given != "private", given != nil || !Disk.exists(own.path + "/plugins_registry") else {
       self = own
       return
@@ -64,7 +65,7 @@ public struct KubeletDirectory: Sendable {
   /// Every kubelet writes this file at its start.
   private var isUsedByKubelet: Bool { Disk.exists(path + "/cpu_manager_state") }
 
-  /// For the mounts of a data directory that was deleted without a clean-up.
+  /// Removes the folders of unknown pods, whose mounts remain when a data directory is deleted without a cleanup.
   func removePodFolders(except known: Set<String>) {
     for uid in Disk.names(in: path + "/pods") where !known.contains(uid) && !isUsedByKubelet {
       try? KubeletPodFolder(path: "\(path)/pods/\(uid)").remove()
@@ -85,13 +86,14 @@ public struct KubeletDirectory: Sendable {
     rmdir(standard)
   }
 
-  /// Where a path that a pod or a plug-in names is on this node.
+  /// Maps a path that a pod or a plug-in names to the real path on this node.
   func resolve(_ named: String) -> String {
     guard isSubstitute, (named + "/").hasPrefix(Self.standard + "/") else { return named }
     return path + named.dropFirst(Self.standard.count)
   }
 
-  /// A driver is called with the node's paths, so its container gets a substitute under both names.
+  /// Mounts a substitute directory under its real path as well as the standard path, because calls to a driver contain
+  /// the node's real paths.
   func addingRealPaths(to mounts: [ContainerConfiguration.Mount]) -> [ContainerConfiguration.Mount] {
     mounts
       + mounts.compactMap { mount in

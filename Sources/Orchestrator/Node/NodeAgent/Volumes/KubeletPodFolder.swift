@@ -5,8 +5,9 @@ import Linux
 
 /// A pod's folder in the kubelet directory, where backup agents read its volumes: `pods/UID/volumes/PLUGIN/NAME`.
 ///
-/// The volumes stay where they are, and appear here by bind mounts, since a link would dangle in the agent's container. No
-/// container depends on these mounts, so they can be added to a running pod. `VolumeManager` adds its own beside them.
+/// The volumes stay where they are, and appear here as bind mounts, since a symlink would dangle in the backup agent's
+/// container. No container depends on these mounts, so they can be added to a running pod. `VolumeManager` adds its own
+/// mounts beside them.
 struct KubeletPodFolder: Sendable {
   enum Kind: String, CaseIterable {
     case emptyDir = "volumes/kubernetes.io~empty-dir"
@@ -37,10 +38,10 @@ struct KubeletPodFolder: Sendable {
       guard symlink(source, place) == 0 else { throw SystemError("symlink", place) }
       return
     }
-    // The tmpfs of an earlier sandbox.
+    // Unmount any tmpfs that an earlier sandbox left here.
     _ = clinux_unmount_lazily(place)
     do { try MountTable.bindPrivately(source, to: place) } catch {
-      // A backup of the empty folder would succeed.
+      // Remove the empty folder, or a backup of it would succeed without the volume's data.
       rmdir(place)
       throw error
     }

@@ -5,12 +5,12 @@ import Primitives
 
 /// Removes the directories of released local volumes.
 ///
-/// The node's watch may be hours behind, and an operator may have rescued the volume since. So the PersistentVolume goes
-/// first, by a deletion that succeeds only on the version that was judged. Then the directory is renamed, so that the
-/// next agent can finish an interrupted removal.
+/// The node's watch may be hours behind, and an operator may have rescued the volume since. So the PersistentVolume is
+/// deleted first, with a precondition on the resource version that was checked. Then the directory is renamed, so that
+/// the next agent can finish an interrupted removal.
 ///
-/// A PersistentVolume that is simply gone proves nothing: it may have been set to `Retain` before. Its directory stays,
-/// also where the node's own deletion succeeded and the answer was lost.
+/// A missing PersistentVolume proves nothing, because it may have been set to `Retain` before it was deleted. Its
+/// directory is kept, even if the node's own deletion succeeded and only the response was lost.
 struct LocalVolumeRemoval: Sendable {
   /// Holds a directory for each volume.
   let directory: String
@@ -31,7 +31,7 @@ struct LocalVolumeRemoval: Sendable {
     return volume.object["status"]["phase"] == "Released" && !volume.claim["uid"].isEmpty
       && spec["persistentVolumeReclaimPolicy"] == "Delete"
       && volume.annotations[LocalVolumes.provisionedKey].string == StorageClassView.localProvisioner
-      // Only what was made here, whatever the object says now.
+      // Remove only directories that this node created, whatever path the object has now.
       && spec["local"]["path"].string == path(of: volume) && !volume.name.contains("/")
   }
 
@@ -53,7 +53,7 @@ struct LocalVolumeRemoval: Sendable {
     }
   }
 
-  /// Whether `claimRef` was pointed at a live claim, and the phase is still that of the claim before.
+  /// Whether `claimRef` was changed to an existing claim, while the phase still reflects the previous claim.
   private func hasNewClaim(_ volume: VolumeView) async throws -> Bool {
     if volume.name == "pvc-\(volume.claim["uid"].string ?? "")" { return false }
     do {
@@ -66,7 +66,7 @@ struct LocalVolumeRemoval: Sendable {
 
   func emptyTrash() async throws {
     try await Disk.onThread {
-      // A directory that can't be removed must not keep the others.
+      // A directory that can't be removed must not block the removal of the others.
       let results = Disk.names(in: directory).filter { $0.hasPrefix(Self.trashPrefix) }.map { name in
         Result { try Disk.removeTree("\(directory)/\(name)") }
       }

@@ -5,7 +5,8 @@ import KubeAPI
 import Linux
 import VolumeMounts
 
-/// Volumes that lie elsewhere. The pod's directory has only a link to each, so removing it can't reach their data.
+/// Volumes that are mounted outside the pod's directory. That directory has only a symlink to each, so removing it
+/// can't delete their data.
 extension PodVolumes {
   /// A volume isn't mounted yet. The volume manager reports the reason, and calls back.
   struct MountPending: Error {}

@@ -3,8 +3,9 @@ import Linux
 import Synchronization
 import VolumeMounts
 
-/// Gives a `local` or `hostPath` volume with ReadWriteOncePod to one pod at a time: a pod with a `nodeName` has passed
-/// no scheduler. The holder has a directory `reserved/CLAIM-UID` among its files, which outlives the agent.
+/// Gives a `local` or `hostPath` volume with ReadWriteOncePod to one pod at a time, since a pod created with a
+/// `nodeName` bypasses the scheduler's check. The holder has a directory `reserved/CLAIM-UID` among its files, which
+/// outlives the agent.
 extension PodVolumes {
   private static let reserving: Mutex<Void> = Mutex(())
 

@@ -4,18 +4,19 @@ import TextFiles
 
 /// A value of a configuration file with the keys that lead to it, so that an error can say where it is.
 ///
-/// Errors end up in Events, which others than the node's operator read. They never quote a value: it may be a password.
+/// Errors end up in Events, which people other than the node's operator can read. So errors never quote a value, which
+/// may be a password.
 struct ConfigurationValue {
   enum Limits {
     static let fileBytes = 1 << 20
-    /// Lists and mappings within each other; the formats need five.
+    /// The maximum nesting of lists and mappings. The supported formats need five levels.
     static let depth = 16
   }
 
   let value: Value
   /// `mirrors."example.com".endpoint`; empty for the whole file.
   var place = ""
-  /// Where the file lies; its relative paths start there.
+  /// The directory of the file, against which relative paths in the file are resolved.
   let directory: String
 
   /// Reads a file as text with LF line ends, and puts its path before any error.
@@ -44,13 +45,13 @@ struct ConfigurationValue {
     return ConfigurationValue(value: value[key], place: place.isEmpty ? name : "\(place).\(name)", directory: directory)
   }
 
-  /// The members of a mapping, in their order; none where nothing stands.
+  /// The members of a mapping, in their order; empty if the value is absent.
   func entries() throws -> [(key: String, value: ConfigurationValue)] {
     guard value.isNull || value.object != nil else { throw fault("must be a mapping of keys to values") }
     return value.members.map { ($0.key, self[$0.key]) }
   }
 
-  /// Refuses other keys: a misspelt one would send pulls elsewhere than was meant.
+  /// Rejects all other keys, because a misspelled key could send pulls to the wrong server.
   func allow(_ keys: [String]) throws {
     for (key, _) in try entries() where !keys.contains(key) {
       throw fault("has the unknown key \(TextFile.quotedKey(key)); valid keys are \(keys.joined(separator: ", "))")
@@ -63,7 +64,7 @@ struct ConfigurationValue {
     return array.enumerated().map { ConfigurationValue(value: $1, place: "\(place)[\($0)]", directory: directory) }
   }
 
-  /// Nil where nothing stands, or the empty text.
+  /// The value as a string; nil if it is absent or empty.
   func text() throws -> String? {
     guard value.isNull || value.string != nil else { throw fault("must be a string") }
     return value.string.flatMap { $0.isEmpty ? nil : $0 }
@@ -71,7 +72,7 @@ struct ConfigurationValue {
 
   func path() throws -> String? { try text().map { $0.hasPrefix("/") ? $0 : "\(directory)/\($0)" } }
 
-  /// False where nothing stands.
+  /// The value as a Boolean; false if it is absent.
   func flag() throws -> Bool {
     if let flag = value.bool { return flag }
     switch value.isNull ? "false" : value.string?.lowercased() {
@@ -81,7 +82,7 @@ struct ConfigurationValue {
     }
   }
 
-  /// - Parameter text: this value, or its key.
+  /// - Parameter text: the URL to parse, which is either this value or one of its keys.
   func endpoint(_ text: String?) throws -> RegistryEndpoint {
     guard let endpoint = text.flatMap({ RegistryEndpoint($0) }) else {
       throw fault("must be an http or https URL such as https://registry.example.com:5000, without a password in it")

@@ -6,22 +6,23 @@ import Primitives
 struct HostsDirectory {
   let path: String
 
-  /// The directories that may be a registry's, in the order in which they count.
+  /// The candidate directories for a registry, in order of precedence.
   static func all(named registry: String, in roots: [String]) -> [HostsDirectory] {
     let names = registry.contains(":") ? [registry.replacing(":", with: "_") + "_", registry] : [registry]
     return roots.flatMap { root in names.map { HostsDirectory(path: "\(root)/\($0)") } }
   }
 
-  /// The hosts of `hosts.toml` in their order, and last its server; nil where there is no such file.
+  /// The `host` entries of `hosts.toml` in their order, followed by its `server`; nil if the file doesn't exist.
   ///
-  /// - Parameter standard: the server where the file names none.
+  /// - Parameter standard: the server to use if the file names none.
   func hosts(standard: RegistryEndpoint) throws -> [RegistryEndpoint]? {
     try ConfigurationValue.read(path + "/hosts.toml") { text, directory in
       try Self.hosts(in: ConfigurationValue(value: try TOML.parse(text), directory: directory), standard: standard)
     }
   }
 
-  /// Docker's convention, which needs no `hosts.toml`: `*.crt` are authorities, `NAME.cert` and `NAME.key` the client's.
+  /// Docker's convention, which needs no `hosts.toml`: `*.crt` files are CA certificates, and `NAME.cert` and
+  /// `NAME.key` are the client's certificate and key.
   func looseCertificates() -> RegistryTLS {
     let files = Disk.names(in: path).map { "\(path)/\($0)" }
     let client = files.first { $0.hasSuffix(".cert") }
@@ -38,7 +39,7 @@ struct HostsDirectory {
     try root.allow(["server", "host"] + hostKeys)
     var hosts: [RegistryEndpoint] = []
     for (url, entry) in try root["host"].entries() {
-      // First, and not by the entry's own place: that would quote a password in the URL.
+      // Check the URL first, and report errors at `host`: the entry's own key path would reveal a password in the URL.
       let endpoint = try root["host"].endpoint(url)
       try entry.allow(hostKeys)
       hosts.append(try configured(endpoint, by: entry, written: url))
@@ -56,7 +57,7 @@ struct HostsDirectory {
   ) throws -> RegistryEndpoint {
     var endpoint = endpoint
     if try entry["override_path"].flag() {
-      // The API lies at the path as it is written, even an empty one.
+      // With `override_path`, the API root is the path exactly as written, even if it is empty.
       if endpoint.url.path == "/v2", !written.hasSuffix("/v2"), !written.hasSuffix("/v2/") { endpoint.url.path = "" }
     } else if !endpoint.url.path.hasSuffix("/v2") {
       endpoint.url.path += "/v2"

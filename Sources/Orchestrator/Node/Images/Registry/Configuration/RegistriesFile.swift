@@ -21,7 +21,7 @@ struct RegistriesFile {
     var tls = RegistryTLS()
   }
 
-  /// Both by ``RegistryEndpoint/canonical(_:)`` names, or `*`.
+  /// The keys of `mirrors` and `configs` are ``RegistryEndpoint/canonical(_:)`` names, or `*`.
   var mirrors: [String: Mirror] = [:]
   var configs: [String: Config] = [:]
 
@@ -38,7 +38,7 @@ struct RegistriesFile {
       let name = RegistryEndpoint.canonical(key)
       configs[name] = Config(credential: try Self.credential(entry["auth"], name), tls: try Self.tls(entry["tls"]))
     }
-    // The older place of passwords.
+    // `auths` is the legacy section for credentials.
     for (key, entry) in try root["auths"].entries() {
       let name = RegistryEndpoint.canonical(key)
       let credential = try Self.credential(entry, name)

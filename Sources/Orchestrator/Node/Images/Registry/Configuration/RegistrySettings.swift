@@ -1,17 +1,18 @@
 import HTTP1Client
 import Linux
 
-/// How a node reaches registries: what its flags and environment say, and where the files lie that say the rest.
+/// How a node reaches registries: the settings from its flags and environment, and the paths of the configuration files
+/// that hold the other settings.
 ///
-/// The files are read anew for each pull, so a change needs no restart.
+/// The files are read again for each pull, so a change needs no restart.
 public struct RegistrySettings: Sendable {
-  /// k3s' `registries.yaml`. Where several speak of one registry, the first counts. They needn't exist.
+  /// The paths of k3s' `registries.yaml` files, which needn't exist. If several configure one registry, the first wins.
   public var files: [String] = []
-  /// containerd's `certs.d`, in the same order.
+  /// The paths of containerd's `certs.d` directories. Here too the first wins.
   public var hostsDirectories: [String] = []
   /// Registries that are spoken to without encryption, as `host` or `host:port`.
   public var insecure: Set<String> = []
-  /// Whether a registry that has mirrors in `registries.yaml` is asked itself when they fail.
+  /// Whether a pull falls back to the registry itself when its mirrors in `registries.yaml` fail.
   public var usesDefaultEndpoint = true
   public var proxies = ProxySettings()
   public var credentialProviders: [CredentialProvider] = []
@@ -34,7 +35,7 @@ public struct RegistrySettings: Sendable {
     var all = try readFiles().configs.sorted { $0.key < $1.key }.map(\.value.tls)
     for root in hostsDirectories where root != Self.containerdHostsDirectory {
       for name in Disk.names(in: root) {
-        // Which server stands in for a missing one makes no difference to the check.
+        // The default server for files without `server` makes no difference to the check.
         guard let standard = RegistryEndpoint("localhost") else { continue }
         all += try HostsDirectory(path: "\(root)/\(name)").hosts(standard: standard)?.map(\.tls) ?? []
       }
@@ -45,7 +46,7 @@ public struct RegistrySettings: Sendable {
     }
   }
 
-  /// Where a repository is looked for, in the order of asking.
+  /// The endpoints that may serve a repository, in the order to try them.
   ///
   /// - Parameters:
   ///   - repository: with its registry: `docker.io/library/busybox`.
@@ -76,7 +77,7 @@ public struct RegistrySettings: Sendable {
     }
   }
 
-  /// What names the registry counts before a wildcard, and `registries.yaml` before `hosts.toml`.
+  /// An entry for the registry itself takes precedence over a wildcard, and `registries.yaml` over `hosts.toml`.
   private func listedEndpoints(
     of registry: String, own: RegistryEndpoint, path: String, in file: RegistriesFile
   ) throws -> [RegistryEndpoint] {
@@ -100,7 +101,7 @@ public struct RegistrySettings: Sendable {
     return found.map { $0.looseCertificates() }.first { $0 != RegistryTLS() } ?? RegistryTLS()
   }
 
-  /// No encryption is expected of this machine, and of the registries that were named.
+  /// Whether plain HTTP is expected: true for loopback addresses and for the registries in `insecure`.
   private func isInsecure(_ url: HTTPTarget) -> Bool {
     url.isLoopback || !insecure.isDisjoint(with: [RegistryEndpoint.canonical(url.host), "\(url.host):\(url.port)"])
   }

@@ -2,18 +2,18 @@ import NIOSSL
 import Primitives
 import TextFiles
 
-/// Whom a node trusts to be a registry, and what it shows to it.
+/// The TLS settings for a registry: the CAs that the node trusts, and the client certificate that it presents.
 struct RegistryTLS: Sendable, Equatable {
-  /// PEM files of authorities that count beside the system's.
+  /// PEM files of CAs that are trusted in addition to the system's.
   var authorities: [String] = []
-  /// PEM files; they may be one.
+  /// The PEM files of the client's certificate and key. One file may hold both.
   var clientCertificate: String?
   var clientKey: String?
   var skipsVerification = false
 
   /// Reads the files.
   ///
-  /// - Throws: ``ImageError`` that names the one that can't be used.
+  /// - Throws: ``ImageError`` that names the file that can't be used.
   func configuration() throws -> TLSConfiguration {
     var configuration = TLSConfiguration.makeClientConfiguration()
     // BoringSSL's default list, with P-521 and Ed25519 added.

@@ -4,7 +4,7 @@ struct RepositoryRewrite {
   private let expression: Regex<AnyRegexOutput>
   private let template: String
 
-  /// - Returns: nil where the pattern is no regular expression.
+  /// - Returns: nil if the pattern isn't a valid regular expression.
   init?(pattern: String, template: String) {
     guard let expression = try? Regex(pattern) else { return nil }
     self.pattern = pattern
@@ -15,7 +15,7 @@ struct RepositoryRewrite {
   /// Replaces every match.
   ///
   /// - Returns: nil where nothing matches.
-  /// - Throws: ``ImageError`` where the result is no repository's name.
+  /// - Throws: ``ImageError`` if the result isn't a valid repository name.
   func apply(to repository: String) throws -> String? {
     var result = ""
     var end: String.Index?
@@ -39,7 +39,7 @@ struct RepositoryRewrite {
     return result
   }
 
-  /// The template with groups in the place of `$1`, `${1}`, `$name` and `${name}`; one that isn't there is empty.
+  /// The template with `$1`, `${1}`, `$name` and `${name}` replaced by capture groups. A missing group is empty.
   private func expanded(_ groups: AnyRegexOutput) -> String {
     template.replacing(#/\$(?:\{(\w+)\}|(\w+))/#) { match -> String in
       let name = String(match.output.1 ?? match.output.2 ?? "")

@@ -1,7 +1,8 @@
 import KubeAPI
 
-/// Reads the part of TOML 1.0 that `hosts.toml` is written in: tables, inline tables, dotted and quoted keys, strings of
-/// all four kinds, booleans and arrays. Numbers, dates and arrays of tables are refused: no setting is one.
+/// Reads the part of TOML 1.0 that `hosts.toml` is written in: tables, inline tables, dotted and quoted keys, strings
+/// of all four kinds, booleans and arrays. Numbers, dates and arrays of tables are rejected, because no setting uses
+/// them.
 ///
 /// Tables keep the order of their keys, because that is the order of the mirrors.
 struct TOML {
@@ -40,7 +41,7 @@ struct TOML {
     }
   }
 
-  /// - Parameter value: nil for a table that may be there already.
+  /// - Parameter value: nil to create a table at the path unless one already exists.
   private func insert(_ value: Value?, at path: ArraySlice<String>, in table: inout Value) throws {
     guard table.object != nil else { throw fault("a key is used for a value and for a table") }
     guard let name = path.first else { return }
@@ -129,7 +130,7 @@ struct TOML {
     return String(result)
   }
 
-  /// What stands behind a backslash.
+  /// Reads the escape sequence after a backslash, and returns its character.
   private mutating func escaped() throws -> Scalar {
     let simple: [String: Scalar] = [
       "b": "\u{8}", "t": "\t", "n": "\n", "f": "\u{C}", "r": "\r", "\"": "\"", "\\": "\\",
