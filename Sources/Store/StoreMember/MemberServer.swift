@@ -36,7 +36,8 @@ public struct MemberServer {
     self.log = log
   }
 
-  /// One line for all that was left out, so that whoever moves from etcd finds it.
+  /// Logs the configuration warnings. All ignored flags share one line, so that an operator coming from etcd finds
+  /// them.
   private func warn() {
     let leftOut = configuration.operation.leftOut
     if !leftOut.isEmpty { log.warning("given without effect: {flags}", metadata: ["flags": "\(leftOut)"]) }
@@ -113,15 +114,15 @@ public struct MemberServer {
     let network = PeerNetwork(
       settings: peerSettings, eventLoop: threads.peerLoops == 0 ? group.next() : nil, threads: threads.peerLoops,
       log: log)
-    // The state can't grow into the buffers that the recovery has freed.
+    // The state can't reuse the buffers that recovery has freed, so return them to the system.
     Allocator.releaseBuffers()
     onRecovery()
     var random = SystemRandomNumberGenerator()
-    // Proposals of this life must not be taken for those of an earlier one, whose entries may still be in the log. No
-    // clock can tell them apart: a member may start twice in a second, and a machine without one begins at the same
-    // time at every boot.
+    // Proposals of this run must not be mistaken for those of an earlier run, whose entries may still be in the log.
+    // The time can't distinguish runs: a member may start twice in a second, and a machine without a hardware clock
+    // starts at the same time on every boot.
     let sequenceBase = UInt64.random(in: 1...UInt64.max / 2, using: &random)
-    // What was recovered must not outlive its use here: it holds the whole state and log as they were at the start.
+    // `recovered` must not outlive this call: it holds the whole state and log as they were at startup.
     var core = ReplicaCore(
       identity: identity, settings: configuration.replica, recovered: consume recovered,
       now: ReplicaService.now, sequenceBase: sequenceBase,

@@ -3,8 +3,9 @@ import Logging
 import Replica
 
 extension Readiness {
-  /// Calls `serve` when clients may be let in, and reports when they can do everything, as etcd does: test suites wait for
-  /// the line in the log, and systemd for a word where a unit has `Type=notify`. Returns early if the task is cancelled.
+  /// Calls `serve` once clients may connect, and reports readiness once the member can serve every request, as etcd
+  /// does: test suites wait for the log line, and systemd waits for `READY=1` if the unit has `Type=notify`. Returns
+  /// early if the task is cancelled.
   static func announce(_ replica: ReplicaService, log: Logger, serve: () async throws -> Void) async rethrows {
     guard await wait(every: .milliseconds(2), until: { !replica.restrictions.contains(.catchingUp) }) else { return }
     try await serve()
@@ -14,7 +15,8 @@ extension Readiness {
     notify("READY=1")
   }
 
-  /// Meanwhile it puts off systemd's start time-out, which would end a member that catches up or waits for the others.
+  /// Polls `condition`, and keeps extending systemd's start timeout, which would otherwise kill a member that is
+  /// catching up or waiting for its peers.
   private static func wait(every interval: Duration, until condition: () -> Bool) async -> Bool {
     var nextExtension = ContinuousClock.now + .seconds(10)
     while !condition() {

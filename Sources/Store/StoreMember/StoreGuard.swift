@@ -6,7 +6,7 @@ import PeerTransport
 import Primitives
 import TransportSecurity
 
-/// `--protected-prefixes`: who is trusted at a member's ports where no certificate is asked for.
+/// `--protected-prefixes`: decides which connections to a member's ports are trusted when no certificate is required.
 public struct StoreGuard: Sendable {
   private struct Refusal: Error, CustomStringConvertible {
     let description: String
@@ -30,7 +30,7 @@ public struct StoreGuard: Sendable {
     return { trust.isTrusted($0) }
   }
 
-  /// The peer port has no guests: whoever speaks Raft there controls the store.
+  /// The peer port refuses untrusted callers outright: any process that can send Raft messages controls the store.
   var peerAdmission: PeerNetwork.Admission {
     PeerNetwork.Admission(
       accepted: { channel in
@@ -47,11 +47,12 @@ public struct StoreGuard: Sendable {
       })
   }
 
-  /// For the API server. Any user can take the port of a member that is down or was removed.
+  /// Makes the API server's store client verify the listening process, since any user can take the port of a member
+  /// that is down or was removed.
   public static func verifyingListeners(_ connect: @escaping StoreClient.Connect) -> StoreClient.Connect {
     { (endpoint, timeout) async throws(StoreError) in
       if endpoint.isSecure || endpoint.socketPath != nil { return try await connect(endpoint, timeout) }
-      // Before, too: an impostor could accept, and delay its greeting until the member has the port again.
+      // Also check before connecting: an impostor could accept, and stall the handshake until the member is back.
       try await verifyListener(at: endpoint)
       let transport = try await connect(endpoint, timeout)
       do throws(StoreError) { try await verifyListener(at: endpoint) } catch {
@@ -71,7 +72,7 @@ public struct StoreGuard: Sendable {
     }
   }
 
-  /// Without the kernel's help the API server would be a guest, too.
+  /// Fails if the kernel doesn't report socket owners, because even the API server would then be an untrusted client.
   ///
   /// - Parameter address: where this process listens.
   func checkKernel(listeningAt address: SocketAddress) throws {

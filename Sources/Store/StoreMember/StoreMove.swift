@@ -13,8 +13,8 @@ struct StoreMove: Sendable {
   private let configuration: StoreConfiguration
   private let log: Logger
 
-  /// - Parameter isNew: whether the member starts for the first time. Later the files for etcd may be gone.
-  /// - Throws: `StartFailure` for what would otherwise be noticed only when etcd is stopped.
+  /// - Parameter isNew: whether this is the member's first start. On later starts etcd's credentials may be gone.
+  /// - Throws: `StartFailure` for problems that would otherwise show only after etcd is stopped.
   init(_ configuration: StoreConfiguration, isNew: Bool, log: Logger) throws {
     self.configuration = configuration
     self.log = log
@@ -23,12 +23,12 @@ struct StoreMove: Sendable {
     _ = try areClientURLsTaken()
   }
 
-  /// If so, the client URLs are etcd's for now, and `waitForCutOver` binds them.
+  /// Whether the member follows an etcd. If so, etcd still holds the client URLs, and `waitForCutOver` binds them.
   var followsEtcd: Bool { configuration.moveSource != nil }
 
   /// Returns when the member may serve.
   ///
-  /// - Throws: why it never may; `CancellationError`.
+  /// - Throws: the reason why the member can never serve, or `CancellationError`.
   func waitForCutOver(_ replica: ReplicaService, listen: @escaping () async throws -> Void) async throws {
     guard let source = configuration.moveSource else {
       guard let phase = replica.view.move?.phase, phase != .done else { return }
@@ -58,7 +58,7 @@ struct StoreMove: Sendable {
     }
   }
 
-  /// Binds each address for a moment, without listening: that keeps no etcd from starting.
+  /// Binds each address briefly without listening on it, so the check can't keep an etcd from starting.
   private func areClientURLsTaken() throws -> Bool {
     let operation = configuration.operation
     var isTaken = false

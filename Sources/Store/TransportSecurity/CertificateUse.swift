@@ -3,11 +3,11 @@ import NIOCore
 import NIOSSL
 import X509
 
-/// What a certificate is shown for.
+/// The role in which a certificate is presented.
 enum CertificateUse: Sendable {
-  /// By who connects.
+  /// Presented by the side that opens the connection.
   case client
-  /// By who was connected to, under a name or numeric address.
+  /// Presented by the side that accepts the connection. `host` is the name or IP address that was dialled.
   case server(host: String?)
 
   private var usage: ExtendedKeyUsage.Usage {
@@ -17,7 +17,7 @@ enum CertificateUse: Sendable {
     }
   }
 
-  /// Why a certificate isn't good for it, whoever issued it; nil where that can't be told from the certificate alone.
+  /// Why a certificate is unfit for this role, regardless of its issuer; nil if the certificate alone shows no problem.
   func refusal(of certificate: Certificate) -> String? {
     let now = Date()
     if now > certificate.notValidAfter { return "it expired on \(certificate.notValidAfter)" }
@@ -28,20 +28,20 @@ enum CertificateUse: Sendable {
   }
 }
 
-/// Whom a file of trusted certificates lets in where it lists others' own certificates beside authorities.
+/// Verifies peers against a trust file that lists leaf certificates, not only CAs.
 ///
-/// For etcd a certificate that is in the file counts, whoever issued it. BoringSSL believes only in chains that end at
-/// a root, so here the chain is built without it.
+/// etcd trusts any certificate in the file, regardless of its issuer. BoringSSL only accepts chains that end at a root,
+/// so the chain is built here without BoringSSL.
 struct ListedCertificates: Sendable {
   private let certificates: Set<Certificate>
   private let store: CertificateStore
 
-  /// Nil where all are authorities: BoringSSL does that alone.
+  /// Nil if all the certificates are CAs: BoringSSL handles that case itself.
   init?(_ given: [NIOSSLCertificate]) {
     let certificates = given.compactMap { try? CertificateIdentity($0).certificate }
     let isAuthority = certificates.map { certificate in
       if case .isCertificateAuthority? = try? certificate.extensions.basicConstraints { return true }
-      // Old authorities don't say that they are.
+      // Old CA certificates lack the basic constraint that marks a CA.
       return certificate.issuer == certificate.subject
     }
     guard isAuthority.contains(false) else { return nil }
@@ -49,7 +49,7 @@ struct ListedCertificates: Sendable {
     store = CertificateStore(certificates)
   }
 
-  /// Looks at what the other side shows, and tells the promise.
+  /// Verifies the chain that the peer presented, and completes `promise` with the result.
   func verify(
     _ chain: [NIOSSLCertificate], for use: CertificateUse, _ promise: EventLoopPromise<NIOSSLVerificationResult>
   ) {

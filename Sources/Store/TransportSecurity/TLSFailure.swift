@@ -1,6 +1,6 @@
-/// What BoringSSL says of an error, in words.
+/// Turns BoringSSL's error descriptions into readable text.
 public enum TLSFailure {
-  /// Without numbers, and without the places in the library's source: those name folders of the machine that built this
+  /// Strips error codes and source locations from the text. The locations name folders on the machine that built this
   /// program.
   public static func plain(_ text: String) -> String {
     text.replacing(#/Error: \d+ error:[0-9a-f]+:[^:]*:[^:]*:(\w+) at [^\],]*:\d+/#) { match in

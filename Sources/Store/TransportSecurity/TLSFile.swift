@@ -12,7 +12,7 @@ public enum TLSFile {
     return certificates
   }
 
-  /// A certificate with what leads to its issuer, and its key.
+  /// Reads a certificate chain and its private key.
   public static func pair(
     certificate: String, key: String
   ) throws(TransportSecurityError) -> (chain: [NIOSSLCertificate], key: NIOSSLPrivateKey) {
@@ -34,7 +34,7 @@ public enum TLSFile {
     return (chain, privateKey)
   }
 
-  /// Why others will refuse the certificate of a file from a server, or a client; nil where nothing speaks against it.
+  /// Why peers will reject the file's certificate as a server or client certificate; nil if no problem is found.
   public static func doubt(_ path: String, isServer: Bool) -> String? {
     let use = isServer ? CertificateUse.server(host: nil) : .client
     guard let certificate = try? certificates(path).first,

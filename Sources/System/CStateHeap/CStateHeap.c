@@ -74,7 +74,7 @@ static struct block *lists[list_count];
 // A bit for each list that has a block, and a bit for each of those words that isn't zero.
 static uint64_t filled[list_count / 64 + 1], filled_words;
 static struct region *newest;
-// Of the regions' blocks that callers have, with their headers.
+// The total size of the allocated blocks in all regions, including their headers.
 static size_t used_bytes;
 static struct {
   // The free block that the release visits next, and the block that it holds. Null outside of a release.
@@ -291,7 +291,7 @@ static void release_blocks(size_t least_bytes, uintptr_t page) {
 void state_heap_release(void) {
   uintptr_t page = sysconf(_SC_PAGESIZE);
   pthread_mutex_lock(&advice_lock);
-  // Or the kernel would soon make large pages of the small ones that are left.
+  // Without this the kernel would soon merge the remaining small pages into large ones.
   advise(NULL, MADV_NOHUGEPAGE);
   release_blocks(page, page);
   // The walk may miss a block that is split or merged meanwhile. A second one over the large blocks is short.

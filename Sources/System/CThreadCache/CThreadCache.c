@@ -50,7 +50,7 @@ enum {
 struct block {
   struct block *next;
   unsigned size;
-  // Of the list that begins here: its bytes, and in the bits above them its length.
+  // For the list that starts at this block: its total bytes in the low bits, and its block count in the high bits.
   unsigned tally;
   // Lies behind the two words that glibc overwrites in a small free block.
   uintptr_t mark;
@@ -211,7 +211,7 @@ __attribute__((noinline)) static void refuse(struct block *block, size_t size) {
   } else {
     bool was_returned = block->mark == mark_of(block, is_returned);
     return_block(block);
-    // That is no sign of a full cache.
+    // A block that bypasses the cache because of its mark doesn't mean that the cache is full.
     if (was_returned) return;
   }
   size_t limit = atomic_load_explicit(&common_limit, memory_order_relaxed);

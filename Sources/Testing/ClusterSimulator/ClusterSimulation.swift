@@ -11,13 +11,13 @@ package final class ClusterSimulation {
   package struct Options {
     /// How long users and faults go on.
     package var faultyTime: Duration = .seconds(180)
-    /// Nil for two to five, by the seed.
+    /// The number of nodes; if nil, the seed picks two to five.
     package var nodes: Int?
     /// Pods of one more Deployment, which no user changes.
     package var extraPods: Int = 0
     /// Makes users and faults rarer by this factor.
     package var sparseness: Int = 1
-    /// Some of `kinds`.
+    /// Restricts the run to these activities and faults, named as in `kinds`.
     package var only: [String] = []
     package var isTracing: Bool = false
 
@@ -27,7 +27,7 @@ package final class ClusterSimulation {
   package struct Outcome: Codable, Equatable {
     /// The broken promise and its story; nil if all were kept.
     package var failure: String?
-    /// Of every write and its time.
+    /// A hash of every write and its time.
     package var digest: Int = 0
     package var steps: Int = 0
     package var requests: Int = 0
@@ -38,9 +38,10 @@ package final class ClusterSimulation {
   }
 
   enum Limits {
-    /// After the last fault. A Job's back-off can be six minutes, and a clock may have been three minutes ahead.
+    /// The time allowed to converge after the last fault. A Job's back-off can be six minutes, and a clock may have
+    /// been three minutes ahead.
     static let convergence: Duration = .seconds(900)
-    /// How long nothing may write then.
+    /// How long a cluster must go without writes, other than heartbeats, to count as converged.
     static let quiet: Duration = .seconds(65)
     static let checkInterval: Duration = .seconds(5)
     static let boot: Duration = .seconds(20)
@@ -51,7 +52,7 @@ package final class ClusterSimulation {
   package static let kinds: [String] = User.Activity.allCases.map { "\($0)" } + Faults.Kind.allCases.map { "\($0)" }
   private let cluster: Cluster
   private let startsOldest: Bool
-  /// The last write that a cluster at rest doesn't make.
+  /// The last write that was not a heartbeat.
   private var lastChange: Write?
 
   /// - Parameters:

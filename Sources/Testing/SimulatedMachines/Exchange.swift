@@ -58,7 +58,7 @@ package final class Exchange: @unchecked Sendable {
     guard !exchange(&isClosed, with: true) else { return }
     mailbox.put(.failure(.connectionLost))
     if exchange(&isOver, with: true), handler == nil { return }
-    // A server may do much before it notices.
+    // The server may keep working for a while before it notices that the connection is closed.
     let time: Duration = max(world.uptime, toServer.lastArrival) + world.duration(.milliseconds(1) ... .seconds(1))
     toServer.send(notBefore: time) { self.cancelHandler() }
   }

@@ -3,7 +3,7 @@ final class Mailbox<Message: Sendable>: @unchecked Sendable {
   private let owner: SimulatedProcess = world.current
   private var messages: ArraySlice<Message> = []
   private var receiver: UnsafeContinuation<Void, Never>?
-  /// Tells a timeout whether its wait is still the present one.
+  /// Numbers the waits, so that the timeout of an earlier wait doesn't end the current one.
   private var waitCount: Int = 0
 
   func put(_ message: Message) {

@@ -6,7 +6,7 @@ package final class ModelStore: @unchecked Sendable {
   package let machine: SimulatedMachine = SimulatedMachine("store")
   /// Called with each transaction's changes, and the request that caused them.
   package var onCommit: ([StoreChange], Exchange?) -> Void = { _, _ in }
-  /// Of every change and its time, since it was last set.
+  /// A hash of every change and its time, since this property was last set.
   package var digest: Hasher = Hasher()
   private(set) var compacted: Revision = .zero
   /// The changes of each revision. The first revision is 1, and has none.

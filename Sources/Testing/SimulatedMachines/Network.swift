@@ -16,7 +16,7 @@ package final class Network: @unchecked Sendable {
   private var lags: [(client: String, topic: String, end: Duration)] = []
   /// By machine name. The process may be dead.
   private(set) var servers: [String: (process: SimulatedProcess, handle: HTTPListener.Handler)] = [:]
-  /// Those that a server works on, by number.
+  /// The exchanges that servers are handling, by number.
   var exchanges: [Int: Exchange] = [:]
   package internal(set) var requestCount: Int = 0
 
@@ -33,7 +33,7 @@ package final class Network: @unchecked Sendable {
     for (_, exchange) in exchanges.sorted(by: { $0.key < $1.key }) { exchange.noteDeath(of: process) }
   }
 
-  /// One direction.
+  /// Blocks messages from `sender` to `receiver`, in that direction only.
   package func cut(from sender: SimulatedMachine, to receiver: SimulatedMachine, until end: Duration) {
     let end: Duration = max(end, endOfCut(from: sender, to: receiver))
     if sender !== receiver { cuts[ObjectIdentifier(sender), default: [:]][ObjectIdentifier(receiver)] = end }
@@ -56,9 +56,10 @@ package final class Network: @unchecked Sendable {
 
   func losesMessage() -> Bool { happens(lostOneIn) }
 
-  /// When a write leaves. Leases are spared, or nobody would lead for long enough to write anything else.
+  /// When a write is sent; zero for no delay. Lease writes are never delayed, or no process would lead for long enough
+  /// to write anything else.
   func departure(ofWriteTo path: @autoclosure () -> String, isDeletion: Bool = false) -> Duration {
-    // Deletions are few, and can't be undone.
+    // Deletions are delayed more often, since they are rare and can't be undone.
     guard happens(isDeletion ? min(lateWriteOneIn, 2) : lateWriteOneIn), !path().contains("/leases") else {
       return .zero
     }

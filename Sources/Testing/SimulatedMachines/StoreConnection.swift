@@ -2,7 +2,7 @@ import APIServer
 import EtcdTransport
 import Primitives
 
-/// An API server's way to the ``ModelStore``, with the timeouts and errors of `StoreClient`.
+/// An API server's connection to the ``ModelStore``, with the timeouts and errors of `StoreClient`.
 package struct StoreConnection: ObjectStore {
   /// For `Network.delay`.
   package static let watchTopic: String = "the store"

@@ -39,7 +39,7 @@ package final class SimulatedProcess: @unchecked Sendable {
 package final class World: SimulatedHost, TaskExecutor, @unchecked Sendable {
   /// There can be only one global executor.
   package static let shared: World = World()
-  /// More steps without a tick of the clock are a busy loop.
+  /// More steps than this without the clock advancing count as a busy loop.
   private static let stepsAtOneTime: Int = 1_000_000
 
   private struct Executors: ExecutorFactory {

@@ -30,7 +30,7 @@ import Testing
     var cluster = ModelCluster()
     cluster.bug = bug
     let faultRate = 8 + random.below(80)
-    // Machines go only from this size on, or clusters would seldom grow.
+    // Machines leave only once the cluster has this many voters; otherwise clusters would seldom grow.
     let size = random.below(5)
     var backAt = [Int](repeating: 0, count: 5)
     for round in 0..<1_000 where cluster.violation == nil {

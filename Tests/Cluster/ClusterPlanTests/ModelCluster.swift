@@ -13,10 +13,10 @@ struct ModelCluster {
     var address: String
     var state = MachineState()
     var hasKeys = false
-    /// The ids in its data directories, by the members' names.
+    /// The member ID in each of the machine's data directories, by member name.
     var data: [String: UInt64] = [:]
     var isUp = false
-    /// The new address, which a start reports until that succeeds.
+    /// The change of peer URL that the machine requests after a start, until the request succeeds.
     var announcement: MemberChange?
     var join: (plan: JoinPlan, host: String)?
     var leave: LeavePlan?

@@ -2,7 +2,7 @@ import ClusterPlan
 import Testing
 
 @Suite struct WaitPlanTests {
-  /// Idle in every second, in every tenth, and never.
+  /// The process is idle in every second, in every tenth second, or never.
   @Test(arguments: [(1, 60), (10, 600), (10_000, 1_800)])
   func onlyIdleTimeCounts(idleEvery: Int, end: Int) {
     var plan = WaitPlan(idleTimeout: .seconds(60))

@@ -18,7 +18,7 @@ final class RotatingKeysTests {
 
   deinit { try? FileManager.default.removeItem(atPath: directory) }
 
-  /// What a start of the machine does: for each CA, what it trusts and what it shows.
+  /// Simulates a machine's start. Returns, for each CA, the trusted CA certificates and the certificate presented.
   @discardableResult
   private func start(now: Date = Date()) throws -> [(trusted: String, shown: String)] {
     try RotatingKeys.installStaged(in: directory)

@@ -27,7 +27,7 @@ struct ObservedRun {
     report("longest time without a write: \((zip(writes.dropFirst(), writes).map(-).max() ?? 0) / 1_000_000) ms")
   }
 
-  /// The last answer is checked with all others.
+  /// Reads all keys until no leased key is left. The last response is recorded and checked like all the others.
   private func readWhenLeasesHaveEnded() async throws -> Int64 {
     var connections = MemberConnections(target)
     let request = ModelRequest.range(ModelRange([0], end: [0]))

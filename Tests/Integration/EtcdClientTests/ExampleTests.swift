@@ -3,8 +3,8 @@ import Foundation
 import TestKit
 import Testing
 
-/// The example of `Docs/Store/SwiftClient.md`: compiled with the tests, or by `Scripts/find-bugs/client-library`, outside, as
-/// `CLIENT_EXAMPLE`.
+/// The example from `Docs/Store/SwiftClient.md`. It is compiled with the tests, or outside the package by
+/// `Scripts/find-bugs/client-library`, which passes it as `CLIENT_EXAMPLE`.
 @Suite("The client library's example", .needs("martlet", "etcd"))
 struct ExampleTests {
   @Test("does each job once, on every store", arguments: Stores.all)
@@ -14,7 +14,7 @@ struct ExampleTests {
     let built = URL(fileURLWithPath: "/proc/self/exe").resolvingSymlinksInPath().deletingLastPathComponent().path
     let program = ProcessInfo.processInfo.environment["CLIENT_EXAMPLE"] ?? "\(built)/martlet-client-example"
     let worker = try Program(path: program).start(["w1", try Stores.loneEndpoint(store)])
-    // It waits for its settings, and others see it.
+    // The worker waits for its settings, and its key is visible to other clients.
     #expect(try await eventually { try await etcd.get("workers/w1") != nil || !worker.isRunning })
     try await etcd.put("settings/greeting", "Good morning")
     #expect(worker.waitUntilExit(seconds: 20) && worker.status == 0, "\(worker.errors)")

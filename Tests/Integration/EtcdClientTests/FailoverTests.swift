@@ -13,11 +13,11 @@ struct FailoverTests {
     let lone = try Stores.loneEndpoint(implementation)
     let etcd = try Etcd(endpoints: [lone])
     let start = try await etcd.put("cut/before", "").revision
-    // The member that loses its only companion. The other endpoint stands for the rest of its cluster.
+    // The first member of this pair loses its only peer. The `lone` endpoint stands in for the rest of its cluster.
     let pair = try StoreCluster(
       implementation, members: 2, flags: ["--heartbeat-interval", "50", "--election-timeout", "300"])
     var limits = StoreClient.Limits()
-    // Neither silence nor a request may be what gives the member away.
+    // The client must detect the cut-off member without help from the silence timeout or from a request.
     limits.watchSilence = .seconds(600)
     let endpoints = [pair.members[0].endpoint, lone].compactMap { StoreClient.Endpoint($0) }
     let client = StoreClient(endpoints: endpoints, limits: limits, connect: HTTP2Transport.connector())
@@ -43,7 +43,7 @@ struct FailoverTests {
     let lone = try Stores.loneEndpoint(.martlet)
     let silent = try RudeServer(.silent)
     let dead = try Loopback.freePort()
-    // Clients begin anywhere: several of them try every order.
+    // Each client starts at an arbitrary endpoint, so use several clients to cover the orders.
     for _ in 0..<4 {
       var configuration = Etcd.Configuration(
         endpoints: ["127.0.0.1:\(dead)", "http://127.0.0.1:\(silent.port)", lone])

@@ -26,7 +26,7 @@ struct SecurityTests {
       configuration.requestTimeout = .seconds(10)
       return try Etcd(configuration)
     }
-    // It is there before anybody must log in.
+    // This client connects before authentication is enabled.
     let worker = try client("worker", "secret")
     try await worker.put("work/a", "1")
     let watch = try await worker.watch(.prefix("work/"))
@@ -63,7 +63,7 @@ struct SecurityTests {
     #expect(seen == ["2", "4"])
   }
 
-  /// Makes a root, and a worker who may touch `work/`, and asks everybody who they are from then on.
+  /// Creates the users `root` and `worker`, gives `worker` access to `work/`, and enables authentication.
   private func enableLogins(at endpoint: String, _ certificates: TestCertificates) throws {
     let flags = [
       "ctl", "--endpoints", "https://\(endpoint)", "--cacert", certificates.path("ca.crt"),

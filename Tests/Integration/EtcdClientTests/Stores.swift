@@ -7,7 +7,7 @@ import TestKit
 enum Stores {
   static let all = StoreCluster.Implementation.allCases.filter { $0.program != nil }
 
-  /// A member in the clear. Tests keep to keys of their own.
+  /// A client of a single member without TLS. Tests share the member, so each uses its own keys.
   static func lone(_ implementation: StoreCluster.Implementation) throws -> Etcd {
     try Etcd(endpoints: [try loneEndpoint(implementation)])
   }

@@ -13,7 +13,7 @@ struct WatchTests {
     let first = try await etcd.put("watch/a", "1").revision
     try await etcd.transaction(then: [.put("watch/a", "2"), .put("watch/b", "3")])
     try await etcd.delete("watch/a")
-    // Who loops again, sees the same again.
+    // Iterating over the watch again yields the same events.
     for _ in 1...2 {
       var seen: [String] = []
       for try await event in watch {
@@ -25,7 +25,7 @@ struct WatchTests {
       #expect(
         seen == ["put watch/a 1", "put watch/a 2 after 1", "put watch/b 3", "delete watch/a  after 2"])
     }
-    // What is past comes in as few batches as the store likes, but no transaction is split.
+    // The store may combine past events into as few batches as it likes, but never splits a transaction.
     var values: [String] = []
     for try await batch in try await etcd.watch(.prefix("watch/"), from: first, kinds: [.put]).batches {
       values += batch.events.map(\.keyValue.valueString)
@@ -81,7 +81,7 @@ struct WatchTests {
     #expect(try await etcd.get("leases/a") == nil)
     #expect(try await etcd.timeToLive(of: lease) == nil)
     #expect(try await etcd.keepAliveOnce(lease) == .zero)
-    // One that is lost ends what relies on it.
+    // Losing the lease ends the work that depends on it.
     let error = await #expect(throws: EtcdClientError.self) {
       try await etcd.withLease(ttl: .seconds(2)) { lease in
         try await etcd.revokeLease(lease)

@@ -9,7 +9,7 @@ import Testing
 struct HeartbeatTests {
   private let start = MonotonicTime.now
 
-  /// What becomes of renewals that come at these milliseconds. Windows close on time.
+  /// The decisions for renewals that arrive at these times, in milliseconds. Windows close on time.
   private func decisions(at times: some Sequence<Int>) -> [HeartbeatWindow.Decision] {
     var window = HeartbeatWindow()
     var end: MonotonicTime?

@@ -10,7 +10,8 @@ struct LargeEventsTests {
 
   private func event(_ first: UInt8) -> [UInt8] { Array(first..<first + 100) }
 
-  /// Sends to a client that stalls in the first write. The result lets it read on, and returns what it got.
+  /// Sends an event to a client that stalls in the first write. The returned closure resumes the client, and returns
+  /// the pieces that it received.
   private func stall(_ event: [UInt8], asMessage: Bool = false) async -> () async throws -> [[UInt8]] {
     let (stalled, resumed) = (AsyncStream<Void>.makeStream(), AsyncStream<Void>.makeStream())
     let sending = Task {

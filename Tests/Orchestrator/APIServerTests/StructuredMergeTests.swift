@@ -36,7 +36,7 @@ struct StructuredMergeTests {
     #expect(refusal(["colour": "red"]) == [".spec.colour: field not declared in schema"])
   }
 
-  /// That release wrote null for a key that was left to its default, and no `.` for undeclared maps.
+  /// An earlier release wrote null for a key that was left to its default, and no `.` for undeclared maps.
   @Test("prunes by the sets that an earlier release stored")
   func earlierSets() async throws {
     let port: Value = [

@@ -6,7 +6,7 @@ import Testing
 
 @testable import APIServer
 
-/// What takes a clock or a look into the store. `BrowserTests` has the rest, with real servers.
+/// The cases that need a fake clock or access to the store. `BrowserTests` has the rest, with real servers.
 @Suite("Links and sessions of the web page", .timeLimit(.minutes(1)))
 struct WebSessionTests {
   private final class Clock: Sendable {

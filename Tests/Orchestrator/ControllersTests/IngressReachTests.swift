@@ -23,7 +23,7 @@ import Testing
     ]
   }
 
-  /// With two nodes.
+  /// The outcome for a cluster of two nodes.
   private func outcome(
     services: [Value] = [], pods: [Value] = [], hasTLS: Bool = false, ports: IngressPorts? = nil
   ) -> IngressReach.Outcome {

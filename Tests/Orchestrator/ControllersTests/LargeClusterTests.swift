@@ -14,7 +14,7 @@ struct LargeClusterTests {
     // Ahead of the clock, so that no pause has begun to pass.
     let now = MonotonicTime.now + .seconds(3_600)
     for key in keys { pace.note(key, cost: .milliseconds(3), at: now) }
-    // 4 x 300 ms to 4 x 3 ms.
+    // The last key pauses for 4 x 300 ms, and the first for 4 x 3 ms.
     let difference = pace.pause(of: keys[99]) - pace.pause(of: keys[0])
     #expect(difference > .milliseconds(1_100))
     pace.note(keys[99], cost: .microseconds(10), at: now)

@@ -4,7 +4,7 @@ import Testing
 
 @testable import Controllers
 
-/// Decisions on objects that the transcripts' languages can't write.
+/// Controller decisions on objects that the transcript tests' commands can't express.
 @Suite struct UnusualObjectTests {
   @Test func `a pod's ordinal counts only behind its set's name`() {
     #expect(

@@ -26,7 +26,7 @@ struct ZoneDatabaseTests {
     for name in ["Europe", "Europe/Nowhere", "Europe/../Europe/Berlin", folder + "/Europe/Berlin"] {
       #expect(zones.offset(of: name, at: 0) == nil, "\(name)")
     }
-    // Earlier releases accepted it.
+    // Earlier releases accepted this zone name.
     #expect(zones.offset(of: "GMT+2", at: 0) == 7_200)
   }
 

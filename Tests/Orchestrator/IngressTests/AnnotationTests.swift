@@ -22,7 +22,8 @@ private func site(
   return IngressView(object)
 }
 
-/// The Service and the target that it gets, or the proxy's own status and `Location`. 192.0.2.0/24 are trusted proxies.
+/// Routes a request. Returns the Service and the target forwarded to it, or the proxy's own status and `Location`.
+/// Proxies in 192.0.2.0/24 are trusted.
 private func answer(_ sites: [IngressView], _ target: String, from client: String = "192.0.2.1") throws -> String {
   var (plan, routes, head) = (RoutePlan(), Routes(), MessageHead())
   for site in sites { plan.update(ObjectKey(site.object), to: site) }

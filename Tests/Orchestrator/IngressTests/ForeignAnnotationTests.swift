@@ -84,7 +84,7 @@ import Testing
     ingress.kubernetes.io/url-map k8s2-um
     """
 
-  /// Each line's key, and what is made of it.
+  /// Each line's annotation key, and how `ForeignAnnotations` classifies the annotation.
   private func judge(_ lines: String) -> [(key: String, sorted: ForeignAnnotations)] {
     lines.split(separator: "\n").map { line in
       let parts = line.split(separator: " ", maxSplits: 1).map(String.init)

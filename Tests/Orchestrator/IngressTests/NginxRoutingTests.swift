@@ -101,7 +101,7 @@ import Testing
         }
       }
     }
-    // Refusing everything would pass, too.
+    // Without this check, a proxy that refused every request would pass.
     #expect(refused > 1_000 && served > 1_000 && servedAlike > served * 2 / 3)
   }
 }

@@ -8,7 +8,7 @@ import X509
 
 @testable import Reachability
 
-/// Each test breaks one thing of a working shop. Real packets beside the verdicts are among the browser's cases.
+/// Each test breaks one part of a working example shop. The browser tests compare the verdicts with real packets.
 @Suite struct TraceTests {
   private struct Shop {
     var objects: [ObjectRead.Resource: [Value]] = [:]

@@ -19,7 +19,7 @@ import Testing
     ["metadata": ["name": "p", "namespace": "n"], "spec": ["containers": empties(containers)]]
   }
 
-  /// The defaults went beyond the limit, so the object is refused, and not far beyond it.
+  /// Expects that the object is refused for exceeding the limit, and that defaulting stopped soon after the limit.
   private func expectStopped(_ object: Value) {
     #expect(throws: StatusError.self) { try object.checkGrowth("") }
     #expect(!object.isLonger(than: 2 * Self.limit))

@@ -15,7 +15,7 @@ import Testing
     ["type": "object", "properties": ["a": try json(field)]]
   }
 
-  /// What is stored of a field `a`, and what is wrong with it.
+  /// Writes a field `a`. Returns its stored value and the validation errors.
   private func write(_ schema: String, _ value: String) throws -> (value: Value, errors: [String]) {
     let structure = StructuralSchema(try Self.root(schema))
     let strategy = CustomResourceStrategy(structure: structure, hasStatus: false)

@@ -7,8 +7,9 @@ import Testing
 
 /// What differs between the served versions of Kubernetes.
 @Suite struct VersionTests {
-  /// `create PATH...` takes an object. `update`, `status` and `resize` take a stored one and a merge patch. For each version
-  /// come the errors, or the warnings and what is stored at the paths. The path `table` stands for the object's row.
+  /// `create PATH...` takes an object. `update`, `status` and `resize` take a stored object and a merge patch. The
+  /// output for each version is the errors, or the warnings and the stored values at the paths. The path `table` stands
+  /// for the object's row.
   @Test(arguments: GoldenRunner().files.filter { $0.hasPrefix("versions-") })
   func writes(_ file: String) throws {
     try GoldenRunner().run(file) { command in

@@ -51,7 +51,7 @@ import Testing
     let machine = Confinement(hasAppArmor: false, hasSELinux: true)
     #expect(throws: PreparationError.self) { try machine.checkSELinux(labelled, labelled.specification(of: "c")) }
     #expect(Confinement.unsupported(labelled) == ["seLinuxOptions"])
-    // Many charts have it empty.
+    // Many Helm charts set an empty `seLinuxOptions`.
     try machine.checkSELinux(pod(["seLinuxOptions": [:]]), [:])
   }
 

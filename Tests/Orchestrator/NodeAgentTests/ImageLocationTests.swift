@@ -4,7 +4,7 @@ import Testing
 @testable import Images
 @testable import Linux
 
-/// Which store `martlet image` finds in a data directory, and whom it knows to read it.
+/// Which image store `martlet image` finds in a data directory, and which nodes it lists as that store's readers.
 @Suite struct ImageLocationTests {
   private let folder = TestFolder()
   private var data: String { Disk.realPath(folder.path) ?? "" }

@@ -83,7 +83,7 @@ import VolumeMounts
     for path in ["out", "out/new", "lost"] {
       #expect(throws: PreparationError.self) { _ = try ContainerPreparation.resolve(path, in: volume) }
     }
-    // The sandbox may see another volume there than the agent, and other links.
+    // At that path the sandbox may see a different volume than the agent does, with different symlinks.
     let opened = try VolumePart(volume: volume, path: "out/inner", place: "").open()
     var (found, inner) = (stat(), stat())
     let areThere = fstat(opened.number, &found) == 0 && stat(volume + "/inner", &inner) == 0

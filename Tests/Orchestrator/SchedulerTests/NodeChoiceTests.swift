@@ -4,7 +4,7 @@ import Testing
 @testable import Scheduler
 
 @Suite struct NodeChoiceTests {
-  /// Each node is a zone of its name.
+  /// Each node is in its own zone, which is named after the node.
   private func snapshot(_ names: [String]) -> ClusterSnapshot {
     let nodes: [Value] = names.map {
       [

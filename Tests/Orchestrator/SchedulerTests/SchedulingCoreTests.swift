@@ -70,7 +70,7 @@ import Testing
     #expect(core.searches == 5)
     #expect(reports.map(\.needsEvent) == Array(repeating: false, count: count - 1))
 
-    // A victim's room is the preemptor's alone.
+    // The room that a victim frees is reserved for the preemptor.
     core.woken = []
     var urgent = RandomObjects.pod("urgent", cpu: "3").object
     urgent["spec"]["priority"] = 1

@@ -125,7 +125,7 @@ import Testing
     try await withClients { clients in
       let (trusted, guest) = (clients.trusted, clients.guest)
       let fresh = try await grant(trusted)
-      // As an earlier release granted it.
+      // A lease as an earlier release would have granted it.
       let earlier = try await grant(trusted, id: 7)
       for key in ["/a", "/registry/events/e"] { try await trusted.put(key, "1", lease: earlier) }
       let own = try await grant(guest)

@@ -8,7 +8,7 @@ import Testing
 
 @testable import EtcdServer
 
-/// What a member refuses by itself, in which words and in which order: as a learner, for size, for alarms.
+/// The requests that a member rejects locally (as a learner, for size, for alarms): the messages and their precedence.
 @Suite struct RequestLimitTests {
   /// The status of a call; `.ok` where it was answered.
   private func status(
@@ -31,8 +31,8 @@ import Testing
     }
   }
 
-  /// etcd's clients of 3.6 and later ask another member only after `FAILED_PRECONDITION`, older ones only after
-  /// `UNAVAILABLE`, which is also what others' libraries try again.
+  /// etcd's clients from 3.6 on try another member only after `FAILED_PRECONDITION`. Older ones do so only after
+  /// `UNAVAILABLE`, which is also the code that third-party libraries retry.
   @Test(
     "A learner refuses in the code after which the client asks another member",
     arguments: [

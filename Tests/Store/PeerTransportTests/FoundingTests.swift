@@ -5,7 +5,7 @@ import Testing
 
 @testable import PeerTransport
 
-/// Whom the founders of a restored cluster speak with.
+/// Which peers the founding members of a restored cluster accept.
 @Suite struct FoundingTests {
   private let mark: FoundingMark = FoundingMark(hash: 77, founders: [NodeID(1), NodeID(2), NodeID(3)])
 

@@ -6,7 +6,7 @@ import Testing
 
 /// A full disk that copies on write refuses even to overwrite.
 @Suite struct CopyOnWriteTests {
-  /// Refuses all writes, and says what it is told to about durability.
+  /// A disk that refuses all writes. `isDurable` returns `holdsEverything`.
   private struct FullDisk: FileSystem {
     let base: SimulatedDisk
     let holdsEverything: Bool
@@ -32,7 +32,7 @@ import Testing
         default: nil
         }
       }
-      // Every other one needs a new segment.
+      // With every second seed, this batch needs a new segment.
       let second = makeEntries(2, bytes: seed % 2 == 0 ? 2000 : 3500)
       let result = harness.log.append(hardState: nil, entries: second).perform(on: harness.disk)
       let repeated = harness.log.jobToRepeat(after: result)

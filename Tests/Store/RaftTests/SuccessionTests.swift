@@ -4,7 +4,7 @@ import Testing
 
 /// Followers give up on a silent leader in the order of their ids.
 @Suite struct SuccessionTests {
-  /// Who leads after how many ticks, when member 1 has led and the members `down` have crashed.
+  /// The next leader and the ticks until its election, after member 1 has led and the members in `down` have crashed.
   private func successor(down: String) throws -> String? {
     let world = TranscriptWorld()
     func run(_ lines: String...) throws -> [String] { try lines.map { try world.perform(GoldenCommand(text: $0)) } }

@@ -45,7 +45,7 @@ import Testing
 
   @Test func clientsThatWaitForAnswersShareOneSyncAndWaitOnlyForEachOther() {
     var leader = Leader()
-    // They come back one a step.
+    // Clients that got a reply send their next command, one client per step.
     var returning = 10
     leader.run(steps: 10_000) { _, answered in
       returning += answered
@@ -83,7 +83,7 @@ import Testing
     #expect((1...6_000_000).contains(wait))
     cluster.wait(.nanoseconds(wait))
     #expect(sink.replies.count == 6)
-    // It was alone, so the next one doesn't wait.
+    // The last write was alone in its batch, so the next write doesn't wait.
     cluster.put(at: leader, answering: sink)
     #expect(sink.replies.count == 7)
   }

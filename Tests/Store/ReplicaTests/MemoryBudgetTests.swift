@@ -7,7 +7,7 @@ import Testing
 
 @testable import Replica
 
-/// Where a member learns its budget, and what it does at each of its shares.
+/// How a member finds its memory budget, and what it does when each share of the budget fills up.
 @Suite struct MemoryBudgetTests {
   @Test(arguments: [
     (["/proc/self/cgroup": "0::/a/b\n", "/sys/fs/cgroup/a/b/memory.max": "max\n"], 4 << 20),

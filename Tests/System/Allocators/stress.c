@@ -127,7 +127,8 @@ static void heap_among_threads(size_t unused) {
 
 // MARK: Allocations during a release
 
-// With a size, each call of madvise first allocates a block. That would never return if the caller held the heap's lock.
+// If `intruder_bytes` is set, each madvise call first allocates a block of that size. That would deadlock if the caller
+// held the heap's lock.
 static size_t intruder_bytes, intruder_count;
 static struct filled intruders[200];
 
@@ -198,7 +199,7 @@ static void twice_in_heap(size_t size) {
 
 static int tests, failures;
 
-// With a message, the test must abort with it.
+// Runs a test in a child process. If `message` is given, the test must abort with that message.
 static void run(const char *name, void (*test)(size_t), size_t size, const char *message) {
   FILE *errors = tmpfile();
   pid_t child = fork();

@@ -1,11 +1,12 @@
 import Foundation
 
-/// A network of a test's own, of which it has the loopback: every port is free there, whoever else runs tests.
+/// A network namespace for one test, with only a loopback interface. Every port is free there, whatever other tests
+/// run.
 ///
-/// For members that must listen where their data says. Where the system gives no such network (it takes root), this is
-/// the machine's own.
+/// It is for members that must listen on the ports stored in their data. If the namespace can't be created (that needs
+/// root), the machine's own network is used.
 public final class PrivateNetwork {
-  /// The process by which the network is known; nil for the machine's own network.
+  /// The process that keeps the namespace alive and identifies it; nil for the machine's own network.
   private let holder: RunningProgram?
 
   public init() throws {

@@ -59,7 +59,7 @@ public final class RunningProgram: Sendable {
   /// The exit status, or the signal's number if one ended it; nil while it runs.
   public var status: Int32? {
     reaped.withLock { status in
-      // Stays so if something else has reaped the child.
+      // The code stays -1 if something else has reaped the child.
       var code: Int32 = -1
       var signal: Int32 = 0
       if status == nil, clinux_reap(processID, &code, &signal) != 0 { status = signal == 0 ? code : signal }

@@ -1,4 +1,4 @@
-/// The most memory that this process can get, and who says so.
+/// The most memory that this process can get, and the source of that limit.
 public struct MemoryLimit: Sendable, Equatable {
   public var bytes: Int
   /// The file that names the limit.

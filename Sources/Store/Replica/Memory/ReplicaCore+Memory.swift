@@ -24,11 +24,11 @@ final class MemoryState {
   var isEvictionDue: Bool = false
   /// `values.fileReads` as of the last tick.
   var fileReads: Int = 0
-  /// What tombstones may take of the disk, as last measured.
+  /// The disk space available for spilled tombstones, as last measured.
   var spillRoom: Int = .max
-  /// When that is measured again; nil while it is being measured.
+  /// When `spillRoom` is next measured; nil while a measurement is under way.
   var nextMeasurement: Instant? = .origin
-  /// What went wrong before the first turn, which reports it.
+  /// A failure during startup. The first turn reports it.
   var startFailure: ReplicaFailure?
 
   init(_ memory: MemberMemory) {
@@ -36,15 +36,15 @@ final class MemoryState {
     values = memory.values
   }
 
-  /// What must stay in memory.
+  /// The bytes that can't be evicted from memory.
   func residentBytes(_ store: Store) -> Int { store.memoryBytes + values.residentBytes }
 
-  /// What tombstones may take of the memory where the disk has no room for them.
+  /// The memory that tombstones may use when the disk has no room for them.
   func spareBytes(_ store: Store) -> Int { max(budget.overflowBytes - residentBytes(store), 0) }
 
   func tombstoneRoom(_ store: Store) -> Int { spareBytes(store) + min(spillRoom, .max / 2) }
 
-  /// What the tombstones of an entry need of the disk.
+  /// The disk space needed for an entry's tombstones that don't fit into memory.
   func spillBytes(of work: WorkAhead, _ store: Store) -> Int {
     min(work.tombstoneBytes, store.mostTombstoneBytes) - spareBytes(store)
   }
@@ -54,10 +54,10 @@ final class MemoryState {
     values.overflow(storeBytes: store.memoryBytes).map { ReplicaFailure(cause: $0) }
   }
 
-  /// Whether that has reached its share of the budget.
+  /// Whether the resident bytes have reached their share of the budget.
   func isFull(_ store: Store) -> Bool { residentBytes(store) >= budget.residentBytes }
 
-  /// Whether it is within a tenth of its share, so that an alarm stays.
+  /// Whether the resident bytes are at least 90% of their share, in which case an alarm stays raised.
   func isTight(_ store: Store) -> Bool { residentBytes(store) >= budget.residentBytes / 10 * 9 }
 }
 
@@ -131,7 +131,7 @@ extension ReplicaCore {
       ReplicaFailure("a value could not be read: \($0); the next start writes the value files again").caused(by: $0)
     }
     if let failure = memory.startFailure.take() ?? loss.take() {
-      // This turn may have applied a command in part. Nobody must see what it made.
+      // This turn may have applied only part of a command, so its effects must be discarded.
       effects = Effects()
       return fail(failure)
     }

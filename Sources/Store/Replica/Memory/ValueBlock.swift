@@ -3,7 +3,7 @@ import Primitives
 /// The contents of a block of `ValueLog`: for each value a u32 length and its bytes. A value that was dropped has length
 /// zero, so the others keep their indexes.
 enum ValueBlock {
-  /// Values in one block: a bit of a word for each.
+  /// The maximum number of values in a block: each has one bit in a 64-bit mask.
   static let capacity: UInt8 = 64
 
   static func size(ofValue count: Int) -> Int { 4 + count }

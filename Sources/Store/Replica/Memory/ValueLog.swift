@@ -38,7 +38,7 @@ public final class ValueLog: ValueStore {
     var bytes: [UInt8]?
     let lock: Mutex<Void> = Mutex(())
     var count: UInt8 = 0
-    /// Counts the blocks, and wraps around. It spreads them over the cache's shards.
+    /// A sequence number that wraps around. It spreads the blocks over the cache's shards.
     var number: UInt8 = 0
     /// One bit for each value that has not been released, and their bytes. While any is set, `State` holds the block.
     var live: UInt64 = 0
@@ -47,7 +47,8 @@ public final class ValueLog: ValueStore {
     weak var file: File?
     var extent: ValueFiles.Extent = ValueFiles.Extent()
 
-    /// What it costs while it is in its file only, with the allocator's share and its place in `File.blocks`.
+    /// The memory that a block uses when its contents are only on disk, including the allocator's overhead and its
+    /// entry in `File.blocks`.
     static let overheadBytes = 112
   }
 
@@ -57,7 +58,7 @@ public final class ValueLog: ValueStore {
     /// Set once, before any block names this file.
     var reader: FileReader?
     var blocks: [Block] = []
-    /// Bytes of the values that were written to it, and of those that still live in it.
+    /// The bytes of all values written to this file, and of the values in it that are still live.
     var valueBytes: Int = 0
     var liveBytes: Int = 0
     /// Its length.
@@ -87,7 +88,7 @@ public final class ValueLog: ValueStore {
   private let files: ValueFiles
   private let cache: BlockCache
   private let writer: Mutex<Void> = Mutex(())
-  // Copies of what the core asks in every turn, so that it takes no lock.
+  // Atomic copies of the state that the core reads in every turn, so that the core needs no lock.
   private let isDue: Atomic<Bool> = Atomic(false)
   private let isLost: Atomic<Bool> = Atomic(false)
   private let resident: Atomic<Int> = Atomic(0)
@@ -108,7 +109,7 @@ public final class ValueLog: ValueStore {
   public var hasLostValue: Bool { isLost.load(ordering: .acquiring) }
   /// Why the first read failed.
   var loss: PersistenceError? { state.withLock { $0.loss } }
-  /// Memory beyond the cache that can't be given up: the blocks' descriptions, and contents that could not be written.
+  /// Memory outside the cache that can't be freed: the blocks' metadata, and contents that could not be written.
   var residentBytes: Int { resident.load(ordering: .relaxed) }
   var fileBytes: Int { stored.load(ordering: .relaxed) }
   var fileReads: Int { reads.load(ordering: .relaxed) }
@@ -125,7 +126,8 @@ public final class ValueLog: ValueStore {
 
   // MARK: Values
 
-  /// The memory of a new block. An array's capacity depends on the allocator's state, so a seed would not repeat.
+  /// The memory reserved for a new block. Not the array's capacity: that depends on the allocator's state, so a
+  /// simulation seed would not be reproducible.
   private func reservedSize(for count: Int) -> Int { max(count, budget.blockBytes) }
 
   public func add(_ value: UnsafeRawBufferPointer) -> ValueHandle {
@@ -155,7 +157,7 @@ public final class ValueLog: ValueStore {
       block.liveBytes += value.count
       block.count += 1
     }
-    // Backpressure: whoever adds faster than the background writes has to write. `maintain` reports a failure.
+    // Backpressure: a caller that outpaces the background writer does the writing itself. `maintain` reports failures.
     if isBehind { writer.withLock { _ in try? writeUnwritten() } }
     return handle!
   }
@@ -250,7 +252,7 @@ public final class ValueLog: ValueStore {
     }
     for file in empty {
       try files.remove(file.number)
-      // Freed when the lock has been given up: a file may have a hundred thousand.
+      // The blocks are freed after the lock is released, since a file may have a hundred thousand of them.
       var blocks: [Block] = []
       state.withLock { state in
         state.files.removeAll { $0 === file }
@@ -277,7 +279,7 @@ public final class ValueLog: ValueStore {
     }
   }
 
-  /// Moves some blocks out of the file of which least lives.
+  /// Moves some blocks out of the sparse file with the fewest live bytes.
   private func clean() throws(PersistenceError) {
     var passed = 0
     var moving: [Block] = []
@@ -303,7 +305,7 @@ public final class ValueLog: ValueStore {
     state.withLock { _ in file.blocks.removeLast(passed) }
   }
 
-  /// Appends what lives of some blocks to the newest file, and makes that their place.
+  /// Appends the blocks' live values to the newest file, and points the blocks at their new location.
   private func write(_ batch: [(block: Block, bytes: [UInt8])]) throws(PersistenceError) {
     let living = state.withLock { _ in
       batch.filter { $0.block.live != 0 }.map {

@@ -26,15 +26,16 @@ import Primitives
 
 /// A member's view of its cluster: how far the log is committed, and who takes part.
 public struct ClusterPosition: Sendable, Equatable {
-  /// The files of a data directory that hold one.
+  /// The files in a data directory that store a `ClusterPosition`.
   public enum File: String, Sendable {
-    /// The last known members, whom a repair asks.
+    /// The last known members. A repair asks them for a barrier.
     case members
-    /// The position behind the barrier, while a repair is under way. Index zero for a new member, which owes nothing.
+    /// The position after the barrier, while a repair is under way. The index is zero for a new member, which has no
+    /// lost entries to recover.
     case repairing
   }
 
-  /// Where a peer's port takes the request for a barrier.
+  /// The path on the peer port that accepts barrier requests.
   public static let barrierPath: String = "/martlet/barrier"
 
   private static let magic: [UInt8] = Array("MPOS".utf8)

@@ -1,14 +1,14 @@
 import Persistence
 import Primitives
 
-/// The files of a member that is being repaired, put aside where they lie: the data directory and the log's folder may
-/// be mount points, which can't be renamed.
+/// The files of a member that is being repaired. They are moved into subfolders, because the data directory and the
+/// log's folder may be mount points, which can't be renamed.
 ///
 ///     m1.martlet/damaged-0/snap
 ///     m1.martlet/wal/damaged-0/0000000000000001.wal
 ///
-/// As long as they may have to go back, a note in the data directory says where they are. So whatever cuts a repair
-/// short, the next repair or start begins by undoing it. Every method blocks.
+/// While the files may still have to be moved back, a marker file in the data directory records where they are. So if a
+/// repair is interrupted, the next repair or start begins by undoing it. Every method blocks.
 public struct DamagedFiles: Sendable {
   private static let folderPrefix: String = "damaged-"
 
@@ -22,7 +22,7 @@ public struct DamagedFiles: Sendable {
 
   private var note: String { "\(data)/unfinished-repair" }
 
-  /// Where files lie, and where they are kept under a name.
+  /// Each of the member's folders, paired with the folder that keeps its damaged files under `name`.
   private func folders(_ name: String) -> [(own: String, aside: String)] {
     [(log, "\(log)/\(name)"), ("\(data)/snap", "\(data)/\(name)/snap")]
   }
@@ -31,7 +31,7 @@ public struct DamagedFiles: Sendable {
     name.hasPrefix(folderPrefix) && UInt(name.dropFirst(folderPrefix.count)) != nil
   }
 
-  /// Whose files they are, if any of them says so.
+  /// The cluster and member that the files belong to, if any of the files records that.
   public var owner: ClusterIdentity? {
     guard let owner = try? WriteAheadLog.identity(in: log, fileSystem: fileSystem) else {
       return lastPosition?.identity
@@ -39,13 +39,13 @@ public struct DamagedFiles: Sendable {
     return ClusterIdentity(cluster: owner.clusterID, member: owner.memberID)
   }
 
-  /// What the member last noted of its cluster.
+  /// The last cluster position that the member saved.
   public var lastPosition: ClusterPosition? {
     (try? ClusterPosition.read(.repairing, in: data, on: fileSystem))
       ?? (try? ClusterPosition.read(.members, in: data, on: fileSystem))
   }
 
-  /// The first name under which nothing is kept.
+  /// The first `damaged-N` folder name that holds no files.
   public func freeName() -> String {
     var number: Int = 0
     while true {
@@ -56,7 +56,7 @@ public struct DamagedFiles: Sendable {
     }
   }
 
-  /// Keeps members and other repairs from the files. To be held from before `putAside` until the repair ends.
+  /// Locks the files against members and other repairs. Hold the lock from before `putAside` until the repair ends.
   ///
   /// - Throws: `locked`.
   public func lock() throws(PersistenceError) {
@@ -65,13 +65,13 @@ public struct DamagedFiles: Sendable {
 
   public func unlock() { try? fileSystem.perform([.unlockDirectory(path: log)]) }
 
-  /// - Returns: the folders in which the files are then.
-  /// - Throws: after any error, ``putBack()`` restores what was.
+  /// - Returns: the folders that the files were moved to.
+  /// - Throws: after any error, ``putBack()`` restores the original state.
   public func putAside() throws(PersistenceError) -> [String] {
     let name: String = freeName()
     try fileSystem.perform(folders(name).map { .createDirectory(path: $0.aside) })
     try fileSystem.perform([
-      // One that last ran under an older release doesn't have it yet; what is in it stays.
+      // A member that last ran an older release has no `has-run` file yet. An existing file keeps its contents.
       .write(path: RecoveredReplica.note(in: data), offset: 0, bytes: .array([])),
       .write(path: note, offset: 0, bytes: .array(Array(name.utf8))), .syncData(path: note),
       .syncDirectory(path: data),
@@ -106,7 +106,7 @@ public struct DamagedFiles: Sendable {
 
   /// Leaves the files where they are for good, and lets a member start without them.
   ///
-  /// - Parameter barrier: what the same member must get back; nil where a new member takes its place.
+  /// - Parameter barrier: the position that the member must catch up to; nil if a new member replaces it.
   public func keepAside(until barrier: ClusterPosition?) throws(PersistenceError) {
     if let barrier {
       try barrier.write(.repairing, in: data, on: fileSystem)
@@ -127,7 +127,7 @@ public struct DamagedFiles: Sendable {
   }
 
   private func move(_ file: String, from: String, to: String) throws(PersistenceError) {
-    // To rename replaces what is there.
+    // A rename would overwrite an existing file.
     guard try fileSystem.size("\(to)/\(file)") == nil else {
       throw PersistenceError(
         .foreign,

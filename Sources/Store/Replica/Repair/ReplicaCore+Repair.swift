@@ -14,7 +14,7 @@ struct RepairState {
   var scrubStartedAt: Instant = .origin
   /// Nil while a step is under way, and where nothing is scrubbed.
   var nextScrubStep: Instant?
-  /// What the file `members` has, or is about to have.
+  /// The member list that is saved, or about to be saved, in the file `members`.
   var savedMembers: [ClusterMember] = []
   var nextSave: Instant = .origin
 

@@ -5,22 +5,22 @@ import Yams
 
 /// A configuration file as people save it, read as etcd reads it.
 ///
-/// etcd's reader takes what the YAML library here refuses: of a key that stands twice the last counts, and what stands
-/// behind the first document is passed over. Both are told, since somebody meant something by them.
+/// etcd's parser accepts two things that our YAML library rejects: for a duplicate key the last value wins, and
+/// everything after the first document is ignored. Both are reported, since the author probably meant them to count.
 struct StoreYAML {
   typealias Entry = (key: String, value: Node)
 
   /// The keys of the file, from top to bottom.
   private(set) var entries: [Entry] = []
-  /// What was passed over, each with the reason.
+  /// The parts of the file that were ignored, each with the reason.
   private(set) var passedOver: [(what: String, reason: String)] = []
 
-  /// Keys that may stand twice before the file counts as one that can't be meant.
+  /// The maximum number of duplicate keys. A file with more is rejected as a mistake.
   private static let mostRepeatedKeys = 100
-  /// Stands before a key that comes again further down. No flag begins so.
+  /// The prefix given to a key that appears again later in the file. No flag name starts with it.
   private static let repeated = "repeated-"
 
-  /// - Throws: `UsageFailure` for what is no YAML, or no mapping.
+  /// - Throws: `UsageFailure` if the file is not YAML, or not a mapping.
   init(_ data: Data, path: String) throws {
     var text: String
     do { text = try TextFile.decode(Array(data), invalidBytes: .replace) } catch {
@@ -50,7 +50,7 @@ struct StoreYAML {
     entries = Self.entries(of: mapping)
   }
 
-  /// Whether anything but empty documents follows, as a final `---` makes one.
+  /// Whether a non-empty document follows. A trailing `---` only starts an empty one.
   private static func hasMore(_ parser: Parser) -> Bool {
     do {
       while let next = try parser.nextRoot() { if !isNull(next) { return true } }
@@ -66,8 +66,8 @@ struct StoreYAML {
     return ["", "~", "null", "Null", "NULL"].contains(scalar.string)
   }
 
-  /// What a mapping says, with what it takes over from others (`<<: *name`). As for Go's JSON reader, capitals in keys
-  /// don't matter.
+  /// A mapping's entries, including those merged from other mappings (`<<: *name`). Keys are case-insensitive, as in
+  /// Go's JSON decoder.
   static func entries(of mapping: Node.Mapping) -> [Entry] {
     let given: [Entry] = mapping.compactMap { key, value in
       key.string.map { ($0.lowercased(), value) }
@@ -96,7 +96,7 @@ struct StoreYAML {
     var column = mark.column - 1
     guard lines.indices.contains(mark.line - 1), lines[mark.line - 1].indices.contains(column) else { return text }
     if ["\"", "'"].contains(lines[mark.line - 1][column]) { column += 1 }
-    // Each gets a name of its own.
+    // The line and column make each renamed key unique.
     lines[mark.line - 1].insert(contentsOf: "\(repeated)\(mark.line)-\(mark.column)-".unicodeScalars, at: column)
     return lines.map { line in
       var scalars = String.UnicodeScalarView()

@@ -7,8 +7,8 @@ public enum WholeNumber {
     decimal(text) ?? Double(text).flatMap { Int64(exactly: $0) }.map(String.init)
   }
 
-  /// The number of a flag, one of Go's literals (`0x200000000`, `8_589_934_592`), in decimal digits, as the argument
-  /// parser takes it; nil for what is none.
+  /// Converts a flag's value from a Go integer literal (`0x200000000`, `8_589_934_592`) to the decimal digits that the
+  /// argument parser accepts; nil if the text is no such literal.
   public static func decimal(_ text: String) -> String? {
     if Int64(text) != nil || UInt64(text) != nil { return text }
     let sign = text.hasPrefix("-") ? "-" : ""

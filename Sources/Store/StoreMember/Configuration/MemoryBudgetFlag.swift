@@ -8,7 +8,7 @@ extension MemoryLimit {
   public var budget: MemoryBudget { MemoryBudget(bytes: bytes) }
 }
 
-/// `--memory-budget-bytes`, made definite.
+/// The effective value of `--memory-budget-bytes`: the flag, or else the system's memory limit.
 public struct MemoryBudgetFlag: Sendable {
   /// Nil if neither the flag nor the system names one.
   let budget: MemoryBudget?

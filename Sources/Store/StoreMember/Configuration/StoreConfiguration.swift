@@ -24,11 +24,11 @@ public struct StoreConfiguration: Sendable {
   public var listenClients: [Endpoint]
   public var advertisedClients: [String]
   public var listenPeers: [Endpoint]
-  /// Every member of the new cluster, this one included; with `discovery` this one alone, until it was asked.
+  /// Every member of the new cluster, including this one. With `discovery`, only this member until discovery has run.
   public var initialCluster: [PeerAddress]
-  /// Who says who the others are.
+  /// How the other members are discovered.
   public var discovery: StoreDiscovery?
-  /// Whether the member goes on without the others.
+  /// `--force-new-cluster`: whether the member drops the other members and continues alone.
   public var forcesNewCluster: Bool = false
   public var clusterToken: String = "etcd-cluster"
   public var replica: ReplicaSettings = ReplicaSettings()
@@ -36,7 +36,7 @@ public struct StoreConfiguration: Sendable {
   public var joinsExisting: Bool = false
   public var maxRequestBytes: Int = 1_572_864
   public var memory: MemoryBudgetFlag
-  /// `--cores`, made definite.
+  /// The effective value of `--cores`.
   public var cores: Int = ThreadPlan.availableCores
   public var maxTransactionOperations: Int = 128
   public var security: StoreSecurity = StoreSecurity()
@@ -45,7 +45,7 @@ public struct StoreConfiguration: Sendable {
   public var moveSource: (@Sendable () throws -> MessageClient.Settings)?
   /// Nil where the member takes no scheduled snapshots.
   public var backups: BackupPlan?
-  /// What should be changed, and keeps nobody from starting.
+  /// Configuration problems that should be fixed but don't prevent a start.
   public var warnings: [String] = []
 
   /// A cluster of one, with the defaults of the flags.

@@ -11,7 +11,7 @@ public struct StoreOperation: Sendable {
   public var keepAliveTimeout: Duration = .seconds(20)
   public var isSynced: Bool = true
   public var timesCalls: Bool = false
-  /// What was given and left out, with the reasons; empty for nothing.
+  /// The settings that were given but have no effect, with the reasons; empty if there are none.
   public var leftOut: String = ""
 
   public init() {}

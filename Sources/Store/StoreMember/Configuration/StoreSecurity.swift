@@ -18,13 +18,13 @@ public struct StoreSecurity: Sendable {
   public var trustedUsers: Set<UInt32> = []
 
   public init() {
-    // Proxies offer both whatever they carry, and gRPC needs HTTP/2. Everything else is served over either.
+    // Proxies offer both protocols for any traffic, and gRPC needs HTTP/2. Everything else is served over either.
     clients.applicationProtocols = ["h2", "http/1.1"]
   }
 
   /// Checks that URLs that ask for TLS can have it.
   ///
-  /// - Returns: what should be changed.
+  /// - Returns: warnings about settings that should be changed.
   public func check(clientURLs: [Endpoint], peerURLs: [Endpoint]) throws -> [String] {
     for (urls, options, flags) in [
       (clientURLs, clients, "--cert-file and --key-file, or --auto-tls"),
@@ -41,12 +41,12 @@ public struct StoreSecurity: Sendable {
     }
     guard !clients.allowedCommonNames.isEmpty, !clients.verifiesClients else { return [] }
     let reason = Self.unasked(["--client-cert-allowed-cn"])
-    // Where no client can show one, the name was never looked at by etcd either.
+    // Without TLS no client can present a certificate, so etcd never checked the name either.
     if clientURLs.contains(where: \.isTLS) { throw UsageFailure(reason) }
     return [reason]
   }
 
-  /// Refuses a demand for certificates that would keep nobody out. etcd starts with it, and lets everybody in.
+  /// Rejects client certificate flags that would have no effect. etcd starts with such flags and admits every client.
   private static func checkDemands(
     of options: TLSOptions, _ urls: [Endpoint], _ flags: String, _ selfSignedFlag: String
   ) throws {

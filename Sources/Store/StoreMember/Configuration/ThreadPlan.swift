@@ -10,7 +10,7 @@ public struct ThreadPlan: Sendable, Equatable {
   private static let memoryBytesPerCore: Int = 32 << 20
   /// An arena keeps some freed memory. All together keep 64 MiB, or a sixteenth of the budget, at most.
   private static let memoryBytesPerArena: Int = 16 * Allocator.leastKeptBytes
-  /// One for each direction to each other member of five.
+  /// One loop for each direction to each of the four peers in a five-member cluster.
   private static let mostPeerLoops: Int = 8
 
   let cores: Int
@@ -19,7 +19,7 @@ public struct ThreadPlan: Sendable, Equatable {
   /// Event loops for the connections between members. Up to two cores there are none, and the clients' loop serves
   /// them: a reply to a lone client is then written by the thread that read the acknowledgement.
   let peerLoops: Int
-  /// What each thread may keep of the blocks that it frees. All together keep about a thirty-second of the budget at most.
+  /// The size limit of each thread's cache of freed blocks. Together the caches hold at most about 1/32 of the budget.
   let cacheBytes: Int
   /// Arenas of the C library's allocator: one for each thread, as far as the budget allows. A single event loop has
   /// nobody to contend with, so it shares one with the other threads.
@@ -36,7 +36,7 @@ public struct ThreadPlan: Sendable, Equatable {
     self.memoryBytes = memoryBytes
   }
 
-  /// Sets what all members of a process share. Once, before any of them runs.
+  /// Applies the settings that all members in a process share. Call it once, before any member runs.
   public func configureProcess() {
     // With one thread, a slow read of a value file would hold up all others.
     NIOSingletons.blockingPoolThreadCountSuggestion = max(cores, 2)

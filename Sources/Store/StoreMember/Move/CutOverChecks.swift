@@ -3,12 +3,12 @@ import TransportSecurity
 
 /// Compares a member's flags and certificates with those of the etcd that it replaces.
 ///
-/// etcd's API reports none of its settings, and a dropped one shows only after the point of no return: as a full
-/// quota, a refused request, a failed handshake or an open port. What the operator chose, and what can't be checked,
-/// only warns.
+/// etcd's API reports none of its settings, and a dropped one shows only after the point of no return: as a full quota,
+/// a refused request, a failed handshake or an open port. A difference that the operator chose, or a setting that can't
+/// be checked, is only a warning.
 public struct CutOverChecks {
   public struct Finding: Sendable, Equatable {
-    /// What `--ignore-checks` calls it: the flag's name, where there is one.
+    /// The finding's name for `--ignore-checks`: the flag's name, if there is one.
     public let name: String
     public let text: String
     /// False for a warning.
@@ -16,7 +16,7 @@ public struct CutOverChecks {
   }
 
   public private(set) var findings: [Finding] = []
-  /// Nil if it was not found, which is a finding.
+  /// The etcd to be replaced; nil if it was not found, which is itself a finding.
   public private(set) var process: EtcdProcess?
   /// Zero if it is unknown.
   public private(set) var etcdElectionMilliseconds: UInt32 = 0
@@ -183,7 +183,7 @@ public struct CutOverChecks {
     let name = "trusted-ca-file"
     guard Self.hasTLS(etcd), let ours = member.file(name), let theirs = etcd.file(name) else { return }
     let (kept, trusted) = (try CertificateFile(ours), try CertificateFile(theirs))
-    // The only client certificate at hand. Other CAs may be out of use.
+    // `--move-from-cert` is the only client certificate available to check. Other CAs may no longer be in use.
     let client = try member.file("move-from-cert").map(CertificateFile.init)
     let isInUse = client.map { $0.leads(to: trusted) && !$0.leads(to: kept) } ?? false
     for subject in trusted.subjects(missingFrom: kept) {

@@ -11,14 +11,14 @@ import Primitives
 /// - `member`, in place of the folder. No etcd can open or create its data there.
 /// - `proxy`. An etcd that finds both names exits before it binds a port, so its restarts don't disturb the member's.
 public final class EtcdDataDirectory: Sendable {
-  /// As etcd knows it.
+  /// The directory's path as etcd sees it.
   public let path: String
   /// Stays usable when etcd's container is gone.
   private let directory: Descriptor
   private var openPath: String { "/proc/self/fd/\(directory.number)" }
 
   private static let retired: String = "member.retired"
-  /// Where the database is in the directory, before and after.
+  /// The database's path within the directory, before and after `retire()`.
   static let databases: [String] = ["/member/snap/db", "/\(retired)/snap/db"]
   private static let note: String = """
     Martlet has replaced this etcd. The files 'member' and 'proxy' keep etcd from starting, since its data in

@@ -8,12 +8,12 @@ import Primitives
 /// It will be killed, so it must listen in the member's network namespace, and write the log of the cluster that moves.
 public final class EtcdProcess: Sendable {
   public let id: Int32
-  /// Or why it can't be retired.
+  /// The process's data directory, or the reason why that directory can't be retired.
   public let dataDirectory: Result<EtcdDataDirectory, any Error>
   /// Its folder in `/proc`, which is empty once the process has ended, even if the ID is used again.
   private let folder: Descriptor
 
-  /// Bytes of the kernel's table of TCP sockets: more than a million of them.
+  /// The read limit for the kernel's table of TCP sockets: enough for more than a million sockets.
   private static let socketTableBytes: Int = 256 << 20
 
   struct OtherCluster: Error, CustomStringConvertible {

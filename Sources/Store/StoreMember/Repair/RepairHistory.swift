@@ -5,10 +5,10 @@ import Replica
 
 /// The damage that a member has repaired by itself: the file `repairs`, with a line of Unix time and cause for each.
 struct RepairHistory: Sendable {
-  /// A disk that needed so many repairs within this time gets no other.
+  /// After this many repairs within this time, the member stops repairing itself on this disk.
   static let limit: (repairs: Int, seconds: Int) = (3, 86_400)
   private static let keptLines: Int = 100
-  /// Folders of damaged files. Each may be as large as the member's data.
+  /// How many folders of damaged files are kept. Each may be as large as the member's data.
   private static let keptFolders: Int = 5
   private static let name: String = "repairs"
 

@@ -52,7 +52,7 @@ struct SelfRepair {
     guard !urls.isEmpty else { throw StartFailure("it knows no other member") }
     log.error(
       "this member's files are damaged; asking its peers for a repair: {error}", metadata: ["error": "\(damage)"])
-    // The barrier counts only if the member is down from before it.
+    // The barrier is valid only if the member has been down since before the barrier was requested.
     try files.lock()
     defer { files.unlock() }
     var barrier: ClusterPosition = try await barrier(from: urls)
@@ -78,7 +78,7 @@ struct SelfRepair {
     return members.filter { $0.id != own }
   }
 
-  /// The others as the member last knew them, and as its flags name them.
+  /// The other members' peer URLs, from the last saved member list and from the flags.
   private var peerURLs: [String] {
     let known: [String] = otherMembers(among: files.lastPosition?.members ?? []).flatMap(\.peerURLs)
     return known + configuration.otherPeerURLs.filter { !known.contains($0) }
@@ -134,7 +134,7 @@ struct SelfRepair {
   private var tlsFlags: [String] {
     let (clients, peers): (TLSOptions, TLSOptions) = (configuration.security.clients, configuration.security.peers)
     if clients.isSelfSigned { return ["--insecure-skip-tls-verify"] }
-    // A peer's certificate is good for a client, which a server's need not be.
+    // A peer certificate is also valid as a client certificate; a server certificate may not be.
     let sharesCA: Bool = peers.hasCertificate && peers.trustedCAFile == clients.trustedCAFile
     let own: TLSOptions = clients.clientCertificateFile == nil && sharesCA ? peers : clients
     let files: [(flag: String, path: String?)] = [

@@ -18,7 +18,7 @@ struct MemberBackups: BackupSource {
     func deliver(_ batch: [Reply]) { for reply in batch { replies.yield(reply) } }
   }
 
-  /// For the replica to write its state out. A disk that takes longer hangs.
+  /// How long the replica may take to write out its state. A disk that takes longer is considered hung.
   private static let timeout: Duration = .seconds(3600)
 
   func saveCurrent(to path: String) async throws -> Int64 {
@@ -60,7 +60,7 @@ struct MemberBackups: BackupSource {
       let piece: [UInt8] = try await Disk.onThread {
         let piece: [UInt8] = try export.readPiece(index)
         try file.write(contentsOf: piece)
-        // The log's syncs would wait for all that piled up.
+        // Sync regularly, or the write-ahead log's syncs would wait for all the unsynced data.
         if index % 16 == 15 { try file.synchronize() }
         return piece
       }

@@ -6,7 +6,7 @@ import Foundation
 import Glibc
 import Primitives
 
-/// Brings a snapshot into a file, which is there only when it is whole, and durable.
+/// Downloads a snapshot to a file. The file appears only once it is complete and durable.
 public struct SnapshotDownload {
   public let path: String
 
@@ -35,14 +35,14 @@ public struct SnapshotDownload {
     }
   }
 
-  /// Writes what comes, and checks the sum of it that the last 32 bytes are.
+  /// Writes the stream to the file, and verifies the SHA-256 checksum in its last 32 bytes.
   private func download(_ client: MessageClient, to descriptor: CInt, _ part: String) async throws {
     let stream = try await client.open(
       "Maintenance/Snapshot", sending: Etcdserverpb_SnapshotRequest.self, answers: Etcdserverpb_SnapshotResponse.self)
     try await stream.send(Etcdserverpb_SnapshotRequest())
     stream.finishSending()
     var digest = SHA256()
-    // The last bytes so far: they may be the sum.
+    // The last bytes received, which may turn out to be the checksum.
     var tail: [UInt8] = []
     var size = 0
     while let piece = try await stream.next() {

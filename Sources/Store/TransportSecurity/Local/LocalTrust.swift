@@ -6,8 +6,9 @@ import NIOPosix
 ///
 /// # The problem
 ///
-/// Plain `etcdctl` shows no certificate, and every user and every `hostNetwork` pod reaches the loopback. A pod may
-/// run as root. So may a part of the node that connects wherever a pod's author tells it to: `kubectl port-forward`.
+/// Plain `etcdctl` presents no certificate, and every user and every `hostNetwork` pod can reach the loopback. A pod
+/// may run as root. So may a node component that connects to any address a pod's author chooses: `kubectl
+/// port-forward`.
 ///
 /// # The design
 ///
@@ -17,8 +18,9 @@ import NIOPosix
 /// 2. It was not created in a pod's cgroup.
 /// 3. A process of the host holds it: one that has the machine's root directory and is no relay.
 ///
-/// The third check needs no cgroups, which don't show every pod's processes under version 1. Only root can make it, and
-/// only root runs pods. What can't be found is not trusted: a closed socket, another machine or network namespace.
+/// The third check doesn't rely on cgroups, which don't show every pod's processes under version 1. Only root can
+/// perform it, and only root runs pods. A socket that can't be found is not trusted: it is closed, or on another
+/// machine or in another network namespace.
 public struct LocalTrust: Sendable {
   /// The places that the checks read.
   struct Machine: Sendable {
@@ -73,7 +75,7 @@ public struct LocalTrust: Sendable {
 
   private func isPodCgroup(_ inode: UInt64) throws -> Bool {
     let own = try Self.fields("\(machine.processes)/self/cgroup", separator: "\n")
-    // A cluster that itself runs in a pod has its administrators there, too.
+    // If the cluster itself runs in a pod, so do its administrators: skip the pod cgroup that contains this process.
     for parent in Self.podCgroups where !own.contains(where: { $0.hasPrefix("0::\(parent)/") }) {
       for mount in machine.cgroupMounts where try Self.tree(mount + parent, contains: inode) { return true }
     }
@@ -89,7 +91,7 @@ public struct LocalTrust: Sendable {
   // MARK: Processes
 
   private func isHeldByHost(_ inode: UInt32) throws -> Bool {
-    // The two differ where this process runs in a chroot.
+    // This process's root and PID 1's root differ if this process runs in a chroot.
     let hostRoots = ["self", "1"].compactMap { FileID("\(machine.processes)/\($0)/root") }
     let link = Array("socket:[\(inode)]".utf8CString.dropLast())
     var target = [CChar](repeating: 0, count: link.count + 1)

@@ -134,7 +134,7 @@ final class CountChecker {
 }
 
 extension ClusterState {
-  /// What the quota bounds.
+  /// The number of active pods that count against the quota.
   var largePodCount: Int {
     pods.count { $0.namespace == Manifest.namespaces[0] && $0.spec.has("activeDeadlineSeconds") && $0.isActive }
   }

@@ -1,7 +1,7 @@
 import KubeAPI
 import Linux
 
-/// Data stays.
+/// Checks the guarantee "Data stays" for volumes and their claims.
 final class DataChecker {
   private let cluster: Cluster
   /// The local volumes whose directories must exist, by UID.

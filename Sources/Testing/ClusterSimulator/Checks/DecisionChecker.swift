@@ -1,7 +1,7 @@
 import KubeAPI
 import SimulatedMachines
 
-/// No stale decision: what a leader decided doesn't hit a world that it hasn't seen.
+/// Checks the guarantee "No stale decision": a leader's write never applies to a state that the leader hasn't seen.
 struct DecisionChecker {
   /// After this many transactions of one request the API server stops comparing the Lease.
   private static let fencedTransactions: Int = 3

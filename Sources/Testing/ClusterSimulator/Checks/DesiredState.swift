@@ -85,7 +85,7 @@ struct DesiredState {
     return counts.first { status[$0.key].int ?? 0 != $0.value }.map { "does not report \($0.key)=\($0.value)" }
   }
 
-  /// A local volume goes with its machine. What needs the volume waits for an operator.
+  /// A local volume is lost with its machine. Objects that need the volume wait for an operator.
   private func isStranded(_ object: AnyObjectView, _ kind: String) -> Bool {
     func isLost(_ object: AnyObjectView) -> Bool {
       object.spec["storageClassName"] == "local"
@@ -135,7 +135,7 @@ struct DesiredState {
     if pod.nodeName.isEmpty, !Placement(pod: pod).hasNode(in: state) { return nil }
     if pod.nodeName.isEmpty, devices.lacksDevices(pod) { return nil }
     if let name = pod.claims.first?.claim {
-      // Its user has asked for the impossible.
+      // The pod is excused if its user asked for a claim that it can't get.
       guard let claim = state.find("PersistentVolumeClaim", pod.namespace, named: name), !claim.isBeingDeleted,
         !claim.spec.has("dataSource"), claim.spec["volumeName"] != "static",
         !users(of: claim).contains(where: { $0.isServing && !pod.nodeName.isEmpty && $0.nodeName != pod.nodeName })

@@ -25,7 +25,7 @@ struct DeviceChecker {
     checkRunningPods()
   }
 
-  /// Claims alone would be unique also if one were deallocated under a running pod.
+  /// Checks the running pods' devices. A check of claims alone would miss a claim deallocated under a running pod.
   func checkRunningPods() {
     for node in cluster.nodes {
       for sandbox in node.runtime.runningPods {

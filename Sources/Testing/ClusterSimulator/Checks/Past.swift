@@ -3,9 +3,9 @@ import SimulatedMachines
 
 /// The states on which the sender of a write may have decided. A write is justified if one of them justifies it.
 ///
-/// Caches lag, each kind's by itself. They are at most ``lag`` behind until the first fault that delays the control
-/// plane, and may show any state since that fault afterwards. A controller always knows of its own creations and
-/// deletions: that is what keeps it from taking ten steps for one reason.
+/// Caches lag, each kind's independently. They are at most ``lag`` behind until the first fault that delays the control
+/// plane; afterwards they may show any state since that fault. A controller always knows about its own creations and
+/// deletions, which keeps it from acting repeatedly on the same cause.
 struct Past {
   private static let lag: Duration = .seconds(2)
 

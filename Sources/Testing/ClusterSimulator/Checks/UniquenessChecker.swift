@@ -1,7 +1,8 @@
 import Containers
 import KubeAPI
 
-/// At most one: running pod of a name, Job for a CronJob's time, holder of an address or port.
+/// Checks that there is at most one running pod per name, one Job per scheduled time of a CronJob, and one holder per
+/// address or port.
 final class UniquenessChecker {
   private let cluster: Cluster
   /// The CronJob's UID and the Job's name, which has the time.

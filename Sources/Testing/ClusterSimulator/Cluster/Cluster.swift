@@ -53,7 +53,7 @@ final class Cluster: @unchecked Sendable {
   private(set) var components: [Component] = []
   /// Each is called for every write, once the whole transaction is in `state`.
   var observers: [(Write) -> Void] = []
-  /// The flag of API servers that start from now on.
+  /// The version that API servers emulate if they start from now on.
   private var emulatedVersion: KubernetesVersion?
 
   /// Starts the control plane, with the API servers' keys in `directory`.
@@ -79,7 +79,7 @@ final class Cluster: @unchecked Sendable {
       }
       add(.controllers, on: machine) { [self] in
         var monitoring = NodeMonitoring()
-        // A forced detach gives up the promise of one writer on purpose.
+        // A forced detach deliberately breaks the guarantee that a volume has one writer, so turn it off.
         monitoring.forcesDetachOnTimeout = false
         await ControllerManager(
           client: try client(as: "system:kube-controller-manager"), identity: world.current.identity,
@@ -93,7 +93,7 @@ final class Cluster: @unchecked Sendable {
     }
   }
 
-  /// Restarts the API servers without the flag that would forbid a raise.
+  /// Restarts the API servers without version emulation, which would forbid raising the cluster's version.
   func endEmulation() {
     emulatedVersion = nil
     for server in components where server.program == .apiserver { server.crash(until: world.uptime, network) }
@@ -163,6 +163,6 @@ final class Cluster: @unchecked Sendable {
 }
 
 extension SimulatedProcess {
-  /// In leader elections.
+  /// The process's identity in leader elections.
   var identity: String { "\(machine.name)_\(startTime.clockText)" }
 }

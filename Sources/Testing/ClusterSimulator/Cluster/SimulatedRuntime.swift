@@ -23,7 +23,7 @@ final class SimulatedRuntime: @unchecked Sendable {
   /// Until then nothing can be created or executed.
   var sickUntil: Duration = .zero
   var hungUntil: [ContainerID: Duration] = [:]
-  /// Until then memory is short while so many pods run.
+  /// Until `until`, the node has memory pressure whenever at least `pods` pods are running.
   private var pressure: (pods: Int, until: Duration)?
   private var starts: [ContainerID: (time: Duration, behaviour: Behaviour)] = [:]
   /// How many liveness probes in a row have failed.

@@ -12,7 +12,7 @@ enum Behaviour: String {
   static let warmUp: Duration = .seconds(20)
   /// The exit code on which a `podFailurePolicy` fails the Job.
   static let fatalCode: Int = 3
-  /// Of liveness probes.
+  /// The `failureThreshold` of liveness probes.
   static let failureThreshold: Int = 2
 
   init(image: String) { self = Behaviour(rawValue: String(image.split(separator: ":").last ?? "")) ?? .sound }

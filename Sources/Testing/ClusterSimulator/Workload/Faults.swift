@@ -1,7 +1,7 @@
 import KubeAPI
 import SimulatedMachines
 
-/// Breaks a cluster. Each `Kind` of fault has its end from the start, and all have ended by `end`.
+/// Injects faults into a cluster. Each fault's end is fixed when it begins, and all faults have ended by `end`.
 final class Faults {
   enum Kind: CaseIterable {
     case crash, crashAtWrite, pause, pauseAtWrite, lostMessages, lateMessages, lostAnswers, lateWrites
@@ -21,7 +21,7 @@ final class Faults {
 
   private let cluster: Cluster
   private let end: Duration
-  /// What happens to the sender of one of the next writes.
+  /// A pending fault that will hit the sender of one of the next writes.
   private var trap: Kind?
 
   init(in cluster: Cluster, until end: Duration) {
@@ -37,7 +37,7 @@ final class Faults {
   private var network: Network { cluster.network }
   private var workers: [SimulatedMachine] { cluster.nodes.map(\.machine) }
 
-  /// Most of the control plane's state is in the leading controllers, so programs are drawn, not processes.
+  /// Picks the victim by program, not by process, since the leading controllers hold most of the control plane's state.
   func inject(_ kind: Kind) {
     let program: Program = pick(.apiserver, .controllers, .controllers, .scheduler, .kubelet, .kubelet, .proxy)
     pick(from: cluster.components.filter { $0.program == program }).map { inject(kind, into: $0) }
@@ -168,7 +168,7 @@ final class Faults {
     stall(for: .milliseconds(900)) { server.process.pausedUntil = max(server.process.pausedUntil, $0) }
   }
 
-  /// The same with a store that answers only for a moment in each second.
+  /// A cluster must converge although the store answers only for a moment in each second.
   func slowDownStore() {
     cluster.story.note(fault: "the store is slow for good")
     stall(for: .milliseconds(980)) { [self] until in

@@ -19,7 +19,7 @@ enum RestartRules {
     return Manifest.workload(app, pod: pod, ["replicas": 1])
   }
 
-  /// Judges the newest container of a sandbox by those before it. The kubelet's rounds play no part.
+  /// Checks a sandbox's newest container against the earlier ones, independently of the kubelet's sync rounds.
   static func check(started sandbox: SandboxStatus, _ state: ClusterState, _ story: Story) {
     guard let pod: AnyObjectView = state.find(uid: sandbox.podUID),
       pod.spec["containers"].elements.last?.has("restartPolicyRules") == true

@@ -97,7 +97,7 @@ extension User {
 
   // MARK: Placement
 
-  /// Pods that avoid each other, follow those, spread, or select nodes.
+  /// Toggles pods that use anti-affinity, affinity to the anti-affine pods, topology spread, or a node selector.
   func placePods() async throws {
     func term(_ app: Value) -> Value {
       ["topologyKey": "kubernetes.io/hostname", "labelSelector": ["matchLabels": ["app": app]]]

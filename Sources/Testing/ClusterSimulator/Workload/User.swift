@@ -104,7 +104,7 @@ struct User {
     }
   }
 
-  /// They compete for the nodes' memory and for the quota.
+  /// Toggles large pods, which compete for the nodes' memory and for the quota.
   private func runLargePods() async throws {
     for _ in 0..<3 {
       var spec: Value = Manifest.podSpec(ends: oneIn(4), memory: pick("1500Mi", "3Gi", "3Gi"))

@@ -4,16 +4,17 @@ import Primitives
 import Replica
 import Verification
 
-// The way out of NOSPACE fits into memory. It takes more keys than the model of the clients' history has, so it comes
-// after that is checked.
+// Checks that recovery from NOSPACE fits into the memory budget. This needs more keys than the model of the clients'
+// history has, so it runs after that history is checked.
 
 extension SimulatedWorld {
   static let smallBudgetBytes: Int = 256 << 10
   private static let keysPerEntry: Int = 50
   private static let bulkLease: Int64 = 1 << 40
 
-  /// The state stays within `MemoryBudget.overflowBytes`. Buffers take the rest, so the kernel would end the member.
-  /// A starting member has no buffers yet, and applies up to `startLogBytes` before it frees what was compacted.
+  /// Checks that the state stays within `MemoryBudget.overflowBytes`. Buffers use the rest of the budget, so the kernel
+  /// would kill a member with more. A starting member has no buffers yet, and applies up to `startLogBytes` before it
+  /// frees compacted data.
   func checkMemoryLimit(_ status: ReplicaStatus, of position: Int) throws {
     let eighths: Int = status.isReady ? 5 : 8
     guard let memory = status.memory, memory.residentBytes > memory.residentLimitBytes / 4 * eighths else { return }

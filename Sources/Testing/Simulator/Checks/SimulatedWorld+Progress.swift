@@ -4,15 +4,15 @@ import Replica
 import SimulatedStorage
 import Verification
 
-// The first ending of a run. Healing everything would hide each wait that ends only with its fault. So a majority is
-// chosen and made sound, the faults of the others stay, more are added, and the majority must go on serving.
+// The first of a run's closing phases. Healing every fault would hide any wait that lasts as long as its fault. So only
+// a chosen majority is healed, the other members keep their faults and get more, and the majority must keep serving.
 
-/// What a round of that ending has yet to see.
+/// The progress that a round of this phase is still waiting for.
 struct AwaitedProgress {
   enum Service: CaseIterable { case write, read, keepAlive }
 
   let start: Instant
-  /// What was committed then: members and watchers must get this far.
+  /// The commit index at the start of the round: members and watchers must get this far.
   let commit: LogIndex
   let revision: Revision
   var services: [(member: Int, service: Service)]
@@ -26,7 +26,7 @@ extension SimulatedWorld {
   mutating func serveUnderLastingFaults() throws {
     isHealed = true
     let isStar: Bool = random.oneIn(options.memberCount >= 5 ? 2 : 16)
-    // A majority is one of a settled membership.
+    // A majority can only be chosen once the membership has settled.
     if isStar || report.membershipChanges > 0 || !administrator.isIdle || members.contains(where: \.isDamaged) {
       try heal()
       try untilMembershipSettles()
@@ -88,8 +88,8 @@ extension SimulatedWorld {
     try advance(until: now.advanced(by: .milliseconds(200)))
   }
 
-  /// The members that clients ask. A leader that reaches a majority keeps its term, and those that it doesn't reach
-  /// serve nobody.
+  /// The members that clients send requests to. A leader that reaches a majority keeps its term, so the members that it
+  /// can't reach serve no clients.
   var serving: [Int] {
     guard let lasting else { return present }
     guard let leader, !lasting.cuts.isEmpty else { return lasting.majority }

@@ -1,7 +1,7 @@
 import Primitives
 import Raft
 
-/// Faults that stay, drawn around a majority that can still work. Members are named by their places.
+/// Permanent faults, chosen at random so that a majority can still work. Members are identified by their positions.
 struct LastingFaults {
   /// What is wrong with one member's machine.
   struct Machine {
@@ -10,7 +10,7 @@ struct LastingFaults {
     var turnTime: UInt64?
     var isDiskStalled: Bool = false
     var isDown: Bool = false
-    /// It crashes in one of so many fifths of a second.
+    /// The member crashes with a chance of one in this number, every 200 ms.
     var crashOneIn: UInt64?
   }
 
@@ -19,13 +19,13 @@ struct LastingFaults {
 
   /// The members that must go on serving.
   let majority: [Int]
-  /// Of every link, one way, in nanoseconds.
+  /// The one-way latency of every link, in nanoseconds.
   private(set) var latency: UInt64 = 0
   var cuts: [(from: Int, to: Int)] = []
   private(set) var machines: [Int: Machine] = [:]
   private(set) var thinLink: ThinLink?
 
-  /// One voter reaches all, and the others only that one.
+  /// A star topology: the hub reaches all voters, and the other voters reach only the hub.
   init(hub: Int, of voters: [Int], _ random: inout RandomSource) {
     majority = voters
     let spokes: [Int] = voters.filter { $0 != hub }

@@ -38,7 +38,7 @@ extension SimulatedWorld {
     disk.crash()
     audits[position] = nil
     members[position].repairIndex = status.appliedIndex
-    // It may vote again in later terms. That no term gets two leaders is checked all the same.
+    // The repaired member may vote again in later terms. The check for one leader per term still applies.
     for term in votes.keys where term > status.term { votes[term]?[id] = nil }
     schedule.add(.restart(member: position), at: delay(1_000_000, 50_000_000))
     // The worst moment for an election.

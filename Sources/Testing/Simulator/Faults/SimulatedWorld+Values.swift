@@ -3,16 +3,16 @@ import Primitives
 import Replica
 import SimulatedStorage
 
-// Members with memory budgets of a few kilobytes, so that values move to files and back all the time. What the store
-// promises: no client can tell; a member whose value files are damaged stops before it uses them, and starts again; the
-// files shrink with the state.
+// Members with memory budgets of a few kilobytes, so that values move to files and back all the time. The store's
+// guarantees: clients see no difference; a member whose value files are damaged stops before it uses them, and
+// restarts; the files shrink with the state.
 //
 // Budgets have their own random numbers, so that no other draw depends on them.
 
 extension SimulatedWorld {
   private static let valueDirectory = "/data/values/"
 
-  /// The budget of a member for this life. In half of the seeds nobody has one; in the others most lives do.
+  /// A member's budget until its next restart. Half of the seeds use no budgets; in the others, most starts get one.
   func memoryBudget(of position: Int) -> MemoryBudget? {
     if hasSmallBudgets {
       // The shares for the log and for requests stay large.
@@ -28,7 +28,7 @@ extension SimulatedWorld {
     func pick(_ choices: Int...) -> Int { choices[Int(random.below(UInt64(choices.count)))] }
     if random.oneIn(8) { return nil }
     var budget = MemoryBudget(bytes: 4 << 30)
-    // Some have values in records and outside, in one key's chain of versions, and evict the former.
+    // Some budgets mix inline and external values among one key's versions, and evict the inline ones.
     budget.inlineBytes = pick(0, 6 << 10, 12 << 10, 24 << 10)
     budget.leastValueBytes = 1
     budget.blockBytes = pick(16, 64, 256)

@@ -1,16 +1,15 @@
 import Primitives
 import Replica
 
-/// The way to one member carries only so many bytes a second, so a heartbeat waits behind a snapshot's chunk or a large
-/// append.
+/// A low-bandwidth link to one member, on which a heartbeat waits behind a snapshot chunk or a large append.
 struct ThinLink {
   /// The transport drops what a link hasn't room for.
   static let longestQueue: Duration = .seconds(3)
 
-  /// The place of the member that receives by it.
+  /// The position of the member at the receiving end.
   let member: Int
   let bytesPerSecond: UInt64
-  /// When all that was sent so far has passed.
+  /// When the link finishes transmitting the messages queued so far.
   private var freeAt: Instant = .origin
 
   init(member: Int, bytesPerSecond: UInt64) {
@@ -18,11 +17,11 @@ struct ThinLink {
     self.bytesPerSecond = bytesPerSecond
   }
 
-  /// One world in eight has one. It is drawn apart from the swarm, so that no other draw depends on it.
+  /// One seed in eight has a thin link. It uses its own random source, not the swarm's, so it affects no other draw.
   init?(seed: UInt64, memberCount: Int) {
     guard seed % 8 == 7 else { return nil }
     var random = RandomSource(seed: seed)
-    // Simulated states are small: one takes from a part of a second to several.
+    // Simulated states are small: at this rate, sending one takes from a fraction of a second to several seconds.
     self.init(member: Int(random.below(UInt64(memberCount))), bytesPerSecond: (8 << 10) << random.below(4))
   }
 

@@ -26,7 +26,7 @@ struct RecordedCluster: Sendable {
       answer = try MemberConnections.message(
         await transport.call("/etcdserverpb.Auth/Authenticate", MemberConnections.bytes(login), timeout: .seconds(2)))
     } catch {
-      // Whatever became of the login, the caller's request has not left.
+      // Whatever happened to the login, the caller's request has not been sent.
       throw StoreError(.unavailable, "login: \(error.message)")
     }
     return try await HTTP2Transport.connect(

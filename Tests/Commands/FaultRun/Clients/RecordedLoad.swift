@@ -10,7 +10,7 @@ struct RecordedLoad {
   private var asking: [Task<Void, Never>] = []
   private var watching: [Task<Int64, Never>] = []
 
-  /// Everything with previous records; some keys; puts alone; deletes alone.
+  /// Four watches: all keys with previous values, a key range, puts only, and deletes only.
   private static let watches = [
     ModelWatch(ModelRange([0], end: [0]), startRevision: 1, wantsPrevious: true),
     ModelWatch(ModelRange(Array("key-03".utf8), end: Array("key-07".utf8)), startRevision: 1),

@@ -73,7 +73,7 @@ struct BackupTests {
     let scheduled = try names().filter { !fixed.contains($0) }
     #expect(try Set(fixed).isSubset(of: names()))
     #expect(scheduled.count == 2, "\(scheduled)")
-    // The list finds the folder without being told.
+    // `snapshot list` finds the folder without a flag that names it.
     let json = try world.succeeds("snapshot", "list", "--data-dir", data, "-o", "json")
     let rows = try #require(JSONSerialization.jsonObject(with: Data(json.utf8)) as? [[String: Any]])
     #expect(rows.count == 7)
@@ -121,7 +121,7 @@ struct BackupTests {
     #expect(try world.read("\(aside)/pki/ca.key") == "old key")
     #expect(try world.read("\(aside)/machine.json").contains("m7"))
     #expect(try world.read("used/machine.json").filter { !$0.isWhitespace } == #"{"nodes":["a"]}"#)
-    // Now the keys are there.
+    // The data directory now has the keys, so a restore from a bare snapshot works.
     try world.succeeds(["snapshot", "restore", world.path("bare")] + flags)
     #expect(try world.read("used/pki/ca.key") == "text of ca.key")
     #expect(try FileManager.default.contentsOfDirectory(atPath: world.path("used/store")) == ["m1"])
@@ -184,7 +184,7 @@ private struct BackupWorld {
     #expect(outcome.status == 1 && outcome.errors.contains(reason), "\(reason): \(outcome.errors)")
   }
 
-  /// A store alone, and in `data` what a control-plane machine has beside it.
+  /// Starts a standalone store, and writes a control-plane machine's other files to `data`.
   func startStore() throws -> RunningProgram {
     for name in ["ca.crt", "ca.key", "sa.key"] { try write("data/pki/\(name)", "text of \(name)") }
     try write("data/store-endpoints", store + "\n")
@@ -215,7 +215,7 @@ private struct BackupWorld {
     try #require(program.waitUntilExit(seconds: 30) && program.status == 0, "\(program.errors)")
   }
 
-  /// Always with the credentials of the first cluster.
+  /// Runs kubectl, always with the first cluster's credentials.
   @discardableResult
   func kubectl(_ arguments: String..., patient: Bool = false) throws -> String {
     var outcome: Program.Outcome?

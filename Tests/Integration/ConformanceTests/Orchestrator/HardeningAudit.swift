@@ -2,7 +2,7 @@ import Foundation
 import TestKit
 import Testing
 
-/// Holds `Docs/Cluster/Hardening.md` true.
+/// Checks that the statements in `Docs/Cluster/Hardening.md` are true.
 @Suite(.needs("martlet", "kubectl", "curl", "openssl")) struct HardeningAudit {
   /// The cells of every row of the page's tables.
   static func rows() throws -> [[String]] {

@@ -97,7 +97,7 @@ struct NameServerTests {
     }
     stopControlPlane()
 
-    // One that knows no services yet neither answers nor ends the one that does.
+    // A new name server that has not loaded the Services yet must neither answer queries nor stop the running one.
     let late = try start("--pod-cidr", "127.0.0.0/24", "--log-level", "debug")
     try #require(waitUntil(seconds: 30) { late.errors.contains("restarting list and watch") })
     #expect((0..<50).allSatisfy { _ in Self.resolves(port) } && serving.isRunning)

@@ -61,7 +61,7 @@ struct NodeAgentLifeTests {
 
   private func aShutdownStopsPodsInOrder(_ node: SmallNode) throws {
     node.stopAgent(SIGTERM)
-    // As an earlier release has made it.
+    // Create the directory with the mode that an earlier release used.
     try node.shell("mkdir -m 755 \(node.data)/volumes")
     try node.startAgent(flags: ["--stop-pods-on-exit", "--shutdown-grace-period", "90s"])
     try node.eventually("the agent runs") { node.agent?.errors.contains("serving on") == true }
@@ -153,7 +153,7 @@ struct NodeAgentLifeTests {
 
   private func lostLinksAreMadeAnew(_ node: SmallNode) throws {
     node.stopAgent(SIGKILL)
-    // Of one pod the link goes, too.
+    // Delete the bridge, and one pod's veth pair too.
     try node.shell("ip link del $(ip -br link show master martlet0 | head -n 1 | cut -d@ -f1); ip link del martlet0")
     try node.startAgent()
     for address in try node.kubectl("get", "pods", "-o", "jsonpath={.items[*].status.podIP}").split(separator: " ") {
@@ -192,7 +192,7 @@ struct NodeAgentLifeTests {
       return try node.kubectl("get", "node", "n", "-o", "jsonpath=\(path)")
     }
     func reasons() throws -> String { try node.kubectl("get", "events", "-o", "jsonpath={.items[*].reason}") }
-    // Logs go first, and nobody notices, even though a reader keeps the removed file open for a moment.
+    // Logs are removed first, without causing DiskPressure, even though a reader briefly keeps the removed file open.
     try node.shell(
       "cd \(node.data)/logs/default_web_*/main && exec 3>2.log.1 && fallocate -l 40M 2.log.1 "
         + "&& timeout 15 sh -c 'while [ -e 2.log.1 ]; do sleep 0.1; done; sleep 0.5'")
@@ -222,8 +222,8 @@ struct NodeAgentLifeTests {
   }
 }
 
-/// A store, an API server, controllers and an agent in a network of their own. The agent's disk has 64 MiB, and its
-/// `/sys` is mounted anew, as under `ip netns exec`.
+/// A store, an API server, controllers and an agent in their own network namespace. The agent's disk has 64 MiB, and
+/// its `/sys` is remounted, as under `ip netns exec`.
 private final class SmallNode {
   private let folder = TestFolder()
   private let martlet = Peers.martlet!

@@ -2,7 +2,7 @@ import Foundation
 import TestKit
 import Testing
 
-/// All that needs no root works without: the store, the control plane, `ctl`, `bench` and the client library.
+/// These parts work without root: the store, the control plane, `ctl`, `bench` and the client library.
 @Suite(.needs("martlet", "kubectl"))
 struct OrdinaryUserTests {
   /// Root's tests run the programs as `nobody`.

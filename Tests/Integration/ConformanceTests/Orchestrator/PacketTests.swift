@@ -2,10 +2,10 @@ import Foundation
 import TestKit
 import Testing
 
-/// Real packets between namespaces, led and filtered by real proxies that have their nodes' rights.
+/// Real packets between namespaces, routed and filtered by real proxies that run with their nodes' permissions.
 @Suite(.needs("iptables", "root", "martlet", "nftables"))
 struct PacketTests {
-  /// - Parameter families: the cluster's; the packets are of the last one. The script also takes `6`.
+  /// - Parameter families: the cluster's IP families; the packets use the last one. The script also accepts `6`.
   @Test(arguments: ["4", "4,6"])
   func `policies, node ports and load balancers hold for every pair of ends`(families: String) throws {
     let folder = TestFolder()

@@ -40,8 +40,8 @@ struct ReleasedClusterTests {
     #expect(up.waitUntilExit(seconds: 30) && up.status == 0, "\(up.output)\(up.errors)")
   }
 
-  /// `martlet up` renews certificates, but not their authority, which lasts ten years. When that has ended, its folder
-  /// is moved away, as the API server then asks for.
+  /// `martlet up` renews certificates but not their CA, which lasts ten years. If the CA has expired, this moves its
+  /// folder away, as the API server then asks the operator to do.
   private func renewAuthority(_ directory: String) throws {
     let isValid =
       try Program(path: "/usr/bin/openssl").run(
@@ -71,22 +71,22 @@ struct ReleasedClusterTests {
       .map { $0 as? String ?? "" }.joined(separator: " ")
   }
 
-  /// Events end after an hour, who leads says so anew all the time, and components are what they are now.
+  /// Events expire after an hour, leaders renew their Leases constantly, and ComponentStatuses show the current state.
   private func isTransient(_ object: [String: Any]) -> Bool {
     ["Event", "Lease", "ComponentStatus"].contains(object["kind"] as? String)
   }
 
-  /// What no controller changes by itself.
+  /// The object without the fields that controllers change on their own.
   private func lasting(_ object: [String: Any]) -> NSDictionary {
     var object = object
     object["status"] = nil
     var metadata = object["metadata"] as? [String: Any] ?? [:]
     for field in ["resourceVersion", "managedFields"] { metadata[field] = nil }
     object["metadata"] = metadata
-    // Another authority may have come.
+    // The CA may have been replaced.
     let certificates = ["cluster-info", "extension-apiserver-authentication", "kube-root-ca.crt"]
     if certificates.contains(metadata["name"] as? String ?? "") { object["data"] = nil }
-    // Releases may grant more by the roles that they keep up to date themselves.
+    // A later release may add rules to the bootstrap roles, which it updates automatically.
     if (metadata["labels"] as? [String: Any])?["kubernetes.io/bootstrapping"] != nil { object["rules"] = nil }
     return object as NSDictionary
   }

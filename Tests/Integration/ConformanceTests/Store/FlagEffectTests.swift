@@ -3,7 +3,7 @@ import TestKit
 import Testing
 
 extension StoreConformance {
-  /// Flags get other values than their defaults, the smallest that they take where there is one, and a client sees the effect.
+  /// Each test sets flags to non-default values, the minimum if there is one, and checks that a client sees the effect.
   @Suite(.serialized, .needs("curl", "etcdctl")) struct FlagEffects {
     @Test("Names, URLs and the token make a member's identity")
     func identity() throws {
@@ -76,7 +76,7 @@ extension StoreConformance {
       silent.send(Self.preface)
       #expect(silent.receiveAll(seconds: 15).isClosed, "the default time-out is 20 s")
 
-      // The same PINGs, during a call, under the default and the smallest bound.
+      // Send the same PINGs during a call, with the default minimum interval and with the smallest.
       for (flags, isRefused) in [([], true), (["--grpc-keepalive-min-time=0s"], false)] {
         let cluster = try StoreCluster(flags: flags)
         let eager = try LoopbackConnection(port: cluster.members[0].clientPort)
@@ -135,7 +135,7 @@ extension StoreConformance {
     @Test(.needs("openssl")) func certificatesOfCallers() throws {
       let files = try TestCertificates()
       try files.issueAuthority("ca")
-      // The members' own certificate is of no use for dialling.
+      // The members' server certificate is not valid for client authentication.
       try files.issue("server", by: "ca", for: "serverAuth")
       for name in ["caller", "revoked"] { try files.issue(name, by: "ca") }
       try files.revoke(["revoked"], by: "ca")

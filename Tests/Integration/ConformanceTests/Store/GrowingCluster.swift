@@ -51,7 +51,7 @@ final class GrowingCluster: @unchecked Sendable {
     }
   }
 
-  /// What etcdctl prints, errors after what it printed, asking the member of that position.
+  /// Runs etcdctl against the member at `index`. Returns its standard output followed by its standard error.
   func ctl(_ index: Int, _ arguments: [String]) throws -> String {
     let outcome = try Peers.etcdctl!.run(
       ["--endpoints", "127.0.0.1:\(ports[index].client)"] + arguments)

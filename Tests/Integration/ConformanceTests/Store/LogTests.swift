@@ -3,7 +3,7 @@ import TestKit
 import Testing
 
 extension StoreConformance {
-  /// What pipelines and alerts read of a member.
+  /// Tests the output of a member that log pipelines and alerts depend on.
   @Suite(.serialized) struct Logs {
     private static let ready = "ready to serve client requests"
     private static let strace = "/usr/bin/strace"

@@ -3,7 +3,7 @@ import TestKit
 import Testing
 
 extension StoreConformance {
-  /// A member that starts shows all that it had before, or all that its cluster has, or nothing: clients wait.
+  /// A starting member never serves partial data: clients wait until it has all its earlier data, or all its cluster's.
   @Suite(.serialized, .needs("etcdctl")) struct Readiness {
     private static let keys = 20_000
 
@@ -49,11 +49,11 @@ extension StoreConformance {
       #expect(waitUntil(seconds: 10) { Loopback.get(port: port, path: "/livez")?.contains("200 OK") == true })
       let readiness = try #require(Loopback.get(port: port, path: "/readyz"))
       #expect(readiness.contains("503") && readiness.contains("catching up"), "\(readiness)")
-      // Nobody else comes: it shows what it has.
+      // No other member comes back, so this member serves the data that it has.
       #expect(try Self.firstCount(port) == 0)
       let line = "ready to serve client requests"
       #expect(!cluster.log(of: 0).contains(line), "it takes no writes")
-      // The others come back under new names, which everybody must know as soon as they say that they are ready.
+      // The other members restart under new names. The new names must be visible as soon as the members report ready.
       for member in 1...2 { try cluster.start(member, flags: ["--log-level=info", "--name=new\(member)"]) }
       #expect(waitUntil(seconds: 20, every: 0.002) { (0..<3).allSatisfy { cluster.log(of: $0).contains(line) } })
       let members = try #require(Self.ask(port, "/v3/cluster/member/list", #"{"linearizable":true}"#))
@@ -81,7 +81,7 @@ extension StoreConformance {
       }
     }
 
-    /// How many keys the first answer to a serializable read tells, from the moment at which the port is open.
+    /// The key count in the first response to a serializable read, polled from the moment the port opens.
     private static func firstCount(_ port: Int) throws -> Int {
       var answer: String?
       _ = waitUntil(seconds: 20, every: 0.002) {

@@ -15,7 +15,7 @@ extension StoreConformance {
     @Test("The members go on together, each alone, and from a backup", arguments: ReleasedData.all + ReleasedData.moved)
     func opened(_ data: ReleasedData) throws {
       let store = try ReleasedStore(data)
-      // As after the loss of the others. One after the other: who is alone tells the others that they are removed.
+      // Start each member as if the others were lost. One at a time: a lone member would report the others as removed.
       for name in ReleasedStore.names {
         try store.copy(name, to: "alone")
         let member = try store.start(name, ["--force-new-cluster"], directory: "alone")
@@ -25,7 +25,7 @@ extension StoreConformance {
         stop(member)
       }
 
-      // Revisions are passed over unless told otherwise.
+      // By default a restore bumps the revision, so turn that off.
       let restored = try Peers.martlet!.run(
         [
           "util", "snapshot", "restore", "\(store.folder.path)/backup.db", "--bump-revision=0",
@@ -70,7 +70,7 @@ extension StoreConformance {
   }
 }
 
-/// An unpacked store, on a network where the ports are free that it was made with.
+/// An unpacked store, in a private network where the ports that it was created with are free.
 private final class ReleasedStore {
   static let names = ["m1", "m2", "m3"]
   static func endpoint(_ name: String) -> String { "127.0.0.1:\(38_000 + Int(name.dropFirst())!)" }
@@ -95,7 +95,7 @@ private final class ReleasedStore {
     ]
   }
 
-  /// Copies a member's data, without the zeros that logs are written with ahead.
+  /// Copies a member's data as sparse files, without the zeros preallocated in the logs.
   func copy(_ name: String, to directory: String) throws {
     let target = "\(folder.path)/\(directory)"
     try? FileManager.default.removeItem(atPath: target)
@@ -219,7 +219,7 @@ private final class ReleasedStore {
     #expect(try ask(endpoints, ["user", "list"]) == users, what)
   }
 
-  /// The members go on: who may read what is as before, and there is room for more.
+  /// Checks that the members keep working: read permissions are unchanged, and writes succeed.
   func use(_ endpoints: [String], _ what: Comment) throws {
     let reader = "reader:readerpw"
     #expect(try ask(endpoints, ["get", "app/", "--prefix", "--limit=1"], user: reader).hasPrefix("app/"), what)

@@ -26,7 +26,7 @@ extension StoreConformance {
         #expect(try status(as: user, member.peerPort, "/members") == (isTrusted ? "200" : "000"))
       }
 
-      // Whoever takes the ports of a member that is down gets nothing from the others, or from the API server.
+      // A process that takes over the ports of a stopped member gets no data from the other members or the API server.
       store.kill(1)
       let ports = [member.clientPort, member.peerPort]
       let listen = "import socket, time; s = [socket.create_server(('127.0.0.1', p)) for p in \(ports)]; time.sleep(99)"
@@ -70,7 +70,7 @@ extension StoreConformance {
       let member = try Lone()
       let apiServer = ["apiserver", "--etcd-servers", member.client, "--secure-port", "0"]
       for (command, reason) in cases {
-        // Should one start after all, it stays on ports of this test.
+        // If a command wrongly starts, it uses only this test's ports.
         let words = command.split(separator: " ").map(String.init)
         let own = ["store": member.arguments, "apiserver": apiServer][words[0]] ?? [words[0]]
         let process = try Peers.martlet!.start(own + words.dropFirst(), directory: folder.path)

@@ -116,7 +116,7 @@ struct ClusterVersionTests {
     #expect(try await !isTainted(after: "v1.36.0"))
     let joining =
       "-H 'Impersonate-User: system:bootstrap:abcdef' -H 'Impersonate-Group: system:bootstrappers' -A martlet-join"
-    // No role lets it read this, which older builds take for a cluster without the setting.
+    // No role lets a joining machine read this ConfigMap, and older builds take a 403 to mean that it isn't set.
     #expect(try await server.ask("/api/v1/namespaces/kube-system/configmaps/martlet-network", joining).status == 400)
     #expect(try await server.ask("/api/v1/nodes/node-1", joining + "/1.36").status == 200)
   }

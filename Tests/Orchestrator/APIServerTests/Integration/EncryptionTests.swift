@@ -155,7 +155,7 @@ struct EncryptionTests {
         let version = plain["metadata"]["resourceVersion"].string ?? ""
         let watch = try await admin.watch(.secrets, namespace: "default", resourceVersion: version, timeoutSeconds: 100)
         try await knowing.patch(.secrets, namespace: "default", name: "plain", .merge, [:])
-        // It ends without a word of deletion.
+        // The watch ends without reporting a deletion.
         for try await event in watch { if case .deleted = event { Issue.record("a deletion was told") } }
         try await admin.create(.secrets, namespace: "default", secret("other"))
 
@@ -177,7 +177,7 @@ struct EncryptionTests {
         let named = try await admin.list(.secrets, namespace: "default", fieldSelector: "metadata.name=other")
         #expect(named["items"].elements.count == 1)
 
-        // Limits that can't be read are not limits that don't hold.
+        // A LimitRange that can't be decrypted must not be treated as absent.
         let ranges = ResourceType(
           GroupVersionKind(group: "", version: "v1", kind: "LimitRange"), plural: "limitranges", isNamespaced: true)
         try await knowing.create(ranges, namespace: "default", ["metadata": ["name": "r"], "spec": ["limits": []]])

@@ -9,10 +9,10 @@ import Testing
 
 /// Applies, updates and their owners, with the answers that kube-apiserver 1.34 gave.
 ///
-/// A command is `VERB MANAGER OBJECT SHOWN...` with the body below it. What is shown is a path, which leads through
-/// lists, or `owners`, or `written` for whether the resourceVersion has changed.
+/// A command is `VERB MANAGER OBJECT SHOWN...` with the body below it. Each `SHOWN` is a field path, which may lead
+/// through lists, or `owners`, or `written` for whether the resourceVersion has changed.
 ///
-/// To record the answers anew, run with `REWRITE=1`, `KUBERNETES_URL` and `KUBERNETES_TOKEN` of a new kube-apiserver.
+/// To record the answers again, run with `REWRITE=1`, `KUBERNETES_URL` and `KUBERNETES_TOKEN` of a new kube-apiserver.
 @Suite("Field managers", .timeLimit(.minutes(3)), .needs("curl"))
 struct FieldManagerTranscripts {
   private static let environment = ProcessInfo.processInfo.environment

@@ -180,7 +180,8 @@ struct KeySharingTests {
         """
       return try EncryptionConfiguration(file: Array(text.utf8))
     }
-    // A letter is a key, "-" is identity, and the first one writes. The record is of generation 5.
+    // A letter is a key, "-" is the identity provider, and the first provider is used for writes. The record has
+    // generation 5.
     let cases: [(file: String?, base: (UInt64, String)?, record: String?, KeySync, why: String)] = [
       (nil, nil, nil, .nothing, "encryption was never on"),
       ("a-", nil, nil, .publishFile, "first start after an upgrade, or a backup of an earlier release"),

@@ -152,7 +152,7 @@ struct ManifestTests {
       try folder.write("app.yaml", map("one", "3") + map("two", "3"))
       try await waitFor("the repair") { await value(of: "two", admin) == "3" }
 
-      // Renamed, and one object left out: the pruning of that one shows that the old name has been dealt with.
+      // Rename the file and drop one object. Once that object is pruned, the old file name has been processed.
       try folder.write("new.yaml", map("two", "4"))
       try FileManager.default.removeItem(atPath: path)
       try await waitFor("the deleted file's pruning") { await value(of: "one", admin) == nil }
@@ -259,7 +259,7 @@ struct ManifestTests {
       let after = try await admin.list(.configMaps)["items"]
       #expect(before.elements.filter { !after.elements.contains($0) }.map { ObjectKey($0).name } == ["own"])
 
-      // Deleting the file that stands by takes nothing from the one that counts.
+      // Deleting the overridden files must not remove objects that the winning files define.
       for name in ["web.yaml", "a.yaml"] { try FileManager.default.removeItem(atPath: "\(first.path)/\(name)") }
       try await waitFor("the pruning") { await value(of: "own", admin) == nil }
       try first.write("last.yaml", map("last"))

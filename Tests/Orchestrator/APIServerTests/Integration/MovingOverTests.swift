@@ -46,7 +46,7 @@ struct MovingOverTests {
     """
   }
 
-  /// Makes the objects through a server, and returns what it says of them.
+  /// Creates the objects through a server, and returns them as that server reads them back.
   private func make(_ name: String, nodePort: Int, _ kubectl: String) async throws -> [Value] {
     try await run("\(kubectl) create --validate=false -f -", input: Self.manifest(name, nodePort: nodePort))
     let custom = #"{"apiVersion":"example.com/v1","kind":"\#(name.capitalized)","metadata":{"name":"\#(name)"}}"#
@@ -65,7 +65,7 @@ struct MovingOverTests {
     return try Value(json: json)["items"].elements.map(Self.withoutBlanks)
   }
 
-  /// Go writes empty fields that say nothing, and only some servers do.
+  /// Removes the empty fields that Go's encoder writes. They carry no meaning, and only some servers write them.
   private static func withoutBlanks(_ value: Value) -> Value {
     if let elements = value.array { return .array(elements.map(withoutBlanks)) }
     guard value.object != nil else { return value }

@@ -49,7 +49,7 @@ struct MutatingPolicyTests {
     return "nothing was refused"
   }
 
-  /// One server for all: it takes longer to start than they take.
+  /// All cases share one server, which takes longer to start than they take to run.
   @Test func changeObjects() async throws {
     let server = try await ServerFixture(store: MemoryStore(), isTimeless: false)
     do {

@@ -217,7 +217,7 @@ struct NodeAccessTests {
         #expect(await code { try await clients.agent.create(.volumes, wrong) } == 403, "\(wrong)")
       }
       let made = try await clients.agent.create(.volumes, right)
-      // Where a role lets nodes update volumes.
+      // Even if a role lets nodes update volumes, a node can't change a volume's path.
       var moved = made
       moved["spec"]["local"]["path"] = "/etc"
       let volumes = try #require(Scheme.builtIn.resource(GroupResource(group: "", resource: "persistentvolumes")))

@@ -39,7 +39,7 @@ struct ObjectGrowthTests {
     return "nothing was refused"
   }
 
-  /// One server for all: it takes longer to start than they take.
+  /// All cases share one server, which takes longer to start than they take to run.
   @Test("is refused when it is written, and stays readable where it is stored") func bounded() async throws {
     let server = try await ServerFixture(store: MemoryStore(), isTimeless: false)
     do {

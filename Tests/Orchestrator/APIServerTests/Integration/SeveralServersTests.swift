@@ -14,7 +14,7 @@ struct SeveralServersTests {
   func endpoints() async throws {
     let store = MemoryStore()
     func advertise(_ configuration: inout KubeAPIServer.Configuration) {
-      // It is only written down.
+      // The server only publishes this address; nothing connects to it.
       configuration.advertiseAddress = "10.0.0.1"
       configuration.publishesAddress = true
     }
@@ -31,7 +31,7 @@ struct SeveralServersTests {
       try await store.set(lease, nil)
       try await waitFor("its end") { try await addresses() == ["10.0.0.1"] }
     }
-    // Six changes would have taken six renewals.
+    // If the server noticed changes only at renewals, these six changes would have taken six renewals.
     let end = try await store.get("/registry/masterleases/10.0.0.1:\(server.port)").record?.version ?? 0
     #expect(end - start < 5)
     // The last lease ends before its renewal.

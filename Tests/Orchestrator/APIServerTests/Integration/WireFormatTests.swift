@@ -17,7 +17,7 @@ struct WireFormatTests {
   private static let accept = "-H 'Accept: \(protobuf)'"
   private static let maps = "/api/v1/namespaces/default/configmaps"
 
-  /// The body within an event, which is the event's end.
+  /// Decodes the object in a watch event. The object's bytes are at the end of the event.
   private func object(inEvent event: some Collection<UInt8>) throws -> Value {
     let bytes = Array(event)
     return try ProtobufObject.decode(

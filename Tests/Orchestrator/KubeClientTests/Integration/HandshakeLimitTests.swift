@@ -7,7 +7,8 @@ import Testing
 
 @Suite("A TLS handshake's time limit", .timeLimit(.minutes(1)), .needs("openssl"))
 struct HandshakeLimitTests {
-  /// With thousands of nodes connecting at once, the server cut clients that had done their part: `uncleanShutdown`.
+  /// When thousands of nodes connect at once, the server must not time out clients because of its own delay. They would
+  /// see `uncleanShutdown`.
   @Test("starts anew when the server itself was held up, and still ends a silent client")
   func busyServer() async throws {
     let certificate = try #require(Certificate.shared)

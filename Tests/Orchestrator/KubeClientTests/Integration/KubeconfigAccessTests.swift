@@ -9,7 +9,7 @@ import Testing
 
 @testable import KubeClient
 
-/// What a kubeconfig says about the way to a server and about the user, against a scripted server.
+/// Tests a kubeconfig's connection settings and user credentials against a scripted server.
 @Suite("A kubeconfig's client", .timeLimit(.minutes(2)), .needs("openssl"))
 struct KubeconfigAccessTests {
   private let certificates: TestCertificates

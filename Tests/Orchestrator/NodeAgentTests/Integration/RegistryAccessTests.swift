@@ -48,7 +48,7 @@ struct RegistryAccessTests {
     #expect(mirror.requests.first?.target.path == "/v2/copy/app/manifests/v1")
     #expect(mirror.requests.first?.target.rawQuery == "ns=127.0.0.1%3A\(origin.port)")
 
-    // The file is read anew, and the registry itself is the last resort.
+    // The file is read again, and the registry itself is the last resort.
     try configure(password: "wrong")
     #expect(await node.pull("\(origin.address)/team/app:v1", [secret]) == nil)
     #expect(origin.requests.first?.target.path == "/v2/team/app/manifests/v1")
@@ -133,7 +133,7 @@ struct RegistryAccessTests {
         configs: {"\(registry.address)": {tls: {\(tls)}}}
         """)
     }
-    // Also where nobody has said that it speaks TLS.
+    // The certificate is also verified for a registry that no setting declares to use TLS.
     var error = await node.pull(image) ?? ""
     #expect(error.contains("registry \(registry.address): the certificate") && error.contains("ca_file"))
     let authority = "ca_file: \(certificates.path("ca.crt"))"
@@ -288,7 +288,7 @@ struct RegistryAccessTests {
     #expect(await node.pull("\(registry.address)/app:v1") == nil)
     #expect(registry.saw("range") == ["bytes=70000-"])
 
-    // A part that is damaged, too long, or of no use to a registry without ranges.
+    // Partial downloads that are damaged, too long, or useless because the registry doesn't support ranges.
     let rangeless = try await MockRegistry(image) { request in
       MockRegistry.start(of: request) == nil ? nil : HTTPResponse(status: 200, body: .bytes(image.layer))
     }

@@ -6,7 +6,7 @@ import Primitives
 /// fields, and as an item of a list that arrives in pieces.
 enum JSONFuzzer: Fuzzer {
   static func run(_ bytes: [UInt8]) -> Bool {
-    // These two pass over text that they don't check.
+    // These two parsers skip some text without validating it.
     _ = items(of: bytes, cut: bytes.pieceSize)
     let unmanaged = bytes.withUnsafeBytes { try? Value(json: $0, withoutManagers: .whole) }
     guard let value = try? Value(json: bytes) else { return false }

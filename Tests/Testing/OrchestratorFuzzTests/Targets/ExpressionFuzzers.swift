@@ -5,8 +5,8 @@ import Primitives
 @testable import KubeKinds
 @testable import Patterns
 
-/// A CEL expression is refused with the place of its error, or means the same in parentheses. Its cost is exact: it
-/// succeeds on that budget, and no operator hides that a smaller one has run out.
+/// A CEL expression is either rejected with the position of its error, or means the same in parentheses. Its cost is
+/// exact: evaluation succeeds with that budget, and no operator hides the error when a smaller budget runs out.
 enum ExpressionFuzzer: Fuzzer {
   private static let environment = Environment(functions: .kubernetes, variables: [("self", .dynamic)])
   private static let object: Value = [
@@ -22,7 +22,7 @@ enum ExpressionFuzzer: Fuzzer {
     }
     let budget = 20_000
     let (result, cost) = evaluate(program, budget: budget)
-    // The parentheses may be one level too many.
+    // The added parentheses may exceed the nesting limit.
     if let enclosed = try? environment.compile("(\(bytes.text)\n)") {
       invariant(evaluate(enclosed, budget: budget) == (result, cost), "parentheses change an expression")
     } else {

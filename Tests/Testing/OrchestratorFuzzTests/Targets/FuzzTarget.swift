@@ -1,8 +1,8 @@
-/// What is fuzzed of the orchestrator: the decoders of what clients, pods, registries and images send.
+/// The orchestrator's fuzz targets: the decoders of data from clients, pods, registries and images.
 ///
-/// Each target takes any bytes and must return. What its decoder accepts must also have the target's properties.
-/// `OrchestratorFuzzTests` replays seeds, mutations and the corpus; `Scripts/find-bugs/fuzz` searches for more, and finds
-/// the targets' names in the lines below.
+/// Each target takes any bytes and must return. Input that its decoder accepts must also have the target's properties.
+/// `OrchestratorFuzzTests` replays seeds, mutations and the corpus; `Scripts/find-bugs/fuzz` searches for more, and
+/// finds the targets' names in the lines below.
 enum FuzzTarget: String, CaseIterable, Sendable {
   case tar
   case images

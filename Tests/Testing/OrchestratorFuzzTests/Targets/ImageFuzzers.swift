@@ -27,7 +27,7 @@ enum ImageFuzzer: Fuzzer {
   ].bytes
 }
 
-/// What was read of a `hosts.toml`, written again as inline tables, reads the same and in the same order.
+/// A parsed `hosts.toml`, written back as inline tables, parses to the same values in the same order.
 enum TOMLFuzzer: Fuzzer {
   static func run(_ bytes: [UInt8]) -> Bool {
     guard let value = try? TOML.parse(bytes.text) else { return false }

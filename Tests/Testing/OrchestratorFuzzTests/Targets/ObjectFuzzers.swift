@@ -109,8 +109,8 @@ enum ObjectFuzzer: Fuzzer {
   ].bytes
 }
 
-/// What is read of Kubernetes' protobuf is a JSON value, doesn't change on further round trips, and goes through the steps
-/// of a create.
+/// A decoded Kubernetes protobuf message is a valid JSON value, doesn't change on further round trips, and goes through
+/// the steps of a create.
 enum ProtobufFuzzer: Fuzzer {
   static func run(_ bytes: [UInt8]) -> Bool {
     guard let value = try? ProtobufObject.decode(bytes) else { return false }

@@ -2,10 +2,10 @@ import Primitives
 
 @testable import Images
 
-/// An archive reads the same however it is cut and whether or not contents are skipped, and what was read and written
-/// again reads the same.
+/// An archive parses the same however its bytes are split and whether or not contents are skipped. Parsed entries parse
+/// the same after being written back.
 ///
-/// The headers' checksums are made right first: no search would get past them.
+/// The header checksums are corrected first, since a fuzzer would never get past them.
 enum TarFuzzer: Fuzzer {
   struct Archive: Equatable {
     var entries: [TarEntry] = []

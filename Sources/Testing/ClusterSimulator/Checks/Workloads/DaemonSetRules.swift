@@ -16,7 +16,7 @@ struct DaemonSetRules: WorkloadRules {
     pods.filter { $0.isActive && $0.uid != pod.uid && Self.node(of: $0) == Self.node(of: pod) }
   }
 
-  /// The active pods of each node that has certainly needed one.
+  /// The active pods, grouped by node, for the nodes that needed a pod in every state the controller may have seen.
   private func groups(like pod: PodView, _ spec: Value, _ pods: [PodView]) -> [[PodView]] {
     var model: Value = pod.object
     model["spec"]["nodeSelector"] = spec["template"]["spec"]["nodeSelector"]

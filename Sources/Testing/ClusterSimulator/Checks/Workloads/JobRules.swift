@@ -17,7 +17,7 @@ struct JobRules: WorkloadRules {
     pod.annotations["batch.kubernetes.io/job-completion-index"].string
   }
 
-  /// The indexes, or else the UIDs, of those that succeeded.
+  /// The completion indexes of the pods that succeeded, or their UIDs if they have no index.
   private func successes(_ ends: [Write]) -> Set<String> {
     Set(ends.map(\.object).filter { $0.status["phase"] == "Succeeded" }.map { index($0) ?? $0.uid })
   }
@@ -45,7 +45,7 @@ struct JobRules: WorkloadRules {
   }
 
   func allowsCreation(of pod: PodView, _ spec: Value, _ pods: [PodView]) -> Bool {
-    // The controller must have heard of these, and no policy ignores them.
+    // The pod exits that the controller must have seen, and that no policy ignores.
     let known: [Write] = ends.filter {
       $0.time < past.start && $0.object.isTracked && !$0.object.isBeingDeleted
         && $0.object.condition("DisruptionTarget") == nil
@@ -109,7 +109,7 @@ struct CronJobRules {
     }
   }
 
-  /// Never early, past its deadline or during a suspension, and beside another only with `Allow`.
+  /// A Job is never created early, past its deadline or while suspended, and runs beside another only with `Allow`.
   var allowsCreation: Bool {
     let time: Value = job.annotations["batch.kubernetes.io/cronjob-scheduled-timestamp"]
     return ever { spec, jobs in

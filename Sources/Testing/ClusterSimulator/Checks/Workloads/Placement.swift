@@ -11,13 +11,13 @@ struct Placement {
     spec["nodeSelector"].members.allSatisfy { node.labels[$0.key] == $0.value }
   }
 
-  /// By its labels, taints and cordon.
+  /// Whether the node's labels, taints and cordon allow the pod.
   func suits(_ node: NodeView) -> Bool {
     Self.selects(pod.spec, node) && node.taints.allSatisfy { $0["effect"] == "PreferNoSchedule" || pod.tolerates($0) }
       && (!node.isUnschedulable || pod.tolerates(["key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"]))
   }
 
-  /// By affinity, anti-affinity and spread.
+  /// Whether affinity, anti-affinity and topology spread allow the pod on the node.
   ///
   /// - Parameter countsUnbound: whether an unbound pod may already have a node, whose binding is on its way.
   private func fits(on node: String, of nodes: [String], beside pods: [PodView], countsUnbound: Bool) -> Bool {
@@ -64,7 +64,7 @@ struct Placement {
     }
   }
 
-  /// The pod goes only for a waiting pod of higher priority that lacks its memory.
+  /// The pod may be preempted only for a pending pod of higher priority that needs its memory.
   func allowsPreemption(_ past: Past) -> Bool {
     pod.memory > 0
       && past.ever("Pod") {

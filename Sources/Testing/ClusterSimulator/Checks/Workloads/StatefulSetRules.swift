@@ -59,7 +59,7 @@ struct StatefulSetRules: WorkloadRules {
     if let most: Int = spec["updateStrategy"]["rollingUpdate"]["maxUnavailable"].int, most > 1 {
       return missing.count < most
     }
-    // So does an update, and each new pod is available before the next old one goes.
+    // An update also starts at the highest ordinal, and each new pod is available before the next old one is deleted.
     return !missing.contains { $0 > number }
       && successors.allSatisfy { $0.hasTemplate(of: spec) || !Self.ordinals(spec).contains(Self.ordinal($0)) }
   }

@@ -21,7 +21,7 @@ struct DeviceSchedulingTests {
     ["metadata": ["name": "limited"], "rules": [["apiGroups": groups, "resources": ["*"], "verbs": ["*"]]]]
   }
 
-  /// Of an account that has no rights in resource.k8s.io.
+  /// A token for a service account that has no permissions in resource.k8s.io.
   private func limitedToken(_ api: APIClient) async throws -> String {
     try await api.create(rbac("ClusterRole"), role(for: ["", "policy", "storage.k8s.io", "coordination.k8s.io"]))
     let binding: Value = [

@@ -22,7 +22,7 @@ extension LaggingControllerTests {
     return created
   }
 
-  /// Of all Events so far. They are written in order, so a last one marks the end.
+  /// The messages of all Events so far. Events are written in order, so this records one more as an end marker.
   private func messages(_ context: ControllerContext) async throws -> [String] {
     context.events.record(
       ["kind": "Pod", "metadata": ["name": "z", "namespace": "default"]], .normal, reason: "End", message: "end")
